@@ -27,7 +27,7 @@ struct hosted {
     _Atomic uint64_t ahead_ns; /* how far the host's clock is ahead of the real clock */
     int log;
     char logged[16384];
-    struct seen heard; /* the messages that the process `ear` has received */
+    struct seen heard; /* the messages that the process `recorder` has received */
 };
 
 /* --- the clock --- */
@@ -78,19 +78,19 @@ static inline void hosted_skip(struct hosted *f, uint64_t ms)
     hosted_sync(f);
 }
 
-/* --- `ear`, a C behaviour that records the messages it receives --- */
+/* --- `recorder`, a C behaviour that records the messages it receives --- */
 
-static struct hosted *hosted_of_ear;
+static struct hosted *hosted_of_recorder;
 
-static inline int ear_init(dz_context *context, dz_reader *args, void **state)
+static inline int recorder_init(dz_context *context, dz_reader *args, void **state)
 {
     (void)context;
     (void)args;
-    *state = &hosted_of_ear->heard;
+    *state = &hosted_of_recorder->heard;
     return 0;
 }
 
-static inline int ear_take(dz_context *context, void *state, dz_reader *message)
+static inline int recorder_take(dz_context *context, void *state, dz_reader *message)
 {
     (void)context;
     seen_value(state, message);
@@ -125,8 +125,8 @@ static inline struct hosted *hosted_empty(void)
 
 static inline void hosted_make(struct hosted *f)
 {
-    static const dz_native_behavior ear = {
-        .size = sizeof ear, .init = ear_init, .cast = ear_take, .info = ear_take};
+    static const dz_native_behavior recorder = {
+        .size = sizeof recorder, .init = recorder_init, .cast = recorder_take, .info = recorder_take};
     dz_host_options options;
     hosted_options(f, &options);
     assert_int_equal(dz_host_new(&f->host, &options), 0);
@@ -134,8 +134,8 @@ static inline void hosted_make(struct hosted *f)
     f->host->core.env =
         (struct env){.now_ns = hosted_now, .wall_ms = hosted_wall, .random = hosted_random, .ctx = f};
     host_thread(&f->host->core, &f->thread);
-    assert_int_equal(dz_host_register_behavior(f->host, "ear", &ear), 0);
-    hosted_of_ear = f;
+    assert_int_equal(dz_host_register_behavior(f->host, "recorder", &recorder), 0);
+    hosted_of_recorder = f;
 }
 
 static inline void hosted_free(struct hosted *f)
@@ -216,24 +216,25 @@ static inline int hosted_spawn(struct hosted *f, const char *behavior, const cha
     return err;
 }
 
-/* Starts an `ear` process whose mailbox is too small for any message. */
-static inline dz_process hosted_deaf_ear(struct hosted *f)
+/* Starts a `recorder` process whose mailbox is too small for any message. */
+static inline dz_process hosted_full_recorder(struct hosted *f)
 {
     dz_spawn_options options = {.max_bytes = 1};
     dz_reader value;
-    dz_process ear;
+    dz_process recorder;
     hosted_value(f, "{}");
     assert_int_equal(
-        hosted_wait(f, dz_host_spawn(f->host, "ear", f->b, &options, dz_answer_done, f->answer), &value), 0);
-    assert_true(dz_reader_process(&value, &ear));
-    return ear;
+        hosted_wait(f, dz_host_spawn(f->host, "recorder", f->b, &options, dz_answer_done, f->answer), &value),
+        0);
+    assert_true(dz_reader_process(&value, &recorder));
+    return recorder;
 }
 
-static inline dz_process hosted_ear(struct hosted *f)
+static inline dz_process hosted_recorder(struct hosted *f)
 {
-    dz_process ear;
-    assert_int_equal(hosted_spawn(f, "ear", "{}", "ear", &ear), 0);
-    return ear;
+    dz_process recorder;
+    assert_int_equal(hosted_spawn(f, "recorder", "{}", "recorder", &recorder), 0);
+    return recorder;
 }
 
 static inline int hosted_call(struct hosted *f, dz_process to, const char *message, dz_reader *value)

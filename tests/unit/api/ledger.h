@@ -24,11 +24,11 @@ static inline int64_t int_field(const dz_reader *map, const char *key)
     return n;
 }
 
-static inline int tell_ear(dz_context *context, const dz_reader *value)
+static inline int notify_recorder(dz_context *context, const dz_reader *value)
 {
     dz_builder *b = dz_builder_new();
     dz_builder_copy(b, value);
-    int err = dz_context_cast(context, dz_host_whereis(dz_context_host(context), "ear"), b);
+    int err = dz_context_cast(context, dz_host_whereis(dz_context_host(context), "recorder"), b);
     dz_builder_delete(b);
     return err;
 }
@@ -65,8 +65,9 @@ static inline int ledger_forward(dz_context *context, const dz_reader *op, const
         err = dz_context_send_address(context, address, b);
     else if (dz_reader_is(op, "call_other"))
         err = dz_context_call_address(context, address, b, 20000, &options, NULL);
-    else if (dz_reader_is(op, "call_ear"))
-        err = dz_context_call(context, dz_host_whereis(dz_context_host(context), "ear"), b, DZ_FOREVER, NULL);
+    else if (dz_reader_is(op, "call_recorder"))
+        err = dz_context_call(context, dz_host_whereis(dz_context_host(context), "recorder"), b, DZ_FOREVER,
+                              NULL);
     else if (dz_reader_is(op, "ensure"))
         err = dz_context_ensure_supervisor(context, b, NULL);
     else if (dz_reader_is(op, "timer"))
@@ -85,7 +86,7 @@ static inline int ledger_call(dz_context *context, void *state, dz_reader *messa
     l->sum += int_field(message, "n");
     l->cannot_save = dz_reader_find(message, "cannot_save", &field);
     if (dz_reader_find(message, "tell", &field))
-        tell_ear(context, &field);
+        notify_recorder(context, &field);
     if (!dz_reader_find(message, "op", &op)) {
         dz_builder_int(reply, l->sum);
         return 0;
@@ -121,7 +122,7 @@ static inline int ledger_cast(dz_context *context, void *state, dz_reader *messa
     return 0;
 }
 
-/* Forwards a reply's value or error code, an alarm's name, or any other message to the `ear` process. */
+/* Forwards a reply's value or error code, an alarm's name, or any other message to the `recorder` process. */
 static inline int ledger_info(dz_context *context, void *state, dz_reader *message)
 {
     dz_reader field = *message, error;
@@ -132,7 +133,7 @@ static inline int ledger_info(dz_context *context, void *state, dz_reader *messa
         field = *message;
     else
         field = error;
-    return tell_ear(context, &field);
+    return notify_recorder(context, &field);
 }
 
 static inline int ledger_save(dz_context *context, const void *state, dz_builder *value)
@@ -174,20 +175,20 @@ static inline int ensure(struct hosted *f, const char *spec, dz_reader *value)
 /* "tally" is the ledger behaviour, registered as a program built with an older dozor.h would register it. */
 static inline int ledger_setup(void **state)
 {
-    static const dz_native_behavior ear = {
-        .size = sizeof ear, .init = ear_init, .cast = ear_take, .info = ear_take};
+    static const dz_native_behavior recorder = {
+        .size = sizeof recorder, .init = recorder_init, .cast = recorder_take, .info = recorder_take};
     dz_native_behavior tally = ledger;
     dz_host_options options;
-    struct hosted *f = *state = hosted_of_ear = hosted_empty();
+    struct hosted *f = *state = hosted_of_recorder = hosted_empty();
     tally.size = offsetof(dz_native_behavior, save);
     hosted_options(f, &options);
     options.store = "memory";
     assert_int_equal(dz_host_new(&f->host, &options), 0);
-    assert_int_equal(dz_host_register_behavior(f->host, "ear", &ear), 0);
+    assert_int_equal(dz_host_register_behavior(f->host, "recorder", &recorder), 0);
     assert_int_equal(dz_host_register_behavior(f->host, "ledger", &ledger), 0);
     assert_int_equal(dz_host_register_behavior(f->host, "tally", &tally), 0);
     assert_int_equal(dz_host_start(f->host), 0);
-    hosted_ear(f);
+    hosted_recorder(f);
     assert_int_equal(ensure(f, "{ name = \"ledgers\", child_template = { behavior = \"ledger\" } }", NULL),
                      0);
     return 0;

@@ -141,7 +141,7 @@ static void null_host_is_an_error_or_a_no_op(void **state)
     char *why = (char *)f;
     char text[8] = "x";
     hosted_value(f, "1");
-    ask_everything(NULL, hosted_ear(f), hosted_value(f, "1"), on_done, NULL, all);
+    ask_everything(NULL, hosted_recorder(f), hosted_value(f, "1"), on_done, NULL, all);
     assert_int_equal(dz_host_start(NULL), ERR_ARGUMENT);
     assert_int_equal(dz_host_wait(NULL), ERR_ARGUMENT);
     assert_int_equal(dz_host_run(NULL), 70);
@@ -153,10 +153,10 @@ static void null_host_is_an_error_or_a_no_op(void **state)
     assert_int_equal(dz_host_process_count(NULL), 0);
     assert_int_equal(dz_host_process_text(NULL, p, text, sizeof text), 0);
     assert_int_equal(dz_host_process_parse(NULL, "<a@b:1/1.1.1>", 13, &p), ERR_ARGUMENT);
-    assert_int_equal(dz_host_spawn(NULL, "ear", NULL, NULL, on_done, NULL), ERR_ARGUMENT);
+    assert_int_equal(dz_host_spawn(NULL, "recorder", NULL, NULL, on_done, NULL), ERR_ARGUMENT);
     assert_int_equal(dz_host_send(NULL, p, f->b), ERR_ARGUMENT);
     assert_int_equal(dz_host_cast(NULL, p, f->b), ERR_ARGUMENT);
-    assert_true(dz_process_is_none(dz_host_whereis(NULL, "ear")));
+    assert_true(dz_process_is_none(dz_host_whereis(NULL, "recorder")));
     assert_int_equal(dz_host_monitor(NULL, p, on_down, NULL, &monitor), ERR_ARGUMENT);
     assert_int_equal(monitor, 0);
     assert_false(dz_host_demonitor(NULL, 1));
@@ -195,7 +195,7 @@ static void builder_allocation_failure_is_reported_by_every_function_that_takes_
     dz_builder_string(NULL, "x");
     dz_builder_bytes(NULL, "x", 1);
     dz_builder_process(NULL, f->host, none());
-    dz_builder_process(NULL, f->host, hosted_ear(f));
+    dz_builder_process(NULL, f->host, hosted_recorder(f));
     dz_builder_array(NULL, 1);
     dz_builder_map(NULL, 1);
     dz_builder_copy(NULL, &one);
@@ -214,8 +214,8 @@ static void answer_allocation_failure_is_reported_to_sender_and_waiter(void **st
     static const int all[12] = {[0 ... 11] = ERR_NOMEM};
     struct hosted *f = *state;
     dz_reader value = {(const uint8_t *)"x", (const uint8_t *)"y", NULL};
-    ask_everything(f->host, hosted_ear(f), hosted_value(f, "1"), dz_answer_done, NULL, all);
-    assert_int_equal(dz_host_spawn(f->host, "ear", NULL, NULL, dz_answer_done, NULL), ERR_NOMEM);
+    ask_everything(f->host, hosted_recorder(f), hosted_value(f, "1"), dz_answer_done, NULL, all);
+    assert_int_equal(dz_host_spawn(f->host, "recorder", NULL, NULL, dz_answer_done, NULL), ERR_NOMEM);
     assert_int_equal(dz_answer_wait(NULL, &value), ERR_NOMEM);
     assert_int_equal(dz_reader_type(&value), DZ_TYPE_NONE);
     assert_int_equal(dz_answer_wait_for(NULL, 1, NULL), ERR_NOMEM);
@@ -230,15 +230,15 @@ static void failure_to_send_a_request_is_also_returned_by_the_wait(void **state)
     assert_int_equal(dz_answer_wait(f->answer, NULL), ERR_NOPROC);
     assert_int_equal(dz_host_spawn(f->host, "", NULL, NULL, dz_answer_done, f->answer), ERR_ARGUMENT);
     assert_int_equal(dz_answer_wait(f->answer, NULL), ERR_ARGUMENT);
-    dz_process ear;
-    assert_int_equal(hosted_spawn(f, "ear", "{}", "ear", &ear),
+    dz_process recorder;
+    assert_int_equal(hosted_spawn(f, "recorder", "{}", "recorder", &recorder),
                      0); /* a good question is not answered by it */
 }
 
 static void empty_and_overlong_names_are_rejected(void **state)
 {
     struct hosted *f = *state;
-    dz_process ear = hosted_ear(f);
+    dz_process recorder = hosted_recorder(f);
     char long_name[400];
     memset(long_name, 'n', sizeof long_name);
     long_name[sizeof long_name - 1] = 0;
@@ -246,9 +246,9 @@ static void empty_and_overlong_names_are_rejected(void **state)
     for (size_t i = 0; i < 3; i++) {
         const char *name = bad[i];
         assert_int_equal(dz_host_spawn(f->host, name, NULL, NULL, on_done, NULL), ERR_ARGUMENT);
-        assert_int_equal(dz_host_terminate_child(f->host, ear, name, on_done, NULL), ERR_ARGUMENT);
-        assert_int_equal(dz_host_restart_child(f->host, ear, name, on_done, NULL), ERR_ARGUMENT);
-        assert_int_equal(dz_host_child(f->host, ear, name, on_done, NULL), ERR_ARGUMENT);
+        assert_int_equal(dz_host_terminate_child(f->host, recorder, name, on_done, NULL), ERR_ARGUMENT);
+        assert_int_equal(dz_host_restart_child(f->host, recorder, name, on_done, NULL), ERR_ARGUMENT);
+        assert_int_equal(dz_host_child(f->host, recorder, name, on_done, NULL), ERR_ARGUMENT);
         assert_int_equal(dz_host_register_behavior(f->host, name, &quiet), ERR_ARGUMENT);
         assert_int_equal(dz_host_register_selector(f->host, name, select_nothing, NULL), ERR_ARGUMENT);
         assert_true(dz_process_is_none(dz_host_whereis(f->host, name)));
@@ -256,9 +256,9 @@ static void empty_and_overlong_names_are_rejected(void **state)
         if (!name)
             continue;
         dz_spawn_options local = {.name = name}, global = {.global = name}, node = {.node = name};
-        assert_int_equal(dz_host_spawn(f->host, "ear", NULL, &local, on_done, NULL), ERR_ARGUMENT);
-        assert_int_equal(dz_host_spawn(f->host, "ear", NULL, &global, on_done, NULL), ERR_ARGUMENT);
-        assert_int_equal(dz_host_spawn(f->host, "ear", NULL, &node, on_done, NULL), ERR_NODEID);
+        assert_int_equal(dz_host_spawn(f->host, "recorder", NULL, &local, on_done, NULL), ERR_ARGUMENT);
+        assert_int_equal(dz_host_spawn(f->host, "recorder", NULL, &global, on_done, NULL), ERR_ARGUMENT);
+        assert_int_equal(dz_host_spawn(f->host, "recorder", NULL, &node, on_done, NULL), ERR_NODEID);
     }
 }
 
@@ -266,7 +266,7 @@ static void null_callbacks_and_null_or_wrongly_sized_structs_are_rejected(void *
 {
     struct hosted *f = *state;
     dz_native_behavior wrong = quiet;
-    dz_process ear = hosted_ear(f);
+    dz_process recorder = hosted_recorder(f);
     dz_subscription *subscription = (void *)f;
     const char *types[] = {"node_up", NULL}, *odd[] = {"nodeup"};
     assert_int_equal(dz_host_register_behavior(f->host, "b", NULL), ERR_ARGUMENT);
@@ -280,7 +280,7 @@ static void null_callbacks_and_null_or_wrongly_sized_structs_are_rejected(void *
     wrong.size = sizeof wrong + 1;
     assert_int_equal(dz_host_register_behavior(f->host, "b", &wrong), ERR_ARGUMENT);
     assert_int_equal(dz_host_register_selector(f->host, "s", NULL, NULL), ERR_ARGUMENT);
-    assert_int_equal(dz_host_monitor(f->host, ear, NULL, NULL, NULL), ERR_ARGUMENT);
+    assert_int_equal(dz_host_monitor(f->host, recorder, NULL, NULL, NULL), ERR_ARGUMENT);
     assert_int_equal(dz_host_subscribe(f->host, NULL, 0, false, NULL, NULL, &subscription), ERR_ARGUMENT);
     assert_null(subscription);
     assert_int_equal(dz_host_subscribe(f->host, NULL, 0, false, on_event, NULL, NULL), ERR_ARGUMENT);
@@ -348,11 +348,11 @@ static void null_reader_behaves_as_an_exhausted_reader(void **state)
 static void null_strings_and_output_pointers_are_errors(void **state)
 {
     struct hosted *f = *state;
-    dz_process ear = hosted_ear(f), p = ear;
+    dz_process recorder = hosted_recorder(f), p = recorder;
     assert_int_equal(dz_host_process_parse(f->host, NULL, 3, &p), ERR_ARGUMENT);
     assert_true(dz_process_is_none(p));
     assert_int_equal(dz_host_process_parse(f->host, "<a@b:1/1.1.1>", 13, NULL), ERR_ARGUMENT);
-    assert_true(dz_host_process_text(f->host, ear, NULL, 5) > 0);
+    assert_true(dz_host_process_text(f->host, recorder, NULL, 5) > 0);
     dz_builder_clear(f->b);
     dz_builder_bytes(f->b, NULL, 5);
     assert_int_equal(dz_builder_error(f->b), ERR_ARGUMENT);
@@ -377,7 +377,8 @@ static void wait_inside(void *ctx, int err, const dz_reader *value)
     struct inside *x = ctx;
     (void)err;
     (void)value;
-    dz_host_call(x->f->host, dz_host_whereis(x->f->host, "ear"), x->f->b, 1000, dz_answer_done, x->f->answer);
+    dz_host_call(x->f->host, dz_host_whereis(x->f->host, "recorder"), x->f->b, 1000, dz_answer_done,
+                 x->f->answer);
     x->answer = dz_answer_wait(x->f->answer, NULL);
     x->waited = dz_host_wait(x->f->host);
     x->free_wait = dz_host_run(x->f->host);
@@ -390,7 +391,7 @@ static void callback_waiting_on_its_own_host_gets_cannot_wait(void **state)
     struct hosted *f = *state;
     struct inside x = {.f = f};
     sem_init(&x.over, 0, 0);
-    hosted_ear(f);
+    hosted_recorder(f);
     assert_int_equal(dz_host_cluster_nodes(f->host, wait_inside, &x), 0);
     sem_wait(&x.over);
     assert_int_equal(x.answer, ERR_CANNOTWAIT);
@@ -441,15 +442,15 @@ static void calls_return_closed_before_start_and_after_stop(void **state)
 {
     static const int all[12] = {[0 ... 11] = ERR_CLOSED};
     struct hosted *f = *state;
-    dz_process ear = {{0, 1, 1, f->host->mark}};
+    dz_process recorder = {{0, 1, 1, f->host->mark}};
     dz_subscription *subscription = NULL;
     for (int round = 0; round < 2; round++) {
         hosted_value(f, "1");
-        ask_everything(f->host, ear, f->b, on_done, NULL, all);
-        assert_int_equal(dz_host_spawn(f->host, "ear", NULL, NULL, on_done, NULL), ERR_CLOSED);
-        assert_int_equal(dz_host_send(f->host, ear, f->b), ERR_CLOSED);
-        assert_int_equal(dz_host_cast(f->host, ear, f->b), ERR_CLOSED);
-        assert_int_equal(dz_host_monitor(f->host, ear, on_down, NULL, NULL), ERR_CLOSED);
+        ask_everything(f->host, recorder, f->b, on_done, NULL, all);
+        assert_int_equal(dz_host_spawn(f->host, "recorder", NULL, NULL, on_done, NULL), ERR_CLOSED);
+        assert_int_equal(dz_host_send(f->host, recorder, f->b), ERR_CLOSED);
+        assert_int_equal(dz_host_cast(f->host, recorder, f->b), ERR_CLOSED);
+        assert_int_equal(dz_host_monitor(f->host, recorder, on_down, NULL, NULL), ERR_CLOSED);
         assert_int_equal(dz_host_subscribe(f->host, NULL, 0, false, on_event, NULL, &subscription),
                          ERR_CLOSED);
         assert_false(dz_host_demonitor(f->host, 1));

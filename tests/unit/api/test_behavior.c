@@ -10,7 +10,7 @@ static void note(const char *callback, const dz_reader *value)
     char text[512];
     int n = snprintf(text, sizeof text, "%s ", callback);
     dz_reader_print(value, text + n, sizeof text - (size_t)n);
-    seen_note(&hosted_of_ear->heard, text);
+    seen_note(&hosted_of_recorder->heard, text);
 }
 
 static int act(dz_context *context, dz_reader *message)
@@ -83,7 +83,7 @@ static void all_terminate(dz_context *context, void *state, dz_reader *reason)
 static void all_free(void *state)
 {
     ++*(_Atomic int *)state;
-    seen_note(&hosted_of_ear->heard, "free");
+    seen_note(&hosted_of_recorder->heard, "free");
 }
 
 static const dz_native_behavior all = {

@@ -18,7 +18,7 @@ static int act(dz_context *context, dz_reader *message)
     dz_process other = DZ_NO_PROCESS_INIT;
     dz_builder *b = dz_builder_new();
     if (!dz_reader_array(message, &count)) {
-        seen_value(&hosted_of_ear->heard, message);
+        seen_value(&hosted_of_recorder->heard, message);
     } else if (word(message, "send")) {
         assert_true(dz_reader_process(message, &other));
         dz_builder_copy(b, message);
@@ -203,7 +203,7 @@ static void full_mailbox_returns_overloaded(void **state)
 {
     struct hosted *f = *state;
     dz_process p = start_doer(f);
-    assert_int_equal(told_about(f, p, "send", hosted_deaf_ear(f), "much too long"), ERR_OVERLOADED);
+    assert_int_equal(told_about(f, p, "send", hosted_full_recorder(f), "much too long"), ERR_OVERLOADED);
 }
 
 static void timer_never_fires_early(void **state)

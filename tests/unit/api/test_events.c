@@ -4,7 +4,7 @@
 #include <sched.h>
 
 static const char spec[] =
-    "{ name = \"s\", children = { { id = \"c\", behavior = \"ear\", name = \"c\" } } }";
+    "{ name = \"s\", children = { { id = \"c\", behavior = \"recorder\", name = \"c\" } } }";
 
 static void on_event(void *ctx, const dz_reader *event)
 {

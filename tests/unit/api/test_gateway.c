@@ -9,7 +9,7 @@ static void address_string_matches_the_lua_format(void **state)
     char address[DZ_ADDRESS_MAX], longest[256] = "", script[DZ_ADDRESS_MAX + 100];
     assert_int_equal(dz_address(address, sizeof address, "a/b", "50%"), 0);
     snprintf(script, sizeof script,
-             "local d = require 'dozor' d.cast('ear', d.address('a/b', '50%%') == '%s')", address);
+             "local d = require 'dozor' d.cast('recorder', d.address('a/b', '50%%') == '%s')", address);
     hosted_run_script(f, script);
     seen_await(&f->heard, 1);
     assert_string_equal(f->heard.last, "true");
@@ -82,7 +82,7 @@ static void invalid_arguments_are_rejected_immediately(void **state)
     struct hosted *f = *state;
     dz_call_options unsized = {.retry = true};
     hosted_value(f, "1");
-    assert_int_equal(dz_host_cast_address(f->host, "ear", f->b), ERR_ARGUMENT);
+    assert_int_equal(dz_host_cast_address(f->host, "recorder", f->b), ERR_ARGUMENT);
     assert_int_equal(dz_host_send_address(f->host, NULL, f->b), ERR_ARGUMENT);
     assert_int_equal(dz_host_send_address(NULL, A, f->b), ERR_ARGUMENT);
     assert_int_equal(dz_host_cast_address(f->host, A, NULL), ERR_NOMEM);

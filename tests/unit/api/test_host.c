@@ -202,8 +202,9 @@ static void free_stops_a_running_host_and_accepts_null(void **state)
 {
     struct hosted *f = *state;
     dz_process sup;
-    hosted_ear(f);
-    assert_int_equal(hosted_supervise(f, "{ children = { { id = \"c\", behavior = \"ear\" } } }", &sup), 0);
+    hosted_recorder(f);
+    assert_int_equal(hosted_supervise(f, "{ children = { { id = \"c\", behavior = \"recorder\" } } }", &sup),
+                     0);
     dz_host_free(f->host);
     f->host = NULL;
     dz_host_free(NULL);
@@ -258,7 +259,7 @@ static void host_reports_its_node_id_and_process_count(void **state)
     struct hosted *f = *state;
     assert_string_equal(dz_host_node(f->host), "local@127.0.0.1:0");
     assert_int_equal(dz_host_process_count(f->host), 0);
-    hosted_ear(f);
+    hosted_recorder(f);
     assert_int_equal(dz_host_process_count(f->host), 1);
     assert_int_equal(hosted_join(f, "a", "", NULL), 0);
     expect_text(dz_host_node(f->host), "a@127.0.0.1:");
@@ -267,11 +268,11 @@ static void host_reports_its_node_id_and_process_count(void **state)
 static void requests_fail_if_the_host_is_not_running(void **state)
 {
     struct hosted *f = *state;
-    dz_process ear = {{0, 5, 1, f->host->mark}};
+    dz_process recorder = {{0, 5, 1, f->host->mark}};
     hosted_value(f, "{}");
-    assert_int_equal(dz_host_spawn(f->host, "ear", f->b, NULL, dz_answer_done, f->answer), ERR_CLOSED);
-    assert_int_equal(dz_host_call(f->host, ear, f->b, 1, dz_answer_done, f->answer), ERR_CLOSED);
-    assert_int_equal(dz_host_send(f->host, ear, f->b), ERR_CLOSED);
+    assert_int_equal(dz_host_spawn(f->host, "recorder", f->b, NULL, dz_answer_done, f->answer), ERR_CLOSED);
+    assert_int_equal(dz_host_call(f->host, recorder, f->b, 1, dz_answer_done, f->answer), ERR_CLOSED);
+    assert_int_equal(dz_host_send(f->host, recorder, f->b), ERR_CLOSED);
     assert_int_equal(dz_host_cluster_nodes(f->host, dz_answer_done, f->answer), ERR_CLOSED);
 }
 

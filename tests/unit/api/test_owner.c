@@ -63,7 +63,7 @@ static void messages_of_an_uncommitted_turn_are_discarded(void **state)
 static void call_deferred_until_commit_gets_its_reply_or_error(void **state)
 {
     struct hosted *f = *state;
-    call_number(f, A, "{ op = \"call_ear\", body = 1, n = 1 }");
+    call_number(f, A, "{ op = \"call_recorder\", body = 1, n = 1 }");
     seen_await(&f->heard, 1);
     assert_string_equal(f->heard.last, "\"unhandled_call\"");
 }
@@ -182,7 +182,7 @@ static void old_record_is_upgraded_and_newer_record_is_rejected(void **state)
                       "  local value = durable.encode(saved)\n"
                       "  assert(store.call('save', key, 7, token, 1, value, false, false, false, false))\n"
                       "end\n"
-                      "require('dozor').cast('ear', 'written')");
+                      "require('dozor').cast('recorder', 'written')");
     seen_await(&f->heard, 1);
     assert_int_equal(ensure(f, "{ name = \"v\", child_template = { behavior = \"second\" } }", NULL), 0);
     assert_int_equal(call_number(f, "<@v/old>", "{ n = 1 }"), 41);
@@ -198,7 +198,7 @@ static void reading_a_new_child_leaves_no_record(void **state)
     struct hosted *f = *state;
     assert_int_equal(call_number(f, A, "{}"), 0);
     hosted_run_script(f, "local record = require('dozor.store.client').call('read', 'ledgers/a')\n"
-                         "require('dozor').cast('ear', record.version)");
+                         "require('dozor').cast('recorder', record.version)");
     seen_await(&f->heard, 1);
     assert_string_equal(f->heard.last, "0");
 }

@@ -88,13 +88,13 @@ static void script_loads_a_plugin_and_spawns_its_behavior(void **state)
 {
     struct hosted *f = *state;
     char script[1024];
-    hosted_ear(f);
+    hosted_recorder(f);
     snprintf(script, sizeof script,
              "local dozor = require 'dozor'\n"
              "dozor.load_native('%s')\n"
-             "dozor.send('ear', dozor.call(dozor.spawn('sample'), 'hello'))\n"
+             "dozor.send('recorder', dozor.call(dozor.spawn('sample'), 'hello'))\n"
              "local ok, err = pcall(dozor.load_native, '/nowhere.so')\n"
-             "dozor.send('ear', err.code)\n",
+             "dozor.send('recorder', err.code)\n",
              PLUGIN_GOOD);
     hosted_run_script(f, script);
     seen_await(&f->heard, 2);

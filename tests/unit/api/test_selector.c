@@ -56,8 +56,8 @@ static int setup(void **state)
     return dz_host_start(f->host);
 }
 
-static const char spec[] =
-    "{ node_selector = { selector = \"mine\" }, children = { { id = \"the child\", behavior = \"ear\" } } }";
+static const char spec[] = "{ node_selector = { selector = \"mine\" }, children = { { id = \"the child\", "
+                           "behavior = \"recorder\" } } }";
 
 static void selector_is_called_once_per_start_with_the_nodes_and_the_child(void **state)
 {
@@ -102,11 +102,11 @@ static void blocking_selector_delays_no_other_process(void **state)
     assert_int_equal(dz_host_register_selector(f->host, "blocks", block, &go_on), 0);
     assert_int_equal(hosted_supervise(f,
                                       "{ node_selector = { selector = \"blocks\" }, children ="
-                                      "  { { id = \"c\", behavior = \"ear\" } } }",
+                                      "  { { id = \"c\", behavior = \"recorder\" } } }",
                                       &sup),
                      ERR_NONODE);
     for (size_t i = 0; i < 4; i++) /* on all workers */
-        assert_int_equal(hosted_spawn(f, "ear", "{}", NULL, &ears[i]), 0);
+        assert_int_equal(hosted_spawn(f, "recorder", "{}", NULL, &ears[i]), 0);
     sem_post(&go_on);
     assert_int_equal(hosted_supervise(f, spec, &sup), 0);
     sem_destroy(&go_on);
@@ -118,7 +118,7 @@ static void unregistered_selector_name_is_an_error(void **state)
     dz_process sup;
     assert_int_not_equal(hosted_supervise(f,
                                           "{ node_selector = { selector = \"other\" }, children ="
-                                          "  { { id = \"c\", behavior = \"ear\" } } }",
+                                          "  { { id = \"c\", behavior = \"recorder\" } } }",
                                           &sup),
                          0);
     assert_int_equal(asked.times, 0);
@@ -131,7 +131,7 @@ static void selector_can_be_registered_after_the_host_starts(void **state)
     assert_int_equal(dz_host_register_selector(f->host, "late", choose, &asked), 0);
     assert_int_equal(hosted_supervise(f,
                                       "{ node_selector = { selector = \"late\" }, children ="
-                                      "  { { id = \"c\", behavior = \"ear\" } } }",
+                                      "  { { id = \"c\", behavior = \"recorder\" } } }",
                                       &sup),
                      0);
     assert_int_equal(asked.times, 1);

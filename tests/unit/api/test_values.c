@@ -246,12 +246,12 @@ static void lua_literal_is_appended_as_one_value_and_its_errors_persist(void **s
 static void pid_round_trips_through_values_and_strings(void **state)
 {
     struct hosted *f = *state;
-    dz_process ear = hosted_ear(f), again;
+    dz_process recorder = hosted_recorder(f), again;
     char text[400], cut[6];
     const char *s;
     size_t len;
     dz_builder_clear(f->b);
-    dz_builder_process(f->b, f->host, ear);
+    dz_builder_process(f->b, f->host, recorder);
     dz_reader r = dz_builder_read(f->b);
     assert_int_equal(dz_reader_type(&r), DZ_TYPE_PROCESS);
     assert_false(dz_reader_process(&r, &again)); /* a builder's reader knows no host */
@@ -260,15 +260,15 @@ static void pid_round_trips_through_values_and_strings(void **state)
     r.host = f->host;
     copy = r;
     assert_true(dz_reader_string(&copy, &s, &len)); /* in Lua it is a string */
-    assert_int_equal(dz_host_process_text(f->host, ear, text, sizeof text), len);
+    assert_int_equal(dz_host_process_text(f->host, recorder, text, sizeof text), len);
     assert_memory_equal(s, text, len);
     assert_int_equal(dz_reader_type(&copy), DZ_TYPE_NONE);
-    assert_true(dz_reader_process(&r, &again) && dz_process_equal(again, ear));
-    size_t whole = dz_host_process_text(f->host, ear, text, sizeof text);
+    assert_true(dz_reader_process(&r, &again) && dz_process_equal(again, recorder));
+    size_t whole = dz_host_process_text(f->host, recorder, text, sizeof text);
     assert_int_equal(whole, strlen(text));
     assert_int_equal(dz_host_process_parse(f->host, text, whole, &again), 0);
-    assert_true(dz_process_equal(again, ear));
-    assert_int_equal(dz_host_process_text(f->host, ear, cut, sizeof cut), whole);
+    assert_true(dz_process_equal(again, recorder));
+    assert_int_equal(dz_host_process_text(f->host, recorder, cut, sizeof cut), whole);
     assert_int_equal(strlen(cut), 5);
 }
 

@@ -69,7 +69,7 @@ static void replacement_starts_after_the_draining_copy_exits(void **state)
         hosted_supervise(
             p->f,
             "{ node_selector = \"round_robin\", children = { "
-            "{ id = \"here\", behavior = \"ear\" }, { id = \"there\", behavior = \"guest\" } } }",
+            "{ id = \"here\", behavior = \"recorder\" }, { id = \"there\", behavior = \"guest\" } } }",
             &sup),
         0);
     assert_int_equal(

@@ -26,7 +26,7 @@ static void emit(struct hosted *f, const char *text)
 static dz_process listener(struct hosted *f, const char *subscription)
 {
     dz_process p;
-    assert_int_equal(hosted_spawn(f, "ear", "{}", NULL, &p), 0);
+    assert_int_equal(hosted_spawn(f, "recorder", "{}", NULL, &p), 0);
     ask_hub(f, p, REQ_SUBSCRIBE, subscription);
     return p;
 }
@@ -120,7 +120,7 @@ static void valid_subscription_is_acknowledged_and_invalid_one_rejected(void **s
 static void only_the_subscriber_with_a_full_mailbox_loses_the_event(void **state)
 {
     struct hosted *f = *state;
-    ask_hub(f, hosted_deaf_ear(f), REQ_SUBSCRIBE, "{ types = { \"a\" } }");
+    ask_hub(f, hosted_full_recorder(f), REQ_SUBSCRIBE, "{ types = { \"a\" } }");
     listener(f, "{ types = { \"a\" } }");
     emit(f, "{ type = \"a\" }");
     emit(f, "{ type = \"a\" }");
@@ -149,7 +149,8 @@ static void events_emitted_before_shutdown_are_delivered(void **state)
     dz_subscription *s;
     dz_process sup;
     assert_int_equal(dz_host_subscribe(f->host, NULL, 0, false, on_event, &seen, &s), 0);
-    assert_int_equal(hosted_supervise(f, "{ children = { { id = \"c\", behavior = \"ear\" } } }", &sup), 0);
+    assert_int_equal(hosted_supervise(f, "{ children = { { id = \"c\", behavior = \"recorder\" } } }", &sup),
+                     0);
     dz_host_stop(f->host, 0);
     dz_host_wait(f->host);
     dz_host_unsubscribe(f->host, s);
@@ -176,7 +177,7 @@ static void remote_events_reach_cluster_wide_subscribers(void **state)
     for (int i = 0; seen_count(&remote) == 0 && i < 1000;
          i++) /* the hubs meet a moment later than the nodes */
         assert_int_equal(
-            hosted_supervise(other, "{ children = { { id = \"c\", behavior = \"ear\" } } }", &sup), 0);
+            hosted_supervise(other, "{ children = { { id = \"c\", behavior = \"recorder\" } } }", &sup), 0);
     seen_await(&remote, 1);
     assert_int_equal(seen_count(&near), 0);
     dz_host_unsubscribe(f->host, only_near);

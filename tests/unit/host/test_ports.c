@@ -55,7 +55,7 @@ static void spawn_looks_for_a_c_behavior_before_a_lua_behavior(void **state)
 {
     struct hosted *f = *state;
     dz_reader value;
-    assert_int_equal(spawn(f, spawn_of(f, "ear", NULL, NULL), &value), 0);
+    assert_int_equal(spawn(f, spawn_of(f, "recorder", NULL, NULL), &value), 0);
     assert_int_equal(dz_reader_type(&value), DZ_TYPE_PROCESS);
     assert_int_equal(spawn(f, spawn_of(f, "nobody knows it", NULL, NULL), &value), ERR_NOBEHAVIOR);
     assert_int_equal(dz_host_process_count(f->host), 1);
@@ -74,8 +74,8 @@ static void older_placement_of_a_path_is_refused(void **state)
     static const char newer[] = "\0\0\0\0\0\0\0\1\0\0\0\0\0\0\0\2";
     struct hosted *f = *state;
     dz_reader value;
-    assert_int_equal(spawn(f, spawn_of(f, "ear", "root/c", newer), &value), 0);
-    assert_int_equal(spawn(f, spawn_of(f, "ear", "root/c", older), &value), ERR_SUPERSEDED);
+    assert_int_equal(spawn(f, spawn_of(f, "recorder", "root/c", newer), &value), 0);
+    assert_int_equal(spawn(f, spawn_of(f, "recorder", "root/c", older), &value), ERR_SUPERSEDED);
     assert_int_equal(dz_host_process_count(f->host), 1);
 }
 
@@ -91,11 +91,11 @@ static void mailbox_overflow_is_reported_at_most_once_per_second(void **state)
     const char *types[] = {"mailbox_overflow"};
     const struct ports *p = &f->host->core.rt.ports;
     dz_subscription *s;
-    dz_process ear = hosted_ear(f);
+    dz_process recorder = hosted_recorder(f);
     assert_int_equal(dz_host_subscribe(f->host, types, 1, false, on_event, &seen, &s), 0);
     p->overflow(p->ctx, &f->thread, f->host->core.rt.events); /* never of the hub itself */
     for (int i = 0; i < 5; i++)
-        p->overflow(p->ctx, &f->thread, pid_from_process(ear));
+        p->overflow(p->ctx, &f->thread, pid_from_process(recorder));
     hosted_skip(f, 1001);
     p->overflow(p->ctx, &f->thread, PID_NONE); /* gone meanwhile */
     seen_await(&seen, 2);
@@ -120,7 +120,7 @@ static void standalone_node_is_the_only_candidate(void **state)
     struct place_ports place = place_ports(f);
     struct candidate out[4];
     memset(out, 0, sizeof out);
-    hosted_ear(f);
+    hosted_recorder(f);
     assert_int_equal(place.candidates(place.ctx, out, 4), 1);
     assert_string_equal(out[0].id, "local@127.0.0.1:0");
     assert_true(out[0].local && out[0].connected && !out[0].draining);
@@ -157,7 +157,7 @@ static void behavior_file_has_a_hash_and_c_behavior_has_none(void **state)
     assert_true(place.behavior_hash(place.ctx, "quiet", 5, hash));
     assert_true(place.behavior_hash(place.ctx, "quiet", 5, again));
     assert_memory_equal(hash, again, sizeof hash);
-    assert_false(place.behavior_hash(place.ctx, "ear", 3, hash));
+    assert_false(place.behavior_hash(place.ctx, "recorder", 8, hash));
     assert_false(place.behavior_hash(place.ctx, "missing", 7, hash));
 }
 
@@ -166,8 +166,8 @@ static void placements_are_tracked_even_without_a_cluster(void **state)
     static const char epoch[] = "\0\0\0\0\0\0\0\5";
     struct hosted *f = *state;
     struct place_ports place = place_ports(f);
-    dz_process ear = hosted_ear(f);
-    assert_int_equal(place.placed(place.ctx, "root", 4, epoch, 8, pid_from_process(ear)), 0);
+    dz_process recorder = hosted_recorder(f);
+    assert_int_equal(place.placed(place.ctx, "root", 4, epoch, 8, pid_from_process(recorder)), 0);
     assert_false(place.place_waits(place.ctx, "root", 4, epoch, 8));
     assert_true(place.root_epoch(place.ctx, "root", 4) > 5);
 }

@@ -21,11 +21,11 @@ static uint32_t ask_threads(struct hosted *f, const char *by, const char *what)
 static void the_fullest_mailbox_comes_first_and_is_described(void **state)
 {
     struct hosted *f = *state;
-    dz_process ear;
+    dz_process recorder;
     for (int i = 0; i < 5; i++)
-        assert_int_equal(hosted_spawn(f, "ear", "{}", NULL, &ear), 0);
-    assert_int_equal(hosted_spawn(f, "ear", "{}", "last", &ear), 0);
-    assert_int_equal(dz_host_send(f->host, ear, hosted_value(f, "1")), 0);
+        assert_int_equal(hosted_spawn(f, "recorder", "{}", NULL, &recorder), 0);
+    assert_int_equal(hosted_spawn(f, "recorder", "{}", "last", &recorder), 0);
+    assert_int_equal(dz_host_send(f->host, recorder, hosted_value(f, "1")), 0);
     seen_await(&f->heard, 1);
     assert_int_equal(ask_threads(f, "handled", "name = \"last\""), 1);
     assert_int_equal(ask_threads(f, "mailbox", "mailbox = 0") > 0, 1);
@@ -34,21 +34,21 @@ static void the_fullest_mailbox_comes_first_and_is_described(void **state)
 static void each_behavior_is_reported_with_totals_for_its_processes(void **state)
 {
     struct hosted *f = *state;
-    dz_reader value, ear, number;
+    dz_reader value, recorder, number;
     dz_process pid;
     int64_t found = 0;
     char question[64];
     for (int i = 0; i < 3; i++)
-        assert_int_equal(hosted_spawn(f, "ear", "{}", NULL, &pid), 0);
+        assert_int_equal(hosted_spawn(f, "recorder", "{}", NULL, &pid), 0);
     uint32_t threads = atomic_load(&f->host->core.sched.count);
     for (uint32_t i = 1; i < threads; i++) {
         int64_t count = 0, bytes = 0;
         snprintf(question, sizeof question, "{ thread = %u, by = \"behavior\", limit = 1 }", i);
         assert_int_equal(hosted_request(f, f->host->core.rt.system, REQ_PROCESSES, question, &value), 0);
-        if (!dz_reader_find(&value, "ear", &ear))
+        if (!dz_reader_find(&value, "recorder", &recorder))
             continue;
-        assert_true(dz_reader_find(&ear, "processes", &number) && dz_reader_int(&number, &count));
-        assert_true(dz_reader_find(&ear, "bytes", &number) && dz_reader_int(&number, &bytes) &&
+        assert_true(dz_reader_find(&recorder, "processes", &number) && dz_reader_int(&number, &count));
+        assert_true(dz_reader_find(&recorder, "bytes", &number) && dz_reader_int(&number, &bytes) &&
                     bytes > count);
         found += count;
     }

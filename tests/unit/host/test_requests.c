@@ -181,7 +181,7 @@ static void caller_keeps_ownership_of_an_unsent_message(void **state)
                                  (const uint8_t *)"\xa3"
                                                   "abc",
                                  4);
-    m->to = pid_from_process(hosted_deaf_ear(f));
+    m->to = pid_from_process(hosted_full_recorder(f));
     assert_int_equal(requests_send(d, &f->thread, &m, TIME_FOREVER, on_answer, &mark), ERR_OVERLOADED);
     assert_non_null(m);
     msg_free(m);
@@ -202,15 +202,15 @@ static void watch_fires_once_and_is_then_released(void **state)
 {
     struct hosted *f = *state;
     struct requests *d = requests_of(f);
-    dz_process ear = hosted_ear(f);
+    dz_process recorder = hosted_recorder(f);
     uint64_t number;
-    assert_int_equal(requests_monitor(d, &f->thread, pid_from_process(ear), on_down, on_drop, &mark, &number),
-                     0);
-    assert_int_equal(hosted_end(f, ear, "\"enough\""), 0);
+    assert_int_equal(
+        requests_monitor(d, &f->thread, pid_from_process(recorder), on_down, on_drop, &mark, &number), 0);
+    assert_int_equal(hosted_end(f, recorder, "\"enough\""), 0);
     heard("\"enough\";dropped;");
     assert_false(requests_demonitor(d, &f->thread, number));
-    assert_int_equal(requests_monitor(d, &f->thread, pid_from_process(ear), on_down, on_drop, &mark, NULL),
-                     0);
+    assert_int_equal(
+        requests_monitor(d, &f->thread, pid_from_process(recorder), on_down, on_drop, &mark, NULL), 0);
     heard("\"enough\";dropped;\"noproc\";dropped;");
 }
 
@@ -218,14 +218,14 @@ static void cancelled_watch_is_released_without_firing(void **state)
 {
     struct hosted *f = *state;
     struct requests *d = requests_of(f);
-    dz_process ear = hosted_ear(f);
+    dz_process recorder = hosted_recorder(f);
     uint64_t number;
-    assert_int_equal(requests_monitor(d, &f->thread, pid_from_process(ear), on_down, on_drop, &mark, &number),
-                     0);
+    assert_int_equal(
+        requests_monitor(d, &f->thread, pid_from_process(recorder), on_down, on_drop, &mark, &number), 0);
     assert_true(requests_demonitor(d, &f->thread, number));
     assert_false(requests_demonitor(d, &f->thread, number));
     heard("dropped;");
-    assert_int_equal(hosted_end(f, ear, "\"enough\""), 0);
+    assert_int_equal(hosted_end(f, recorder, "\"enough\""), 0);
     assert_int_equal(mark.dropped, 1);
 }
 

@@ -69,9 +69,9 @@ static void arguments_reach_the_script(void **state)
     struct hosted *f = *state;
     const char *path = files_write(&f->files, "args.lua",
                                    "local d = require 'dozor'\n"
-                                   "d.send('ear', { arg[1], arg[2], arg[3], select('#', ...) })");
+                                   "d.send('recorder', { arg[1], arg[2], arg[3], select('#', ...) })");
     assert_int_equal(dz_host_start(f->host), 0);
-    hosted_ear(f);
+    hosted_recorder(f);
     assert_int_equal(dz_host_run_script(f->host, path, 3, argv), 0);
     seen_await(&f->heard, 1);
     assert_string_equal(f->heard.all, "{\"one\", \"\", \"3 words\", 3};");
@@ -104,7 +104,7 @@ static void script_that_never_ran_is_freed(void **state)
     hosted_run_script(f, "error('never')");
 }
 
-/* The script has returned when `ear` hears; the host goes on until the process it left has ended. */
+/* The script has returned when `recorder` hears; the host goes on until the process it left has ended. */
 static void remaining_process_keeps_the_host_running(void **state)
 {
     struct hosted *f = *state;

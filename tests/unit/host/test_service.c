@@ -62,8 +62,8 @@ static void global_names_can_be_registered_listed_and_unregistered(void **state)
     struct hosted *f = *state;
     dz_process one, two;
     dz_reader value, found;
-    assert_int_equal(hosted_spawn(f, "ear", "{}", NULL, &one), 0);
-    assert_int_equal(hosted_spawn(f, "ear", "{}", NULL, &two), 0);
+    assert_int_equal(hosted_spawn(f, "recorder", "{}", NULL, &one), 0);
+    assert_int_equal(hosted_spawn(f, "recorder", "{}", NULL, &two), 0);
     assert_int_equal(register_global(f, "n", one, NULL), 0);
     assert_int_equal(register_global(f, "n", two, &value), ERR_NAMETAKEN);
     assert_true(dz_reader_find(&value, "owner", &found));
@@ -80,7 +80,7 @@ static void invalid_name_is_rejected(void **state)
     struct hosted *f = *state;
     char name[NAME_BYTES_MAX + 2];
     dz_process p, none = DZ_NO_PROCESS_INIT;
-    assert_int_equal(hosted_spawn(f, "ear", "{}", NULL, &p), 0);
+    assert_int_equal(hosted_spawn(f, "recorder", "{}", NULL, &p), 0);
     memset(name, 'n', sizeof name);
     name[sizeof name - 1] = 0;
     assert_int_equal(register_global(f, "", p, NULL), ERR_ARGUMENT);
@@ -112,7 +112,7 @@ static void statistics_cover_workers_and_links(void **state)
     struct hosted *f = *state;
     dz_reader value, workers;
     uint32_t count = 0;
-    hosted_ear(f);
+    hosted_recorder(f);
     hosted_skip(f, 3000);
     assert_int_equal(request(f, REQ_STATS_HOST, "nil", &value), 0);
     assert_string_equal(hosted_text(f, &value, "node_id"), "\"local@127.0.0.1:0\"");

@@ -20,7 +20,7 @@ static void testify(const char *what, const char *name)
 {
     char text[64];
     snprintf(text, sizeof text, "%s %s", what, name);
-    seen_note(&hosted_of_ear->heard, text);
+    seen_note(&hosted_of_recorder->heard, text);
 }
 
 static int witness_info(dz_context *context, void *state, dz_reader *message)

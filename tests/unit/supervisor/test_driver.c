@@ -129,7 +129,7 @@ static void supervisors_are_listed(void **state)
     assert_int_equal(driver_list(&w.driver, true, pids, 4), 1);
     assert_true(pid_eq(pids[0], w.sup));
     assert_int_equal(driver_list(&w.driver, false, NULL, 0), 2);
-    assert_false(tree_is_supervisor(&w, w.desk));
+    assert_false(tree_is_supervisor(&w, w.client));
     tree_fini(&w);
 }
 

@@ -49,7 +49,7 @@ static void starting_and_stopping_many_children_is_linear(void **state)
     w.quiet = true;
     double few = start_and_stop(&w, MANY / 10);
     double many = start_and_stop(&w, MANY);
-    w.kid_count = 0;
+    w.child_count = 0;
     many = (many + start_and_stop(&w, MANY)) / 2;
     assert_true(many < 40 * (few + 1));
     tree_fini(&w);
@@ -164,10 +164,12 @@ static void ask_at_random(struct tree *w, uint64_t *seed)
 
 static void hurt_at_random(struct tree *w, uint64_t *seed)
 {
-    struct tree_kid *kid =
-        w->kid_count ? &w->kids[w->kid_count - 1 - pick(seed, w->kid_count < 12 ? w->kid_count : 12)] : NULL;
-    if (kid && kid->actor)
-        actor_send(&w->runtime.threads[0], MSG_CAST, w->desk, kid->pid, 0, 1 + pick(seed, 2));
+    struct tree_child *child =
+        w->child_count
+            ? &w->children[w->child_count - 1 - pick(seed, w->child_count < 12 ? w->child_count : 12)]
+            : NULL;
+    if (child && child->actor)
+        actor_send(&w->runtime.threads[0], MSG_CAST, w->client, child->pid, 0, 1 + pick(seed, 2));
     if (w->remote_count == 0)
         return;
     struct tree_remote *f = &w->remote[pick(seed, w->remote_count)];
@@ -216,7 +218,7 @@ static void end_at_random(struct tree *w, uint64_t *seed)
     const struct blob *reason = w->runtime.rt.reasons[REASON_NORMAL];
     uint32_t how = pick(seed, 5);
     if (how < 3)
-        proc_send_signal(&w->runtime.threads[0], kinds[how], w->desk, w->sup, 0,
+        proc_send_signal(&w->runtime.threads[0], kinds[how], w->client, w->sup, 0,
                          w->runtime.rt.reasons[REASON_SHUTDOWN]);
     else
         tree_ask_raw(w, MSG_STOP, 0, reason->data, reason->len);
@@ -249,9 +251,9 @@ static void live_and_die(uint64_t seed)
     for (int i = 0; i < 40; i++)
         stepped_pass_ms(&w.runtime, 50);
     assert_int_equal(driver_list(&w.driver, false, NULL, 0), 0);
-    for (uint32_t i = 0; i < w.kid_count; i++)
-        if (w.kids[i].actor && strcmp(w.kids[i].behavior, "stubborn") == 0)
-            proc_send_signal(&w.runtime.threads[0], MSG_KILL, w.desk, w.kids[i].pid, 0, NULL);
+    for (uint32_t i = 0; i < w.child_count; i++)
+        if (w.children[i].actor && strcmp(w.children[i].behavior, "stubborn") == 0)
+            proc_send_signal(&w.runtime.threads[0], MSG_KILL, w.client, w.children[i].pid, 0, NULL);
     stepped_turn(
         &w.runtime); /* told to end by a killed supervisor, they do not: nobody is left to kill them */
     assert_int_equal(w.live, 0);

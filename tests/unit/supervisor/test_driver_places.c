@@ -351,7 +351,7 @@ static void global_name_is_registered_before_children_start(void **state)
     tree_expect(&w, "register top;");
     tree_ask(&w, REQ_STATS, "nil");
     tree_expect(&w, "#2 !supervisor_not_found  ;");
-    proc_send_reply(&w.runtime.threads[0], w.desk, w.name_asker, w.name_ref, NULL, 0);
+    proc_send_reply(&w.runtime.threads[0], w.client, w.name_asker, w.name_ref, NULL, 0);
     stepped_turn(&w.runtime);
     tree_expect(&w, "init a;+child_started a;+supervisor_started;#1 <pid>;");
     tree_fini(&w);

@@ -26,8 +26,8 @@ struct scenario {
 
 static struct pid pid_of(struct tree *w, const char *id)
 {
-    struct tree_kid *kid = tree_find(w, id);
-    return kid ? kid->pid : PID_NONE;
+    struct tree_child *child = tree_find(w, id);
+    return child ? child->pid : PID_NONE;
 }
 
 static bool lives(struct tree *w, const char *id)
@@ -38,8 +38,8 @@ static bool lives(struct tree *w, const char *id)
 static uint32_t copies(struct tree *w, const char *id)
 {
     uint32_t n = 0;
-    for (uint32_t i = 0; i < w->kid_count; i++)
-        n += w->kids[i].actor && strcmp(w->kids[i].id, id) == 0;
+    for (uint32_t i = 0; i < w->child_count; i++)
+        n += w->children[i].actor && strcmp(w->children[i].id, id) == 0;
     return n;
 }
 
@@ -134,7 +134,7 @@ static struct pid first;
 static void crash_b(struct tree *w)
 {
     first = pid_of(w, "a");
-    assert_int_equal(actor_send(&w->runtime.threads[0], MSG_CAST, w->desk, pid_of(w, "b"), 0, 1), 0);
+    assert_int_equal(actor_send(&w->runtime.threads[0], MSG_CAST, w->client, pid_of(w, "b"), 0, 1), 0);
 }
 
 static void back_with_first_untouched(struct tree *w, bool refused)

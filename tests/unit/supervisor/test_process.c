@@ -110,8 +110,8 @@ static void supervisor_rejects_ordinary_calls(void **state)
     tree_init(&w);
     tree_up(&w, "{ children = {} }");
     w.asked++;
-    assert_int_equal(actor_send(&w.runtime.threads[0], MSG_CALL, w.desk, w.sup, w.asked, 1), 0);
-    assert_int_equal(actor_send(&w.runtime.threads[0], MSG_SEND, w.desk, w.sup, 0, 1), 0);
+    assert_int_equal(actor_send(&w.runtime.threads[0], MSG_CALL, w.client, w.sup, w.asked, 1), 0);
+    assert_int_equal(actor_send(&w.runtime.threads[0], MSG_SEND, w.client, w.sup, 0, 1), 0);
     stepped_turn(&w.runtime);
     tree_expect(&w, "#2 !unhandled_call  ;");
     tree_fini(&w);

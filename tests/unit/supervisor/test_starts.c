@@ -191,8 +191,8 @@ static void unsolicited_reply_is_ignored(void **state)
     struct tree w;
     tree_init(&w);
     tree_up(&w, "{ children = { { id = \"a\", behavior = \"ok\" } } }");
-    proc_send_pid_reply(&w.runtime.threads[1], w.desk, w.sup, 99999, tree_find(&w, "a")->pid);
-    proc_send_error(&w.runtime.threads[1], w.desk, w.sup, 99998, ERR_TIMEOUT, NULL);
+    proc_send_pid_reply(&w.runtime.threads[1], w.client, w.sup, 99999, tree_find(&w, "a")->pid);
+    proc_send_error(&w.runtime.threads[1], w.client, w.sup, 99998, ERR_TIMEOUT, NULL);
     stepped_turn(&w.runtime);
     tree_ask(&w, REQ_COUNT_CHILDREN, "nil");
     tree_expect(&w, "#2 {specs=1,active=1,supervisors=0,workers=1};");
@@ -355,7 +355,7 @@ static void already_supervised_process_cannot_become_a_child(void **state)
 /* x and y end with their worker, and their start functions run at once. */
 static void lose_both(struct tree *w)
 {
-    struct pid pids[] = {w->kids[0].pid, w->kids[1].pid};
+    struct pid pids[] = {w->children[0].pid, w->children[1].pid};
     struct buf buf;
     struct build b;
     buf_init(&buf);
@@ -391,7 +391,7 @@ static void two_start_functions_may_return_the_same_dead_process(void **state)
     w.runtime.len = 0;
     w.runtime.journal[0] = 0;
     for (uint32_t i = 0; i < 2; i++) /* the worker's */
-        proc_send_signal(&w.runtime.threads[0], MSG_KILL, PID_NONE, w.kids[i].pid, 0, NULL);
+        proc_send_signal(&w.runtime.threads[0], MSG_KILL, PID_NONE, w.children[i].pid, 0, NULL);
     w.quiet = true;
     tree_fini(&w);
 }

@@ -149,7 +149,7 @@ static void infinite_shutdown_timeout_never_kills(void **state)
     stepped_pass_ms(&w.runtime, 10000000);
     tree_expect(&w, "end a shutdown;");
     struct pid a = tree_find(&w, "a")->pid;
-    proc_send_signal(&w.runtime.threads[0], MSG_KILL, w.desk, a, 0, NULL);
+    proc_send_signal(&w.runtime.threads[0], MSG_KILL, w.client, a, 0, NULL);
     stepped_turn(&w.runtime);
     tree_expect(&w, "gone a;+child_stopped a killed;#2 nil;");
     tree_fini(&w);

@@ -20,7 +20,7 @@
 #include "proc/request.h"
 #include "supervisor/driver.h"
 
-#define TREE_KIDS   32768
+#define TREE_CHILDREN 32768
 #define TREE_REMOTE 64
 #define TREE_IDS    32
 
@@ -35,7 +35,7 @@ enum tree_function {
     TREE_RETURNS
 };
 
-struct tree_kid {
+struct tree_child {
     struct actor *actor; /* NULL: the child has exited */
     struct pid pid;
     struct pid parent;
@@ -56,10 +56,10 @@ struct tree_remote {
 struct tree {
     struct stepped_runtime runtime; /* must be the first member, because it is the ports' ctx */
     struct driver driver;
-    struct pid desk; /* the process that sends requests, receives events and acts as the system service */
+    struct pid client; /* the process that sends requests, receives events and acts as the system service */
     struct pid sup;  /* the most recently started supervisor */
-    struct tree_kid *kids; /* every child created so far */
-    uint32_t kid_count;
+    struct tree_child *children; /* every child created so far */
+    uint32_t child_count;
     uint32_t live;
     uint32_t bad_inits; /* number of times that the init of `flaky` fails before it succeeds */
     bool quiet;
@@ -165,17 +165,17 @@ static inline const char *tree_field(const uint8_t *data, size_t len, const char
 
 /* --- children --- */
 
-static inline struct tree_kid *tree_kid_of(struct actor *a)
+static inline struct tree_child *tree_child_of(struct actor *a)
 {
-    return &tree_of(a->data)->kids[a->n];
+    return &tree_of(a->data)->children[a->n];
 }
 
 /* Returns the live process of a child, or NULL. */
-static inline struct tree_kid *tree_find(struct tree *w, const char *id)
+static inline struct tree_child *tree_find(struct tree *w, const char *id)
 {
-    for (uint32_t i = w->kid_count; i-- > 0;)
-        if (w->kids[i].actor && strcmp(w->kids[i].id, id) == 0)
-            return &w->kids[i];
+    for (uint32_t i = w->child_count; i-- > 0;)
+        if (w->children[i].actor && strcmp(w->children[i].id, id) == 0)
+            return &w->children[i];
     return NULL;
 }
 
@@ -205,11 +205,11 @@ static inline void tree_begin_exit(struct thread *t, struct actor *a, struct blo
     blob_unref(reason);
 }
 
-static inline void tree_kid_init(struct thread *t, struct actor *a)
+static inline void tree_child_init(struct thread *t, struct actor *a)
 {
     struct tree *w = a->data;
-    const char *what = tree_kid_of(a)->behavior;
-    tree_note(w, "init %s", tree_kid_of(a)->id);
+    const char *what = tree_child_of(a)->behavior;
+    tree_note(w, "init %s", tree_child_of(a)->id);
     if (strcmp(what, "bad") == 0 || (strcmp(what, "flaky") == 0 && w->bad_inits > 0)) {
         w->bad_inits -= w->bad_inits > 0;
         tree_begin_exit(t, a, tree_raised("boom"));
@@ -221,7 +221,7 @@ static inline void tree_kid_init(struct thread *t, struct actor *a)
 }
 
 /* A cast of 1 makes the child crash, and a cast of 2 makes it exit normally. */
-static inline void tree_kid_message(struct thread *t, struct actor *a, struct msg *m)
+static inline void tree_child_message(struct thread *t, struct actor *a, struct msg *m)
 {
     if (m->kind == MSG_STOP) {
         struct blob *reason = m->blob ? blob_ref(m->blob) : blob_new(m->data, m->len);
@@ -236,63 +236,63 @@ static inline void tree_kid_message(struct thread *t, struct actor *a, struct ms
     msg_free(m);
 }
 
-static inline void tree_kid_resume(struct thread *t, struct actor *a)
+static inline void tree_child_resume(struct thread *t, struct actor *a)
 {
     process_unwait(t, &a->proc);
 }
 
-static inline void tree_kid_terminate(struct thread *t, struct actor *a)
+static inline void tree_child_terminate(struct thread *t, struct actor *a)
 {
     char text[128];
     struct tree *w = a->data;
-    const char *what = tree_kid_of(a)->behavior;
+    const char *what = tree_child_of(a)->behavior;
     if (!w->quiet)
         term_reason_text(a->proc.exit->data, a->proc.exit->len, text, sizeof text);
-    tree_note(w, "end %s %s", tree_kid_of(a)->id, text);
+    tree_note(w, "end %s %s", tree_child_of(a)->id, text);
     if (strcmp(what, "lazy") == 0)
         actor_sleep(t, a, 50 * STEPPED_MS);
     else if (strcmp(what, "stubborn") == 0)
         actor_sleep(t, a, TIME_FOREVER);
 }
 
-static inline void tree_kid_gone(struct thread *t, struct actor *a)
+static inline void tree_child_gone(struct thread *t, struct actor *a)
 {
     struct tree *w = a->data;
     (void)t;
-    tree_note(w, "gone %s", tree_kid_of(a)->id);
-    tree_kid_of(a)->actor = NULL;
+    tree_note(w, "gone %s", tree_child_of(a)->id);
+    tree_child_of(a)->actor = NULL;
     w->live--;
 }
 
-static const struct actor_role tree_kid_role = {.init = tree_kid_init,
-                                                .message = tree_kid_message,
-                                                .resume = tree_kid_resume,
-                                                .terminate = tree_kid_terminate,
-                                                .gone = tree_kid_gone};
+static const struct actor_role tree_child_role = {.init = tree_child_init,
+                                                  .message = tree_child_message,
+                                                  .resume = tree_child_resume,
+                                                  .terminate = tree_child_terminate,
+                                                  .gone = tree_child_gone};
 
-static inline struct actor *tree_new_kid(struct tree *w, const char *id, size_t id_len, const char *what,
-                                         size_t len)
+static inline struct actor *tree_new_child(struct tree *w, const char *id, size_t id_len, const char *what,
+                                           size_t len)
 {
-    assert_true(w->kid_count < TREE_KIDS && id_len < TREE_IDS && len < TREE_IDS);
-    struct tree_kid *kid = &w->kids[w->kid_count];
-    kid->actor = actor_alloc(&tree_kid_role, 'k', w);
-    kid->actor->n = w->kid_count++;
-    memcpy(kid->id, id, id_len);
-    memcpy(kid->behavior, what, len);
+    assert_true(w->child_count < TREE_CHILDREN && id_len < TREE_IDS && len < TREE_IDS);
+    struct tree_child *child = &w->children[w->child_count];
+    child->actor = actor_alloc(&tree_child_role, 'k', w);
+    child->actor->n = w->child_count++;
+    memcpy(child->id, id, id_len);
+    memcpy(child->behavior, what, len);
     w->live++;
-    return kid->actor;
+    return child->actor;
 }
 
 /* --- functions: selectors and `start` --- */
 
-static inline struct pid tree_make_kid(struct tree *w, struct thread *t, const char *what)
+static inline struct pid tree_make_child(struct tree *w, struct thread *t, const char *what)
 {
-    struct actor *kid = tree_new_kid(w, "made", 4, what, strlen(what));
+    struct actor *child = tree_new_child(w, "made", 4, what, strlen(what));
     struct slot *slot;
     struct pid pid;
     assert_int_equal(table_reserve(&w->runtime.rt.table, t->index, false, 0, &slot, &pid), 0);
-    process_init(t, &kid->proc, &actor_kind, slot, pid, NULL);
-    tree_kid_of(kid)->pid = pid;
+    process_init(t, &child->proc, &actor_kind, slot, pid, NULL);
+    tree_child_of(child)->pid = pid;
     return pid;
 }
 
@@ -349,13 +349,13 @@ static inline void tree_function_init(struct thread *t, struct actor *a)
         return;
     }
     if (w->function == TREE_MAKES_A_CHILD || w->function == TREE_RETURNS) {
-        tree_return(w, t, a, w->function == TREE_RETURNS ? w->given : tree_make_kid(w, t, "ok"));
+        tree_return(w, t, a, w->function == TREE_RETURNS ? w->given : tree_make_child(w, t, "ok"));
         return;
     }
     if (w->function == TREE_MAKES_ONE_AND_RAISES) {
-        struct pid kid = tree_make_kid(w, t, "lazy");
-        process_started(t, &w->kids[w->kid_count - 1].actor->proc);
-        dependent_add(t, &a->proc, kid, 5000);
+        struct pid child = tree_make_child(w, t, "lazy");
+        process_started(t, &w->children[w->child_count - 1].actor->proc);
+        dependent_add(t, &a->proc, child, 5000);
     }
     if (w->function == TREE_RAISES || w->function == TREE_MAKES_ONE_AND_RAISES) {
         tree_begin_exit(t, a, tree_raised("no idea"));
@@ -373,7 +373,7 @@ static inline void tree_function_init(struct thread *t, struct actor *a)
     buf_fini(&buf);
 }
 
-static const struct actor_role tree_function_role = {.init = tree_function_init, .resume = tree_kid_resume};
+static const struct actor_role tree_function_role = {.init = tree_function_init, .resume = tree_child_resume};
 
 static inline void tree_call_function(struct tree *w, struct thread *t, struct slot *slot, struct msg *m,
                                       const struct spawn *s)
@@ -412,9 +412,9 @@ static inline void tree_spawn(void *ctx, struct thread *t, struct slot *slot, st
         process_refuse_with(t, slot, m, ERR_NOBEHAVIOR, NULL);
         return;
     }
-    struct actor *a = tree_new_kid(w, s.child_id.s, s.child_id.len, s.name.s, s.name.len);
-    tree_kid_of(a)->pid = pid;
-    tree_kid_of(a)->parent = s.parent;
+    struct actor *a = tree_new_child(w, s.child_id.s, s.child_id.len, s.name.s, s.name.len);
+    tree_child_of(a)->pid = pid;
+    tree_child_of(a)->parent = s.parent;
     process_init(t, &a->proc, &actor_kind, slot, pid, m);
     int err = spawn_apply(t, &a->proc, &s, from, &owner);
     if (err == ERR_NOMEM) /* a test's fault injection fails only one allocation */
@@ -587,7 +587,7 @@ static inline bool tree_place_waits(void *ctx, const char *path, size_t path_len
     return false;
 }
 
-/* --- the `desk` process, which receives replies and events --- */
+/* --- the `client` process, which receives replies and events --- */
 
 static inline void tree_take_reply(struct tree *w, const struct msg *m)
 {
@@ -633,12 +633,12 @@ static inline void tree_take_name(struct tree *w, struct thread *t, const struct
     w->name_asker = m->from;
     w->name_ref = m->ref;
     if (w->name_taken)
-        proc_send_error(t, w->desk, m->from, m->ref, ERR_NAMETAKEN, NULL);
+        proc_send_error(t, w->client, m->from, m->ref, ERR_NAMETAKEN, NULL);
     else if (!w->name_held)
-        proc_send_reply(t, w->desk, m->from, m->ref, NULL, 0);
+        proc_send_reply(t, w->client, m->from, m->ref, NULL, 0);
 }
 
-static inline void tree_desk_handle(struct thread *t, struct system_process *n, struct msg *m)
+static inline void tree_client_handle(struct thread *t, struct system_process *n, struct msg *m)
 {
     struct tree *w = n->data;
     char text[256];
@@ -653,14 +653,14 @@ static inline void tree_desk_handle(struct thread *t, struct system_process *n, 
     msg_free(m);
 }
 
-static inline void tree_desk_end(struct thread *t, struct system_process *n)
+static inline void tree_client_end(struct thread *t, struct system_process *n)
 {
     (void)t;
     (void)n;
 }
 
-static const struct system_process_ops tree_desk_ops = {
-    .name = "desk", .handle = tree_desk_handle, .end = tree_desk_end};
+static const struct system_process_ops tree_client_ops = {
+    .name = "client", .handle = tree_client_handle, .end = tree_client_end};
 
 /* --- requests --- */
 
@@ -671,7 +671,7 @@ static inline uint64_t tree_ask_raw(struct tree *w, enum msg_kind kind, enum req
     struct msg *m = msg_new_copy(kind, data, len);
     assert_non_null(m);
     m->code = (uint16_t)code;
-    m->from = w->desk;
+    m->from = w->client;
     m->to = w->sup;
     m->ref = ++w->asked;
     proc_send_must(&w->runtime.threads[0], m);
@@ -703,9 +703,9 @@ static inline uint64_t tree_stop(struct tree *w)
 
 static inline void tree_cast(struct tree *w, const char *id, int64_t n)
 {
-    struct tree_kid *kid = tree_find(w, id);
-    assert_non_null(kid);
-    assert_int_equal(actor_send(&w->runtime.threads[0], MSG_CAST, w->desk, kid->pid, 0, n), 0);
+    struct tree_child *child = tree_find(w, id);
+    assert_non_null(child);
+    assert_int_equal(actor_send(&w->runtime.threads[0], MSG_CAST, w->client, child->pid, 0, n), 0);
     stepped_turn(&w->runtime);
 }
 
@@ -716,7 +716,7 @@ static inline void tree_crash(struct tree *w, const char *id)
 
 static inline void tree_signal(struct tree *w, enum msg_kind kind, enum reason reason)
 {
-    proc_send_signal(&w->runtime.threads[0], kind, w->desk, w->sup, 0, w->runtime.rt.reasons[reason]);
+    proc_send_signal(&w->runtime.threads[0], kind, w->client, w->sup, 0, w->runtime.rt.reasons[reason]);
     stepped_turn(&w->runtime);
 }
 
@@ -742,7 +742,7 @@ static inline uint64_t tree_post_start(struct tree *w, const char *text, uint32_
     struct msg *m = spawn_pack(&w->runtime.rt.nodes, &s);
     buf_fini(&spec);
     assert_non_null(m);
-    m->from = w->desk;
+    m->from = w->client;
     m->ref = ++w->asked;
     assert_int_equal(spawn_send(&w->runtime.threads[0], 1, &m, &w->sup), 0);
     return w->asked;
@@ -776,7 +776,7 @@ static inline void tree_init(struct tree *w)
 {
     memset(w, 0, sizeof *w);
     stepped_init(&w->runtime);
-    w->kids = zalloc_must(TREE_KIDS, sizeof *w->kids);
+    w->children = zalloc_must(TREE_CHILDREN, sizeof *w->children);
     w->answered_cap = 65536;
     w->answered = zalloc_must(w->answered_cap, 1);
     w->choice = REMOTE_NODE;
@@ -795,9 +795,10 @@ static inline void tree_init(struct tree *w)
                                 .behavior_hash = tree_behavior_hash};
     driver_init(&w->driver, &w->runtime.rt, &ports);
     assert_int_equal(
-        system_process_new(&w->runtime.threads[0], &tree_desk_ops, w, true, NULL, &w->desk, NULL, NULL), 0);
-    w->runtime.rt.events = w->runtime.rt.system = w->desk;
-    atomic_store(&w->runtime.rt.event_listeners, 1); /* the `desk` process is the subscriber */
+        system_process_new(&w->runtime.threads[0], &tree_client_ops, w, true, NULL, &w->client, NULL, NULL),
+        0);
+    w->runtime.rt.events = w->runtime.rt.system = w->client;
+    atomic_store(&w->runtime.rt.event_listeners, 1); /* the `client` process is the subscriber */
 }
 
 /* Kills the remaining processes, and checks that every request received exactly one reply. */
@@ -808,7 +809,7 @@ static inline void tree_fini(struct tree *w)
         tree_signal(w, MSG_KILL, REASON_KILLED);
     for (uint64_t i = 1; i <= w->asked && i < w->answered_cap; i++)
         assert_int_equal(w->answered[i], 1);
-    proc_send_signal(&w->runtime.threads[0], MSG_KILL, PID_NONE, w->desk, 0, NULL);
+    proc_send_signal(&w->runtime.threads[0], MSG_KILL, PID_NONE, w->client, 0, NULL);
     stepped_turn(&w->runtime);
     delay_drop_all(&w->runtime.threads[0]);
     stepped_fini(&w->runtime);
@@ -816,7 +817,7 @@ static inline void tree_fini(struct tree *w)
     driver_fini(&w->driver);
     buf_fini(&w->last);
     mem_free(w->answered);
-    mem_free(w->kids);
+    mem_free(w->children);
 }
 
 #endif

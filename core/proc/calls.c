@@ -15,7 +15,7 @@ static struct msg **list_of(const struct calls *c, uint64_t ref)
     return c->size ? &c->lasts[place(c, ref)] : (struct msg **)(uintptr_t)&c->last;
 }
 
-/* Takes out the message behind `prev`, which is itself when there is no other. */
+/* Unlinks the message after `prev`. In a list of one message, that is `prev` itself. */
 static struct msg *take_next(struct msg **last, struct msg *prev)
 {
     struct msg *m = msg_next(prev);

@@ -1,6 +1,5 @@
 /* crash_rate.h - limits the crash reports of one behaviour to a few per second. An extra log line gives the
  * number of suppressed reports.
- * Owns:    nothing.
  * Threads: one at a time.
  * Fails:   never. */
 #ifndef PROC_CRASH_RATE_H

@@ -6,7 +6,7 @@
 
 struct delayed {
     struct timer timer;
-    struct list all; /* thread.delayed */
+    struct list all; /* entry in thread.delayed */
     struct pid to;
     uint64_t ref;
     uint64_t delay_ms;

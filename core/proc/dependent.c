@@ -16,8 +16,8 @@ void dependent_add(struct thread *t, struct proc *p, struct pid dependent, uint6
 {
     bool here = nodes_is_self(&t->rt->nodes, dependent.node);
     if (here && !table_set_parent_of(&t->rt->table, dependent, table_key(p->pid)))
-        return; /* a supervisor has taken it on */
-    /* Supervisors are the only processes of the core that anybody can start. */
+        return; /* the process already has a parent */
+    /* The only system processes that user code can start are supervisors. */
     const struct slot *slot = rt_slot(t->rt, dependent);
     enum dependent kind = slot && slot_is_system(slot) ? DEPENDENT_SUPERVISOR : DEPENDENT_PROCESS;
     if (process_become_parent(t, p, dependent, kind, 1, shutdown_ms))
@@ -50,20 +50,19 @@ void dependent_on_message(struct thread *t, struct proc *p, const struct msg *m)
     struct pid dependent;
     read_init(&r, m->data, m->len);
     int err = read_pid_of(&r, &t->rt->nodes, &dependent);
-    ASSERT(!err); /* written by this host */
+    ASSERT(!err); /* dependent_give encoded the pid on this host */
     dependent_add(t, p, dependent, m->ref);
     if (dependent_is_awaited(p))
         kill_dependent(t, p, dependent);
 }
 
-/* --- the end of the parent --- */
+/* --- the exit of the parent --- */
 
-/* Supervisors among the dependents stop in order. `at_once`: nobody waits for that, and they end like the
- * others. */
+/* Signals the dependents to exit, newest first. Supervisors among them stop gracefully unless `at_once` is
+ * set. */
 static void end_dependents(struct thread *t, struct proc *p, bool at_once)
 {
     struct rt *rt = t->rt;
-    /* The newest one first. */
     for (struct list *it = p->links->all.prev; it != &p->links->all; it = it->prev) {
         const struct proc_link *l = list_entry(it, struct proc_link, all);
         if (l->dependent == DEPENDENT_SUPERVISOR && !at_once)
@@ -83,7 +82,7 @@ bool dependent_end_all(struct thread *t, struct proc *p)
     bool orphan = (p->flags & PROC_ORPHAN) || (near && !rt_slot(t->rt, p->parent));
     if (!dependent_is_awaited(p))
         end_dependents(t, p, orphan);
-    if (lost) { /* its thread takes no messages any more */
+    if (lost) { /* a lost worker cannot receive the DOWN messages */
         dependent_forget_all(p);
         return false;
     }
@@ -118,7 +117,7 @@ void dependent_kill_all(struct thread *t, struct proc *p)
     }
 }
 
-/* --- the end of a dependent --- */
+/* --- the exit of a dependent --- */
 
 bool dependent_down(struct thread *t, struct proc *p, const struct msg *m)
 {

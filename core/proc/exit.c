@@ -55,7 +55,8 @@ static void fail_with_reason(struct thread *t, struct proc *p, struct msg *reque
     buf_fini(&buf);
 }
 
-/* Returns a message with MSG_ADDRESSED that no process has begun to handle. Takes it. */
+/* Returns an unhandled MSG_ADDRESSED message to its sender (see message.h). Takes ownership of the
+ * message. */
 static void send_back(struct thread *t, struct msg *m)
 {
     struct rt *rt = t->rt;
@@ -78,10 +79,11 @@ static void send_back(struct thread *t, struct msg *m)
     proc_send_must(t, m);
 }
 
-/* Ends a message that the process has not handled. Questions and stops are answered. Takes it. */
+/* Disposes of a message that the exiting process has not answered. A request fails, a STOP is acknowledged,
+ * and a deferred reply is sent. Takes ownership of the message. */
 static void fail_call(struct thread *t, struct proc *p, struct msg *m)
 {
-    if (m->kind == MSG_REPLY && pid_eq(m->from, p->pid)) { /* from process_fail_start or relay_reply */
+    if (m->kind == MSG_REPLY && pid_eq(m->from, p->pid)) { /* deferred by process_fail_start or relay_reply */
         proc_send_must(t, m);
         return;
     }
@@ -118,7 +120,7 @@ void process_fail_undelivered(struct thread *t, struct proc *p, struct msg *m)
 {
     ASSERT(m->kind == MSG_CALL && (p->flags & PROC_EXITING));
     fail_with_reason(t, p, m, ERR_CALLFAILED);
-    m->kind = MSG_CAST; /* needs no answer any more */
+    m->kind = MSG_CAST; /* a cast needs no reply */
     m->flags &= (uint8_t)~MSG_ADDRESSED;
 }
 
@@ -161,7 +163,7 @@ void process_finish(struct thread *t, struct proc *p)
     ASSERT(p->flags & PROC_EXITING);
     ASSERT(p->exit);
     if (dependent_end_all(t, p))
-        return; /* the last of them calls this again */
+        return; /* called again when the last dependent has exited */
     p->exit_how = process_exit_how(rt, p);
     if (p->wait)
         process_unwait(t, p);
@@ -172,8 +174,8 @@ void process_finish(struct thread *t, struct proc *p)
     if ((p->flags & PROC_GLOBAL) && rt->ports.global_end)
         rt->ports.global_end(rt->ports.remote, t, p->pid);
     names_end(&rt->names, &rt->table, p->slot);
-    if (p->exit_how ==
-        EXIT_NODE_LOST) /* after this exit reason, a router expects no more returned messages */
+    /* A router expects no returned messages after it has seen this kind of exit, so they are sent first. */
+    if (p->exit_how == EXIT_NODE_LOST)
         empty_mailbox(t, p);
     links_break_all(t, p, p->exit, p->exit_how);
     for (struct msg *m = calls_take_all(&p->calls), *next; m; m = next) {
@@ -183,7 +185,7 @@ void process_finish(struct thread *t, struct proc *p)
     empty_mailbox(t, p);
     blob_unref(p->exit);
     p->exit = NULL;
-    char *path = p->path; /* `dispose` runs callbacks, which may log */
+    char *path = p->path; /* freed last, because `dispose` runs callbacks that may log the path */
     p->kind->dispose(t, p);
     mem_free(path);
 }
@@ -206,7 +208,7 @@ void process_refuse_with(struct thread *t, struct slot *slot, struct msg *spawn,
     msg_free(spawn);
 }
 
-/* Ends the process whose pid is in m. It was started for a parent that is gone. */
+/* The data of `m` is the pid of a process that was started for a parent that has since exited. */
 static void end_pid_in(struct thread *t, const struct msg *m, uint64_t shutdown_ms)
 {
     struct read r;
@@ -229,11 +231,11 @@ void process_bounce_with(struct thread *t, struct msg *m, int err)
     case MSG_SPAWN:
         proc_send_error(t, m->to, m->from, m->ref, err, NULL);
         break;
-    case MSG_STOP: /* it is gone, which is what was asked for */
+    case MSG_STOP: /* the process is gone, so the stop has succeeded */
     case MSG_GET_INFO:
         if (m->ref && (err == ERR_NOPROC || err == ERR_NOCONNECTION))
             proc_send_reply(t, m->to, m->from, m->ref, NULL, 0);
-        else if (m->ref) /* it may well live */
+        else if (m->ref) /* the process may still be alive */
             proc_send_error(t, m->to, m->from, m->ref, err, NULL);
         break;
     case MSG_MONITOR:
@@ -262,7 +264,7 @@ void process_bounce(struct thread *t, struct msg *m)
 
 /* --- without a supervisor --- */
 
-/* Longer times are as good as for ever. In nanoseconds they would overflow. */
+/* Longer timeouts are treated as infinite, because they would overflow in nanoseconds. */
 #define ORPHAN_MS_MAX UINT64_C(1000000000000)
 
 static void limit_orphan(struct thread *t, struct proc *p, uint64_t allowed_ms)

@@ -13,7 +13,7 @@ void process_begin_exit(struct thread *t, struct proc *p, struct blob *reason, u
  * one step. Then notifies linked and monitoring processes, pending callers, the senders of STOP messages and
  * the supervisor. Finally calls kind->dispose. */
 void process_finish(struct thread *t, struct proc *p);
-/* Returns how an exiting process has exited, as its supervisor is told. */
+/* Classifies the exit of a process for the report to its supervisor. */
 enum exit_how process_exit_how(const struct rt *rt, const struct proc *p);
 /* Fails an undelivered CALL because the process is exiting. The caller still owns the message, which no
  * longer needs a reply. */

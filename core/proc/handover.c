@@ -11,13 +11,13 @@ enum handover_state { HANDOVER_SERVING, HANDOVER_HOLDING, HANDOVER_READY, HANDOV
 
 struct handover {
     enum handover_state state;
-    struct mailbox aside;     /* in order of arrival, and older than the messages in the mailbox */
-    const struct msg *marker; /* in the mailbox, after the messages that came before the handover; or NULL */
-    struct pid requester;     /* waits for the reply; or PID_NONE */
+    struct mailbox aside;     /* in order of arrival; all are older than the messages in the mailbox */
+    const struct msg *marker; /* queued after the messages that arrived before the handover; or NULL */
+    struct pid requester;     /* the process that waits for the reply, or PID_NONE */
     uint64_t ref;
     uint64_t group;     /* the `parent` of the slots at the top of the moving group; 0 if there is no group */
     struct ref urgent;  /* the call of a group member that is handled next; the ref is 0 if there is none */
-    uint32_t gone_node; /* the last sender's node that was found to be gone */
+    uint32_t gone_node; /* the most recent sender's node that was found to be disconnected */
 };
 
 static void reply_true(struct thread *t, const struct proc *p, struct pid to, uint64_t ref)
@@ -46,7 +46,7 @@ static void restore(struct proc *p)
     mailbox_init(aside);
 }
 
-/* A cast to the address that cannot be returned, because its sender's node is gone. */
+/* True for a cast to the address that cannot be returned, because its sender's node is gone. */
 static bool is_orphan(const struct rt *rt, const struct msg *m)
 {
     return msg_is_addressed(m) && m->kind != MSG_CALL && !nodes_is_connected(&rt->nodes, m->from.node);
@@ -68,7 +68,8 @@ static bool must_handle(const struct rt *rt, const struct proc *p, const struct 
     const struct handover *h = p->handover;
     if (m->kind == MSG_STOP || is_orphan(rt, m) || is_call_of_member(rt, h, m))
         return true;
-    /* The member may have sent it before its call. A cast to the address does not name its sender. */
+    /* Messages that the group member sent before its call must be handled first. A cast to the address does
+     * not identify its sender, so any such cast may be one of them. */
     if (h->urgent.num && m->kind != MSG_CALL && (msg_is_addressed(m) || is_sent_by(m, h->urgent.owner)))
         return true;
     if (h->state == HANDOVER_READY)
@@ -113,7 +114,7 @@ void handover_sift(struct thread *t, struct proc *p)
         } else if (must_handle(t->rt, p, m)) {
             return;
         } else {
-            mailbox_push(&h->aside, mailbox_pop(&p->mail)); /* it keeps its room in the mailbox */
+            mailbox_push(&h->aside, mailbox_pop(&p->mail)); /* the message keeps its reserved room */
         }
     }
     h->urgent.num = 0;

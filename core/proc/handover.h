@@ -4,10 +4,10 @@
  * Threads: the thread of the process.
  * Fails:   REQ_HAND_OVER fails with out_of_memory or bad_argument.
  *
- * A process is ready when it is between two turns, has answered every call that it has taken, and has handled
- * the messages that were sent to its pid before the handover began. Messages that were sent to its address are
- * set aside, and return to their senders when the process exits. A ready process handles only what cannot wait
- * for its successor:
+ * A process is ready when it is between two turns, has replied to every call that it has taken, and has
+ * handled the messages that were sent to its pid before the handover began. Messages that were sent to its
+ * address are set aside, and return to their senders when the process exits. A ready process handles only the
+ * messages that cannot wait for its successor:
  *  - casts to its address whose sender's node is gone;
  *  - calls from the group that moves with it, which cannot get ready or stop without the replies;
  *  - when it is told to stop, the calls and casts that were sent to its pid.
@@ -21,8 +21,8 @@
  *              the earlier ones are answered.
  *   "cancel"   The process takes all messages again.
  *
- * A later request replaces an earlier one. A process that runs a function has no turns, so it is always ready.
- * A supervisor replies false. */
+ * A later request replaces an earlier one. A process that runs a function has no turns, so it is always
+ * ready. A supervisor replies false. */
 #ifndef PROC_HANDOVER_H
 #define PROC_HANDOVER_H
 
@@ -30,8 +30,8 @@
 
 /* Handles REQ_HAND_OVER. Takes ownership of the message. */
 void handover_request(struct thread *t, struct proc *p, struct msg *m);
-/* Call between two turns of a process that has ROLE_LEAVING, before looking at its mailbox. Leaves at the head
- * of the mailbox a message that the process must handle, or nothing. */
+/* Call between two turns of a process that has ROLE_LEAVING, before reading its mailbox. Afterwards the
+ * mailbox is empty, or begins with a message that the process must handle. */
 void handover_sift(struct thread *t, struct proc *p);
 /* Ends the handover of a process that has ROLE_LEAVING, and returns its messages to the mailbox. */
 void handover_end(struct thread *t, struct proc *p);

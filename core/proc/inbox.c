@@ -18,8 +18,7 @@ static void deliver_to_thread(struct thread *t, struct msg *m)
     }
 }
 
-/* The slot is reserved, and its SPAWN has not come yet. These messages cancel the start: the SPAWN will
- * find the slot free. */
+/* True if the message cancels a start when it reaches a reserved slot before the SPAWN does. */
 static bool ends_a_start(const struct msg *m)
 {
     return m->kind == MSG_KILL || m->kind == MSG_CALL_ENDED || m->kind == MSG_STOP ||
@@ -36,7 +35,7 @@ void inbox_arrive(struct thread *t, struct slot *slot, struct msg *m, int err)
         t->rt->ports.spawn(t->rt->ports.ctx, t, slot, m);
     } else {
         slot_give_back(slot, m);
-        /* Looked up again: the slot may have changed hands since the sender found it. */
+        /* The pid is looked up again, because the slot may have been reused since the sender found it. */
         if (ends_a_start(m) && table_find(&t->rt->table, m->to))
             names_end(&t->rt->names, &t->rt->table, slot);
         process_bounce(t, m);

@@ -2,8 +2,8 @@
 
 #include "base/assert.h"
 
-/* The clock is read before the deadline. If this thread then sees the old deadline, lease_set reads a later time, finds
- * that deadline expired too, and wakes the thread. */
+/* The clock is read before the deadline. If this thread still sees the old, expired deadline, then lease_set
+ * reads a later time, also finds that deadline expired, and wakes this thread. */
 bool lease_is_valid(const struct rt *rt)
 {
     /* seq_cst, both: pairs with the exchange in lease_set. */

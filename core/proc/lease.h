@@ -22,7 +22,7 @@ bool lease_is_valid(const struct rt *rt);
 /* True if the host competes for leases in a shared store, whether or not it has a valid one. */
 static inline bool lease_is_needed(const struct rt *rt)
 {
-    /* relaxed: the answer may be outdated at once. */
+    /* relaxed: the result may be stale immediately anyway. */
     return atomic_load_explicit(&rt->lease_until_ns, memory_order_relaxed) != TIME_FOREVER;
 }
 
@@ -42,8 +42,8 @@ static inline bool lease_allows(const struct rt *rt, const struct proc *p)
 {
     if (__builtin_expect(!(p->role & ROLE_GUARDED), 1) || (p->flags & PROC_EXITING))
         return true;
-    return lease_is_valid(rt) &&
-           !lease_is_lost(rt, p); /* in this order, because a new lease follows the fence */
+    /* The order matters: lease_fence precedes a new lease, so a thread that sees one sees both. */
+    return lease_is_valid(rt) && !lease_is_lost(rt, p);
 }
 
 /* Pauses a running process after lease_allows has returned false for it. The process becomes ready again when
@@ -55,7 +55,7 @@ void lease_resume(struct thread *t, struct proc *p);
 /* Sets the time at which the lease expires, on the env_boot_ns clock. 0 means that there is no lease, and
  * TIME_FOREVER means that the lease never expires. */
 void lease_set(struct thread *t, uint64_t until_ns);
-/* Reports that the lease is lost, and begins the next generation. The caller must stop the guarded processes. */
+/* Ends the generation of a lost lease. The caller must stop the guarded processes. */
 void lease_fence(struct thread *t);
 
 #endif

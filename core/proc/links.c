@@ -8,7 +8,7 @@
 #include "proc/send.h"
 #include "term/build.h"
 
-/* Monitors that this process has made are found by their ref alone, which is unique in this host. */
+/* A process's own monitors are keyed by ref alone, because refs are unique within the host. */
 static struct pid key_of(enum link_kind kind, struct pid other)
 {
     return kind == LINK_MONITORS ? PID_NONE : other;
@@ -50,7 +50,7 @@ static void count(struct proc_links *links, enum link_kind kind, uint32_t by)
         links->monitor_count += by;
 }
 
-/* A process without links has no table of them, also when the first one could not be made. */
+/* p->links must be NULL whenever the process has no records, even after a failed allocation. */
 static void drop_if_empty(struct proc *p)
 {
     if (!p->links || !list_empty(&p->links->all))
@@ -113,7 +113,7 @@ void links_drop(struct proc *p, struct proc_link *l)
     drop_if_empty(p);
 }
 
-/* Sends the message inside the record, as a signal of this kind about p. The record has none afterwards. */
+/* Sends the record's preallocated message to the other side, as a signal of this kind from p. */
 static void send_notice(struct thread *t, struct proc *p, struct proc_link *l, enum msg_kind kind,
                         struct blob *reason)
 {
@@ -128,8 +128,9 @@ static void send_notice(struct thread *t, struct proc *p, struct proc_link *l, e
     proc_send_must(t, m);
 }
 
-/* Makes the record on this side, then sends the signal `m` to the other. The caller has made the signal, so nothing can
- * fail in between. */
+/* Creates the record on this side, then sends the signal `m` to the other side. The caller allocates the
+ * signal in advance, so nothing can fail between the two steps. A NULL `m` means that the allocation
+ * failed. */
 static int add_and_signal(struct thread *t, struct proc *p, enum link_kind kind, struct pid other,
                           uint64_t ref, enum dependent dependent, struct msg *m)
 {
@@ -188,8 +189,8 @@ int process_become_parent(struct thread *t, struct proc *p, struct pid other, en
     return add_and_signal(t, p, LINK_MONITORS, other, rt_next_ref(t->rt), dependent, m);
 }
 
-/* Takes back a DOWN that waits in the mailbox: after demonitor none is seen, as in OTP with `flush`. A process that was
- * gone from the beginning was told of by an INFO. */
+/* Removes the monitor's DOWN from the mailbox, like OTP's demonitor with `flush`. If the monitored process
+ * never existed, the notification is an INFO instead of a DOWN. */
 static void drop_mailed_down(struct proc *p, uint64_t ref)
 {
     struct msg *prev = NULL;
@@ -214,7 +215,8 @@ bool process_demonitor(struct thread *t, struct proc *p, uint64_t ref)
     return true;
 }
 
-/* False for the supervisor that adopted the process: it is told by the loss of this node. */
+/* When this host leaves the cluster, an adopting supervisor gets no DOWN. It detects the loss of the node
+ * instead. */
 static bool is_told(const struct proc *p, const struct proc_link *l, unsigned how)
 {
     return how != EXIT_NODE_LOST || !(p->flags & PROC_ADOPTED) || !pid_eq(l->other, p->parent);
@@ -234,7 +236,7 @@ void links_break_all(struct thread *t, struct proc *p, struct blob *reason, unsi
     }
     if (pid_is_none(p->parent) || (p->flags & PROC_ADOPTED))
         return;
-    /* Must arrive: the supervisor would believe the child alive. */
+    /* This message must not be lost, or the supervisor would consider the child alive forever. */
     struct msg *m = msg_new_must(MSG_CHILD_EXIT, reason, 0);
     m->from = p->pid;
     m->to = p->parent;

@@ -5,7 +5,7 @@
 #include "proc/process.h"
 #include "proc/send.h"
 
-/* Handles one record whose other side is lost: p gets the message that the other side would have sent. */
+/* Breaks a link or monitor to a lost node. `p` receives the signal that the other side would have sent. */
 static void lose(struct thread *t, struct proc *p, struct proc_link *l, bool given_up)
 {
     struct blob *reason = t->rt->reasons[REASON_NOCONNECTION];
@@ -25,7 +25,7 @@ static void lose(struct thread *t, struct proc *p, struct proc_link *l, bool giv
     m->ref = l->ref;
     m->code = DOWN_NODE_LOST;
     msg_set_blob(m, reason);
-    process_deliver(t, p, m); /* finds the record and drops it */
+    process_deliver(t, p, m); /* also drops the record */
 }
 
 void loss_of_links(struct thread *t, uint32_t node, bool given_up)
@@ -39,7 +39,8 @@ void loss_of_links(struct thread *t, uint32_t node, bool given_up)
         list_remove(it);
         list_push_back(&lost, it);
     }
-    /* A process that waits for its dependents to end may be freed here, with all its records. */
+    /* lose() may free a process that was waiting for its dependents, together with its other records in this
+     * list. */
     while ((first = list_pop_front(&lost)) != NULL) {
         struct proc_link *l = list_entry(first, struct proc_link, remote);
         lose(t, l->proc, l, given_up);

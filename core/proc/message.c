@@ -94,7 +94,7 @@ struct blob *blob_ref(struct blob *b)
 
 void blob_unref(struct blob *b)
 {
-    /* acq_rel: the last owner sees all that the others read before it frees. */
+    /* acq_rel: all reads by other owners happen before the last owner frees the blob. */
     if (b && atomic_fetch_sub_explicit(&b->refs, 1, memory_order_acq_rel) == 1)
         mem_free(b);
 }

@@ -32,13 +32,13 @@ void names_fini(struct names *n)
     pthread_mutex_destroy(&n->lock);
 }
 
-/* A process is the same whatever its host was called when the pid was made. */
+/* The key omits the node, because pids of one process may carry different names of this host. */
 static struct pid key_of(struct pid pid)
 {
     return (struct pid){0, pid.slot, pid.gen};
 }
 
-/* The newest name of that process, or NULL. */
+/* Returns the most recently registered name of the process, or NULL. */
 static struct name *name_of(const struct names *n, struct pid pid)
 {
     struct pid_node *node = pid_map_find(&n->by_pid, key_of(pid), 0);
@@ -104,7 +104,7 @@ bool names_find_by_pid(struct names *n, struct pid pid, char *out)
 {
     pthread_mutex_lock(&n->lock);
     struct name *name = name_of(n, pid);
-    /* The oldest is the one given at the start. */
+    /* Prefer the oldest name, because that is the name the process was started with. */
     for (struct pid_node *it = name ? name->by_pid.next : NULL; it; it = it->next)
         if (pid_eq(it->pid, name->by_pid.pid))
             name = container_of(it, struct name, by_pid);
@@ -122,7 +122,8 @@ void names_end(struct names *n, struct table *t, struct slot *slot)
     struct pid pid = {0, slot->index, atomic_load_explicit(&slot->gen, memory_order_relaxed)};
     struct name *name;
     pthread_mutex_lock(&n->lock);
-    /* Read under the lock: a name that another thread registers later finds the slot dead. */
+    /* `named` is read under the lock, so a concurrent registration is either removed here or finds the slot
+     * dead. */
     while (atomic_load_explicit(&slot->named, memory_order_relaxed) && (name = name_of(n, pid)) != NULL) {
         pid_map_remove(&n->by_pid, &name->by_pid);
         smap_remove(&n->by_name, name->text, name->len);

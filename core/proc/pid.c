@@ -18,7 +18,7 @@ const char *nodes_self_id(const struct nodes *n)
     return nodes_get(n, 0)->id;
 }
 
-/* --- changes: under the lock --- */
+/* --- changes to the table, made under the lock --- */
 
 static void entry_init(struct node_entry *e, const char *id, size_t len, uint64_t life)
 {
@@ -32,7 +32,7 @@ static void entry_init(struct node_entry *e, const char *id, size_t len, uint64_
     list_init(&e->ended);
 }
 
-/* Finds a free cell. n->next is its number then. */
+/* Finds a free cell, and advances n->next to the cell's number. */
 static int take_cell(struct nodes *n, struct node_cell **cell)
 {
     for (; n->count < NODES_MAX && n->next != NODE_UNKNOWN; n->next++) {
@@ -51,7 +51,7 @@ static int take_cell(struct nodes *n, struct node_cell **cell)
     return ERR_TOOLARGE;
 }
 
-/* `host` NULL: the first name of a host. */
+/* Adds a name to `host`. If `host` is NULL, the new entry is the first name of a new host. */
 static int add_name(struct nodes *n, struct node_entry *host, uint64_t life, const char *id, size_t len,
                     struct node_entry **out)
 {
@@ -108,7 +108,7 @@ static int obtain_host(struct nodes *n, uint64_t life, struct node_entry **out)
     int err = add_name(n, NULL, life, LOCAL_NODE_ID, strlen(LOCAL_NODE_ID), out);
     if (!err && map_put(&n->by_life, life, *out)) {
         remove_host(n, *out);
-        free_host(*out); /* not published yet */
+        free_host(*out); /* no other thread has seen the entry's number yet */
         err = ERR_NOMEM;
     }
     return err;
@@ -167,12 +167,12 @@ void nodes_end(struct nodes *n, uint32_t host, uint64_t now_ms)
     ASSERT(host != 0);
     pthread_mutex_lock(&n->lock);
     if (e != &n->unknown)
-        list_remove(&e->ended); /* the time until its removal begins anew */
+        list_remove(&e->ended); /* restarts the host's retention period */
     while ((old = take_old(&n->removed, now_ms)) != NULL)
         free_host(old);
     while ((old = take_old(&n->ended, now_ms)) != NULL) {
         if (atomic_load_explicit(&old->route, memory_order_relaxed))
-            continue; /* it is back */
+            continue; /* the host has reconnected */
         remove_host(n, old);
         old->ended_ms = now_ms;
         list_push_back(&n->removed, &old->ended);
@@ -189,7 +189,8 @@ int nodes_name_self(struct nodes *n, const char *id)
     uint32_t host;
     struct node_entry *self = nodes_get(n, 0);
     int err = nodes_learn(n, self->life, id, strlen(id), &host);
-    /* release: a thread that makes a pid with this number finds the name (acquire in spawning). */
+    /* release: pairs with the acquire in spawn_send, so a thread that uses this number in a pid sees the
+     * name. */
     if (!err)
         atomic_store_explicit(&n->self, atomic_load_explicit(&self->named, memory_order_relaxed),
                               memory_order_release);
@@ -233,7 +234,8 @@ void nodes_build_former(const struct nodes *n, struct build *b)
     pthread_mutex_unlock(lock);
     build_array(b, count);
     while (count > 0)
-        build_cstring(b, former[--count]->text); /* names of this host are never removed */
+        /* The lock is not needed here, because this host's names are never removed. */
+        build_cstring(b, former[--count]->text);
 }
 
 int nodes_init(struct nodes *n, uint64_t life)
@@ -257,7 +259,7 @@ int nodes_init(struct nodes *n, uint64_t life)
     return err;
 }
 
-/* Twice is fine. */
+/* Calling this function twice is safe. */
 void nodes_fini(struct nodes *n)
 {
     uint32_t it = 0;
@@ -276,7 +278,7 @@ void nodes_fini(struct nodes *n)
     memset(n, 0, sizeof *n);
 }
 
-/* --- text --- */
+/* --- parsing and formatting --- */
 
 static bool is_letter(char c)
 {
@@ -409,7 +411,7 @@ size_t ref_format(const struct nodes *n, struct ref ref, char *out)
     return (size_t)(end - out);
 }
 
-/* The decimal number that starts at *s; well-formedness was checked before. */
+/* Parses the decimal number at *s and advances *s. The caller has already validated the syntax. */
 static uint64_t parse_number(const char **s)
 {
     uint64_t v = 0;
@@ -418,8 +420,9 @@ static uint64_t parse_number(const char **s)
     return v;
 }
 
-/* Reads the node of a pid; *s points behind "<" or "<ref ", and then at the slot. Only the life decides
- * which host it is: the name in front of it may be one that its host has not told. */
+/* Parses the node of a pid or ref. On entry *s points just after "<" or "<ref "; on return it points to the
+ * slot number. The life alone identifies the host, because the name may be one that the host never announced
+ * to this node. */
 static uint32_t parse_node(const struct nodes *n, const char **s, const char *end)
 {
     uint32_t self = atomic_load_explicit(&((struct nodes *)(uintptr_t)n)->self, memory_order_acquire);
@@ -451,7 +454,7 @@ static void parse_place(const struct nodes *n, const char **s, const char *end, 
     (*s)++;
 }
 
-/* False for slot 0, which no process has: such a text is no pid. */
+/* A pid or ref with slot 0 is invalid, because no process has that slot. */
 static bool has_slot(const char *s, size_t len)
 {
     const char *slash = memchr(s, '/', len);

@@ -162,7 +162,7 @@ static inline bool nodes_is_self(const struct nodes *n, uint32_t number)
 /* True while this host has a node id of its own, instead of the id of a host without a cluster. */
 static inline bool nodes_self_is_named(const struct nodes *n)
 {
-    /* relaxed: the answer may be outdated at once. */
+    /* relaxed: the result may be stale immediately anyway. */
     return atomic_load_explicit(&((struct nodes *)(uintptr_t)n)->self, memory_order_relaxed) != 0;
 }
 /* Returns this host's node id, which is "local@127.0.0.1:0" without a cluster. */

@@ -4,7 +4,7 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 
-#define LISTED 8u /* the most records in one list before there are buckets */
+#define LISTED 8u /* maximum number of records before buckets are allocated */
 #define GROWTH 4u
 
 static uint64_t hash(struct pid pid, uint64_t number)
@@ -27,7 +27,7 @@ static void push(struct pid_map *m, struct pid_node *n)
     *list = n;
 }
 
-/* The oldest of each list first, so that the newest record of a key stays the first one. */
+/* Rehashes a list, oldest record first, so that the newest record of each key stays in front. */
 static void move(struct pid_map *to, struct pid_node *list)
 {
     struct pid_node *oldest = NULL;

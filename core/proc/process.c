@@ -33,8 +33,8 @@ void process_init(struct thread *t, struct proc *p, const struct proc_kind *kind
         process_ready(t, p);
 }
 
-/* Replies to a SPAWN with the new pid. A SPAWN of this host has room for the reply, and becomes it. Takes
- * the SPAWN. */
+/* Replies to a SPAWN with the new pid, and takes ownership of the SPAWN. A local SPAWN is reused as the reply
+ * if the pid fits, which saves an allocation. */
 static void reply_started(struct thread *t, struct pid pid, struct msg *m)
 {
     struct buf room = {.data = m->bytes, .cap = m->len, .limit = m->len};
@@ -87,14 +87,14 @@ void process_refuse_request_id(struct thread *t, struct proc *p, struct msg *m)
     msg_free(m);
 }
 
-/* True for a call that fails at once during `terminate`, which may be waiting for the caller. A call to an address
- * stays until the process has ended, because only then can its successor take it. */
+/* Calls fail immediately during `terminate`, because `terminate` may be waiting for the caller. A call to an
+ * address is kept until the process has exited, because only then can a successor handle it. */
 static bool fails_in_terminate(const struct msg *m)
 {
     return m->kind == MSG_CALL && !(m->flags & MSG_ADDRESSED);
 }
 
-/* Inlined, this would make every turn save its registers. */
+/* Not inlined, because process_end_turn would then have to save more registers on every turn. */
 static __attribute__((noinline)) void fail_queued_calls(struct thread *t, struct proc *p)
 {
     for (struct msg *m = mailbox_peek(&p->mail), *prev = NULL, *next; m; m = next) {
@@ -131,8 +131,8 @@ void process_end_turn(struct thread *t, struct proc *p)
 
 #define LARGE_REPLY_BYTES 1024u
 
-/* The receiver of a large reply runs next. Else the handlers of a thousand connections would fill memory with replies
- * before the first connection could apply its limits. */
+/* The recipient of a large reply runs next. Otherwise the handlers of a thousand connections could fill
+ * memory with replies before the first connection could apply its limits. */
 static void mail_reply(struct thread *t, struct proc *p, struct msg *m)
 {
     bool is_large = m->len > LARGE_REPLY_BYTES;
@@ -154,7 +154,7 @@ static void on_linked_exit(struct thread *t, struct proc *p, struct msg *m)
 {
     struct proc_link *link = links_find(p, LINK_MUTUAL, m->from, 0);
     if (!link) {
-        msg_free(m); /* unlinked meanwhile */
+        msg_free(m); /* the link was removed after the EXIT was sent */
         return;
     }
     links_drop(p, link);
@@ -177,7 +177,7 @@ static void on_down(struct thread *t, struct proc *p, struct msg *m)
     }
     struct proc_link *watch = links_find_monitor(p, m->ref);
     if (!watch) {
-        msg_free(m); /* demonitored meanwhile */
+        msg_free(m); /* the monitor was removed after the DOWN was sent */
         return;
     }
     links_drop(p, watch);
@@ -204,8 +204,8 @@ void process_heed_stop(struct thread *t, struct proc *p)
     }
 }
 
-/* How long a process that is told to stop may go on waiting for an answer of the one that stops it: that
- * one may be waiting for its end. */
+/* How long a stopped process may keep waiting for a reply from the sender of the STOP. That sender may in
+ * turn be waiting for the process to exit, which would be a deadlock. */
 #define STANDSTILL_MS 100u
 
 static void limit_stop(struct thread *t, struct proc *p, const struct msg *m)
@@ -225,8 +225,9 @@ static void on_break_off(struct thread *t, struct proc *p, const struct msg *m)
         process_heed_stop(t, p);
 }
 
-/* A STOP takes its turn in the mailbox. Handlers may wait before that, for half of the time that the
- * process has. A plain process that waits, or an init, ends where it stands. */
+/* A STOP is normally queued behind earlier messages, whose handlers may use up to half of the shutdown
+ * timeout. A STOP takes effect immediately if the process has not run yet, is paused, or is in an
+ * interruptible wait. */
 static void on_stop(struct thread *t, struct proc *p, struct msg *m)
 {
     bool by_parent = !pid_is_none(p->parent) && pid_same(&t->rt->nodes, p->parent, m->from);
@@ -288,7 +289,7 @@ static void mail_abandoned(struct thread *t, struct proc *p, struct ref from)
     build_ref(&b, text, ref_format(&t->rt->nodes, from, text));
     struct msg *m = build_done(&b) ? NULL : msg_new_copy(MSG_INFO, buf.data, buf.len);
     buf_fini(&buf);
-    if (!m) /* without memory, the process merely finishes work that nobody needs */
+    if (!m) /* the notice is optional: without it, the process only does needless work */
         return;
     m->to = p->pid;
     process_mail(t, p, m);
@@ -300,7 +301,7 @@ static void on_call_ended(struct thread *t, struct proc *p, struct msg *m)
         mail_abandoned(t, p, (struct ref){m->from, m->ref});
     struct msg *request = calls_remove(&p->calls, m->from, m->ref);
     if (request && request->kind == MSG_SPAWN) {
-        calls_add(&p->calls, request); /* answered at the end, which the spawner may wait for */
+        calls_add(&p->calls, request); /* fails after the exit, so the spawner can wait for the exit */
         process_begin_exit(t, p, t->rt->reasons[REASON_KILLED], PROC_NO_TERMINATE);
     } else {
         msg_free(request);
@@ -310,7 +311,7 @@ static void on_call_ended(struct thread *t, struct proc *p, struct msg *m)
         handover_sift(t, p);
 }
 
-/* The sender of this MONITOR becomes the parent: its start function had this process made. */
+/* Makes the sender of this MONITOR the parent of p. A start function of that supervisor has created p. */
 static void set_parent(struct thread *t, struct proc *p, const struct msg *m)
 {
     struct proc_link *l;
@@ -318,15 +319,15 @@ static void set_parent(struct thread *t, struct proc *p, const struct msg *m)
     uint64_t shutdown_ms = 0;
     read_init(&r, m->data, m->len);
     if (read_uint(&r, &shutdown_ms))
-        shutdown_ms = 0; /* as if nobody had said */
+        shutdown_ms = 0; /* 0 means unknown */
     p->parent = m->from;
     p->attempt = m->code;
     p->flags |= PROC_ADOPTED;
     if (nodes_is_self(&t->rt->nodes, m->from.node))
         return;
+    /* Without the record, p could not detect the loss of the parent's node, so it must exit. */
     if (links_add(t, p, LINK_PARENT, m->from, 0, &l))
-        process_end_orphan(t, p, t->rt->reasons[REASON_NOCONNECTION],
-                           shutdown_ms); /* no memory to see that node lost */
+        process_end_orphan(t, p, t->rt->reasons[REASON_NOCONNECTION], shutdown_ms);
     else
         l->allowed_ms = shutdown_ms;
 }
@@ -343,7 +344,7 @@ static void on_link_signal(struct thread *t, struct proc *p, struct msg *m)
         l = links_find(p, LINK_MUTUAL, m->from, 0);
     else
         l = links_find(p, LINK_MONITORED, m->from, m->ref);
-    if (err) { /* no memory for the record: as if this process could not be reached */
+    if (err) { /* out of memory: treat this process as unreachable */
         process_bounce_with(t, m, ERR_NOCONNECTION);
         return;
     }
@@ -381,7 +382,7 @@ static void reply_info(struct thread *t, struct proc *p, struct msg *m)
 {
     struct buf buf;
     buf_init(&buf);
-    /* A killed process counts as gone at once. */
+    /* A killed process is reported as gone even before its exit is complete. */
     int err = p->flags & PROC_NO_TERMINATE ? ERR_NOPROC : process_info(t, p, &buf);
     if (!err)
         err = proc_send_reply(t, p->pid, m->from, m->ref, buf.data, buf.len);
@@ -472,7 +473,7 @@ void process_deliver(struct thread *t, struct proc *p, struct msg *m)
             process_kill_orphan(t, p);
         msg_free(m);
         break;
-    case MSG_SPAWN: /* a second spawn into a living slot: cannot come from us */
+    case MSG_SPAWN: /* the slot is already in use, so this SPAWN is invalid */
     case MSG_NODE_LOST:
         msg_free(m);
         break;
@@ -527,7 +528,7 @@ int process_info(struct thread *t, struct proc *p, struct buf *out)
     size_t memory = sizeof *p + sizeof *p->slot;
     p->kind->describe(t, p, &behavior, &memory);
     build_init(&b, out);
-    bool system = p->flags & PROC_SYSTEM; /* on no worker */
+    bool system = p->flags & PROC_SYSTEM; /* system processes have no worker */
     build_map(&b, system ? 14 : 16);
     if (!system) {
         build_kint(&b, "worker", t->index);
@@ -538,7 +539,7 @@ int process_info(struct thread *t, struct proc *p, struct buf *out)
     build_name(&b, rt, p);
     build_key(&b, "pid");
     build_pid_of(&b, &rt->nodes, p->pid);
-    build_key(&b, "global"); /* which one, the registry knows */
+    build_key(&b, "global"); /* only a flag; the registry has the name itself */
     build_bool(&b, system || (p->flags & PROC_GLOBAL));
     build_kstring(&b, "node_id", nodes_self_id(&rt->nodes));
     build_kstring(&b, "status", status_of(p));

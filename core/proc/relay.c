@@ -4,7 +4,8 @@
 #include "base/assert.h"
 #include "proc/send.h"
 
-/* A supervisor stops gracefully, children first. Any other process is killed if it is still in init. */
+/* Cancels the successor's start. A supervisor is stopped gracefully; any other process is killed if still in
+ * init. */
 static void cancel_successor(struct thread *t, const struct proc *p)
 {
     const struct wait *w = p->wait;
@@ -29,7 +30,7 @@ bool relay_forward(struct thread *t, struct proc *p, struct msg *m)
         proc_send_must(t, m);
     } else if (m->kind == MSG_STOP) {
         cancel_successor(t, p);
-        calls_add(&p->calls, m); /* replied to when p exits */
+        calls_add(&p->calls, m); /* acknowledged when p exits */
     } else if (abandons_spawn(p, m)) {
         cancel_successor(t, p);
         msg_free(m);
@@ -49,7 +50,7 @@ void relay_reply(struct proc *p, const uint8_t *pid, size_t len)
         m->from = p->pid;
         m->to = spawn->from;
         m->ref = spawn->ref;
-        calls_add(&p->calls, m); /* process_finish sends it */
+        calls_add(&p->calls, m); /* process_finish sends the reply */
     }
     msg_free(spawn);
 }

@@ -22,7 +22,7 @@ enum request {
     REQ_STAYS_STOPPED,  /* id -> true if the child is not running and no start is scheduled */
     REQ_PIN_OF,         /* id -> "node", "supervisor" or "none": see place_pin_of, with has_local_state */
 
-    /* The one request that a Lua or C process takes. "serve", "hold" or "cancel" -> bool: see handover.h */
+    /* A request to a Lua or C process: { mode =, root = } -> bool; see handover.h. */
     REQ_HAND_OVER = 31,
 
     /* Requests to rt->system. */
@@ -71,7 +71,7 @@ enum request {
     /* Requests to a Lua process, which are answered even while it waits (vm/activity.h). */
     REQ_ACTIVITY =
         88,          /* nil or { call= } -> its callback, its wait, and how far it has come with that call */
-    REQ_REFUSE_CALL, /* { call=, error= } -> true if the call has failed with that error, without being handled */
+    REQ_REFUSE_CALL, /* { call=, error= } -> true if the unhandled call was failed with that error */
 
     /* Messages between components of the core. */
     REQ_TICK = 96, /* NOTICE sent by delay_notice; `ref` identifies the timer */

@@ -42,7 +42,7 @@ int rt_init(struct rt *rt, const struct env *env, const struct log *log)
     map_init(&rt->system_processes);
     table_init(&rt->table);
     names_init(&rt->names);
-    /* 53 bits: the number survives a trip through a Lua number or JSON. */
+    /* The life has 53 bits, so that a Lua or JSON number can represent it exactly. */
     int err = nodes_init(&rt->nodes, env_random(env) >> 11);
     if (!err)
         err = make_reasons(rt);
@@ -123,7 +123,7 @@ struct task {
     void *arg;
 };
 
-/* Takes the message, which has room for the task and the bytes; NULL: there was no memory for it. */
+/* Fills `m` with the task and its data, and posts it. A NULL `m` means that the allocation failed. */
 static int post(struct thread *from, uint32_t thread, const struct task *task, const void *data, size_t len,
                 struct msg *m)
 {

@@ -6,7 +6,7 @@
 #include "base/err.h"
 #include "proc/proc.h"
 
-/* Bytes of an error table without its message: keys, the code, the code's own text. */
+/* Upper bound on the size of an error table, excluding a custom message. */
 #define ERROR_ROOM 512u
 #define PID_ROOM   (PID_TEXT_MAX + 8u)
 
@@ -27,8 +27,8 @@ static int send_remote(struct thread *t, struct msg **take)
     return 0;
 }
 
-/* A full mailbox accepts the casts with an enum owner_code. A process has at most one of each on its way, and
- * its alarms depend on them. */
+/* Casts with an enum owner_code are accepted even by a full mailbox, because the process's alarms depend on
+ * them. At most one cast of each code is in flight per process. */
 static bool is_for_owner(const struct msg *m)
 {
     return m->kind == MSG_CAST && m->code != 0;
@@ -47,7 +47,8 @@ static int refuse(struct thread *t, struct slot *slot, const struct msg *m)
 int proc_send_to_slot(struct thread *t, struct slot *slot, struct msg **take)
 {
     struct msg *m = *take;
-    /* acquire: pairs with table_reserve. A slot that is this thread's only now is empty. */
+    /* acquire: pairs with table_reserve. If the slot was just reused for this thread, `proc` is seen as
+     * NULL. */
     uint32_t thread = atomic_load_explicit(&slot->thread, memory_order_acquire);
     bool here = thread == t->index && thread != THREAD_SYSTEM;
     if (is_counted(m)) {
@@ -59,7 +60,8 @@ int proc_send_to_slot(struct thread *t, struct slot *slot, struct msg **take)
         table_set_ending(slot);
     }
     *take = NULL;
-    /* A process that another thread starts here has its SPAWN in the inbox: other messages go behind that. */
+    /* If another thread is spawning the process, its SPAWN is still in this thread's inbox. Other messages
+     * must be queued behind that SPAWN. */
     bool starts = here && !slot->proc && m->kind != MSG_SPAWN;
     if (!here || starts)
         t->rt->ports.post(t->rt->ports.ctx, t, thread, m);
@@ -111,7 +113,7 @@ void proc_send_signal(struct thread *t, enum msg_kind kind, struct pid from, str
     proc_send_must(t, m);
 }
 
-/* Up to half a minute in milliseconds, then in seconds; 0: for ever. */
+/* A stop code is half of the timeout: in milliseconds, or in seconds if this bit is set. 0 means no limit. */
 #define IN_SECONDS 0x8000u
 
 uint16_t stop_code(uint64_t timeout_ms)
@@ -186,7 +188,7 @@ void proc_send_small_reply(struct thread *t, struct pid by, struct pid to, uint6
 {
     if (pid_is_none(to))
         return;
-    static const uint8_t nil[] = {0xc0}; /* another node would take an empty reply for a protocol error */
+    static const uint8_t nil[] = {0xc0}; /* other nodes treat an empty reply as a protocol error */
     struct msg *m = msg_new_must(MSG_REPLY, NULL, len ? len : sizeof nil);
     memcpy(m->bytes, len ? data : nil, m->len);
     proc_send_must(t, address(m, by, to, ref));

@@ -54,7 +54,7 @@ void proc_send_error(struct thread *t, struct pid by, struct pid to, uint64_t re
 /* Replies with an already encoded error table. */
 void proc_send_failure(struct thread *t, struct pid by, struct pid to, uint64_t ref, const uint8_t *error,
                        size_t len);
-/* Builds the message that proc_send_error would send. Returns NULL when out of memory. */
+/* Builds the message that proc_send_error would send. Aborts when out of memory. */
 struct msg *proc_send_make_error(struct pid by, struct pid to, uint64_t ref, int err, const char *message);
 /* Encodes {code=, message=} as a term. A NULL message selects the code's default text. */
 void error_build(struct build *b, int err, const char *message);

@@ -64,7 +64,7 @@ struct msg *spawn_pack(const struct nodes *nodes, const struct spawn *s)
     return m;
 }
 
-/* Copies a field's bytes to *at, and advances that. An absent field stays absent. */
+/* Copies a field's bytes to *at, advances *at and returns the copy. Returns NULL for an absent field. */
 static const void *keep(uint8_t **at, const void *data, size_t len)
 {
     const void *kept = *at;
@@ -114,7 +114,7 @@ struct msg *spawn_hold(const struct spawn *s)
     return m;
 }
 
-/* A string field, or nil. */
+/* Reads a string. Nil is read as an absent string. */
 static int get_str(struct read *r, struct str *out)
 {
     struct value v;
@@ -131,7 +131,7 @@ static int get_str(struct read *r, struct str *out)
     return 0;
 }
 
-/* Any value but nil, as bytes. */
+/* Reads any value without decoding it. Nil is read as NULL. */
 static int get_raw(struct read *r, const uint8_t **data, size_t *len)
 {
     struct value v;
@@ -160,7 +160,7 @@ static int get_limits(struct read *r, struct spawn *s)
     return err;
 }
 
-/* Nil, which older hosts send, means not known. */
+/* Older hosts send nil as the shutdown timeout, which means unknown. */
 static int get_shutdown(struct read *r, struct spawn *s)
 {
     struct value v;
@@ -231,7 +231,8 @@ int spawn_send(struct thread *t, uint32_t thread, struct msg **take, struct pid 
     return 0;
 }
 
-/* Fails when the supervisor's node has been lost since it asked: its loss would not be told again. */
+/* Records a supervisor on another node. Fails if that node is already lost, because the loss is not reported
+ * again. */
 static int join_parent(struct thread *t, struct proc *p, struct pid parent, uint64_t shutdown_ms)
 {
     const struct ports *ports = &t->rt->ports;
@@ -261,7 +262,7 @@ size_t spawn_show_path(struct str path, char *out)
     return shown + path.len - root;
 }
 
-/* A start that had to wait for its name applies its request again, and has its path already. */
+/* The path may be set already, because a start that had to wait for its name calls spawn_apply again. */
 static int set_path(struct proc *p, const struct spawn *s)
 {
     struct str path = pid_is_none(s->parent) ? s->made_for : s->path;

@@ -27,12 +27,12 @@ enum spawn_flag {
     /* The process is a unit (a child of a shared supervisor, or that supervisor's whole tree). Units are
      * started even on a draining node. */
     SPAWN_UNIT = 64,
-    /* Used with `coordinator`: the spec describes a whole tree, which becomes the new supervisor's only child. */
+    /* Used with `coordinator`: the spec describes a tree, which becomes the new supervisor's only child. */
     SPAWN_TREE_AS_UNIT = 128,
     SPAWN_PROBE = 256, /* for spawn_remote: starts nothing, and replies nil if the node has the behaviour */
     /* Sets ROLE_GUARDED; used for a unit of a shared supervisor and for its descendants. */
     SPAWN_GUARDED = 512,
-    SPAWN_GENERATED_ID = 1024, /* the supervisor made up the child's id */
+    SPAWN_GENERATED_ID = 1024, /* the supervisor generated the child's id */
     /* The child, or a supervisor above it, was added at run time, and nothing will start it again after the
      * loss of that supervisor. */
     SPAWN_DYNAMIC = 2048,
@@ -69,8 +69,8 @@ struct spawn {
     struct str epoch; /* the epoch numbers along the path, root first, each 8 bytes big-endian; or absent */
     struct str hash;  /* SHA-256 (32 bytes) of the behaviour file on the requesting node; or absent */
     uint64_t shutdown_ms; /* time a child has to exit once its supervisor is gone; 0: unknown */
-    /* For SPAWN_SUPERVISOR, on this host only. If set, the new supervisor is a part (one node's share of a
-     * shared supervisor) and reports to this process. */
+    /* For SPAWN_SUPERVISOR, on this host only. If set, the new supervisor is a local supervisor, which runs a
+     * shared supervisor's units on this node and reports to this process. */
     struct pid coordinator;
     /* On this host only: the path of the child whose start function spawns the process, or absent. */
     struct str made_for;
@@ -113,11 +113,11 @@ size_t spawn_show_path(struct str path, char *out);
 /* Records the process's parent in its slot of the process table. */
 void spawn_note_parent(const struct rt *rt, struct slot *slot, struct pid parent);
 /* Applies a spawn request to a new process before init runs. Sets the mailbox limits, the local name, the
- * path and the supervisor. Also creates the new process's side of the link and the monitor. The spawner creates its own
- * side before it sends the request, so that an exit during init is reported to the spawner. Returns 0,
- * ERR_NAMETAKEN (and sets *owner), ERR_NOCONNECTION (the supervisor's node is lost) or ERR_NOMEM. After an
- * error the caller must fail the start. Use process_refuse if process_init has not been called yet, and
- * process_begin_exit otherwise. */
+ * path and the supervisor. Also creates the new process's side of the link and the monitor. The spawner
+ * creates its own side before it sends the request, so that an exit during init is reported to the spawner.
+ * Returns 0, ERR_NAMETAKEN (and sets *owner), ERR_NOCONNECTION (the supervisor's node is lost) or ERR_NOMEM.
+ * After an error the caller must fail the start. Use process_refuse if process_init has not been called yet,
+ * and process_begin_exit otherwise. */
 int spawn_apply(struct thread *t, struct proc *p, const struct spawn *s, struct pid from, struct pid *owner);
 /* Builds the error table for a start that failed because `owner` already has the name. */
 void spawn_build_name_taken(struct build *b, const struct nodes *nodes, struct str name, struct pid owner);

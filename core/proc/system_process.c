@@ -14,9 +14,9 @@ static struct system_process *system_process_of(struct proc *p)
     return (struct system_process *)(void *)p;
 }
 
-/* --- the kind --- */
+/* --- the process kind --- */
 
-/* Before the slot can be another one's. */
+/* Must be called before the slot is released, because the map is keyed by slot and slots are reused. */
 static void forget(struct rt *rt, const struct slot *slot)
 {
     pthread_mutex_lock(&rt->system_processes_lock);
@@ -33,14 +33,15 @@ static void finish(struct thread *t, struct proc *p)
     if (!dependent_is_awaited(p))
         ops->end(t, n);
     if (dependent_end_all(t, p))
-        return; /* the end of the last dependent calls this again */
+        return; /* called again when the last dependent has exited */
     forget(t->rt, p->slot);
     process_finish(t, p);
     if (ops->gone)
         ops->gone(t, pid, data);
 }
 
-/* Removes the record of a link or monitor that has ended, before the process hears of it. */
+/* Removes the record of the link or monitor that an EXIT or DOWN ends, before the handler sees the
+ * message. */
 static void drop_record(struct proc *p, const struct msg *m)
 {
     struct proc_link *l = m->kind == MSG_EXIT   ? links_find(p, LINK_MUTUAL, m->from, 0)
@@ -66,10 +67,10 @@ static void deliver(struct thread *t, struct proc *p, struct msg *m)
     if (p->flags & PROC_EXITING) {
         if (dependent_is_awaited(p) && m->kind == MSG_PARENT_EXIT)
             dependent_hurry(t, p);
-        if (m->kind == MSG_REPLY) /* it may name a process that was made for this one, and has to end */
+        if (m->kind == MSG_REPLY) /* the reply may announce a new child, which must be stopped too */
             process_bounce(t, m);
         else
-            calls_add(&p->calls, m); /* answered when the process has ended */
+            calls_add(&p->calls, m); /* process_finish replies if necessary */
         return;
     }
     drop_record(p, m);
@@ -91,11 +92,11 @@ static void describe(struct thread *t, struct proc *p, const char **behavior, si
     *memory = sizeof(struct system_process);
 }
 
-/* These processes need a turn only for their end: they handle each message when it arrives. */
+/* A system process handles each message on arrival, so it needs a turn only to exit. */
 static const struct proc_kind system_process_kind = {
     .name = "system", .run = finish, .deliver = deliver, .dispose = dispose, .describe = describe};
 
-/* --- making --- */
+/* --- creation --- */
 
 int system_process_new(struct thread *t, const struct system_process_ops *ops, void *data, bool hidden,
                        struct slot *slot, struct pid *pid, struct msg **spawn, struct system_process **out)
@@ -129,7 +130,7 @@ void system_process_finish(struct thread *t, struct system_process *n, struct bl
     process_begin_exit(t, &n->proc, reason, 0);
 }
 
-/* --- all of them --- */
+/* --- lookup and broadcast --- */
 
 bool system_process_each(struct thread *t,
                          void (*visit)(void *ctx, struct thread *t, const struct system_process *n),
@@ -164,7 +165,7 @@ struct news {
     size_t len;
 };
 
-/* Must arrive: a supervisor would wait for ever. */
+/* Aborts when out of memory, because a supervisor that missed the notification could wait forever. */
 static void notify(void *ctx, struct thread *t, const struct system_process *n)
 {
     const struct news *news = ctx;

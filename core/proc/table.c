@@ -39,7 +39,7 @@ static void append_free(struct table *t, struct slot *s)
     t->last_free = s->index;
 }
 
-/* Under the lock: adds a chunk and puts its slots into the free queue. Slot 0 is never used. */
+/* Adds a chunk and puts its slots, except slot 0, into the free queue. The caller holds the lock. */
 static int grow(struct table *t)
 {
     if (t->chunk_count == TABLE_MAX / TABLE_CHUNK)
@@ -85,7 +85,7 @@ int table_reserve(struct table *t, uint32_t thread, bool hidden, uint32_t node, 
     atomic_store_explicit(&s->ending, 0, memory_order_relaxed);
     atomic_store_explicit(&s->parent, 0, memory_order_relaxed);
     table_set_limits(s, 0, 0);
-    /* release: pairs with proc_send_to_slot, whose sender may have found the process that was here before. */
+    /* release: pairs with proc_send_to_slot, whose caller may have looked up the slot's previous process. */
     atomic_store_explicit(&s->thread, thread, memory_order_release);
     /* release: a thread that finds the generation (table_find) sees `thread`, too. */
     atomic_store_explicit(&s->gen, gen + 1, memory_order_release);
@@ -111,7 +111,7 @@ void table_release(struct table *t, struct slot *s)
 
 bool table_set_parent_of(struct table *t, struct pid pid, uint64_t parent)
 {
-    pthread_mutex_lock(&t->lock); /* until it is released no slot is reserved again */
+    pthread_mutex_lock(&t->lock); /* prevents the slot from being reused meanwhile */
     struct slot *s = table_find(t, pid);
     bool done = !s || table_set_parent(s, parent);
     pthread_mutex_unlock(&t->lock);
@@ -142,8 +142,8 @@ bool table_is_below(const struct table *t, struct pid pid, uint64_t parent)
 
 void table_set_limits(struct slot *s, uint32_t messages, uint64_t bytes)
 {
-    /* Senders reserve room first and compare then, so several at once may pass the limits. These maxima
-     * leave room for that. */
+    /* Senders add to the load before they check the limits, so the load can briefly exceed the limits. These
+     * maxima leave enough headroom that the packed counters cannot overflow. */
     uint64_t most = (1u << 24) - 4096, most_bytes = LOAD_BYTES / 8 * 7;
     uint64_t m = messages ? messages : MAILBOX_MAX_MESSAGES;
     uint64_t b = bytes ? bytes : MAILBOX_MAX_BYTES;
@@ -151,8 +151,8 @@ void table_set_limits(struct slot *s, uint32_t messages, uint64_t bytes)
                           memory_order_relaxed);
 }
 
-/* Gives back room that was reserved for the process `owner`. The next process in the slot has begun with a
- * load of its own, which stays as it is. */
+/* Cancels a reservation, unless the slot has been reused since. A new process starts with a fresh load, which
+ * does not include the reservation. */
 static void undo(struct slot *s, uint64_t owner, uint64_t mine)
 {
     uint64_t load = atomic_load_explicit(&s->load, memory_order_relaxed);

@@ -32,7 +32,7 @@ void timer_start_lazy(struct thread *t, struct timer *timer, uint64_t timeout_ns
     list_push_back(&t->lazy, &timer->lazy);
 }
 
-/* Without memory a timer stays lazy, and is armed in the next round. */
+/* If the heap cannot grow, a timer stays in the lazy list and is retried in the next round. */
 static void arm_lazy(struct thread *t, uint64_t now_ns)
 {
     struct list *it = t->lazy.next;

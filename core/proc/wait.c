@@ -40,7 +40,7 @@ void process_end_call(struct thread *t, struct pid caller, struct pid callee, ui
         proc_send_signal(t, MSG_CALL_ENDED, caller, callee, ref, NULL);
 }
 
-/* The new process that a reply to a local SPAWN announces, or PID_NONE. */
+/* Returns the new process that the reply to a local SPAWN announces, or PID_NONE. */
 static struct pid started_by(struct thread *t, const struct msg *reply)
 {
     struct read r;

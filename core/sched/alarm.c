@@ -74,7 +74,7 @@ static void report_long_turn(struct thread *t, uint32_t worker, struct pid pid, 
              traceback ? traceback : "unavailable (the thread is in C code or a system call)", NULL);
 }
 
-/* A report on its way to the system thread; the traceback and a zero byte follow it. */
+/* A report that is posted to the system thread. The NUL-terminated traceback follows this struct. */
 struct long_turn {
     struct pid pid;
     uint32_t worker;
@@ -89,7 +89,7 @@ static void on_long_turn(struct thread *t, void *arg)
     report_long_turn(t, turn.worker, turn.pid, turn.age_ms, *traceback ? traceback : NULL);
 }
 
-/* Only the system thread can ask the supervisors whose child the process is. */
+/* The report is forwarded to the system thread, because only that thread can look up a child's path. */
 void alarm_long_turn(struct thread *t, uint32_t worker, struct pid pid, uint64_t age_ms,
                      const char *traceback)
 {

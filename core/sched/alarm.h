@@ -1,5 +1,4 @@
 /* alarm.h - reports stuck and slow workers: the events long_turn and worker_stuck, and their log lines.
- * Owns:    nothing.
  * Threads: any; `t` is the calling thread.
  * Fails:   an event is dropped if it cannot be allocated. */
 #ifndef SCHED_ALARM_H

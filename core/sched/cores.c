@@ -1,4 +1,3 @@
-/* cores.c - the processors of this machine that are ours, by affinity and by control group (v1 and v2). */
 #include "sched/cores.h"
 
 #include <stdbool.h>
@@ -19,7 +18,7 @@ static bool read_line(const char *dir, const char *name, char *line, size_t size
     return ok;
 }
 
-/* Processors that the quota of one group amounts to, rounded up. */
+/* Returns the CPU quota of one control group in cores, rounded up, or UINT32_MAX if there is no quota. */
 static uint32_t limit_of(const char *dir)
 {
     char quota[64], period[64];
@@ -34,8 +33,8 @@ static uint32_t limit_of(const char *dir)
     return (uint32_t)((used - 1) / of + 1);
 }
 
-/* The group's own limit and those of all above it. In a container the path may be the host's, of which only the
- * root is there. */
+/* Returns the lowest limit of the group and its ancestors. In a container, `group` may be a path on the host,
+ * in which case only the root directory exists. */
 static uint32_t least_above(const char *root, const char *group)
 {
     char dir[PATH_BYTES];
@@ -54,7 +53,7 @@ static uint32_t least_above(const char *root, const char *group)
     }
 }
 
-/* "cpu" among the controllers of v1, which are parted by commas. */
+/* True if the comma-separated list of cgroup v1 controllers includes "cpu". */
 static bool has_cpu(const char *controllers)
 {
     for (const char *at = controllers; (at = strstr(at, "cpu")) != NULL; at += 3)

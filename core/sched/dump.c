@@ -15,7 +15,7 @@ static void dump_worker(struct worker *w, uint32_t index, struct buf *out)
     struct pid pid = worker_running(w);
     const struct rt *rt = w->sched->rt;
     const char *name = index == THREAD_SYSTEM ? "system" : "worker";
-    /* relaxed: a moment late or early makes no difference. */
+    /* relaxed: the values are only displayed, so they may be slightly stale. */
     bool asleep = atomic_load_explicit(&w->asleep, memory_order_relaxed);
     uint32_t load = atomic_load_explicit(&w->load, memory_order_relaxed);
     uint64_t started = atomic_load_explicit(&w->turn_started_ns, memory_order_relaxed);

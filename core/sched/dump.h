@@ -1,5 +1,4 @@
 /* dump.h - describes what every thread of a host is doing, to diagnose a host that is not responding.
- * Owns:    nothing.
  * Threads: any, even while the system thread is hung, because sched_dump never waits for another thread.
  * Fails:   output that cannot be allocated is omitted. */
 #ifndef SCHED_DUMP_H

@@ -14,8 +14,8 @@
 /* The lost children of one supervisor. */
 struct batch {
     struct pid parent;
-    struct pid running; /* if it is one of its children, else none */
-    struct buf pids;    /* struct pid, one after another */
+    struct pid running; /* the child that was running when the worker was lost, or PID_NONE */
+    struct buf pids;    /* an array of struct pid */
 };
 
 struct loss {
@@ -33,7 +33,7 @@ static struct batch *batch_of(struct loss *l, struct pid parent)
     if (b && pid_eq(b->parent, parent))
         return b;
     if (b)
-        return NULL; /* a second supervisor with this slot gets single reports */
+        return NULL; /* a supervisor with the same slot has the batch; this one gets individual reports */
     b = mem_zalloc(1, sizeof *b);
     if (!b)
         return NULL;
@@ -46,8 +46,8 @@ static struct batch *batch_of(struct loss *l, struct pid parent)
     return b;
 }
 
-/* Notes the process for its supervisor on this host. Where that fails, and for supervisors elsewhere, the
- * usual report of its end goes out. */
+/* Adds the process to the batch of its supervisor. If the supervisor is on another node, or memory runs out,
+ * the process keeps its parent, so that process_finish reports the exit individually. */
 static void note_for_parent(struct loss *l, struct thread *t, struct proc *p)
 {
     if (pid_is_none(p->parent) || !nodes_is_self(&t->rt->nodes, p->parent.node))
@@ -71,7 +71,7 @@ static void notify_supervisor(struct loss *l, struct thread *t, struct batch *b)
     build_string(&build, (const char *)b->pids.data, b->pids.len);
     struct msg *m = build_done(&build) ? NULL : msg_new_copy(MSG_NOTICE, buf.data, buf.len);
     buf_fini(&buf);
-    ASSERT(m); /* without it a supervisor would believe its children alive */
+    ASSERT(m); /* without this message, the supervisor would consider its children alive */
     m->code = REQ_WORKER_LOST;
     m->from = b->running;
     m->to = b->parent;
@@ -104,7 +104,8 @@ static void begin_exit(void *ctx, struct thread *t, struct proc *p)
     l->count++;
 }
 
-/* Fails a call in the inbox with its receiver's exit reason. The next worker could only answer noproc. */
+/* Fails a call in the inbox with the exit reason of its recipient. The replacement worker could only reply
+ * noproc. */
 static void fail_request(void *ctx, struct mpsc_node *node)
 {
     struct worker *w = ctx;
@@ -124,8 +125,8 @@ static void finish(void *ctx, struct thread *t, struct proc *p)
 
 /* --- descriptors --- */
 
-/* Closes sockets and pipes: restarted processes may want the same ports. The loop's own descriptors stay
- * open, for libuv's threads and signal handler write to them. */
+/* Closes sockets and pipes, because restarted processes may need the same ports. The loop's own descriptors
+ * stay open, because libuv's threads and signal handler write to them. */
 static void close_socket(uv_handle_t *handle, void *arg)
 {
     uv_handle_type type = uv_handle_get_type(handle);
@@ -136,9 +137,9 @@ static void close_socket(uv_handle_t *handle, void *arg)
         close(fd);
 }
 
-/* --- the worker in its place --- */
+/* --- the replacement worker --- */
 
-/* Under the scheduler's lock. */
+/* Creates and starts the replacement. The caller holds the scheduler's lock. */
 static int put_fresh(struct sched *s, struct worker *old)
 {
     struct worker *w;
@@ -152,7 +153,7 @@ static int put_fresh(struct sched *s, struct worker *old)
                           memory_order_relaxed);
     w->owner = old->owner;
     w->reserved = old->reserved;
-    /* seq_cst: pairs with the load in sched_worker. The new worker sees all messages posted to the old one. */
+    /* seq_cst: pairs with sched_worker, so the new worker sees all messages posted to the old one. */
     atomic_store_explicit(&s->workers[w->thread.index], w, memory_order_seq_cst);
     return worker_start(w);
 }
@@ -178,8 +179,8 @@ static void replace(struct worker *system, struct worker *w)
 
 void loss_of_worker(struct worker *system, struct worker *w)
 {
-    struct thread *t =
-        &w->thread; /* in the place of its own thread: messages and timers of its processes belong to it */
+    /* The system thread acts as the lost worker, which owns the messages and timers of these processes. */
+    struct thread *t = &w->thread;
     enum reason reason = w->watched.reason;
     struct loss l = {.reason = t->rt->reasons[reason]};
     ASSERT(w->watched.given_up && !w->watched.lost);

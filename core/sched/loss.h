@@ -1,5 +1,4 @@
 /* loss.h - handles a lost worker: ends its processes and starts a replacement worker.
- * Owns:    nothing.
  * Threads: the system thread.
  * Fails:   if no replacement can be created, the host is asked to exit (watchdog_hooks.failed). */
 #ifndef SCHED_LOSS_H

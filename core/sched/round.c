@@ -4,8 +4,8 @@
 
 #include "proc/inbox.h"
 
-#define LOOP_EVERY_NS 1000000u /* how often a busy thread looks at its loop */
-#define CLOCK_EVERY   8u       /* messages of the system thread's inbox between two looks at the clock */
+#define LOOP_EVERY_NS 1000000u /* how often a busy thread polls its event loop */
+#define CLOCK_EVERY   8u       /* inbox messages between two clock reads on the system thread */
 
 /* --- turns --- */
 
@@ -44,7 +44,8 @@ bool sched_slice_overrun(struct worker *w)
 
 /* --- rounds --- */
 
-/* Supervisors handle a message as it is delivered, which may take long, and heartbeats share their thread. */
+/* The system thread stops draining after one time slice. Supervisors handle each message during delivery,
+ * which can be slow, and must not delay the heartbeats on the same thread. */
 static bool drain_inbox(struct worker *w)
 {
     uint64_t end_ns = w->thread.now_ns + SLICE_NS;
@@ -57,14 +58,14 @@ static bool drain_inbox(struct worker *w)
             break;
     }
     if (n > 0 && worker_is_system(w))
-        w->sched->standin.patience = STANDIN_PATIENCE; /* more may follow */
+        w->sched->standin.patience = STANDIN_PATIENCE; /* more messages are likely to follow */
     return n > 0;
 }
 
 static bool run_processes(struct worker *w)
 {
     bool any = false;
-    w->slice_left = SLICE_STRETCHES - 1; /* the first is not asked for */
+    w->slice_left = SLICE_STRETCHES - 1; /* the first process always runs */
     w->slice_end_ns = w->thread.now_ns + SLICE_NS;
     for (struct proc *p; (p = sched_next(w));) {
         p->kind->run(&w->thread, p);
@@ -85,7 +86,7 @@ static void measure_load(struct worker *w)
     atomic_store_explicit(&w->load, load, memory_order_relaxed);
 }
 
-/* A busy thread polls its loop now and then. An idle one sleeps in it. */
+/* A busy thread polls its event loop every LOOP_EVERY_NS. An idle thread sleeps in the loop instead. */
 static void look_at_loop(struct worker *w)
 {
     bool threads = w->sched->options.threads;
@@ -97,7 +98,7 @@ static void look_at_loop(struct worker *w)
         uv_run(&w->loop, UV_RUN_NOWAIT);
 }
 
-/* The cluster gathers what a round sends, so that many messages make one write. */
+/* Messages to other nodes are buffered during a round, so that many of them share one write. */
 static void flush(struct worker *w)
 {
     const struct ports *ports = &w->thread.rt->ports;
@@ -108,11 +109,11 @@ static void flush(struct worker *w)
         ports->flush(ports->remote, &w->thread);
 }
 
-/* Makes the watchdog's timer due if another thread has called for the watchdog. */
+/* Makes the watchdog's timer fire now if another thread has requested an immediate check. */
 static void hurry_watchdog(struct worker *system, uint64_t now)
 {
     struct watchdog_driver *g = &system->sched->watchdog;
-    /* relaxed, the common case; the exchange is what synchronises. */
+    /* relaxed: a cheap test for the common case. The exchange below does the synchronization. */
     if (!atomic_load_explicit(&g->called, memory_order_relaxed))
         return;
     if (atomic_exchange_explicit(&g->called, false, memory_order_seq_cst) && g->enabled)
@@ -143,8 +144,8 @@ void sched_each_process(struct worker *w, void (*visit)(void *ctx, struct thread
     struct table *table = &w->thread.rt->table;
     struct slot *slot;
     for (uint32_t i = 1; (slot = table_slot(table, i)); i++) {
-        /* acquire: pairs with the release in table_reserve. The same generation before and after: the
-         * thread is that life's. */
+        /* acquire: pairs with the release in table_reserve. The generation is read twice to make sure that
+         * the slot was not reused while `thread` was read. */
         uint32_t gen = atomic_load_explicit(&slot->gen, memory_order_acquire);
         bool here = atomic_load_explicit(&slot->thread, memory_order_acquire) == w->thread.index;
         if (!here || gen % 2 == 0 || atomic_load_explicit(&slot->gen, memory_order_relaxed) != gen)
@@ -156,7 +157,7 @@ void sched_each_process(struct worker *w, void (*visit)(void *ctx, struct thread
 
 /* --- waking --- */
 
-/* seq_cst throughout: each pairs with a producer that publishes first and looks at `asleep` after that. */
+/* All loads are seq_cst. Each pairs with a producer that first publishes its work and then reads `asleep`. */
 bool worker_has_work(struct worker *w)
 {
     return !mpsc_empty(&w->inbox->queue) || atomic_load_explicit(&w->stopping, memory_order_seq_cst) ||
@@ -166,8 +167,8 @@ bool worker_has_work(struct worker *w)
 
 void worker_wake(struct worker *w)
 {
-    /* seq_cst: pairs with the store in sleep_in_loop. The load keeps producers off the line while the thread
-     * is awake. */
+    /* seq_cst: pairs with the store in sleep_in_loop. Loading first means that producers do not write to this
+     * cache line while the thread is awake. */
     if (atomic_load_explicit(&w->asleep, memory_order_seq_cst) == 0)
         return;
     if (atomic_exchange_explicit(&w->asleep, 0, memory_order_acq_rel) == 0)

@@ -10,13 +10,13 @@
 #include "sched/standin.h"
 #include "sched/worker.h"
 
-#define BUSIER_FACTOR         2u /* a parent's worker is clearly busier above 2 * the least load + 32 */
+#define BUSIER_FACTOR         2u /* a worker is clearly busier if its load exceeds 2 * the least load + 32 */
 #define BUSIER_OFFSET         32u
 #define LONG_TURN_LOAD_PER_MS 8u /* load added for each millisecond of the running turn */
 
 /* --- ports --- */
 
-/* False when the sender will run the system thread's round itself (standin.h). */
+/* Returns false if the sending worker will run the system thread's round itself (standin.h). */
 static bool must_wake(struct thread *from, uint32_t thread, struct worker *w)
 {
     if (from->index == THREAD_SYSTEM && thread != THREAD_SYSTEM)
@@ -31,9 +31,9 @@ static void post(void *ctx, struct thread *from, uint32_t thread, struct msg *ms
     struct sched *s = from->rt->ports.sched;
     struct pid target = msg->to;
     bool kill = msg->kind == MSG_KILL;
-    mpsc_push(&sched_worker(s, thread)->inbox->queue, &msg->node); /* seq_cst, as worker_wake demands */
-    /* The worker is looked up again, for it may have been replaced. A replacement that starts later finds
-     * the message without being woken. */
+    mpsc_push(&sched_worker(s, thread)->inbox->queue, &msg->node); /* seq_cst, as worker_wake requires */
+    /* The worker is looked up again, because it may have been replaced. A replacement that starts after this
+     * point finds the message without being woken. */
     if (must_wake(from, thread, sched_worker(s, thread)))
         worker_wake(sched_worker(s, thread));
     if (kill)
@@ -42,12 +42,12 @@ static void post(void *ctx, struct thread *from, uint32_t thread, struct msg *ms
 
 static uint32_t thread_count(const void *sched)
 {
-    /* acquire: a worker is complete before it is counted. */
+    /* acquire: pairs with the release in add, so every counted worker is fully initialized. */
     return atomic_load_explicit(&((const struct sched *)sched)->count, memory_order_acquire);
 }
 
-/* How busy a worker is: processes waiting for their turn, and the turn they wait for. All relaxed or acquire:
- * a hint. */
+/* Estimates a worker's load from the length of its run queue and the age of its current turn. The result is
+ * only a hint, so the values need not be consistent with each other. */
 static uint64_t load_of(struct worker *w, uint64_t now_ns)
 {
     uint64_t load = atomic_load_explicit(&w->load, memory_order_relaxed);
@@ -59,14 +59,14 @@ static uint64_t load_of(struct worker *w, uint64_t now_ns)
 
 static bool takes_processes(struct worker *w)
 {
-    /* relaxed: set before the worker is published, or a hint. */
+    /* relaxed: the flag is set before the worker is published. */
     return !atomic_load_explicit(&w->exclusive, memory_order_relaxed);
 }
 
-/* The least loaded worker; of several the next one in turn. */
+/* Returns the least loaded worker. Ties are broken round-robin. */
 static struct worker *least_loaded(struct sched *s, uint64_t *least)
 {
-    uint32_t workers = s->options.workers; /* without the workers added later */
+    uint32_t workers = s->options.workers; /* excludes the workers that were added later */
     uint32_t first = atomic_fetch_add_explicit(&s->next_worker, 1, memory_order_relaxed);
     uint64_t now = env_now_ns(s->rt->env);
     struct worker *best = NULL;
@@ -84,7 +84,8 @@ static struct worker *least_loaded(struct sched *s, uint64_t *least)
     return best;
 }
 
-/* A process starts on its spawner's worker, for they will talk. Children of supervisors are spread. */
+/* A process normally starts on its spawner's worker, because the two are likely to exchange messages.
+ * Children of supervisors are spread over the workers. */
 static uint32_t choose_thread(void *ctx, struct thread *from)
 {
     (void)ctx;
@@ -100,9 +101,9 @@ static uint32_t choose_thread(void *ctx, struct thread *from)
     return parent_here && mine <= BUSIER_FACTOR * least + BUSIER_OFFSET ? from->index : best->thread.index;
 }
 
-/* --- making --- */
+/* --- creation --- */
 
-/* Under the lock, or before anybody else knows the scheduler. */
+/* The caller holds the lock, unless no other thread can see the scheduler yet. */
 static int add(struct sched *s, bool exclusive, struct worker **out)
 {
     uint32_t index = atomic_load_explicit(&s->count, memory_order_relaxed);
@@ -113,7 +114,7 @@ static int add(struct sched *s, bool exclusive, struct worker **out)
         return err;
     atomic_store_explicit(&(*out)->exclusive, exclusive, memory_order_relaxed);
     atomic_store_explicit(&s->workers[index], *out, memory_order_relaxed);
-    /* release: pairs with the acquire in sched_worker and least_loaded. */
+    /* release: pairs with the acquire in sched_worker and thread_count. */
     atomic_store_explicit(&s->count, index + 1, memory_order_release);
     return 0;
 }
@@ -133,7 +134,7 @@ static void fill_defaults(struct sched_options *o)
     if (o->workers > WORKERS_MAX)
         o->workers = WORKERS_MAX;
     if (!o->threads || cores < 2)
-        o->spin_us = 0; /* the thread we would wait for needs this core */
+        o->spin_us = 0; /* spinning would take the core from the thread that we are waiting for */
 }
 
 int sched_init(struct sched *s, struct rt *rt, const struct sched_options *options,
@@ -170,7 +171,7 @@ void sched_fini(struct sched *s)
 
 /* --- starting and stopping --- */
 
-/* The workers before the system thread, which serves them to the last. */
+/* The system thread stops last, because the workers need it until they have stopped. */
 static void stop_all(struct sched *s, uint32_t count)
 {
     for (uint32_t i = THREAD_WORKER; i < count; i++)
@@ -216,7 +217,8 @@ void sched_stop(struct sched *s)
         stop_all(s, atomic_load_explicit(&s->count, memory_order_acquire));
 }
 
-/* Under the lock: an exclusive worker whose owner has ended, among the first `count` threads. */
+/* Finds an exclusive worker whose owner has exited, among the first `count` threads. The caller holds the
+ * lock. */
 static struct worker *vacant(struct sched *s, uint32_t count)
 {
     for (uint32_t i = THREAD_WORKER; i < count; i++) {
@@ -236,7 +238,8 @@ static int start(struct worker *w)
     return err;
 }
 
-/* Under the lock: adds a worker that may block, and starts it if the scheduler runs. */
+/* Adds a worker that is allowed to block, and starts it if the scheduler is running. The caller holds the
+ * lock. */
 static int grow(struct sched *s, bool exclusive, struct worker **out)
 {
     int err = s->stopped ? ERR_SHUTDOWN : add(s, exclusive, out);

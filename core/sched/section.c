@@ -1,4 +1,3 @@
-/* section.c - closing a section: the rare half of section.h. */
 #include "sched/section.h"
 
 #include <linux/membarrier.h>
@@ -16,7 +15,8 @@ void section_close(struct section *s)
 {
     const struct timespec pause = {.tv_nsec = 1000000};
     atomic_store_explicit(&s->closed, true, memory_order_seq_cst);
-    /* Where the system refuses it: no processor keeps a store to itself for that long. */
+    /* If membarrier is unavailable, wait instead. No processor delays a store for as long as a
+     * millisecond. */
     if (syscall(SYS_membarrier, MEMBARRIER_CMD_PRIVATE_EXPEDITED, 0, 0))
         nanosleep(&pause, NULL);
 }

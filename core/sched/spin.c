@@ -1,7 +1,3 @@
-/* spin.c - how long a thread with nothing to do should spin before it sleeps.
- * Owns:    the memory of how the recent waits ended.
- * Threads: one at a time. Pure: durations in, a duration out.
- * Fails:   never. */
 #include "sched/spin.h"
 
 void spin_init(struct spin *s, uint64_t limit_ns)

@@ -1,5 +1,5 @@
-/* Work that a visit leaves undone (a watcher that libuv has not registered yet, a timer due later) waits for the next
- * visit, or for the system thread, which is back after a tick without one. */
+/* A worker's visit may leave work undone, such as a watcher that libuv has not registered yet or a timer that
+ * is due later. That work is done by the next visit, or by the system thread after a tick without a visit. */
 #include "sched/standin.h"
 
 #include <poll.h>
@@ -8,25 +8,25 @@
 #include "base/assert.h"
 #include "sched/round.h"
 
-#define VISIT_ROUNDS 8u /* as long as there is work; then the worker's own turn comes */
+#define VISIT_ROUNDS 8u /* maximum rounds per visit, after which the worker returns to its own work */
 
 enum rounds {
-    ROUNDS_OWN = 0, /* the system thread's */
-    ROUNDS_LENT,    /* free: a worker or the system thread may take them */
-    ROUNDS_TAKEN,   /* a worker's, for one visit */
+    ROUNDS_OWN = 0, /* held by the system thread */
+    ROUNDS_LENT,    /* available to a worker or to the system thread */
+    ROUNDS_TAKEN,   /* held by a worker for one visit */
 };
 
 static bool pass(struct standin *s, uint32_t from, uint32_t to)
 {
-    /* seq_cst: the next holder of the rounds sees all that the previous one did, and all messages left for
-     * it (standin_leave). */
+    /* seq_cst: the next holder of the rounds sees the previous holder's writes, and all messages that were
+     * posted without a wakeup (standin_leave). */
     return atomic_compare_exchange_strong_explicit(&s->rounds, &from, to, memory_order_seq_cst,
                                                    memory_order_relaxed);
 }
 
 /* --- the system thread --- */
 
-/* Waits for one tick. True if the loop has events that no worker is watching for. */
+/* Waits for one tick. Returns true if the event loop has events and no worker is polling it. */
 static bool wait_tick(struct worker *system)
 {
     struct pollfd fd = {.fd = uv_backend_fd(&system->loop), .events = POLLIN};
@@ -39,7 +39,7 @@ static bool take_back(struct standin *s)
     const struct timespec pause = {.tv_nsec = 20000};
     if (pass(s, ROUNDS_LENT, ROUNDS_OWN))
         return true;
-    nanosleep(&pause, NULL); /* a visit goes on */
+    nanosleep(&pause, NULL); /* a worker is in the middle of a visit */
     return false;
 }
 
@@ -57,7 +57,7 @@ static void await_return(struct worker *system)
         s->patience = STANDIN_PATIENCE;
 }
 
-/* The worker that gets the loop; NULL: none. */
+/* Returns the worker that should poll the system thread's event loop, or NULL. */
 static struct worker *choose_watcher(struct standin *s, uint64_t now)
 {
     struct worker *fed = s->fed;
@@ -79,16 +79,16 @@ bool standin_lend(struct worker *system)
     if (!watcher && s->patience == 0)
         return false;
     s->patience -= s->patience > 0;
-    /* seq_cst: producers signal the loop from here on. Earlier messages are found as in sleep_in_loop. */
+    /* seq_cst: from here on, producers signal the loop. worker_has_work sees any earlier message. */
     atomic_store_explicit(&system->asleep, 1, memory_order_seq_cst);
     if (!worker_has_work(system)) {
         atomic_store_explicit(&s->by, watcher, memory_order_seq_cst);
         bool lent = pass(s, ROUNDS_OWN, ROUNDS_LENT);
         ASSERT(lent);
         if (watcher)
-            worker_wake(watcher); /* if it sleeps already, it does so without watching our loop */
+            worker_wake(watcher); /* a worker that is already asleep is not polling our loop yet */
         await_return(system);
-        system->next_loop_ns = 0; /* something may have come there */
+        system->next_loop_ns = 0; /* poll the loop in the next round, because it may have events */
         atomic_store_explicit(&s->by, NULL, memory_order_seq_cst);
     }
     atomic_store_explicit(&system->asleep, 0, memory_order_seq_cst);
@@ -97,7 +97,7 @@ bool standin_lend(struct worker *system)
 
 void standin_note_fed(struct worker *w)
 {
-    /* relaxed: a hint. */
+    /* relaxed: `fed` is only a hint. */
     if (atomic_load_explicit(&w->turn, memory_order_relaxed) == 0)
         w->sched->standin.fed = w;
 }
@@ -112,15 +112,15 @@ bool standin_is(const struct worker *w)
 bool standin_leave(struct thread *from)
 {
     struct standin *s = &worker_of_thread(from)->sched->standin;
-    /* seq_cst: pairs with pass. Where the system thread has the rounds, or gets them from now on, it sees the message
-     * before it sleeps. */
+    /* seq_cst: pairs with the exchange in pass. If the system thread holds the rounds, it must be woken as
+     * usual. If it takes them back after this load, it sees the message before it sleeps. */
     if (atomic_load_explicit(&s->rounds, memory_order_seq_cst) == ROUNDS_OWN)
         return false;
     worker_of_thread(from)->watch.posted = true;
     return true;
 }
 
-/* `loop`: something has come there. True if there is more to do than the visit may take. */
+/* Runs the system thread's rounds, and also its event loop if `loop` is set. Returns true if work remains. */
 static bool run_rounds(struct worker *system, bool loop)
 {
     unsigned rounds = 0;
@@ -137,7 +137,7 @@ static bool run_rounds(struct worker *system, bool loop)
     return more;
 }
 
-/* False if the rounds are not to be had. */
+/* Returns false if this worker cannot take the system thread's rounds now. */
 static bool visit(struct worker *w, bool loop)
 {
     struct standin *s = &w->sched->standin;
@@ -146,7 +146,7 @@ static bool visit(struct worker *w, bool loop)
         return false;
     bool allowed = !w->watched.given_up, more = false;
     if (allowed) {
-        atomic_store_explicit(&w->asleep, 0, memory_order_seq_cst); /* awake: producers need not signal */
+        atomic_store_explicit(&w->asleep, 0, memory_order_seq_cst); /* producers need not wake this worker */
         more = run_rounds(system, loop);
         atomic_fetch_add_explicit(&s->visits, 1, memory_order_relaxed);
     }

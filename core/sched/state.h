@@ -84,7 +84,7 @@ struct standin {
     uint32_t patience;  /* idle ticks left before the system thread sleeps */
     struct worker *fed; /* the last waiting worker that was sent a message */
     uint64_t fed_ns;    /* when `fed` was recorded */
-    uint32_t cycles;    /* how many consecutive times `fed` was the same worker */
+    uint32_t cycles;    /* number of consecutive short gaps between such messages */
 };
 
 /* A worker's state for running the system thread's rounds (standin.h). Used only by the worker's own

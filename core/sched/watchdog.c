@@ -3,9 +3,9 @@
 #include "base/assert.h"
 
 #define NS_PER_MS  1000000u
-#define GAP_FACTOR 4u /* a gap between two looks counts as at most this many times the usual one */
-#define COMPUTES_NS                                                                                          \
-    (NS_PER_MS / 2u) /* a thread that has computed for this long since the last look still does */
+#define GAP_FACTOR 4u /* the gap between two checks counts as at most this many check intervals */
+/* A thread counts as computing if it has used this much CPU time since the last check. */
+#define COMPUTES_NS (NS_PER_MS / 2u)
 
 static uint64_t within(uint64_t value, uint64_t least, uint64_t most)
 {
@@ -21,8 +21,8 @@ void watchdog_set_limits(struct watchdog_limits *l, uint64_t max_turn_ms)
     l->end_ns = limit * NS_PER_MS;
 }
 
-/* A signal would cut a system call short. So a turn that does not compute is reported later, without a
- * signal. */
+/* Requesting a traceback sends a signal, which would interrupt a system call. A turn that is not using the
+ * CPU is therefore reported later, and without a traceback. */
 static enum watchdog_verdict report(const struct watchdog *d, const struct watchdog_limits *l,
                                     uint64_t computed)
 {

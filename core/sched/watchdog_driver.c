@@ -7,18 +7,19 @@
 #include "sched/loss.h"
 #include "sched/round.h"
 
-#define WATCHDOG_SECTION_MS                                                                                  \
-    10000u /* a thread that stays in the core this long is stuck in C code of a user */
+/* A thread that stays inside the core this long is stuck in user code that the core has called. */
+#define WATCHDOG_SECTION_MS 10000u
+
 #define NS_PER_MS  1000000u
-#define SOON_NS    (10 * NS_PER_MS) /* the next look at a turn that is to end */
-#define AT_ONCE_NS NS_PER_MS        /* the next look at a thread that is to leave the core */
+#define SOON_NS    (10 * NS_PER_MS) /* check interval while a turn is being interrupted */
+#define AT_ONCE_NS NS_PER_MS        /* check interval while waiting for a thread to leave the core */
 
 static void look_again_in(struct watchdog_driver *g, uint64_t ns)
 {
     g->next_ns = ns < g->next_ns ? ns : g->next_ns;
 }
 
-/* --- losing --- */
+/* --- abandoning a worker --- */
 
 static void give_up(struct worker *w, enum reason reason, uint64_t now)
 {
@@ -27,7 +28,7 @@ static void give_up(struct worker *w, enum reason reason, uint64_t now)
     d->given_up_ns = now;
     d->reason = reason;
     section_close(&w->section);
-    worker_wake(w); /* its turn may be over, and it may sleep inside the core */
+    worker_wake(w); /* the thread may have finished its turn and be asleep inside the core */
 }
 
 static void go_on_losing(struct worker *system, struct worker *w, uint64_t now)
@@ -47,7 +48,7 @@ static void go_on_losing(struct worker *system, struct worker *w, uint64_t now)
                     "a finaliser or metamethod on a lost worker has not returned");
 }
 
-/* --- looking --- */
+/* --- checking the workers --- */
 
 static uint64_t computed_by(const struct worker *w)
 {
@@ -62,7 +63,7 @@ static struct watchdog_sight see(struct worker *w, uint64_t now)
 {
     struct watched *d = &w->watched;
     struct watchdog_sight seen = {.now_ns = now, .cpu_ns = d->watch.cpu_ns};
-    /* acquire: pairs with the release in sched_turn_begin and _end. */
+    /* acquire: pairs with the release in sched_turn_begin and sched_turn_end. */
     seen.turn = atomic_load_explicit(&w->turn, memory_order_acquire);
     if (seen.turn == 0)
         return seen;
@@ -79,12 +80,12 @@ static void request_interrupt(struct worker *w, uint64_t turn, uint64_t age_ns, 
     struct watched *d = &w->watched;
     atomic_store_explicit(&d->requested_turn, turn, memory_order_relaxed);
     atomic_store_explicit(&d->age_ms, age_ns / NS_PER_MS, memory_order_relaxed);
-    /* release: pairs with the exchange of the thread that heeds it. */
+    /* release: pairs with the exchange by which the worker's thread takes the requests. */
     atomic_fetch_or_explicit(&d->requests, (uint32_t)what, memory_order_release);
     g->hooks.interrupt(g->hooks.ctx, w);
 }
 
-/* Reports the turn without a traceback, unless its thread was asked for one and has given it. */
+/* Reports the long turn without a traceback, unless the worker's thread has already reported it with one. */
 static void report_turn(struct worker *system, struct worker *w, bool requested)
 {
     struct watched *d = &w->watched;
@@ -188,7 +189,7 @@ void watchdog_driver_note_kill(struct worker *w, struct pid target)
 
 void watchdog_driver_exhausted(struct worker *w)
 {
-    if (!w->watched.on) /* not watched; only this thread changes `on` */
+    if (!w->watched.on) /* no lock is needed, because only this thread changes `on` */
         return;
     if (!atomic_exchange_explicit(&w->watched.exhausted, true, memory_order_acq_rel))
         wake_watchdog(w->sched);

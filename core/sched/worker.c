@@ -9,16 +9,17 @@
 #include "proc/delay.h"
 #include "sched/standin.h"
 
-/* Free memory goes back to the system after TRIM_AFTER_NS without a turn, if more than TRIM_TURNS ran before. */
+/* Free memory is returned to the operating system after TRIM_AFTER_NS without a turn, provided that more than
+ * TRIM_TURNS turns have run since the last time. */
 #define TRIM_AFTER_NS 500000000u
 #define TRIM_TURNS    1000u
-/* Address space for a thread's stack. C functions that call Lua (string.gsub takes 9 KiB) can nest until
- * the Lua stack is full, which raises an error. The C stack has to last that long. */
+/* Address space for a thread's stack. C functions that call Lua (string.gsub uses 9 KiB) can nest until the
+ * Lua stack overflows, which raises an error. The C stack must not overflow first. */
 #define STACK_BYTES (128u << 20)
 
 /* --- memory --- */
 
-/* The C library keeps freed memory, which may be as much as a full mailbox. */
+/* glibc retains freed memory, which can be as much as the contents of a full mailbox. */
 static void give_back_memory(void)
 {
 #ifdef __GLIBC__
@@ -26,14 +27,16 @@ static void give_back_memory(void)
 #endif
 }
 
-/* In a program with another allocator (ASan, jemalloc), glibc initialises its own at the first trim, and crashes if two
- * threads do that at once. So the first trim happens when the code is loaded, before any host exists. */
+/* In a program with another allocator (ASan, jemalloc), glibc initializes its own allocator at the first
+ * trim, and crashes if two threads do that at once. So the first trim happens at load time, before any host
+ * exists. */
 __attribute__((constructor)) static void trim_first(void)
 {
     give_back_memory();
 }
 
-/* Before the thread sleeps: gives free memory back if it has been idle for long enough. Returns when to ask again. */
+/* Called before the thread sleeps. Releases free memory if the thread has been idle long enough. Returns the
+ * time at which to call this function again. */
 static uint64_t trim_when_idle(struct worker *w)
 {
     if (w->turns - w->trimmed_turns <= TRIM_TURNS)
@@ -60,7 +63,7 @@ static void relax(void)
 #endif
 }
 
-/* True if there is something to do before `until`. */
+/* Busy-waits until the time `until`. Returns true as soon as there is work. */
 static bool spin(struct worker *w, uint64_t until)
 {
     do {
@@ -75,19 +78,18 @@ static bool spin(struct worker *w, uint64_t until)
 
 static void on_alarm(uv_timer_t *alarm)
 {
-    /* The round that follows finds what is due. libuv may fire timers before it polls: a thread that was held
-     * up between arming the alarm and uv_run would then poll with nothing left to wake it. Stopped, the loop
-     * does not wait. */
+    /* The next round fires the timers that are due. The loop must be stopped because libuv may run this
+     * callback before it polls, and the poll would then block with no alarm left to end it. */
     uv_stop(alarm->loop);
 }
 
 static void on_wake(uv_async_t *wake)
 {
-    (void)wake; /* the round that follows finds the work */
+    (void)wake; /* the callback only ends the sleep; the next round does the work */
 }
 
-/* Runs after the loop's timers and before it polls. Work that those timers made must not wait for the poll
- * to end. A stopped loop polls without waiting. */
+/* Runs after the loop's timers and before it polls. If those timers have created work, the loop is stopped,
+ * so that the poll does not block. */
 static void before_poll(uv_prepare_t *prepare)
 {
     struct worker *w = prepare->data;
@@ -95,7 +97,8 @@ static void before_poll(uv_prepare_t *prepare)
         uv_stop(prepare->loop);
 }
 
-/* The loop counts in whole milliseconds: rounded up, so that the thread does not wake for nothing. */
+/* libuv's timers count whole milliseconds. The delay is rounded up, so that the thread does not wake too
+ * early. */
 static void arm_alarm(struct worker *w, uint64_t due)
 {
     w->alarm_due_ns = due;
@@ -108,12 +111,12 @@ static void arm_alarm(struct worker *w, uint64_t due)
     uv_timer_start(&w->alarm, on_alarm, wait_ns / 1000000u + (wait_ns % 1000000u != 0), 0);
 }
 
-/* Sleeps until somebody wakes us, something is due or the loop has something. Returns how long it took until
- * a producer had work for us, UINT64_MAX when it was not a producer. */
+/* Sleeps until a producer wakes the thread, a timer is due or the loop has an event. Returns how long the
+ * thread waited for the producer, or UINT64_MAX if something else ended the sleep. */
 static uint64_t sleep_in_loop(struct worker *w, uint64_t began)
 {
-    /* seq_cst: pairs with worker_wake. Either the producer sees us asleep or has_work sees what it
-     * published. */
+    /* seq_cst: pairs with worker_wake. Either the producer sees `asleep`, or worker_has_work sees the
+     * producer's work. */
     atomic_store_explicit(&w->asleep, 1, memory_order_seq_cst);
     uint64_t due = sched_next_ns(w), look = trim_when_idle(w);
     due = look < due ? look : due;
@@ -129,12 +132,11 @@ static uint64_t sleep_in_loop(struct worker *w, uint64_t began)
     w->watch.resting = false;
     if (!slept || !signalled)
         return slept ? UINT64_MAX : w->thread.now_ns - began;
-    /* relaxed: for statistics only; the producer may not have written it yet. */
+    /* relaxed: the value only tunes the spinning, and the producer may not have written it yet. */
     uint64_t woken = atomic_load_explicit(&w->woken_ns, memory_order_relaxed);
     return (woken > began ? woken : w->thread.now_ns) - began;
 }
 
-/* Nothing to do at the moment, but for timers and the loop. */
 static void wait_for_work(struct worker *w)
 {
     uint64_t began = worker_read_clock(w);
@@ -144,7 +146,7 @@ static void wait_for_work(struct worker *w)
     if (due <= began || (worker_is_system(w) && standin_lend(w)))
         return;
     if (began < until && spin(w, until)) {
-        spin_waited(&w->spin, w->thread.now_ns - began); /* as of the spin's last look: near enough */
+        spin_waited(&w->spin, w->thread.now_ns - began); /* the spin's last clock reading is close enough */
         return;
     }
     struct sched_hooks *hooks = &w->sched->hooks;
@@ -153,13 +155,13 @@ static void wait_for_work(struct worker *w)
         if (worker_has_work(w))
             return;
     }
-    atomic_store_explicit(&w->load, 0, memory_order_relaxed); /* a hint, see measure_load */
+    atomic_store_explicit(&w->load, 0, memory_order_relaxed); /* relaxed: see measure_load */
     spin_waited(&w->spin, sleep_in_loop(w, began));
 }
 
 /* --- the thread --- */
 
-/* For `dozor dump` and top -H. */
+/* The name is shown by `dozor dump` and `top -H`. */
 static void name_thread(uint32_t index)
 {
     char name[16];
@@ -167,7 +169,8 @@ static void name_thread(uint32_t index)
     (void)pthread_setname_np(pthread_self(), name);
 }
 
-/* From now on the watchdog watches this worker. The system thread starts the watchdog's timer instead. */
+/* Puts a worker under the watchdog's supervision. On the system thread, starts the watchdog's timer
+ * instead. */
 static void begin_watched(struct worker *w)
 {
     struct watchdog_driver *g = &w->sched->watchdog;
@@ -182,7 +185,7 @@ static void begin_watched(struct worker *w)
     pthread_mutex_unlock(&w->watched.lock);
 }
 
-/* Once this has returned, the watchdog's hooks are not called for the worker any more. */
+/* After this function returns, the watchdog's hooks are no longer called for the worker. */
 static void end_watched(struct worker *w)
 {
     struct watchdog_driver *g = &w->sched->watchdog;
@@ -194,7 +197,7 @@ static void end_watched(struct worker *w)
     bool given_up = w->watched.given_up;
     w->watched.on = given_up;
     pthread_mutex_unlock(&w->watched.lock);
-    if (given_up) /* the watchdog ends its processes, and says that it has ended */
+    if (given_up) /* the watchdog will end the worker's processes and post `ended` */
         section_stand_still(&w->section);
 }
 
@@ -217,9 +220,9 @@ static void thread_main(void *arg)
         uv_sem_post(&w->ended);
         return;
     }
-    /* acquire: pairs with worker_request_stop; the loop would see it a round later, too. */
+    /* acquire: pairs with worker_request_stop. A stale value only delays the stop by one round. */
     while (!atomic_load_explicit(&w->stopping, memory_order_acquire)) {
-        section_enter(&w->section); /* blocks for ever if the worker was given up */
+        section_enter(&w->section); /* blocks forever if the watchdog has abandoned this worker */
         sched_step(w);
         standin_serve(w);
         if (!worker_has_work(w))
@@ -253,7 +256,7 @@ int worker_start(struct worker *w)
         return start_stepped(w);
     const uv_thread_options_t options = {UV_THREAD_HAS_STACK_SIZE, STACK_BYTES};
     int err = uv_thread_create_ex(&w->id, &options, thread_main, w);
-    if (err) /* address space may be limited */
+    if (err) /* retry with the default stack, because address space may be limited */
         err = uv_thread_create(&w->id, thread_main, w);
     if (err)
         return no_worker(w->sched, err);
@@ -270,7 +273,7 @@ int worker_await(struct worker *w)
 
 void worker_request_stop(struct worker *w)
 {
-    /* seq_cst: pairs with has_work, as worker_wake demands. */
+    /* seq_cst: pairs with worker_has_work, as worker_wake requires. */
     atomic_store_explicit(&w->stopping, true, memory_order_seq_cst);
     worker_wake(w);
 }
@@ -291,7 +294,7 @@ void worker_join(struct worker *w)
     w->hooked = false;
 }
 
-/* --- making and freeing --- */
+/* --- creation and deletion --- */
 
 static void close_handle(uv_handle_t *handle, void *arg)
 {
@@ -300,8 +303,8 @@ static void close_handle(uv_handle_t *handle, void *arg)
         uv_close(handle, NULL);
 }
 
-/* False when a thread of libuv's is still busy with a request of a user's, a name server's answer perhaps: it will
- * touch the loop when it is done, so the loop stays. */
+/* Returns false if libuv's thread pool is still running a request from user code, such as a DNS lookup. The
+ * loop must then be leaked, because the request accesses the loop when it completes. */
 static bool close_loop(struct worker *w)
 {
     uv_walk(&w->loop, close_handle, NULL);
@@ -364,7 +367,7 @@ void worker_delete(struct worker *w)
         msg_free(container_of(node, struct msg, node));
     ASSERT(mpsc_empty(&w->inbox->queue));
     mem_free(w->inbox);
-    if (w->watched.lost) /* its thread may still use the rest */
+    if (w->watched.lost) /* the lost thread may still use the rest of the struct */
         return;
     if (!close_loop(w))
         return;

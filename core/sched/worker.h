@@ -1,7 +1,7 @@
 /* worker.h - creates, starts and stops one thread of the scheduler. An idle thread spins briefly if its
  * recent waits were short, then sleeps in its event loop.
  * Owns:    the struct worker, its loop and its thread.
- * Threads: new, start, await, join and delete on the owner's thread; ask_stop on any thread.
+ * Threads: new, start, await, join and delete on the owner's thread; request_stop on any thread.
  * Fails:   ERR_NOMEM, ERR_IO. */
 #ifndef SCHED_WORKER_H
 #define SCHED_WORKER_H

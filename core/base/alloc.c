@@ -1,9 +1,5 @@
-/* alloc.c - all allocations of the core, by malloc.
- * Owns:    nothing.
- * Threads: any.
- * Fails:   NULL, or abort with a message in the _must forms.
- * All ten functions stand in this one object file, so that tests/support/fault_alloc.c replaces them as a
- * whole. */
+/* All allocation functions must stay in this one file, so that tests/support/fault_alloc.c can replace
+ * them. */
 #include "base/alloc.h"
 
 #include <stdint.h>
@@ -21,7 +17,7 @@ void *mem_zalloc(size_t count, size_t size)
 {
     if (count == 0 || size == 0)
         return calloc(1, 1);
-    /* calloc would see it too, but a sanitizer's calloc ends the program instead of returning. */
+    /* calloc also detects the overflow, but a sanitizer's calloc aborts instead of returning NULL. */
     return count > SIZE_MAX / size ? NULL : calloc(count, size);
 }
 

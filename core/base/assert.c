@@ -1,4 +1,3 @@
-/* assert.c - the last line of a program that found itself wrong. */
 #include "base/assert.h"
 
 #include <stdarg.h>

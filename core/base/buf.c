@@ -1,7 +1,3 @@
-/* buf.c - a growable run of bytes.
- * Owns:    the bytes between init and fini or detach.
- * Threads: one at a time.
- * Fails:   ERR_NOMEM, ERR_TOOLARGE; the bytes written so far stand. */
 #include "base/buf.h"
 
 #include <stdarg.h>
@@ -27,7 +23,7 @@ void buf_fini(struct buf *b)
     b->len = b->cap = 0;
 }
 
-/* Doubles, so that n appends cost O(n); never beyond the limit, so that a buffer's memory is bounded too. */
+/* The capacity doubles, so that n appends cost O(n), but it never exceeds the buffer's limit. */
 static int grow(struct buf *b, size_t need)
 {
     size_t cap = b->cap ? b->cap : FIRST_CAP;
@@ -106,8 +102,8 @@ int buf_append_u64(struct buf *b, uint64_t v)
     return buf_append(b, &v, sizeof v);
 }
 
-/* vsnprintf wants room for a zero byte that the limit may not leave: long texts take a detour through the
- * heap. */
+/* Formats into a temporary block, because vsnprintf writes a terminating NUL that might exceed the buffer's
+ * limit. */
 static int print_long(struct buf *b, const char *format, va_list args, size_t len)
 {
     int err = buf_reserve(b, len);

@@ -6,11 +6,11 @@
 
 #include "base/assert.h"
 
-/* Switches this thread to the "C" locale, and returns the one that it had. */
+/* Switches this thread to the "C" locale, and returns the previous locale. */
 static locale_t enter_c_locale(void)
 {
     locale_t c = newlocale(LC_ALL_MASK, "C", (locale_t)0);
-    ASSERT(c); /* the C library has this one built in, and allocates nothing for it */
+    ASSERT(c); /* the "C" locale is built into the C library and needs no allocation */
     return uselocale(c);
 }
 

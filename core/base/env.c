@@ -1,7 +1,3 @@
-/* env.c - the operating system's clocks and randomness.
- * Owns:    nothing.
- * Threads: any.
- * Fails:   never; a machine without clocks or randomness ends the program with a message. */
 #include "base/env.h"
 
 #include <errno.h>
@@ -43,7 +39,7 @@ static uint64_t system_random(void *ctx)
     (void)ctx;
     uint64_t v;
     ssize_t got;
-    /* Up to 256 bytes come whole; only the wait for the first entropy after boot can be interrupted. */
+    /* Reads of up to 256 bytes are never short. Only the wait for entropy after boot can be interrupted. */
     do
         got = getrandom(&v, sizeof v, 0);
     while (got < 0 && errno == EINTR);

@@ -1,6 +1,5 @@
 /* env.h - an injectable source of time and randomness. In production the values come from the operating
  * system; the simulator derives them from a seed.
- * Owns:    nothing.
  * Threads: any thread may call `now_ns` and `wall_ms`. In production, any thread may also call `random`; in a
  *          simulation, only the simulator's thread may call it.
  * Rule:    only incarnations, alarms and the age of request ids depend on the wall clock. */

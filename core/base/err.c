@@ -1,7 +1,3 @@
-/* err.c - the one table of error codes, as text.
- * Owns:    nothing; every string is constant.
- * Threads: any.
- * Fails:   never; what is not in the table is "unknown". */
 #include "base/err.h"
 
 #include <stddef.h>

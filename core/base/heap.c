@@ -1,8 +1,4 @@
-/* heap.c - an intrusive binary min-heap of times.
- * Owns:    the array of pointers.
- * Threads: one at a time.
- * Fails:   ERR_NOMEM on push.
- * Invariant: nodes[i]->place == i, and no node is earlier than its parent, (i - 1) / 2. */
+/* Invariant: nodes[i]->place == i, and no node is earlier than its parent, nodes[(i - 1) / 2]. */
 #include "base/heap.h"
 
 #include <string.h>
@@ -19,7 +15,7 @@ void heap_init(struct heap *h)
     memset(h, 0, sizeof *h);
 }
 
-/* The nodes still inside are their owners': they are told that they are out. */
+/* Remaining nodes belong to their owners, so they are only marked as removed. */
 void heap_fini(struct heap *h)
 {
     for (uint32_t i = 0; i < h->count; i++)
@@ -102,7 +98,7 @@ int heap_push(struct heap *h, struct heap_node *n, uint64_t key)
 void heap_push_must(struct heap *h, struct heap_node *n, uint64_t key)
 {
     int err = push(h, n, key, true);
-    ASSERT(!err); /* not so many */
+    ASSERT(!err); /* the core's own timers never reach MAX_CAP */
 }
 
 struct heap_node *heap_top(const struct heap *h)

@@ -1,9 +1,5 @@
-/* log.c - a leveled, structured log; the standard sink writes lines to a file descriptor.
- * Owns:    nothing beyond one line while it is written.
- * Threads: any; lines of several threads do not mix.
- * Fails:   never; a line that finds no memory or no reader is lost.
- * Texts and values come from scripts and peers: control bytes are escaped, so that one line stays one line.
- * Times are UTC, which makes a simulated run print the same everywhere. */
+/* Messages and values come from scripts and peers, so control bytes are escaped to keep each entry on one
+ * line. Times are in UTC, so that a simulated run prints the same output everywhere. */
 #include "base/log.h"
 
 #include <errno.h>
@@ -21,7 +17,7 @@
 #include "base/utf8.h"
 
 #define MAX_FIELDS      24
-#define MAX_VALUE_BYTES (16u * 1024u) /* longer texts and values are cut with "..." */
+#define MAX_VALUE_BYTES (16u * 1024u) /* longer messages and values are truncated with "..." */
 
 static const char *const level_names[] = {"debug", "info", "warn", "error", "off"};
 
@@ -50,7 +46,7 @@ void log_write(const struct log *log, enum log_level level, const char *text, co
     log->sink(log->ctx, level, text, fields, count);
 }
 
-/* Any NULL ends the list: a value that is missing must not let us read past the arguments. */
+/* A NULL value also ends the list, so that a missing value cannot make us read past the arguments. */
 void log_fields(const struct log *log, enum log_level level, const char *text, ...)
 {
     if (!log || !log->sink || level < log->level)
@@ -72,7 +68,7 @@ void log_fields(const struct log *log, enum log_level level, const char *text, .
     log_write(log, level, text, fields, count);
 }
 
-/* One piece of text after another; the first failure sticks and loses the line. */
+/* A log line under construction. After the first failed append, further appends do nothing. */
 struct line {
     struct buf buf;
     int err;
@@ -109,8 +105,8 @@ static bool is_control(unsigned char c)
     return c < 0x20 || c == 0x7f;
 }
 
-/* Writes s with control bytes escaped; quotes and backslashes too when it stands in quotes. What is not UTF-8
- * passes as an escape in text and as U+FFFD in JSON, which knows only characters. */
+/* Writes `s` with control bytes escaped. If `quotes` is set, quotes and backslashes are escaped too. Invalid
+ * UTF-8 is written as hex escapes in text format, and as U+FFFD in JSON, which cannot represent raw bytes. */
 static void put_escaped(struct line *l, const char *s, bool quotes, bool json)
 {
     const unsigned char *at = (const unsigned char *)s;
@@ -151,14 +147,14 @@ static bool needs_quotes(const char *s)
     return false;
 }
 
-#define LONG_VALUE 60 /* bytes; longer ones, and those of several lines, stand below on a terminal */
+#define LONG_VALUE 60 /* on a terminal, longer or multi-line values are printed below the log line */
 
 static bool is_long(const char *value)
 {
     return strlen(value) > LONG_VALUE || strchr(value, '\n');
 }
 
-/* A value on lines of its own, indented. A traceback has its own heading. */
+/* Writes a field as an indented block. The name is omitted for a traceback, which has its own heading. */
 static void put_block(struct line *l, const char *name, const char *value)
 {
     put(l, "\n    ", 5);
@@ -212,7 +208,7 @@ static void text_line(struct line *l, bool terminal, const char *text, const str
             put_block(l, fields[i].name, fields[i].value);
 }
 
-/* Fields stand beside time, level and text; one of the same name gets an underscore in front. */
+/* Every JSON line has the keys time, level and text. A field with one of these names is prefixed with "_". */
 static bool is_reserved(const char *name)
 {
     return strcmp(name, "time") == 0 || strcmp(name, "level") == 0 || strcmp(name, "text") == 0;
@@ -236,7 +232,8 @@ static void json_line(struct line *l, uint64_t ms, enum log_level level, const c
         put_text(l, is_reserved(fields[i].name) ? ",\"_" : ",\"");
         put_escaped(l, fields[i].name, true, true);
         put(l, "\":", 2);
-        if (fields[i].is_json && strlen(fields[i].value) <= MAX_VALUE_BYTES) /* cut, it is no JSON */
+        /* A value that must be truncated is no longer valid JSON, so it is written as a string. */
+        if (fields[i].is_json && strlen(fields[i].value) <= MAX_VALUE_BYTES)
             put_escaped(l, fields[i].value, false, true);
         else
             put_quoted(l, fields[i].value ? fields[i].value : "", true);
@@ -264,7 +261,8 @@ int log_format_text(struct buf *out, const char *text, const struct log_field *f
     return l.err;
 }
 
-/* Without a queue: one write; only what a full pipe leaves over needs another. */
+/* Without a queue, each line is a single write, so lines of different threads do not mix unless a pipe is
+ * full. */
 static void write_out(const struct log_fd *to, const uint8_t *data, size_t len)
 {
     if (to->queue) {
@@ -300,7 +298,7 @@ static void write_line(const struct log_fd *to, enum log_level level, const char
     buf_fini(&l.buf);
 }
 
-/* The first line after a pause of the reader is preceded by how many it has missed. */
+/* Logs how many lines were dropped while the reader was not keeping up. */
 static void report_dropped(const struct log_fd *to)
 {
     char count[24];

@@ -1,4 +1,4 @@
-/* log_queue.c - two buffers: one is filled while the thread writes the other. */
+/* The queue has two buffers: `waiting` is filled while the writer thread writes `written`. */
 #include "base/log_queue.h"
 
 #include <errno.h>
@@ -12,24 +12,25 @@
 #include "base/buf.h"
 #include "base/output.h"
 
-#define NOTE_BYTES    512u /* room for the line that says how many were dropped */
-#define LOOK_EVERY_MS 100  /* while the reader pauses: is anybody still interested? */
+#define NOTE_BYTES    512u /* room for the line that reports the number of dropped lines */
+#define LOOK_EVERY_MS 100  /* how often a blocked writer checks whether the queue was abandoned */
 
 struct log_queue {
     int fd;
     pthread_t thread;
     pthread_mutex_t lock;
     pthread_cond_t changed;
-    struct buf waiting; /* lock */
-    struct buf written; /* the thread's */
-    struct buf kept;    /* lock: the last lines, for `dozor logs` */
-    uint64_t total;     /* lock: bytes pushed so far */
-    size_t dropped;     /* lock */
-    bool has_thread;    /* lock */
-    bool writing;       /* lock */
-    bool late;          /* lock: it was waited for in vain */
-    bool closing;       /* lock: the thread ends when all is written */
-    bool abandoned;     /* lock: nobody waits for the thread, which frees the queue */
+    /* The following fields are protected by `lock`, except `written`. */
+    struct buf waiting;
+    struct buf written; /* used only by the writer thread */
+    struct buf kept;    /* the most recent lines, for `dozor logs` */
+    uint64_t total;     /* number of bytes pushed so far */
+    size_t dropped;
+    bool has_thread;
+    bool writing;
+    bool late;      /* log_queue_wait has timed out */
+    bool closing;   /* the writer thread exits once everything is written */
+    bool abandoned; /* the writer thread is detached, and must free the queue */
 };
 
 struct log_queue *log_queue_new(int fd)
@@ -69,7 +70,7 @@ static bool is_abandoned(struct log_queue *q)
     return abandoned;
 }
 
-/* An abandoned descriptor may soon be another file. */
+/* Writing stops once the queue is abandoned, because the descriptor may then be closed and reused. */
 static void write_out(struct log_queue *q)
 {
     const uint8_t *at = q->written.data;
@@ -122,7 +123,7 @@ static void start_thread(struct log_queue *q)
     pthread_sigmask(SIG_SETMASK, &old, NULL);
 }
 
-/* Where no thread can be had, the line is written here, as far as that needs no waiting. */
+/* Fallback when the writer thread cannot be created: writes as much as possible without blocking. */
 static void write_here(struct log_queue *q)
 {
     ssize_t n = output_try(q->fd, q->waiting.data, q->waiting.len);
@@ -136,7 +137,8 @@ static void keep(struct log_queue *q, const void *line, size_t len)
         const uint8_t *end = memchr(q->kept.data + LOG_KEPT_BYTES, '\n', q->kept.len - LOG_KEPT_BYTES);
         buf_consume(&q->kept, end ? (size_t)(end + 1 - q->kept.data) : q->kept.len);
     }
-    if (buf_append(&q->kept, line, len)) /* no memory: the kept lines would have a gap */
+    /* If memory runs out, the retained lines are discarded rather than left with a gap. */
+    if (buf_append(&q->kept, line, len))
         buf_clear(&q->kept);
     q->total += len;
 }

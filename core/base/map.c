@@ -1,14 +1,10 @@
-/* map.c - hash tables by number and by string.
- * Owns:    entries and index; smap also the copies of its keys.
- * Threads: one at a time.
- * Fails:   ERR_NOMEM on insertion, the table unchanged.
- * Entries lie in insertion order; the index, twice as long, holds 1 + the place of an entry (0: free) and is
- * probed linearly. A removed entry keeps its place in the index, as a mark that probing goes on, until the
- * entries are full: then they are packed where they lie, or packed into twice the room, and the index is made
- * anew. So a table that gains and loses entries allocates nothing, and removal never moves what an iterator
- * has not seen. The hash has no seed, because runs must repeat. Whoever knows the constants can choose keys
- * that collide; keys chosen by peers therefore belong only into tables whose size their owner limits, and
- * only after authentication. */
+/* Entries are stored in insertion order. The index has twice as many slots and is probed linearly. Each slot
+ * contains 1 + the position of an entry, or 0 if it is free. A removed entry stays in the index as a
+ * tombstone until the entry array is full. The array is then compacted, after doubling if necessary, and the
+ * index is rebuilt. So a table of steady size never allocates, and a removal never disturbs an iteration.
+ *
+ * The hash has no seed, because simulated runs must be reproducible. An attacker can therefore choose keys
+ * that collide. Store a peer's keys only after authentication, and only in a table of limited size. */
 #include "base/map.h"
 
 #include <string.h>
@@ -26,7 +22,7 @@
 
 __extension__ typedef unsigned __int128 u128;
 
-/* The folded product of two words: every bit of the result hangs on every bit of both. */
+/* Folds the 128-bit product, so that every bit of the result depends on every bit of both inputs. */
 static inline uint64_t mix(uint64_t a, uint64_t b)
 {
     u128 product = (u128)a * b;
@@ -71,8 +67,8 @@ static void index_add(uint32_t *index, uint32_t mask, uint32_t hash, uint32_t pl
     index[slot] = place + 1;
 }
 
-/* The room a full table of `count` living entries needs: the same if packing frees at least a quarter, else
- * double. */
+/* Returns the new capacity of a full table with `count` live entries. The capacity doubles unless compaction
+ * frees at least a quarter of it. */
 static uint32_t next_cap(uint32_t cap, uint32_t count)
 {
     if (cap == 0)
@@ -80,15 +76,15 @@ static uint32_t next_cap(uint32_t cap, uint32_t count)
     return count <= cap - cap / 4 ? cap : cap * 2;
 }
 
-/* --- what both kinds share --- */
+/* --- code shared by map and smap --- */
 
 struct kind {
-    size_t size; /* of an entry */
+    size_t size; /* size of one entry */
     uint32_t (*hash)(const void *entry);
     bool (*lives)(const void *entry);
 };
 
-/* Runs over 1 + the places of the entries that may have this hash. */
+/* Iterates over the candidate entries for this hash. `place` is 1 + the position of an entry. */
 #define each_place(table, hash, place)                                                                       \
     for (uint32_t slot_ = (hash) & (table)->mask, place; (place = (table)->index[slot_]) != 0;               \
          slot_ = (slot_ + 1) & (table)->mask)
@@ -131,8 +127,8 @@ static int grow(struct table_of *t, const struct kind *k, uint32_t cap, bool mus
     return 0;
 }
 
-/* Room for one more entry. Without memory for more, the room that removed ones leave is enough, if there is
- * any. */
+/* Makes room for one more entry. If the table cannot grow, compaction is enough as long as it frees one
+ * entry. */
 static int make_room(struct table_of *t, const struct kind *k, bool must)
 {
     if (t->used < t->cap)
@@ -145,7 +141,7 @@ static int make_room(struct table_of *t, const struct kind *k, bool must)
     return 0;
 }
 
-/* Adds the entry that the caller has filled at the end to the index. */
+/* Adds the entry that the caller has just written at entries[used] to the index. */
 static void index_last(struct table_of *t, uint32_t hash)
 {
     index_add(t->index, t->mask, hash, t->used);
@@ -222,7 +218,7 @@ int map_put(struct map *m, uint64_t key, void *value)
 void map_put_must(struct map *m, uint64_t key, void *value)
 {
     int err = map_insert(m, key, value, true);
-    ASSERT(!err); /* not so many */
+    ASSERT(!err); /* the core's own tables never reach MAX_CAP */
 }
 
 void *map_remove(struct map *m, uint64_t key)

@@ -6,10 +6,10 @@
 #include "base/assert.h"
 
 #define COPIES     4u
-#define LINE_CELLS 8u /* in a cache line */
+#define LINE_CELLS 8u /* number of cells in a cache line */
 
 /* The lists only grow, at their heads. A release store publishes a complete entry to the acquire loads of the
- * readers. Cells are sums that order nothing, so they are relaxed. */
+ * readers. Cells are accessed with relaxed ordering, because no other data depends on them. */
 
 void metrics_init(struct metrics *all)
 {
@@ -119,7 +119,7 @@ static struct series *add_series(struct metric *m, _Atomic(struct series *) *lis
     return s;
 }
 
-/* Eight bytes at a time, for this runs for every request. */
+/* Hashes eight bytes at a time, because this function runs for every request. */
 static uint32_t hash_key(const char *key, size_t len)
 {
     uint64_t hash = len;

@@ -1,10 +1,6 @@
-/* mpsc.c - an intrusive queue with many producers and one consumer (after D. Vyukov).
- * Owns:    nothing but its stub node.
- * Threads: push from any; pop, each and empty only from the consumer.
- * Fails:   never; push is two steps and never waits.
- * The list runs from `tail` (oldest) to `head` (newest). A push swings `head` first and links the old head
- * after that; between the two steps the list is cut, which pop sees as "nothing yet". The stub is what the
- * list holds when empty. */
+/* The list runs from `tail` (oldest) to `head` (newest), and contains only the stub when it is empty. A push
+ * first exchanges `head`, then links the old head to the new node. Between the two steps the list is broken,
+ * and mpsc_pop returns NULL when it reaches the break. */
 #include "base/mpsc.h"
 
 #include <stddef.h>
@@ -19,8 +15,8 @@ void mpsc_init(struct mpsc *q)
 void mpsc_push(struct mpsc *q, struct mpsc_node *node)
 {
     atomic_store_explicit(&node->next, NULL, memory_order_relaxed);
-    /* seq_cst: pairs with the load in mpsc_empty. A consumer that announces its sleep (seq_cst) and then
-     * sees an empty queue is seen asleep by the producer that looks after this exchange. */
+    /* seq_cst: pairs with the load in mpsc_empty. If the consumer sets its `asleep` flag (seq_cst) and then
+     * finds the queue empty, a producer that reads the flag after this exchange sees it set. */
     struct mpsc_node *prev = atomic_exchange_explicit(&q->head, node, memory_order_seq_cst);
     /* release: pairs with the acquire loads of `next` in mpsc_pop, which then read the node's contents. */
     atomic_store_explicit(&prev->next, node, memory_order_release);
@@ -43,11 +39,11 @@ struct mpsc_node *mpsc_pop(struct mpsc *q)
         next = next_of(tail);
     }
     if (!next) {
-        /* acquire: pairs with the exchange in mpsc_push; another head means that a producer is about to
-         * link. */
+        /* acquire: pairs with the exchange in mpsc_push. A different head means that a push is in
+         * progress. */
         if (atomic_load_explicit(&q->head, memory_order_acquire) != tail)
             return NULL;
-        /* The last node can leave only with another one behind it. */
+        /* A node can be popped only if it has a successor, so the stub is pushed after the last node. */
         mpsc_push(q, &q->stub);
         next = next_of(tail);
         if (!next)

@@ -8,7 +8,7 @@ static unsigned least_of(unsigned a, unsigned b, unsigned c)
     return m < c ? m : c;
 }
 
-/* Levenshtein's distance; both words are at most NEAR_MAX long. */
+/* Returns the Levenshtein distance. Neither word may be longer than NEAR_MAX. */
 static unsigned distance(const char *a, size_t a_len, const char *b, size_t b_len)
 {
     unsigned row[NEAR_MAX + 1];

@@ -1,5 +1,4 @@
 /* near.h - finds the known name closest to an unknown word, for suggestions in error messages.
- * Owns:    nothing.
  * Threads: any; pure.
  * Fails:   never; returns NULL if no name is close enough. */
 #ifndef BASE_NEAR_H

@@ -1,5 +1,5 @@
-/* output.c - writing without waiting, on descriptors that stay in blocking mode: the mode belongs to everybody
- * who shares the terminal or pipe, so it is not ours to change. */
+/* Descriptors are polled instead of being made non-blocking, because that mode would also affect every other
+ * program that shares the terminal or pipe. */
 #include "base/output.h"
 
 #include <errno.h>
@@ -17,7 +17,7 @@ bool output_has_reader(int fd)
     return fstat(fd, &st) == 0 && !S_ISREG(st.st_mode) && st.st_rdev != NULL_DEVICE;
 }
 
-/* A pipe that poll calls writable has room for PIPE_BUF bytes. */
+/* If poll reports a pipe as writable, the pipe has room for PIPE_BUF bytes. */
 static ssize_t write_some(int fd, const void *data, size_t len)
 {
     size_t most = len > PIPE_BUF && output_has_reader(fd) ? PIPE_BUF : len;
@@ -25,7 +25,7 @@ static ssize_t write_some(int fd, const void *data, size_t len)
         ssize_t n = write(fd, data, most);
         if (n >= 0)
             return n;
-        if (errno == EAGAIN) /* somebody else has made it non-blocking */
+        if (errno == EAGAIN) /* another program has made the descriptor non-blocking */
             return 0;
         if (errno != EINTR)
             return -errno;
@@ -38,7 +38,7 @@ void output_wait(int fd, int ms)
     (void)poll(&p, 1, ms);
 }
 
-/* A descriptor that is broken is ready, too: writing says what is wrong. */
+/* A broken descriptor also counts as ready, so that the next write reports the error. */
 bool output_ready(int fd)
 {
     struct pollfd p = {.fd = fd, .events = POLLOUT};

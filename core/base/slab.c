@@ -5,8 +5,8 @@
 #include "base/assert.h"
 
 #define HEAD ((uint32_t)sizeof(struct slab_page))
-#define SYSTEM                                                                                               \
-    4096u /* a page of the system; where it is larger, nothing goes back to that before the heap thinks so */
+/* The assumed page size of the system. With larger pages, madvise fails and only malloc releases memory. */
+#define SYSTEM 4096u
 
 void slab_pool_init(struct slab_pool *pool)
 {
@@ -14,8 +14,8 @@ void slab_pool_init(struct slab_pool *pool)
     pool->count = 0;
 }
 
-/* The heap would keep the memory: it gives back only what lies at its end. It writes into the first and the
- * last bytes. */
+/* malloc returns memory to the system only from the end of its heap, so the page is released with madvise.
+ * The first and last system pages are excluded, because malloc stores its metadata there. */
 static void free_page(struct slab_page *page)
 {
     SLAB_SHOW(page, SLAB_ROOM);
@@ -45,7 +45,7 @@ void slab_init(struct slab *s, uint32_t size, struct slab_pool *pool)
 void slab_fini(struct slab *s)
 {
     ASSERT(s->used == 0);
-    while (!list_empty(&s->all)) /* pages that nobody has taken from yet */
+    while (!list_empty(&s->all)) /* only pages that were never used remain */
         slab_release_page(s, list_entry(s->all.next, struct slab_page, all));
 }
 

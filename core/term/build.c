@@ -1,10 +1,5 @@
-/* build.c - writes one value into a buffer.
- * Owns:    nothing; the buffer is the caller's.
- * Threads: one at a time.
- * Fails:   the first error sticks in `err`.
- * Every write asks the buffer for room once, for its head and its bytes together, and always takes the
- * shortest form: equal values have equal bytes. Pids, refs and raw bytes are written as they come: the caller
- * has checked them. */
+/* Every value is written in its shortest form, so equal values have equal encodings. Pids, refs and raw bytes
+ * are not validated here; the caller must have checked them. */
 #include "term/build.h"
 
 #include <math.h>
@@ -32,7 +27,7 @@ static uint8_t *room_slow(struct build *b, size_t n)
     return b->err ? NULL : b->buf->data + b->buf->len;
 }
 
-/* Reserves n bytes and gives their address; NULL after an error. The caller adds to len what it has written. */
+/* Reserves n bytes and returns their address, or NULL after an error. The caller then advances buf->len. */
 static inline uint8_t *room(struct build *b, size_t n)
 {
     struct buf *buf = b->buf;
@@ -121,8 +116,8 @@ static uint8_t *store_negative(uint8_t *p, int64_t v)
     return store64(p, (uint64_t)v);
 }
 
-/* Through the stack, because a buffer near its limit has room for the form it takes but not for the longest
- * one. */
+/* The integer is encoded on the stack first, because a buffer near its limit may have room for the actual
+ * encoding but not for the longest one. */
 static void wide_int(struct build *b, int64_t v)
 {
     uint8_t form[9];

@@ -29,7 +29,7 @@ static uint64_t digest_bytes(const char *bytes, size_t len)
 
 static uint64_t digest_next(struct read *r);
 
-/* A sum does not depend on the order of its terms. */
+/* The digests of the entries are added, so the result does not depend on their order. */
 static uint64_t digest_table(struct read *r, const struct value *table)
 {
     uint64_t sum = 0;

@@ -10,7 +10,7 @@
 #include "base/near.h"
 #include "term/term.h"
 
-#define FIELDS_MAX 32u /* fields of one table: each has a bit, which finds repeated keys */
+#define FIELDS_MAX 32u /* maximum fields per table; duplicate keys are detected with one bit per field */
 #define KEY_SHOWN  48u
 #define LIST_MAX   1024u
 
@@ -76,7 +76,7 @@ size_t fields_enter(struct fields *x, const char *key)
     return enter(x, key, strlen(key));
 }
 
-/* Without snprintf, which is slow: this runs for every child of every spec. */
+/* Avoids snprintf, which is slow, because this function runs for every child of every spec. */
 size_t fields_enter_index(struct fields *x, uint32_t index)
 {
     char text[12];
@@ -139,7 +139,7 @@ bool fields_go_on(struct fields *x, struct read *r, const struct read *value)
         return false;
     if (x->error->code != OK)
         x->on_error(x->ctx, x->error);
-    x->error->code = OK; /* told */
+    x->error->code = OK; /* the error has been reported */
     *r = *value;
     return read_skip(r, NULL, NULL) == OK;
 }
@@ -249,7 +249,7 @@ static int read_word(struct fields *x, struct read *r, const struct field *f, vo
     return fields_wrong(x, r, f->expected ? f->expected : expected);
 }
 
-/* Above 2^53 a double no longer counts milliseconds one by one. */
+/* 2^53. Above this, a double cannot represent every integer. */
 #define TIME_MAX 9007199254740992.0
 
 static int read_time(struct fields *x, struct read *r, const struct field *f, uint64_t *out)
@@ -344,8 +344,8 @@ int fields_check_map(struct fields *x, const struct read *r, void *record)
 
 /* --- tables --- */
 
-/* The message names the table, and the error's field the key in it. `options` of lua/dozor/check.lua uses the
- * same wording. */
+/* The message names the table, while error->field is the path of the key itself. `options` in
+ * lua/dozor/check.lua uses the same wording. */
 static int unknown_key(struct fields *x, const struct field *list, size_t count, const char *key, size_t len)
 {
     const char *names[FIELDS_MAX];
@@ -375,7 +375,7 @@ static const struct field *find(const struct field *list, size_t count, const ch
     return NULL;
 }
 
-/* *end: reading cannot go on behind the error. */
+/* Reads one key and its value. Sets *end if an error prevents reading any further entries. */
 static int read_entry(struct fields *x, struct read *r, const struct field *list, size_t count, void *record,
                       uint32_t *seen, uint32_t *marks, bool *end)
 {
@@ -437,7 +437,7 @@ int fields_list(struct fields *x, struct read *r, const char *expected, uint32_t
 
 /* --- writing and freeing --- */
 
-/* A table is set when its first field is. */
+/* A nested table counts as set if its first field is set. */
 static bool is_set(const struct field *f, const void *record)
 {
     const void *at = (const char *)record + f->at;

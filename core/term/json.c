@@ -12,12 +12,12 @@
 #include "term/read.h"
 
 #define NUMBER_TEXT  64  /* longer numbers are copied to the heap */
-#define EXACT_DIGITS 15u /* decimal digits that fit an integer of +-2^53 */
-#define SPARSE_SAFE  16  /* a list with gaps up to here is written with nulls, */
-#define SPARSE_RATIO 2   /* a longer one while at least every second element is there */
+#define EXACT_DIGITS 15u /* an integer with this many digits is always below 2^53 */
+#define SPARSE_SAFE  16  /* a list with holes is written as an array up to this length */
+#define SPARSE_RATIO 2   /* a longer list is an array only if at least half of it is filled */
 #define REPLACEMENT  0xfffdu
-#define SHORT_TEXT   31u                  /* bytes of a string whose head is one byte */
-#define MAX_LEVELS   (TERM_MAX_DEPTH - 4) /* the value becomes a part of a message */
+#define SHORT_TEXT   31u                  /* maximum length of a string with a one-byte header */
+#define MAX_LEVELS   (TERM_MAX_DEPTH - 4) /* leaves room to nest the value in a message */
 
 /* --- reading --- */
 
@@ -26,7 +26,7 @@ struct reader {
     const char *at;
     const char *end;
     struct build *out;
-    struct buf text; /* a string with escapes, decoded */
+    struct buf text; /* scratch space for decoding a string that has escapes */
     const char *why;
     int err;
     int depth;
@@ -83,8 +83,8 @@ static bool skip_digits(struct reader *r)
     return r->at > from;
 }
 
-/* Digits with a point in them, as most numbers are: both the digits and the power of ten are exact, so their quotient is what
- * strtod would give. */
+/* Fast path for a short number without an exponent. The digits and the power of ten are both exact doubles,
+ * so their quotient equals the result of strtod. */
 static bool parse_decimal(const char *from, size_t len, double *out)
 {
     static const double tens[] = {1,   1e1, 1e2,  1e3,  1e4,  1e5,  1e6,  1e7,
@@ -188,10 +188,10 @@ static void put_utf8(struct buf *out, unsigned c)
     text[0] = (char)(heads[more] | c >> 6 * more);
     for (int i = 1; i <= more; i++)
         text[i] = (char)(0x80 | (c >> 6 * (more - i) & 0x3f));
-    (void)buf_append(out, text, (size_t)more + 1); /* the room is reserved */
+    (void)buf_append(out, text, (size_t)more + 1); /* read_escaped has reserved the room */
 }
 
-/* Reads the digits of a \u escape. Half of a surrogate pair is replaced. */
+/* Reads the digits of a \u escape. An unpaired surrogate is replaced with U+FFFD. */
 static void read_character(struct reader *r)
 {
     unsigned c = read_hex(r);
@@ -223,7 +223,7 @@ static void read_escape(struct reader *r)
         read_character(r);
 }
 
-/* Control characters, the quote and the backslash: a string's text cannot be taken as it is there. */
+/* True for a byte that appears unescaped in a JSON string. */
 static inline bool is_plain(char c)
 {
     return (unsigned char)c >= 0x20 && c != '"' && c != '\\';
@@ -259,7 +259,8 @@ static void read_escaped(struct reader *r, const char *from)
     build_string(r->out, (const char *)r->text.data, r->text.len);
 }
 
-/* Most are short, and are copied while their end is looked for. False: it is not one of those. */
+/* Fast path for a short string without escapes, which is copied while it is scanned. Returns false for any
+ * other string. */
 static bool parse_short_text(struct reader *r, const char *from)
 {
     struct buf *b = r->out->buf;
@@ -289,7 +290,8 @@ static void parse_text(struct reader *r)
         read_escaped(r, from);
 }
 
-/* The head of a list or map whose count was not known before: one byte stands at `head`. */
+/* Writes the header of a list or map once its count is known. One byte was reserved at offset `head`; if the
+ * header needs more, the elements are moved up. */
 static void close_head(struct reader *r, size_t head, uint8_t small, uint8_t wide, uint32_t count)
 {
     struct buf *b = r->out->buf;
@@ -310,7 +312,7 @@ static void close_head(struct reader *r, size_t head, uint8_t small, uint8_t wid
     b->len += more;
 }
 
-/* After an element: true if a comma follows, false at the end of the list or object. */
+/* Called after an element. Returns true if a comma follows, and false at the end of the list or object. */
 static bool goes_on(struct reader *r, char end)
 {
     skip_space(r);
@@ -431,7 +433,7 @@ static inline bool is_plain_ascii(char c)
     return (signed char)c >= 0x20 && c != '"' && c != '\\';
 }
 
-/* The length of the leading valid UTF-8 that needs no escape. */
+/* Returns the length of the longest prefix that is valid UTF-8 and needs no escapes. */
 static size_t plain_utf8_len(const char *s, size_t len)
 {
     size_t at = 0;
@@ -476,7 +478,7 @@ static int write_int(struct buf *out, int64_t v)
     return buf_append(out, at, (size_t)(text + sizeof text - at));
 }
 
-/* The fewest digits that give the number back. */
+/* Uses the lowest precision, from 15 to 17 digits, with which the number can be read back exactly. */
 static int write_double(struct buf *out, double v)
 {
     char text[40];
@@ -506,7 +508,7 @@ static int write_list(struct buf *out, struct read *r, uint32_t count)
     return err ? err : put(out, ']');
 }
 
-/* Keys are strings in JSON, whatever they were. */
+/* JSON keys must be strings, so a key of any other type is quoted. */
 static int write_key(struct buf *out, struct read *r)
 {
     struct read before = *r;
@@ -522,8 +524,8 @@ static int write_key(struct buf *out, struct read *r)
     return err ? err : put(out, '"');
 }
 
-/* The length of the list with gaps that the pairs stand for; 0: they are no list. Gaps are written as null, so there may
- * not be many more of them than elements. */
+/* If the map can be written as an array with nulls for its holes, returns the length of that array. Returns 0
+ * if a key is not a positive integer, or if there would be too many holes. */
 static uint32_t sparse_length(struct read r, uint32_t count)
 {
     int64_t largest = 0, key;
@@ -577,8 +579,8 @@ static int write_next(struct buf *out, struct read *r)
     int err = read_next(r, &v);
     if (err)
         return err;
-    if (v.type == TERM_ARRAY &&
-        v.as.count == 0) /* a Lua table without anything is no list, unless it is marked as one */
+    /* An empty Lua table is written as an object, unless it is marked as a list. */
+    if (v.type == TERM_ARRAY && v.as.count == 0)
         return buf_append(out, read_is_empty_list(at, &v) ? "[]" : "{}", 2);
     switch (v.type) {
     case TERM_BOOL:

@@ -1,5 +1,4 @@
 /* json.h - converts between JSON text and encoded values.
- * Owns:    nothing.
  * Threads: any; everything here is pure.
  * Fails:   ERR_FORMAT, ERR_TOODEEP, ERR_NOMEM, ERR_TOOLARGE.
  * Values survive a round trip. Integers keep all their digits, and other numbers are written with enough

@@ -1,10 +1,6 @@
-/* read.c - reads values from bytes, without copying.
- * Owns:    nothing; strings point into the bytes read.
- * Threads: one reader, one thread.
- * Fails:   ERR_FORMAT, ERR_TOODEEP; the cursor then does not move.
- * Of MessagePack this is the part that build.c writes, in any width of head: no bin, no float 32, no other
- * ext types. A count that the bytes left cannot hold is malformed, so whoever makes room for `count` elements
- * is not fooled. */
+/* Only the subset of MessagePack that build.c writes is accepted, but with headers of any width. There is no
+ * bin, float 32 or unknown ext type. A count that exceeds the remaining input is rejected, so callers can
+ * safely allocate room for `count` elements. */
 #include "term/read.h"
 
 #include <string.h>
@@ -22,7 +18,7 @@ bool read_at_end(const struct read *r)
     return r->at == r->end;
 }
 
-/* A big-endian number of `width` bytes. */
+/* Loads a big-endian number of `width` bytes. */
 static inline uint64_t load(const uint8_t *p, size_t width)
 {
     uint64_t v = 0;
@@ -36,8 +32,8 @@ static inline size_t left(const uint8_t *p, const uint8_t *end)
     return (size_t)(end - p);
 }
 
-/* All below parse what follows the tag at p and give where the value, or the head of a table, ends; NULL if
- * malformed. */
+/* The following functions parse the bytes after a tag, starting at `p`. They return the end of the value (for
+ * a table, the end of its header), or NULL if the input is malformed. */
 
 static inline const uint8_t *bytes(const uint8_t *p, const uint8_t *end, struct value *v, enum term_type type,
                                    size_t len)
@@ -105,7 +101,7 @@ static const uint8_t *wide_table(const uint8_t *p, const uint8_t *end, struct va
     return table(p + width, end, v, type, load(p, width));
 }
 
-/* p stands at the type byte, `len` bytes follow it. */
+/* `p` points to the type byte, which is followed by `len` bytes. */
 static const uint8_t *ext(const uint8_t *p, const uint8_t *end, struct value *v, size_t len)
 {
     if (left(p, end) < 1 || left(p + 1, end) < len)
@@ -149,7 +145,7 @@ static const uint8_t *boolean(const uint8_t *p, struct value *v, bool value)
     return p;
 }
 
-/* The tags 0xc0..0xdf; a run of widths doubles from tag to tag. */
+/* Parses the tags 0xc0 to 0xdf. Within each group of tags, the width doubles from one tag to the next. */
 static const uint8_t *tagged(uint8_t tag, const uint8_t *p, const uint8_t *end, struct value *v)
 {
     switch (tag) {
@@ -239,7 +235,7 @@ static inline uint64_t children(const struct value *v)
     return v->type == TERM_MAP ? (uint64_t)v->as.count * 2 : v->as.count;
 }
 
-/* Passes over the inside of the table whose head was read; `at` may stand anywhere after an error. */
+/* Skips the contents of a table whose header has been read. After an error, *at is undefined. */
 static int skip_table(const uint8_t **at, const uint8_t *end, const struct value *head)
 {
     uint64_t open[TERM_MAX_DEPTH]; /* elements left in each enclosing table */
@@ -284,7 +280,7 @@ int read_skip(struct read *r, const uint8_t **data, size_t *len)
     return 0;
 }
 
-/* The next value if it is of that type; the cursor moves only then. */
+/* Reads the next value if it has this type. Otherwise the cursor does not move. */
 static int next_of_type(struct read *r, struct value *v, enum term_type type)
 {
     const uint8_t *next = parse(r->at, r->end, v);
@@ -305,7 +301,7 @@ int read_string(struct read *r, const char **s, size_t *len)
     return 0;
 }
 
-/* Both bounds are powers of two, which a double holds exactly. */
+/* Both bounds are powers of two, so a double represents them exactly. */
 static bool int_of(const struct value *v, int64_t *out)
 {
     if (v->type == TERM_INT) {

@@ -1,7 +1,3 @@
-/* term.c - the check, the fixed forms and the readable text of values.
- * Owns:    nothing.
- * Threads: any; everything here is pure.
- * Fails:   ERR_FORMAT, ERR_TOOLARGE, ERR_TOODEEP; printing never fails, it cuts. */
 #include "term/term.h"
 
 #include <inttypes.h>
@@ -17,7 +13,7 @@
 #define MAX_NAME 64
 #define MAX_HOST 255
 
-/* term_check */
+/* --- validation --- */
 
 static bool is_table(const struct value *v)
 {
@@ -43,14 +39,14 @@ static bool is_allowed(const struct value *v, unsigned flags)
     }
 }
 
-/* A table we are inside of. */
+/* A table whose elements are being checked. */
 struct open_table {
-    uint64_t to_come; /* in a map: keys and values, so the next one is a key when it is even */
+    uint64_t to_come; /* values left; a map counts keys too, so a key is next if this is even */
     bool is_map;
 };
 
-/* The bytes of a value that is good whatever they are, as a key, too: a number or a short string. 0: look
- * closer. */
+/* Returns the encoded size of an integer or a short string, which are always valid, even as keys. Returns 0
+ * for any other value. */
 static inline size_t plain_size(uint8_t tag)
 {
     if (tag <= 0x7f || tag >= 0xe0)
@@ -62,7 +58,7 @@ static inline size_t plain_size(uint8_t tag)
     return 0;
 }
 
-/* Skips small numbers in blocks: one by one, 16 MiB of them take 100 ms. */
+/* Fast path for runs of integers and short strings. Without it, checking 16 MiB of them takes 100 ms. */
 static void skip_plain(struct read *r, struct open_table *in)
 {
     const uint8_t *at = r->at;
@@ -118,7 +114,10 @@ int term_check(const uint8_t *data, size_t len, unsigned flags)
     return read_at_end(&r) ? 0 : ERR_FORMAT;
 }
 
-/* The fixed forms. Each parser gives where the form it takes ends, NULL when it is not met. */
+/* --- the syntax of pids and refs ---
+ *
+ * Each skip_ function returns the end of the text that it matched, or NULL if there is no match or `p` is
+ * NULL. */
 
 static const char *skip_char(const char *p, const char *end, char c)
 {
@@ -160,7 +159,7 @@ static const char *skip_decimal(const char *p, const char *end, uint64_t max)
     return v <= max ? p : NULL;
 }
 
-/* The host may hold colons (IPv6), so it ends at the last one before the '/'. */
+/* The host may contain colons (IPv6), so it ends at the last colon before the '/'. */
 static const char *skip_host_and_port(const char *p, const char *end)
 {
     if (!p)
@@ -206,19 +205,19 @@ bool term_is_ref(const char *s, size_t len)
     return skip_decimal(p, end, UINT64_MAX) == end;
 }
 
-/* Readable text. */
+/* --- formatting --- */
 
 enum redaction {
     REDACT_NOTHING,
     REDACT_CREDENTIALS, /* the values of keys that name a credential */
-    REDACT_HEADERS,     /* inside a field named `headers`: all values but those of harmless headers */
+    REDACT_HEADERS,     /* in a field named `headers`: all values, except those of harmless headers */
 };
 
 struct out {
     char *text;
-    size_t room; /* without the zero byte */
+    size_t room; /* capacity, excluding the terminating NUL */
     size_t len;
-    bool cut; /* something did not fit: nothing more is written */
+    bool cut; /* the output was truncated, so nothing more is written */
     enum redaction redaction;
 };
 
@@ -244,7 +243,7 @@ static bool is_continuation(char c)
     return ((unsigned char)c & 0xc0) == 0x80;
 }
 
-/* Ends the text; the dots do not stand in the middle of a UTF-8 character. */
+/* Terminates the string. Truncated output ends with "...", which never splits a UTF-8 character. */
 static size_t finish(struct out *o)
 {
     if (o->cut) {
@@ -351,7 +350,7 @@ static const char *const keywords[] = {"and",      "break",  "do",   "else", "el
                                        "function", "goto",   "if",   "in",   "local",  "nil",  "not",   "or",
                                        "repeat",   "return", "then", "true", "until",  "while"};
 
-/* Lua takes such a key without brackets. */
+/* True if Lua allows this key without brackets. */
 static bool is_identifier(const struct value *v)
 {
     if (v->type != TERM_STRING || v->as.str.len == 0 || is_digit(v->as.str.bytes[0]))
@@ -387,7 +386,7 @@ static int print_key(struct out *o, struct read *r, unsigned depth)
     return err;
 }
 
-/* Any other header may carry a credential, whatever its name. */
+/* An allowlist is used, because a header with any other name may carry a credential. */
 static bool is_harmless_header(const char *key, size_t len)
 {
     /* clang-format off */
@@ -404,7 +403,8 @@ static bool is_harmless_header(const char *key, size_t len)
     return false;
 }
 
-/* For credentials outside a table of headers: copied from one, or sent in a query or in JSON. */
+/* Detects credentials outside a table of headers, such as a copied header, a query parameter or a JSON
+ * field. */
 static bool ends_like_credential(const char *key, size_t len)
 {
     static const char *const endings[] = {"authorization", "cookie",  "password", "secret",
@@ -455,8 +455,8 @@ static int print_table(struct out *o, struct read *r, const struct value *head, 
     return 0;
 }
 
-/* Prints a value. Where the text is cut the reader is left anywhere, and is not used any more. Depth is
- * bounded, so recursion is, too. */
+/* Once the output is truncated, the reader's position is undefined. Recursion is bounded by
+ * TERM_MAX_DEPTH. */
 static int print_value(struct out *o, struct read *r, unsigned depth)
 {
     struct value v;
@@ -539,14 +539,14 @@ static void put_part(struct out *o, const char *s, size_t len)
     put(o, s, len);
 }
 
-/* Appends a text unless the output has it already: messages often repeat their cause. */
+/* Appends a string unless the output already contains it. Error messages often repeat their cause. */
 static void put_news(struct out *o, const char *s, size_t len)
 {
     if (!is_told(o, s, len))
         put_part(o, s, len);
 }
 
-/* The fields of an error that hold its cause. */
+/* The fields of an error that contain its cause. */
 static const char *const behind[] = {"reason", "cause"};
 
 static void put_error(struct out *o, const uint8_t *data, size_t len, unsigned depth)
@@ -605,7 +605,7 @@ static void put_traceback(struct out *o, const uint8_t *data, size_t len, unsign
     if (!read_find_string(data, len, "traceback", &s, &n))
         return;
     bool headed = n >= heading_len && memcmp(s, heading, heading_len) == 0;
-    if (headed && n == heading_len) /* none of the user's functions is in it */
+    if (headed && n == heading_len) /* the traceback has no frames of user code */
         return;
     bool goes_on = o->len > 0 && headed;
     put(o, goes_on ? s + heading_len : s, goes_on ? n - heading_len : n);

@@ -23,8 +23,8 @@ bool term_is_ref(const char *s, size_t len);
 /* Formats a value in Lua-like syntax for logs and events: {1, 2, code = "x"}. Writes at most `cap` bytes,
  * including the terminating zero; truncated output ends with "...". Returns the length written. */
 size_t term_print(const uint8_t *data, size_t len, char *out, size_t cap);
-/* Like term_print, but omits values that may be credentials: those of keys such as `password`, and those of all
- * HTTP headers that are not known to be harmless. */
+/* Like term_print, but omits values that may be credentials: those of keys such as `password`, and those of
+ * all HTTP headers that are not known to be harmless. */
 size_t term_print_redacted(const uint8_t *data, size_t len, char *out, size_t cap);
 
 /* Formats the short form of an exit reason, as used in events. A string is written unchanged. A table is

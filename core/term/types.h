@@ -11,8 +11,9 @@ enum term_ext {
     EXT_REF = 2,   /* the text form, "<ref name@host:port/INC.SLOT.GEN.NUM>" */
     EXT_INT64 = 3, /* 8 bytes big-endian: a boxed 64-bit integer, which stays boxed when decoded */
     EXT_UINT64 = 4,
-    EXT_FUNCTION = 5, /* a function or table of one Lua state: worker u32, generation u32, number u32, then
-                            the byte 'f' or 't'. Only inside specs and spawns on one host; refused in messages */
+    /* A function or table of one Lua state: worker u32, generation u32, number u32, then the byte 'f' or 't'.
+     * Allowed only in specs and spawns on one host, not in messages. */
+    EXT_FUNCTION = 5,
     /* JSON null, which unlike nil can be stored in a table; has no payload, and C reads it as nil. */
     EXT_NULL = 6,
 };

@@ -21,8 +21,8 @@ static void write_nodes(struct build *b, const struct up_settings *up)
         build_cstring(b, up->nodes[i].id);
 }
 
-/* The node's own settings: the common ones with its id, its attributes, and (unless given) all nodes as
- * seeds. */
+/* Writes one node's cluster settings: the common settings plus the node's id and attributes. Unless the
+ * config lists seeds, all nodes are seeds. */
 static int write_cluster(struct buf *out, const struct up_settings *up, size_t node)
 {
     struct field_error error;
@@ -133,7 +133,7 @@ void boot_fini(struct boot *boot)
 
 /* --- the node's side: starting --- */
 
-/* The process "@store" is written in lua/dozor/runtime/entry_points.lua. */
+/* The behaviours "@store" and "@boot" are defined in lua/dozor/runtime/entry_points.lua. */
 int boot_open_store(struct dz_host *host)
 {
     struct spawn s = {
@@ -141,7 +141,6 @@ int boot_open_store(struct dz_host *host)
     return api_request_spawn(host, &s, NULL, NULL, NULL);
 }
 
-/* The process "@boot" is written in lua/dozor/runtime/entry_points.lua. */
 int boot_begin(const struct boot *boot, struct dz_host *host)
 {
     struct buf args;

@@ -1,8 +1,6 @@
-/* check.c - `dozor check`: a behaviour, a supervisor spec or a cluster config, validated without starting
- * it.
- * Owns:    nothing.
+/* check.c - `dozor check`: validates a behaviour, a supervisor spec or a cluster config without starting it.
  * Threads: the main thread.
- * Fails:   what is wrong is told on stderr, exit code 1. */
+ * Fails:   problems are reported on stderr, and the exit code is 1. */
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
@@ -21,7 +19,7 @@ static int good(const char *path, const char *what)
     return 0;
 }
 
-/* `problems`: a list of texts. */
+/* `problems` is an encoded list of strings. */
 static int check_behavior(const char *path, const struct buf *problems)
 {
     struct read r;
@@ -36,7 +34,7 @@ static int check_behavior(const char *path, const struct buf *problems)
     return EXIT_FAILED;
 }
 
-/* The place that problems are told of: a file, and a spec in it. */
+/* The location that error messages name: a file, and optionally one spec in that file. */
 struct place {
     const char *path;
     char spec[48];
@@ -77,7 +75,7 @@ static void print_config_error(void *ctx, const struct field_error *error)
     cli_fail(EXIT_FAILED, "%s: %s: %s", (const char *)ctx, err_name(error->code), error->message);
 }
 
-/* Files that a config names are looked for beside it, as `dozor up` does. */
+/* As in `dozor up`, a relative path in a config is resolved against the config's directory. */
 static int check_there(const char *path, const char *field, const char *name, bool is_dir)
 {
     const char *slash = strrchr(path, '/');
@@ -125,7 +123,7 @@ static bool has_spec_file(const char *path, const char *dir, const char *name, s
     return (size_t)size < sizeof at && access(at, R_OK) == 0;
 }
 
-/* Whether one of the node's behaviour directories has a file of this name. */
+/* True if one of the node's behaviour directories has a spec file with this name. */
 static bool node_has_spec(const char *path, const struct up_settings *up, const struct up_node *node,
                           const char *name, size_t len)
 {
@@ -151,7 +149,8 @@ static int check_ensured_name(struct place *p, const struct up_settings *up, con
     return 0;
 }
 
-/* With a shared store each child is a unit, unless the strategy or auto_shutdown ties them together. */
+/* With a shared store each child is a unit, unless the strategy or auto_shutdown ties the children
+ * together. */
 static int check_ensured_spec(struct place *p, const struct up_settings *up, const uint8_t *data, size_t len)
 {
     struct sup_spec *spec = NULL;
@@ -202,7 +201,7 @@ static int check_config(const char *path, const struct buf *value)
     return code ? code : good(path, "cluster config");
 }
 
-/* A spec in a file of its own may be meant for supervisor.ensure, which takes more fields. */
+/* A standalone spec file may be intended for supervisor.ensure, which accepts additional fields. */
 static bool can_be_ensured(const struct buf *value)
 {
     static const enum sup_role roles[] = {ROLE_UNITS, ROLE_TREE};

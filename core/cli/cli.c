@@ -92,7 +92,7 @@ static int parse_host_option(struct cli_host *host, const char *name, const char
         err = string_list_push(&host->given, value, strlen(value));
     if (!err)
         return 0;
-    const char *what = strchr(error.message, ':'); /* it names the option as a config has it */
+    const char *what = strchr(error.message, ':'); /* skips the field name, which is spelled as in a config */
     return cli_fail(EXIT_USAGE, "%s%s", name, what ? what : "");
 }
 
@@ -106,7 +106,7 @@ static int parse_option(const struct cli_option *o, void *ctx, const char *value
     return code;
 }
 
-/* One option with its value, which may stand behind '=' or as the next word. */
+/* Parses one option and its value, given either as --name=value or as --name value. */
 static int parse_one(const struct cli_command *command, int argc, char **argv, void *ctx,
                      struct cli_host *host, int *i)
 {

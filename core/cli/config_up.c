@@ -1,4 +1,4 @@
-/* config_up.c - the settings of a whole local cluster, as a config file returns them.
+/* config_up.c - reads and validates the cluster config of `dozor up`.
  * Threads: any; pure.
  * Fails:   with an error that names the field. */
 #include <stdio.h>
@@ -34,7 +34,7 @@ static const struct field node_fields[] = {
 };
 #define NODE_FIELDS (sizeof node_fields / sizeof node_fields[0])
 
-/* host:port; all of it when the id is none. */
+/* Returns the host:port of a node id, or the whole string if it has no '@'. */
 static const char *address_of(const char *id)
 {
     const char *at = strchr(id, '@');
@@ -92,7 +92,7 @@ static int read_host(struct fields *x, struct read *r, void *target)
     return host_settings_read(&((struct up_settings *)target)->host, x, r);
 }
 
-/* The launcher gives every node its name itself, so the common part is read without the checks of a whole. */
+/* The common settings are incomplete without a node id, so they are validated later, by check_nodes. */
 static int read_cluster_part(struct fields *x, struct read *r, void *target)
 {
     return cluster_settings_read_part(&((struct up_settings *)target)->cluster, x, r);
@@ -137,7 +137,7 @@ static const struct field up_fields[] = {
 };
 #define UP_FIELDS (sizeof up_fields / sizeof up_fields[0])
 
-/* Every node's own settings, as they will be, checked before anything starts. */
+/* Validates the complete cluster settings of each node before any node starts. */
 static int check_nodes(struct fields *x, struct up_settings *s)
 {
     int err = OK;

@@ -7,7 +7,7 @@
 #include "base/err.h"
 #include "cli/boot.h"
 
-/* The boot message (boot.h) of each node, as a list of strings. */
+/* Builds a list of strings that contains the boot message (boot.h) of each node. */
 static int build_boots(struct build *b, const struct up_settings *up)
 {
     int err = OK;
@@ -23,7 +23,7 @@ static int build_boots(struct build *b, const struct up_settings *up)
     return err;
 }
 
-/* The nodes use one of the two timeouts; waiting for the longer one is always safe. */
+/* The nodes use one of these two timeouts, so waiting for the longer one is always safe. */
 static uint64_t stop_ms(const struct host_settings *a, const struct host_settings *b)
 {
     return (a->shutdown_timeout_ms > b->shutdown_timeout_ms ? a : b)->shutdown_timeout_ms + LAUNCHER_SLACK_MS;
@@ -40,7 +40,7 @@ int launcher_run(const char *program, const char *path, const struct cli_host *h
     if (!code) {
         if (*host->settings.store) /* the command line takes precedence */
             memcpy(up.host.store, host->settings.store, sizeof up.host.store);
-        if (isatty(STDERR_FILENO)) /* the nodes write to pipes, but a person reads their log */
+        if (isatty(STDERR_FILENO)) /* the nodes write to pipes, but their output ends up on a terminal */
             setenv("CLICOLOR_FORCE", "1", 0);
         build_init(&b, &plan);
         build_map(&b, 6);

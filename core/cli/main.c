@@ -1,7 +1,7 @@
-/* main.c - the program `dozor`: finds the command and runs it. Some are written in C; all others in Lua, in lua/dozor/cli/main.lua.
- * Owns:    nothing.
+/* main.c - the `dozor` executable: finds the command and runs it. Commands that are not written in C are
+ * passed to lua/dozor/cli/main.lua.
  * Threads: the main thread.
- * Fails:   misuse: exit code 2. */
+ * Fails:   with exit code 2 after a usage error. */
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
@@ -12,13 +12,14 @@
 #include "cli/startup.h"
 #include "vm/eval.h"
 
-#define EXIT_PIPE 141  /* 128 and SIGPIPE: nobody reads what is printed */
-#define WORDS_MAX 4000 /* of a command line; they must fit on Lua's stack */
+#define EXIT_PIPE 141  /* 128 + SIGPIPE: the reader of stdout has gone away */
+#define WORDS_MAX 4000 /* maximum number of arguments; they must fit on the Lua stack */
 
 static const struct cli_command *const commands[] = {&cli_run, &cli_up, &cli_check, &cli_sim, &cli_test};
 #define COMMANDS (sizeof commands / sizeof commands[0])
 
-/* The arguments of `main` in main.lua: the folder of the control sockets, the names of the commands in C, what was typed. */
+/* Calls `main` in main.lua with the directory of the control sockets, the names of the C commands, and the
+ * command-line arguments. */
 static int run_lua(int argc, char **argv)
 {
     char folder[80], names[128] = "";
@@ -27,7 +28,8 @@ static int run_lua(int argc, char **argv)
     int code = EXIT_FAILED;
     struct buf message;
     buf_init(&message);
-    if (!control_folder(folder, sizeof folder, argc < 2)) /* alone it starts a host, which would make it */
+    /* Without arguments, dozor starts a host, so the directory is created if necessary. */
+    if (!control_folder(folder, sizeof folder, argc < 2))
         folder[0] = '\0';
     for (size_t i = 0, at = 0; i < COMMANDS; i++)
         at += (size_t)snprintf(names + at, sizeof names - at, "%s ", commands[i]->name);
@@ -74,7 +76,7 @@ static int run(int argc, char **argv)
     return run_lua(argc, argv);
 }
 
-/* libuv aborts when its first loop gets no descriptors. */
+/* libuv aborts if it cannot open the descriptors for its first loop. */
 #define MIN_OPEN_FILES 16
 
 /* Flushes stdout at the end, so that a failed write changes the exit code. */

@@ -15,7 +15,7 @@
 
 enum notify_probe { PROBE_IDLE, PROBE_SENT, PROBE_REPLIED };
 
-/* A name that begins with @ is an abstract one. */
+/* A name that begins with @ refers to a socket in the abstract namespace. */
 static int connect_to(const char *name)
 {
     struct sockaddr_un address = {.sun_family = AF_UNIX};
@@ -39,7 +39,8 @@ static void send_state(const struct notify *n, const char *text)
     (void)send(n->fd, text, strlen(text), MSG_NOSIGNAL);
 }
 
-/* Half of the time after which the service manager loses patience. */
+/* Returns the keep-alive interval in ms, which is half of the service manager's timeout, or 0 if there is
+ * none. */
 static uint64_t feeding_time(void)
 {
     const char *limit_us = getenv("WATCHDOG_USEC"), *pid = getenv("WATCHDOG_PID");

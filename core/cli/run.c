@@ -1,7 +1,7 @@
-/* run.c - `dozor run`: one node of one host, from its options to its exit code.
- * Owns:    the host, the main thread's loop with its signal handles.
+/* run.c - `dozor run`: runs one host, from parsing its options to returning its exit code.
+ * Owns:    the host, and the main thread's loop with its signal handles.
  * Threads: the main thread.
- * Fails:   misuse: 2; what cannot be started: 1; else the exit code of the host. */
+ * Fails:   with exit code 2 after a usage error, and 1 if the host cannot be started. */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdatomic.h>
@@ -33,19 +33,19 @@ struct run {
     struct cluster_settings cluster;
     bool joins;
     bool keep;
-    int boot_fd; /* -1: none */
-    bool stops;  /* it was asked to stop */
+    int boot_fd; /* the pipe with the boot message, or -1 */
+    bool stops;  /* a graceful stop has been requested */
     struct boot boot;
     dz_host *host;
     uv_loop_t loop;
-    uv_async_t wake; /* looks again at these two */
+    uv_async_t wake; /* signalled when one of the next two flags is set */
     atomic_bool is_answered;
     atomic_bool is_finished;
-    dz_answer *answer; /* to the attempt to join a cluster */
-    uv_poll_t life;    /* of the launcher; active if there is one */
+    dz_answer *answer; /* the result of joining the cluster */
+    uv_poll_t life;    /* watches the launcher's pipe, if there is a launcher */
     struct signals signals;
     struct control control;
-    uv_signal_t trace; /* SIGQUIT */
+    uv_signal_t trace; /* handles SIGQUIT */
     struct notify notify;
 };
 
@@ -57,7 +57,7 @@ static int parse_node(void *ctx, const char *value, struct buf *why)
     struct field_error error;
     int err = cluster_settings_set_id(&run->cluster, value, &error);
     if (err)
-        buf_printf(why, "%s", error.message + strlen(error.field) + 2); /* "node: " */
+        buf_printf(why, "%s", error.message + strlen(error.field) + 2); /* skips the prefix "node: " */
     run->joins = true;
     return err;
 }
@@ -103,7 +103,8 @@ static int parse_seeds(void *ctx, const char *value, struct buf *why)
     return OK;
 }
 
-/* The reason why the bytes read are no secret, or NULL. errno is still that of the read. */
+/* Returns the reason why the file's contents are not a valid secret, or NULL. errno must still be that of the
+ * read. */
 static const char *check_secret(FILE *f, const char *secret, size_t len)
 {
     if (!f || ferror(f))
@@ -115,7 +116,7 @@ static const char *check_secret(FILE *f, const char *secret, size_t len)
     return memchr(secret, 0, len) ? "the file contains a NUL byte; the secret must be text" : NULL;
 }
 
-/* The file's bytes without the ends of lines behind them. */
+/* The secret is the file's contents without trailing newlines. */
 static int parse_secret_file(void *ctx, const char *value, struct buf *why)
 {
     struct run *run = ctx;
@@ -182,7 +183,7 @@ static const struct cli_option run_options[] = {
     {"--plugin", "FILE.so", "load a plug-in with behaviours written in C (may be repeated)", parse_plugin},
     {"--keep", NULL, "keep running after the last supervisor gives up, instead of exiting with code 1",
      parse_keep},
-    {"--boot-fd", "N", NULL, parse_boot_fd}, /* from `dozor up`: see boot.h */
+    {"--boot-fd", "N", NULL, parse_boot_fd}, /* used by `dozor up`; see boot.h */
     {NULL, NULL, NULL, NULL},
 };
 
@@ -211,10 +212,10 @@ static int make_host(struct run *run, const char *script)
 {
     struct host_settings *settings = &run->host_options.settings;
     char dir[4096];
-    /* The program itself, even after it was replaced on the disk. */
+    /* This path refers to the running executable even after the file has been replaced on disk. */
     snprintf(settings->agent, sizeof settings->agent, "/proc/self/exe");
     int err = host_new_with(&run->host, settings, NULL);
-    unsetenv(HOST_KEY_VARIABLE); /* also if this node has no dashboard */
+    unsetenv(HOST_KEY_VARIABLE); /* removed even if this node has no dashboard */
     if (err)
         return cli_fail(EXIT_FAILED, "cannot create the host: %s", dz_error_text(err));
     run->host->core.shutdown.keep = run->keep;
@@ -242,7 +243,7 @@ static int make_host(struct run *run, const char *script)
     return 0;
 }
 
-/* Dumps the threads to stderr, even if they hang. */
+/* Prints the state of all threads to stderr. This works even if they are hung. */
 static void on_sigquit(uv_signal_t *handle, int number)
 {
     struct run *run = handle->data;
@@ -297,7 +298,7 @@ static void end_host(void *ctx)
     dz_host_interrupt(run->host);
 }
 
-/* A signal and the launcher may ask for the same stop. */
+/* A signal and the launcher may both request a stop. A second dz_host_interrupt would force an exit. */
 static void stop_host(void *ctx)
 {
     struct run *run = ctx;
@@ -306,8 +307,8 @@ static void stop_host(void *ctx)
     run->stops = true;
 }
 
-/* The launcher has closed its end of the pipe: it asks for a stop, or has ended. SIGALRM ends a stop that
- * takes too long. */
+/* The launcher has closed its end of the pipe, either to request a stop or because it has exited. SIGALRM
+ * terminates the program if the stop takes too long. */
 static void on_launcher(uv_poll_t *poll, int status, int events)
 {
     (void)status;
@@ -363,8 +364,8 @@ static void on_joined(void *ctx, int err, const dz_reader *value)
     uv_async_send(&run->wake);
 }
 
-/* Signals are heard meanwhile: the start may have to wait for a name server. A host that was told to stop is no
- * failure. */
+/* The loop runs while the host joins, so that signals are handled even during a slow DNS lookup. A join that
+ * is interrupted by a shutdown is not an error. */
 static int join_cluster(struct run *run)
 {
     dz_builder *config = dz_builder_new();
@@ -402,9 +403,9 @@ static int run_host(struct run *run, const char *script, int argc, char **argv)
     int code = run->joins ? join_cluster(run) : 0;
     bool stops = host_shutdown_begun(&run->host->core.shutdown);
     watch_sigquit(run);
+    /* The host can run without a control socket, so an error is ignored. */
     if (!code && !stops)
-        (void)control_open(&run->control, run->host, &run->loop,
-                           run->joins); /* a host runs without one, too */
+        (void)control_open(&run->control, run->host, &run->loop, run->joins);
     notify_open(&run->notify, run->host, &run->loop);
     if (!code && !stops && script) {
         err = dz_host_run_script(run->host, script, argc, (const char *const *)argv);
@@ -420,8 +421,8 @@ static int run_host(struct run *run, const char *script, int argc, char **argv)
     notify_close(&run->notify);
     control_close(&run->control);
     uv_signal_stop(&run->trace);
-    /* All has stopped but the threads. If a worker cannot end, the next signal ends the program as it does
-     * any other. */
+    /* Only the threads remain to be joined. Default signal handling is restored, so that a signal can still
+     * terminate the program if a worker never stops. */
     signals_leave(&run->signals);
     return dz_host_wait(run->host);
 }
@@ -440,7 +441,8 @@ static int run_script(struct run *run, const char *script, int argc, char **argv
     return code;
 }
 
-/* Started by a launcher: a second pipe stays open as long as this node is to run. */
+/* Reads the launcher's boot message. A second pipe, boot_fd + 1, stays open for as long as this node should
+ * run. */
 static int follow_launcher(struct run *run)
 {
     fcntl(run->boot_fd + 1, F_SETFD, FD_CLOEXEC);
@@ -463,7 +465,7 @@ static void run_fini(struct run *run)
     cluster_settings_fini(&run->cluster);
 }
 
-/* A script that joins by itself says these in its cluster.start. */
+/* Cluster options require --node. A script that joins by itself passes these settings to cluster.start. */
 static int check_joins(const struct run *run)
 {
     const char *option = run->cluster.seeds.count ? "--seeds"
@@ -496,7 +498,7 @@ static int run_main(int argc, char **argv)
     bool is_held_up = run.host && atomic_load(&run.host->core.rt.is_held_up);
     run_fini(&run);
     code = code < 0 ? 0 : code;
-    if (is_held_up) { /* exit() would join libuv's threads, and so wait for a name server, say */
+    if (is_held_up) { /* exit() would join libuv's threads, which may be blocked in a DNS lookup */
         fflush(NULL);
         _exit(code);
     }

@@ -1,7 +1,7 @@
-/* sim.c - `dozor sim`: a cluster under a simulator, once for each seed.
- * lua/dozor/cli/sim.lua starts a process for each run, which comes back here with `--one SEED`.
+/* sim.c - `dozor sim`: runs a cluster under the simulator, once for each seed. lua/dozor/cli/sim.lua starts
+ * one OS process per run, which executes this command again with `--one SEED`.
  * Threads: the main thread.
- * Fails:   misuse: 2; a run in which something was not true: 1. */
+ * Fails:   with exit code 2 after a usage error, and 1 if a run fails. */
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -19,7 +19,7 @@
 
 #define JOBS_MAX   64u
 #define PATH_BYTES 4096
-#define HASH_FD    3 /* where a run's process writes the hash */
+#define HASH_FD    3 /* the descriptor to which a run's process writes its trace hash */
 
 struct sim {
     struct sim_options run;
@@ -35,8 +35,8 @@ struct sim {
     bool replay;
     bool swarm;
     bool has_faults; /* --faults */
-    bool stop;       /* at the first run that fails */
-    bool here;       /* --one: this process is that of one run */
+    bool stop;       /* --stop */
+    bool here;       /* --one: this process executes a single run */
     int argc;
     char **argv;
 };
@@ -201,13 +201,13 @@ static const struct cli_option sim_options[] = {
     {"--nodes", "N", "treat the file as a script and run it on this many nodes", parse_nodes},
     {"--behaviors", "DIR", "also search this directory for behaviours (may be repeated)", parse_behaviors},
     {"--jobs", "N", "number of parallel runs (default: one per core)", parse_jobs},
-    {"--one", "S", NULL, parse_one}, /* the process of one run */
+    {"--one", "S", NULL, parse_one}, /* used by sim.lua for each run's process */
     {NULL, NULL, NULL, NULL},
 };
 
 /* --- the cluster --- */
 
-/* A config that runs the script on each of N nodes. */
+/* Builds a config that runs the script on each of `nodes` nodes. */
 static int make_config(const char *path, uint64_t nodes, struct up_settings *up)
 {
     struct buf value;
@@ -231,7 +231,7 @@ static int make_config(const char *path, uint64_t nodes, struct up_settings *up)
     return err ? cli_fail(EXIT_FAILED, "%s", error.message[0] ? error.message : err_text(err)) : 0;
 }
 
-/* Paths of a config are beside it. */
+/* Resolves a relative path in the config against the config's directory. */
 static int complete(const struct sim *sim, char **path)
 {
     char whole[2 * PATH_BYTES];
@@ -302,7 +302,7 @@ static bool is_same_cluster(const struct up_settings *a, const struct up_setting
     return same;
 }
 
-/* The working directory is the old version's. */
+/* The caller has changed the working directory to that of the old version. */
 static int read_old_cluster(struct sim *sim, const char *path)
 {
     struct stat old_dir, new_dir;
@@ -334,7 +334,7 @@ static int prepare_upgrade(struct sim *sim, const char *path)
     sim->run.old_code = &sim->old_code;
     sim->run.new_code = &sim->new_code;
     sim->run.kinds &= ~(1u << SIM_STOP); /* the deployment stops the nodes */
-    sim->swarm |= !sim->has_faults;      /* so that some runs have no fault that explains a failed call */
+    sim->swarm |= !sim->has_faults;      /* so that some runs have no fault that could excuse a failed call */
     if (sim->new_code.dir_fd < 0 || sim->old_code.dir_fd < 0 || fchdir(sim->old_code.dir_fd) != 0)
         return cli_fail(EXIT_FAILED, "--upgrade: %s: %s", sim->old_dir, strerror(errno));
     int code = read_old_cluster(sim, path);
@@ -353,15 +353,15 @@ static int run_here(struct sim *sim)
     sim->run.dir = sim->dir;
     if (sim->swarm)
         sim->run.kinds = sim_faults_subset(sim->run.kinds, sim->run.seed);
-    setvbuf(stdout, NULL, _IOLBF, 0); /* a pipe gets each line at once, also from a run that is aborted */
+    setvbuf(stdout, NULL, _IOLBF, 0); /* line-buffered, so that an aborted run loses no output */
     int failed = sim_run_once(&sim->run, &hash);
     fflush(stdout);
     int written = dprintf(HASH_FD, "%016" PRIx64, hash);
-    /* Hosts that crashed stand as they stood: nothing is taken down. */
+    /* Crashed hosts cannot be shut down, so the process exits without any cleanup. */
     _exit(written > 0 && !failed ? 0 : 1);
 }
 
-/* --- runs, each in a process of its own --- */
+/* --- all runs, one OS process each --- */
 
 static int run_all(const struct sim *sim)
 {

@@ -1,4 +1,3 @@
-/* sim_run.c - the hosts of a run, whose turn it is, and the four phases of the run. */
 #include "cli/sim_run.h"
 
 #include <inttypes.h>
@@ -14,14 +13,14 @@
 #define SETTLED_MS   20000u
 #define END_MS       60000u
 #define ROLL_STEP_MS 100u
-/* A node that ended by itself in the storm comes back, as under a service manager. */
+/* A node that fails during the storm is restarted after this delay, as a service manager would do. */
 #define RETURN_MS     1000u
 #define FOREVER_MS    UINT64_C(3153600000000) /* 100 years */
-#define DRIFT_PPM     50000                   /* the most that leases allow */
+#define DRIFT_PPM     50000                   /* the maximum clock drift that leases tolerate */
 #define WORKERS       2
 #define LOG_MAX_BYTES 65536u
 #define DATABASE      "postgresql://simulated"
-#define FREE_PORTS    40000u /* port 0 becomes this plus the host's number */
+#define FREE_PORTS    40000u /* a host that listens on port 0 gets this port plus its index */
 
 void sim_run_fail(struct sim_run *run, const char *format, ...)
 {
@@ -143,7 +142,8 @@ static void note(void *ctx, const char *text, size_t len)
     sim_trace_note(&n->run->trace, "%s: %.*s", n->config->id, (int)(len < 900 ? len : 900), text);
 }
 
-/* As the config has it; else a database, so that a process finds its state wherever it starts. */
+/* Returns the store that the config names. The default is a shared database, so that a process can load its
+ * state on any node. */
 static const char *store_of(const struct sim_run *run)
 {
     const char *given = run->options.up->host.store;
@@ -155,7 +155,7 @@ static bool has_database(const struct sim_run *run)
     return strstr(store_of(run), "://") != NULL;
 }
 
-/* Each machine has a disk of its own, and a database is another machine. */
+/* Each host has its own disks, unless the store is a shared database. */
 static struct sim_disk *disk_of(struct sim_run *run, int host, enum vm_file file)
 {
     int machine = has_database(run) ? 0 : host;
@@ -231,7 +231,7 @@ static void keep_line(void *ctx, enum log_level level, const char *text, const s
         buf_append_u8(log, '\n');
 }
 
-/* --- making --- */
+/* --- creating a host --- */
 
 static void set_up(struct sim_node *n)
 {
@@ -346,7 +346,8 @@ static int join(struct sim_node *n)
     return err;
 }
 
-/* The first node of a run alone: it joins when its code says so. */
+/* Runs the code of sim_run_alone on the first node, which joins a cluster only if that code calls
+ * cluster.start. */
 static int run_code(struct sim_node *n)
 {
     const struct sim_options *o = &n->run->options;
@@ -391,7 +392,7 @@ void sim_node_crash(struct sim_node *n)
         sim_station_mute(n->station);
 }
 
-/* --- a host's time --- */
+/* --- stepping a host --- */
 
 uint64_t sim_node_next(struct sim_node *n, uint32_t *thread)
 {
@@ -417,7 +418,7 @@ void sim_node_step(struct sim_node *n, uint32_t thread)
     sim_env_step(&n->own, sched_worker(&n->host->core.sched, thread), &n->run->rand);
 }
 
-/* --- the hosts, as the faults have them --- */
+/* --- callbacks for fault injection --- */
 
 static bool is_up(void *ctx, int host)
 {
@@ -517,12 +518,12 @@ static void begin_faults(struct sim_run *run)
 /* --- time --- */
 
 struct turn {
-    struct sim_node *node; /* NULL: the network */
+    struct sim_node *node; /* NULL if the network is next */
     uint32_t thread;
     uint64_t at_ns;
 };
 
-/* The next thread or the network, by time. Chance decides between those at the same time. */
+/* Returns the thread, or the network, whose work is due first. Ties between hosts are broken randomly. */
 static struct turn next_turn(struct sim_run *run)
 {
     struct turn best = {NULL, 0, sim_net_next(run->net)};
@@ -538,7 +539,8 @@ static struct turn next_turn(struct sim_run *run)
     return best;
 }
 
-/* A node whose script ended with code 0 stays down. One that failed while there were faults is started again. */
+/* Handles the exit of a node. A node that exited with code 0 stays down, unless a `stop` fault caused the
+ * exit. A node that failed is restarted during the storm; in a later phase, the run fails. */
 static void look_at_end(struct sim_run *run, struct sim_node *n)
 {
     sim_trace_note(&run->trace, "%s exited with code %d", n->config->id, n->exit_code);
@@ -569,7 +571,7 @@ static void switch_nodes(struct sim_run *run)
     run->switched_on = run->switched_off = 0;
 }
 
-/* Under `dozor test`, the test runner takes the crashes instead. */
+/* Under `dozor test`, the test runner reports crashes instead. */
 static void check_crashes(struct sim_run *run, const struct sim_node *n)
 {
     const struct buf *report = &run->crashes.first;
@@ -661,7 +663,7 @@ static void replace_code(struct sim_run *run, int host, const struct sim_code *c
     run->installed[host] = code;
     while (!run->failed && !(run->nodes[host] && run->nodes[host]->code == code)) {
         const struct sim_node *n = run->nodes[host];
-        if (n && n->finished) { /* its script has ended */
+        if (n && n->finished) { /* the host has already exited on its own */
             crash(run, host, false);
             start(run, host);
         } else if (n && run->now_ns > deadline_ns) {
@@ -676,7 +678,7 @@ static void replace_code(struct sim_run *run, int host, const struct sim_code *c
 static void deploy(struct sim_run *run, const char *name, const struct sim_code *code, uint64_t pause_ms)
 {
     run->deployment = name;
-    run->crashes.has_faults = true; /* calls to the pids of a node that stops fail */
+    run->crashes.has_faults = true; /* calls to processes on a stopping node are expected to fail */
     for (size_t i = 0; i < run->options.up->node_count; i++) {
         replace_code(run, (int)i, code);
         go_on(run, SIM_STORM, pause_ms);
@@ -715,7 +717,7 @@ static void play(struct sim_run *run)
     if (run->failed)
         return;
     run->phase = SIM_END;
-    run->crashes.has_faults = true; /* each node loses the others */
+    run->crashes.has_faults = true; /* each node sees the other nodes go down */
     stop_all(run);
     go_on(run, SIM_END, END_MS);
     check_all_stopped(run);

@@ -1,4 +1,3 @@
-/* startup.c - descriptors, signals and the duties of process 1. */
 #include "cli/startup.h"
 
 #include <errno.h>
@@ -14,12 +13,12 @@
 #define DESCRIPTORS            256u
 #define DESCRIPTORS_PER_WORKER 6u
 
-/* The lowest free number is taken, so 0, 1 and 2 are filled in turn. */
+/* open returns the lowest free descriptor, so each call fills exactly the one that is missing. */
 static void open_missing_descriptors(void)
 {
     for (int fd = 0; fd <= 2; fd++)
         if (fcntl(fd, F_GETFD) < 0 && errno == EBADF && open("/dev/null", O_RDWR) < 0)
-            (void)open("/", O_RDONLY); /* no /dev here: reading and writing fail, but the number is taken */
+            (void)open("/", O_RDONLY); /* without /dev/null: I/O fails, but the descriptor is occupied */
 }
 
 static void ignore_error(int number)
@@ -36,8 +35,8 @@ static void handle(int number, void (*handler)(int))
     sigaction(number, &action, NULL);
 }
 
-/* With a worker for each of some hundred processors the usual soft limit of 1024 is too low. Elsewhere it stays as it
- * is: programs that scripts start inherit it. */
+/* The usual soft limit of 1024 is too low on a machine with hundreds of processors, each of which gets a
+ * worker. The limit is raised only when necessary, because programs that scripts start inherit it. */
 static void allow_descriptors(void)
 {
     struct rlimit limit;
@@ -48,8 +47,8 @@ static void allow_descriptors(void)
     setrlimit(RLIMIT_NOFILE, &limit);
 }
 
-/* Programs that scripts start get SIGPIPE's default action: an ignored signal is inherited, a handler is
- * not. */
+/* SIGPIPE and SIGXFSZ get an empty handler instead of SIG_IGN. An ignored signal would be inherited by
+ * programs that scripts start, whereas a handler is reset by exec. */
 static void reset_signals(void)
 {
     sigset_t none;
@@ -68,8 +67,8 @@ int startup_tend(int child)
     sigfillset(&all);
     for (;;) {
         int number = sigwaitinfo(&all, &info);
-        if (number > 0 && number != SIGCHLD &&
-            info.si_code != SI_KERNEL) /* the terminal tells the child, too */
+        /* A signal from the terminal (SI_KERNEL) has already reached the child. */
+        if (number > 0 && number != SIGCHLD && info.si_code != SI_KERNEL)
             kill(child, number);
         int status;
         for (pid_t pid; (pid = waitpid(-1, &status, WNOHANG)) > 0;)
@@ -78,8 +77,8 @@ int startup_tend(int child)
     }
 }
 
-/* Process 1 gets no signal that it has no handler for, and becomes the parent of all orphans. Its work is
- * done by a child instead. */
+/* Process 1 receives only signals for which it has a handler, and inherits all orphans. The program therefore
+ * continues in a child, and process 1 only forwards signals and reaps. */
 static void leave_process_1(void)
 {
     sigset_t all;

@@ -1,7 +1,7 @@
-/* test.c - `dozor test`: a project's tests, on the clock of the simulator or on the real one. How they are run and
- * what is printed is written in lua/dozor/operate/test_runner.lua.
+/* test.c - `dozor test`: runs a project's tests on a simulated or real clock. The test runner itself is
+ * lua/dozor/operate/test_runner.lua.
  * Threads: the main thread.
- * Fails:   misuse: 2; no tests, or one that fails: 1. */
+ * Fails:   with exit code 2 after a usage error, and 1 if a test fails or there are no tests. */
 #include <errno.h>
 #include <glob.h>
 #include <stdio.h>
@@ -17,10 +17,10 @@
 
 #define PATH_BYTES 4096
 
-/* With which the host ends when all tests have run, as test_runner.lua has them. */
+/* The exit codes with which test_runner.lua stops the host after all tests have run. */
 enum { TESTS_PASSED = 100, TESTS_FAILED = 101 };
 
-/* The tests run on the first; the others are there for dozor.test to start and crash. */
+/* The tests run on the first node. They can start and crash the other nodes through dozor.test. */
 static const char nodes[] =
     "local nodes = {}\n"
     "for i = 1, 8 do nodes[i] = { id = ('node-%d@127.0.0.1:%d'):format(i, 4000 + i) } end\n"
@@ -32,7 +32,7 @@ struct tests {
     bool real_time;
     struct string_list args; /* the filter, then the files */
     struct string_list behaviors;
-    char dir[PATH_BYTES]; /* of the first file's project */
+    char dir[PATH_BYTES]; /* the project directory of the first file */
 };
 
 /* --- options --- */
@@ -59,7 +59,7 @@ static const struct cli_option test_options[] = {
 
 /* --- files --- */
 
-/* Behaviours and modules are looked for in each file's project, as if its main.lua ran. */
+/* Behaviours and modules are searched for in each test file's project, as they would be for its main.lua. */
 static int add_project(struct tests *t, const char *dir)
 {
     char behaviors[PATH_BYTES + 16];
@@ -120,7 +120,7 @@ static int add(struct tests *t, const char *path)
 
 /* --- running --- */
 
-/* A test that ends the host with 0 has hidden those behind it. */
+/* Any other exit code, even 0, means that a test stopped the host before the remaining tests could run. */
 static int judge(int code)
 {
     if (code == TESTS_PASSED)
@@ -146,7 +146,7 @@ static int run_simulated(const struct tests *t)
         .seed = 1, .up = &up, .behaviors = &t->behaviors, .dir = t->dir, .code = run_tests, .args = &t->args};
     int code = sim_run_alone(&options);
     fflush(stdout);
-    _exit(judge(code)); /* hosts that crashed stand as they stood: nothing is taken down */
+    _exit(judge(code)); /* crashed hosts cannot be shut down, so skip all cleanup */
 }
 
 static int run_real(const struct tests *t)

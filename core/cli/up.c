@@ -1,6 +1,6 @@
-/* up.c - `dozor up`: a whole local cluster from one Lua config.
+/* up.c - `dozor up`: runs a local cluster that is described by one Lua config.
  * Threads: the main thread.
- * Fails:   a config that is wrong: 1, with the field and what would be valid. */
+ * Fails:   with exit code 1 if the config is invalid. */
 #include <string.h>
 #include <uv.h>
 

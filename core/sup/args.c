@@ -19,7 +19,7 @@ static int largest_key(struct fields *x, struct read r, uint32_t pairs, uint64_t
     return OK;
 }
 
-/* How many elements the list at r has; r then stands behind its head. */
+/* Reads the header of the list at `r`, and sets *count to the length of the list. */
 static int list_size(struct fields *x, struct read *r, struct value *head, uint64_t *count)
 {
     int err = OK;

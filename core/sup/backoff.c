@@ -1,12 +1,11 @@
-/* backoff.c - exponential delays with jitter. */
 #include "sup/backoff.h"
 
 #include "base/assert.h"
 
-/* A year: longer than any use, and short enough for exact doubles. */
+/* One year: longer than any useful delay, and small enough for a double to represent exactly. */
 #define LONGEST_MS (365.0 * 24 * 3600 * 1000)
 
-/* random as a number in [0, 1). */
+/* Converts 64 random bits to a number in [0, 1). */
 static double fraction(uint64_t random)
 {
     return (double)(random >> 11) * (1.0 / 9007199254740992.0);

@@ -1,5 +1,4 @@
 /* backoff.h - how long to wait before the next restart of a child.
- * Owns:    nothing.
  * Threads: any; everything here is pure. */
 #ifndef SUP_BACKOFF_H
 #define SUP_BACKOFF_H

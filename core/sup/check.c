@@ -10,7 +10,7 @@ struct tally {
     uint32_t supervisors;
     uint32_t tokens;
     uint32_t timers;
-    uint32_t starts; /* START is out */
+    uint32_t starts; /* number of outstanding START actions */
 };
 
 static const char *check_indexes(const struct sup *s, const struct sup_child *c)
@@ -27,7 +27,8 @@ static const char *check_indexes(const struct sup *s, const struct sup_child *c)
     return NULL;
 }
 
-/* No child is forgotten: whatever lies ahead of it has a timer, an entry in the queue or an operation. */
+/* Checks that the child cannot be forgotten: any work ahead of it has a timer, a queue entry or an
+ * operation. */
 static const char *check_progress(const struct sup *s, const struct sup_child *c)
 {
     bool is_queued = !list_empty(&s->queue), is_busy = child_is_starting(c) || c->status == CHILD_STOPPING;

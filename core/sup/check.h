@@ -1,5 +1,4 @@
-/* check.h - checks the invariants of a supervisor's state machine.
- * Owns:    nothing. */
+/* check.h - checks the invariants of a supervisor's state machine. */
 #ifndef SUP_CHECK_H
 #define SUP_CHECK_H
 

@@ -101,7 +101,7 @@ void children_remove(struct sup *s, struct sup_child *c)
     list_remove(&c->todo);
     list_remove(&c->order);
     list_push_back(&s->removed, &c->order);
-    /* An id given again goes on with newer epochs; generated ids are never given again. */
+    /* If the id is reused, the new child must get higher epochs. Generated ids are never reused. */
     if ((s->spec->strategy != SIMPLE_ONE_FOR_ONE || c->unit) && c->epoch > s->epoch_floor)
         s->epoch_floor = c->epoch;
     s->by_status[CHILD_STOPPED]--;
@@ -176,8 +176,8 @@ static const uint32_t next_phases[] = {
     [IS_UNWANTED] = TO(IS_IDLE) | TO(IS_ENDED),
 };
 
-/* Counts for auto-shutdown. A child is active until its end has had its turn in the queue. As in OTP, one
- * that a group restart has stopped is not active. */
+/* True if the child counts as active for auto-shutdown. An exited child stays active until its exit has been
+ * taken from the queue. As in OTP, a child that a group restart has stopped is not active. */
 static bool is_active(enum child_phase phase, enum sup_status status)
 {
     return phase == IS_ENDED || (status != CHILD_STOPPED && phase != IS_IN_GROUP);
@@ -248,7 +248,7 @@ void children_attach(struct sup *s, struct sup_child *c, const struct sup_starte
     s->active++;
 }
 
-/* A process that lives less than this does not end its child's outage. */
+/* A process that runs for less than this does not reset the child's down_ms. */
 #define UP_MS 1000u
 
 void children_detach(struct sup *s, struct sup_child *c, enum child_phase next, const uint8_t *reason,
@@ -288,14 +288,15 @@ void children_forget_plans(struct sup *s, struct sup_child *c)
         children_set_phase(s, c, IS_IDLE);
 }
 
-/* A child that turned out to be a supervisor has the same time as one that its spec calls so. */
+/* A child that turns out to be a supervisor gets the default timeout of a declared supervisor, which is
+ * infinity. */
 static uint64_t shutdown_ms(const struct sup_child *c)
 {
     return c->is_supervisor && !(c->spec->given & GIVEN_SHUTDOWN) ? TIME_INFINITY : c->spec->shutdown_ms;
 }
 
-/* The reason that the child is stopped with; none: "shutdown". A supervisor passes on the two reasons that
- * mean that its tree runs elsewhere. */
+/* Returns the reason to stop the child with; an empty blob means "shutdown". A supervisor that exits as
+ * superseded or fenced passes that reason on, because its whole tree now runs elsewhere. */
 static struct sup_blob reason_to_stop(const struct sup *s, const struct sup_child *c)
 {
     bool passed_on = s->phase == PHASE_STOPPING &&
@@ -370,7 +371,7 @@ static struct list *merge(struct list *a, struct list *b)
     return head;
 }
 
-/* Merges runs of 1, 2, 4, ... children; `bins[i]` holds a sorted run of 2^i. */
+/* A bottom-up merge sort. `bins[i]` is either empty or a sorted run of 2^i children. */
 void children_sort(struct list *group)
 {
     struct list *bins[32] = {NULL};

@@ -1,4 +1,3 @@
-/* intensity.c - a ring of restart times. */
 #include "sup/intensity.h"
 
 #include <string.h>
@@ -53,7 +52,7 @@ bool intensity_add(struct intensity *in, uint64_t now_ms)
     if (in->max_restarts == INTENSITY_UNLIMITED)
         return true;
     forget_old(in, now_ms);
-    /* The supervisor ends on the first refusal, so nothing beyond max_restarts is ever kept. */
+    /* A refused restart is not recorded, so the ring never contains more than max_restarts entries. */
     if (in->count >= in->max_restarts)
         return false;
     if (in->count == in->cap)

@@ -8,7 +8,7 @@
 #include "sup/restart.h"
 #include "sup/shutdown.h"
 
-/* `reason`, as a term: fixstr. */
+/* The exit reason "node_down", encoded as a term. */
 static const uint8_t node_down[] = {0xa9, 'n', 'o', 'd', 'e', '_', 'd', 'o', 'w', 'n'};
 
 static struct sup_child *child_at(struct list *group)
@@ -16,7 +16,7 @@ static struct sup_child *child_at(struct list *group)
     return list_entry(group, struct sup_child, group);
 }
 
-/* Notes that the child's process is gone with its node or worker. Its restart waits in the queue. */
+/* Records that the child's process was lost with its node or worker. The caller queues the restart. */
 static void mark_dead(struct sup *s, struct sup_child *c, const uint8_t *reason, size_t len)
 {
     children_detach(s, c, IS_ENDED, reason, len);
@@ -24,8 +24,8 @@ static void mark_dead(struct sup *s, struct sup_child *c, const uint8_t *reason,
     children_set_status(s, c, again ? CHILD_RESTARTING : CHILD_STOPPED);
 }
 
-/* Notes the ends of all `victims` before anything follows from one of them, because a group restart may
- * reach several. */
+/* Records the exits of all `victims` before any of them is handled, because one group restart may cover
+ * several. */
 static void mark_all_dead(struct sup *s, struct list *victims, enum sup_entry_type type,
                           struct sup_child *culprit, const uint8_t *reason, size_t len, struct list *stopped)
 {
@@ -102,9 +102,9 @@ void loss_worker(struct sup *s, const struct pid *pids, size_t count, const stru
     mark_all_dead(s, &victims, ENTRY_WORKER_LOSS, culprit, reason, len, stopped);
 }
 
-/* --- their turn --- */
+/* --- handling a queued loss --- */
 
-/* Removes temporary children. True when that has shut the supervisor down. */
+/* Removes the temporary children among `lost`. Returns true if that triggers an auto-shutdown. */
 static bool drop_temporary(struct sup *s, struct list *lost)
 {
     list_each_safe(lost, node)
@@ -138,7 +138,8 @@ static void restart_all(struct sup *s, struct list *lost, bool node_loss)
 void loss_handle(struct sup *s, struct sup_entry *e)
 {
     bool node_loss = e->type == ENTRY_NODE_LOSS;
-    /* A group restart in between may have handled some of them, the one that crashed included. */
+    /* Since the loss was queued, a group restart may have restarted some of the children, including the
+     * culprit. */
     bool crashed = false;
     list_each(&e->lost, node) crashed = crashed || child_at(node) == e->child;
     crashed = crashed && e->child->spec->restart != TEMPORARY;

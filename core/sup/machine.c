@@ -14,7 +14,7 @@
 #include "sup/target.h"
 #include "sup/units.h"
 
-/* --- life --- */
+/* --- creation and deletion --- */
 
 void sup_new(struct sup **out, struct sup_spec **spec, const struct sup_options *options)
 {
@@ -60,7 +60,7 @@ void sup_delete(struct sup *s)
     void *value;
     while ((node = list_pop_front(&s->queue)) != NULL)
         sup_entry_delete(list_entry(node, struct sup_entry, node));
-    /* Before the children, which hold its nodes. */
+    /* The heap must be finalized first, because its nodes are embedded in the children. */
     heap_fini(&s->timers);
     free_children(&s->children);
     free_children(&s->removed);
@@ -128,7 +128,7 @@ static void handle_entry(struct sup *s, struct sup_entry *e)
     }
 }
 
-/* Ends every event: takes entries from the queue until an operation has to wait. */
+/* Called at the end of every event. Handles queued entries until an operation has to wait. */
 static void pump(struct sup *s)
 {
     while (s->phase == PHASE_READY && s->op.kind == OP_NONE && !list_empty(&s->queue)) {
@@ -140,7 +140,7 @@ static void pump(struct sup *s)
     }
 }
 
-/* Every event begins here. False when the supervisor has ended. */
+/* Called at the start of every event. Returns false if the supervisor has ended. */
 static bool enter(struct sup *s, uint64_t now_ms)
 {
     if (now_ms > s->now_ms)
@@ -192,7 +192,7 @@ void sup_start(struct sup *s, uint64_t now_ms)
 
 /* --- results of starts and stops, by operation --- */
 
-/* Gives the result of a start to the operation that it belongs to. */
+/* Passes the result of a start to the operation that requested the start. */
 static void outcome_of(struct sup *s, struct sup_child *c, enum sup_outcome outcome,
                        const struct sup_failure *failure)
 {
@@ -232,7 +232,7 @@ static void on_start_result(struct sup *s, struct start_result r)
         outcome_of(s, r.child, r.outcome, r.failure);
 }
 
-/* Goes on after the end of a process that was told to stop. The child is detached already. */
+/* Continues the current operation after a stopped process has exited. The child is already detached. */
 static void stopped(struct sup *s, struct sup_child *c)
 {
     if (s->phase == PHASE_STOPPING) {
@@ -248,7 +248,7 @@ static void stopped(struct sup *s, struct sup_child *c)
     else if (s->op.kind == OP_RESTART_GROUP)
         restart_stopped(s, c);
     else
-        requests_start_again(s, c); /* restart_child */
+        requests_start_again(s, c); /* the operation is restart_child */
 }
 
 /* --- events --- */
@@ -291,7 +291,7 @@ void sup_tick(struct sup *s, uint64_t now_ms)
     pump(s);
 }
 
-/* Requests of a supervisor that ends are refused. */
+/* Returns false, and replies with an error, if the supervisor is stopping or has ended. */
 static bool takes_requests(struct sup *s, uint64_t now_ms, uint64_t requester)
 {
     if (enter(s, now_ms) && s->phase != PHASE_STOPPING)
@@ -320,7 +320,7 @@ void sup_start_child(struct sup *s, uint64_t now_ms, uint64_t requester, const u
     pump(s);
 }
 
-/* NULL: the requester has its error. */
+/* Queues a request for the child `id`. When out of memory, replies with an error and returns NULL. */
 static struct sup_entry *request_by_id(struct sup *s, enum sup_entry_type type, uint64_t requester,
                                        const char *id, size_t len)
 {
@@ -346,7 +346,7 @@ static void end_child(struct sup *s, uint64_t requester, const char *id, size_t 
             sup_reason_set(&e->term, reason, len);
         return;
     }
-    /* The child that is starting is ended at once, past the queue. */
+    /* A request to end a starting child bypasses the queue, and aborts the start immediately. */
     c->stop_reason = hold ? STOP_AND_HOLD : STOP_AND_REMOVE;
     c->stop_requester = requester;
     if (reason != NULL)
@@ -485,7 +485,7 @@ void sup_start_failed(struct sup *s, uint64_t now_ms, uint64_t token, const stru
     pump(s);
 }
 
-/* Queues the end of a child. Until its turn the status shows what will probably follow. */
+/* Queues the exit of a child. Until the exit is handled, the child's status shows the expected outcome. */
 static void queue_exit(struct sup *s, struct sup_child *c, unsigned how)
 {
     bool again = how & SUP_SUPERSEDED ? c->spec->restart != TEMPORARY
@@ -570,7 +570,8 @@ void sup_worker_lost(struct sup *s, uint64_t now_ms, const struct pid *pids, siz
 
 const struct sup_action *sup_next_action(struct sup *s)
 {
-    /* One child after the other: each start counts when a node is chosen for the next child. */
+    /* Nodes are selected for one child at a time, so that each selection sees the load of the previous
+     * start. */
     while (!report_has_action(s) && !list_empty(&s->selecting)) {
         on_start_result(s, place_select(s));
         pump(s);

@@ -10,7 +10,7 @@
 #include "sup/children.h"
 #include "sup/report.h"
 
-/* Each node's reason is told in this much. */
+/* Size of the string that explains why each node cannot run a child. */
 #define NODES_TEXT 512
 
 static uint64_t hash_id(const char *id)
@@ -44,7 +44,8 @@ static void cancel(struct sup *s, struct sup_child *c)
     report_action(s, SUP_CANCEL)->as.cancel = (struct sup_cancel){c->token, c};
 }
 
-/* A tree has no number of its own after the root epoch, so its restarts are counted in that. */
+/* A tree unit is a root, so its epoch has only one number. Its restarts are therefore added to the root
+ * epoch. */
 static uint64_t root_epoch_of(const struct sup *s, const struct sup_child *c)
 {
     uint64_t base = c->unit ? c->unit->root_epoch : 0;
@@ -129,7 +130,8 @@ static void begin_start(struct sup *s, struct sup_child *c)
     give_token(s, c);
 }
 
-/* A part starts its children on its own node, and its coordinator limits how many start at once. */
+/* A local supervisor starts its children on its own node. The coordinator limits the number of concurrent
+ * starts. */
 static void start_here(struct sup *s, struct sup_child *c)
 {
     const struct candidate *nodes;
@@ -231,7 +233,8 @@ enum place_pin place_pin_of(const struct sup *s, const struct sup_child *c, bool
     return place->local && (stays || selector->kind == SELECT_LOCAL) ? PIN_TO_SUPERVISOR : PIN_NONE;
 }
 
-/* The detail has the cause and each node's reason; for invalid_spec also where the function stands. */
+/* The failure's detail contains the cause and each node's reason. For invalid_spec, it also names the field
+ * that contains the function. */
 const struct sup_failure *place_no_node(struct sup *s, const struct sup_child *c,
                                         const struct selector_query *q, int code, const char *text,
                                         const uint8_t *term, size_t len)
@@ -262,13 +265,14 @@ const struct sup_failure *place_no_node(struct sup *s, const struct sup_child *c
     return failure;
 }
 
-/* True if nobody waits for the start, so that a child without a node becomes pending. */
+/* True during an automatic restart. No caller is waiting then, so a child without a node becomes pending. */
 static bool is_replacing(const struct sup *s)
 {
     return s->op.kind == OP_RESTART || s->op.kind == OP_RESTART_GROUP;
 }
 
-/* Ends a start for which no node is left. If nodes have declined, the first one's reason is the cause. */
+/* Ends a start for which no node is left. If any nodes declined the child, the first node's reason is the
+ * cause. */
 static struct start_result no_node(struct sup *s, struct sup_child *c, const struct selector_query *q,
                                    int code, const char *text, const uint8_t *term, size_t len)
 {
@@ -319,7 +323,8 @@ struct start_result place_select(struct sup *s)
     const char *cause = NULL;
     size_t at = 0;
     struct selector_query q = place_query(s, c, &c->declines);
-    /* restart_child has found a node already. If that no longer fits, the selector may choose another. */
+    /* restart_child has already found a node. If that node is no longer eligible, the selector may choose
+     * another. */
     bool found = s->op.kind == OP_RESTART_CHILD;
     int verdict = found ? place_check_node(&q, s->op.target.found, &at, &cause) : ERR_NONODE;
     if (verdict != OK && !(found && s->op.target.to != 0))
@@ -348,13 +353,13 @@ struct start_result place_selected(struct sup *s, uint64_t token, const char *no
     int verdict = selector_check_result(&q, node_id, &at, &cause);
     if (verdict != OK)
         return no_node(s, c, &q, verdict, cause, NULL, 0);
-    end_start(s, c); /* ends the request for the selector function; the child's start is another one */
+    end_start(s, c); /* the SELECT is complete; the START gets a new token */
     give_token(s, c);
     chosen(s, c, &q.nodes[at]);
     return undecided;
 }
 
-/* The child of a START that is out, or NULL. */
+/* Returns the child whose outstanding START has this token, or NULL. */
 static struct sup_child *starting(const struct sup *s, uint64_t token)
 {
     struct sup_child *c = map_get(&s->by_token, token);
@@ -385,13 +390,13 @@ struct start_result place_started(struct sup *s, uint64_t token, const struct su
     children_attach(s, c, started);
     children_set_status(s, c, CHILD_RUNNING);
     sup_blob_clear(&c->failure);
-    if (!c->too_old) /* else this node may still turn out to be too old, as well */
+    if (!c->too_old) /* keep the declines, because this node's code may prove too old as well */
         sup_declines_clear(&c->declines);
     return (struct start_result){c, OUTCOME_UP, NULL};
 }
 
-/* Decides what comes of a failed start that has left no process. Where the node declines the child, or is
- * lost, draining or not connected, another one is chosen. */
+/* Handles a failed start that has left no process. If the node declined the child, or is lost, draining or
+ * not connected, another node is selected. */
 static struct start_result failed(struct sup *s, struct sup_child *c, const struct sup_failure *failure)
 {
     bool refused = failure->draining || (failure->refused && is_replacing(s));
@@ -422,7 +427,7 @@ struct start_result place_failed(struct sup *s, uint64_t token, const struct sup
 
 struct start_result place_lost(struct sup *s, struct sup_child *c)
 {
-    cancel(s, c); /* sent to the node's address: its new life may have got the request */
+    cancel(s, c); /* the node may have restarted and received the START */
     return place_failed(s, c->token, &no_connection);
 }
 
@@ -431,7 +436,8 @@ struct start_result place_late_gone(struct sup *s, struct sup_child *c)
     return failed(s, c, c->late);
 }
 
-/* A START is still waited for, because there may be a process. The selector function is not. */
+/* After a timeout, a START's result is still awaited, because a process may have been created. A selector
+ * function's result is not. */
 struct start_result place_overdue(struct sup *s, struct sup_child *c)
 {
     cancel(s, c);

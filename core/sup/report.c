@@ -10,7 +10,7 @@
 #include "term/read.h"
 
 #define TEXT_MAX   1024
-#define DETAIL_MAX 640 /* leaves room for the ids behind it */
+#define DETAIL_MAX 640 /* leaves room for the ids that follow the message */
 
 struct sup_scratch {
     struct sup_scratch *next;
@@ -82,7 +82,7 @@ const uint8_t *report_keep_copy(struct sup *s, const struct sup_blob *b)
     return report_own(s, memcpy(alloc_must(b->len), b->data, b->len));
 }
 
-/* More room than that is freed: stopping 100,000 children needs much, and once. */
+/* A larger action array is freed after use. Stopping 100,000 children needs a large array, but only once. */
 #define ACTIONS_RETAINED 1024u
 
 void report_free_actions(struct sup *s)
@@ -280,7 +280,7 @@ static struct sup_reply *reply_error(struct sup *s, uint64_t requester, int code
     return r;
 }
 
-/* Gives the error that was built, or its short name when memory ran out. */
+/* Stores the encoded error in `out`. If memory ran out, stores the code's short name instead. */
 static void finish_error(struct buf *buf, struct build *b, int code, struct sup_blob *out)
 {
     if (build_done(b) == OK)
@@ -290,7 +290,8 @@ static void finish_error(struct buf *buf, struct build *b, int code, struct sup_
     buf_fini(buf);
 }
 
-/* Begins an error table. Its message is `text` with the ids of supervisor and child; `more` fields follow. */
+/* Begins an error table whose message is `text` plus the ids of the supervisor and the child. The caller then
+ * adds `more` fields. */
 static void begin_error(struct sup *s, struct build *b, int code, const char *text, const char *child_id,
                         uint32_t more)
 {
@@ -355,7 +356,7 @@ static bool is_ours(const char *key, size_t len)
     return false;
 }
 
-/* Reads one entry of the detail. True for a field that is kept. */
+/* Reads one field of the failure's detail. Returns true if the field should be copied to the error table. */
 static bool next_field(struct read *r, const char **key, size_t *key_len, const uint8_t **value, size_t *len)
 {
     bool named = read_string(r, key, key_len) == OK;
@@ -371,7 +372,7 @@ static uint32_t open_detail(const struct sup_failure *f, struct read *r)
     return f->detail != NULL && read_map(r, &count) == OK ? count : 0;
 }
 
-/* The detail's own message, cut to fit, or the text of the code. */
+/* Returns the detail's message, truncated to fit. If there is none, returns the code's default message. */
 static const char *detail_text(const struct sup_failure *f, char text[DETAIL_MAX])
 {
     const char *message;
@@ -382,7 +383,7 @@ static const char *detail_text(const struct sup_failure *f, char text[DETAIL_MAX
     return text;
 }
 
-/* The detail's error table, with the ids of supervisor and child added. */
+/* Copies the detail's error table, and adds the ids of the supervisor and the child. */
 static void build_kept_fields(struct sup *s, struct build *b, const char *child_id,
                               const struct sup_failure *f)
 {

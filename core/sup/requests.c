@@ -19,8 +19,7 @@ static bool keeps_group_waiting(const struct sup *s, const struct sup_child *c)
     return child_will_restart(c) && strategy_scope_of(s->spec->strategy) != SCOPE_SELF;
 }
 
-/* Ends the operation. A group restart that this child kept waiting goes on from `next`, the child behind
- * it. */
+/* Ends the operation. If the child was blocking a group restart, that restart resumes at the child `next`. */
 static void end_request(struct sup *s, struct sup_child *next)
 {
     if (s->op.resume)
@@ -31,7 +30,7 @@ static void end_request(struct sup *s, struct sup_child *next)
 
 void requests_start_again(struct sup *s, struct sup_child *c)
 {
-    /* This start is a person's: earlier crashes and losses no longer count. */
+    /* An explicitly requested start resets the history of crashes and losses. */
     c->lost = c->superseded = c->too_old = false;
     c->backoff_step = c->superseded_step = 0;
     children_forget_limit(c);
@@ -112,14 +111,15 @@ bool requests_is_id(const char *id, size_t len)
     return len > 0 && len <= FIELD_MAX_NAME && memchr(id, 0, len) == NULL;
 }
 
-/* The child that a request asks to start. */
+/* The decoded arguments of start_child or ensure_child. */
 struct wanted {
     const uint8_t *term; /* a child spec, or the list of args under simple_one_for_one */
     size_t len;
-    char *id; /* ensure_child's; NULL: the spec's own, or a generated one */
+    char *id; /* the id given to ensure_child; NULL for start_child */
 };
 
-/* Reads what start_child or ensure_child has sent. ensure_child sends { ensure = id, with = term }. */
+/* Decodes the request. start_child sends the term itself, and ensure_child sends { ensure = id, with = term
+ * }. */
 static int read_wanted(const struct sup_blob *term, struct wanted *out)
 {
     struct read with;
@@ -135,7 +135,7 @@ static int read_wanted(const struct sup_blob *term, struct wanted *out)
     return out->id ? read_skip(&with, &out->term, &out->len) : ERR_NOMEM;
 }
 
-/* Adds the record of a child of the template. NULL: the requester has its error. */
+/* Adds a child of the template. On failure, replies with the error and returns NULL. */
 static struct sup_child *add_simple(struct sup *s, uint64_t requester, const char *id, const uint8_t *term,
                                     size_t len)
 {
@@ -201,8 +201,9 @@ struct sup_blob requests_functions_in(const uint8_t *term, size_t len)
     buf_init(&buf);
     read_init(&r, term, len);
     while (!read_at_end(&r) && read_next(&r, &v) == OK) {
+        /* If memory runs out, the function is not released until the supervisor exits. */
         if (v.type == TERM_FUNCTION)
-            (void)buf_append(&buf, v.as.str.bytes, v.as.str.len); /* out of memory: kept until it ends */
+            (void)buf_append(&buf, v.as.str.bytes, v.as.str.len);
     }
     if (buf.len > 0)
         found.data = buf_detach(&buf, &found.len);
@@ -210,8 +211,8 @@ struct sup_blob requests_functions_in(const uint8_t *term, size_t len)
     return found;
 }
 
-/* Handles ensure_child for a child that has a record. If it ended by itself it starts again; else the
- * requester gets its pid, if there is one. */
+/* Handles ensure_child for an existing child. A child that exited on its own is started again. Otherwise the
+ * reply is a duplicate_child error, which includes the pid if the child is running. */
 static void ensure_known(struct sup *s, const struct sup_entry *e, struct sup_child *c)
 {
     if (c->status != CHILD_STOPPED || c->phase == IS_HELD || child_has_process(c)) {
@@ -221,7 +222,7 @@ static void ensure_known(struct sup *s, const struct sup_entry *e, struct sup_ch
     restart(s, e, c);
 }
 
-/* Adds the record that the request asks for. NULL: the requester is answered, or will be. */
+/* Adds the requested child. Returns NULL if the request has failed, or was handled by ensure_known. */
 static struct sup_child *add(struct sup *s, const struct sup_entry *e, const struct wanted *wanted)
 {
     struct sup_child *known = wanted->id ? children_find(s, wanted->id, strlen(wanted->id)) : NULL;
@@ -311,7 +312,7 @@ static void restart_outcome(struct sup *s, struct sup_child *c, enum sup_outcome
     if (outcome == OUTCOME_UP) {
         report_pid(s, s->op.requester, c);
     } else if (tries_again && s->op.was_active && c->spec->restart != TEMPORARY) {
-        /* Trouble with its new node, or with the store, must not stop the child for good. */
+        /* A problem with the new node or with the store must not stop the child permanently. */
         report_start_failed(s, s->op.requester, c, failure);
         restart_wait_for_node(s, c, failure);
     } else {

@@ -21,8 +21,8 @@ static uint64_t next_delay(struct sup *s, struct sup_child *c)
     return backoff_delay(&c->spec->backoff, c->backoff_step++, sup_random(s));
 }
 
-/* Plans another start, after the delay or behind what is in the queue, as in OTP. A delayed restart is
- * counted already. */
+/* Schedules another start, either after the delay or, as in OTP, at the end of the queue. A delayed restart
+ * has already been counted towards the restart intensity. */
 static void retry_after(struct sup *s, struct sup_child *c, uint64_t delay_ms)
 {
     ASSERT(c->queued == NULL);
@@ -46,8 +46,8 @@ static void restart_one(struct sup *s, struct sup_child *c)
 
 /* --- exits and due retries --- */
 
-/* Leaves the child stopped. As in OTP, simple_one_for_one removes the records of such children: they come
- * and go by the thousand. */
+/* Leaves the child stopped. As in OTP, simple_one_for_one removes the child's record, because thousands of
+ * such children may come and go. */
 static void stay_ended(struct sup *s, struct sup_child *c)
 {
     report_child_stopped(s, c);
@@ -57,9 +57,10 @@ static void stay_ended(struct sup *s, struct sup_child *c)
         children_set_status(s, c, CHILD_STOPPED);
 }
 
-/* A newer copy of the child lives, under another supervisor of this name. Mostly the two supervisors meet,
- * and this one stops. If the other one is gone before that, nobody else starts the child. So it is asked for
- * from time to time on its old node, which refuses as long as the newer copy lives. */
+/* A newer copy of the child is running under another supervisor with the same name. Usually the two
+ * supervisors detect the name conflict, and this one stops. But if the other supervisor exits first, only
+ * this one can restart the child. The start is therefore retried periodically on the child's old node, which
+ * refuses it while the newer copy is alive. */
 static void wait_for_rival(struct sup *s, struct sup_child *c)
 {
     const struct sup_failure superseded = {
@@ -72,7 +73,7 @@ static void wait_for_rival(struct sup *s, struct sup_child *c)
     restart_wait_for_node(s, c, &superseded);
 }
 
-/* The child's record is too new for the code on its node. Other nodes may have been updated already. */
+/* The child's record is too new for the code on its node. Other nodes may already run the newer code. */
 static void try_elsewhere(struct sup *s, struct sup_child *c)
 {
     const struct sup_failure too_old = {
@@ -98,7 +99,7 @@ void restart_after(struct sup *s, struct sup_child *c, uint64_t delay_ms)
         restart_one(s, c);
 }
 
-/* Counts a restart against the child's own limit. Returns the pause that has to come first. */
+/* Counts a restart against the child's own limit. Returns how long to pause before the restart, or 0. */
 static uint64_t count_alone(struct sup *s, struct sup_child *c, const struct sup_blob *cause)
 {
     static const struct backoff pauses = {SUP_PAUSE_INITIAL_MS, SUP_PAUSE_MAX_MS, 2.0, 0.0,
@@ -133,7 +134,8 @@ bool restart_count(struct sup *s, struct sup_child *c, const struct sup_blob *ca
     return false;
 }
 
-/* True if a unit leaves its part after this exit. Its coordinator then decides what follows. */
+/* True if the unit is removed from its local supervisor after this exit. The coordinator decides what happens
+ * next. */
 static bool leaves_local_supervisor(const struct sup_child *c, unsigned how)
 {
     return (how & (SUP_IDLE | SUP_FENCED | SUP_SUPERSEDED)) ||
@@ -181,7 +183,8 @@ static void retry(struct sup *s, struct sup_child *c)
         restart_after(s, c, 0);
 }
 
-/* As in OTP, a retry is for any child of that id that waits for one. A child with a timer waits for that. */
+/* As in OTP, a retry applies to whichever child has this id now. It is ignored if the child is waiting for a
+ * timer. */
 void restart_handle_retry(struct sup *s, const char *id)
 {
     struct sup_child *c = children_find(s, id, strlen(id));
@@ -211,8 +214,8 @@ static void failed_attempt(struct sup *s, struct sup_child *c, const struct sup_
     }
     report_logged_error(s, SUP_ERROR_RESTART_FAILED, c, &c->failure);
     uint64_t delay_ms = next_delay(s, c);
-    /* As in OTP, an immediate retry is counted in its turn. A delayed one that would be one too many ends
-     * the supervisor now. */
+    /* As in OTP, an immediate retry is counted when it is taken from the queue. A delayed retry is counted
+     * now, so the supervisor gives up without waiting for the delay. */
     bool counts_now = delay_ms > 0 || sup_counts_alone(s, c);
     if (!counts_now || restart_count(s, c, &c->failure, &delay_ms))
         retry_after(s, c, delay_ms);
@@ -272,7 +275,7 @@ void restart_begin(struct sup *s, bool serial)
     ASSERT(!list_empty(&s->op.todo));
     while (launch_next(s) && !serial) {
     }
-    if (sup_is_local_supervisor(s)) /* a part does not wait for the results */
+    if (sup_is_local_supervisor(s)) /* a local supervisor does not wait for the results */
         sup_op_end(s);
 }
 
@@ -295,9 +298,9 @@ void restart_child_outcome(struct sup *s, struct sup_child *c, enum sup_outcome 
         sup_op_end(s);
 }
 
-/* --- RESTART_GROUP: stop backwards, then start forwards --- */
+/* --- RESTART_GROUP: stop the children in reverse order, then start them in order --- */
 
-/* Puts a child without a process into the group, which is started again together. */
+/* Adds a child that has no process to the group that is being restarted. */
 static void join_group(struct sup *s, struct sup_child *c)
 {
     if (c->phase == IS_HELD)
@@ -316,7 +319,7 @@ static void start_step(struct sup *s)
 {
     struct sup_child *c;
     while ((c = s->op.cursor) != NULL) {
-        /* A child that waits for its restart keeps those behind it waiting. */
+        /* A child that is waiting for its restart blocks the children after it. */
         if (child_will_restart(c))
             break;
         s->op.cursor = children_next(s, c);

@@ -1,4 +1,3 @@
-/* selector.c - the built-in selectors over one list of candidates. */
 #include "sup/selector.h"
 
 #include <stdio.h>

@@ -1,5 +1,4 @@
 /* selector.h - chooses the node on which a child is placed.
- * Owns:    nothing.
  * Threads: any; everything here is pure. */
 #ifndef SUP_SELECTOR_H
 #define SUP_SELECTOR_H

@@ -17,7 +17,7 @@ static bool stops_all_at_once(const struct sup *s)
     return s->spec->strategy == SIMPLE_ONE_FOR_ONE || sup_is_local_supervisor(s);
 }
 
-/* --- the end --- */
+/* --- stopping the children --- */
 
 static void finish(struct sup *s)
 {
@@ -45,7 +45,7 @@ static void drop(struct sup *s, struct sup_child *c)
 {
     children_forget_plans(s, c);
     if (c->stop_reason == STOP_AND_HOLD)
-        c->stop_reason = STOP_AND_REMOVE; /* the supervisor ends when it has no record left */
+        c->stop_reason = STOP_AND_REMOVE; /* the supervisor exits only when no record is left */
     if (c->stop_reason != STOP_OWN) {
         children_end_terminate(s, c);
         return;
@@ -54,7 +54,7 @@ static void drop(struct sup *s, struct sup_child *c)
     children_remove(s, c);
 }
 
-/* True if the child is no more. */
+/* Stops the child if necessary. Returns true once its record has been removed. */
 static bool end_child(struct sup *s, struct sup_child *c)
 {
     if (c->phase == IS_STARTING || c->phase == IS_CANCELLED)
@@ -78,7 +78,7 @@ static void step_all_at_once(struct sup *s)
     }
 }
 
-/* Stops one child after the other, from the end of the order. The one that was being stopped already comes
+/* Stops the children one at a time, in reverse start order. A child that was already being stopped comes
  * first. */
 static void step_in_order(struct sup *s)
 {
@@ -101,7 +101,7 @@ void shutdown_step(struct sup *s)
         step_in_order(s);
     else if (!s->op.starting)
         step_all_at_once(s);
-    /* Where all are stopped at once, each end removes its own record. */
+    /* step_all_at_once runs only once. After that, shutdown_child_gone removes each record. */
     s->op.starting = true;
     if (list_empty(&s->children))
         finish(s);
@@ -114,10 +114,9 @@ void shutdown_child_gone(struct sup *s, struct sup_child *c)
     shutdown_step(s);
 }
 
-/* --- the beginning --- */
+/* --- beginning the shutdown --- */
 
-/* Refuses the requests in the queue at once. One from a child's `terminate` would otherwise wait for
- * itself. */
+/* Queued requests are refused immediately. Otherwise a request from a child's `terminate` would deadlock. */
 static void refuse_queue(struct sup *s)
 {
     struct list *node;
@@ -150,8 +149,9 @@ static struct sup_child *starting_child(struct sup *s)
     return map_next(&s->by_token, &it, &token, &value) ? value : NULL;
 }
 
-/* Answers the requests that wait for a start under way. If the supervisor itself was starting, the error
- * has the reason of its end: its own supervisor has to recognise `superseded`. */
+/* Fails the request that is waiting for a start in progress. If the supervisor itself was still starting, its
+ * start error carries the reason `superseded` when that applies, because the parent supervisor must recognize
+ * it. */
 static void reply_to_waiting(struct sup *s, const uint8_t *reason, size_t len)
 {
     struct sup_failure own = *report_broken_off();
@@ -167,7 +167,7 @@ static void reply_to_waiting(struct sup *s, const uint8_t *reason, size_t len)
     s->start_error_code = report_start_error(s, starting_child(s), &own, &s->start_error);
 }
 
-/* The same in a part, where each child may have requests of its own. */
+/* Like reply_to_waiting, for a local supervisor, in which each child may have a request in progress. */
 static void reply_to_units(struct sup *s)
 {
     for (struct sup_child *c = children_first(s); c != NULL; c = children_next(s, c)) {
@@ -178,7 +178,8 @@ static void reply_to_units(struct sup *s)
     }
 }
 
-/* Begins the end, without stopping the children. False: it had begun. */
+/* Begins the shutdown, but does not stop the children yet. Returns false if the shutdown had already
+ * begun. */
 static bool begin(struct sup *s, const uint8_t *reason, size_t len)
 {
     if (s->phase == PHASE_STOPPING || s->phase == PHASE_ENDED)
@@ -231,7 +232,7 @@ void shutdown_abandon(struct sup *s, const uint8_t *reason, size_t len)
     finish(s);
 }
 
-/* --- why --- */
+/* --- causes of a shutdown --- */
 
 void shutdown_boot_failed(struct sup *s, struct sup_child *c, const struct sup_failure *failure)
 {
@@ -246,7 +247,8 @@ void shutdown_boot_failed(struct sup *s, struct sup_child *c, const struct sup_f
     sup_blob_clear(&reason);
 }
 
-/* A part outlives its children: it ends them next, before any other entry of the queue. */
+/* A local supervisor does not exit when it gives up. It stops its children, before handling any other queue
+ * entry. */
 static void give_up(struct sup *s, const struct sup_blob *reason)
 {
     if (!sup_is_local_supervisor(s)) {

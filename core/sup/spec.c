@@ -18,7 +18,7 @@ static void begin_reading(struct fields *x, struct field_error *error)
     x->whole = "spec";
 }
 
-/* --- values that are more than one of fields.h --- */
+/* --- helpers for reading values --- */
 
 static uint32_t get_u32(const char *bytes)
 {
@@ -40,7 +40,7 @@ static bool read_function(struct read *r, char kind, struct sup_function *out)
     return true;
 }
 
-/* Notes the present path as that of the first function. */
+/* Records the current path in *function_at, unless an earlier function was found. */
 static int note_function(struct fields *x, char **function_at)
 {
     if (*function_at == NULL)
@@ -149,7 +149,7 @@ static int read_backoff(struct fields *x, struct read *r, void *target)
         return fields_fail(x, ERR_SPEC, "initial_ms must be finite");
     if (b->max_ms < b->initial_ms && (given & GIVEN_MAX))
         return fields_fail(x, ERR_SPEC, "max_ms must not be less than initial_ms");
-    if (b->max_ms < b->initial_ms) /* the default is raised to the first delay */
+    if (b->max_ms < b->initial_ms) /* the default max_ms is raised to initial_ms */
         b->max_ms = b->initial_ms;
     return OK;
 }
@@ -265,7 +265,6 @@ static int fail_at(struct fields *x, const char *field, const char *message)
     return err;
 }
 
-/* Checks a selector that places units. */
 static int check_unit_selector(struct fields *x, const struct sup_spec *spec,
                                const struct dz_selector *selector)
 {
@@ -338,8 +337,8 @@ static void child_fini(struct child_spec *c)
     mem_free(c->function_at);
 }
 
-/* `parent` gives auto_shutdown. A template has no id. The bytes must outlive `c`, which needs child_fini
- * after a failure, too. */
+/* Reads one child spec. `c` points into the input, which must outlive it. The caller must call child_fini
+ * even after a failure. */
 static int read_child(struct fields *x, struct read *r, const struct sup_spec *parent, bool is_template,
                       struct child_spec *c)
 {
@@ -403,7 +402,7 @@ static int max_restarts(struct fields *x, struct read *r, void *target)
     return err;
 }
 
-/* `global` is another word for `name`. */
+/* `global` is a synonym for `name`. */
 static int supervisor_name(struct fields *x, struct read *r, void *target)
 {
     static const struct field name = {.type = FIELD_REGISTERED};
@@ -420,7 +419,7 @@ static int supervisor_name(struct fields *x, struct read *r, void *target)
     return err;
 }
 
-/* The children of a supervisor that is lost always stop. */
+/* "stop" is the only valid value, because the children of a lost supervisor always stop. */
 static int on_supervisor_loss(struct fields *x, struct read *r, void *target)
 {
     (void)target;
@@ -502,7 +501,7 @@ static const struct field supervisor_fields[] = {
 };
 #undef AT
 
-/* Checks a spec of supervisor.ensure, and fills in its defaults. */
+/* Checks a spec that was passed to supervisor.ensure, and fills in its defaults. */
 static int complete_ensured(struct fields *x, struct sup_spec *s, uint32_t given, bool has_template)
 {
     if (s->name == NULL)
@@ -543,7 +542,7 @@ static int read_own_fields(struct fields *x, struct read *r, struct sup_spec *s)
     return err;
 }
 
-/* --- its children --- */
+/* --- the supervisor's children --- */
 
 static int add_child(struct fields *x, struct read *r, struct sup_spec *s)
 {
@@ -580,7 +579,7 @@ static int read_children(struct fields *x, struct read *r, struct sup_spec *s)
         err = err ? err : one;
         fields_leave(x, mark);
     }
-    if (!sup_spec_is_local_supervisor(s)) { /* it was needed only to find duplicates */
+    if (!sup_spec_is_local_supervisor(s)) { /* the index was needed only to find duplicates */
         smap_fini(&s->by_id);
         smap_init(&s->by_id);
     }
@@ -619,9 +618,9 @@ static int read_lists(struct fields *x, struct sup_spec *s)
     return err;
 }
 
-/* --- what keeps the supervisor on its host --- */
+/* --- functions, which tie a spec to its host --- */
 
-/* Notes a selector function. It keeps the supervisor on its host, not the children that it places. */
+/* A selector function ties the supervisor to its host, but not the children that the function places. */
 static int note_selector(struct fields *x, struct sup_spec *s, const struct dz_selector *selector)
 {
     if (selector->kind != SELECT_FUNCTION)
@@ -655,7 +654,7 @@ static int note_functions(struct fields *x, struct sup_spec *s)
     return err;
 }
 
-/* --- the whole --- */
+/* --- the complete spec --- */
 
 static int read_into(struct fields *x, struct read *r, struct sup_spec *s)
 {
@@ -692,8 +691,8 @@ static int read_supervisor(struct fields *x, struct read *r, enum sup_role role,
     return err;
 }
 
-/* Makes the spec of a part whose only child is `tree`. Takes `tree`. The child is transient, and every
- * crash exceeds its limit, so that it is started again after a pause. */
+/* Builds the spec of a local supervisor whose only child is `tree`, and takes ownership of `tree`. The child
+ * is transient and has a restart limit of 0, so it is restarted after a pause whenever it crashes. */
 static int wrap_tree(struct fields *x, struct sup_spec *tree, struct sup_spec **out)
 {
     static const uint8_t no_args[] = {0x90};

@@ -24,12 +24,12 @@ enum auto_shutdown {
     AUTO_ALL_SIGNIFICANT,
 };
 
-/* The role of the supervisor that a spec describes. A *part* is one node's share of a cluster-wide (shared)
- * supervisor, and a *unit* is a child or tree that fails over as a whole. See units.h. */
+/* The role of the supervisor that a spec describes. A *local supervisor* runs the units of a shared
+ * supervisor on one node, and a *unit* is a child or tree that fails over as a whole. See units.h. */
 enum sup_role {
     ROLE_PLAIN,     /* an ordinary supervisor, started by supervisor.start */
-    ROLE_UNITS,     /* a part whose children fail over individually */
-    ROLE_TREE_UNIT, /* a part with a single child: the supervisor that the spec describes */
+    ROLE_UNITS,     /* a local supervisor whose children fail over individually */
+    ROLE_TREE_UNIT, /* a local supervisor whose only child is the tree that the spec describes */
     ROLE_TREE,      /* the child of a ROLE_TREE_UNIT; like ROLE_PLAIN, but accepts supervisor.ensure fields */
 };
 
@@ -96,7 +96,7 @@ struct sup_spec {
     struct dz_selector selector;
     struct child_spec *children;
     size_t child_count;
-    struct smap by_id;                 /* index of the static children; used only by shared supervisors */
+    struct smap by_id;                 /* index of the static children; used only by local supervisors */
     struct child_spec *child_template; /* simple_one_for_one only */
     uint32_t max_restarts;             /* INTENSITY_UNLIMITED for "infinity" */
     uint64_t within_ms;

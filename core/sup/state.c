@@ -27,7 +27,6 @@ bool sup_blob_is(const struct sup_blob *b, const char *text)
     return b->data != NULL && reason_is(b->data, b->len, text);
 }
 
-/* A short string term. */
 void sup_reason_text(struct sup_blob *b, const char *text)
 {
     size_t len = strlen(text);
@@ -80,7 +79,7 @@ void sup_declines_clear(struct declines *d)
     sup_blob_clear(&d->detail);
 }
 
-/* splitmix64 */
+/* The SplitMix64 generator. */
 uint64_t sup_random(struct sup *s)
 {
     uint64_t z = s->random += UINT64_C(0x9E3779B97F4A7C15);

@@ -46,7 +46,7 @@ enum stop_reason {
     STOP_OWN,        /* the supervisor's own decision: a group restart, restart_child, or shutdown */
     STOP_AND_REMOVE, /* terminate_child */
     STOP_AND_HOLD,   /* stop_child */
-    STOP_GIVEN_UP,   /* a shared supervisor exceeded its restart intensity; the reason is in `failure` */
+    STOP_GIVEN_UP,   /* a local supervisor exceeded its restart intensity; the reason is in `failure` */
 };
 
 /* The nodes that cannot run a child, and the reason given by the first such node. */
@@ -56,7 +56,7 @@ struct declines {
     struct sup_blob detail;
 };
 
-/* The request that a shared supervisor is currently serving for a child. */
+/* The request that a local supervisor is currently serving for a child. */
 enum child_job {
     JOB_NONE,
     JOB_START_CHILD,
@@ -72,7 +72,7 @@ struct child_limit {
     uint32_t pause_step;
 };
 
-/* The additional state that a shared supervisor stores for each child (see units.h). */
+/* The additional state that a local supervisor stores for each child (see units.h). */
 struct child_unit {
     enum child_job job;
     uint64_t requester;  /* the sender of the current request */
@@ -128,7 +128,7 @@ struct sup_child {
     bool has_generated_id;
     bool durable;              /* the child's last process was durable */
     struct child_limit *limit; /* NULL until the first crash that counts towards the child's own limit */
-    struct child_unit *unit;   /* set only in a shared supervisor; allocated directly after this struct */
+    struct child_unit *unit;   /* set only in a local supervisor; allocated directly after this struct */
 
     struct pid pid;        /* the current or last process; in state IS_UNWANTED, the pid is only in by_pid */
     struct child_place at; /* where the child is running, or where it last ran */
@@ -182,7 +182,7 @@ enum sup_entry_type {
     ENTRY_NODE_LOSS,
     ENTRY_WORKER_LOSS,
     ENTRY_NODE_UP,
-    ENTRY_GIVE_UP, /* a shared supervisor has exceeded its restart intensity and stops all local children */
+    ENTRY_GIVE_UP, /* a local supervisor has exceeded its restart intensity and stops all its children */
     ENTRY_STOP,    /* a stop request that waits for the supervisor to exit */
 };
 

@@ -1,4 +1,3 @@
-/* strategy.c - exit classes and scopes. */
 #include "sup/strategy.h"
 
 #include <string.h>

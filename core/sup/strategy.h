@@ -1,5 +1,4 @@
 /* strategy.h - how the exit of a child affects that child and its siblings.
- * Owns:    nothing.
  * Threads: any; everything here is pure. */
 #ifndef SUP_STRATEGY_H
 #define SUP_STRATEGY_H

@@ -35,7 +35,7 @@ static struct selector_query query_of(const struct sup *s)
     return place_query(s, s->op.child, &s->target_declines);
 }
 
-/* If nodes have declined, the first one's reason is the cause. */
+/* If any nodes declined the child, the first node's reason is the cause. */
 static struct start_result no_node(struct sup *s, const char *text, const uint8_t *term, size_t len)
 {
     struct selector_query q = query_of(s);

@@ -1,5 +1,4 @@
 /* types.h - the basic types and constants of supervision.
- * Owns:    nothing.
  * Threads: any. */
 #ifndef SUP_TYPES_H
 #define SUP_TYPES_H

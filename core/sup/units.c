@@ -28,7 +28,7 @@ bool units_defer(struct sup *s, struct sup_entry *e)
     struct sup_child *c = e->type <= ENTRY_RESTART_CHILD ? child_of(s, e) : NULL;
     if (c == NULL || !(child_is_starting(c) || c->status == CHILD_STOPPING))
         return false;
-    /* terminate_child does not wait for a start, and overrules a restart_child. */
+    /* terminate_child does not wait for a start, and takes precedence over a restart_child in progress. */
     bool ends = e->type == ENTRY_TERMINATE_CHILD || e->type == ENTRY_STOP_CHILD;
     if (ends && c->stop_reason == STOP_OWN)
         return false;
@@ -54,7 +54,7 @@ static struct sup_child *refuse(struct sup *s, uint64_t requester, const char *f
     return NULL;
 }
 
-/* Adds the record that `{ ensure = id }` asks for. NULL: the requester has its error. */
+/* Adds the child that `{ ensure = id }` requests. On failure, replies with the error and returns NULL. */
 static struct sup_child *add_by_id(struct sup *s, const struct sup_entry *e, const char *id)
 {
     struct read with;
@@ -121,7 +121,7 @@ void units_handle_start(struct sup *s, const struct sup_entry *e)
 
 /* --- terminate_child, restart_child --- */
 
-/* Stops the child or breaks its start off. Its record is removed when no process is left. */
+/* Stops the child or aborts its start. The record is removed once no process is left. */
 static void end_child(struct sup *s, struct sup_child *c)
 {
     if (child_is_starting(c) || c->phase == IS_UNWANTED) {
@@ -151,7 +151,8 @@ void units_handle_terminate(struct sup *s, const struct sup_entry *e)
     c->stop_requester = e->requester;
     if (e->term.data != NULL)
         sup_reason_set(&c->stop_with, e->term.data, e->term.len);
-    /* A process replaces this by the reason that it ends with. */
+    /* Report any earlier exit before `end` is overwritten. If the child has a process, its exit reason
+     * replaces `end`. */
     report_child_stopped(s, c);
     if (e->term.data != NULL)
         sup_reason_set(&c->end, e->term.data, e->term.len);
@@ -212,7 +213,7 @@ void units_outcome(struct sup *s, struct sup_child *c, enum sup_outcome outcome,
         restart_child_outcome(s, c, outcome, failure);
         return;
     }
-    /* The coordinator learns that the record is gone before the requester has its error. */
+    /* The coordinator must be notified that the record is gone before the requester receives the error. */
     if (outcome == OUTCOME_BROKEN) {
         children_end_terminate(s, c);
     } else {

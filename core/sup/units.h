@@ -1,14 +1,14 @@
-/* units.h - handles the requests sent to a *part*, which is one node's share of a cluster-wide (shared)
- * supervisor.
+/* units.h - handles the requests sent to a *local supervisor*, which runs the units of a cluster-wide
+ * (shared) supervisor on one node.
  * Owns:    the request in progress for each child, and the requests that are queued behind it.
  *
- * A *unit* is a child, or a supervision tree, that fails over as a whole. The *coordinator* (lua/dozor/failover)
- * is the process that holds the node's lease. The coordinator claims a unit in the store, then asks the part to
- * start the unit. A part differs from other supervisors in these ways:
- *  - A part starts children only on request, and only on the local node.
+ * A *unit* is a child, or a supervision tree, that fails over as a whole. The *coordinator*
+ * (lua/dozor/failover) is the process that holds the node's lease. The coordinator claims a unit in the
+ * store, then asks the local supervisor to start the unit. A local supervisor differs from other supervisors:
+ *  - It starts children only on request, and only on its own node.
  *  - No operation blocks the request queue. A request waits only for earlier requests for the same child.
- *  - When a child has ended, its record is removed. Restarts and exits are reported to the coordinator (SUP_UNIT).
- *  - A part keeps running even when its restart intensity is exceeded. */
+ *  - The record of an ended child is removed. Restarts and exits are reported to the coordinator (SUP_UNIT).
+ *  - It keeps running even when its restart intensity is exceeded. */
 #ifndef SUP_UNITS_H
 #define SUP_UNITS_H
 

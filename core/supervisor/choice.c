@@ -11,17 +11,17 @@
 #include "sup/requests.h"
 #include "supervisor/starts.h"
 
-/* The most nodes in one request. */
+/* The maximum number of nodes in one request. */
 #define NODES_MAX 65536u
 
 struct choice {
     struct pid from;
     uint64_t ref;
-    struct pid helper;           /* runs the selector function */
-    struct sup_blob functions;   /* in the request; released when it is answered */
+    struct pid helper;           /* the process that runs the selector function */
+    struct sup_blob functions;   /* the functions in the request, released after the reply */
     struct child_spec *own_spec; /* read from `with` */
     char *child_id;
-    struct candidate *nodes; /* their ids are owned, too */
+    struct candidate *nodes; /* owned by this struct, including the ids */
     size_t count;
 };
 
@@ -105,14 +105,14 @@ static void reply_spec_error(struct thread *t, struct supervisor *s, const struc
 
 /* --- reading the request --- */
 
-/* The order in which selectors see nodes: this one first, then the others by id. */
+/* Selectors see the local node first, followed by the other nodes sorted by id. */
 static int compare_nodes(const void *a, const void *b)
 {
     const struct candidate *x = a, *y = b;
     return x->local != y->local ? y->local - x->local : strcmp(x->id, y->id);
 }
 
-/* Copies the listed nodes, with the load that this node knows of them. False: the list is malformed. */
+/* Copies the listed nodes, adding the last known load of each. Returns false if the list is malformed. */
 static bool read_nodes(struct supervisor *s, struct choice *c, const struct msg *m)
 {
     const struct candidate *known;
@@ -139,7 +139,7 @@ static bool read_nodes(struct supervisor *s, struct choice *c, const struct msg 
     return true;
 }
 
-/* The spec of the child. NULL: the requester has its error. */
+/* Returns the child's spec. On failure, replies with the error and returns NULL. */
 static const struct child_spec *find_spec(struct thread *t, struct supervisor *s, struct choice *c,
                                           const struct msg *m)
 {
@@ -178,7 +178,7 @@ static bool find_origin(const struct choice *c, const struct msg *m, size_t *at)
     return false;
 }
 
-/* Replies, or runs the selector function. True: the request waits for that function. */
+/* Either replies immediately, or starts the selector function and returns true. */
 static bool choose(struct thread *t, struct supervisor *s, struct choice *c, const struct msg *m,
                    const struct dz_selector *selector)
 {

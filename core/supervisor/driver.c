@@ -45,7 +45,7 @@ void driver_fini(struct driver *d)
     mem_free(d->candidates);
 }
 
-/* --- its first turn --- */
+/* --- startup and name registration --- */
 
 static void start_machine(struct thread *t, struct supervisor *s)
 {
@@ -53,7 +53,7 @@ static void start_machine(struct thread *t, struct supervisor *s)
     supervisor_begin(t, s);
 }
 
-/* Fails the start before the machine has run: there are no children to stop. */
+/* Fails the start before the state machine has run, so there are no children to stop. */
 static void fail_start(struct thread *t, struct supervisor *s, const struct buf *error, int err)
 {
     enum reason reason = err == ERR_SUPERSEDED ? REASON_SUPERSEDED : REASON_SHUTDOWN;
@@ -74,7 +74,8 @@ static void fail_name_taken(struct thread *t, struct supervisor *s, struct str n
     buf_fini(&buf);
 }
 
-/* Registers the local name, links and place that the request asks for. False: the start has failed. */
+/* Applies the spawn request and registers the supervisor's path and epoch. Returns false if the start has
+ * failed. */
 static bool apply_spawn(struct thread *t, struct supervisor *s, const struct spawn *spawn)
 {
     struct place_ports *ports = &s->driver->ports;
@@ -108,7 +109,8 @@ static void begin(struct thread *t, struct supervisor *s, const struct spawn *sp
         fail_start(t, s, NULL, err);
 }
 
-/* Handles a message while the cluster-wide name is asked for: only ends are obeyed. */
+/* Handles a message while the cluster-wide name is being registered. The supervisor can be stopped in this
+ * phase, but refuses requests. */
 static void handle_naming(struct thread *t, struct supervisor *s, struct msg *m)
 {
     if (m->kind == MSG_REPLY && m->ref == s->name_ref) {
@@ -142,12 +144,12 @@ static void handle(struct thread *t, struct system_process *n, struct msg *m)
     msg_free(m);
 }
 
-/* --- the end --- */
+/* --- exit --- */
 
 static void end(struct thread *t, struct system_process *n)
 {
     struct supervisor *s = n->data;
-    if (s->phase == SUPERVISOR_RUNNING) { /* killed */
+    if (s->phase == SUPERVISOR_RUNNING) { /* the supervisor was killed */
         supervisor_abandon(t, s, n->proc.exit);
         ASSERT(s->phase == SUPERVISOR_ENDED);
     }
@@ -185,13 +187,14 @@ static void gone(struct thread *t, struct pid pid, void *data)
 const struct system_process_ops supervisor_ops = {
     .name = "supervisor", .handle = handle, .end = end, .gone = gone};
 
-/* --- the beginning --- */
+/* --- creation --- */
 
 static int set_path(struct supervisor *s, const struct spawn *spawn, const char *name)
 {
     if (spawn->path.s)
         return buf_append(&s->path, spawn->path.s, spawn->path.len);
-    /* The path of a root is its name or its id. The number of the host's life makes ids unique for ever. */
+    /* A root's path is its name. An unnamed root uses its id plus the host's life, so that the path is never
+     * reused. */
     if (name)
         return starts_escape(&s->path, name, strlen(name));
     int err = starts_escape(&s->path, s->id, strlen(s->id));
@@ -264,7 +267,7 @@ static void refuse_spec(struct thread *t, struct slot *slot, struct msg *m, cons
     buf_fini(&buf);
 }
 
-/* Becomes a process, or refuses. */
+/* Creates the supervisor's process, or fails the spawn. */
 static void born(struct driver *d, struct thread *t, struct slot *slot, struct msg *m,
                  const struct spawn *spawn, struct sup_spec **spec)
 {
@@ -324,10 +327,10 @@ void driver_spawn(struct driver *d, struct thread *t, struct slot *slot, struct 
         return;
     }
     born(d, t, slot, m, &spawn, &spec);
-    sup_spec_delete(spec); /* NULL when it was taken */
+    sup_spec_delete(spec); /* NULL if the state machine has taken the spec */
 }
 
-/* --- lists --- */
+/* --- queries about the host's supervisors --- */
 
 struct pid_list {
     struct pid *out;
@@ -388,7 +391,8 @@ bool driver_gave_up(struct driver *d)
     return atomic_load_explicit(&d->gave_up, memory_order_acquire) && driver_list(d, true, NULL, 0) == 0;
 }
 
-/* Under system_processes_lock, which keeps the supervisor alive. Its path never changes. */
+/* The caller holds system_processes_lock, which keeps the supervisor alive. A supervisor's path never
+ * changes. */
 static const struct supervisor *find(const struct rt *rt, struct pid pid)
 {
     const struct system_process *n = system_process_find(rt, pid);
@@ -404,7 +408,8 @@ bool driver_is_local_supervisor(struct rt *rt, struct pid pid)
     return is_local_supervisor;
 }
 
-/* A path names every supervisor above, also those on other nodes, up to one that was adopted. */
+/* True if `above` is a prefix of `path`. A path includes ancestors on other nodes, up to the nearest adopted
+ * one. */
 static bool leads_through(const struct buf *path, const struct buf *above)
 {
     return path->len >= above->len && memcmp(path->data, above->data, above->len) == 0 &&
@@ -414,7 +419,7 @@ static bool leads_through(const struct buf *path, const struct buf *above)
 enum adoption driver_adopt(struct rt *rt, struct pid pid, struct pid parent)
 {
     enum adoption result = ADOPTED;
-    /* Under the lock, so two supervisors cannot adopt each other at once. */
+    /* The lock prevents two supervisors from adopting each other at the same time. */
     pthread_mutex_lock(&rt->system_processes_lock);
     const struct supervisor *s = find(rt, pid), *by = find(rt, parent);
     bool above = s && by && leads_through(&by->path, &s->path);

@@ -13,7 +13,7 @@
 
 /* Room for most events, so that building them does not grow the buffer. */
 #define EVENT_BYTES 256u
-/* The largest spec that is kept when its supervisor ends. */
+/* A root supervisor's spec is retained after its exit only up to this size. */
 #define ENDED_SPEC_BYTES (1u << 20)
 
 static const char *node_text(const struct supervisor *s, uint32_t node)
@@ -34,7 +34,8 @@ static int put_decimal(struct buf *text, uint64_t v)
     return buf_append(text, digits + n, sizeof digits - n);
 }
 
-/* "3.1.7": the supervisor's numbers and the child's own. `root`, unless it is 0, replaces the former. */
+/* Writes an epoch such as "3.1.7": the supervisor's numbers, then `last`. A nonzero `root` replaces the
+ * former. */
 static void put_epoch(struct build *b, const struct supervisor *s, uint64_t root, uint64_t last)
 {
     struct buf text;
@@ -57,7 +58,8 @@ static void put_epoch(struct build *b, const struct supervisor *s, uint64_t root
 
 /* --- queries --- */
 
-/* Copies a spec for people. Functions, which belong to one Lua state, become a word. */
+/* Copies a spec for display. Functions and behaviour tables are replaced by the strings "function" and
+ * "table". */
 static void copy_plain(struct build *b, struct read *r)
 {
     struct value v;
@@ -83,7 +85,7 @@ static void copy_plain(struct build *b, struct read *r)
     }
 }
 
-/* The fields about the child's last end and its next start. */
+/* Returns the number of fields that put_history writes. */
 static uint32_t count_history(const struct sup_child *c)
 {
     return (c->phase == IS_HELD) + (c->end.data != NULL) + (c->failure.data != NULL) +
@@ -125,7 +127,7 @@ static void put_child(struct build *b, const struct supervisor *s, const struct 
         put_history(b, s, c);
 }
 
-/* The status of that name; CHILD_STATUSES when there is none. */
+/* Returns the status with this name, or CHILD_STATUSES if there is none. */
 static enum sup_status status_named(const char *name, size_t len)
 {
     unsigned i = 0;
@@ -135,7 +137,8 @@ static enum sup_status status_named(const char *name, size_t len)
     return i;
 }
 
-/* The children from the position `from` on, `limit` of them; with a `status` among those that have it. */
+/* Lists up to `limit` children, starting at position `from`. If a `status` is given, other children do not
+ * count. */
 static void put_children(struct build *b, const struct supervisor *s, const struct msg *m)
 {
     const struct sup *sup = s->sup;
@@ -181,7 +184,6 @@ static void put_one_child(struct build *b, const struct supervisor *s, const str
         build_nil(b);
 }
 
-/* A child also has the status "stopped" for a moment while its supervisor starts, restarts or stops. */
 /* Returns the child whose id is the request's value, or NULL. */
 static const struct sup_child *requested_child(const struct sup *sup, const struct msg *m)
 {
@@ -199,6 +201,7 @@ static const char *pin_name(const struct sup *sup, const struct sup_child *c)
     return names[c ? place_pin_of(sup, c, true) : PIN_NONE];
 }
 
+/* The status is not enough, because a child is briefly "stopped" while its supervisor starts or stops. */
 static bool stays_stopped(const struct sup *sup, const struct sup_child *c)
 {
     return sup->phase == PHASE_READY &&
@@ -236,7 +239,7 @@ static void put_by_status(struct build *b, const struct sup *sup)
             build_kint(b, child_status_name(i), sup->by_status[i]);
 }
 
-/* The limits of restarts; no fields when there is no limit. */
+/* Writes the restart intensity. Writes no fields if restarts are unlimited. */
 static void put_intensity(struct build *b, const struct supervisor *s)
 {
     const struct sup_spec *spec = s->sup->spec;
@@ -247,8 +250,6 @@ static void put_intensity(struct build *b, const struct supervisor *s)
     build_kint(b, "restarts_left", intensity_left(&s->sup->intensity, supervisor_now(s)));
 }
 
-/* The path that commands call the supervisor by, or one of its children. The id of a root without a name is shown without
- * the number of the host's life. */
 int info_append_path(struct buf *out, const struct buf *path, const char *child_id)
 {
     struct str whole = {(const char *)path->data, path->len};
@@ -358,7 +359,7 @@ bool info_reply(struct thread *t, struct supervisor *s, const struct msg *m)
 
 /* The fields of an event besides its type. */
 enum shown {
-    SHOWN_ALL, /* the end of the list */
+    SHOWN_ALL, /* terminates the list */
     SHOW_REF,
     SHOW_OWN_PID,
     SHOW_SUPERVISOR,
@@ -485,8 +486,8 @@ static void put_event(struct build *b, const struct supervisor *s, const struct 
         put_shown(b, s, e, SHOW_REASON);
 }
 
-/* Events that nobody asks for later are only told: starts, orderly ends, and node failures, because each
- * child's event tells them again. */
+/* Starts and normal exits are too frequent for the history. Node failures are not stored either, because the
+ * events of the affected children repeat the information. */
 static enum event_use use_of(const struct sup_event *e)
 {
     bool orderly = e->type == EVENT_CHILD_STOPPED &&
@@ -497,7 +498,7 @@ static enum event_use use_of(const struct sup_event *e)
                : EVENT_PUBLISH_AND_STORE;
 }
 
-/* Without memory an event is lost, and supervision goes on. */
+/* If memory runs out, the event is dropped rather than disturbing supervision. */
 static void notify_hub(struct thread *t, struct supervisor *s, uint16_t code, const struct buf *event,
                        enum event_use use)
 {
@@ -520,7 +521,7 @@ void info_emit(struct thread *t, struct supervisor *s, const struct sup_event *e
         (use == EVENT_PUBLISH && atomic_load_explicit(&t->rt->event_listeners, memory_order_acquire) == 0))
         return;
     buf_init(&buf);
-    (void)buf_reserve(&buf, EVENT_BYTES); /* a failure shows in the build */
+    (void)buf_reserve(&buf, EVENT_BYTES); /* build_done reports any failure */
     build_init(&b, &buf);
     put_event(&b, s, event);
     if (build_done(&b) == OK)
@@ -567,13 +568,13 @@ void info_notify_coordinator(struct thread *t, struct supervisor *s, const struc
 void info_report_end(struct thread *t, struct supervisor *s, const struct sup_exit *e)
 {
     const struct sup_spec *spec = s->sup->spec;
-    /* Functions end with the supervisor. */
+    /* A spec with functions cannot be restarted, because the functions are released with the supervisor. */
     bool again = !spec->function_at && spec->source_len <= ENDED_SPEC_BYTES;
     struct buf buf;
     struct build b;
     bool is_root = pid_is_none(s->process->proc.parent) && !sup_is_local_supervisor(s->sup);
-    if (pid_is_none(t->rt->events) || !is_root ||
-        e->start_failed) /* a failed start is raised to its caller */
+    /* A failed start is not reported here, because its caller receives the error. */
+    if (pid_is_none(t->rt->events) || !is_root || e->start_failed)
         return;
     buf_init(&buf);
     build_init(&b, &buf);
@@ -619,13 +620,13 @@ void info_log_end(struct supervisor *s)
     s->failed_restarts.left_out = 0;
 }
 
-/* The child's path for the log, truncated to fit; its bare id if there is no memory. */
+/* Returns the child's path for the log, truncated to fit. If memory runs out, returns only the id. */
 static const char *path_for_log(const struct supervisor *s, const char *child_id, char out[TEXT_MAX])
 {
     struct buf path;
     if (!child_id)
         return "";
-    bool is_tree = s->sup->spec->role == ROLE_TREE_UNIT; /* its only child has the part's own path */
+    bool is_tree = s->sup->spec->role == ROLE_TREE_UNIT; /* a tree has the path of its local supervisor */
     buf_init(&path);
     int err = info_append_path(&path, &s->path, is_tree ? NULL : child_id);
     if (!err)

@@ -13,12 +13,12 @@
 #include "supervisor/info.h"
 #include "supervisor/starts.h"
 
-/* Room for the reply, reserved up front: a request that is done must not fail for lack of memory. */
+/* Space for a reply is reserved in advance, so that a completed request cannot fail for lack of memory. */
 #define REPLY_ROOM (PID_TEXT_MAX + FIELD_MAX_NAME + 16u)
 
-/* --- answering --- */
+/* --- replies --- */
 
-/* Adds the pid of the child that the machine's error table names. */
+/* Copies the state machine's error table, and adds the pid of the child that the error refers to. */
 static int put_error_with_pid(struct build *b, const struct nodes *nodes, const struct sup_reply *r)
 {
     struct read fields;
@@ -78,14 +78,15 @@ static void reply(struct thread *t, struct supervisor *s, struct pid by, const s
 {
     struct pending_request *q = (struct pending_request *)(uintptr_t)r->requester;
     if (!q)
-        return; /* no reply is wanted */
+        return; /* there is no requester */
     list_remove(&q->open);
     if (q->ref)
         send_reply(t, s->driver->rt, by, r, q);
     mem_free(q);
 }
 
-/* Kept until the machine answers. */
+/* Saves the reply address until the state machine replies. Returns the `requester` that identifies the
+ * request. */
 static uint64_t keep_request(struct supervisor *s, const struct msg *m)
 {
     struct pending_request *q = alloc_must(sizeof *q);
@@ -98,8 +99,8 @@ static uint64_t keep_request(struct supervisor *s, const struct msg *m)
 
 /* --- deadlocks: requests from processes that the supervisor waits for --- */
 
-/* The child of this supervisor that is `pid` or stands above it. None when there is no such child, or when
- * it cannot be seen from this node. */
+/* Returns the child of this supervisor that is `pid` or an ancestor of `pid`, or PID_NONE. For a process on
+ * another node, only a direct child is recognized. */
 static struct pid branch_of(const struct supervisor *s, struct pid pid)
 {
     struct rt *rt = s->driver->rt;
@@ -144,7 +145,8 @@ static bool is_starting(const struct supervisor *s, struct pid pid)
     return false;
 }
 
-/* True when the supervisor waits for a child that sent this request, or stands above its sender. */
+/* True if the supervisor is waiting for a child that is the sender of this request, or an ancestor of the
+ * sender. */
 static bool waits_for_caller(const struct supervisor *s, const struct msg *m)
 {
     struct pid pid = branch_of(s, m->from);
@@ -167,7 +169,8 @@ static void release(struct thread *t, struct supervisor *s, const struct sup_rel
         ports->release(ports->ctx, t, supervisor_pid(s), r->functions, r->len);
 }
 
-/* Begins the supervisor's end. The machine's last replies follow when pid and names are free. */
+/* Begins the supervisor's exit. The last replies are sent later, once the pid and the names have been
+ * released. */
 static void begin_end(struct thread *t, struct supervisor *s, const struct sup_exit *e)
 {
     struct blob *reason = blob_new(e->reason, e->len);
@@ -190,7 +193,7 @@ static void stop(struct thread *t, struct supervisor *s, const struct sup_stop_a
     blob_unref(reason);
 }
 
-/* Orders a REQ_TICK for this time, unless an earlier one is on its way. */
+/* Schedules a REQ_TICK for `due_ms`, unless an earlier one is already scheduled. */
 static void look_at(struct thread *t, struct supervisor *s, uint64_t due_ms)
 {
     uint64_t now = supervisor_now(s);
@@ -307,7 +310,7 @@ static void on_child_exit(struct supervisor *s, const struct msg *m, uint64_t no
     bool lost = code == EXIT_WORKER_LOST || code == EXIT_WORKER_STUCK;
     unsigned how = how_of(code) | (m->code & EXIT_DURABLE ? SUP_DURABLE : 0);
     if (code == EXIT_NODE_LOST)
-        return; /* told by NODE_LOST, for all of them */
+        return; /* NODE_LOST reports all children of that node at once */
     if (s->sup->by_token.count > 0 && !children_by_pid(s->sup, pid)) {
         starts_keep_early(s, m);
         return;
@@ -318,7 +321,7 @@ static void on_child_exit(struct supervisor *s, const struct msg *m, uint64_t no
         sup_exited(s->sup, now, pid, m->data, m->len, how);
 }
 
-/* Many ends that are one event. */
+/* Reports the exits of all children on a lost worker as a single event. */
 static void on_worker_lost(struct supervisor *s, const struct msg *m, uint64_t now)
 {
     struct read r;
@@ -350,7 +353,8 @@ static bool ends_child(const struct msg *m)
     return m->code == REQ_TERMINATE_CHILD || m->code == REQ_STOP_CHILD;
 }
 
-/* True for the end of a child that is starting, which does not wait for its turn. */
+/* True if the request ends a child that is starting. Such a request bypasses the queue, so it cannot
+ * deadlock. */
 static bool breaks_off_start(const struct supervisor *s, const struct msg *m)
 {
     const char *id;
@@ -444,7 +448,8 @@ static void handle_parent_exit(struct thread *t, struct supervisor *s, const str
     blob_unref(reason);
 }
 
-/* The end of an adopted child. Losses of nodes come as NODE_LOST. */
+/* Handles the exit of an adopted child. A DOWN caused by a lost node is ignored, because NODE_LOST reports
+ * that. */
 static void on_child_down(struct supervisor *s, const struct msg *m)
 {
     if (m->code != DOWN_NODE_LOST || m->flags & MSG_WIRE)
@@ -457,7 +462,7 @@ static void handle_exit(struct supervisor *s, const struct msg *m, uint64_t now)
         sup_exit_signal(s->sup, now, m->data, m->len);
 }
 
-/* A `name_conflict` means that another supervisor keeps the name, so this one ends. */
+/* A `name_conflict` means that another supervisor has won the name, so this supervisor exits. */
 static void handle_info(struct supervisor *s, const struct msg *m)
 {
     const char *type;
@@ -469,7 +474,8 @@ static void handle_info(struct supervisor *s, const struct msg *m)
     }
 }
 
-/* Stops the supervisor. One of its own processes is answered at once, because it has to end first. */
+/* Stops the supervisor. A descendant that sent the STOP gets its reply immediately, because the descendant
+ * must exit before the supervisor can. */
 static void on_stop(struct thread *t, struct supervisor *s, const struct msg *m, uint64_t now)
 {
     uint64_t question = keep_request(s, m);
@@ -480,8 +486,8 @@ static void on_stop(struct thread *t, struct supervisor *s, const struct msg *m,
     sup_stop(s->sup, now, question, m->data, m->len);
 }
 
-/* Calls the node's coordinator (lua/dozor/failover/coordinator_process.lua), which replies when every node that still has a
- * lease is connected. */
+/* Calls the node's coordinator (lua/dozor/failover/coordinator_process.lua), which replies when every node
+ * that still has a lease is connected. */
 static void await_lost_leases(struct thread *t, struct supervisor *s, struct pid coordinator)
 {
     static const uint8_t operation[] = "\x91\xb1"
@@ -498,7 +504,8 @@ static void await_lost_leases(struct thread *t, struct supervisor *s, struct pid
     msg_free(m);
 }
 
-/* A guest may run for as long as its node has a lease (proc/lease.h), so it is replaced only after that. */
+/* A guest may keep running as long as its node has a lease (proc/lease.h), so its restart waits for that
+ * lease to end. */
 static void on_node_lost(struct thread *t, struct supervisor *s, uint32_t node, uint64_t now)
 {
     static const char name[] = "$coordinator";

@@ -48,7 +48,8 @@ static struct str str_of(const char *s)
     return (struct str){s, s ? strlen(s) : 0};
 }
 
-/* Fills in what the child is. `function` is the buffer for a function or table. */
+/* Sets the fields of `spawn` that come from the child's spec. A function or table is encoded into
+ * `function`. */
 static int describe_child(const struct child_spec *c, struct spawn *spawn, struct buf *function)
 {
     int err = OK;
@@ -74,7 +75,8 @@ static int describe_child(const struct child_spec *c, struct spawn *spawn, struc
     return err;
 }
 
-/* A tree is a root. Without a fencing token it finds its own path and epoch, as under supervisor.start. */
+/* A tree unit is a root. Without a fencing token it chooses its own path and epoch, as under
+ * supervisor.start. */
 static int tree_path(struct supervisor *s, const struct sup_start *start, struct buf *path, struct buf *epoch)
 {
     if (start->root_epoch == 0)
@@ -89,8 +91,7 @@ static int child_path(struct supervisor *s, const struct sup_start *start, struc
     if (s->sup->spec->role == ROLE_TREE_UNIT)
         return tree_path(s, start, path, epoch);
     size_t id_len = strlen(start->child_id);
-    int err =
-        buf_reserve(path, s->path.len + 1 + id_len); /* one allocation, unless the id is full of slashes */
+    int err = buf_reserve(path, s->path.len + 1 + id_len); /* one allocation, unless the id needs escapes */
     if (!err)
         err = buf_append(path, s->path.data, s->path.len);
     if (!err)
@@ -114,14 +115,15 @@ static uint32_t worker_for(struct supervisor *s, const struct sup_start *start)
     return start->worker != SUP_ANY_WORKER ? start->worker : ports->spread(ports->ctx);
 }
 
-/* Sends the SPAWN where it belongs. 0, or why it could not be sent. */
+/* Sends the SPAWN to a local worker or to the child's node. Returns 0 or an error code. */
 static int send_start(struct thread *t, struct supervisor *s, const struct sup_start *start,
                       const struct spawn *spawn, struct pid *starter)
 {
     struct rt *rt = t->rt;
     struct place_ports *ports = &s->driver->ports;
     bool own = nodes_is_self(&rt->nodes, start->node);
-    /* Workers of their own are found where starts of other nodes arrive. A root gets its token there, too. */
+    /* Some starts on this node also go through spawn_remote, because that code reserves dedicated workers,
+     * records a root's fencing token, and waits for older copies to exit. */
     bool has_token = s->sup->spec->role == ROLE_TREE_UNIT && start->root_epoch != 0;
     bool local =
         own && !start->spec->own_worker && !has_token &&
@@ -142,7 +144,8 @@ static int send_start(struct thread *t, struct supervisor *s, const struct sup_s
     return err;
 }
 
-/* The hash of the behaviour's file, which another node compares with its own; absent if there is none. */
+/* Returns the hash of the behaviour's file, which the other node compares with its own. Absent for a local
+ * start, or if the behaviour has no file. */
 static struct str hash_for(const struct supervisor *s, const struct sup_start *start, uint8_t hash[32])
 {
     const struct place_ports *ports = &s->driver->ports;
@@ -182,8 +185,8 @@ static int build_and_send(struct thread *t, struct supervisor *s, const struct s
         .flags = flags_of(s, start),
         .args = start->args,
         .args_len = start->args_len,
-        /* A name may stand for a supervisor spec, which has no limit by default; the machine keeps the
-         * deadline. */
+        /* The name may refer to a supervisor spec, whose start has no time limit by default. So the default
+         * limit is enforced only by the state machine. */
         .timeout_ms = c->what && !(c->given & GIVEN_START_TIMEOUT) ? TIME_INFINITY : start->timeout_ms,
         .parent = supervisor_pid(s),
         .shutdown_ms = c->shutdown_ms,
@@ -205,7 +208,8 @@ static int build_and_send(struct thread *t, struct supervisor *s, const struct s
     return err;
 }
 
-/* A SPAWN that could not be sent is answered like one that failed. */
+/* Reports a SPAWN that could not be sent, by sending the supervisor an error reply as if the start had
+ * failed. */
 static void fail_unsent(struct thread *t, struct supervisor *s, uint64_t token, int err, const char *why)
 {
     proc_send_error(t, supervisor_pid(s), supervisor_pid(s), token, err, why);
@@ -214,7 +218,8 @@ static void fail_unsent(struct thread *t, struct supervisor *s, uint64_t token, 
 void starts_start(struct thread *t, struct supervisor *s, const struct sup_start *start)
 {
     struct pid starter = PID_NONE;
-    /* The args of a template's child are in no spec, so its selector does not know of their functions. */
+    /* The args of a template's child are not part of any spec, so the selector could not take their functions
+     * into account. */
     if (!nodes_is_self(&t->rt->nodes, start->node) && start->args_len > 0 &&
         term_check(start->args, start->args_len, 0) == ERR_FORMAT) {
         fail_unsent(t, s, start->token, ERR_MESSAGE, "args: a function cannot be sent to another node");
@@ -222,7 +227,7 @@ void starts_start(struct thread *t, struct supervisor *s, const struct sup_start
         return;
     }
     int err = build_and_send(t, s, start, &starter);
-    /* Only a behaviour that is a table of one Lua state cannot have a worker of its own. */
+    /* With own_worker, ERR_ARGUMENT means that the behaviour is a table, which is tied to its Lua state. */
     bool stays = err == ERR_ARGUMENT && start->spec->own_worker;
     if (err)
         fail_unsent(t, s, start->token, err,
@@ -254,7 +259,8 @@ void starts_probe(struct thread *t, struct supervisor *s, const struct sup_start
         fail_unsent(t, s, probe->token, err, NULL);
 }
 
-/* A supervisor on this node stops in order what it has started. */
+/* A local child supervisor gets a STOP instead, so that it gracefully stops the children it has already
+ * started. */
 void starts_cancel(struct thread *t, struct supervisor *s, const struct sup_cancel *cancel)
 {
     const struct sup_child *c = cancel->child;
@@ -266,7 +272,7 @@ void starts_cancel(struct thread *t, struct supervisor *s, const struct sup_canc
 
 /* --- selector functions --- */
 
-/* [nodes, child_id] */
+/* Encodes the arguments of a selector function: [nodes, child_id]. */
 static int put_select_args(struct supervisor *s, struct buf *buf, const struct selector_query *q)
 {
     const struct place_ports *ports = &s->driver->ports;
@@ -336,7 +342,7 @@ void starts_select(struct thread *t, struct supervisor *s, const struct sup_sele
     struct selector_query q;
     if (!sup_select_query(s->sup, select->token, &q))
         return;
-    q.local_only = false; /* choosing another node for a spec with functions is an error that says so */
+    q.local_only = false; /* offer all nodes, so that choosing a remote one gives a clear error */
     sup_sent(s->sup, select->token, starts_run_selector(t, s, select->selector, &q, select->token));
 }
 
@@ -348,7 +354,7 @@ bool starts_read_selection(const struct msg *m, char text[STARTS_SELECTION_MAX])
     struct read r;
     struct value v;
     read_init(&r, m->data, m->len);
-    if (m->flags & MSG_FAILED) { /* the function's error is its process's exit `reason` */
+    if (m->flags & MSG_FAILED) { /* `reason` is the error that the function raised */
         if (!read_find(m->data, m->len, "reason", &r))
             (void)read_find(m->data, m->len, "message", &r);
         term_reason_text(r.at, (size_t)(r.end - r.at), text, STARTS_SELECTION_MAX);
@@ -403,7 +409,7 @@ static bool says(const struct msg *m, const char *field, const char *what)
            memcmp(text, what, len) == 0;
 }
 
-/* Fails a start whose function returned a process that is, or was, a child of this supervisor. */
+/* Fails a start whose function returned a process that is already a child of this supervisor. */
 static void taken_by_child(struct supervisor *s, uint64_t token, struct pid pid)
 {
     char text[PID_TEXT_MAX], why[PID_TEXT_MAX + FIELD_MAX_NAME + 80];
@@ -420,13 +426,15 @@ static void taken_by_child(struct supervisor *s, uint64_t token, struct pid pid)
     buf_fini(&buf);
 }
 
-/* True for a child with a `start` function. Another process has spawned it, so the supervisor monitors it. */
+/* True for a child with a `start` function. The supervisor did not spawn that child, so it must monitor the
+ * child. */
 static bool returns_process(const struct sup_child *c)
 {
     return c->spec->kind == CHILD_FUNCTION;
 }
 
-/* The process that the start function returned and that has a supervisor already, or none. */
+/* If the start failed because the function returned a process that already has a supervisor, returns that
+ * process. Otherwise returns PID_NONE. */
 static struct pid taken_process(const struct supervisor *s, const struct sup_child *c, const struct msg *m)
 {
     struct read reason, r;
@@ -438,14 +446,14 @@ static struct pid taken_process(const struct supervisor *s, const struct sup_chi
     return pid;
 }
 
-/* True when the start failed because of its timeout. A start function may also have failed by itself before
- * that. */
+/* True if the start failed because of its timeout. An overdue start function may instead have failed on its
+ * own. */
 static bool ran_out_of_time(const struct sup_child *c, const struct msg *m)
 {
     return c->late && (says(m, "reason", "killed") || !returns_process(c));
 }
 
-/* True if the error, or a cause of it, means that another node might run the child. */
+/* True if the error, or one of its causes, means that another node might be able to run the child. */
 static bool is_declined(const uint8_t *error, size_t len)
 {
     struct read r;
@@ -477,7 +485,7 @@ static void start_failed(struct supervisor *s, const struct sup_child *c, const 
         failure.draining = failure.code == ERR_NONODE && says(m, "cause", SPAWN_DRAINING);
         failure.refused =
             failure.code == ERR_NOCONNECTION || failure.code == ERR_SHUTDOWN || failure.draining;
-        /* The node refused it, or it ended while it or (a supervisor) its children started. */
+        /* Either the node refused the start, or the child was superseded while it was starting. */
         failure.superseded = says(m, "code", "superseded") || says(m, "cause", "superseded") ||
                              read_find(m->data, m->len, "interrupted", &reason);
     }
@@ -487,8 +495,9 @@ static void start_failed(struct supervisor *s, const struct sup_child *c, const 
         failure.detail_len = (size_t)(reason.at - failure.detail);
     }
     failure.declined = failure.code == ERR_NOBEHAVIOR || is_declined(failure.detail, failure.detail_len);
-    /* The node has a newer copy of this child, so there is a newer supervisor of this name, and this one
-     * ends. A child that was superseded before only asks whether that copy still lives. */
+    /* The node has a newer copy of the child, so a newer supervisor with this name exists, and this one
+     * exits. The exception is a retry by wait_for_rival, which only tests whether the newer copy is still
+     * alive. */
     if (failure.code == ERR_SUPERSEDED && !c->superseded && !sup_is_local_supervisor(s->sup)) {
         const struct blob *superseded = s->driver->rt->reasons[REASON_SUPERSEDED];
         sup_exit_signal(s->sup, supervisor_now(s), superseded->data, superseded->len);
@@ -496,22 +505,21 @@ static void start_failed(struct supervisor *s, const struct sup_child *c, const 
     sup_start_failed(s->sup, supervisor_now(s), m->ref, &failure);
 }
 
-/* True when the process runs on a node that was lost and has come back, where the machine does not expect
- * it. */
+/* True if the process runs on a node that was lost and has rejoined. The state machine does not expect it
+ * there. */
 static bool is_elsewhere(const struct nodes *nodes, const struct sup_child *c, struct pid pid)
 {
     bool local = nodes_is_self(nodes, pid.node);
     if (returns_process(c) || (local && nodes_is_self(nodes, c->target.node)))
         return false;
-    /* The pid's own number is not resolved: a host that left the cluster and joined it again is lost under its
-     * present number. */
+    /* target.node is deliberately not resolved. It may identify an earlier membership of a host that has left
+     * the cluster and joined it again. */
     return local || nodes_resolve(nodes, pid.node) != c->target.node;
 }
 
-/* --- ends that come before the answer of their start --- */
+/* --- exits that arrive before the start's reply --- */
 
-/* Keeps the end of a process whose start is not answered yet. The two come from different threads, so the
- * end may be first. */
+/* The exit and the reply to the start may come from different threads, so the exit can arrive first. */
 void starts_keep_early(struct supervisor *s, const struct msg *end)
 {
     struct msg *m = msg_new_must(MSG_CHILD_EXIT, NULL, end->len);
@@ -522,7 +530,7 @@ void starts_keep_early(struct supervisor *s, const struct msg *end)
     mailbox_push(&s->early, m);
 }
 
-/* The end of this process if it was kept, else NULL. The caller owns it. */
+/* Removes and returns the saved exit of this process, or NULL. The caller owns the message. */
 static struct msg *take_end(struct supervisor *s, struct pid pid)
 {
     struct msg *prev = NULL, *m = mailbox_peek(&s->early);
@@ -533,7 +541,7 @@ static struct msg *take_end(struct supervisor *s, struct pid pid)
     return m;
 }
 
-/* Sends the end that was kept once more, because the start has been answered. */
+/* Sends the saved exit to the supervisor again, now that the start's reply has arrived. */
 static void repeat_end(struct thread *t, struct supervisor *s, struct pid pid)
 {
     struct msg *m = take_end(s, pid);
@@ -550,7 +558,7 @@ void starts_forget_early(struct supervisor *s)
         msg_free(m);
 }
 
-/* --- answers --- */
+/* --- start results --- */
 
 static void start_succeeded(struct thread *t, struct supervisor *s, const struct sup_child *c,
                             const struct msg *m)
@@ -563,22 +571,22 @@ static void start_succeeded(struct thread *t, struct supervisor *s, const struct
     if (m->code == REPLY_STARTED && !(m->flags & MSG_WIRE)) {
         started.pid = m->from;
     } else if (read_pid_of(&r, &rt->nodes, &started.pid) || pid_is_none(started.pid)) {
-        /* a supervisor that was told to stop while it started answers without a pid */
+        /* A supervisor that was stopped during its startup replies without a pid. */
         struct sup_failure failure = {.code = c->late ? ERR_TIMEOUT : ERR_SHUTDOWN};
         sup_start_failed(s->sup, supervisor_now(s), m->ref, &failure);
         return;
     }
-    if (returns_process(c) && children_by_pid(s->sup, started.pid)) { /* a process that has ended */
+    if (returns_process(c) && children_by_pid(s->sup, started.pid)) { /* an earlier child that has exited */
         taken_by_child(s, m->ref, started.pid);
         return;
     }
     if (returns_process(c)) {
         int err = process_become_parent(t, &s->process->proc, started.pid, DEPENDENT_NONE,
                                         child_attempt(c) + 1, c->spec->shutdown_ms);
-        ASSERT(!err); /* a record of fixed size */
+        ASSERT(!err); /* only small, fixed-size allocations can fail here */
     }
     const struct slot *slot = rt_slot(rt, started.pid);
-    if (slot && slot_is_system(slot)) /* of the core's processes only a supervisor can be a child */
+    if (slot && slot_is_system(slot)) /* the only system processes that can be children */
         started.is_supervisor = true;
     else if (slot)
         started.worker = atomic_load_explicit(&slot->thread, memory_order_relaxed);

@@ -22,9 +22,9 @@ struct log_queue {
     pthread_cond_t changed;
     /* The following fields are protected by `lock`, except `written`. */
     struct buf waiting;
-    struct buf written; /* used only by the writer thread */
-    struct buf kept;    /* the most recent lines, for `dozor logs` */
-    uint64_t total;     /* number of bytes pushed so far */
+    struct buf written;  /* used only by the writer thread */
+    struct buf retained; /* the most recent lines, for `dozor logs` */
+    uint64_t total;      /* number of bytes pushed so far */
     size_t dropped;
     bool has_thread;
     bool writing;
@@ -42,7 +42,7 @@ struct log_queue *log_queue_new(int fd)
     q->fd = fd;
     buf_init(&q->waiting);
     buf_init(&q->written);
-    buf_init(&q->kept);
+    buf_init(&q->retained);
     q->waiting.limit = q->written.limit = LOG_QUEUE_BYTES;
     pthread_mutex_init(&q->lock, NULL);
     pthread_condattr_init(&attributes);
@@ -56,7 +56,7 @@ static void free_queue(struct log_queue *q)
 {
     buf_fini(&q->waiting);
     buf_fini(&q->written);
-    buf_fini(&q->kept);
+    buf_fini(&q->retained);
     pthread_cond_destroy(&q->changed);
     pthread_mutex_destroy(&q->lock);
     mem_free(q);
@@ -131,15 +131,16 @@ static void write_here(struct log_queue *q)
         buf_consume(&q->waiting, (size_t)n);
 }
 
-static void keep(struct log_queue *q, const void *line, size_t len)
+static void retain(struct log_queue *q, const void *line, size_t len)
 {
-    if (q->kept.len > 2 * LOG_KEPT_BYTES) {
-        const uint8_t *end = memchr(q->kept.data + LOG_KEPT_BYTES, '\n', q->kept.len - LOG_KEPT_BYTES);
-        buf_consume(&q->kept, end ? (size_t)(end + 1 - q->kept.data) : q->kept.len);
+    if (q->retained.len > 2 * LOG_KEPT_BYTES) {
+        const uint8_t *end =
+            memchr(q->retained.data + LOG_KEPT_BYTES, '\n', q->retained.len - LOG_KEPT_BYTES);
+        buf_consume(&q->retained, end ? (size_t)(end + 1 - q->retained.data) : q->retained.len);
     }
     /* If memory runs out, the retained lines are discarded rather than left with a gap. */
-    if (buf_append(&q->kept, line, len))
-        buf_clear(&q->kept);
+    if (buf_append(&q->retained, line, len))
+        buf_clear(&q->retained);
     q->total += len;
 }
 
@@ -147,8 +148,8 @@ int log_queue_read(struct log_queue *q, uint64_t after, struct buf *out, uint64_
 {
     pthread_mutex_lock(&q->lock);
     uint64_t newer = after < q->total ? q->total - after : 0;
-    size_t len = newer < q->kept.len ? (size_t)newer : q->kept.len;
-    int err = buf_append(out, q->kept.data + q->kept.len - len, len);
+    size_t len = newer < q->retained.len ? (size_t)newer : q->retained.len;
+    int err = buf_append(out, q->retained.data + q->retained.len - len, len);
     *total = q->total;
     pthread_mutex_unlock(&q->lock);
     return err;
@@ -157,7 +158,7 @@ int log_queue_read(struct log_queue *q, uint64_t after, struct buf *out, uint64_
 void log_queue_push(struct log_queue *q, const void *line, size_t len)
 {
     pthread_mutex_lock(&q->lock);
-    keep(q, line, len);
+    retain(q, line, len);
     if (q->dropped || buf_append(&q->waiting, line, len))
         q->dropped++;
     if (!q->has_thread)

@@ -87,7 +87,7 @@ static int read_all(struct buf *out, int fd)
     }
 }
 
-static bool part(const struct boot *boot, const char *key, const uint8_t **data, size_t *len)
+static bool find_field(const struct boot *boot, const char *key, const uint8_t **data, size_t *len)
 {
     struct read r;
     return read_find(boot->bytes.data, boot->bytes.len, key, &r) && read_skip(&r, data, len) == OK;
@@ -99,10 +99,10 @@ static int check(struct boot *boot)
     int err = term_check(boot->bytes.data, boot->bytes.len, 0);
     if (err)
         return err;
-    bool whole = part(boot, "cluster", &boot->cluster, &boot->cluster_len) &&
-                 part(boot, "nodes", &boot->nodes, &boot->nodes_len);
-    part(boot, "supervisors", &boot->supervisors, &boot->supervisors_len);
-    part(boot, "ensure", &boot->ensure, &boot->ensure_len);
+    bool whole = find_field(boot, "cluster", &boot->cluster, &boot->cluster_len) &&
+                 find_field(boot, "nodes", &boot->nodes, &boot->nodes_len);
+    find_field(boot, "supervisors", &boot->supervisors, &boot->supervisors_len);
+    find_field(boot, "ensure", &boot->ensure, &boot->ensure_len);
     if (read_find(boot->bytes.data, boot->bytes.len, "store", &store))
         whole = whole && read_string(&store, &boot->store, &boot->store_len) == OK;
     return whole ? OK : ERR_FORMAT;

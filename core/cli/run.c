@@ -39,7 +39,7 @@ struct run {
     dz_host *host;
     uv_loop_t loop;
     uv_async_t wake; /* signalled when one of the next two flags is set */
-    atomic_bool is_answered;
+    atomic_bool is_join_done;
     atomic_bool is_finished;
     dz_answer *answer; /* the result of joining the cluster */
     uv_poll_t life;    /* watches the launcher's pipe, if there is a launcher */
@@ -360,7 +360,7 @@ static void on_joined(void *ctx, int err, const dz_reader *value)
 {
     struct run *run = ctx;
     dz_answer_done(run->answer, err, value);
-    atomic_store(&run->is_answered, true);
+    atomic_store(&run->is_join_done, true);
     uv_async_send(&run->wake);
 }
 
@@ -379,7 +379,7 @@ static int join_cluster(struct run *run)
     if (err) {
         cli_fail(0, "%s", dz_error_text(err));
     } else {
-        run_loop_until(run, &run->is_answered);
+        run_loop_until(run, &run->is_join_done);
         err = dz_answer_wait(answer, &value);
         if (host_shutdown_begun(&run->host->core.shutdown))
             err = 0;

@@ -209,7 +209,7 @@ static void power(void *ctx, uint32_t host, bool on)
         *(on ? &run->switched_on : &run->switched_off) |= UINT64_C(1) << host;
 }
 
-static void say(void *ctx, const char *text, size_t len)
+static void print_note(void *ctx, const char *text, size_t len)
 {
     (void)ctx;
     fwrite(text, 1, len, stdout);
@@ -221,8 +221,8 @@ static struct buf *logged(void *ctx)
     return &((struct sim_node *)ctx)->run->log;
 }
 
-static void keep_line(void *ctx, enum log_level level, const char *text, const struct log_field *fields,
-                      size_t count)
+static void capture_line(void *ctx, enum log_level level, const char *text, const struct log_field *fields,
+                         size_t count)
 {
     struct sim_node *n = ctx;
     struct buf *log = &n->run->log;
@@ -253,7 +253,7 @@ static void set_up(struct sim_node *n)
         n->simulation.is_deploying = is_deploying;
     if (n->run->phase != SIM_ALONE)
         return;
-    n->simulation.note = say;
+    n->simulation.note = print_note;
     n->simulation.power = power;
     n->simulation.logged = logged;
     sim_env_be_exact(&n->own);
@@ -288,7 +288,7 @@ static int make_host(struct sim_node *n)
         .simulation = &n->simulation,
     };
     if (n->run->phase == SIM_ALONE)
-        drive.log = (struct log){.sink = keep_line, .ctx = n, .level = LOG_INFO};
+        drive.log = (struct log){.sink = capture_line, .ctx = n, .level = LOG_INFO};
     host_settings_init(&settings);
     settings.workers = WORKERS;
     settings.shutdown_timeout_ms = n->up->host.shutdown_timeout_ms;

@@ -217,7 +217,7 @@ bool process_demonitor(struct thread *t, struct proc *p, uint64_t ref)
 
 /* When this host leaves the cluster, an adopting supervisor gets no DOWN. It detects the loss of the node
  * instead. */
-static bool is_told(const struct proc *p, const struct proc_link *l, unsigned how)
+static bool gets_down(const struct proc *p, const struct proc_link *l, unsigned how)
 {
     return how != EXIT_NODE_LOST || !(p->flags & PROC_ADOPTED) || !pid_eq(l->other, p->parent);
 }
@@ -228,7 +228,7 @@ void links_break_all(struct thread *t, struct proc *p, struct blob *reason, unsi
         struct proc_link *l = list_entry(p->links->all.next, struct proc_link, all);
         if (l->kind == LINK_MUTUAL)
             send_notice(t, p, l, MSG_EXIT, reason);
-        else if (l->kind == LINK_MONITORED && is_told(p, l, how))
+        else if (l->kind == LINK_MONITORED && gets_down(p, l, how))
             send_notice(t, p, l, MSG_DOWN, reason);
         else if (l->kind == LINK_MONITORS)
             send_notice(t, p, l, MSG_DEMONITOR, NULL);

@@ -122,7 +122,8 @@ static struct node_entry *find_name(const struct nodes *n, uint64_t life, const 
     return smap_get(&n->by_prefix, key, (size_t)key_len);
 }
 
-static int call_it(struct nodes *n, uint64_t life, const char *id, size_t len, struct node_entry **host)
+static int set_current_name(struct nodes *n, uint64_t life, const char *id, size_t len,
+                            struct node_entry **host)
 {
     struct node_entry *name = NULL;
     int err = obtain_host(n, life, host);
@@ -143,7 +144,7 @@ int nodes_learn(struct nodes *n, uint64_t life, const char *id, size_t len, uint
     if (len >= NODE_ID_MAX)
         return ERR_NODEID;
     pthread_mutex_lock(&n->lock);
-    int err = call_it(n, life, id, len, &e);
+    int err = set_current_name(n, life, id, len, &e);
     if (!err) {
         list_remove(&e->ended);
         *host = e->number;

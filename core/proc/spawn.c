@@ -65,19 +65,19 @@ struct msg *spawn_pack(const struct nodes *nodes, const struct spawn *s)
 }
 
 /* Copies a field's bytes to *at, advances *at and returns the copy. Returns NULL for an absent field. */
-static const void *keep(uint8_t **at, const void *data, size_t len)
+static const void *copy_field(uint8_t **at, const void *data, size_t len)
 {
-    const void *kept = *at;
+    const void *copy = *at;
     if (!data)
         return NULL;
     memcpy(*at, data, len);
     *at += len;
-    return kept;
+    return copy;
 }
 
-static struct str keep_str(uint8_t **at, struct str s)
+static struct str copy_str(uint8_t **at, struct str s)
 {
-    return (struct str){keep(at, s.s, s.len), s.len};
+    return (struct str){copy_field(at, s.s, s.len), s.len};
 }
 
 static bool is_nil(const uint8_t *term, size_t len)
@@ -98,18 +98,18 @@ struct msg *spawn_hold(const struct spawn *s)
     m->flags = MSG_HOST;
     m->code = (uint16_t)s->flags;
     *held = *s;
-    held->name = keep_str(&at, s->name);
-    held->function = keep(&at, s->function, s->function_len);
-    held->args = is_nil(s->args, s->args_len) ? NULL : keep(&at, s->args, s->args_len);
+    held->name = copy_str(&at, s->name);
+    held->function = copy_field(&at, s->function, s->function_len);
+    held->args = is_nil(s->args, s->args_len) ? NULL : copy_field(&at, s->args, s->args_len);
     held->args_len = held->args ? s->args_len : 0;
-    held->spec = keep(&at, s->spec, s->spec_len);
-    held->local_name = keep_str(&at, s->local_name);
-    held->global_name = keep_str(&at, s->global_name);
-    held->child_id = keep_str(&at, s->child_id);
-    held->path = keep_str(&at, s->path);
-    held->epoch = keep_str(&at, s->epoch);
-    held->hash = keep_str(&at, s->hash);
-    held->made_for = keep_str(&at, s->made_for);
+    held->spec = copy_field(&at, s->spec, s->spec_len);
+    held->local_name = copy_str(&at, s->local_name);
+    held->global_name = copy_str(&at, s->global_name);
+    held->child_id = copy_str(&at, s->child_id);
+    held->path = copy_str(&at, s->path);
+    held->epoch = copy_str(&at, s->epoch);
+    held->hash = copy_str(&at, s->hash);
+    held->made_for = copy_str(&at, s->made_for);
     ASSERT(at <= m->bytes + m->len);
     return m;
 }

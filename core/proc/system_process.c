@@ -157,7 +157,7 @@ struct system_process *system_process_find(const struct rt *rt, struct pid pid)
     return n && n->proc.pid.gen == pid.gen ? n : NULL;
 }
 
-struct news {
+struct broadcast {
     enum msg_kind kind;
     uint16_t code;
     uint64_t ref;
@@ -168,22 +168,22 @@ struct news {
 /* Aborts when out of memory, because a supervisor that missed the notification could wait forever. */
 static void notify(void *ctx, struct thread *t, const struct system_process *n)
 {
-    const struct news *news = ctx;
-    struct msg *m = msg_new_must(news->kind, NULL, news->len);
-    if (news->len)
-        memcpy(m->bytes, news->data, news->len);
+    const struct broadcast *broadcast = ctx;
+    struct msg *m = msg_new_must(broadcast->kind, NULL, broadcast->len);
+    if (broadcast->len)
+        memcpy(m->bytes, broadcast->data, broadcast->len);
     m->to = n->proc.pid;
-    m->code = news->code;
-    m->ref = news->ref;
+    m->code = broadcast->code;
+    m->ref = broadcast->ref;
     proc_send_must(t, m);
 }
 
 void system_process_node_lost(struct thread *t, uint32_t node, bool given_up)
 {
-    system_process_each(t, notify, &(struct news){.kind = MSG_NODE_LOST, .code = given_up, .ref = node});
+    system_process_each(t, notify, &(struct broadcast){.kind = MSG_NODE_LOST, .code = given_up, .ref = node});
 }
 
 void system_process_notify_all(struct thread *t, uint16_t code, uint64_t ref, const uint8_t *data, size_t len)
 {
-    system_process_each(t, notify, &(struct news){MSG_NOTICE, code, ref, data, len});
+    system_process_each(t, notify, &(struct broadcast){MSG_NOTICE, code, ref, data, len});
 }

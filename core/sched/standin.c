@@ -184,8 +184,8 @@ static void start_watching(struct worker *w)
 {
     struct standin_watch *watch = &w->watch;
     int fd = uv_backend_fd(&sched_worker(w->sched, THREAD_SYSTEM)->loop);
-    watch->made = watch->made || uv_poll_init(&w->loop, &watch->poll, fd) == 0;
-    if (!watch->made)
+    watch->is_initialized = watch->is_initialized || uv_poll_init(&w->loop, &watch->poll, fd) == 0;
+    if (!watch->is_initialized)
         return;
     watch->poll.data = w;
     watch->on = uv_poll_start(&watch->poll, UV_READABLE, on_readable) == 0;
@@ -193,11 +193,11 @@ static void start_watching(struct worker *w)
 
 void standin_before_sleep(struct worker *w)
 {
-    bool wanted = standin_is(w);
-    w->watch.resting = wanted;
-    if (wanted && !w->watch.on)
+    bool should_poll = standin_is(w);
+    w->watch.resting = should_poll;
+    if (should_poll && !w->watch.on)
         start_watching(w);
-    else if (!wanted && w->watch.on)
+    else if (!should_poll && w->watch.on)
         stop_watching(w);
 }
 

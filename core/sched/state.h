@@ -91,7 +91,7 @@ struct standin {
  * thread. */
 struct standin_watch {
     uv_poll_t poll; /* on the worker's loop; polls the system thread's loop */
-    bool made;
+    bool is_initialized;
     bool on;
     /* The worker is sleeping in its loop; a busy worker that only polls does not run the system thread's
      * rounds. */

@@ -337,21 +337,21 @@ static int open_loop_of(struct worker *w, struct sched *s)
 int worker_new(struct sched *s, uint32_t index, struct inbox *inbox, struct worker **out)
 {
     struct worker *w = mem_zalloc(1, sizeof *w);
-    struct inbox *made = inbox ? inbox : mem_zalloc(1, sizeof *made);
-    int err = w && made ? open_loop_of(w, s) : ERR_NOMEM;
+    struct inbox *own_inbox = inbox ? inbox : mem_zalloc(1, sizeof *own_inbox);
+    int err = w && own_inbox ? open_loop_of(w, s) : ERR_NOMEM;
     if (err) {
         mem_free(w);
         if (!inbox)
-            mem_free(made);
+            mem_free(own_inbox);
         return err;
     }
     uv_sem_init(&w->started, 0);
     uv_sem_init(&w->ended, 0);
     thread_init(&w->thread, s->rt, index);
     w->thread.sched = w;
-    w->inbox = made;
+    w->inbox = own_inbox;
     if (!inbox)
-        mpsc_init(&made->queue);
+        mpsc_init(&own_inbox->queue);
     pthread_mutex_init(&w->watched.lock, NULL);
     spin_init(&w->spin, (uint64_t)s->options.spin_us * 1000u);
     worker_read_clock(w);

@@ -33,13 +33,13 @@ static void mark_all_dead(struct sup *s, struct list *victims, enum sup_entry_ty
     list_init(&dead);
     while ((node = list_pop_front(victims)) != NULL) {
         struct sup_child *c = child_at(node);
-        bool asked = c->status == CHILD_STOPPING;
-        if (asked)
+        bool was_stopping = c->status == CHILD_STOPPING;
+        if (was_stopping)
             children_detach(s, c, IS_IDLE, reason, len);
         else
             mark_dead(s, c, reason, len);
         c->lost = type == ENTRY_NODE_LOSS;
-        list_push_back(asked ? stopped : &dead, &c->group);
+        list_push_back(was_stopping ? stopped : &dead, &c->group);
     }
     if (s->phase == PHASE_STOPPING) {
         list_each_safe(&dead, it) children_forget_plans(s, child_at(it));

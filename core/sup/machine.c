@@ -504,11 +504,11 @@ void sup_exited(struct sup *s, uint64_t now_ms, struct pid pid, const uint8_t *r
     struct sup_child *c = children_by_pid(s, pid);
     if (c == NULL)
         return;
-    bool asked = c->status == CHILD_STOPPING;
-    children_detach(s, c, asked || s->phase == PHASE_STOPPING ? IS_IDLE : IS_ENDED, reason, len);
+    bool was_stopping = c->status == CHILD_STOPPING;
+    children_detach(s, c, was_stopping || s->phase == PHASE_STOPPING ? IS_IDLE : IS_ENDED, reason, len);
     if (s->phase == PHASE_STOPPING)
         children_set_status(s, c, CHILD_STOPPED);
-    if (asked || s->phase == PHASE_STOPPING)
+    if (was_stopping || s->phase == PHASE_STOPPING)
         stopped(s, c);
     else
         queue_exit(s, c, how);

@@ -30,7 +30,7 @@ static void set_deadline(struct sup *s, struct sup_child *c, uint64_t timeout_ms
         heap_push_must(&s->timers, &c->timer, s->now_ms + timeout_ms);
 }
 
-static void ask(struct sup *s, struct sup_child *c)
+static void call_selector(struct sup *s, struct sup_child *c)
 {
     children_set_phase(s, c, IS_AWAITING_SELECTOR);
     set_deadline(s, c, SUP_SELECT_MS);
@@ -331,7 +331,7 @@ struct start_result place_select(struct sup *s)
         verdict = selector_choose(sup_spec_selector(s->spec, c->spec), &q, &s->round_robin, sup_random(s),
                                   &at, &cause);
     if (verdict == SELECTOR_MUST_CALL)
-        ask(s, c);
+        call_selector(s, c);
     else if (verdict == OK)
         chosen(s, c, &q.nodes[at]);
     else

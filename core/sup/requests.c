@@ -112,7 +112,7 @@ bool requests_is_id(const char *id, size_t len)
 }
 
 /* The decoded arguments of start_child or ensure_child. */
-struct wanted {
+struct start_request {
     const uint8_t *term; /* a child spec, or the list of args under simple_one_for_one */
     size_t len;
     char *id; /* the id given to ensure_child; NULL for start_child */
@@ -120,12 +120,12 @@ struct wanted {
 
 /* Decodes the request. start_child sends the term itself, and ensure_child sends { ensure = id, with = term
  * }. */
-static int read_wanted(const struct sup_blob *term, struct wanted *out)
+static int read_start_request(const struct sup_blob *term, struct start_request *out)
 {
     struct read with;
     const char *id;
     size_t len;
-    *out = (struct wanted){.term = term->data, .len = term->len};
+    *out = (struct start_request){.term = term->data, .len = term->len};
     if (!read_find_string(term->data, term->len, "ensure", &id, &len) ||
         !read_find(term->data, term->len, "with", &with))
         return OK;
@@ -223,27 +223,27 @@ static void ensure_known(struct sup *s, const struct sup_entry *e, struct sup_ch
 }
 
 /* Adds the requested child. Returns NULL if the request has failed, or was handled by ensure_known. */
-static struct sup_child *add(struct sup *s, const struct sup_entry *e, const struct wanted *wanted)
+static struct sup_child *add(struct sup *s, const struct sup_entry *e, const struct start_request *request)
 {
-    struct sup_child *known = wanted->id ? children_find(s, wanted->id, strlen(wanted->id)) : NULL;
+    struct sup_child *known = request->id ? children_find(s, request->id, strlen(request->id)) : NULL;
     if (known) {
         ensure_known(s, e, known);
         return NULL;
     }
-    return requests_add(s, e->requester, wanted->id, wanted->term, wanted->len);
+    return requests_add(s, e->requester, request->id, request->term, request->len);
 }
 
 void requests_handle_start(struct sup *s, struct sup_entry *e)
 {
-    struct wanted wanted;
+    struct start_request request;
     struct sup_blob functions = requests_functions_in(e->term.data, e->term.len);
     struct sup_child *c = NULL;
-    int err = read_wanted(&e->term, &wanted);
+    int err = read_start_request(&e->term, &request);
     if (err == OK)
-        c = add(s, e, &wanted);
+        c = add(s, e, &request);
     else
         report_error(s, e->requester, err, NULL);
-    mem_free(wanted.id);
+    mem_free(request.id);
     if (c == NULL) {
         report_release(s, &functions);
         report_own(s, functions.data);

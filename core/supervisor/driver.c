@@ -268,8 +268,8 @@ static void refuse_spec(struct thread *t, struct slot *slot, struct msg *m, cons
 }
 
 /* Creates the supervisor's process, or fails the spawn. */
-static void born(struct driver *d, struct thread *t, struct slot *slot, struct msg *m,
-                 const struct spawn *spawn, struct sup_spec **spec)
+static void create_process(struct driver *d, struct thread *t, struct slot *slot, struct msg *m,
+                           const struct spawn *spawn, struct sup_spec **spec)
 {
     struct supervisor *s = supervisor_new(d, spawn, m, spec);
     struct pid pid = m->to;
@@ -326,7 +326,7 @@ void driver_spawn(struct driver *d, struct thread *t, struct slot *slot, struct 
         refuse_spec(t, slot, m, &error);
         return;
     }
-    born(d, t, slot, m, &spawn, &spec);
+    create_process(d, t, slot, m, &spawn, &spec);
     sup_spec_delete(spec); /* NULL if the state machine has taken the spec */
 }
 

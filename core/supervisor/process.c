@@ -87,7 +87,7 @@ static void reply(struct thread *t, struct supervisor *s, struct pid by, const s
 
 /* Saves the reply address until the state machine replies. Returns the `requester` that identifies the
  * request. */
-static uint64_t keep_request(struct supervisor *s, const struct msg *m)
+static uint64_t save_request(struct supervisor *s, const struct msg *m)
 {
     struct pending_request *q = alloc_must(sizeof *q);
     list_push_back(&s->requests, &q->open);
@@ -194,7 +194,7 @@ static void stop(struct thread *t, struct supervisor *s, const struct sup_stop_a
 }
 
 /* Schedules a REQ_TICK for `due_ms`, unless an earlier one is already scheduled. */
-static void look_at(struct thread *t, struct supervisor *s, uint64_t due_ms)
+static void schedule_tick(struct thread *t, struct supervisor *s, uint64_t due_ms)
 {
     uint64_t now = supervisor_now(s);
     if (due_ms >= s->armed_ms)
@@ -229,7 +229,7 @@ static void perform(struct thread *t, struct supervisor *s, const struct sup_act
         break;
     case SUP_TIMER:
         s->tick_ms = a->as.deadline_ms;
-        look_at(t, s, s->tick_ms);
+        schedule_tick(t, s, s->tick_ms);
         break;
     case SUP_READY:
         become_ready(t, s);
@@ -370,9 +370,9 @@ static void end_child(struct supervisor *s, const struct msg *m, uint64_t now, c
     size_t reason_len;
     if (m->code == REQ_TERMINATE_CHILD && read_find(m->data, m->len, "reason", &r) &&
         read_skip(&r, &reason, &reason_len) == OK)
-        sup_end_child_with(s->sup, now, keep_request(s, m), id, len, reason, reason_len);
+        sup_end_child_with(s->sup, now, save_request(s, m), id, len, reason, reason_len);
     else
-        sup_end_child(s->sup, now, keep_request(s, m), id, len, m->code == REQ_STOP_CHILD);
+        sup_end_child(s->sup, now, save_request(s, m), id, len, m->code == REQ_STOP_CHILD);
 }
 
 static void on_request(struct thread *t, struct supervisor *s, const struct msg *m, uint64_t now)
@@ -405,7 +405,7 @@ static void on_request(struct thread *t, struct supervisor *s, const struct msg 
         return;
     }
     if (m->code == REQ_START_CHILD) {
-        sup_start_child(s->sup, now, keep_request(s, m), m->data, m->len);
+        sup_start_child(s->sup, now, save_request(s, m), m->data, m->len);
         return;
     }
     if ((!ends_child(m) && m->code != REQ_RESTART_CHILD) || !id_of(m, &id, &len)) {
@@ -419,9 +419,9 @@ static void on_request(struct thread *t, struct supervisor *s, const struct msg 
     }
     read_find_string(m->data, m->len, "node", &node, &node_len);
     if (read_find(m->data, m->len, "dry_run", &(struct read){0}))
-        sup_check_restart(s->sup, now, keep_request(s, m), id, len);
+        sup_check_restart(s->sup, now, save_request(s, m), id, len);
     else
-        sup_restart_child(s->sup, now, keep_request(s, m), id, len, node, node_len);
+        sup_restart_child(s->sup, now, save_request(s, m), id, len, node, node_len);
 }
 
 static void on_tick(struct thread *t, struct supervisor *s, uint64_t now)
@@ -431,7 +431,7 @@ static void on_tick(struct thread *t, struct supervisor *s, uint64_t now)
         s->tick_ms = TIME_INFINITY;
         sup_tick(s->sup, now);
     }
-    look_at(t, s, s->tick_ms);
+    schedule_tick(t, s, s->tick_ms);
 }
 
 void supervisor_abandon(struct thread *t, struct supervisor *s, struct blob *reason)
@@ -478,12 +478,12 @@ static void handle_info(struct supervisor *s, const struct msg *m)
  * must exit before the supervisor can. */
 static void on_stop(struct thread *t, struct supervisor *s, const struct msg *m, uint64_t now)
 {
-    uint64_t question = keep_request(s, m);
+    uint64_t requester = save_request(s, m);
     if (m->ref && !pid_is_none(branch_of(s, m->from))) {
         proc_send_reply(t, supervisor_pid(s), m->from, m->ref, NULL, 0);
-        ((struct pending_request *)(uintptr_t)question)->ref = 0;
+        ((struct pending_request *)(uintptr_t)requester)->ref = 0;
     }
-    sup_stop(s->sup, now, question, m->data, m->len);
+    sup_stop(s->sup, now, requester, m->data, m->len);
 }
 
 /* Calls the node's coordinator (lua/dozor/failover/coordinator_process.lua), which replies when every node

@@ -91,18 +91,18 @@ static bool parse_decimal(const char *from, size_t len, double *out)
                                   1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14, 1e15};
     bool negative = *from == '-';
     uint64_t digits = 0;
-    size_t behind = 0;
+    size_t decimals = 0;
     if (len > EXACT_DIGITS)
         return false;
     for (size_t i = negative; i < len; i++) {
         if (from[i] == '.')
-            behind = len - i - 1;
+            decimals = len - i - 1;
         else if (is_digit(from[i]))
             digits = digits * 10 + (uint64_t)(from[i] - '0');
         else
             return false;
     }
-    *out = (double)digits / tens[behind];
+    *out = (double)digits / tens[decimals];
     if (negative)
         *out = -*out;
     return true;

@@ -524,7 +524,7 @@ size_t term_reason_text(const uint8_t *data, size_t len, char *out, size_t cap)
     return copy_text(s, slen, out, cap);
 }
 
-static bool is_told(const struct out *o, const char *s, size_t len)
+static bool contains(const struct out *o, const char *s, size_t len)
 {
     for (size_t i = 0; i + len <= o->len; i++)
         if (memcmp(o->text + i, s, len) == 0)
@@ -540,14 +540,14 @@ static void put_part(struct out *o, const char *s, size_t len)
 }
 
 /* Appends a string unless the output already contains it. Error messages often repeat their cause. */
-static void put_news(struct out *o, const char *s, size_t len)
+static void put_if_new(struct out *o, const char *s, size_t len)
 {
-    if (!is_told(o, s, len))
+    if (!contains(o, s, len))
         put_part(o, s, len);
 }
 
 /* The fields of an error that contain its cause. */
-static const char *const behind[] = {"reason", "cause"};
+static const char *const cause_fields[] = {"reason", "cause"};
 
 static void put_error(struct out *o, const uint8_t *data, size_t len, unsigned depth)
 {
@@ -556,16 +556,16 @@ static void put_error(struct out *o, const uint8_t *data, size_t len, unsigned d
     struct read r;
     read_init(&r, data, len);
     if (read_string(&r, &s, &n) == 0) {
-        put_news(o, s, n);
+        put_if_new(o, s, n);
         return;
     }
     if (!read_find_string(data, len, "code", &code, &code_len)) {
         char text[256];
         if (read_find_string(data, len, "message", &s, &n)) {
-            put_news(o, s, n);
+            put_if_new(o, s, n);
             return;
         }
-        put_news(o, text, term_print(data, len, text, sizeof text));
+        put_if_new(o, text, term_print(data, len, text, sizeof text));
         return;
     }
     bool plain = code_len == 5 && memcmp(code, "error", 5) == 0;
@@ -577,9 +577,9 @@ static void put_error(struct out *o, const uint8_t *data, size_t len, unsigned d
     if (!has_message || (depth == 0 && !plain))
         put_part(o, code, code_len);
     if (has_message)
-        put_news(o, s, n);
+        put_if_new(o, s, n);
     for (size_t i = 0; i < 2 && depth < TERM_MAX_DEPTH; i++)
-        if (read_find(data, len, behind[i], &r))
+        if (read_find(data, len, cause_fields[i], &r))
             put_error(o, r.at, (size_t)(r.end - r.at), depth + 1);
 }
 
@@ -600,7 +600,7 @@ static void put_traceback(struct out *o, const uint8_t *data, size_t len, unsign
     const char *s;
     size_t n;
     for (size_t i = 0; i < 2 && depth < TERM_MAX_DEPTH; i++)
-        if (read_find(data, len, behind[i], &r))
+        if (read_find(data, len, cause_fields[i], &r))
             put_traceback(o, r.at, (size_t)(r.end - r.at), depth + 1);
     if (!read_find_string(data, len, "traceback", &s, &n))
         return;

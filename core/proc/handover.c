@@ -1,6 +1,5 @@
 #include "proc/handover.h"
 
-#include <string.h>
 #include "base/alloc.h"
 #include "base/err.h"
 #include "proc/request.h"
@@ -155,14 +154,6 @@ static int begin(struct proc *p)
     return OK;
 }
 
-static bool has_mode(const struct msg *m, const char *mode)
-{
-    const char *text;
-    size_t len;
-    return read_find_string(m->data, m->len, "mode", &text, &len) && len == strlen(mode) &&
-           memcmp(text, mode, len) == 0;
-}
-
 static uint64_t read_group(const struct rt *rt, const struct msg *m)
 {
     struct read r;
@@ -175,9 +166,9 @@ static uint64_t read_group(const struct rt *rt, const struct msg *m)
 
 static int take_request(struct thread *t, struct proc *p, const struct msg *m)
 {
-    bool holds = has_mode(m, "hold");
-    bool cancels = has_mode(m, "cancel");
-    if (!holds && !cancels && !has_mode(m, "serve"))
+    bool holds = read_field_is(m->data, m->len, "mode", "hold");
+    bool cancels = read_field_is(m->data, m->len, "mode", "cancel");
+    if (!holds && !cancels && !read_field_is(m->data, m->len, "mode", "serve"))
         return ERR_ARGUMENT;
     if (cancels || (p->flags & (PROC_PLAIN | PROC_EXITING))) {
         if (p->handover)

@@ -1,6 +1,5 @@
 #include "sup/strategy.h"
 
-#include <string.h>
 #include "base/assert.h"
 #include "base/err.h"
 #include "proc/message.h"
@@ -20,23 +19,15 @@ enum strategy_scope strategy_scope_of(enum strategy strategy)
     return SCOPE_SELF;
 }
 
-static bool has_code(const uint8_t *reason, size_t len, const char *wanted)
-{
-    const char *code;
-    size_t n;
-    return read_find_string(reason, len, "code", &code, &n) && n == strlen(wanted) &&
-           memcmp(code, wanted, n) == 0;
-}
-
 bool strategy_reason_is_normal(const uint8_t *reason, size_t len)
 {
     return reason_is(reason, len, "normal") || reason_is(reason, len, "shutdown") ||
-           has_code(reason, len, "shutdown");
+           read_field_is(reason, len, "code", "shutdown");
 }
 
 bool strategy_reason_is_too_old(const uint8_t *reason, size_t len)
 {
-    return has_code(reason, len, "saved_by_newer");
+    return read_field_is(reason, len, "code", "saved_by_newer");
 }
 
 bool strategy_restarts(enum restart restart, const uint8_t *reason, size_t len)

@@ -465,10 +465,7 @@ static void handle_exit(struct supervisor *s, const struct msg *m, uint64_t now)
 /* A `name_conflict` means that another supervisor has won the name, so this supervisor exits. */
 static void handle_info(struct supervisor *s, const struct msg *m)
 {
-    const char *type;
-    size_t len;
-    if (read_find_string(m->data, m->len, "type", &type, &len) && len == 13 &&
-        memcmp(type, "name_conflict", 13) == 0) {
+    if (read_field_is(m->data, m->len, "type", "name_conflict")) {
         const struct blob *superseded = s->driver->rt->reasons[REASON_SUPERSEDED];
         sup_exit_signal(s->sup, supervisor_now(s), superseded->data, superseded->len);
     }

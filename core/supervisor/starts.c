@@ -401,14 +401,6 @@ static int code_of(const struct msg *m)
     return code ? code : ERR_INITFAILED;
 }
 
-static bool says(const struct msg *m, const char *field, const char *what)
-{
-    const char *text;
-    size_t len;
-    return read_find_string(m->data, m->len, field, &text, &len) && len == strlen(what) &&
-           memcmp(text, what, len) == 0;
-}
-
 /* Fails a start whose function returned a process that is already a child of this supervisor. */
 static void taken_by_child(struct supervisor *s, uint64_t token, struct pid pid)
 {
@@ -450,7 +442,7 @@ static struct pid taken_process(const struct supervisor *s, const struct sup_chi
  * own. */
 static bool ran_out_of_time(const struct sup_child *c, const struct msg *m)
 {
-    return c->late && (says(m, "reason", "killed") || !returns_process(c));
+    return c->late && (read_field_is(m->data, m->len, "reason", "killed") || !returns_process(c));
 }
 
 /* True if the error, or one of its causes, means that another node might be able to run the child. */
@@ -482,11 +474,13 @@ static void start_failed(struct supervisor *s, const struct sup_child *c, const 
     if (!timed_out) {
         failure.detail = m->data;
         failure.detail_len = m->len;
-        failure.draining = failure.code == ERR_NONODE && says(m, "cause", SPAWN_DRAINING);
+        failure.draining =
+            failure.code == ERR_NONODE && read_field_is(m->data, m->len, "cause", SPAWN_DRAINING);
         failure.refused =
             failure.code == ERR_NOCONNECTION || failure.code == ERR_SHUTDOWN || failure.draining;
         /* Either the node refused the start, or the child was superseded while it was starting. */
-        failure.superseded = says(m, "code", "superseded") || says(m, "cause", "superseded") ||
+        failure.superseded = read_field_is(m->data, m->len, "code", "superseded") ||
+                             read_field_is(m->data, m->len, "cause", "superseded") ||
                              read_find(m->data, m->len, "interrupted", &reason);
     }
     if (!sup_code_precedes_init(failure.code) && read_find(m->data, m->len, "reason", &reason)) {

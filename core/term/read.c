@@ -431,3 +431,10 @@ bool read_find_int(const uint8_t *data, size_t len, const char *key, int64_t *v)
     struct read value;
     return read_find(data, len, key, &value) && read_int(&value, v) == 0;
 }
+
+bool read_field_is(const uint8_t *data, size_t len, const char *key, const char *word)
+{
+    const char *s;
+    size_t n;
+    return read_find_string(data, len, key, &s, &n) && n == strlen(word) && memcmp(s, word, n) == 0;
+}

@@ -61,5 +61,7 @@ bool read_find(const uint8_t *data, size_t len, const char *key, struct read *va
 /* Finds a field and reads it as a string. */
 bool read_find_string(const uint8_t *data, size_t len, const char *key, const char **s, size_t *slen);
 bool read_find_int(const uint8_t *data, size_t len, const char *key, int64_t *v);
+/* True if the field exists and is the string `word`. */
+bool read_field_is(const uint8_t *data, size_t len, const char *key, const char *word);
 
 #endif

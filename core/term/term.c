@@ -620,16 +620,7 @@ size_t term_traceback(const uint8_t *data, size_t len, char *out, size_t cap)
     return finish(&o);
 }
 
-static bool has_shutdown(const uint8_t *data, size_t len, const char *key)
-{
-    static const char word[] = "shutdown";
-    const char *found;
-    size_t n;
-    return read_find_string(data, len, key, &found, &n) && n == sizeof word - 1 &&
-           memcmp(found, word, n) == 0;
-}
-
 bool term_is_by_shutdown(const uint8_t *data, size_t len)
 {
-    return has_shutdown(data, len, "reason") || has_shutdown(data, len, "code");
+    return read_field_is(data, len, "reason", "shutdown") || read_field_is(data, len, "code", "shutdown");
 }

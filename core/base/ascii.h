@@ -1,9 +1,20 @@
-/* ascii.h - case-insensitive ASCII comparison for protocols. strncasecmp is unsuitable because it depends on
- * the program's locale: in a Turkish locale the lower case of "I" is not "i". */
+/* ascii.h - ASCII character classes and case-insensitive comparison. The C library's functions depend on the
+ * program's locale: in a Turkish locale, for example, the lower case of "I" is not "i". */
 #ifndef BASE_ASCII_H
 #define BASE_ASCII_H
 
+#include <stdbool.h>
 #include <stddef.h>
+
+static inline bool ascii_is_letter(char c)
+{
+    return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z');
+}
+
+static inline bool ascii_is_digit(char c)
+{
+    return c >= '0' && c <= '9';
+}
 
 static inline int ascii_lower(char c)
 {

@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 #include "base/alloc.h"
+#include "base/ascii.h"
 #include "base/assert.h"
 #include "base/err.h"
 
@@ -281,24 +282,14 @@ void nodes_fini(struct nodes *n)
 
 /* --- parsing and formatting --- */
 
-static bool is_letter(char c)
-{
-    return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z');
-}
-
-static bool is_digit(char c)
-{
-    return c >= '0' && c <= '9';
-}
-
 static const char *check_name(const char *id, size_t len)
 {
-    if (len == 0 || !is_letter(id[0]))
+    if (len == 0 || !ascii_is_letter(id[0]))
         return "the name must start with a letter";
     if (len > 64)
         return "the name is longer than 64 characters";
     for (size_t i = 1; i < len; i++)
-        if (!is_letter(id[i]) && !is_digit(id[i]) && id[i] != '_' && id[i] != '-')
+        if (!ascii_is_letter(id[i]) && !ascii_is_digit(id[i]) && id[i] != '_' && id[i] != '-')
             return "the name may contain only letters, digits, '_' and '-'";
     return NULL;
 }
@@ -321,7 +312,7 @@ static const char *check_port(const char *s, size_t len, uint16_t *port)
     if (len == 0 || len > 5 || (len > 1 && s[0] == '0'))
         return "the port must be a number from 1 to 65535";
     for (size_t i = 0; i < len; i++) {
-        if (!is_digit(s[i]))
+        if (!ascii_is_digit(s[i]))
             return "the port must be a number from 1 to 65535";
         value = value * 10 + (uint32_t)(s[i] - '0');
     }
@@ -416,7 +407,7 @@ size_t ref_format(const struct nodes *n, struct ref ref, char *out)
 static uint64_t parse_number(const char **s)
 {
     uint64_t v = 0;
-    while (is_digit(**s))
+    while (ascii_is_digit(**s))
         v = v * 10 + (uint64_t)(*(*s)++ - '0');
     return v;
 }

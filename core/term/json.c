@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include "base/alloc.h"
+#include "base/ascii.h"
 #include "base/decimal.h"
 #include "base/err.h"
 #include "base/utf8.h"
@@ -68,15 +69,10 @@ static inline bool skip_char(struct reader *r, char c)
     return here;
 }
 
-static bool is_digit(char c)
-{
-    return c >= '0' && c <= '9';
-}
-
 static bool skip_digits(struct reader *r)
 {
     const char *from = r->at;
-    while (is_digit(peek(r)))
+    while (ascii_is_digit(peek(r)))
         r->at++;
     if (r->at == from)
         fail(r, ERR_FORMAT, "expected a digit");
@@ -97,7 +93,7 @@ static bool parse_decimal(const char *from, size_t len, double *out)
     for (size_t i = negative; i < len; i++) {
         if (from[i] == '.')
             decimals = len - i - 1;
-        else if (is_digit(from[i]))
+        else if (ascii_is_digit(from[i]))
             digits = digits * 10 + (uint64_t)(from[i] - '0');
         else
             return false;
@@ -171,11 +167,11 @@ static unsigned read_hex(struct reader *r)
     unsigned v = 0;
     for (int i = 0; i < 4; i++, r->at++) {
         char c = (char)(peek(r) | 32);
-        if (!is_digit(peek(r)) && (c < 'a' || c > 'f')) {
+        if (!ascii_is_digit(peek(r)) && (c < 'a' || c > 'f')) {
             fail(r, ERR_FORMAT, "expected a hexadecimal digit");
             return 0;
         }
-        v = v << 4 | (unsigned)(is_digit(peek(r)) ? c - '0' : c - 'a' + 10);
+        v = v << 4 | (unsigned)(ascii_is_digit(peek(r)) ? c - '0' : c - 'a' + 10);
     }
     return v;
 }
@@ -378,7 +374,7 @@ static void parse_value(struct reader *r)
         r->depth--;
     } else if (c == '"') {
         parse_text(r);
-    } else if (c == '-' || is_digit(c)) {
+    } else if (c == '-' || ascii_is_digit(c)) {
         parse_number(r);
     } else if (skip_word(r, "true")) {
         build_bool(r->out, true);

@@ -124,34 +124,24 @@ static const char *skip_char(const char *p, const char *end, char c)
     return p && p < end && *p == c ? p + 1 : NULL;
 }
 
-static bool is_letter(char c)
-{
-    return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z');
-}
-
-static bool is_digit(char c)
-{
-    return c >= '0' && c <= '9';
-}
-
 static const char *skip_name(const char *p, const char *end)
 {
-    if (!p || p == end || !is_letter(*p))
+    if (!p || p == end || !ascii_is_letter(*p))
         return NULL;
     const char *from = p++;
-    while (p < end && (is_letter(*p) || is_digit(*p) || *p == '_' || *p == '-'))
+    while (p < end && (ascii_is_letter(*p) || ascii_is_digit(*p) || *p == '_' || *p == '-'))
         p++;
     return p - from <= MAX_NAME ? p : NULL;
 }
 
 static const char *skip_decimal(const char *p, const char *end, uint64_t max)
 {
-    if (!p || p == end || !is_digit(*p))
+    if (!p || p == end || !ascii_is_digit(*p))
         return NULL;
     if (*p == '0')
         return p + 1;
     uint64_t v = 0;
-    for (; p < end && is_digit(*p); p++) {
+    for (; p < end && ascii_is_digit(*p); p++) {
         uint64_t digit = (uint64_t)(*p - '0');
         if (__builtin_mul_overflow(v, 10u, &v) || __builtin_add_overflow(v, digit, &v))
             return NULL;
@@ -353,12 +343,12 @@ static const char *const keywords[] = {"and",      "break",  "do",   "else", "el
 /* True if Lua allows this key without brackets. */
 static bool is_identifier(const struct value *v)
 {
-    if (v->type != TERM_STRING || v->as.str.len == 0 || is_digit(v->as.str.bytes[0]))
+    if (v->type != TERM_STRING || v->as.str.len == 0 || ascii_is_digit(v->as.str.bytes[0]))
         return false;
     const char *s = v->as.str.bytes;
     size_t len = v->as.str.len;
     for (size_t i = 0; i < len; i++)
-        if (!is_letter(s[i]) && !is_digit(s[i]) && s[i] != '_')
+        if (!ascii_is_letter(s[i]) && !ascii_is_digit(s[i]) && s[i] != '_')
             return false;
     for (size_t i = 0; i < sizeof keywords / sizeof keywords[0]; i++)
         if (strlen(keywords[i]) == len && memcmp(keywords[i], s, len) == 0)

@@ -145,36 +145,11 @@ static int get_raw(struct read *r, const uint8_t **data, size_t *len)
     return err;
 }
 
-static int get_limits(struct read *r, struct spawn *s)
-{
-    uint64_t messages;
-    int err = read_uint(r, &s->monitor_ref);
-    if (!err)
-        err = read_uint(r, &messages);
-    if (!err)
-        err = read_uint(r, &s->max_bytes);
-    if (!err)
-        err = read_uint(r, &s->timeout_ms);
-    if (!err)
-        s->max_messages = messages < UINT32_MAX ? (uint32_t)messages : UINT32_MAX;
-    return err;
-}
-
-/* Older hosts send nil as the shutdown timeout, which means unknown. */
-static int get_shutdown(struct read *r, struct spawn *s)
-{
-    struct value v;
-    int err = read_peek(r, &v);
-    if (err || v.type == TERM_NIL)
-        return err;
-    return read_uint(r, &s->shutdown_ms) ? ERR_FORMAT : 0;
-}
-
 int spawn_unpack(const struct nodes *nodes, const struct msg *m, struct spawn *s)
 {
     struct read r;
     uint32_t count;
-    uint64_t what, flags;
+    uint64_t what, flags, messages, attempt;
     if (m->flags & MSG_HOST) {
         *s = *spawn_held(m);
         return 0;
@@ -191,15 +166,14 @@ int spawn_unpack(const struct nodes *nodes, const struct msg *m, struct spawn *s
         get_raw(&r, &s->args, &s->args_len) || get_raw(&r, &s->spec, &s->spec_len) ||
         get_str(&r, &s->local_name) || get_str(&r, &s->global_name))
         return ERR_FORMAT;
-    int err = get_limits(&r, s);
-    err = err ? err : read_pid_of(&r, nodes, &s->parent);
-    if (err)
-        return err == ERR_NOMEM ? err : ERR_FORMAT;
+    if (read_uint(&r, &s->monitor_ref) || read_uint(&r, &messages) || read_uint(&r, &s->max_bytes) ||
+        read_uint(&r, &s->timeout_ms) || read_pid_of(&r, nodes, &s->parent))
+        return ERR_FORMAT;
     if (get_str(&r, &s->child_id) || get_str(&r, &s->path) || get_str(&r, &s->epoch) || get_str(&r, &s->hash))
         return ERR_FORMAT;
-    uint64_t attempt;
-    if (get_shutdown(&r, s) || read_uint(&r, &attempt))
+    if (read_uint(&r, &s->shutdown_ms) || read_uint(&r, &attempt))
         return ERR_FORMAT;
+    s->max_messages = messages < UINT32_MAX ? (uint32_t)messages : UINT32_MAX;
     s->attempt = attempt < UINT32_MAX ? (uint32_t)attempt : UINT32_MAX;
     return 0;
 }

@@ -83,7 +83,7 @@ static void send_back(struct thread *t, struct msg *m)
  * and a deferred reply is sent. Takes ownership of the message. */
 static void fail_call(struct thread *t, struct proc *p, struct msg *m)
 {
-    if (m->kind == MSG_REPLY && pid_eq(m->from, p->pid)) { /* deferred by process_fail_start or relay_reply */
+    if (m->kind == MSG_REPLY && pid_eq(m->from, p->pid)) { /* from process_defer_start_reply */
         proc_send_must(t, m);
         return;
     }
@@ -96,24 +96,28 @@ static void fail_call(struct thread *t, struct proc *p, struct msg *m)
     msg_free(m);
 }
 
-void process_fail_start(struct proc *p, const uint8_t *error, size_t len, int err)
+void process_defer_start_reply(struct proc *p, struct msg *reply)
 {
     struct msg *spawn = calls_remove_kind(&p->calls, MSG_SPAWN);
-    if (!spawn || !spawn->ref) {
-        msg_free(spawn);
-        return;
-    }
-    struct msg *m = error ? msg_new_copy(MSG_REPLY, error, len) : NULL;
-    if (m) {
-        m->flags = MSG_FAILED;
-        m->from = p->pid;
-        m->to = spawn->from;
-        m->ref = spawn->ref;
+    if (spawn && spawn->ref) {
+        reply->from = p->pid;
+        reply->to = spawn->from;
+        reply->ref = spawn->ref;
+        calls_add(&p->calls, reply); /* process_finish sends it */
     } else {
-        m = proc_send_make_error(p->pid, spawn->from, spawn->ref, error ? ERR_NOMEM : err, NULL);
+        msg_free(reply);
     }
     msg_free(spawn);
-    calls_add(&p->calls, m);
+}
+
+void process_fail_start(struct proc *p, const uint8_t *error, size_t len, int err)
+{
+    struct msg *m = error ? msg_new_copy(MSG_REPLY, error, len) : NULL;
+    if (m)
+        m->flags = MSG_FAILED;
+    else
+        m = proc_send_make_error(PID_NONE, PID_NONE, 0, error ? ERR_NOMEM : err, NULL);
+    process_defer_start_reply(p, m);
 }
 
 void process_fail_undelivered(struct thread *t, struct proc *p, struct msg *m)

@@ -27,6 +27,8 @@ void process_stop_orphan(struct thread *t, struct proc *p, struct blob *reason, 
 /* Kills an orphan that has not exited within its shutdown timeout (REQ_END_ORPHAN). */
 void process_kill_orphan(struct thread *t, struct proc *p);
 
+/* Sends `reply` to the spawner of p, if there is one, after p has exited. Takes ownership of the message. */
+void process_defer_start_reply(struct proc *p, struct msg *reply);
 /* Fails the start of a process whose init has not returned. The spawner receives the error table `error`
  * after the process has exited. If `error` is NULL, the table is built from the code `err`. */
 void process_fail_start(struct proc *p, const uint8_t *error, size_t len, int err);

@@ -2,6 +2,7 @@
 
 #include <string.h>
 #include "base/assert.h"
+#include "proc/exit.h"
 #include "proc/send.h"
 
 /* Cancels the successor's start. A supervisor is stopped gracefully; any other process is killed if still in
@@ -42,15 +43,8 @@ bool relay_forward(struct thread *t, struct proc *p, struct msg *m)
 
 void relay_reply(struct proc *p, const uint8_t *pid, size_t len)
 {
-    struct msg *spawn = calls_remove_kind(&p->calls, MSG_SPAWN);
-    if (spawn && spawn->ref) {
-        struct msg *m = msg_new_must(MSG_REPLY, NULL, len);
-        memcpy(m->bytes, pid, len);
-        m->code = REPLY_CHILD;
-        m->from = p->pid;
-        m->to = spawn->from;
-        m->ref = spawn->ref;
-        calls_add(&p->calls, m); /* process_finish sends the reply */
-    }
-    msg_free(spawn);
+    struct msg *m = msg_new_must(MSG_REPLY, NULL, len);
+    memcpy(m->bytes, pid, len);
+    m->code = REPLY_CHILD;
+    process_defer_start_reply(p, m);
 }

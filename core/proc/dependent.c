@@ -5,7 +5,6 @@
 #include "proc/links.h"
 #include "proc/send.h"
 #include "term/build.h"
-#include "term/read.h"
 
 static void kill_dependent(struct thread *t, struct proc *p, struct pid dependent)
 {
@@ -46,11 +45,8 @@ void dependent_give(struct thread *t, struct proc *by, struct pid parent, struct
 
 void dependent_on_message(struct thread *t, struct proc *p, const struct msg *m)
 {
-    struct read r;
-    struct pid dependent;
-    read_init(&r, m->data, m->len);
-    int err = read_pid_of(&r, &t->rt->nodes, &dependent);
-    ASSERT(!err); /* dependent_give encoded the pid on this host */
+    struct pid dependent = msg_read_pid(&t->rt->nodes, m);
+    ASSERT(!pid_is_none(dependent)); /* dependent_give encoded the pid on this host */
     dependent_add(t, p, dependent, m->ref);
     if (dependent_is_awaited(p))
         kill_dependent(t, p, dependent);

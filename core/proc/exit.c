@@ -215,11 +215,8 @@ void process_refuse_with(struct thread *t, struct slot *slot, struct msg *spawn,
 /* The data of `m` is the pid of a process that was started for a parent that has since exited. */
 static void end_pid_in(struct thread *t, const struct msg *m, uint64_t shutdown_ms)
 {
-    struct read r;
-    struct pid pid;
-    read_init(&r, m->data, m->len);
-    if (!read_pid_of(&r, &t->rt->nodes, &pid))
-        proc_send_signal(t, MSG_PARENT_EXIT, m->to, pid, shutdown_ms, t->rt->reasons[REASON_KILLED]);
+    struct pid pid = msg_read_pid(&t->rt->nodes, m);
+    proc_send_signal(t, MSG_PARENT_EXIT, m->to, pid, shutdown_ms, t->rt->reasons[REASON_KILLED]);
 }
 
 void process_bounce_with(struct thread *t, struct msg *m, int err)

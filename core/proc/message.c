@@ -74,6 +74,14 @@ void msg_free(struct msg *m)
     mem_free(m);
 }
 
+struct pid msg_read_pid(const struct nodes *nodes, const struct msg *m)
+{
+    struct read r;
+    struct pid pid;
+    read_init(&r, m->data, m->len);
+    return read_pid_of(&r, nodes, &pid) ? PID_NONE : pid;
+}
+
 struct blob *blob_new(const uint8_t *data, size_t len)
 {
     struct blob *b = len <= UINT32_MAX ? mem_alloc(sizeof *b + len) : NULL;

@@ -169,6 +169,8 @@ struct msg *msg_new_copy(enum msg_kind kind, const uint8_t *data, size_t len);
 void msg_set_blob(struct msg *m, struct blob *blob);
 void msg_free(struct msg *m); /* accepts NULL */
 
+/* Returns the pid that is the message's data, or PID_NONE if the data is anything else. */
+struct pid msg_read_pid(const struct nodes *nodes, const struct msg *m);
 /* True for a SEND, CAST or CALL that was sent to an address. */
 static inline bool msg_is_addressed(const struct msg *m)
 {

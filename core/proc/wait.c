@@ -1,7 +1,6 @@
 #include "proc/wait.h"
 
 #include "proc/send.h"
-#include "term/read.h"
 
 static void wait_timed_out(struct thread *t, struct timer *timer)
 {
@@ -43,14 +42,11 @@ void process_end_call(struct thread *t, struct pid caller, struct pid callee, ui
 /* Returns the new process that the reply to a local SPAWN announces, or PID_NONE. */
 static struct pid started_by(struct thread *t, const struct msg *reply)
 {
-    struct read r;
-    struct pid pid;
     if (reply->flags & (MSG_FAILED | MSG_WIRE))
         return PID_NONE;
     if (reply->code == REPLY_STARTED)
         return reply->from;
-    read_init(&r, reply->data, reply->len);
-    return reply->code == REPLY_CHILD && !read_pid_of(&r, &t->rt->nodes, &pid) ? pid : PID_NONE;
+    return reply->code == REPLY_CHILD ? msg_read_pid(&t->rt->nodes, reply) : PID_NONE;
 }
 
 void process_drop_late(struct thread *t, struct msg *reply)

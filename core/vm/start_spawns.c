@@ -4,7 +4,6 @@
 #include "base/assert.h"
 #include "base/err.h"
 #include "proc/dependent.h"
-#include "term/read.h"
 #include "vm/error.h"
 
 static bool is_start_function(const struct co *co)
@@ -39,12 +38,7 @@ void start_spawns_expect(struct co *co, uint64_t ref)
 /* The process that an answer to a spawn names. */
 static struct pid named_in(struct vm *vm, const struct msg *m)
 {
-    struct pid pid = PID_NONE;
-    struct read r;
-    if (m->flags & MSG_FAILED)
-        return PID_NONE;
-    read_init(&r, m->data, m->len);
-    return read_pid_of(&r, &vm->shared->rt->nodes, &pid) ? PID_NONE : pid;
+    return m->flags & MSG_FAILED ? PID_NONE : msg_read_pid(&vm->shared->rt->nodes, m);
 }
 
 void start_spawns_on_reply(struct vm *vm, struct co *co, const struct msg *m)

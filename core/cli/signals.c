@@ -72,16 +72,3 @@ void signals_leave(struct signals *s)
             sigaction(numbers[i], &once, NULL);
     }
 }
-
-static void close_one(uv_handle_t *handle)
-{
-    if (!uv_is_closing(handle))
-        uv_close(handle, NULL);
-}
-
-void signals_close(struct signals *s)
-{
-    for (size_t i = 0; i < NUMBERS; i++)
-        close_one((uv_handle_t *)&s->handles[i]);
-    close_one((uv_handle_t *)&s->limit);
-}

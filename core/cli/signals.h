@@ -31,6 +31,5 @@ void signals_open(struct signals *s, uv_loop_t *loop);
 /* Restores the default action of the signals, except that a late duplicate of the first signal is still
  * ignored. The handles stay open. */
 void signals_leave(struct signals *s);
-void signals_close(struct signals *s);
 
 #endif

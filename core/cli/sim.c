@@ -27,7 +27,6 @@ struct sim {
     const char *old_dir; /* --upgrade */
     struct up_settings old_up;
     struct sim_code old_code, new_code;
-    struct cli_host host;
     struct string_list behaviors;
     char dir[PATH_BYTES];
     uint64_t seeds, first, nodes, jobs;
@@ -420,8 +419,7 @@ static int sim_main(int argc, char **argv)
     sim.run.storm_ms = 30000;
     sim.run.calm_ms = SIM_CALM_MS;
     sim.run.kinds = SIM_ALL_FAULTS;
-    host_settings_init(&sim.host.settings);
-    int code = cli_parse(&cli_sim, argc, argv, &sim, &sim.host, &first);
+    int code = cli_parse(&cli_sim, argc, argv, &sim, NULL, &first);
     if (!code && first == argc)
         code = cli_fail(EXIT_USAGE, "missing config or script; usage: dozor %s", cli_sim.usage);
     if (!code && first + 1 < argc)
@@ -435,7 +433,6 @@ static int sim_main(int argc, char **argv)
     up_settings_fini(&sim.old_up);
     up_settings_fini(&sim.up);
     string_list_fini(&sim.behaviors);
-    string_list_fini(&sim.host.given);
     return code < 0 ? 0 : code;
 }
 

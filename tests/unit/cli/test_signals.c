@@ -61,11 +61,16 @@ static int open_all(void **state)
     return 0;
 }
 
+static void close_handle(uv_handle_t *handle, void *arg)
+{
+    (void)arg;
+    uv_close(handle, NULL);
+}
+
 static int close_all(void **state)
 {
     struct fixture *f = *state;
-    signals_close(&f->signals);
-    uv_close((uv_handle_t *)&f->timer, NULL);
+    uv_walk(&f->loop, close_handle, NULL);
     uv_run(&f->loop, UV_RUN_DEFAULT);
     signal(SIGINT, SIG_DFL);
     signal(SIGTERM, SIG_DFL);

@@ -129,7 +129,6 @@ struct sup_start {
     uint64_t root_epoch;
     uint32_t attempt; /* 0 for the child's first process */
     bool fresh;       /* restart_child requested this start, so a changed behaviour file is reloaded */
-    bool superseded;  /* a newer copy replaced the previous process and may still be running */
     bool has_generated_id;
     bool is_dynamic; /* the child is neither listed in the spec nor an always-on unit */
 };

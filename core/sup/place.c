@@ -82,7 +82,6 @@ static void start(struct sup *s, struct sup_child *c, struct sup_node *n)
         .attempt = child_attempt(c),
         .fresh =
             c->unit ? c->unit->job == JOB_RESTART_CHILD : s->op.kind == OP_RESTART_CHILD && s->op.child == c,
-        .superseded = c->superseded,
         .has_generated_id = c->has_generated_id,
         .is_dynamic = is_dynamic(s, c),
     };

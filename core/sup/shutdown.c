@@ -207,14 +207,6 @@ void shutdown_begin(struct sup *s, const uint8_t *reason, size_t len)
         shutdown_step(s);
 }
 
-void shutdown_begin_text(struct sup *s, const char *reason)
-{
-    struct sup_blob b = {NULL, 0};
-    sup_reason_text(&b, reason);
-    shutdown_begin(s, b.data, b.len);
-    sup_blob_clear(&b);
-}
-
 void shutdown_abandon(struct sup *s, const uint8_t *reason, size_t len)
 {
     struct sup_child *c;
@@ -293,9 +285,10 @@ void shutdown_excess(struct sup *s, const struct sup_child *c, const struct sup_
 
 void shutdown_check_auto(struct sup *s, const struct child_spec *ended)
 {
+    static const uint8_t shutdown[] = {0xa8, 's', 'h', 'u', 't', 'd', 'o', 'w', 'n'};
     enum auto_shutdown when = s->spec->auto_shutdown;
     if (when == AUTO_NEVER || !ended->significant)
         return;
     if (when == AUTO_ANY_SIGNIFICANT || s->significant_active == 0)
-        shutdown_begin_text(s, "shutdown");
+        shutdown_begin(s, shutdown, sizeof shutdown);
 }

@@ -7,7 +7,6 @@
 #include "sup/state.h"
 
 void shutdown_begin(struct sup *s, const uint8_t *reason, size_t len);
-void shutdown_begin_text(struct sup *s, const char *reason);
 void shutdown_step(struct sup *s);
 /* Continues the shutdown after a child's process has exited or its start has ended. */
 void shutdown_child_gone(struct sup *s, struct sup_child *c);

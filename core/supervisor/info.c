@@ -401,12 +401,6 @@ static void put_supervisor_ref(struct build *b, const struct supervisor *s)
     build_kstring(b, "node_id", nodes_self_id(&s->driver->rt->nodes));
 }
 
-static void put_own_pid(struct build *b, const struct supervisor *s, const char *key)
-{
-    build_key(b, key);
-    build_pid_of(b, &s->driver->rt->nodes, supervisor_pid(s));
-}
-
 static void put_affected(struct build *b, const struct sup_event *e)
 {
     build_key(b, "affected_children");
@@ -424,7 +418,8 @@ static void put_shown(struct build *b, const struct supervisor *s, const struct 
         put_supervisor_ref(b, s);
         return;
     case SHOW_OWN_PID:
-        put_own_pid(b, s, "pid");
+        build_key(b, "pid");
+        build_pid_of(b, &s->driver->rt->nodes, supervisor_pid(s));
         return;
     case SHOW_SUPERVISOR:
         build_kstring(b, "supervisor_id", s->id);
@@ -638,10 +633,6 @@ static const char *path_for_log(const struct supervisor *s, const char *child_id
 static void restart_failed(struct supervisor *s, const struct sup_logged_error *t, const char *reason)
 {
     char traceback[2 * TEXT_MAX], child[TEXT_MAX], left[24];
-    uint64_t over_ns;
-    if (!crash_rate_admit(&s->failed_restarts, env_now_ns(s->driver->rt->env), &over_ns))
-        return;
-    info_log_end(s);
     term_traceback(t->reason, t->len, traceback, sizeof traceback);
     log_error(log_of(s), "restart failed", "supervisor", s->id, "child", path_for_log(s, t->child_id, child),
               "reason", reason, "restarts_left", number(t->restarts_left, INTENSITY_UNLIMITED, left),
@@ -651,10 +642,6 @@ static void restart_failed(struct supervisor *s, const struct sup_logged_error *
 static void child_pauses(struct supervisor *s, const struct sup_logged_error *t, const char *reason)
 {
     char child[TEXT_MAX], pause[24];
-    uint64_t over_ns;
-    if (!crash_rate_admit(&s->failed_restarts, env_now_ns(s->driver->rt->env), &over_ns))
-        return;
-    info_log_end(s);
     log_warn(log_of(s), "child is restarting too often; pausing its restarts", "supervisor", s->id, "child",
              path_for_log(s, t->child_id, child), "pause_ms", number(t->pause_ms, TIME_INFINITY, pause),
              "cause", reason, NULL);
@@ -664,6 +651,11 @@ void info_log_error(struct supervisor *s, const struct sup_logged_error *t)
 {
     const struct sup_spec *spec = s->sup->spec;
     char reason[TEXT_MAX], child[TEXT_MAX], most[24], within[24];
+    uint64_t over_ns;
+    if (t->type != SUP_ERROR_GIVES_UP &&
+        !crash_rate_admit(&s->failed_restarts, env_now_ns(s->driver->rt->env), &over_ns))
+        return;
+    info_log_end(s);
     term_error_text(t->reason, t->len, reason, sizeof reason);
     if (t->type == SUP_ERROR_PAUSES) {
         child_pauses(s, t, reason);
@@ -673,7 +665,6 @@ void info_log_error(struct supervisor *s, const struct sup_logged_error *t)
         restart_failed(s, t, reason);
         return;
     }
-    info_log_end(s);
     log_error(log_of(s), "supervisor is giving up", "supervisor", s->id, "reason", "max_restarts_exceeded",
               "max_restarts", number(spec->max_restarts, INTENSITY_UNLIMITED, most), "within_ms",
               number(spec->within_ms, TIME_INFINITY, within), "child", path_for_log(s, t->child_id, child),

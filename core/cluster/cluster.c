@@ -10,11 +10,11 @@
 #include "proc/request.h"
 #include "proc/send.h"
 
-/* The timer is never set for less. */
+/* The minimum delay of the timer. */
 #define SHORTEST_TICK_MS 1u
-/* If the timer fires so late, this thread did not run meanwhile. */
+/* A timer that fires this late means that the system thread was stalled. */
 #define STALL_MS   100u
-#define EVENT_ROOM 512u /* a node id and short words */
+#define EVENT_ROOM 512u /* enough for a node id and a few short strings */
 
 static void count(_Atomic uint64_t *counter)
 {
@@ -39,7 +39,7 @@ static void schedule(struct cluster *c)
     uint64_t now_ms = cluster_now(c);
     uint64_t next = sooner(globals_next(&c->globals), start_server_next(&c->served, now_ms));
     next = sooner(next, sessions_next(&c->sessions));
-    if (c->transport) { /* else routes and membership need no ticks */
+    if (c->transport) { /* routes and membership need ticks only while the cluster is started */
         next = sooner(next, routes_next(&c->routes));
         next = sooner(next, c->look ? 0 : membership_next(&c->membership));
     }
@@ -57,7 +57,7 @@ static void reschedule(struct thread *t, void *arg)
     schedule(arg);
 }
 
-/* Any thread. Something is due sooner than the timer is set for. */
+/* Reschedules the timer, because a deadline has moved earlier. Any thread. */
 static void wake(void *ctx, struct thread *from)
 {
     if (from->index == THREAD_SYSTEM)
@@ -66,7 +66,7 @@ static void wake(void *ctx, struct thread *from)
         thread_post_must(from, THREAD_SYSTEM, reschedule, ctx);
 }
 
-/* --- what others see of this node, and this node of others --- */
+/* --- draining and node events --- */
 
 static void send_stats(struct thread *t, void *arg)
 {
@@ -107,7 +107,7 @@ static bool takes_from_others(void *ctx, const struct spawn *s)
     return !c->view.leaving && takes(c, s);
 }
 
-/* { type =, node_id =, incarnation =, reason = } to the event hub. */
+/* Sends { type, node_id, incarnation, reason } to the event hub. */
 static void emit_event(struct cluster *c, const char *type, const struct membership_action *action)
 {
     struct buf buf;
@@ -132,7 +132,7 @@ static void emit_event(struct cluster *c, const char *type, const struct members
     proc_send_must(c->system, m);
 }
 
-/* --- actions of membership --- */
+/* --- membership actions --- */
 
 static void dial(struct cluster *c, const char *id)
 {
@@ -174,7 +174,7 @@ static void came_up(struct cluster *c, const struct membership_action *action)
         c->callbacks.node_up(c->callbacks.ctx, n->index, n->id, action->reason);
 }
 
-/* Ends a session for all processes of this host. None of them has used one that never opened. */
+/* Handles the end of a session. Processes are notified only if the session had opened. */
 static void lost(struct cluster *c, const struct membership_action *action)
 {
     const struct node *n = action->node;
@@ -189,7 +189,7 @@ static void lost(struct cluster *c, const struct membership_action *action)
         return;
     if (strcmp(action->reason, "goodbye") == 0)
         log_info(c->rt->log, "node left the cluster", "node", n->id, NULL);
-    else if (strcmp(action->reason, "stopped") != 0) /* else this node is leaving, and the other is fine */
+    else if (strcmp(action->reason, "stopped") != 0) /* "stopped" means that this node is the one leaving */
         log_info(c->rt->log, "node lost", "node", n->id, "reason", action->reason, NULL);
     if (action->verdict)
         exchange_send_verdict(&c->exchange, n->id, action->incarnation, n->stats.returns);
@@ -315,8 +315,7 @@ static int receive_frame(struct cluster *c, const struct node *n, const uint8_t 
     }
 }
 
-/* The first two bytes are the kind of the frame and, in a process's message, the kind of that. The rest may be a
- * user's secret. */
+/* Logs only the frame kind and the message kind, because the other bytes may contain a user's secrets. */
 static void log_malformed(struct cluster *c, uint64_t peer, const uint8_t head[2], size_t len, int err)
 {
     char frame[48];
@@ -331,11 +330,11 @@ static void on_session_message(void *ctx, struct node *n, const uint8_t *data, s
     struct cluster *c = ctx;
     uint64_t peer = n->peer;
     bool of_process = len > 0 && data[0] == CLUSTER_MESSAGE;
-    uint8_t head[2] = {len > 0 ? data[0] : 0, len > 1 ? data[1] : 0}; /* receiving may take the block */
+    uint8_t head[2] = {len > 0 ? data[0] : 0, len > 1 ? data[1] : 0}; /* receive_frame may take the block */
     int err = receive_frame(c, n, data, len, block);
-    if (!of_process) /* those change nothing in the membership, and there are many */
+    if (!of_process) /* messages between processes are frequent, and never change the membership */
         cluster_perform(c);
-    if (err == ERR_NOMEM) /* the nodes do not know the same any more */
+    if (err == ERR_NOMEM) /* the frame was dropped, so the two nodes are out of sync */
         break_off(c, peer, err_name(err));
     if (err != ERR_FORMAT && err != ERR_TOODEEP && err != ERR_TOOLARGE)
         return;
@@ -346,7 +345,7 @@ static void on_session_message(void *ctx, struct node *n, const uint8_t *data, s
 
 static void begin_session(struct cluster *c, uint64_t peer, const struct peer_info *info)
 {
-    struct buf former; /* a copy: `info` may be gone when the earlier session has ended */
+    struct buf former; /* a copy, because ending the previous session may free `info` */
     buf_init(&former);
     int err = buf_append(&former, info->known, info->known_len);
     struct node *n = err ? NULL : membership_session(&c->membership, peer, info, cluster_now(c));
@@ -356,7 +355,7 @@ static void begin_session(struct cluster *c, uint64_t peer, const struct peer_in
         c->transport->ops->close_peer(c->transport, peer, false);
         return;
     }
-    cluster_perform(c); /* ends an earlier session first */
+    cluster_perform(c); /* ends the previous session, if any */
     err = exchange_learn_names(&c->exchange, n, &former);
     buf_fini(&former);
     if (err) {
@@ -367,7 +366,7 @@ static void begin_session(struct cluster *c, uint64_t peer, const struct peer_in
     cluster_perform(c);
 }
 
-/* --- events of the transport; they are ignored after cluster_stop has begun --- */
+/* --- transport events; they are ignored after cluster_stop has begun --- */
 
 static int on_hello(void *ctx, struct buf *attributes, struct buf *known)
 {
@@ -399,7 +398,7 @@ static void on_peer_up(void *ctx, uint64_t peer, const struct peer_info *info, b
     }
     log_info(c->rt->log, "link restored", "node", info->id, NULL);
     membership_resumed(&c->membership, peer, cluster_now(c));
-    c->look = true; /* the node may not be suspect any more */
+    c->look = true; /* the node may no longer be suspect */
     schedule(c);
 }
 
@@ -437,8 +436,9 @@ static void on_urgent(void *ctx, uint64_t peer, const uint8_t *data, size_t len)
     cluster_perform(c);
 }
 
-/* Another node remembers a later incarnation of this node id: our clock is behind. With a higher incarnation that node
- * accepts us. All present sessions begin anew with it. */
+/* Called when a peer knows a higher incarnation of this node id, which means that the wall clock has gone
+ * back. Raises the incarnation so that the peer accepts this node, and restarts all sessions. Returns true if
+ * the peer is being dialled again. */
 static bool be_reborn(struct cluster *c, const char *node_id, uint64_t known)
 {
     if (known < c->incarnation || known == UINT64_MAX)
@@ -454,18 +454,18 @@ static bool be_reborn(struct cluster *c, const char *node_id, uint64_t known)
     return node_id != NULL;
 }
 
-/* True while the node may just be starting, and after its goodbye. If it stays away, `changed` or `lost` logs that. */
+/* True if the failure is normal, because the node may still be starting or has left gracefully. If the node
+ * stays down, that is logged as a change of its status. */
 static bool is_expected(const struct cluster *c, const char *node_id, enum refusal why)
 {
     const struct node *n = node_id ? membership_find(&c->membership, node_id, strlen(node_id)) : NULL;
     return why == REFUSAL_CONNECT || why == REFUSAL_STOPPING || (n && n->status == NODE_LEFT);
 }
 
-/* An empty detail ends the fields of the line. */
 static void log_failure(struct cluster *c, const char *node_id, const char *address, enum refusal why,
                         uint64_t known, const char *detail)
 {
-    if (why == REFUSAL_TAKEN && known) { /* the other node has refused us, not we it */
+    if (why == REFUSAL_TAKEN && known) { /* the peer refused this node, rather than the reverse */
         log_error(c->rt->log, "join refused: another running node is already using this node's id", "id",
                   nodes_self_id(&c->rt->nodes), "told_by", node_id ? node_id : "?", NULL);
         return;
@@ -507,7 +507,7 @@ const struct transport_events *cluster_events(void)
 
 /* --- ticks --- */
 
-/* Brings the last signs of life up to date. */
+/* Updates each failure detector with the time at which the transport last received data from the peer. */
 static void hear(struct cluster *c)
 {
     for (uint32_t i = 0; i < c->membership.count; i++) {
@@ -553,7 +553,7 @@ static void fire(struct thread *t, struct timer *timer)
     schedule(c);
 }
 
-/* --- life --- */
+/* --- lifecycle --- */
 
 static bool is_alive(void *ctx, struct pid pid)
 {
@@ -682,7 +682,7 @@ static int prepare(struct cluster *c, const struct cluster_config *config, uint6
         err ? err : view_set_self(&c->view, config->attributes, config->attributes_len, config->incarnation);
     if (err) {
         nodes_unname_self(&c->rt->nodes);
-        (void)view_set_self(&c->view, NULL, 0, 0); /* needs no memory */
+        (void)view_set_self(&c->view, NULL, 0, 0); /* cannot fail, because nothing is allocated */
         membership_fini(&c->membership);
     }
     return err;
@@ -803,7 +803,8 @@ static void count_placed(void *cluster, uint32_t node)
 
 /* --- placements --- */
 
-/* FNV-1a of the node id, folded. Two ids may have the same remainder; then equal epochs are decided by node id. */
+/* Hashes the node id with FNV-1a. If two ids have the same remainder, their nodes may choose equal epochs;
+ * the node id then breaks the tie. */
 static uint32_t remainder_of(const char *node_id)
 {
     uint32_t h = 2166136261u;
@@ -843,7 +844,7 @@ int cluster_admit_spawn(struct cluster *c, const struct spawn *s, struct pid pid
     if (!takes(c, s))
         return ERR_NONODE;
     if (s->what == SPAWN_SUPERVISOR || !s->path.s || !s->epoch.s)
-        return 0; /* a supervisor says itself where it lives */
+        return 0; /* a supervisor records its own placement */
     return placed(c, s->path.s, s->path.len, s->epoch.s, s->epoch.len, pid);
 }
 
@@ -854,7 +855,7 @@ static bool place_waits(void *cluster, const char *path, size_t path_len, const 
     return placement_check_key(&key) == 0 && placement_waits(&c->placement, &key);
 }
 
-/* For a foreign thread, because a worker would choose itself. */
+/* Chooses a worker on behalf of a foreign thread, because a worker would always choose itself. */
 static uint32_t spread(void *cluster)
 {
     struct cluster *c = cluster;
@@ -962,7 +963,7 @@ void cluster_fill_ports(struct cluster *c, struct ports *ports)
     ports->global_end = global_end;
 }
 
-/* --- figures --- */
+/* --- statistics --- */
 
 static uint64_t figure(const _Atomic uint64_t *counter)
 {

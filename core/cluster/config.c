@@ -41,7 +41,7 @@ static int check_attributes(const struct cluster_config *config, const char **wh
     bool sound = term_check(config->attributes, config->attributes_len, 0) == 0;
     if (sound && read_map(&r, &count) == 0)
         return 0;
-    /* The empty table is an empty array. */
+    /* An empty Lua table is encoded as an empty array. */
     if (sound && read_array(&r, &count) == 0 && count == 0)
         return 0;
     *why = "attributes must be a table with string keys";

@@ -13,20 +13,21 @@ enum whose {
     WHOSE_SENDER_BIRTH,
     WHOSE_RECEIVER,
     WHOSE_RECEIVER_BIRTH,
-    WHOSE_TEXT, /* u16 length, the pid's text */
-    WHOSE_NAME, /* u8 length, a local name of the receiver */
+    WHOSE_TEXT, /* a u16 length, then the pid as a string */
+    WHOSE_NAME, /* a u8 length, then a name registered on the receiving node */
 };
 
 _Static_assert(sizeof(struct msg) <= NET_HEADROOM,
                "a message header must fit in front of the received payload");
 
 #define HEAD 13u /* kind, flags, code, ref */
-/* Without memory for a payload up to this size the host aborts: signals and answers are not sent again. */
+/* Signals and replies are never resent, so the host aborts if it cannot allocate one this small. */
 #define SMALL 256u
 
 uint64_t envelope_key(const struct msg *msg)
 {
-    /* Messages to an address keep their order by receiver, because a router may send them for a process. */
+    /* Messages sent to an address are ordered by receiver, because a router may forward them on behalf of the
+     * original sender. */
     bool by_receiver = (msg->flags & MSG_ADDRESSED) && msg->kind <= MSG_CALL;
     struct pid p = by_receiver || pid_is_none(msg->from) ? msg->to : msg->from;
     uint64_t key = ((uint64_t)p.slot << 32 | p.gen) * 0x9e3779b97f4a7c15ull;
@@ -98,7 +99,7 @@ static int get_text_pid(struct wire *w, const struct envelope_ends *ends, struct
     return text ? pid_parse(ends->nodes, (const char *)text, len, pid) : ERR_FORMAT;
 }
 
-/* The sender's own process is one of the peer's here, and the other way round. */
+/* `whose` is relative to the sending node: WHOSE_SENDER is the peer, and WHOSE_RECEIVER is this host. */
 static int get_pid(struct wire *w, const struct envelope_ends *ends, uint8_t whose, struct pid *pid)
 {
     *pid = PID_NONE;
@@ -133,8 +134,8 @@ static int get_to(struct wire *w, const struct envelope_ends *ends, uint8_t kind
     return out->name ? 0 : ERR_FORMAT;
 }
 
-/* True for kinds that other nodes may send, some only with a payload. TASK would contain a pointer, and NODE_LOST is
- * for this host to decide. */
+/* True if another node may send this kind of message. Some kinds require a payload. TASK is forbidden because
+ * it contains a pointer, and NODE_LOST because only this host decides that a node is lost. */
 static bool is_allowed(uint8_t kind, bool has_payload)
 {
     switch (kind) {
@@ -165,7 +166,7 @@ static bool is_allowed(uint8_t kind, bool has_payload)
     }
 }
 
-/* True for kinds that are answered, or that make a record of their sender. */
+/* True if the receiver must know the sender, either to reply or to record a link or monitor. */
 static bool needs_sender(uint8_t kind)
 {
     return kind == MSG_CALL || kind == MSG_REQUEST || kind == MSG_GET_INFO || kind == MSG_LINK ||
@@ -181,7 +182,7 @@ static int make(struct envelope *out, uint8_t kind, const struct wire *payload, 
         return err;
     out->payload = payload->at;
     out->payload_len = payload->left;
-    if (err) { /* a user's value within the limits may be beyond them inside an error or a record */
+    if (err) { /* a valid value can exceed the limits once it is wrapped in an error or a record */
         out->msg = msg_new_must((enum msg_kind)kind, NULL, 0);
         return err;
     }

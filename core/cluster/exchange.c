@@ -3,7 +3,7 @@
 #include <string.h>
 #include "base/err.h"
 
-#define PART 512u /* names, or placements, in one part */
+#define PART 512u /* the maximum number of names, and of placements, in one EXCHANGE message */
 
 static uint64_t now_ms(const struct exchange *x)
 {
@@ -12,8 +12,8 @@ static uint64_t now_ms(const struct exchange *x)
 
 /* --- lists of nodes --- */
 
-/* All nodes with a session, also those whose first exchange has not come: two nodes that join at once learn of each
- * other. */
+/* Lists every node that has a session, even if its first exchange has not arrived. This lets two nodes that
+ * join simultaneously discover each other. */
 static void build_nodes(const struct exchange *x, struct build *b)
 {
     const struct membership *m = x->membership;
@@ -27,14 +27,14 @@ static void build_nodes(const struct exchange *x, struct build *b)
     }
 }
 
-/* One life of a node. */
+/* Identifies one incarnation of a node. */
 struct life {
     const char *id;
     size_t len;
     uint64_t incarnation;
 };
 
-/* The first two elements of an array of `count`. */
+/* Reads the header of an array of `count` elements, then the node id and incarnation that begin the array. */
 static int read_life(struct read *r, uint32_t count, struct life *life)
 {
     int err = frame_read_array(r, count);
@@ -73,7 +73,7 @@ int exchange_learn_names(const struct exchange *x, struct node *n, const struct 
     return err ? err : nodes_learn(nodes, n->birth, n->id, strlen(n->id), &n->index);
 }
 
-/* --- figures --- */
+/* --- statistics --- */
 
 static void build_stats(const struct exchange *x, struct build *b)
 {
@@ -103,14 +103,15 @@ static int read_stats(const struct exchange *x, uint64_t peer, struct read *r)
 struct parts {
     const struct exchange *x;
     uint64_t peer;
-    struct buf places; /* of the present part, each one term */
-    uint32_t count;    /* of them */
-    uint32_t names;    /* position in the table of names */
-    bool begun;        /* a part was sent, with the list of nodes */
+    struct buf places; /* placements collected for the next message, one term each */
+    uint32_t count;    /* number of terms in `places` */
+    uint32_t names;    /* iterator over the table of names */
+    bool begun;        /* true after the first message, which carries the list of nodes */
     int err;
 };
 
-/* Sends the collected placements and the next names. `last`: no placement follows. True: more names follow. */
+/* Sends one EXCHANGE message with the collected placements and the next batch of names. `last` is true if no
+ * more placements follow. Returns true if more names remain to be sent. */
 static bool send_part(struct parts *p, bool last)
 {
     const struct exchange *x = p->x;
@@ -119,7 +120,7 @@ static bool send_part(struct parts *p, bool last)
     struct build b;
     buf_init(&names);
     build_init(&b, &names);
-    globals_hold(x->globals); /* names that become free from now on are sent behind this part */
+    globals_hold(x->globals); /* a FREE frame for one of these names must not overtake this message */
     uint32_t count = globals_export(x->globals, &p->names, PART, &b);
     bool more = count == PART;
     frame_begin(&f, CLUSTER_EXCHANGE);
@@ -181,7 +182,7 @@ static int read_names(const struct exchange *x, struct read *r)
     return err;
 }
 
-/* The older of two copies ends. When their epochs are equal, the copy on the greater node id ends. */
+/* Stops local copies that are older than the peer's. If the epochs are equal, the lower node id wins. */
 static int read_places(const struct exchange *x, const char *peer_id, struct read *r)
 {
     uint32_t count, older;

@@ -3,7 +3,7 @@
  * Fails:   receiving can fail with ERR_FORMAT or ERR_NOMEM, and the caller must then end the session. Of the
  *          sending functions, only exchange_send can fail.
  *
- *     EXCHANGE  [last, figures, nodes, [name registration ...], [[path, epoch] ...]]
+ *     EXCHANGE  [last, statistics, nodes, [name registration ...], [[path, epoch] ...]]
  *     VERDICT   [node id, incarnation, returns]
  *     STATS     [processes, uptime ms, returns, draining]: the heartbeat
  *     NODES     [[node id, incarnation] ...]

@@ -3,7 +3,7 @@
 #include "base/assert.h"
 #include "base/err.h"
 
-/* Enough for every frame but an exchange and a registration with a long path. */
+/* This size fits every frame except an exchange or a registration with a long path. */
 #define SMALL_FRAME 1024u
 
 void frame_begin(struct frame_out *f, enum frame_kind kind)

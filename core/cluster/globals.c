@@ -8,23 +8,23 @@
 #include "proc/send.h"
 
 #define LOSER_ROOM (NAME_BYTES_MAX + PID_TEXT_MAX + 64u)
-/* After this time the nodes are asked again, because one of them had not lost the owner's node yet. */
+/* The delay before a REQUEST is repeated, if a peer reported an owner on a node that is already lost. */
 #define AGAIN_MS 50u
 
-/* A registration under way. */
+/* A registration in progress. */
 struct name_request {
-    struct list all;  /* globals.asks */
-    struct buf frame; /* the REQUEST. Another first byte makes it the SET, which needs no memory then */
+    struct list all;  /* linked into globals.requests */
+    struct buf frame; /* the REQUEST; it is reused as the SET, so that sending the SET needs no memory */
     struct pid from;
     uint64_t ref;
     uint64_t number;
     uint64_t deadline_ms;
-    struct pid
-        owner; /* the owner that a peer named; this host has lost the owner's node, the peer has not yet */
-    uint64_t again_ms; /* when to ask again because of that; 0: never */
-    bool entered;      /* the name is in the table, and the other nodes are to confirm it */
-    bool outdone;      /* another registration has replaced it in the table since */
-    uint64_t *peers;   /* that have not answered the present frame */
+    /* An owner reported by a peer that has not yet noticed the loss of the owner's node. */
+    struct pid owner;
+    uint64_t again_ms; /* when to repeat the REQUEST because of `owner`; 0 if never */
+    bool entered;      /* the name is in the table, and the peers' SEEN frames are awaited */
+    bool outdone;      /* another registration has since replaced this one in the table */
+    uint64_t *peers;   /* the peers that have not yet replied in the current round */
     uint32_t peer_count;
     struct registration registration;
     char texts[];
@@ -87,7 +87,7 @@ static void build_registration(struct globals *g, struct build *b, const struct 
     build_string(b, c->place.epoch, c->place.epoch_len);
 }
 
-/* ERR_FORMAT, ERR_NOMEM. The number and the placement are remembered. */
+/* Also records the number and placement, so that later ones are higher. Errors: ERR_FORMAT, ERR_NOMEM. */
 static int read_registration(struct globals *g, struct read *r, struct registration *c)
 {
     int err = frame_read_array(r, 5);
@@ -101,7 +101,7 @@ static int read_registration(struct globals *g, struct read *r, struct registrat
     if (pid_is_none(c->pid) || c->pid.node == NODE_UNKNOWN ||
         (c->place.path && placement_check_key(&c->place)))
         return ERR_FORMAT;
-    /* New numbers are higher than all known ones, so a very high one would leave none. */
+    /* Each new number must exceed all known numbers, so accepting a huge one could cause an overflow. */
     if (c->number > UINT64_MAX / 2)
         return ERR_FORMAT;
     if (c->number > g->number)
@@ -141,19 +141,21 @@ static bool is_newer_copy(const struct registration *c, const struct registratio
            epoch_compare(a->epoch, a->epoch_len, b->epoch, b->epoch_len) > 0;
 }
 
-/* True for a root of this node with a fencing token. The store has decided that it runs, so no node is asked. */
+/* True if the process is a local root with a fencing token. The store has already chosen this process, so the
+ * other nodes need not approve its name. */
 static bool has_token(const struct globals *g, const struct registration *c)
 {
     return c->place.path && nodes_is_self(&g->rt->nodes, c->pid.node) &&
            placement_has_token(g->placement, c->pid);
 }
 
-/* The living owner of the name, or none. *over: the registration is a newer placement of the same child, and takes the name
- * over; may be NULL. */
+/* Returns the live owner of the name, or PID_NONE. If `over` is not NULL, *over is set to true if `c` is a
+ * newer copy of the owner and may therefore take over the name. */
 static struct pid owner_of(struct globals *g, const struct registration *c, bool *over)
 {
     struct pid owner = PID_NONE;
-    /* Other roots have no parent that could be replacing them: their name is taken while its owner lives. */
+    /* A root without a fencing token has no parent that could be replacing it, so it never takes over the
+     * name of a live process. */
     bool may_replace =
         over && c->place.path && (memchr(c->place.path, '/', c->place.path_len) || has_token(g, c));
     globals_hold(g);
@@ -167,9 +169,9 @@ static struct pid owner_of(struct globals *g, const struct registration *c, bool
     return owner;
 }
 
-/* --- names that are lost to another registration --- */
+/* --- name conflicts --- */
 
-/* { type = "name_conflict", name =, winner = } to a process of this host that lost its name. */
+/* Sends { type = "name_conflict", name, winner } to a local process that has lost its name. */
 static void notify_loser(struct globals *g, const struct registration *c)
 {
     struct buf buf;
@@ -192,7 +194,8 @@ static void notify_loser(struct globals *g, const struct registration *c)
     proc_send_must(g->system, m);
 }
 
-/* True when the registration of a lost registration is still under way: its answer will tell the owner. */
+/* If the request for a losing registration is still in progress, marks the request and returns true. The
+ * reply to the request then reports the conflict. */
 static bool is_requested(struct globals *g, const struct registration *c)
 {
     list_each(&g->requests, it)
@@ -206,8 +209,9 @@ static bool is_requested(struct globals *g, const struct registration *c)
     return false;
 }
 
-/* Puts the registration into the table, which is locked. *losers: registrations of this host that it has
- * replaced, for notify_losers when the table is unlocked; the other nodes know of them. ERR_NOMEM. */
+/* Inserts the registration; the table must be locked. Local registrations that lose to it are removed,
+ * announced with FREE frames and returned in *losers. Pass that list to notify_losers after unlocking the
+ * table. Errors: ERR_NOMEM. */
 static int put_registration(struct globals *g, const struct registration *c,
                             struct registration_entry **losers)
 {
@@ -234,7 +238,7 @@ static void notify_losers(struct globals *g, struct registration_entry *losers)
     }
 }
 
-/* Another node's registration. ERR_NOMEM. */
+/* Stores a registration received from another node. Errors: ERR_NOMEM. */
 static int learn(struct globals *g, const struct registration *c)
 {
     struct registration_entry *losers;
@@ -245,9 +249,9 @@ static int learn(struct globals *g, const struct registration *c)
     return err;
 }
 
-/* --- names that become free --- */
+/* --- releasing names --- */
 
-/* Removes every registration of the process. `must_notify`: the other nodes are told. */
+/* Removes every registration of the process. If `must_notify` is true, also notifies the other nodes. */
 static void free_names(struct globals *g, struct pid pid, bool must_notify)
 {
     struct registration_entry *e;
@@ -284,7 +288,7 @@ bool globals_unregister(struct globals *g, const char *name, size_t len)
     return alive;
 }
 
-/* The first registration of that node in the list. */
+/* Returns the first entry, starting at `e`, whose process runs on the given node. */
 static struct registration_entry *of_node(struct globals *g, struct registration_entry *e, uint32_t index)
 {
     while (e && nodes_resolve(&g->rt->nodes, e->registration.pid.node) != index)
@@ -302,7 +306,7 @@ static void forget_node(struct globals *g, uint32_t index)
         struct registration_entry *first = value, *e;
         size_t len = first->registration.name_len;
         while (first && (e = of_node(g, first, index)) != NULL) {
-            bool only = !first->rival; /* then the name is gone, too */
+            bool only = !first->rival; /* removing the only entry also frees `name` */
             registrations_remove(&g->registrations, e);
             first = only ? NULL : registrations_winner(&g->registrations, name, len);
         }
@@ -312,7 +316,7 @@ static void forget_node(struct globals *g, uint32_t index)
 
 /* --- lists --- */
 
-/* Contains owners that have ended and are about to be removed: the number of pairs is written first. */
+/* Owners that have just exited cannot be skipped, because the size of the map is written first. */
 void globals_build(struct globals *g, struct build *b)
 {
     uint32_t it = 0;
@@ -347,7 +351,7 @@ int globals_merge(struct globals *g, struct read *r)
 {
     struct registration c;
     int err = read_registration(g, r, &c);
-    /* The other node still knows a process of this host, which knows better whether it has the name. */
+    /* This host is the authority on its own processes, so a peer's report about them is ignored. */
     if (err || nodes_is_self(&g->rt->nodes, c.pid.node))
         return err;
     return learn(g, &c);
@@ -398,7 +402,8 @@ static void fail(struct globals *g, struct name_request *a, int err, const char 
 
 static void enter(struct globals *g, struct name_request *a);
 
-/* Another registration may have won meanwhile; if its owner has ended as well, the name is entered again. */
+/* Replies to the request. Another registration may have won the name in the meantime. If that winner has
+ * already exited, the name is entered again instead. */
 static void finish(struct globals *g, struct name_request *a)
 {
     struct pid owner = owner_of(g, &a->registration, NULL);
@@ -417,7 +422,7 @@ static void finish(struct globals *g, struct name_request *a)
 
 /* --- registration: the two rounds --- */
 
-/* Lists the nodes that have to answer what send_to_peers sends next. ERR_NOMEM. */
+/* Records the peers that must reply to the next frame from send_to_peers. Errors: ERR_NOMEM. */
 static int list_peers(struct globals *g, struct name_request *a)
 {
     mem_free(a->peers);
@@ -435,8 +440,8 @@ struct owner_check {
     struct pid pid;
 };
 
-/* Frees the names of an owner that ended before they were in the table. Runs on the owner's thread, where the
- * process cannot end at the same time. */
+/* Releases the names of an owner that exited before they were entered in the table. This runs on the owner's
+ * thread, so the process cannot exit concurrently. */
 static void check_owner(struct thread *t, void *arg)
 {
     struct owner_check check;
@@ -457,7 +462,7 @@ static void check_later(struct globals *g, struct pid pid)
     thread_post_copy_must(g->system, thread, check_owner, &check, sizeof check);
 }
 
-/* Puts the name into the table and tells the other nodes, unless another registration has won meanwhile. */
+/* Enters the name in the table and sends SET to the peers, unless another registration has won. */
 static void enter(struct globals *g, struct name_request *a)
 {
     const struct registration *c = &a->registration;
@@ -526,8 +531,9 @@ static struct name_request *request_new(struct globals *g, const struct registra
     return NULL;
 }
 
-/* Another process wants a name that is being registered here. False: our registration wins, and *ours is its
- * process. */
+/* Resolves a conflict between `theirs` and a local request in progress for the same name. If the local
+ * request wins, returns false and stores its process in *ours. Otherwise fails the local request, if any, and
+ * returns true. */
 static bool yield_name_to_winner(struct globals *g, const struct registration *theirs, struct pid *ours)
 {
     struct name_request *same = NULL;
@@ -548,7 +554,7 @@ static bool yield_name_to_winner(struct globals *g, const struct registration *t
     return true;
 }
 
-/* True also for a process of an unknown host, which may be a former life of this node. */
+/* A process of an unknown host counts as exited: that host may be a previous incarnation of this node. */
 static bool has_ended(const struct globals *g, struct pid pid)
 {
     if (nodes_is_self(&g->rt->nodes, pid.node))
@@ -645,7 +651,7 @@ static struct name_request *find_request(struct globals *g, uint64_t number)
     return NULL;
 }
 
-/* A node has answered. When all have, the next round begins. */
+/* Records a peer's reply, and starts the next round once all peers have replied. */
 static void peer_replied(struct globals *g, struct name_request *a, uint64_t peer)
 {
     uint32_t kept = 0;
@@ -661,8 +667,8 @@ static void peer_replied(struct globals *g, struct name_request *a, uint64_t pee
         next_round(g, a);
 }
 
-/* True when the owner's node answers, too. That answer counts: another node may not know yet that the owner
- * has ended. */
+/* True if the owner's node is this node, or is a peer that will send its own reply. Only that node is
+ * trusted, because other nodes may not yet know that the owner has exited. */
 static bool answers_itself(struct globals *g, uint64_t peer, struct pid owner)
 {
     uint64_t route = routes_get(g->routes, owner.node);
@@ -733,7 +739,7 @@ int globals_receive(struct globals *g, enum frame_kind kind, uint64_t peer, cons
     }
 }
 
-/* --- time and loss --- */
+/* --- timeouts and node loss --- */
 
 void globals_node_lost(struct globals *g, uint32_t index, uint64_t peer)
 {
@@ -752,7 +758,7 @@ void globals_tick(struct globals *g, uint64_t now_ms)
             next_round(g, a);
         } else if (a->again_ms && now_ms >= a->again_ms) {
             a->again_ms = 0;
-            if (list_peers(g, a) == 0) /* without memory it ends at its deadline */
+            if (list_peers(g, a) == 0) /* if out of memory, the request waits for its deadline */
                 request_from_peers(g, a);
         }
     }

@@ -5,8 +5,7 @@
 #include "base/assert.h"
 #include "base/err.h"
 
-/* After such a time a node is dialled although its next session should begin by itself, or for which there was no
- * memory. */
+/* The delay before dialling a node that should reconnect by itself, or whose dial ran out of memory. */
 #define DIAL_ANYWAY_MS 1000u
 
 int membership_init(struct membership *m, const char *self, const struct detector_settings *settings,
@@ -22,7 +21,7 @@ int membership_init(struct membership *m, const char *self, const struct detecto
     return m->self ? 0 : ERR_NOMEM;
 }
 
-/* The node is silent for this host. Only then do reports of other nodes end its session. */
+/* Reports from other nodes can end a session only if this host has also stopped hearing from the node. */
 static bool is_in_doubt(const struct node *n)
 {
     return n->detector.suspect || n->detector.closed;
@@ -102,7 +101,7 @@ static int compare(const struct node *n, const char *id, size_t len)
     return order ? order : (own > len) - (own < len);
 }
 
-/* The place of the id in the table, or where it belongs. */
+/* Returns the index of the id in the sorted table, or the index at which to insert it. */
 static uint32_t place_of(const struct membership *m, const char *id, size_t len)
 {
     uint32_t from = 0, to = m->count;
@@ -142,7 +141,7 @@ static int make_room(struct membership *m)
     return 0;
 }
 
-/* The record, which is made if there is none; *fresh says so. */
+/* Finds or creates the node's record. *fresh is set to true if the node was unknown or had been forgotten. */
 static int obtain(struct membership *m, const char *id, size_t len, uint64_t now_ms, struct node **out,
                   bool *fresh)
 {
@@ -208,7 +207,7 @@ static void count_flap(struct node *n, uint64_t now_ms)
     n->quiet_ms = now_ms + (quiet < MEMBERSHIP_QUIET_MAX_MS ? quiet : MEMBERSHIP_QUIET_MAX_MS);
 }
 
-/* Ends the session of the node; `close` and `verdict` as in the action. */
+/* Ends the session with the node. See struct membership_action for `close` and `verdict`. */
 static struct membership_action *lose(struct membership *m, struct node *n, const char *reason, bool close,
                                       bool verdict, uint64_t now_ms)
 {
@@ -281,7 +280,7 @@ int membership_learnt(struct membership *m, const char *id, size_t len, uint64_t
     } else if (n->peer && incarnation > n->incarnation && is_in_doubt(n)) {
         lose_and_redial(m, n, "replaced", false, now_ms);
     } else if ((n->status == NODE_DOWN || n->status == NODE_LEFT) && incarnation > n->incarnation) {
-        dial(m, n); /* at once, not when its next dial is due */
+        dial(m, n); /* the node has restarted, so skip the backoff */
     }
     return 0;
 }
@@ -332,7 +331,8 @@ struct node *membership_session(struct membership *m, uint64_t peer, const struc
     if (obtain(m, info->id, strlen(info->id), now_ms, &n, &fresh) ||
         node_set_attributes(n, info->attributes, info->attributes_len) || map_put(&m->by_peer, peer, n))
         return NULL;
-    for (uint32_t i = 0; i < m->count; i++) /* the node itself, or the same host under its former id */
+    /* End any previous session with this node, or with the same host under a former id. */
+    for (uint32_t i = 0; i < m->count; i++)
         if (m->nodes[i]->peer && (m->nodes[i] == n || m->nodes[i]->birth == info->birth))
             lose(m, m->nodes[i], "replaced", true, false, now_ms);
     if (n->incarnation != info->incarnation || n->birth != info->birth)
@@ -483,7 +483,7 @@ void membership_stalled(struct membership *m, uint64_t stall_ms, uint64_t now_ms
 
 /* --- time --- */
 
-/* Asks a few of the other nodes, each time others. */
+/* Asks a few other nodes when they last heard from `about`. The nodes are chosen round-robin. */
 static void probe(struct membership *m, struct node *about)
 {
     uint32_t asked = 0;
@@ -497,7 +497,7 @@ static void probe(struct membership *m, struct node *about)
     m->probe_turn += asked ? asked : 1;
 }
 
-/* Acts on one verdict of the detector; false: there are no more. */
+/* Acts on the detector's next verdict. Returns false if no more verdicts follow. */
 static bool follow(struct membership *m, struct node *n, uint64_t now_ms)
 {
     switch (detector_tick(&n->detector, &m->settings, now_ms)) {

@@ -73,7 +73,7 @@ void node_record_build(const struct node_record *r, struct build *b)
 {
     size_t name_len = 0, host_len = 0;
     uint16_t port = 0;
-    (void)node_id_parse(r->id, strlen(r->id), &name_len, &host_len, &port, NULL); /* it was checked before */
+    (void)node_id_parse(r->id, strlen(r->id), &name_len, &host_len, &port, NULL); /* already validated */
     build_map(b, r->is_self ? 11 : 10);
     build_kstring(b, "id", r->id);
     build_key(b, "name");

@@ -11,20 +11,21 @@ struct copy {
     struct copy *next;
     struct place *place;
     struct pid pid;
-    uint32_t by; /* node of its supervisor; 0: this one */
+    uint32_t by; /* the node of the copy's supervisor, or 0 for this node */
     bool tentative;
-    bool has_token; /* a root that a part has started with a fencing token */
+    bool has_token; /* the copy is a root that a local supervisor started with a fencing token */
     uint32_t epoch_len;
     char epoch[];
 };
 
-/* A path with copies, or with something below it, or (a root) with a number that is remembered. */
+/* One path in the tree. A place exists while it has copies or children. A named root also remains, to
+ * remember `highest`. */
 struct place {
     struct place *parent;
-    struct list siblings; /* in parent->children */
+    struct list siblings; /* linked into parent->children */
     struct list children;
-    struct copy *copies; /* by_pid has the latest one of each pid */
-    uint64_t highest;    /* of a root: the highest known first number */
+    struct copy *copies; /* if a pid has several copies, by_pid points to the latest */
+    uint64_t highest;    /* roots only: the highest known first number of an epoch */
     uint32_t len;
     char path[];
 };
@@ -78,7 +79,7 @@ int placement_check_key(const struct place_key *key)
     size_t parts = parts_of(key->path, key->path_len);
     if (parts == 0 || parts > PLACEMENT_DEPTH_MAX || key->epoch_len != parts * 8)
         return ERR_FORMAT;
-    /* Numbers of roots count up from 1 and never get that far. The next one would overflow. */
+    /* Real root numbers never get this high, and accepting one could make the next number overflow. */
     if ((uint8_t)key->epoch[0] > 0x7f)
         return ERR_FORMAT;
     return memchr(key->path, 0, key->path_len) ? ERR_FORMAT : 0;
@@ -87,7 +88,7 @@ int placement_check_key(const struct place_key *key)
 int epoch_compare(const char *a, size_t a_len, const char *b, size_t b_len)
 {
     size_t common = a_len < b_len ? a_len : b_len;
-    return memcmp(a, b, common); /* big-endian numbers of one size are ordered like their bytes */
+    return memcmp(a, b, common); /* big-endian numbers of equal size sort like their bytes */
 }
 
 static uint64_t first_number(const char *epoch)
@@ -109,7 +110,7 @@ static bool is_alive(const struct placement *p, const struct copy *c)
     return p->ports.alive(p->ports.ctx, c->pid);
 }
 
-/* --- the tree; all static functions below are called under the lock --- */
+/* --- the tree; the caller must hold the lock --- */
 
 static struct place *place_new(struct placement *p, struct place *parent, const char *path, size_t len)
 {
@@ -130,14 +131,14 @@ static struct place *place_new(struct placement *p, struct place *parent, const 
     return place;
 }
 
-/* A named root may be started again, so its number has to be remembered. The id of an unnamed one, which contains the
- * '@' of its node, is never used again. */
+/* A named root may be started again, so its highest number must be remembered. The id of an unnamed root
+ * contains the '@' of a node id, and is never reused. */
 static bool is_remembered(const struct place *place)
 {
     return place->highest && !memchr(place->path, '@', place->len);
 }
 
-/* Removes the place and those above it, as far as they are empty. */
+/* Removes the place if it is empty, then each ancestor that has become empty. */
 static void prune(struct placement *p, struct place *place)
 {
     while (place && !place->copies && list_empty(&place->children) && !is_remembered(place)) {
@@ -149,7 +150,7 @@ static void prune(struct placement *p, struct place *place)
     }
 }
 
-/* The place; it and those above it are made if need be. The depth is limited by placement_check_key. */
+/* Finds or creates the place and its ancestors. placement_check_key limits the depth of the recursion. */
 static struct place *obtain(struct placement *p, const char *path, size_t len)
 {
     struct place *place = smap_get(&p->by_path, path, len);
@@ -189,7 +190,7 @@ static void sweep(struct placement *p)
     void *value;
     while (smap_next(&p->by_path, &it, &key, &value))
         drop_dead(p, value);
-    /* Parents are in the table before their children, so an empty parent is removed together with its last child. */
+    /* The table lists parents before their children, so an empty parent is removed with its last child. */
     it = 0;
     while (smap_next(&p->by_path, &it, &key, &value))
         prune(p, value);
@@ -230,8 +231,8 @@ static bool is_of_remote(const struct placement *p, const struct copy *c, bool l
     return c->by && (!lost || p->ports.lost(p->ports.ctx, c->by));
 }
 
-/* True when the copy's supervisor, or one above it that has a copy here, runs on another node; with `lost` only on a
- * lost one. */
+/* True if the copy's supervisor runs on another node, or if the same holds for a local ancestor of the copy.
+ * If `lost` is true, only lost nodes count. */
 static bool is_remote(const struct placement *p, const struct copy *c, bool lost)
 {
     if (is_of_remote(p, c, lost))
@@ -281,7 +282,7 @@ struct older {
     const struct place_key *key;
     bool lose_ties;
     uint32_t count;
-    struct buf *pids; /* NULL: they are only counted */
+    struct buf *pids; /* if NULL, the copies are only counted */
     int err;
 };
 
@@ -306,7 +307,7 @@ static void find_all_older(struct older *o)
         find_older(o, place);
 }
 
-/* Appends the pids of the copies that it ends to `found`, which is empty. */
+/* Stops the older copies, and appends their pids to `found`, which must be empty. */
 static int supersede(struct placement *p, const struct place_key *key, bool lose_ties, struct buf *found,
                      uint32_t *older)
 {
@@ -334,7 +335,8 @@ int placement_supersede(struct placement *p, const struct place_key *key, bool l
 int placement_supersede_root(struct placement *p, const char *path, size_t len, uint64_t root_epoch,
                              struct buf *pids)
 {
-    char epoch[PLACEMENT_DEPTH_MAX * 8] = {0}; /* no copy has a lower number than 0 after the root's */
+    /* The numbers after the root's are 0, so that only the root's number can make a copy older. */
+    char epoch[PLACEMENT_DEPTH_MAX * 8] = {0};
     for (int i = 0; i < 8; i++)
         epoch[i] = (char)(root_epoch >> (56 - 8 * i));
     struct place_key key = {path, len, epoch, parts_of(path, len) * 8};
@@ -358,7 +360,8 @@ static bool same_epoch(const struct copy *c, const struct place_key *key)
     return c->epoch_len == key->epoch_len && memcmp(c->epoch, key->epoch, key->epoch_len) == 0;
 }
 
-/* A start may continue on another worker as a second process, which belongs to the same node as the first. */
+/* Returns the node of the copy's supervisor. A start may continue as a second process on another worker; that
+ * process inherits the node from the first. */
 static uint32_t for_whom(const struct place *place, const struct place_key *key, uint32_t by)
 {
     for (const struct copy *c = place->copies; c && !by; c = c->next)
@@ -413,7 +416,7 @@ int placement_add(struct placement *p, const struct place_key *key, struct pid p
     return err;
 }
 
-/* The id of a root without a name contains the '@' of its node's. */
+/* The id of an unnamed root contains a node id, and therefore an '@'. */
 static bool is_named_root(const struct place_key *key)
 {
     return !memchr(key->path, '/', key->path_len) && !memchr(key->path, '@', key->path_len);
@@ -495,7 +498,7 @@ bool placement_of(struct placement *p, struct pid pid, struct place_key *key, st
     return c != NULL;
 }
 
-/* The next living copy of the table after *c; NULL: the first. */
+/* Advances *c to the next live copy, or to the first one if *c is NULL. Returns false at the end. */
 static bool next_copy(const struct placement *p, uint32_t *it, const struct copy **c)
 {
     const char *path;
@@ -531,8 +534,8 @@ uint32_t placement_of_others(struct placement *p, struct pid **pids)
     pthread_mutex_lock(&p->lock);
     while (next_copy(p, &it, &c))
         if (is_remote(p, c, false))
-            (void)buf_append(&found, &c->pid,
-                             sizeof c->pid); /* without memory it ends later, with all other processes */
+            /* If memory runs out, the omitted process is stopped later, with all other processes. */
+            (void)buf_append(&found, &c->pid, sizeof c->pid);
     pthread_mutex_unlock(&p->lock);
     *pids = (struct pid *)(void *)buf_detach(&found, &len);
     return (uint32_t)(len / sizeof **pids);

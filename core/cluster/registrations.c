@@ -71,8 +71,8 @@ int registrations_compare_owners(const struct registrations *t, struct pid a, st
     return order ? order : (a.gen > b.gen) - (a.gen < b.gen);
 }
 
-/* True when both are placements of one path and a's is the newer one; of equal epochs, the one on the lower
- * node. Placements are decided by the same rule. */
+/* True if both registrations have the same path and `a` has the newer epoch. If the epochs are equal, the
+ * lower node id wins, as it does for placements. */
 static bool replaces(const struct registrations *t, const struct registration *a,
                      const struct registration *b)
 {
@@ -83,7 +83,7 @@ static bool replaces(const struct registrations *t, const struct registration *a
     return order ? order > 0 : registrations_compare_owners(t, a->pid, b->pid) < 0;
 }
 
-/* True when its owner is alive, and no living one replaces it. */
+/* True if the entry's owner is alive and no other live entry replaces the entry. */
 static bool stands(const struct registrations *t, const struct registration_entry *first,
                    const struct registration_entry *e)
 {
@@ -104,8 +104,8 @@ static bool is_better(const struct registrations *t, const struct registration *
     return registrations_compare_owners(t, a->pid, b->pid) < 0;
 }
 
-/* Registrations of one path are compared first, and only their winners by number. Else, of three
- * registrations, each could win over the next. */
+/* Registrations with the same path are compared first, and only the survivors are compared by number. Mixing
+ * the two rules would not be transitive: three registrations could beat each other in a cycle. */
 static struct registration_entry *winner_of(const struct registrations *t, struct registration_entry *first)
 {
     struct registration_entry *best = NULL;
@@ -123,7 +123,7 @@ static void unlink_rival(struct registration_entry **first, struct registration_
     e->rival = NULL;
 }
 
-/* Puts the winner at the head of a changed list. */
+/* Moves the winner to the head of the list. Call after each change to the list. */
 static void elect(struct registrations *t, struct registration_entry *first)
 {
     struct registration_entry *winner = winner_of(t, first);
@@ -131,7 +131,7 @@ static void elect(struct registrations *t, struct registration_entry *first)
         unlink_rival(&first, winner);
         winner->rival = first;
     }
-    /* replaces an entry: needs no memory */
+    /* Overwriting an existing key needs no memory, so this cannot fail. */
     ASSERT(!smap_put(&t->names, winner->registration.name, winner->registration.name_len, winner));
 }
 

@@ -9,10 +9,11 @@
 struct start_request {
     struct pid from;
     struct pid cancel;
-    uint64_t ref; /* of the call */
+    uint64_t ref; /* the ref of the original call */
     uint64_t deadline_ms;
-    bool
-        confirm; /* the other node wants to hear that the answer came: a child ends with its supervisor anyway */
+    /* True if the remote node expects START_CONFIRMED. A supervised child needs no confirmation, because it
+     * exits when its supervisor is lost. */
+    bool confirm;
 };
 
 void remote_starts_init(struct remote_starts *r, struct rt *rt, struct thread *system, struct routes *routes)
@@ -44,7 +45,7 @@ static int remember(struct remote_starts *r, const struct msg *m, struct pid can
     if (!a)
         return ERR_NOMEM;
     int err = spawn_unpack(&r->rt->nodes, m, &spawn);
-    ASSERT(!err && m->ref); /* this host has packed it */
+    ASSERT(!err && m->ref); /* the message was packed locally */
     *a = (struct start_request){
         .from = m->from,
         .cancel = cancel,
@@ -60,7 +61,7 @@ static int remember(struct remote_starts *r, const struct msg *m, struct pid can
     return err;
 }
 
-/* The caller owns the result. */
+/* Removes and returns the pending request, or returns NULL. The caller must free the result. */
 static struct start_request *forget(struct remote_starts *r, uint32_t request)
 {
     pthread_mutex_lock(&r->lock);
@@ -97,7 +98,7 @@ int remote_start_request(struct remote_starts *r, struct thread *from, uint32_t 
         struct start_request *a = forget(r, request);
         mem_free(a);
         m->ref = ref;
-        /* No record: the node was lost meanwhile, and its cleanup already answered this request. */
+        /* If the record is gone, the node has just been lost and the caller already has an error reply. */
         if (a)
             return err;
     }
@@ -115,7 +116,7 @@ static void send_cancel(struct remote_starts *r, struct pid cancel, unsigned kin
     build_array(&f.build, 2);
     build_uint(&f.build, cancel.gen);
     build_uint(&f.build, kind);
-    /* Without a route the node is lost, and itself ends the processes it started for this one. */
+    /* If there is no route, the session is lost, and the remote node cancels the start by itself. */
     (void)frame_send(&f, r->routes, routes_get(r->routes, cancel.node));
 }
 
@@ -126,7 +127,8 @@ void remote_start_cancel(struct remote_starts *r, struct msg *msg)
     msg_free(msg);
 }
 
-/* The error table with a field `node`. NULL: it has one, or is no table, or there is no memory. */
+/* Returns a copy of an error reply with a `node` field added. Returns NULL if the error is not a table, if
+ * the field already exists, or if memory runs out. */
 static struct msg *with_node(const struct msg *m, const char *node_id)
 {
     struct read r, found;
@@ -168,7 +170,7 @@ struct msg *remote_start_receive_reply(struct remote_starts *r, struct msg *msg)
         msg = named;
     }
     msg->ref = a->ref;
-    /* The asking process expects the answer from the cancel pid, and gives up a start that another pid answers. */
+    /* The caller expects the reply from the cancel pid, and would cancel the start if another pid replied. */
     msg->from = a->cancel;
     mem_free(a);
     return msg;
@@ -195,7 +197,8 @@ void remote_start_fail(struct thread *t, struct pid by, struct pid to, uint64_t 
     buf_fini(&buf);
 }
 
-/* Answers every start on the node with the error; NODE_UNKNOWN: every start past its deadline. */
+/* Fails every pending start on the node with `err`. If `node` is NODE_UNKNOWN, fails every start that is past
+ * its deadline instead. */
 static void fail_requests(struct remote_starts *r, uint32_t node, uint64_t now_ms, int err)
 {
     uint32_t it = 0;

@@ -6,7 +6,7 @@
  *          remote node is lost or misses the deadline, this node generates the reply. A `node` field is added
  *          to error tables received from other nodes.
  *
- *     ask -> SPAWN frame -> remote start_server.h -> REPLY to the requesting process -> CONFIRMED
+ *     request -> SPAWN frame -> remote start_server.h -> REPLY to the requesting process -> CONFIRMED
  *     KILL or CALL_ENDED to the cancel pid -> CANCEL frame -> the start is killed, or its process is stopped
  *
  * Each start has its own ref. The lower half of the ref is the request number, which also appears in CANCEL

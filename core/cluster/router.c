@@ -6,27 +6,26 @@
 #include "proc/process.h"
 #include "proc/send.h"
 
-/* --- out --- */
+/* --- sending --- */
 
-/* A session's reserved room is for messages that must not be refused. Larger ones need other room, or are replaced by
- * short ones. */
-#define ENVELOPE_ROOM 128u /* usually enough for all but the payload */
+/* Each session reserves queue space for messages that must not be refused. Messages larger than RESERVED_MAX
+ * cannot use that space; if the queue is full, they are replaced by a short form. */
+#define ENVELOPE_ROOM 128u /* usually enough for everything except the payload */
 #define RESERVED_MAX  4096u
 #define BRIEF_MAX     256u
 
-/* True when its sender waits, or gets an error. */
+/* True if the message may be refused, because its sender can then wait or receive an error. */
 static bool is_refusable(const struct msg *m)
 {
     return m->kind == MSG_SEND || m->kind == MSG_CAST || m->kind == MSG_CALL || (m->flags & MSG_PATIENT);
 }
 
-/* True when its sender waits for an answer. */
 static bool expects_reply(const struct msg *m)
 {
     return m->kind == MSG_CALL || m->kind == MSG_REQUEST || m->kind == MSG_GET_INFO;
 }
 
-/* True for signals and answers: nobody would notice their loss. */
+/* True for small signals and replies. They must not be dropped, because no process would notice the loss. */
 static bool may_not_fail(const struct msg *m)
 {
     return !is_refusable(m) && !expects_reply(m) && m->len <= RESERVED_MAX;
@@ -43,7 +42,7 @@ static void replace(struct msg **take, struct msg *by)
     *take = by;
 }
 
-/* A message with only the code and the first words of the reason. */
+/* Creates a message that contains only the code of the exit reason and the beginning of its text. */
 static struct msg *with_brief_reason(enum msg_kind kind, const uint8_t *data, size_t len)
 {
     char text[BRIEF_MAX / 2];
@@ -75,7 +74,8 @@ static bool has_reason(const struct msg *m)
            m->kind == MSG_CHILD_EXIT;
 }
 
-/* Replaces a message that could not be sent because of `err` by a short one. False: it has no short form. */
+/* Replaces a message that could not be sent because of `err` with its short form. Returns false if the
+ * message has no short form. */
 static bool make_brief(struct msg **take, int err)
 {
     const struct msg *m = *take;
@@ -119,7 +119,7 @@ static int send_to(struct router *r, struct thread *from, const struct envelope_
     int err = transmit(r, from, ends, peer, *take, name, name_len);
     if ((err == ERR_OVERLOADED || err == ERR_NOMEM) && !is_refusable(*take) && make_brief(take, err))
         err = transmit(r, from, ends, peer, *take, name, name_len);
-    /* A small signal could not be sent even with the reserved room. It may not be dropped, so the session ends. */
+    /* A signal or reply must not be dropped silently, so failing to queue one ends the session. */
     if (err && err != ERR_NOCONNECTION && may_not_fail(*take)) {
         routes_note_overrun(r->routes, peer);
         r->routes->wake(r->routes->ctx, from);
@@ -132,8 +132,9 @@ static int send_to(struct router *r, struct thread *from, const struct envelope_
     return 0;
 }
 
-/* True when a later life of that node is connected: the processes of this one are gone. An earlier life would have been
- * lost before its successor connected. */
+/* True if another incarnation of the host's node id is connected, which means that all processes of this host
+ * are gone. The connected incarnation must be the later one, because a predecessor is lost before its
+ * successor connects. */
 static bool is_over(struct router *r, uint32_t host)
 {
     uint32_t now;
@@ -141,7 +142,7 @@ static bool is_over(struct router *r, uint32_t host)
     return host && !routes_get(r->routes, host) && routes_find(r->routes, id, strlen(id), &now) == 0;
 }
 
-/* The receiver is gone: a sender that waits gets an error. Takes the message. */
+/* Discards an undeliverable message. If the sender is waiting for a reply, it receives an error. */
 static void bounce(struct router *r, struct thread *t, struct msg *m, int err)
 {
     atomic_fetch_add_explicit(&r->bounced, 1, memory_order_relaxed);
@@ -174,7 +175,7 @@ static bool is_own_id(const struct router *r, const char *id, size_t len)
     return strlen(self) == len && memcmp(self, id, len) == 0;
 }
 
-/* To a local name of this host. */
+/* Sends a message to a name registered on this host. */
 static int send_named_local(struct router *r, struct thread *t, const char *name, size_t len,
                             struct msg **take)
 {
@@ -209,15 +210,15 @@ int router_start(struct router *r, struct thread *from, const char *node_id, siz
     return err ? err : remote_start_request(r->remote_starts, from, node, take, cancel);
 }
 
-/* --- in --- */
+/* --- receiving --- */
 
-/* True when the sender has ended: its names have to be free before anybody sees that. */
+/* The sender's cluster-wide names must be released before a report of its exit is delivered. */
 static bool reports_an_exit(const struct msg *m)
 {
     return m->kind == MSG_DOWN || m->kind == MSG_EXIT || m->kind == MSG_CHILD_EXIT;
 }
 
-/* The mailbox is full: a caller gets an error. Other messages are dropped; proc_send has counted them. */
+/* Discards a message for a full mailbox; proc_send has already counted it. A call gets an error reply. */
 static void turned_away(struct router *r, struct msg *m, int err)
 {
     if (m->kind == MSG_CALL)
@@ -228,7 +229,7 @@ static void turned_away(struct router *r, struct msg *m, int err)
 static void deliver(struct router *r, struct msg *m)
 {
     if (m->to.slot == CANCEL_SLOT || !nodes_is_self(&r->rt->nodes, m->to.node)) {
-        bounce(r, r->system, m, ERR_NOPROC); /* for a former life of this host */
+        bounce(r, r->system, m, ERR_NOPROC); /* addressed to a previous incarnation of this host */
         return;
     }
     if (reports_an_exit(m))
@@ -240,8 +241,8 @@ static void deliver(struct router *r, struct msg *m)
         turned_away(r, m, err);
 }
 
-/* The payload was not taken because of `err`. A reply becomes an error, and an exit gets a short reason. NULL: any other
- * message is dropped. */
+/* Handles a message whose payload was rejected with `err`. A reply becomes an error, and an exit signal gets
+ * a shortened reason. Any other message is bounced, and NULL is returned. */
 static struct msg *without_payload(struct router *r, struct envelope *e, int err)
 {
     struct msg *m = e->msg;

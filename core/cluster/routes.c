@@ -48,7 +48,7 @@ int routes_open(struct routes *r, uint32_t number, uint64_t peer)
     pthread_rwlock_wrlock(&r->lock);
     int err = smap_put(&r->by_id, id, strlen(id), (void *)(uintptr_t)host->number);
     pthread_rwlock_unlock(&r->lock);
-    /* release, pairs with the acquire in routes_get: a sender sees everything that was prepared for the session. */
+    /* release, pairs with the acquire in routes_get: a sender sees the fully prepared session. */
     if (!err)
         atomic_store_explicit(&host->route, peer, memory_order_release);
     return err;
@@ -56,13 +56,13 @@ int routes_open(struct routes *r, uint32_t number, uint64_t peer)
 
 void routes_set_unreachable(struct routes *r, uint32_t host, bool unreachable)
 {
-    /* relaxed: a sender may see either value at this moment. */
+    /* relaxed: a concurrent sender may see either value. */
     atomic_store_explicit(&host_of(r, host)->unreachable, unreachable, memory_order_relaxed);
 }
 
 void routes_set_suspect(struct routes *r, uint32_t host, bool suspect)
 {
-    /* relaxed: a sender may see either value at this moment. */
+    /* relaxed: a concurrent sender may see either value. */
     atomic_store_explicit(&host_of(r, host)->suspect, suspect, memory_order_relaxed);
 }
 
@@ -123,7 +123,7 @@ bool routes_has_room(struct routes *r, uint64_t peer, size_t len)
     return room;
 }
 
-/* The peer's index in the gathering; -1: there is no room for it. */
+/* Finds or adds the peer in the gathering, and returns its index. Returns -1 if the gathering is full. */
 static int place_in(struct gathering *g, uint64_t peer)
 {
     for (uint32_t i = 0; i < g->count; i++)
@@ -136,22 +136,22 @@ static int place_in(struct gathering *g, uint64_t peer)
     return (int)g->count++;
 }
 
-/* If the thread's turn is long, the system thread writes for it. */
+/* Schedules a flush on the system thread, in case the sending thread stays busy with a long turn. */
 static void plan_flush(struct routes *r, struct thread *from)
 {
     uint64_t none = TIME_FOREVER;
     if (from->index == THREAD_SYSTEM)
         return;
-    /* acq_rel, pairs with the exchange in routes_tick: a time that is set already is cleared later, and then all that
-     * is queued is written. */
+    /* acq_rel, pairs with the exchange in routes_tick: if a flush is already scheduled, that flush will also
+     * write the message that was just queued. */
     if (atomic_compare_exchange_strong_explicit(&r->flush_ms, &none,
                                                 from->now_ns / 1000000u + ROUTES_FLUSH_MS,
                                                 memory_order_acq_rel, memory_order_acquire))
         r->wake(r->ctx, from);
 }
 
-/* The first message of a round is written at once if no other process is ready: a series of calls may not wait. Later
- * messages wait for those behind them. */
+/* The first message of a round is written immediately if no other process is ready, so that batching adds no
+ * latency to sequential calls. */
 int routes_gather(struct routes *r, struct thread *from, uint64_t peer, uint64_t key,
                   const struct buf *message, unsigned flags)
 {
@@ -204,7 +204,7 @@ void routes_flush(struct routes *r, struct thread *t)
     g->count = 0;
 }
 
-/* The next open route; under the lock. */
+/* Advances the iterator to the next open route. The caller must hold the lock. */
 static bool next_route(const struct routes *r, uint32_t *it, uint32_t *index, uint64_t *peer)
 {
     const char *id;
@@ -242,7 +242,7 @@ void routes_tick(struct routes *r, uint64_t now_ms)
 static void mark_overrun(struct routes *r, uint32_t index)
 {
     atomic_store_explicit(&host_of(r, index)->overrun, true, memory_order_relaxed);
-    /* release: routes_take_overrun (acquire) finds the mark when it finds this set. */
+    /* release, pairs with the acquire in routes_take_overrun, which then also sees the host's flag. */
     atomic_store_explicit(&r->overrun, true, memory_order_release);
 }
 
@@ -283,7 +283,7 @@ uint64_t routes_take_overrun(struct routes *r)
         if (atomic_exchange_explicit(&host_of(r, index)->overrun, false, memory_order_relaxed))
             found = peer;
     pthread_rwlock_unlock(&r->lock);
-    if (found) /* there may be another */
+    if (found) /* another session may be marked too */
         atomic_store_explicit(&r->overrun, true, memory_order_relaxed);
     return found;
 }

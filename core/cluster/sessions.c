@@ -7,14 +7,14 @@
 #include "net/wire.h"
 #include "proc/system_process.h"
 
-/* A thread that has not processed a loss by then is not waited for any more. */
+/* How long a barrier waits for a thread to process a node loss. */
 #define BARRIER_MS 15000u
-/* Bytes of messages that are held until the session opens. */
+/* The maximum number of bytes buffered for a session that is not open yet. */
 #define HELD_MAX (32u * 1024u * 1024u)
 
-/* The threads of this host that have not yet processed the loss of a node. */
+/* Counts the local threads that have not yet processed the loss of a node. */
 struct barrier {
-    struct list all; /* sessions.barriers; in no list after it was given up */
+    struct list all; /* linked into sessions.barriers until the barrier times out */
     struct sessions *sessions;
     uint32_t node;
     uint32_t left;
@@ -40,7 +40,7 @@ int sessions_message(struct sessions *s, uint64_t peer, const uint8_t *data, siz
     struct node *n = membership_of_peer(s->membership, peer);
     if (!n)
         return 0;
-    if (n->open) { /* it may end within the call */
+    if (n->open) { /* the callback may end the session */
         s->ports.message(s->ports.ctx, n, data, len, block);
         return 0;
     }
@@ -81,7 +81,7 @@ void sessions_open(struct sessions *s, struct node *n)
 
 /* --- loss --- */
 
-/* Nobody waits for the barrier any more: the session with its node opens, unless there is another barrier. */
+/* Removes a completed or expired barrier. The node's session opens unless another barrier blocks it. */
 static void barrier_passed(struct sessions *s, struct barrier *b)
 {
     uint32_t node = b->node;
@@ -97,7 +97,7 @@ static void barrier_passed(struct sessions *s, struct barrier *b)
     }
 }
 
-/* Runs on the system thread, once for every thread. */
+/* Runs on the system thread, once for each thread that has processed the loss. */
 static void thread_is_through(struct thread *t, void *arg)
 {
     struct barrier *b = arg;
@@ -105,13 +105,13 @@ static void thread_is_through(struct thread *t, void *arg)
     ASSERT(b->left > 0);
     if (--b->left > 0)
         return;
-    if (list_empty(&b->all)) /* it was given up */
+    if (list_empty(&b->all)) /* the barrier has timed out */
         mem_free(b);
     else
         barrier_passed(b->sessions, b);
 }
 
-/* Runs on the thread that is waited for, behind its NODE_LOST. */
+/* Runs on each thread, after the thread has processed its NODE_LOST message. */
 static void pass_barrier(struct thread *t, void *arg)
 {
     if (t->index == THREAD_SYSTEM)
@@ -130,7 +130,7 @@ void sessions_announce_loss(struct sessions *s, uint32_t node, bool given_up)
     b->until_ms = env_now_ms(s->rt->env) + BARRIER_MS;
     list_push_back(&s->barriers, &b->all);
     for (uint32_t i = 0; i < threads; i++) {
-        struct msg *m = msg_new_must(MSG_NODE_LOST, NULL, 0); /* without it, processes would wait for ever */
+        struct msg *m = msg_new_must(MSG_NODE_LOST, NULL, 0); /* if dropped, processes would wait forever */
         m->ref = node;
         m->code = given_up;
         s->rt->ports.post(s->rt->ports.ctx, s->system, i, m);
@@ -146,7 +146,7 @@ void sessions_tick(struct sessions *s, uint64_t now_ms)
         struct barrier *b = list_entry(it, struct barrier, all);
         if (now_ms < b->until_ms)
             continue;
-        barrier_passed(s, b); /* this may change the list; the others follow in the next tick */
+        barrier_passed(s, b); /* may change the list, so other expired barriers wait for the next tick */
         return;
     }
 }

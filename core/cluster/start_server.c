@@ -9,24 +9,27 @@
 #include "proc/system_process.h"
 #include "proc/send.h"
 
-/* The process that asked for the start, and the ref of its call. */
+/* The process that requested the start, and the ref of its call. */
 struct caller {
     struct pid pid;
     uint64_t ref;
 };
 
 struct served {
-    struct list all;  /* start_server.all */
-    struct list held; /* start_server.held, while it waits for older copies */
-    uint32_t node;    /* of the asker; 0: this host */
+    struct list all;  /* linked into start_server.all */
+    struct list held; /* linked into start_server.held while waiting for older copies */
+    uint32_t node;    /* the caller's node, or 0 for this host */
     struct caller caller;
-    struct pid reserved;  /* of the process that is starting */
-    struct pid pid;       /* of the started process */
-    struct msg *spawn;    /* while it waits for older copies */
-    uint64_t deadline_ms; /* of the start; after the answer, until when it is kept */
+    struct pid reserved; /* the pid reserved for the new process */
+    struct pid pid;      /* the pid that the reply reported */
+    struct msg *spawn;   /* the SPAWN message while waiting for older copies, otherwise NULL */
+    /* Before the reply, the time at which the start times out. After the reply, the time at which this record
+     * is removed. */
+    uint64_t deadline_ms;
     bool replied;
-    bool
-        confirmed; /* the asker has the answer; true from the start for children, which end with their supervisor */
+    /* True once the caller has received the reply. Always true for a supervised child, which exits when its
+     * supervisor is lost. */
+    bool confirmed;
 };
 
 void start_server_init(struct start_server *s, struct rt *rt, struct thread *system,
@@ -57,13 +60,14 @@ static uint64_t now_ms(const struct start_server *s)
     return env_now_ms(s->rt->env);
 }
 
-/* The deadline of an answered record is a whole second: each deadline costs a walk over all records. */
+/* Returns the expiry time for a completed start. The time is rounded up to a whole second, because each
+ * distinct deadline costs a scan of all records. */
 static uint64_t remembered_until(const struct start_server *s)
 {
     return (now_ms(s) + START_KEEP_MS + 999) / 1000 * 1000;
 }
 
-/* --- records; under the lock --- */
+/* --- records; the caller must hold the lock --- */
 
 static uint64_t key_of(uint32_t node, uint64_t ref)
 {
@@ -76,7 +80,7 @@ static void set_deadline(struct start_server *s, struct served *r, uint64_t at_m
     s->due_ms = at_ms < s->due_ms ? at_ms : s->due_ms;
 }
 
-/* Moves the record to the caller's list. */
+/* Removes the record from the server, and appends it to the list `to`. */
 static void detach(struct start_server *s, struct served *r, struct list *to)
 {
     if (r->node)
@@ -93,7 +97,7 @@ static void free_record(struct served *r)
     mem_free(r);
 }
 
-/* Takes the lock. */
+/* Unlike the other functions in this section, this function takes the lock itself. */
 static void remove_record(struct start_server *s, struct served *r)
 {
     struct list removed;
@@ -104,7 +108,7 @@ static void remove_record(struct start_server *s, struct served *r)
     free_record(r);
 }
 
-/* `held`: the SPAWN, if it has to wait for older copies; else NULL. Returns NULL without memory. */
+/* `held` is the SPAWN if the start must wait for older copies, or NULL. Returns NULL if out of memory. */
 static struct served *add_record(struct start_server *s, uint32_t node, struct caller caller,
                                  struct msg *held, uint64_t deadline_ms)
 {
@@ -133,7 +137,7 @@ void start_server_fini(struct start_server *s)
     pthread_mutex_destroy(&s->lock);
 }
 
-/* --- ending processes --- */
+/* --- stopping processes --- */
 
 void start_stop(struct rt *rt, struct pid pid, enum reason reason)
 {
@@ -157,7 +161,6 @@ static void kill_start(struct thread *t, struct pid reserved)
     proc_send_signal(t, MSG_KILL, PID_NONE, reserved, 0, NULL);
 }
 
-/* Answers the asker with an error. */
 static void refuse(struct start_server *s, struct caller caller, int err, const char *message)
 {
     struct pid by = {0, CANCEL_SLOT, (uint32_t)caller.ref};
@@ -166,14 +169,14 @@ static void refuse(struct start_server *s, struct caller caller, int err, const 
 
 /* --- starting --- */
 
-/* 0: this node. */
+/* Returns 0 if the parent is local or there is no parent. */
 static uint32_t node_of_supervisor(const struct start_server *s, struct pid parent)
 {
     bool local = pid_is_none(parent) || nodes_is_self(&s->rt->nodes, parent.node);
     return local ? 0 : nodes_resolve(&s->rt->nodes, parent.node);
 }
 
-/* An index, or an error. */
+/* Returns the index of the thread for the new process, or an error. */
 static int thread_for(const struct start_server *s, struct thread *t, const struct spawn *spawn)
 {
     const struct cluster_callbacks *host = s->host;
@@ -186,7 +189,8 @@ static int thread_for(const struct start_server *s, struct thread *t, const stru
     return host->add_thread(host->ctx, spawn->name.s, spawn->name.len, spawn->flags & SPAWN_HIDDEN);
 }
 
-/* For a start that this host has asked for. A function or a behaviour table runs on the worker that made it. */
+/* Like thread_for, for a start that this host requested. A function or a behaviour table must run on the
+ * worker that created it. */
 static int own_thread_for(const struct start_server *s, struct thread *t, const struct spawn *spawn)
 {
     struct read r;
@@ -199,7 +203,7 @@ static int own_thread_for(const struct start_server *s, struct thread *t, const 
                  worker[3]);
 }
 
-/* `thread`: an index, or the error that is returned. */
+/* `thread` is the result of thread_for. If that result is an error, the error is returned. */
 static int reserve(struct start_server *s, int thread, const struct spawn *spawn, struct pid *reserved)
 {
     struct rt *rt = s->rt;
@@ -218,8 +222,8 @@ static struct place_key place_of(const struct spawn *spawn)
     return (struct place_key){spawn->path.s, spawn->path.len, spawn->epoch.s, spawn->epoch.len};
 }
 
-/* Reserves the slot, if that is not done yet, adds the placement, then sends the message: the copy is known before it
- * can run. After an error the slot is free again. */
+/* Reserves a slot if necessary, records the placement, and sends the SPAWN. This order ensures that the copy
+ * is in the placement table before it can run. On error, the slot is released. */
 static int launch(struct start_server *s, struct thread *t, const struct spawn *spawn, struct msg **take,
                   struct pid *reserved)
 {
@@ -230,7 +234,7 @@ static int launch(struct start_server *s, struct thread *t, const struct spawn *
         return err;
     if (key.path && is_alive(s, *reserved))
         err = placement_add(s->placement, &key, *reserved, node_of_supervisor(s, spawn->parent));
-    if (err) { /* without a placement, a newer copy could not end it */
+    if (err) { /* without a placement, the process could not be superseded */
         kill_start(t, *reserved);
         *reserved = PID_NONE;
         return err;
@@ -241,7 +245,7 @@ static int launch(struct start_server *s, struct thread *t, const struct spawn *
     return 0;
 }
 
-/* Logs that the files differ, once for each behaviour and node. */
+/* Logs a version mismatch, once for each combination of behaviour and node. */
 static void log_difference(struct start_server *s, const struct str *name, const char *peer)
 {
     char told[512], text[256];
@@ -256,7 +260,8 @@ static void log_difference(struct start_server *s, const struct str *name, const
              "behavior", text, "node", peer, NULL);
 }
 
-/* 0, or why this may not start; *message is static text. */
+/* Compares the behaviour's hash with that of the local file. If the start is refused because of a mismatch,
+ * *message receives a static string. */
 static int check_version(struct start_server *s, uint32_t node, const struct spawn *spawn,
                          const char **message)
 {
@@ -276,7 +281,8 @@ static int check_version(struct start_server *s, uint32_t node, const struct spa
     return ERR_NOBEHAVIOR;
 }
 
-/* 0: it may start here when the older copies have ended; *older: how many there are. */
+/* Checks that the copy may start on this node, and stops any older copies. *older receives the number of
+ * copies that the start must wait for. */
 static int check_place(struct start_server *s, const struct spawn *spawn, uint32_t *older)
 {
     struct place_key key = place_of(spawn);
@@ -301,7 +307,7 @@ static void reply_to_probe(struct start_server *s, struct caller caller, const s
     refuse(s, caller, ERR_NOBEHAVIOR, message);
 }
 
-/* The guest could not run here (proc/lease.h), so its supervisor chooses another node. */
+/* Refuses a guest because this node has no valid lease (proc/lease.h). The supervisor tries another node. */
 static void decline_guest(struct start_server *s, struct caller caller)
 {
     struct pid by = {0, CANCEL_SLOT, (uint32_t)caller.ref};
@@ -322,7 +328,7 @@ static void decline_guest(struct start_server *s, struct caller caller)
     buf_fini(&buf);
 }
 
-/* Takes the message. An error ends the session. */
+/* Takes ownership of the message. If an error is returned, the session must end. */
 static int serve(struct start_server *s, uint32_t node, struct msg *m)
 {
     struct spawn spawn;
@@ -385,7 +391,8 @@ int start_receive_spawn(struct start_server *s, const struct envelope_ends *ends
     return sound ? 0 : ERR_FORMAT; /* a repeated request is ignored */
 }
 
-/* The slot is reserved already, so the asking process can cancel the start. It also watches the deadline. */
+/* Queues a local start until the older copies have exited. The slot is already reserved, so the caller can
+ * cancel the start. The record needs no deadline, because the caller enforces the timeout. */
 static int hold_own(struct start_server *s, struct thread *from, struct msg **take, struct pid *reserved)
 {
     pthread_mutex_lock(&s->lock);
@@ -410,8 +417,8 @@ int start_local(struct start_server *s, struct thread *from, struct msg **take, 
     uint32_t older = 0;
     struct msg *m = *take;
     int err = spawn_unpack(&s->rt->nodes, m, &spawn);
-    ASSERT(!err);                    /* this host has packed it */
-    if (spawn.flags & SPAWN_PROBE) { /* from a supervisor, so on the system thread */
+    ASSERT(!err);                    /* the message was packed locally */
+    if (spawn.flags & SPAWN_PROBE) { /* only supervisors probe, so this is the system thread */
         reply_to_probe(s, (struct caller){m->from, m->ref}, &spawn.name);
         msg_free(m);
         *take = NULL;
@@ -432,7 +439,7 @@ int start_local(struct start_server *s, struct thread *from, struct msg **take, 
     return err;
 }
 
-/* --- answers and cancellation --- */
+/* --- replies and cancellation --- */
 
 static struct pid pid_in(struct start_server *s, const struct msg *m)
 {
@@ -480,12 +487,12 @@ int start_receive_cancel(struct start_server *s, uint32_t node, const uint8_t *d
     pthread_mutex_unlock(&s->lock);
     if (kind == START_CONFIRMED)
         return 0;
-    if (was.spawn) { /* it never starts */
+    if (was.spawn) { /* the start was still waiting for older copies */
         remove_record(s, r);
         refuse(s, was.caller, ERR_INITFAILED, "the start was cancelled");
     } else if (!was.replied) {
         kill_start(s->system, was.reserved);
-    } else if (kind == MSG_CALL_ENDED) { /* it has started, but the asking process had given up */
+    } else if (kind == MSG_CALL_ENDED) { /* the process has started, but the caller stopped waiting */
         stop_unwanted(s, was.pid, REASON_SHUTDOWN);
     }
     return 0;
@@ -499,7 +506,8 @@ static bool is_at_or_above(const struct place_key *upper, const struct place_key
            (upper->path_len == lower->path_len || lower->path[upper->path_len] == '/');
 }
 
-/* True when a newer start waits as well: this one would have to end before that can begin. */
+/* True if a newer start for the same path or an ancestor is also waiting. That start would immediately
+ * supersede this one. */
 static bool is_outdone(struct start_server *s, const struct place_key *key)
 {
     bool outdone = false;
@@ -517,13 +525,13 @@ static bool is_outdone(struct start_server *s, const struct place_key *key)
     return outdone;
 }
 
-/* Starts it if the older copies have ended; refuses it if there is a newer placement. */
+/* Launches a waiting start if the older copies have exited, or refuses the start if a newer copy exists. */
 static void try_held(struct start_server *s, struct served *r)
 {
     struct spawn spawn;
     struct caller caller = r->caller;
     int err = spawn_unpack(&s->rt->nodes, r->spawn, &spawn);
-    ASSERT(!err); /* it was unpacked before */
+    ASSERT(!err); /* the message was validated before it was queued */
     struct place_key key = place_of(&spawn);
     err = placement_may(s->placement, &key);
     if (!err && is_outdone(s, &key))
@@ -546,7 +554,8 @@ static void try_held(struct start_server *s, struct served *r)
     msg_free(m);
 }
 
-/* The next waiting request after `r`; NULL: the first. Other threads may add some; only this thread removes them. */
+/* Returns the waiting request after `r`, or the first one if `r` is NULL. Other threads may append requests,
+ * but only the system thread removes them, so the result stays valid after unlocking. */
 static struct served *next_held(struct start_server *s, const struct served *r)
 {
     pthread_mutex_lock(&s->lock);
@@ -555,10 +564,9 @@ static struct served *next_held(struct start_server *s, const struct served *r)
     return next == &s->held ? NULL : list_entry(next, struct served, held);
 }
 
-/* --- loss and time --- */
+/* --- node loss and timeouts --- */
 
-/* Starts without an answer are killed. Processes whose answer was not confirmed are stopped. The other records are
- * freed. */
+/* Kills the node's unfinished starts, and stops the new processes whose reply the node has not confirmed. */
 void start_server_node_lost(struct start_server *s, uint32_t node)
 {
     struct list lost, *it_lost;
@@ -581,7 +589,7 @@ void start_server_node_lost(struct start_server *s, uint32_t node)
     }
 }
 
-/* Moves the records that are due to `due`, and answered ones when there are too many. */
+/* Moves the expired records to `due`. Above START_KEEP_MAX records, confirmed ones expire early. */
 static void take_due(struct start_server *s, uint64_t at_ms, struct list *due)
 {
     pthread_mutex_lock(&s->lock);
@@ -611,7 +619,7 @@ void start_server_tick(struct start_server *s, uint64_t at_ms)
     take_due(s, at_ms, &due);
     while ((it = list_pop_front(&due)) != NULL) {
         struct served *r = list_entry(it, struct served, all);
-        if (!r->replied) { /* the answer has to come before the process ends */
+        if (!r->replied) { /* the timeout error must reach the caller before the process exits */
             refuse(s, r->caller, ERR_TIMEOUT, NULL);
             kill_start(s->system, r->reserved);
         }

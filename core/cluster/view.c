@@ -29,7 +29,7 @@ int view_set_self(struct view *v, const uint8_t *attributes, size_t len, uint64_
 
 void view_set_draining(struct view *v, bool draining)
 {
-    /* relaxed: readers may see either value at this moment. */
+    /* relaxed: a concurrent reader may see either value. */
     atomic_store_explicit(&v->draining, draining, memory_order_relaxed);
 }
 

@@ -3,9 +3,9 @@
 #include <string.h>
 #include "net/handshake.h"
 
-#define SLOW_MS 1000u /* a handshake that takes longer is closed when there are too many */
+#define SLOW_MS 1000u /* when the limit is reached, handshakes older than this may be closed */
 
-/* True before the first whole record, or in plain text the hello. */
+/* True if the peer has not yet sent a complete TLS record or, without TLS, a complete HELLO. */
 static bool is_mute(const struct conn *conn)
 {
     return conn->phase == CONN_HANDSHAKE && !(conn->channel.context && conn->channel.begun);
@@ -49,7 +49,8 @@ static uint32_t handshakes_of_host(const struct hub *hub, const struct conn *of)
     return count;
 }
 
-/* The oldest handshake of the host that has most of them, if those are more than the newcomer's host has. */
+/* Finds the host with the most handshakes in progress, and returns its oldest one. Returns NULL unless that
+ * host has more handshakes than the newcomer's host would have. */
 static struct conn *oldest_of_crowd(struct hub *hub, const struct conn *newcomer)
 {
     struct conn *found = NULL;
@@ -77,9 +78,9 @@ static bool is_full(const struct hub *hub)
     return !hub->closed && hub->handshakes >= hub->config.max_handshakes;
 }
 
-/* Closes one handshake for the newcomer if there are too many: the one silent for longest, else a refused one, else one
- * of the host that has most, else the slowest. Bytes that have arrived are read first, so that a node which connects
- * during a flood does not count as silent. */
+/* If the limit is reached, closes one handshake to make room for the newcomer. The candidates, in order of
+ * preference, are a silent connection, a refused one, one from the busiest host, and a slow one. Pending
+ * input is read first, so that a real node is not mistaken for a silent one during a flood. */
 static void make_room(struct hub *hub, const struct conn *newcomer)
 {
     struct conn *conn;

@@ -1,11 +1,12 @@
-/* Until the first bytes are accepted, at most TLS_MAX_FIRST_RECORD of them are kept, and there is no SSL object. */
+/* Until a peer's first bytes are accepted, the channel buffers at most TLS_MAX_FIRST_RECORD of them, and an
+ * acceptor creates no SSL object. */
 #include "net/channel.h"
 #include <string.h>
 #include "base/assert.h"
 #include "base/err.h"
 #include "net/hello.h"
 
-/* The first byte of a frame is 0, because frames are shorter than 16 MiB. A TLS record begins with 20 to 24. */
+/* A frame begins with a zero byte, because it is shorter than 16 MiB. TLS record types are 20 to 24. */
 enum kind { KIND_UNKNOWN, KIND_FRAME, KIND_TLS };
 
 static enum kind kind_of(uint8_t first)
@@ -42,7 +43,7 @@ const char *channel_reason(const struct channel *c)
                               : "only one of the two nodes is configured with a secret or certificates";
 }
 
-/* In plain text: the other side may have no encryption. */
+/* The refusal is not encrypted, because the peer may not use TLS. */
 static int refuse_secret(struct channel *c)
 {
     struct frame refuse = {.type = FRAME_REFUSE, .version = NET_VERSION, .reason = REFUSAL_SECRET};
@@ -50,7 +51,7 @@ static int refuse_secret(struct channel *c)
     return err ? err : ERR_AUTH;
 }
 
-/* The acceptor has a secret and received a frame. If it is a hello, the other node has no secret. */
+/* Handles an unencrypted frame on a TLS acceptor. A HELLO comes from a node that has no secret. */
 static int judge_plain_hello(struct channel *c)
 {
     static const uint8_t hello[] = {FRAME_HELLO, 'D', 'Z', 'O', 'R'};
@@ -62,7 +63,7 @@ static int judge_plain_hello(struct channel *c)
     return refuse_secret(c);
 }
 
-/* The dialler has a secret and received a frame: the other node has no secret. */
+/* Handles an unencrypted frame on a TLS dialler. A REFUSE comes from a node that has no secret. */
 static int judge_plain_answer(struct channel *c)
 {
     struct frame frame;
@@ -73,7 +74,7 @@ static int judge_plain_answer(struct channel *c)
     return frame.type == FRAME_REFUSE ? ERR_AUTH : ERR_FORMAT;
 }
 
-/* 1: the bytes in `first` are accepted. 0: more are needed. */
+/* Returns 1 if the bytes in `first` are accepted, 0 if more bytes are needed, or an error. */
 static int judge_first(struct channel *c)
 {
     enum kind kind = kind_of(c->first.data[0]);
@@ -82,7 +83,8 @@ static int judge_first(struct channel *c)
     if (!c->context) {
         if (kind == KIND_FRAME)
             return 1;
-        /* An acceptor answers only a whole ClientHello. A dialler has received an alert. */
+        /* The peer uses TLS, but this node does not. An acceptor waits for the complete ClientHello before
+         * refusing. A dialler has received a TLS alert. */
         int whole = c->server ? tls_first_record(c->first.data, c->first.len) : 1;
         if (whole <= 0)
             return whole;
@@ -134,7 +136,7 @@ int channel_feed(struct channel *c, const uint8_t *data, size_t len)
     }
     if (c->begun)
         return feed(c, data, len);
-    /* Only as much as a first record is kept; the rest is fed when that is accepted. */
+    /* Buffer no more than one first record. The remaining bytes are fed once that record is accepted. */
     size_t part = TLS_MAX_FIRST_RECORD - c->first.len;
     if (part > len)
         part = len;

@@ -1,10 +1,10 @@
-/* Length and type are checked as soon as they arrive, so a hostile length is refused before its bytes come. */
+/* The length and type are checked on arrival, so an oversized frame is rejected before it is buffered. */
 #include "net/frame.h"
 #include "base/assert.h"
 #include "base/err.h"
 #include "net/wire.h"
 
-/* Size of the fixed part behind the type, and the most bytes that may follow it. */
+/* The size of the fixed fields after the type byte, and the maximum number of bytes after those fields. */
 struct shape {
     uint16_t fixed;
     uint32_t variable;
@@ -74,7 +74,7 @@ int frame_encode(struct buf *out, const struct frame *frame)
     err = buf_append(out, head, (size_t)(at - head));
     if (!err && frame->len)
         err = buf_append(out, frame->data, frame->len);
-    ASSERT(!err); /* the room was reserved */
+    ASSERT(!err); /* the space was reserved above */
     return 0;
 }
 

@@ -1,12 +1,12 @@
-/* An event may stop the hub, close the connection or dial. So it comes last in a function, or the phase is checked
- * again behind it. */
+/* An event handler may stop the hub, close the connection or start a dial. A function must therefore either
+ * raise its event last, or check the connection's phase again afterwards. */
 #include "net/handshake.h"
 #include <stdio.h>
 #include <string.h>
 #include "base/assert.h"
 #include "base/err.h"
 
-#define MAX_REPORTED 256u /* remembered failures, so that each is reported once; a full table is emptied */
+#define MAX_REPORTED 256u /* failures remembered to suppress repeated reports; a full table is cleared */
 
 /* --- dialling --- */
 
@@ -37,8 +37,8 @@ void dial_now(struct hub *hub, struct link *l)
     conn_expect(conn, link_patience_ms(l, hub->config.handshake_timeout_ms));
 }
 
-/* True when the other machine answers while its node is silent. That node is busy or stopped, and would accept a new
- * connection no sooner than it reads the present one. */
+/* True if the peer's machine still acknowledges data although the node is silent. The node is then busy or
+ * suspended, so a new connection would not help. */
 static bool path_is_good(const struct hub *hub, const struct link *l)
 {
     uint64_t silent_ms = (env_now_ns(hub->config.env) - l->last_received_ns) / 1000000;
@@ -51,7 +51,7 @@ static void redial(struct deadline *deadline)
     if (!link_should_dial(l))
         return;
     if (l->silent && path_is_good(l->hub, l))
-        hub_set_deadline(l->hub, deadline, LINK_PATH_MS, redial); /* it may break yet */
+        hub_set_deadline(l->hub, deadline, LINK_PATH_MS, redial); /* the path may still break later */
     else
         dial_now(l->hub, l);
 }
@@ -81,7 +81,7 @@ void dial_on_received(struct hub *hub, struct link *l)
 
 /* --- failures --- */
 
-/* An accepted connection has no node id yet: its failures are reported once for each host. */
+/* An accepted connection has no node id yet, so each kind of failure is reported once per remote host. */
 static bool already_reported(struct hub *hub, const struct conn *conn, enum refusal why)
 {
     char key[340];
@@ -92,11 +92,11 @@ static bool already_reported(struct hub *hub, const struct conn *conn, enum refu
         smap_fini(&hub->reported);
         smap_init(&hub->reported);
     }
-    (void)smap_put(&hub->reported, key, (size_t)len, hub); /* without memory it is reported again */
+    (void)smap_put(&hub->reported, key, (size_t)len, hub); /* if this fails, the report is repeated */
     return false;
 }
 
-/* Two nodes that dial each other, and checks whether the port is open, are not counted. */
+/* True if the failure counts in transport.turned_away. Simultaneous dials and port checks do not count. */
 static bool is_offence(const struct conn *conn, enum refusal why)
 {
     return !conn->ours && why != REFUSAL_BUSY && (conn->has_received || why != REFUSAL_CLOSED);
@@ -104,7 +104,7 @@ static bool is_offence(const struct conn *conn, enum refusal why)
 
 static void queue_refusal(struct conn *conn, enum refusal why, uint64_t known_incarnation)
 {
-    /* Reasons beyond LAST_SENT are not for other nodes. */
+    /* Reasons above REFUSAL_LAST_SENT are not part of the wire protocol. */
     struct frame frame = {.type = FRAME_REFUSE,
                           .version = NET_VERSION,
                           .reason = (uint8_t)(why > REFUSAL_LAST_SENT ? REFUSAL_DENIED : why),
@@ -112,12 +112,12 @@ static void queue_refusal(struct conn *conn, enum refusal why, uint64_t known_in
                           .data = (const uint8_t *)conn->detail,
                           .len = strlen(conn->detail)};
     if (why == REFUSAL_VERSION)
-        frame.len = 0; /* the other version may know no text here */
+        frame.len = 0; /* another protocol version may not expect the explanation */
     struct buf buf;
     buf_init(&buf);
     if (frame_encode(&buf, &frame) == 0)
-        (void)channel_seal(&conn->channel, buf.data,
-                           buf.len); /* else the peer only sees a closed connection */
+        /* If this fails, the peer simply sees the connection close. */
+        (void)channel_seal(&conn->channel, buf.data, buf.len);
     buf_fini(&buf);
 }
 
@@ -126,8 +126,8 @@ static bool worth_reporting(struct conn *conn, enum refusal why)
     if (why == REFUSAL_BUSY)
         return false;
     if (why == REFUSAL_STALE)
-        return true; /* the owner acts on it every time */
-    /* A check whether the port is open, or a dial that the other node has given up. */
+        return true; /* the transport's owner must react to each one */
+    /* The peer was only checking whether the port is open, or has abandoned its dial. */
     if (!conn->ours && why == REFUSAL_CLOSED)
         return false;
     if (!conn->ours)
@@ -137,7 +137,7 @@ static bool worth_reporting(struct conn *conn, enum refusal why)
     return new;
 }
 
-/* Ends a connection whose handshake failed: first all state changes, then the events. */
+/* All state is updated before any event is raised. */
 void handshake_fail(struct conn *conn, enum refusal why, bool must_notify, uint64_t known_incarnation)
 {
     struct hub *hub = conn->hub;
@@ -218,7 +218,7 @@ static int seal_hello(struct conn *conn, enum frame_type type)
 static void send_hello(struct conn *conn)
 {
     struct link *link = conn->link;
-    /* The path is good, so the silent connection is given up. */
+    /* The new connection shows that the network path works, so the silent connection is abandoned. */
     if (link->conn) {
         conn_close(link->conn);
         link->lost = true;
@@ -277,7 +277,7 @@ static void report_up(struct conn *conn, const struct hello *hello, uint64_t num
     hub->config.events->peer_up(hub->config.ctx, number, &info, resumed);
 }
 
-/* Both nodes agree: the connection carries the session from now on. */
+/* Completes the handshake, and attaches the connection to the session. */
 static void commit(struct conn *conn, const struct hello *hello, bool resumed)
 {
     struct hub *hub = conn->hub;
@@ -332,7 +332,8 @@ static enum refusal check_receiver(struct conn *conn, const struct hello *hello)
     return why;
 }
 
-/* The refusal for a hello that could not be read, or (0) that does not belong to this handshake. */
+/* Returns the refusal for an error from read_hello. If `err` is 0, the hello was well-formed but belongs to
+ * another handshake. */
 static enum refusal why_unread(int err)
 {
     if (err == ERR_VERSION)
@@ -352,7 +353,8 @@ static int keep_hello(struct conn *conn, const struct frame *frame)
     return buf_append(&conn->hello, frame->data, frame->len);
 }
 
-/* True when this connection stays, of two nodes that dial each other. Our own dial is closed then. */
+/* Resolves simultaneous dials between two nodes. Returns true if the incoming connection is kept, in which
+ * case any other handshake with the node is closed. */
 static bool crosses_well(struct conn *conn, const struct hello *hello)
 {
     struct link *link = conn->link;
@@ -376,8 +378,9 @@ static bool crosses_well(struct conn *conn, const struct hello *hello)
     return true;
 }
 
-/* Offers the open session if both can go on with it; else the one that was offered before and never confirmed, because
- * the dialler may have accepted it; else a new one. */
+/* Chooses the session to offer. The first choice is the open session, if both nodes can resume it. The second
+ * is an earlier offer that was never confirmed, because the dialler may have accepted that offer. Otherwise a
+ * new session is offered. */
 static void choose_session(struct conn *conn, const struct hello *hello)
 {
     struct link *link = conn->link;
@@ -393,7 +396,7 @@ static void choose_session(struct conn *conn, const struct hello *hello)
     conn->session = link->tentative;
 }
 
-/* The hello points into conn->hello. */
+/* The pointers in *hello point into conn->hello. */
 static int read_hello(struct conn *conn, const struct frame *frame, struct hello *hello)
 {
     int err = keep_hello(conn, frame);
@@ -424,7 +427,7 @@ static void receive_hello(struct conn *conn, const struct frame *frame)
         why = hub_link(hub, id, &conn->link) ? REFUSAL_LIMIT : judge(conn, &hello, &known);
     }
     if (conn->phase != CONN_HANDSHAKE)
-        return; /* `admit` has stopped the transport */
+        return; /* the `admit` handler has stopped the transport */
     if (!why && !crosses_well(conn, &hello))
         why = REFUSAL_BUSY;
     if (why) {
@@ -454,8 +457,8 @@ static int seal_ready(struct conn *conn, uint64_t challenge)
     return err;
 }
 
-/* The acceptor wants to resume the session at a frame that is not kept any more. The session ends, and the next dial
- * asks for a new one. */
+/* Called when the acceptor wants to resume the session at a frame that this node has already discarded. Ends
+ * the session, so that the next dial requests a new one. */
 static void give_up_session(struct conn *conn)
 {
     struct hub *hub = conn->hub;
@@ -519,8 +522,8 @@ static void receive_ready(struct conn *conn, const struct frame *frame)
         return;
     }
     int err = hello_decode(conn->hello.data, conn->hello.len, &hello);
-    ASSERT(!err); /* it was decoded before */
-    /* The owner has ended the session meanwhile. The dialler has to ask again. */
+    ASSERT(!err); /* receive_hello has already validated these bytes */
+    /* The transport's owner has ended the session since the offer, so the dialler must start over. */
     if (conn->resumes && !session_is(conn->link, conn->session)) {
         struct link *link = conn->link;
         conn_close(conn);
@@ -555,7 +558,8 @@ static void receive_frame(struct conn *conn, const struct frame *frame)
 {
     switch (frame->type) {
     case FRAME_HELLO:
-        /* TCP connects a socket to itself when its own port is the dialled one: this is our own hello. */
+        /* A TCP socket connects to itself if its ephemeral port is the dialled port. The dialler then
+         * receives its own HELLO. */
         if (conn->ours)
             handshake_fail(conn, REFUSAL_SELF, false, 0);
         else
@@ -578,7 +582,7 @@ static bool handshake(const struct conn *conn)
     return conn->phase == CONN_HANDSHAKE || conn->phase == CONN_OFFERED;
 }
 
-/* One of the two nodes could not prove that it belongs to the cluster. */
+/* Returns the refusal for an authentication failure, and records the explanation. */
 static enum refusal bad_proof(struct conn *conn)
 {
     const struct channel *c = &conn->channel;

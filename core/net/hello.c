@@ -74,7 +74,7 @@ static const uint8_t *get_short(struct wire *w, size_t *len, size_t max)
     return wire_bytes(w, *len);
 }
 
-/* With a zero byte inside, two different ids would be the same C string. */
+/* Rejects an id that contains a zero byte, because two such ids could be equal as C strings. */
 static const char *get_id(struct wire *w, size_t *len)
 {
     const uint8_t *p = get_short(w, len, NET_MAX_NODE_ID);
@@ -143,15 +143,15 @@ enum refusal hello_check_life(const struct hello *hello, uint64_t known_incarnat
 
 bool crossing_accepts(const struct crossing *at, uint64_t accepted_dial)
 {
-    /* The sender has given up its earlier dials. */
+    /* The existing connection came from the sender, which has abandoned it by dialling again. */
     if (at->established && !at->established_ours)
         return true;
     if (!at->established && !at->dialling)
         return true;
-    /* The sender had accepted our dial and dials nevertheless: that connection is dead at its end. */
+    /* The sender accepted our dial and then dialled anyway, so our connection is dead at the sender's end. */
     if (accepted_dial >= at->our_dial)
         return true;
-    /* Both nodes have dialled: the connection of the lower node id stays. If ours is established, the sender has
-     * accepted it after it had sent this hello. */
+    /* Both nodes dialled simultaneously, and the dial of the lower node id wins. However, if our connection
+     * is already established, the sender accepted it after sending this hello, so it is kept. */
     return !at->established && !at->we_are_lower;
 }

@@ -1,8 +1,8 @@
-/* The owner passes new and cancelled transfers to the thread through `queue`. A finished transfer is freed by the
- * owner, a cancelled one by the thread. */
+/* The owner passes new and cancelled transfers to the client's thread through `queue`. The owner frees a
+ * finished transfer, and the client's thread frees a cancelled one. */
 #include "net/http_client.h"
 
-#define CURL_DISABLE_TYPECHECK /* its macros need the functions' own names */
+#define CURL_DISABLE_TYPECHECK /* the type-checking macros do not work with function pointers */
 #include <arpa/inet.h>
 #include <curl/curl.h>
 #include <dlfcn.h>
@@ -21,12 +21,12 @@
 #include "base/list.h"
 
 #define LIBRARY        "libcurl.so.4"
-#define TOO_LARGE      100          /* the error of libcurl 8.6 and later for too many or too long headers */
-#define MAX_HEAD_BYTES (256u << 10) /* of all header lines of a response, interim responses included */
-#define IDLE_MS        30000        /* without any request for this long, all connections are closed */
-#define BATCH          64 /* socket events, or entries of the queue, before the other gets its turn */
+#define TOO_LARGE      100          /* libcurl 8.6 and later: the error code for oversized headers */
+#define MAX_HEAD_BYTES (256u << 10) /* limit for all header lines, including interim responses */
+#define IDLE_MS        30000        /* all connections are closed after this long without a request */
+#define BATCH          64 /* the thread alternates between this many socket events and queue entries */
 #define NEVER          INT64_MAX
-#define IDLE_SOCKET    (UINT64_C(1) << 32) /* set in an epoll event's data, above the descriptor */
+#define IDLE_SOCKET    (UINT64_C(1) << 32) /* marks an idle socket in the data of an epoll event */
 
 #define FUNCTIONS(X)                                                                                         \
     X(global_init)                                                                                           \
@@ -57,15 +57,15 @@ struct http_client {
     int epoll;
     int wake; /* an eventfd */
     pthread_mutex_t lock;
-    struct list queue; /* under the lock */
-    bool stopping;     /* under the lock */
-    /* The rest belongs to the thread. */
+    struct list queue; /* protected by `lock` */
+    bool stopping;     /* protected by `lock` */
+    /* Only the client's thread uses the following fields. */
     struct libcurl curl;
     char load_error[CURL_ERROR_SIZE]; /* empty if libcurl is loaded */
     CURLM *multi;                     /* NULL while there are no connections */
     size_t running;
-    int64_t timer_ms; /* when libcurl wants to be called */
-    int64_t idle_ms;  /* when the connections are closed, if nothing is running */
+    int64_t timer_ms; /* when libcurl's timer expires */
+    int64_t idle_ms;  /* when to close all connections; NEVER while a transfer is running */
 };
 
 /* The progress of a transfer on one connection. */
@@ -78,13 +78,13 @@ enum stage {
 
 struct http_transfer {
     struct http_client *client;
-    struct list queued; /* this and the two flags are under the client's lock */
+    struct list queued; /* the client's lock protects this field and the next two */
     bool is_finished;
     bool is_cancelled;
     void (*finished)(void *ctx);
     void *ctx;
-    struct http_outbound request; /* its strings are in `strings` */
-    CURL *easy;                   /* NULL unless it is running */
+    struct http_outbound request; /* its strings are stored in `strings` */
+    CURL *easy;                   /* NULL unless the transfer is running */
     struct curl_slist *headers;
     enum stage stage;
     size_t head_bytes;
@@ -121,7 +121,7 @@ static bool is_public_v4(const uint8_t *a)
     return true;
 }
 
-/* Mapped, NAT64 and 6to4 addresses lead to the IPv4 address that they contain. */
+/* IPv4-mapped, NAT64 and 6to4 addresses are judged by the IPv4 address that they contain. */
 static bool is_public_v6(const uint8_t *a)
 {
     static const uint8_t mapped[12] = {[10] = 0xff, 0xff}, nat64[12] = {0, 0x64, 0xff, 0x9b};
@@ -144,7 +144,7 @@ bool http_address_is_public(const char *address)
 
 /* --- libcurl's callbacks for one transfer --- */
 
-/* The first reason counts: libcurl's own would only say that a callback has failed. */
+/* Only the first failure is recorded, because libcurl would later report only that a callback failed. */
 #define FAIL(t, code, ...)                                                                                   \
     do {                                                                                                     \
         if (!(t)->result.error) {                                                                            \
@@ -165,7 +165,7 @@ static bool equals(const char *s, size_t len, const char *word)
     return len == strlen(word) && ascii_casecmp(s, word, len) == 0;
 }
 
-/* The number of decompressors that a header line asks libcurl to add. */
+/* Returns the number of decompressors that libcurl will add for this header line. */
 static unsigned count_codings(const char *line, size_t len)
 {
     const char *colon = memchr(line, ':', len), *end = line + len;
@@ -183,7 +183,7 @@ static unsigned count_codings(const char *line, size_t len)
     return count;
 }
 
-/* The empty line that ends a block of headers. */
+/* Handles the empty line that ends a block of headers. */
 static void end_head(struct http_transfer *t)
 {
     long status = 0;
@@ -194,8 +194,9 @@ static void end_head(struct http_transfer *t)
         buf_clear(&t->result.head); /* an interim response */
 }
 
-/* With one layer of compression, the work is bounded by the bytes received and by max_body_bytes. With two, the
- * outer layer can produce gigabytes that the inner one decodes to nothing, all within one call of libcurl. */
+/* Nested compression is rejected. With one layer, the work is bounded by the bytes received and by
+ * max_body_bytes. With two, the outer layer can produce gigabytes that the inner layer decodes to nothing,
+ * all within one libcurl call. */
 static size_t on_header(char *line, size_t size, size_t len, void *ctx)
 {
     struct http_transfer *t = ctx;
@@ -252,7 +253,8 @@ static bool may_send(struct http_transfer *t)
     return false;
 }
 
-/* Input that OpenSSL has decrypted and libcurl has not read. watch_idle cannot see it on the socket. */
+/* True if OpenSSL has decrypted input that libcurl has not read. watch_idle cannot detect such input, because
+ * it is no longer in the socket. */
 static bool has_buffered_input(const struct http_transfer *t)
 {
     const struct libcurl *curl = &t->client->curl;
@@ -262,7 +264,7 @@ static bool has_buffered_input(const struct http_transfer *t)
     return tls->backend == CURLSSLBACKEND_OPENSSL && tls->internals && curl->ssl_pending(tls->internals) > 0;
 }
 
-/* A refusal is not final: libcurl goes on to the host's next address. */
+/* If this callback refuses an address, libcurl tries the host's next address. */
 static curl_socket_t on_open(void *ctx, curlsocktype purpose, struct curl_sockaddr *to)
 {
     struct http_transfer *t = ctx;
@@ -279,7 +281,7 @@ static curl_socket_t on_open(void *ctx, curlsocktype purpose, struct curl_sockad
     return fd;
 }
 
-/* Closing alone would leave the socket in the epoll set while a forked process has a copy of it. */
+/* close() alone would leave the socket in the epoll set while a forked process shares the descriptor. */
 static int on_close(void *ctx, curl_socket_t fd)
 {
     const struct http_client *c = ctx;
@@ -287,15 +289,15 @@ static int on_close(void *ctx, curl_socket_t fd)
     return close(fd);
 }
 
-/* Runs before each attempt to send the request. The connection may be one that an earlier request without
- * public_only has opened. */
+/* Runs before each attempt to send the request. The address is checked again, because the connection may have
+ * been opened by an earlier request without public_only. */
 static int on_connected(void *ctx, char *address, char *local_address, int port, int local_port)
 {
     struct http_transfer *t = ctx;
     (void)local_address, (void)port, (void)local_port;
     if (!may_send(t))
         return CURL_PREREQFUNC_ABORT;
-    t->message[0] = '\0'; /* of an address that was skipped */
+    t->message[0] = '\0'; /* discard the message about an address that on_open refused */
     if (!may_reach(t, address))
         return CURL_PREREQFUNC_ABORT;
     buf_clear(&t->result.head);
@@ -311,7 +313,7 @@ static CURLcode set_message(const struct libcurl *curl, struct http_transfer *t)
 {
     const struct http_outbound *r = &t->request;
     CURLcode err = CURLE_OK;
-    char *rest = t->strings; /* begins with the headers */
+    char *rest = t->strings; /* the headers are the first string */
     for (char *line; (line = strsep(&rest, "\n")) && *line;) {
         struct curl_slist *longer = curl->slist_append(t->headers, line);
         if (!longer)
@@ -330,8 +332,8 @@ static CURLcode set_message(const struct libcurl *curl, struct http_transfer *t)
     return err;
 }
 
-/* Debian's libcurl knows both a bundle and a folder of the system's certificates, and then parses the whole bundle
- * for every connection, which takes 40 ms. From the folder it reads only the certificates that it needs. */
+/* Debian's libcurl is configured with both a CA bundle and a CA directory. Parsing the bundle takes 40 ms per
+ * connection, so only the directory is used, from which certificates are loaded on demand. */
 static CURLcode set_tls(const struct libcurl *curl, struct http_transfer *t)
 {
     const struct http_outbound *r = &t->request;
@@ -345,7 +347,7 @@ static CURLcode set_tls(const struct libcurl *curl, struct http_transfer *t)
     }
     SET(SSLCERT, r->cert_file);
     SET(SSLKEY, r->key_file);
-    SET(KEYPASSWD, ""); /* an encrypted key fails, and does not prompt on the terminal */
+    SET(KEYPASSWD, ""); /* an encrypted key must fail rather than prompt on the terminal */
     return err;
 }
 
@@ -356,12 +358,12 @@ static CURLcode set_options(const struct libcurl *curl, struct http_transfer *t)
     SET(PRIVATE, t);
     SET(ERRORBUFFER, t->curl_message);
     SET(NOSIGNAL, 1L);
-    SET(QUICK_EXIT, 1L); /* else cancelling waits for the name server */
+    SET(QUICK_EXIT, 1L); /* otherwise cancelling a transfer waits for the name server */
     SET(PROTOCOLS_STR, "http,https");
-    SET(HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1); /* a late request then takes its connection with it */
+    SET(HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1); /* cancelling a request then closes its connection */
     SET(ACCEPT_ENCODING, "");
     SET(TCP_KEEPALIVE, 1L);
-    SET(SUPPRESS_CONNECT_HEADERS, 1L); /* a proxy's response to CONNECT is not the server's */
+    SET(SUPPRESS_CONNECT_HEADERS, 1L); /* hide a proxy's response to CONNECT */
     SET(HEADERFUNCTION, on_header);
     SET(HEADERDATA, t);
     SET(WRITEFUNCTION, on_body);
@@ -416,8 +418,8 @@ static void describe_failure(const struct libcurl *curl, struct http_transfer *t
         curl->easy_getinfo(t->easy, CURLINFO_REQUEST_SIZE, &sent);
     if (sent && err == CURLE_UNSUPPORTED_PROTOCOL)
         FAIL(t, "connect_failed", "the response is not valid HTTP/1.1");
-    else if (err == CURLE_RECV_ERROR &&
-             strstr(t->curl_message, " alert ")) /* TLS 1.3 refuses a client late */
+    /* In TLS 1.3, a server rejects a client certificate only after the handshake. */
+    else if (err == CURLE_RECV_ERROR && strstr(t->curl_message, " alert "))
         FAIL(t, "tls_failed", "%s", t->curl_message);
     else
         FAIL(t, error_code(err), "%s", t->curl_message[0] ? t->curl_message : curl->easy_strerror(err));
@@ -443,9 +445,9 @@ static void free_transfer(struct http_transfer *t)
     mem_free(t);
 }
 
-/* libcurl 7.88 reuses a connection on which the server has sent something unasked, and takes those bytes for the
- * next response. So a connection is watched while it is idle. If another transfer already uses the connection,
- * the socket is in the epoll set and this has no effect. */
+/* libcurl 7.88 reuses a connection on which the server has sent unsolicited bytes, and mistakes them for the
+ * next response. Idle connections are therefore watched for input. If another transfer is already using the
+ * connection, the socket is already in the epoll set and this call has no effect. */
 static void watch_idle(struct http_client *c, const struct http_transfer *t)
 {
     curl_socket_t fd = CURL_SOCKET_BAD;
@@ -479,7 +481,7 @@ static void finish(struct http_client *c, struct http_transfer *t, CURLcode err)
     stop(c, t);
     pthread_mutex_lock(&c->lock);
     t->is_finished = true;
-    if (!t->is_cancelled) /* else it is in the queue */
+    if (!t->is_cancelled) /* a cancelled transfer is already queued to be freed */
         t->finished(t->ctx);
     pthread_mutex_unlock(&c->lock);
 }
@@ -496,7 +498,7 @@ static int on_socket(CURL *easy, curl_socket_t fd, int what, void *ctx, void *so
         epoll_ctl(c->epoll, EPOLL_CTL_DEL, fd, NULL);
     else if (epoll_ctl(c->epoll, EPOLL_CTL_ADD, fd, &event) && errno == EEXIST)
         epoll_ctl(c->epoll, EPOLL_CTL_MOD, fd, &event);
-    return 0; /* -1 would abort all transfers; one whose socket is not watched runs into its timeout */
+    return 0; /* -1 would abort all transfers; a transfer with an unwatched socket just times out */
 }
 
 static int on_timer(CURLM *multi, long timeout_ms, void *ctx)
@@ -542,7 +544,7 @@ static void start(struct http_client *c, struct http_transfer *t)
         finish(c, t, err);
 }
 
-/* Adding the handle again makes libcurl choose another connection. It has closed the rejected one. */
+/* libcurl has closed the rejected connection, and chooses another one when the handle is added again. */
 static void start_again(struct http_client *c, struct http_transfer *t)
 {
     t->stage = STAGE_CONNECTING;
@@ -607,8 +609,9 @@ static enum queue_state serve_queue(struct http_client *c)
     return QUEUE_MORE;
 }
 
-/* Idle connections with input are ended before libcurl gets a chance to reuse them. New transfers choose their
- * connections when the timer runs, before a transfer that finishes here can leave an unchecked one. */
+/* The order of the steps matters. Idle connections with input are ended first, so that libcurl cannot reuse
+ * them. The timer runs next, because new transfers choose their connections there. Only then may transfers
+ * finish and leave idle connections that have not been checked. */
 static void serve_sockets(struct http_client *c, bool may_wait)
 {
     struct epoll_event events[BATCH];
@@ -691,7 +694,7 @@ void http_client_delete(struct http_client *c)
     free_client(c);
 }
 
-/* Releases the lock. The thread empties the queue before it sleeps, so only the first entry has to wake it. */
+/* The thread empties the queue before it sleeps, so only the first entry needs to wake the thread. */
 static void enqueue_and_unlock(struct http_client *c, struct http_transfer *t)
 {
     bool is_first = list_empty(&c->queue);

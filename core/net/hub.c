@@ -38,7 +38,7 @@ int hub_init(struct hub *hub, const struct transport_ops *ops, const struct tran
 void hub_fini(struct hub *hub)
 {
     ASSERT(list_empty(&hub->conns));
-    heap_fini(&hub->deadlines); /* first: it looks at the deadlines inside the links */
+    heap_fini(&hub->deadlines); /* must come first, because the heap points into the links */
     for (uint32_t i = 0; i < hub->slots_used; i++) {
         link_fini(hub_slot(hub, i));
         mem_free(hub_slot(hub, i));
@@ -87,7 +87,7 @@ void hub_set_deadline(struct hub *hub, struct deadline *deadline, uint64_t in_ms
     heap_remove(&hub->deadlines, &deadline->node);
     deadline->due = due;
     int err = heap_push(&hub->deadlines, &deadline->node, hub_now(hub) + in_ms);
-    ASSERT(!err); /* the heap's array is bounded by peers and handshakes */
+    ASSERT(!err); /* the numbers of peers and handshakes bound the size of the heap */
     if (heap_top(&hub->deadlines) == &deadline->node)
         rearm(hub);
 }
@@ -120,7 +120,7 @@ static struct link *reuse_slot(struct hub *hub, const char *node_id)
             continue;
         smap_remove(&hub->by_id, l->peer.id, strlen(l->peer.id));
         int err = link_rename(l, node_id);
-        ASSERT(!err); /* the caller has parsed it */
+        ASSERT(!err); /* the caller has validated the id */
         return l;
     }
     return NULL;
@@ -165,7 +165,7 @@ int hub_link(struct hub *hub, const char *node_id, struct link **out)
     }
     int err = smap_put(&hub->by_id, node_id, strlen(node_id), l);
     if (!err)
-        *out = l; /* else the slot stays unused until the table is full */
+        *out = l; /* on error, the slot stays unused until reuse_slot finds it */
     return err;
 }
 
@@ -174,7 +174,7 @@ uint64_t hub_number(struct hub *hub, const struct link *link)
     return ++hub->next_serial << HUB_SLOT_BITS | link->slot;
 }
 
-/* --- the life of a connection --- */
+/* --- connection lifecycle --- */
 
 void conn_init(struct conn *conn, struct hub *hub, bool ours)
 {
@@ -199,7 +199,7 @@ size_t conn_host_len(const struct conn *conn)
     return colon ? (size_t)(colon - conn->address) : strlen(conn->address);
 }
 
-/* Takes the connection away from its link, if it has one. */
+/* Detaches the connection from its link, if it has one. */
 static void unlink_conn(struct conn *conn)
 {
     struct link *l = conn->link;
@@ -211,7 +211,7 @@ static void unlink_conn(struct conn *conn)
         l->accepting = NULL;
     if (l->conn == conn) {
         bool parting = l->parting;
-        if (l->silent) /* the next dial is no longer beside this connection */
+        if (l->silent) /* cancel the redial that was scheduled because this connection was silent */
             hub_cancel(conn->hub, &l->redial);
         l->silent = false;
         link_detach(l);

@@ -1,5 +1,6 @@
-/* The holder of the wire lock fills `plain` with frames, seals them into the channel's `out`, and flushes that to the
- * socket, until nothing is left or the socket is full. */
+/* The thread that holds the wire lock repeats three steps until the queue is empty or the socket is full. It
+ * fills `plain` with frames, seals them into the channel's `out` buffer, and writes that buffer to the
+ * socket. */
 #include "net/link.h"
 #include <string.h>
 #include "base/assert.h"
@@ -134,7 +135,7 @@ void link_detach(struct link *l)
     l->busy = l->failed = false;
     pthread_mutex_lock(&l->queue);
     l->connected = false;
-    buf_clear(&l->urgent); /* outdated on the next connection */
+    buf_clear(&l->urgent); /* urgent frames would be stale on the next connection */
     pthread_mutex_unlock(&l->queue);
     pthread_mutex_unlock(&l->wire);
 }
@@ -170,7 +171,8 @@ bool link_failed(struct link *l)
 
 int link_feed(struct link *l, const uint8_t *data, size_t len)
 {
-    /* Pairs with the loads in reader_waits: a writer that sees it stops early, and the rest is written below. */
+    /* Pairs with the load in reader_waits. A writer that sees the count releases the lock early, and
+     * link_pump below writes the remaining frames. */
     atomic_fetch_add_explicit(&l->reader_waits, 1, memory_order_relaxed);
     pthread_mutex_lock(&l->wire);
     atomic_fetch_sub_explicit(&l->reader_waits, 1, memory_order_relaxed);
@@ -181,7 +183,7 @@ int link_feed(struct link *l, const uint8_t *data, size_t len)
     return err;
 }
 
-/* Moves the next frames into `plain`: urgent ones, then messages, then the goodbye. Both locks held. */
+/* Moves urgent frames, then messages, then the GOODBYE into `plain`. The caller must hold both locks. */
 static int fill_locked(struct link *l)
 {
     struct frame frame;
@@ -214,15 +216,15 @@ static int fill(struct link *l)
     return err;
 }
 
-/* A numbered frame did not get into the channel, and the peer would see a gap. So the connection fails, and the next
- * one begins with that frame. Wire lock held. */
+/* Marks the connection as failed, because the peer would otherwise see a gap in the numbered frames. The next
+ * connection retransmits the missing frames. The caller must hold the wire lock. */
 static void fail(struct link *l)
 {
     l->failed = true;
     l->port_ops->attention(l->conn);
 }
 
-/* True when all of `out` is written. Wire lock held. */
+/* Returns true if all of `out` was written. The caller must hold the wire lock. */
 static bool flush(struct link *l)
 {
     struct buf *out = &l->channel->out;
@@ -256,8 +258,9 @@ static bool reader_waits(struct link *l)
     return atomic_load_explicit(&l->reader_waits, memory_order_relaxed) > 0;
 }
 
-/* Writes what is queued, also by other threads, but no more than LINK_TURN: a peer that reads as fast as this thread
- * writes would keep it for ever. True when the rest is left to the loop. Wire lock held. */
+/* Writes the queued frames, including those of other threads, up to LINK_TURN bytes. Without that limit, a
+ * fast reader could keep this thread writing forever. Returns true if the remaining frames are left to the
+ * event loop. The caller must hold the wire lock. */
 static bool write_turn(struct link *l)
 {
     size_t sealed = 0;
@@ -285,8 +288,8 @@ static bool write_turn(struct link *l)
 
 void link_pump(struct link *l)
 {
-    /* A thread that does not get the lock has queued its frame before. The holder looks at the queue again after it has
-     * unlocked, so one of the two writes that frame. */
+    /* A thread that fails to get the lock has already queued its frame. The lock holder checks the queue
+     * again after unlocking, so one of the two threads always writes that frame. */
     while (pthread_mutex_trylock(&l->wire) == 0) {
         bool left = l->channel && !l->busy && !l->failed && write_turn(l);
         bool stuck = left || !l->channel || l->busy || l->failed || l->channel->out.len > 0;
@@ -354,7 +357,7 @@ int link_receive(struct link *l, const struct frame *frame, const uint8_t **data
     return got;
 }
 
-/* Queue lock held. Without memory a later frame carries the acknowledgement. */
+/* If memory runs out, a later frame carries the acknowledgement. The caller must hold the queue lock. */
 static void queue_ack(struct link *l)
 {
     struct frame ack = {.type = FRAME_ACK, .acknowledged = l->session.received};
@@ -422,8 +425,8 @@ void link_describe(struct link *l, struct hello *hello)
     hello->to_len = strlen(l->peer.id);
     hello->to_incarnation = l->peer.incarnation;
     hello->accepted_dial = l->accepted_dial;
-    /* An offered session is newer than the open one, which the peer cannot resume any more. The peer may have accepted
-     * the offer, and its READY got lost. */
+    /* An offered session takes precedence over the open one, which the peer can no longer resume. The peer
+     * may have accepted the offer even though its READY never arrived. */
     hello->session = l->tentative;
     if (l->tentative)
         return;

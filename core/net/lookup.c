@@ -1,4 +1,5 @@
-/* A lookup is shared by its detached thread and its owner, under `lock`. The one that is done with it last frees it. */
+/* A lookup is shared by its owner and a detached thread, and is protected by `lock`. Whichever of the two
+ * finishes last frees the lookup. */
 #include "net/lookup.h"
 #include <arpa/inet.h>
 #include <errno.h>
@@ -18,7 +19,7 @@ struct lookup {
     struct addrinfo *list;
     const char *why;
     bool wants_name;
-    char name[256]; /* the longest that DNS allows; empty: none */
+    char name[256]; /* fits the longest DNS name; empty if there is no name */
     char host[];    /* zero-terminated */
 };
 
@@ -55,7 +56,7 @@ static void *ask(void *arg)
     l->done = true;
     bool deleted = l->deleted;
     if (!deleted)
-        l->on_done(l->ctx); /* under the lock, so that lookup_delete waits for it */
+        l->on_done(l->ctx); /* the lock makes lookup_delete wait for this call */
     pthread_mutex_unlock(&l->lock);
     if (deleted)
         free_lookup(l);

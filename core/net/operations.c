@@ -5,7 +5,7 @@
 
 /* --- frames of established connections --- */
 
-/* Connections closed for malformed frames, with no good message between them, that end the session. */
+/* A session ends after this many malformed frames with no valid message in between. */
 #define MAX_VIOLATIONS 3u
 
 static const unsigned allowed = CHANNEL_ALLOW(FRAME_DATA) | CHANNEL_ALLOW(FRAME_ACK) |
@@ -49,7 +49,7 @@ static void violation(struct conn *conn)
         lose(conn, PEER_PROTOCOL);
 }
 
-/* DATA or ACK. */
+/* Handles a DATA or ACK frame. */
 static void receive_numbered(struct conn *conn, const struct frame *frame)
 {
     const struct transport_uv_config *config = &conn->hub->config;
@@ -99,7 +99,7 @@ static void acknowledge(struct conn *conn)
         hub_set_deadline(hub, &link->ack, LINK_ACK_DELAY_MS, send_ack);
 }
 
-/* The owner may close the peer within an event, so the phase is checked again after each. */
+/* An event handler may close the peer, so the phase is checked again after each frame. */
 static void receive_frames(struct conn *conn)
 {
     struct frame frame;
@@ -107,8 +107,8 @@ static void receive_frames(struct conn *conn)
         int got = channel_next(&conn->channel, allowed, &frame);
         if (got == 0)
             break;
-        /* While parting, frames are read and dropped: unread bytes would reset the connection, and our last ones would
-         * be lost. */
+        /* While parting, frames are read and discarded. Closing a socket with unread input would reset the
+         * connection, and the peer could lose our last frames. */
         if (got < 0 && conn->phase == CONN_PARTING)
             conn_close(conn);
         else if (got < 0)
@@ -126,12 +126,12 @@ static void receive(struct conn *conn, const uint8_t *data, size_t len)
     if (conn->link->silent)
         dial_on_received(conn->hub, conn->link);
     int err = link_feed(conn->link, data, len);
-    receive_frames(conn); /* frames decrypted before an error are good */
+    receive_frames(conn); /* frames that were decrypted before an error are still valid */
     if (err && (conn_is_up(conn)))
         lose(conn, err == ERR_CLOSED ? PEER_EOF : PEER_ERROR);
 }
 
-/* --- events of connections --- */
+/* --- connection events --- */
 
 void conn_bytes(struct conn *conn, const uint8_t *data, size_t len)
 {
@@ -166,7 +166,7 @@ static void look_at(struct conn *conn)
         lose(conn, PEER_ERROR);
     else if (conn->phase == CONN_PARTING && link_goodbye_out(conn->link))
         conn_leave(conn);
-    else { /* bytes that the socket refused, or frames beyond LINK_TURN */
+    else { /* there are bytes that the socket did not accept, or frames beyond LINK_TURN */
         conn->hub->port->write(conn);
         link_pump(conn->link);
     }
@@ -186,7 +186,7 @@ static struct hub *hub_of(struct transport *t)
     return container_of(t, struct hub, base);
 }
 
-/* Any thread. The link that this number belongs or belonged to; link.c checks that under its lock. */
+/* Any thread. The peer number may be stale; the functions in link.c check that under the link's lock. */
 static struct link *find(struct transport *t, uint64_t peer)
 {
     struct hub *hub = container_of(t, struct hub, base);
@@ -216,7 +216,7 @@ static int op_dial(struct transport *t, const char *node_id)
         return 0;
     hub_cancel(hub, &l->redial);
     if (l->attempts == 0)
-        l->attempts = 1; /* this is the first */
+        l->attempts = 1; /* count this dial, so that the next one backs off */
     dial_now(hub, l);
     return 0;
 }

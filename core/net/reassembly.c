@@ -1,5 +1,3 @@
-/* Invariant: `held` is the number of message bytes in all lanes. A lane has an unfinished message while its total is
- * not 0. */
 #include "net/reassembly.h"
 #include "base/assert.h"
 #include "base/err.h"
@@ -31,8 +29,8 @@ static bool fits(const struct reassembly *r, const struct reassembly_lane *lane,
     return lane->total == 0 || (f->total == lane->total && f->key == lane->key);
 }
 
-/* Once a sixteenth of a message is there, room for all of it is reserved: growing step by step would copy megabytes.
- * The block is never larger than the message, because its receiver keeps it. */
+/* Space for the whole message is reserved once a sixteenth has arrived, because repeated growth would copy
+ * megabytes. The block is never larger than necessary, because the receiver takes ownership of it. */
 static int append(struct reassembly_lane *lane, const struct frame *f)
 {
     struct buf *b = &lane->bytes;

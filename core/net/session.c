@@ -1,5 +1,5 @@
-/* A frame is a place in a message, never a copy of its bytes.
- * A message counts in `pending` until its last frame is acknowledged. */
+/* A sent frame refers to a range of its message; the bytes are not copied. A message counts towards `pending`
+ * until its last frame is acknowledged. */
 #include "net/session.h"
 #include <string.h>
 #include "base/alloc.h"
@@ -10,8 +10,8 @@ struct session_message {
     struct list node;
     uint64_t key;
     uint32_t len;
-    uint32_t cut;    /* bytes that are in frames */
-    uint32_t frames; /* not acknowledged yet */
+    uint32_t cut;    /* number of bytes already split into frames */
+    uint32_t frames; /* number of unacknowledged frames */
     uint8_t data[];
 };
 
@@ -26,8 +26,8 @@ void session_init(struct session *s, uint64_t id, size_t limit)
         list_init(&s->lanes[i].turn);
     }
     list_init(&s->turns);
-    /* The peer keeps each message until all of it is acknowledged, so its limit also bounds the unfinished messages
-     * here. */
+    /* The peer keeps each message until it is fully acknowledged, so the peer's queue limit also bounds the
+     * incomplete messages on this side. */
     reassembly_init(&s->reassembly, limit + limit / 4 + NET_MAX_MESSAGE);
 }
 
@@ -42,7 +42,7 @@ static size_t cost(const struct session_message *m)
     return m->len + SESSION_OVERHEAD;
 }
 
-/* The byte counts are compared with the messages only in short queues, or a long one would take quadratic time. */
+/* The byte counters are verified only for queues up to this length, to avoid quadratic running time. */
 #define RECOUNT_MAX 256u
 
 static const char *broken_count(const struct session *s)
@@ -114,12 +114,12 @@ void session_fini(struct session *s)
 
 static bool fits(const struct session *s, size_t len, size_t limit)
 {
-    /* When nothing waits, a message of any size passes. */
+    /* An empty queue accepts a message of any size. */
     return s->pending == 0 || s->pending + len + SESSION_OVERHEAD <= limit;
 }
 
-/* A full queue stays closed until half of it is free: else small messages would use all that becomes free, and a large
- * one would never find room. */
+/* A full queue stays blocked until half of it is free. Otherwise small messages would take all space as it
+ * became free, and a large message would starve. */
 bool session_has_room(const struct session *s, size_t len)
 {
     return fits(s, len, s->limit) && (!s->blocked || s->pending <= s->limit / 2);
@@ -185,7 +185,7 @@ static int grow_ring(struct session *s)
     return 0;
 }
 
-/* Makes the next frame from the lane whose turn it is, which then goes to the end of the line. */
+/* Cuts the next frame from the first lane in `turns`, then moves that lane to the back. */
 static int cut_next(struct session *s)
 {
     if (s->next_number - s->first_sent == s->sent_cap) {
@@ -241,7 +241,7 @@ int session_receive(struct session *s, const struct frame *frame, const uint8_t 
         return err;
     s->unacked_bytes += frame->len + SESSION_OVERHEAD;
     if (frame->number <= s->received)
-        return 0; /* written again, because our acknowledgement was lost with the connection */
+        return 0; /* a retransmission; our acknowledgement was lost with the previous connection */
     if (frame->number != s->received + 1)
         return ERR_FORMAT;
     int whole = reassembly_add(&s->reassembly, frame, data, len);
@@ -257,7 +257,7 @@ int session_acknowledged(struct session *s, uint64_t number)
         return ERR_FORMAT;
     while (s->first_sent <= number)
         release_first(s);
-    /* After a reconnect the peer may already have frames that wait to be written again. */
+    /* After a reconnect, the peer may acknowledge frames that are still waiting to be retransmitted. */
     if (s->next_write < s->first_sent)
         s->next_write = s->first_sent;
     check(s);
@@ -289,7 +289,8 @@ bool session_can_resume(const struct session *s, uint64_t received)
 void session_resume(struct session *s, uint64_t received)
 {
     ASSERT(received < s->next_number);
-    /* An acknowledgement on the old connection may have come later than the handshake's figure. */
+    /* `received` may be out of date, because the old connection may have acknowledged later frames since the
+     * handshake began. */
     while (s->first_sent <= received)
         release_first(s);
     s->next_write = s->first_sent;

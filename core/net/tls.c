@@ -1,4 +1,4 @@
-/* OpenSSL's error queue, one a thread, is left empty by every function of the header. */
+/* Every public function leaves OpenSSL's per-thread error queue empty. */
 #include "net/tls.h"
 #include <openssl/err.h>
 #include <openssl/kdf.h>
@@ -18,7 +18,7 @@
 #define KEY_BYTES          32
 #define HUNDRED_YEARS_SECS 3153600000L
 
-/* A file as it was when it was read last. */
+/* A file's path, with the inode and change time from the last check. */
 struct file {
     char *path;
     ino_t inode;
@@ -30,14 +30,14 @@ enum { CERT, KEY, CA, FILES };
 struct tls_context {
     SSL_CTX *ctx;
     BIO_METHOD *io;
-    SSL_SESSION *psk; /* the secret as a session to "resume"; NULL with certificates */
+    SSL_SESSION *psk; /* the pre-shared key as a resumable session; NULL with certificates */
     struct file files[FILES];
     const struct log *log;
 };
 
 struct tls {
     SSL *ssl;
-    struct wire in; /* the unread rest of the caller's bytes */
+    struct wire in; /* the unread bytes from tls_input */
     struct buf *out;
     bool must_use_psk;
     char reason[160];
@@ -80,7 +80,8 @@ static struct tls_context *context_of(SSL *ssl)
     return SSL_CTX_get_app_data(SSL_get_SSL_CTX(ssl));
 }
 
-/* The dialler offers the secret. After a retry request `md` is the hash that was chosen; ours is always SHA-256. */
+/* Offers the pre-shared key on the dialling side. After a HelloRetryRequest, `md` is the negotiated hash,
+ * which must be SHA-256. */
 static int offer_psk(SSL *ssl, const EVP_MD *md, const unsigned char **id, size_t *id_len,
                      SSL_SESSION **session)
 {
@@ -93,7 +94,8 @@ static int offer_psk(SSL *ssl, const EVP_MD *md, const unsigned char **id, size_
     return *session != NULL;
 }
 
-/* The acceptor looks the identity up. With an unknown one the handshake fails, because this side has no certificate. */
+/* Looks up the pre-shared key on the accepting side. If the identity is unknown, the handshake fails, because
+ * this side has no certificate to fall back on. */
 static int find_psk(SSL *ssl, const unsigned char *id, size_t id_len, SSL_SESSION **session)
 {
     *session = NULL;
@@ -112,9 +114,10 @@ static SSL_CTX *protocol_new(struct tls_context *c)
     SSL_CTX_set_options(ctx, SSL_OP_NO_TICKET);
     SSL_CTX_set_mode(ctx, SSL_MODE_RELEASE_BUFFERS);
     SSL_CTX_set_session_cache_mode(ctx, SSL_SESS_CACHE_OFF);
-    /* With a secret no certificates are sent: a peer that sends one instead fails here. */
+    /* In secret mode no authority is trusted, so a peer that presents a certificate fails verification. */
     SSL_CTX_set_verify(ctx, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, NULL);
-    /* To OpenSSL a pre-shared key is a session that is resumed. When peers are verified, such sessions need a name. */
+    /* OpenSSL treats a pre-shared key as a resumed session. With peer verification, resumption requires a
+     * session id context. */
     if (SSL_CTX_set_session_id_context(ctx, (const unsigned char *)identity, sizeof(identity) - 1) == 1 &&
         SSL_CTX_set_min_proto_version(ctx, TLS1_3_VERSION) == 1 &&
         SSL_CTX_set_max_proto_version(ctx, TLS1_3_VERSION) == 1 &&
@@ -125,7 +128,7 @@ static SSL_CTX *protocol_new(struct tls_context *c)
     return NULL;
 }
 
-/* --- how OpenSSL reads and writes; its own memory BIO copies once more each way --- */
+/* --- a custom BIO, which avoids the extra copy in each direction of OpenSSL's memory BIO --- */
 
 static int write_bytes(BIO *bio, const char *data, size_t len, size_t *written)
 {
@@ -154,7 +157,7 @@ static long control(BIO *bio, int command, long number, void *pointer)
 
 static BIO_METHOD *io_method(void)
 {
-    /* No type of its own: OpenSSL has only about a hundred, and never frees one. */
+    /* No new BIO type is allocated, because OpenSSL has only about a hundred and never frees them. */
     BIO_METHOD *m = BIO_meth_new(BIO_TYPE_SOURCE_SINK, "bytes");
     if (m && BIO_meth_set_write_ex(m, write_bytes) && BIO_meth_set_read_ex(m, read_bytes) &&
         BIO_meth_set_ctrl(m, control))
@@ -179,8 +182,8 @@ static int context_new(struct tls_context **out)
     return 0;
 }
 
-/* To OpenSSL an external key is a session that is resumed, and by default sessions end after five minutes. The key is
- * good for as long as the process lives. */
+/* OpenSSL treats an external key as a resumed session, and sessions expire after five minutes by default. The
+ * timeout is raised so that the key stays valid for the life of the process. */
 static int psk_session(struct tls_context *c, const uint8_t key[KEY_BYTES])
 {
     static const unsigned char aes_128_gcm_sha256[] = {0x13, 0x01};
@@ -221,7 +224,7 @@ int tls_context_new_secret(struct tls_context **out, const void *secret, size_t 
     return 0;
 }
 
-/* Nobody can be asked for the passphrase of an encrypted key. */
+/* Prevents OpenSSL from prompting on the terminal for the passphrase of an encrypted key. */
 static int no_passphrase(char *out, int size, int writing, void *ctx)
 {
     (void)out;
@@ -231,7 +234,7 @@ static int no_passphrase(char *out, int size, int writing, void *ctx)
     return -1;
 }
 
-/* Returns NULL, or the text of an error; *path is then the file at fault. */
+/* Returns NULL on success. Otherwise returns a description of the unusable file, whose path is *path. */
 static const char *load_files(SSL_CTX *ctx, const struct file files[FILES], const char **path)
 {
     SSL_CTX_set_default_passwd_cb(ctx, no_passphrase);
@@ -249,11 +252,11 @@ static const char *load_files(SSL_CTX *ctx, const struct file files[FILES], cons
     return NULL;
 }
 
-/* The first error in OpenSSL's queue is the cause; the others are those of its callers. */
+/* The first error in OpenSSL's queue is the root cause; the later ones were added by calling functions. */
 static void explain(const char *bad, const char *path, char *why, size_t why_len)
 {
     unsigned long first = ERR_peek_error();
-    bool locked = ERR_GET_REASON(first) == ERR_R_INTERRUPTED_OR_CANCELLED; /* by no_passphrase */
+    bool locked = ERR_GET_REASON(first) == ERR_R_INTERRUPTED_OR_CANCELLED; /* caused by no_passphrase */
     const char *reason =
         ERR_SYSTEM_ERROR(first) ? strerror((int)ERR_GET_REASON(first)) : ERR_reason_error_string(first);
     if (locked)
@@ -261,7 +264,7 @@ static void explain(const char *bad, const char *path, char *why, size_t why_len
     snprintf(why, why_len, "cannot use %s %s: %s", bad, path, reason ? reason : "unknown reason");
 }
 
-/* A certificate of this node's chain that ends within so many days, or NULL. The caller frees it. */
+/* Returns a certificate in this node's chain that expires within `days`, or NULL. The caller frees it. */
 static X509 *ends_within(SSL_CTX *ctx, int days)
 {
     STACK_OF(X509) *chain = NULL;
@@ -299,7 +302,7 @@ static void warn_of_end(const struct tls_context *c)
     ERR_clear_error();
 }
 
-/* True once after each change of a file, so that unusable files are logged once. */
+/* Returns true only once for each change, so that unusable files are not logged repeatedly. */
 static bool files_changed(struct tls_context *c)
 {
     bool changed = false;
@@ -315,7 +318,7 @@ static bool files_changed(struct tls_context *c)
     return changed;
 }
 
-/* New connections use these files; older ones keep theirs. */
+/* Loads the files for use by new connections. Existing connections keep their certificates. */
 static int read_files(struct tls_context *c, char *why, size_t why_len)
 {
     const char *path;
@@ -335,7 +338,7 @@ static int read_files(struct tls_context *c, char *why, size_t why_len)
     return 0;
 }
 
-/* True when the files have changed. */
+/* Reloads the files if they have changed. Returns true if they have changed, even if reloading failed. */
 static bool refresh(struct tls_context *c)
 {
     char why[512] = "out of memory";
@@ -424,11 +427,11 @@ void tls_delete(struct tls *t)
 {
     if (!t)
         return;
-    SSL_free(t->ssl); /* and the BIO */
+    SSL_free(t->ssl); /* also frees the BIO */
     mem_free(t);
 }
 
-/* The verify result is about the peer's certificate; an alert of the peer is about ours. */
+/* The verify result describes the peer's certificate, whereas an alert from the peer concerns ours. */
 static void keep_reason(struct tls *t)
 {
     long judged = SSL_get_verify_result(t->ssl);
@@ -447,7 +450,7 @@ static void keep_reason(struct tls *t)
         snprintf(t->reason, sizeof(t->reason), "%s", text ? text : "");
 }
 
-/* The error of a call that failed; 0: more bytes are needed. */
+/* Returns the error code for a failed OpenSSL call, or 0 if the call only needs more input. */
 static int failure(struct tls *t, int result)
 {
     int why = SSL_get_error(t->ssl, result);
@@ -463,7 +466,7 @@ const char *tls_reason(const struct tls *t)
     return t->reason;
 }
 
-/* True when the entry names nodes. *found: this is one of them. */
+/* Returns true if the entry is a `dozor:` URI. Sets *found to true if that URI also matches `node_id`. */
 static bool names_nodes(const GENERAL_NAME *entry, const char *node_id, bool *found)
 {
     static const char scheme[] = "dozor:";
@@ -488,7 +491,7 @@ bool tls_is_for(const struct tls *t, const char *node_id)
     const X509 *cert = SSL_get0_peer_certificate(t->ssl);
     GENERAL_NAMES *names = cert ? X509_get_ext_d2i(cert, NID_subject_alt_name, &state, NULL) : NULL;
     if (!names && state != absent)
-        limited = true; /* names that cannot be read */
+        limited = true; /* an unreadable extension must not grant access to every node id */
     for (int i = 0; i < sk_GENERAL_NAME_num(names); i++)
         if (names_nodes(sk_GENERAL_NAME_value(names, i), node_id, &found))
             limited = true;
@@ -526,7 +529,7 @@ int tls_read(struct tls *t, struct buf *out, size_t max)
         out->len += (size_t)got;
         total += (size_t)got;
         if (SSL_pending(t->ssl) == 0 && t->in.left == 0)
-            return 0; /* OpenSSL would need a third of the time of a record to find that out */
+            return 0; /* skip the SSL_read that would find no input; it costs a third of a record's time */
     }
     return 1;
 }
@@ -539,7 +542,7 @@ int tls_write(struct tls *t, const void *data, size_t len)
     if (written > 0)
         return 0;
     int err = failure(t, written);
-    return err ? err : ERR_IO; /* a write never waits */
+    return err ? err : ERR_IO; /* writing to memory never blocks, so WANT_READ is an error */
 }
 
 int tls_first_record(const uint8_t *data, size_t len)

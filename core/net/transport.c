@@ -2,7 +2,7 @@
 
 static const struct {
     const char *name;
-    bool lasting; /* the two nodes meet only after somebody has changed how one of them is set up */
+    bool lasting; /* see refusal_is_lasting */
 } refusals[] = {
     [REFUSAL_NONE] = {"none", false},
     [REFUSAL_VERSION] = {"version_mismatch", true},

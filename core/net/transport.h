@@ -115,8 +115,8 @@ struct transport_events {
                     struct buf *block);
     void (*urgent)(void *ctx, uint64_t peer, const uint8_t *data, size_t len);
     /* `node_id` is the id that was dialled, the id that the peer sent, or NULL. `known_incarnation` is 0
-     * unless the peer refused this node as STALE. `detail` is the message from the system, OpenSSL or the
-     * peer, and may be empty. Consecutive identical failures at the same address are reported only once. */
+     * unless the peer refused this node as STALE or TAKEN. `detail` is the message from the system, OpenSSL
+     * or the peer, and may be empty. Consecutive identical failures at one address are reported only once. */
     void (*handshake_failed)(void *ctx, const char *node_id, const char *address, enum refusal why,
                              uint64_t known_incarnation, const char *detail);
 };

@@ -1,6 +1,7 @@
-/* port_try_write and port_attention run on any thread, under the link's wire lock. It keeps the descriptor open,
- * because a connection is detached before it is closed. A failure that is found while the hub calls the port is
- * reported by the loop later (`failed`), so that the hub is never called from its own call. */
+/* port_try_write and port_attention run on any thread, under the link's wire lock. The lock keeps the
+ * descriptor valid, because a connection is detached from its link before it is closed. A failure that occurs
+ * during a call from the hub is queued in `failed` and reported later, so that the hub is never
+ * re-entered. */
 #include "net/transport_uv.h"
 #include <arpa/inet.h>
 #include <errno.h>
@@ -18,11 +19,11 @@
 #include "net/operations.h"
 
 #define BACKLOG         128
-#define ADDRESSES_MAX   8u           /* of one name; more are not dialled */
-#define PAUSE_MS        250u         /* without accepting when there are no descriptors left */
-#define PAUSE_LOGGED_MS 60000u       /* between two warnings about that */
-#define LOOPBACK_BUFFER (128 * 1024) /* the kernel's buffer each way */
-#define UNSENT_BYTES    (256 * 1024) /* that the kernel may hold for another machine */
+#define ADDRESSES_MAX   8u           /* maximum number of addresses dialled for one host name */
+#define PAUSE_MS        250u         /* how long to stop accepting when descriptors run out */
+#define PAUSE_LOGGED_MS 60000u       /* minimum interval between warnings about such pauses */
+#define LOOPBACK_BUFFER (128 * 1024) /* size of each kernel socket buffer on loopback */
+#define UNSENT_BYTES    (256 * 1024) /* limit on unsent bytes in the kernel on other networks */
 #define READ_BYTES      65536u
 
 struct transport_uv {
@@ -38,16 +39,16 @@ struct transport_uv {
     uv_timer_t timer;
     char listen_host[256];
     uint16_t listen_port;
-    struct lookup *listen_lookup; /* of the name to listen at */
+    struct lookup *listen_lookup; /* resolves listen_host */
     void (*on_open)(void *ctx, int err, uint16_t port);
     void *open_ctx;
     char *why;
     size_t why_size;
     bool opened;
-    uint32_t handles; /* that are not closed yet, with those of connections */
+    uint32_t handles; /* number of open libuv handles, including those of connections */
     void (*closed)(void *ctx);
     void *closed_ctx;
-    struct list failed; /* connections whose failure has to be reported */
+    struct list failed; /* connections whose failure has not been reported yet */
     struct list pending_lookups;
     uint8_t buffer[READ_BYTES];
 };
@@ -56,28 +57,27 @@ struct uv_conn {
     struct conn base;
     struct transport_uv *t;
     uv_tcp_t tcp;
-    struct list attempts;                  /* dialling: the addresses that have not failed yet */
-    struct pending_lookup *pending_lookup; /* dialling: while the name is looked up */
-    int why;                               /* dialling: the most significant failure so far, a libuv code */
+    struct list attempts;                  /* while dialling: the attempts in progress */
+    struct pending_lookup *pending_lookup; /* while dialling: the name lookup in progress */
+    int why;                               /* while dialling: the most significant libuv error so far */
     uv_write_t write;
     uv_shutdown_t shutdown;
-    struct buf out; /* being written */
+    struct buf out; /* the bytes being written */
     struct list failed;
     uint16_t port;
     int fd;
 };
 
-/* One address of a host that is dialled. All are tried at once, and the first that answers is used. */
+/* A connection attempt to one of a host's addresses. All attempts run in parallel; the first success wins. */
 struct attempt {
     struct list all;
-    struct uv_conn *conn; /* NULL: another address was faster, or the dial was given up */
+    struct uv_conn *conn; /* NULL once another attempt has won or the dial was abandoned */
     struct transport_uv *t;
     uv_tcp_t tcp;
     uv_connect_t connect;
 };
 
-/* A name that is looked up for a dial. A resolver may need more time than a dial has; then the next dial to that host
- * gets the answer. */
+/* A name lookup. If the lookup outlasts its dial, the next dial to the same host uses the result. */
 struct pending_lookup {
     struct list all;
     struct lookup *lookup;
@@ -105,7 +105,7 @@ static bool is_loopback(const struct sockaddr_storage *a)
     return IN6_IS_ADDR_LOOPBACK(six) || (IN6_IS_ADDR_V4MAPPED(six) && six->s6_addr[12] == 127);
 }
 
-/* True when both ends are on this machine. `text`: the address of the other one. */
+/* Returns true if both ends are loopback addresses. `text` receives the remote address. */
 static bool ends_of(const uv_tcp_t *tcp, char *text, size_t cap)
 {
     struct sockaddr_storage here = {0}, there = {0};
@@ -120,7 +120,7 @@ static bool ends_of(const uv_tcp_t *tcp, char *text, size_t cap)
     return is_loopback(&here) && is_loopback(&there);
 }
 
-/* --- the end of handles --- */
+/* --- closing handles --- */
 
 static void handle_gone(struct transport_uv *t)
 {
@@ -183,7 +183,7 @@ static struct uv_conn *conn_new(struct transport_uv *t)
     if (!c)
         return NULL;
     int err = uv_tcp_init(t->loop, &c->tcp);
-    ASSERT(!err); /* without a family it creates no socket */
+    ASSERT(!err); /* cannot fail, because no socket is created yet */
     c->t = t;
     c->fd = -1;
     c->tcp.data = c;
@@ -194,7 +194,7 @@ static struct uv_conn *conn_new(struct transport_uv *t)
     return c;
 }
 
-/* Reports a failure to the hub when its present call has returned. */
+/* Queues a failure, to be reported after the hub's current call has returned. */
 static void fail_later(struct uv_conn *c)
 {
     list_remove(&c->failed);
@@ -246,8 +246,9 @@ static uint64_t port_acknowledged_ms(struct conn *base)
                                                                              : info.tcpi_last_ack_recv;
 }
 
-/* Urgent frames cannot overtake bytes in the kernel's buffers, which would hold megabytes. A network needs them in
- * flight, so only unsent bytes are limited there; on loopback nothing is in flight. */
+/* Limits the kernel's buffers, which could otherwise delay an urgent frame behind megabytes of data. A real
+ * network needs many bytes in flight, so there only the unsent bytes are limited. On loopback, the buffers
+ * themselves are made small. */
 static void bound_buffers(struct uv_conn *c)
 {
     int bytes = LOOPBACK_BUFFER, unsent = UNSENT_BYTES;
@@ -260,7 +261,7 @@ static void bound_buffers(struct uv_conn *c)
     (void)setsockopt(c->fd, SOL_SOCKET, SO_RCVBUF, &bytes, sizeof(bytes));
 }
 
-/* The socket is connected. 0 or a libuv code. */
+/* Configures a connected socket and starts reading. Returns 0 or a libuv error. */
 static int begin(struct uv_conn *c)
 {
     uv_os_fd_t fd;
@@ -292,7 +293,7 @@ static long port_try_write(void *conn, const void *data, size_t len)
 static void port_attention(void *conn)
 {
     struct uv_conn *c = conn_of(conn);
-    /* Pairs with the exchange in operations.c: the loop sees what was done before. */
+    /* Pairs with the exchange in operations.c, so that the event loop sees all earlier changes. */
     atomic_store_explicit(&c->base.attention, true, memory_order_release);
     uv_async_send(&c->t->async);
 }
@@ -326,7 +327,7 @@ static void port_write(struct conn *base)
 static void on_shutdown(uv_shutdown_t *req, int status)
 {
     (void)req;
-    (void)status; /* the end of the connection follows in any case */
+    (void)status; /* the connection is about to close anyway */
 }
 
 static void port_finish(struct conn *base)
@@ -349,8 +350,9 @@ static void port_close(struct conn *base)
 
 /* --- dialling --- */
 
-/* How significant a failure is: least when this machine has no route to such addresses. A refused connection only means
- * that nobody listens if no other address of the node fails in another way. */
+/* Ranks connection errors; the highest-ranking one is reported. A missing route ranks lowest. ECONNREFUSED
+ * ranks below the other errors, because it proves that the node is gone only if no other address might reach
+ * the node. */
 static int weight(int status)
 {
     switch (status) {
@@ -376,7 +378,7 @@ static void address_failed(struct uv_conn *c, int status)
                          uv_strerror(c->why));
 }
 
-/* The connection takes over the attempt's socket. 0 or a libuv code. */
+/* Transfers the attempt's socket to the connection. Returns 0 or a libuv error. */
 static int take_socket(struct uv_conn *c, const struct attempt *a)
 {
     uv_os_fd_t fd;
@@ -431,17 +433,16 @@ static int try_address(struct uv_conn *c, const struct sockaddr *address)
     return err;
 }
 
-/* A copy of the address with this port. */
 static struct sockaddr_storage with_port(const struct addrinfo *a, uint16_t port)
 {
     struct sockaddr_storage address = {0};
     memcpy(&address, a->ai_addr, a->ai_addrlen);
-    /* sin_port and sin6_port are at the same place. */
+    /* sin_port and sin6_port have the same offset. */
     ((struct sockaddr_in *)&address)->sin_port = htons(port);
     return address;
 }
 
-/* False: all have failed already. */
+/* Returns false if every attempt failed immediately. */
 static bool try_addresses(struct uv_conn *c, const struct addrinfo *list)
 {
     unsigned count = 0;
@@ -454,8 +455,8 @@ static bool try_addresses(struct uv_conn *c, const struct addrinfo *list)
     return !list_empty(&c->attempts);
 }
 
-/* True for an address that needs no lookup. `localhost` is always this machine, whatever a resolver says: plain text is
- * allowed to it. */
+/* Returns true if the host needs no lookup, and fills in its address. `localhost` is never passed to the
+ * resolver: unencrypted connections to it are allowed, so it must always mean this machine. */
 static bool is_numeric(const char *host, struct sockaddr_storage *address, struct addrinfo *out)
 {
     *address = (struct sockaddr_storage){0};
@@ -485,7 +486,7 @@ static int ask(struct uv_conn *c, const char *host)
             continue;
         q->conn = c;
         c->pending_lookup = q;
-        on_lookup_done(t); /* the answer may be there already */
+        on_lookup_done(t); /* the lookup may have finished already */
         return 0;
     }
     struct pending_lookup *q = mem_zalloc(1, sizeof(*q));
@@ -572,7 +573,7 @@ static void accept_again(struct deadline *deadline)
     uv_poll_start(&t->listener, UV_READABLE, on_connections);
 }
 
-/* Waiting connections would wake the loop again and again, so the listener is paused. */
+/* Pauses the listener, because the pending connections would otherwise keep the event loop spinning. */
 static void pause_accepting(struct transport_uv *t, int err)
 {
     uint64_t now = env_now_ms(t->hub.config.env);
@@ -598,11 +599,11 @@ static void on_connections(uv_poll_t *listener, int status, int events)
         } else if (errno == EMFILE || errno == ENFILE || errno == ENOMEM || errno == ENOBUFS) {
             pause_accepting(t, errno);
             return;
-        } /* else that connection has ended */
+        } /* any other error affects only that one connection */
     }
 }
 
-/* 0 or the system's error. */
+/* Returns 0 or an errno value. */
 static int listen_at(struct transport_uv *t, const struct sockaddr_storage *address, socklen_t len)
 {
     int on = 1;
@@ -721,7 +722,7 @@ static void on_async(uv_async_t *async)
         hub_attention(&t->hub);
 }
 
-/* --- the public contract --- */
+/* --- public functions --- */
 
 static int make_tls(const struct transport_uv_config *config, struct tls_context **out)
 {
@@ -840,7 +841,7 @@ void transport_uv_close(struct transport_uv *t, void (*closed)(void *ctx), void 
     if (t->opened) {
         uv_close((uv_handle_t *)&t->async, on_handle_closed);
     } else {
-        /* The callback of a handle finishes the closing, so there has to be one. */
+        /* `closed` runs when the last handle has closed, so at least one handle must exist. */
         uv_timer_init(t->loop, &t->timer);
         t->timer.data = t;
         t->handles++;

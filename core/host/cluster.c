@@ -1,5 +1,6 @@
-/* cluster.c - how a host joins a cluster, and how it leaves: first the processes of other nodes' supervisors end, then it
- * says goodbye. The supervisors start them anew when they hear that, and no child may live twice. */
+/* A node that leaves first stops the children of remote supervisors, and only then sends GOODBYE. The
+ * supervisors restart those children when they receive the GOODBYE, so this order keeps a child from running
+ * twice. */
 #include "host/cluster.h"
 
 #include <stdio.h>
@@ -47,7 +48,7 @@ bool host_cluster_is_on(const struct host_cluster *c)
     return cluster_status(c->cluster) != CLUSTER_STOPPED;
 }
 
-/* --- answers --- */
+/* --- replies --- */
 
 static void reply_error(struct thread *t, const struct msg *m, int code, const char *field,
                         const char *message)
@@ -98,7 +99,7 @@ static void reply_to_leavers(struct host_cluster *c)
     }
 }
 
-/* Answers a failed start only now, when the next one can succeed. */
+/* A failed start gets its reply only after the transport has closed, so the caller can retry at once. */
 static void transport_closed(void *ctx)
 {
     struct host_cluster *c = ctx;
@@ -113,7 +114,7 @@ static void transport_closed(void *ctx)
     reply_to_leavers(c);
 }
 
-/* Answers the start. When that was cancelled meanwhile, transport_closed answers it. */
+/* Replies to the start request. If the start was cancelled, transport_closed replies instead. */
 static void first_exchange_done(void *ctx)
 {
     struct host_cluster *c = ctx;
@@ -123,7 +124,7 @@ static void first_exchange_done(void *ctx)
     reply_node_id(c, system_thread(c));
 }
 
-/* The address to listen at: `listen`, else the node's own host and port. */
+/* The listen address is the `listen` setting, which defaults to the node's host and port. */
 static void listen_address(const struct cluster_settings *s, char *host, size_t size, uint16_t *port)
 {
     const char *colon = s->listen ? strrchr(s->listen, ':') : NULL;
@@ -137,7 +138,7 @@ static void listen_address(const struct cluster_settings *s, char *host, size_t 
     *port = (uint16_t)(colon ? strtoul(colon + 1, NULL, 10) : s->port);
 }
 
-/* c->why says what cannot be used. */
+/* On error, c->why may contain an explanation. */
 static int new_transport(struct host_cluster *c, const struct cluster_settings *s, const char *host,
                          uint16_t port)
 {
@@ -188,7 +189,7 @@ static int start_cluster(struct host_cluster *c, const struct cluster_settings *
     return err;
 }
 
-/* Names the address; c->why has the system's reason, if there is one. */
+/* Prefixes the system's error message in c->why with the listen address. */
 static void explain_address(struct host_cluster *c, int err)
 {
     char host[256], reason[200];
@@ -198,13 +199,13 @@ static void explain_address(struct host_cluster *c, int err)
     snprintf(c->why, sizeof c->why, "cannot listen on %s:%u: %s", host, port, reason);
 }
 
-/* The listener is open, or cannot be. Either way the transport ends with close. */
+/* Called with the result of opening the listener. The transport must be closed even if opening failed. */
 static void opened(void *ctx, int err, uint16_t port)
 {
     struct host_cluster *c = ctx;
     const struct cluster_settings *s = &c->settings;
     const char *why = NULL;
-    if (c->state != CLUSTER_JOINING) /* the host stops: the transport is being closed */
+    if (c->state != CLUSTER_JOINING) /* the node is leaving, and `leave` will close the transport */
         return;
     if (err) {
         explain_address(c, err);
@@ -261,17 +262,17 @@ void host_cluster_start(struct host_cluster *c, struct thread *t, struct msg *ms
     }
 }
 
-/* --- draining: the processes here that supervisors of other nodes have started --- */
+/* --- stopping the local children of remote supervisors --- */
 
 struct drain {
     struct host_cluster *cluster;
     struct pid *children;
     uint32_t count;
     bool killing;
-    _Atomic uint64_t limit; /* the request whose deadline is that of all children */
-    _Atomic uint32_t users; /* monitors, the limit, threads asked, and drain_children itself */
-    _Atomic uint32_t left;  /* children alive, threads asked, and one for drain_children */
-    _Atomic bool over;      /* say_goodbye is on its way */
+    _Atomic uint64_t limit; /* the ref of the timer request for the current deadline */
+    _Atomic uint32_t users; /* references: monitors, the timer, end_adopted tasks and drain_children */
+    _Atomic uint32_t left;  /* live children, pending end_adopted tasks, and 1 for drain_children */
+    _Atomic bool over;      /* say_goodbye has been posted */
 };
 
 static void cluster_stopped(void *ctx)
@@ -290,7 +291,7 @@ static void say_goodbye(struct thread *t, void *arg)
 static void drain_unref(void *ctx)
 {
     struct drain *d = ctx;
-    /* acq_rel: the last one frees what the others have used. */
+    /* acq_rel: all uses by other threads must happen before the memory is freed. */
     if (atomic_fetch_sub_explicit(&d->users, 1, memory_order_acq_rel) > 1)
         return;
     mem_free(d->children);
@@ -299,14 +300,14 @@ static void drain_unref(void *ctx)
 
 static void drain_end(struct drain *d, struct thread *t)
 {
-    /* relaxed: the second caller does nothing. */
+    /* relaxed: the flag only selects one caller, and publishes no data. */
     if (!atomic_exchange_explicit(&d->over, true, memory_order_relaxed))
         thread_post_must(t, THREAD_SYSTEM, say_goodbye, d->cluster);
 }
 
 static void one_less(struct drain *d, struct thread *t)
 {
-    /* acq_rel: the last one finds the limit set. */
+    /* acq_rel: the last caller must see the value of `limit`. */
     if (atomic_fetch_sub_explicit(&d->left, 1, memory_order_acq_rel) > 1)
         return;
     drain_end(d, t);
@@ -333,7 +334,8 @@ static int set_limit(struct drain *d, struct thread *t, uint64_t ms)
     return err;
 }
 
-/* The two limits come one after the other, so `killing` needs no lock. */
+/* The first deadline kills the remaining children, and the second stops waiting for them. The two calls never
+ * overlap, so `killing` needs no lock. */
 static void too_slow(void *ctx, struct thread *t, int err, const uint8_t *data, size_t len)
 {
     struct drain *d = ctx;
@@ -364,7 +366,8 @@ static void end_child(void *ctx, struct thread *t, struct pid pid)
     proc_send_must(t, m);
 }
 
-/* The cluster does not know processes that a start function of another node made. On their thread. */
+/* Stops this thread's processes that were created by another node's start function. Such processes are not in
+ * the placement table. */
 static void end_adopted(struct thread *t, void *arg)
 {
     struct drain *d = arg;
@@ -373,8 +376,8 @@ static void end_adopted(struct thread *t, void *arg)
     drain_unref(d);
 }
 
-/* Ends the children within their time. If there is no memory for that limit the node leaves at once, which ends
- * them, too. */
+/* Stops the children, and waits up to drain_ms for them. If there is no memory for the timer, the node leaves
+ * immediately, which also stops the children. */
 static void drain_children(struct host_cluster *c, struct thread *t)
 {
     struct drain *d = zalloc_must(1, sizeof *d);

@@ -36,7 +36,7 @@ struct host_cluster {
     uint64_t drain_ms; /* CLUSTER_DRAIN_MS, or the time left for the host's shutdown if that is less */
     void *transport;   /* created by `network` */
     char node_id[NODE_ID_MAX];
-    struct msg *start_request;        /* the CLUSTER_START request, until it is answered */
+    struct msg *start_request;        /* the CLUSTER_START request, until its reply is sent */
     struct cluster_settings settings; /* from `start_request`; stored until the listener is open */
     int failure;                      /* error to reply with once the transport is closed, or 0 */
     char why[512];

@@ -18,14 +18,14 @@
 #define DEFAULT_SHUTDOWN_MS 25000u /* Kubernetes sends SIGKILL after 30 s */
 #define DEFAULT_SPIN_US     20u
 
-/* --- a host --- */
+/* --- host settings --- */
 
 static bool starts_with(const char *s, size_t len, const char *head)
 {
     return len >= strlen(head) && memcmp(s, head, strlen(head)) == 0;
 }
 
-/* True for a URL, also a misspelt one, and for libpq's "host=db password=..." form. */
+/* True for a URL, even a misspelt one, and for libpq's "host=db password=..." form. */
 static bool looks_like_address(const char *s, size_t len)
 {
     const char *equals = memchr(s, '=', len);
@@ -33,7 +33,8 @@ static bool looks_like_address(const char *s, size_t len)
            starts_with(s, len, "postgresql:") || (equals && !memchr(s, '/', (size_t)(equals - s)));
 }
 
-/* An address must not become a directory. The error does not show the value, which may have a password. */
+/* A malformed database address must not be mistaken for a directory. The error omits the value, which may
+ * contain a password. */
 static int read_store(struct fields *x, struct read *r, void *target)
 {
     struct host_settings *settings = target;
@@ -52,7 +53,7 @@ static int read_store(struct fields *x, struct read *r, void *target)
     return OK;
 }
 
-/* The prefix becomes part of SQL statements, without quotes. */
+/* The prefix is inserted into SQL statements unquoted, so only safe characters are allowed. */
 static int read_store_prefix(struct fields *x, struct read *r, void *target)
 {
     struct host_settings *settings = target;
@@ -70,7 +71,7 @@ static int read_store_prefix(struct fields *x, struct read *r, void *target)
     return OK;
 }
 
-/* Where the port begins, behind an IP address or "localhost" and a colon; NULL when it is no such text. */
+/* Returns a pointer to the port in "IP:PORT" or "localhost:PORT", or NULL if the string has neither form. */
 static const char *port_of(const char *address)
 {
     struct in6_addr ip;
@@ -100,7 +101,8 @@ static int read_address(struct fields *x, struct read *r, void *target)
     return OK;
 }
 
-static const char *const levels[] = {"debug", "info", "warn", "error", "off", NULL}; /* as enum log_level */
+/* The order matches enum log_level. */
+static const char *const levels[] = {"debug", "info", "warn", "error", "off", NULL};
 static const char *const formats[] = {"text", "json", NULL};
 
 #define HOST(member) offsetof(struct host_settings, member)
@@ -192,7 +194,7 @@ int host_settings_set(struct host_settings *s, const char *name, const char *val
     return ERR_EXIST;
 }
 
-/* --- its place in a cluster --- */
+/* --- cluster settings --- */
 
 static int check_listen(struct fields *x, const struct read *r, void *target)
 {
@@ -278,7 +280,7 @@ void cluster_settings_fini(struct cluster_settings *s)
     memset(s, 0, sizeof *s);
 }
 
-/* A name that begins like an address of 127.0.0.0/8 may lead anywhere. */
+/* The address is fully parsed, because a name such as "127.0.0.1.example" could resolve to anything. */
 static bool is_127(const char *host, size_t len)
 {
     struct in_addr address;
@@ -296,7 +298,6 @@ bool config_is_loopback(const char *host, size_t len)
            (len == 5 && memcmp(host, "[::1]", 5) == 0) || (len == 9 && memcmp(host, "localhost", 9) == 0);
 }
 
-/* True if the node listens on loopback only: at `listen`, else at its own host. */
 static bool listens_on_loopback(const struct cluster_settings *s)
 {
     if (s->listen)

@@ -6,7 +6,7 @@
 
 struct ended_root {
     struct list by_age;
-    const char *path; /* in `bytes` */
+    const char *path; /* points into `bytes` */
     size_t path_len, record_len, spec_len;
     uint8_t bytes[]; /* the record, then the spec */
 };
@@ -48,7 +48,7 @@ static bool has_flag(const struct ended_root *e, const char *key)
     return read_find(e->bytes, e->record_len, key, &r) && read_bool(&r, &value) == 0 && value;
 }
 
-/* NULL without memory, or for a value that is not [record with a path, spec]. */
+/* Returns NULL if out of memory, if the value is not [record, spec], or if the record has no path. */
 static struct ended_root *ended_root_new(const uint8_t *data, size_t len)
 {
     struct read r;

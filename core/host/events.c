@@ -16,17 +16,17 @@
 #include "term/read.h"
 
 struct subscriber {
-    struct list all; /* hub.subscribers, in order of subscription */
+    struct list all; /* linked into hub.subscribers, in order of subscription */
     struct pid pid;
-    uint64_t ref; /* of the monitor */
+    uint64_t ref; /* the ref of the hub's monitor on the subscriber */
     bool cluster;
     uint32_t type_count; /* 0: all types */
     char *types[EVENTS_MAX_TYPES];
 };
 
 struct peer {
-    struct list all; /* hub.peers */
-    uint32_t node;   /* identity index */
+    struct list all; /* linked into hub.peers */
+    uint32_t node;   /* the node's number (proc/pid.h) */
     bool subscribed;
     size_t len;
     char id[NODE_ID_MAX];
@@ -51,7 +51,7 @@ static void subscriber_delete(struct subscriber *s)
     mem_free(s);
 }
 
-/* --- handing on --- */
+/* --- publishing --- */
 
 static bool matches(const struct subscriber *s, const char *type, size_t len)
 {
@@ -63,8 +63,8 @@ static bool matches(const struct subscriber *s, const char *type, size_t len)
     return false;
 }
 
-/* True for events that are one node's view of another. They go to subscribers of this node only: a subscriber
- * to the whole cluster would hear of one loss from every node. */
+/* True for events that describe one node's view of another. These go to local subscribers only; otherwise a
+ * cluster-wide subscriber would receive the same loss from every node. */
 static bool is_view_of_a_node(const char *type, size_t len)
 {
     return (len == 7 && memcmp(type, "node_up", 7) == 0) || (len == 9 && memcmp(type, "node_down", 9) == 0);
@@ -93,7 +93,7 @@ static void hand_on(struct thread *t, struct hub *h, const uint8_t *event, size_
         m->from = h->process->proc.pid;
         m->to = s->pid;
         proc_send(t, &m);
-        msg_free(m); /* a full mailbox does not get it */
+        msg_free(m); /* if the mailbox is full, the subscriber misses the event */
     }
     blob_unref(blob);
 }
@@ -126,7 +126,7 @@ static int on_event(struct thread *t, struct hub *h, const struct msg *m, enum e
 
 /* --- other nodes' hubs --- */
 
-/* Hands a peer's event on with one more field, `node`: the peer's id. */
+/* Publishes an event from another node, after adding a `node` field with that node's id. */
 static void on_peer_event(struct thread *t, struct hub *h, const struct msg *m)
 {
     const struct node_entry *peer = nodes_get(&t->rt->nodes, m->from.node);
@@ -147,8 +147,8 @@ static void on_peer_event(struct thread *t, struct hub *h, const struct msg *m)
     buf_fini(&buf);
 }
 
-/* Subscribes to the peer's events, or ends that. No answer is waited for: a lost node forgets subscriptions,
- * and NODE_UP renews them. */
+/* Sends SUBSCRIBE or UNSUBSCRIBE to a peer's hub. The reply is ignored: if the peer is lost, its subscription
+ * disappears, and the next NODE_UP renews it. */
 static void ask_peer(struct thread *t, struct hub *h, struct peer *peer, uint16_t code)
 {
     struct ports *ports = &t->rt->ports;
@@ -173,7 +173,7 @@ static void ask_peer(struct thread *t, struct hub *h, struct peer *peer, uint16_
     msg_free(m);
 }
 
-/* Brings every peer's subscription into line with whether anybody here listens. */
+/* Ensures that this hub is subscribed to its peers only while there is a cluster-wide subscriber. */
 static void update_peers(struct thread *t, struct hub *h)
 {
     bool wanted = h->cluster_subscribers > 0;
@@ -221,7 +221,7 @@ static struct subscriber *find_subscriber(struct hub *h, struct pid pid)
     return smap_get(&h->by_pid, (const char *)&pid, sizeof pid);
 }
 
-/* Adds a subscriber to the maps, in place of an older one of the same process. */
+/* Adds a subscriber to both maps. In by_pid, it replaces any earlier subscription of the same process. */
 static int index_subscriber(struct hub *h, struct subscriber *s)
 {
     int err = map_put(&h->by_ref, s->ref, s);
@@ -301,7 +301,7 @@ static int subscribe(struct thread *t, struct hub *h, const struct msg *m, bool 
     return OK;
 }
 
-/* See rt.event_listeners. */
+/* True if the sender has already incremented rt.event_listeners for this subscription. */
 static bool is_counted(const struct thread *t, const struct msg *m)
 {
     struct read r;

@@ -75,7 +75,6 @@ static bool grow(struct history_ring *r)
     return true;
 }
 
-/* "child_..." and "process_...". */
 static bool is_of_a_child(const char *type, size_t len)
 {
     return (len > 6 && memcmp(type, "child_", 6) == 0) || (len > 8 && memcmp(type, "process_", 8) == 0);

@@ -1,4 +1,4 @@
-/* host.c - puts the parts of a host together: the ports between the layers, what happens on each thread, start and stop. */
+/* host.c - connects the layers of a host through their ports, and starts and stops the host. */
 #include "host/host.h"
 
 #include <signal.h>
@@ -24,8 +24,8 @@
 
 #define EXIT_WORKERS_LOST 70
 #define EXIT_INTERRUPTED  130
-#define LOG_END_MS        200u        /* how long the end of a host waits for the reader of its log */
-#define OVERFLOW_EVERY_NS 1000000000u /* mailbox_overflow is told at most this often */
+#define LOG_END_MS        200u        /* how long an exiting host waits for its log to be written */
+#define OVERFLOW_EVERY_NS 1000000000u /* minimum interval between mailbox_overflow events */
 
 void host_thread(struct host *host, struct thread *t)
 {
@@ -66,7 +66,7 @@ static int init_log(struct host *host, const struct host_setup *setup)
 
 void host_log_failure(struct host *host, const char *what, const char *traceback)
 {
-    if (host->driven) /* its log is the simulator's trace */
+    if (host->driven) /* a simulated host's log goes to the simulator's trace */
         fprintf(stderr, "dozor: %s\n%s%s", what, traceback, *traceback ? "\n" : "");
     else if (host->log_line)
         log_to_program(host, LOG_ERROR, what, &(struct log_field){.name = "traceback", .value = traceback},
@@ -75,7 +75,7 @@ void host_log_failure(struct host *host, const char *what, const char *traceback
         log_fd_failure(&host->log_to, what, traceback);
 }
 
-/* --- ports of processes: proc/rt.h --- */
+/* --- callbacks for the process layer (proc/rt.h) --- */
 
 static void refuse_draining(struct thread *t, struct slot *slot, struct msg *msg)
 {
@@ -138,7 +138,7 @@ static void emit_overflow(struct host *host, struct thread *t, struct pid pid)
     buf_fini(&buf);
 }
 
-/* Relaxed: only how often it is told depends on it. */
+/* relaxed: overflow_ns only limits the rate of the events. */
 static void overflow(void *ctx, struct thread *t, struct pid pid)
 {
     struct host *host = ctx;
@@ -164,7 +164,7 @@ static void child_path(void *ctx, struct pid pid, struct buf *out)
         cluster_placed_path(host->cluster.cluster, pid, out);
 }
 
-/* The script may end before it is monitored, so its reason is kept. */
+/* Saves the script's exit reason, because the script may exit before its monitor is installed. */
 static void process_ended(void *ctx, struct thread *t, struct proc *proc, struct blob *reason)
 {
     struct host *host = ctx;
@@ -188,7 +188,7 @@ static void fill_ports(struct host *host)
     cluster_fill_ports(host->cluster.cluster, p);
 }
 
-/* --- ports of the cluster: cluster/cluster.h --- */
+/* --- callbacks for the cluster (cluster/config.h) --- */
 
 static bool behavior_hash(void *ctx, const char *name, size_t len, uint8_t hash[32])
 {
@@ -211,7 +211,7 @@ static uint32_t thread_count(void *ctx)
     return atomic_load_explicit(&host->sched.count, memory_order_acquire);
 }
 
-/* A behaviour that is a table stays on the worker it was registered on. */
+/* A behaviour that is a Lua table must run on the worker that registered it, not on a dedicated thread. */
 static int add_thread(void *ctx, const char *name, size_t len, bool hidden)
 {
     struct host *host = ctx;
@@ -240,7 +240,7 @@ static int new_cluster(struct host *host)
                        &callbacks);
 }
 
-/* --- threads: hooks of the scheduler --- */
+/* --- callbacks for the scheduler --- */
 
 static void on_interrupt(uv_async_t *async)
 {
@@ -249,8 +249,9 @@ static void on_interrupt(uv_async_t *async)
     host_shutdown_begin(&host->shutdown, &host->sched.workers[THREAD_SYSTEM]->thread, 0);
 }
 
-/* A peer or a reader that is gone is an error of that write, not the end of the program. Where the program handles the
- * signal itself, nothing is blocked: programs that scripts start would inherit that. */
+/* A write to a closed socket or pipe must fail with an error instead of killing the program. If the program
+ * already handles or ignores SIGPIPE, the signal is not blocked, because subprocesses would inherit the
+ * signal mask. */
 static void block_sigpipe(void)
 {
     sigset_t set;
@@ -268,7 +269,7 @@ static void kill_system_process(void *ctx, struct thread *t, const struct system
     proc_send_signal(t, MSG_KILL, PID_NONE, n->proc.pid, 0, t->rt->reasons[REASON_KILLED]);
 }
 
-/* The workers have ended, or the start has failed. */
+/* Called after the workers have exited, or after a failed start. */
 static void stop_system(struct host *host, struct worker *w)
 {
     atomic_store_explicit(&host->interruptible, false, memory_order_release);
@@ -298,7 +299,7 @@ static int start_system(struct host *host, struct thread *t)
     err = err ? err : service_start(&parts, t);
     if (err)
         stop_system(host, worker_of_thread(t));
-    else /* seq_cst: as in host_interrupt */
+    else /* seq_cst: see host_interrupt */
         atomic_store_explicit(&host->interruptible, true, memory_order_seq_cst);
     return err;
 }
@@ -306,7 +307,7 @@ static int start_system(struct host *host, struct thread *t)
 bool host_is_inside(const struct host *host)
 {
     int self = gettid();
-    /* relaxed: only what this thread has written itself is of interest. */
+    /* relaxed: only a value that this thread wrote itself can match. */
     for (uint32_t i = 0; i < THREADS_MAX; i++)
         if (atomic_load_explicit(&((struct host *)(uintptr_t)host)->thread_ids[i], memory_order_relaxed) ==
             self)
@@ -314,7 +315,7 @@ bool host_is_inside(const struct host *host)
     return false;
 }
 
-/* The thread that steps a simulated host is not the host's own. */
+/* A simulated host runs on the simulator's thread, which does not count as one of the host's threads. */
 static void note_thread(struct host *host, uint32_t index, int id)
 {
     if (!host->driven)
@@ -387,7 +388,7 @@ static int init_sched(struct host *host)
     return err;
 }
 
-/* --- making --- */
+/* --- initialisation --- */
 
 static bool begin_shutdown(void *ctx, struct thread *t, int exit_code, const char *why)
 {
@@ -414,7 +415,7 @@ static void script_failed(void *ctx, const char *what, const char *traceback)
     host_log_failure(ctx, what, traceback);
 }
 
-/* Supervisors place their children through the cluster, so that comes first. */
+/* The cluster is created first, because supervisors use it to place their children. */
 static int init_services(struct host *host)
 {
     struct place_ports ports;
@@ -477,7 +478,7 @@ static int init_runtime(struct host *host)
     return err;
 }
 
-/* Frees what was made before the runtime. */
+/* Frees everything that does not belong to the runtime. */
 static void fini_base(struct host *host)
 {
     behaviors_fini(&host->behaviors);
@@ -516,7 +517,7 @@ int host_init(struct host *host, const struct host_setup *setup)
     const char *key = *host->settings.dashboard ? getenv(HOST_KEY_VARIABLE) : NULL;
     host->dashboard_key = key && *key ? mem_strndup(key, strlen(key)) : NULL;
     if (key)
-        unsetenv(HOST_KEY_VARIABLE); /* programs that the host starts must not inherit it */
+        unsetenv(HOST_KEY_VARIABLE); /* subprocesses must not inherit the key */
     err = init_log(host, setup);
     err = err ? err : init_runtime(host);
     if (err)
@@ -552,8 +553,8 @@ static void script_ended(void *ctx, struct thread *t, struct pid pid, const uint
     blob_unref(noted);
 }
 
-/* The script gets a worker of its own: supervisors spread their children over the others, so it neither delays them when it
- * blocks, nor ends when a child's worker is lost. */
+/* The script gets a dedicated worker, on which supervisors place no children. A blocking script therefore
+ * delays no children, and the script survives the loss of a child's worker. */
 static int add_script_worker(struct host *host)
 {
     int worker = sched_add_home(&host->sched);
@@ -606,7 +607,7 @@ static int add_behaviors_beside(struct host *host, const char *script_dir)
 int host_run_script(struct host *host, struct msg *m, char *dir)
 {
     pthread_mutex_lock(&host->lock);
-    while (host->phase == HOST_STARTING) /* it has taken its script already */
+    while (host->phase == HOST_STARTING) /* too late to leave the script for host_start */
         pthread_cond_wait(&host->changed, &host->lock);
     enum host_phase phase = host->phase;
     int err = host->has_script ? ERR_STARTED : phase > HOST_RUNNING ? ERR_CLOSED : OK;
@@ -631,7 +632,7 @@ int host_run_script(struct host *host, struct msg *m, char *dir)
     return err;
 }
 
-/* --- processes of our own --- */
+/* --- internal processes --- */
 
 static struct msg *own_message(const struct nodes *nodes, const char *name, const struct buf *args)
 {
@@ -671,7 +672,7 @@ int host_spawn_apart(struct host *host, int *worker, const char *name, const str
     return OK;
 }
 
-/* Monitors and browsers are answered by lua/dozor/operate/dashboard/server.lua. */
+/* Starts the process that serves the metrics and the dashboard (lua/dozor/operate/dashboard/server.lua). */
 static int serve_pages(struct host *host)
 {
     struct buf args;
@@ -694,7 +695,7 @@ static int serve_pages(struct host *host)
 
 /* --- running --- */
 
-/* An interrupt may have stopped a host that starts already: then it has left that phase. */
+/* The phase may no longer be `from`, because an interrupt can stop a host while it is still starting. */
 static void change_phase(struct host *host, enum host_phase from, enum host_phase to)
 {
     pthread_mutex_lock(&host->lock);
@@ -739,7 +740,7 @@ int host_start(struct host *host)
     change_phase(host, HOST_STARTING, err ? HOST_JOINED : HOST_RUNNING);
     if (err)
         return err;
-    /* seq_cst: as in host_interrupt. An interrupt from before the start is acted on now. */
+    /* Handle an interrupt that arrived before the start. seq_cst: see host_interrupt. */
     if (atomic_load_explicit(&host->interrupts, memory_order_seq_cst))
         host_stop(host, 0);
     err = serve_pages(host);
@@ -755,7 +756,7 @@ void host_stop(struct host *host, int exit_code)
     host_shutdown_begin(&host->shutdown, &t, exit_code);
 }
 
-/* All processes have ended. The event hub passes on its queued events before it ends. */
+/* Called after all processes have exited. The event hub delivers its queued events before it stops. */
 static void join_threads(struct host *host)
 {
     struct thread t;
@@ -785,11 +786,11 @@ int host_wait(struct host *host)
     return code;
 }
 
-/* Only what a signal handler may do: atomics, uv_async_send, _exit. */
+/* This function may use only async-signal-safe operations: atomics, uv_async_send and _exit. */
 void host_interrupt(struct host *host)
 {
-    /* seq_cst, here, in the start and in start_system: either we see that it is interruptible, or the start sees the
-     * interrupt. */
+    /* seq_cst, here and in host_start and start_system: either this call sees `interruptible`, or host_start
+     * sees the interrupt. */
     if (atomic_fetch_add_explicit(&host->interrupts, 1, memory_order_seq_cst) > 0)
         _exit(EXIT_INTERRUPTED);
     if (atomic_load_explicit(&host->interruptible, memory_order_seq_cst))

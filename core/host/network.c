@@ -1,4 +1,3 @@
-/* network.c - the network of sockets. */
 #include "host/network.h"
 
 static int uv_make(void *ctx, void **out, const struct transport_uv_config *config)

@@ -13,7 +13,7 @@
 
 enum key { BY_MAILBOX, BY_MEMORY, BY_HANDLED, BY_BEHAVIOR };
 
-/* How many messages a process had handled at the last look. */
+/* The number of messages that a process had handled at the time of a ranking. */
 struct mark {
     uint32_t slot;
     uint32_t gen;
@@ -36,12 +36,12 @@ struct ranking {
     enum key by;
     uint32_t limit;
     uint32_t count; /* processes seen */
-    uint32_t held;  /* of `list` */
+    uint32_t held;  /* number of entries in `list` */
     struct ranked *list;
-    struct buf marks;  /* of this look */
-    struct buf before; /* of the one before, in the order of their slots */
-    size_t at;         /* in `before` */
-    struct smap sums;  /* by behaviour */
+    struct buf marks;  /* the marks of this ranking */
+    struct buf before; /* the marks of the previous ranking, sorted by slot */
+    size_t at;         /* the current offset in `before` */
+    struct smap sums;  /* maps a behaviour's name to its struct sum */
     struct weighing weighing;
 };
 
@@ -60,7 +60,7 @@ static void ranking_delete(struct ranking *r)
     mem_free(r);
 }
 
-/* Since the look before; a process that is new since then began with 0. */
+/* Returns the number of messages handled since the previous ranking. A new process counts from 0. */
 static uint32_t handled_since(struct ranking *r, const struct proc *p)
 {
     struct mark mark;
@@ -90,7 +90,7 @@ static uint64_t score_of(struct ranking *r, struct thread *t, struct proc *p)
     return handled_since(r, p);
 }
 
-/* Without memory for its behaviour a process is not counted. */
+/* If memory runs out, the process is left out of the totals. */
 static void add_up(struct ranking *r, struct thread *t, struct proc *p)
 {
     const char *behavior = NULL;
@@ -110,7 +110,7 @@ static void add_up(struct ranking *r, struct thread *t, struct proc *p)
     sum->bytes += memory + table_bytes(p->slot);
 }
 
-/* The list is sorted, the most first. */
+/* Inserts the process into `list`, which is sorted by descending score. */
 static void visit(void *ctx, struct thread *t, struct proc *p)
 {
     struct ranking *r = ctx;
@@ -123,7 +123,7 @@ static void visit(void *ctx, struct thread *t, struct proc *p)
         return;
     }
     if (r->by == BY_HANDLED)
-        (void)buf_append(&r->marks, &mark, sizeof mark); /* without it counted from the start */
+        (void)buf_append(&r->marks, &mark, sizeof mark); /* on failure, the next ranking counts from 0 */
     uint64_t score = score_of(r, t, p);
     if (r->held == r->limit && score <= r->list[r->held - 1].score)
         return;
@@ -202,7 +202,7 @@ static struct ranking *ranking_new(const struct job *job, const uint8_t *marks)
     return NULL;
 }
 
-/* On the thread whose processes are looked at, between two turns. */
+/* Runs on the thread whose processes are being ranked, between two turns. */
 static void rank(struct thread *t, void *arg)
 {
     struct job job;

@@ -1,4 +1,5 @@
-/* requests.c - open requests and monitors. Each is removed under the lock by the thread that ends it, so it ends once. */
+/* A request or monitor is removed from its map under the lock, and only the thread that removed it completes
+ * it. Each one therefore completes exactly once. */
 #include "host/requests.h"
 
 #include <string.h>
@@ -16,9 +17,9 @@ enum notice { NOTICE_MONITOR = 200, NOTICE_DEMONITOR };
 
 struct open_request {
     struct heap_node deadline;
-    struct open_request *next; /* among those that end together */
+    struct open_request *next; /* links the requests returned by take_all */
     uint64_t ref;
-    struct pid target; /* lock; none: not known yet, or not to be told when the request is given up */
+    struct pid target; /* the receiver, or PID_NONE if unknown; guarded by the lock */
     request_done done;
     void *ctx;
 };
@@ -29,8 +30,8 @@ struct monitor {
     request_down down;
     void (*drop)(void *ctx);
     void *ctx;
-    bool made;      /* the system process has made its side of the monitor */
-    bool cancelled; /* lock */
+    bool made;      /* the system process has added the monitor to its links */
+    bool cancelled; /* guarded by the lock */
 };
 
 static void monitor_delete(struct monitor *m)
@@ -112,7 +113,7 @@ void requests_sent_to(struct requests *r, uint64_t ref, struct pid target)
     pthread_mutex_unlock(&r->lock);
 }
 
-/* NULL when another thread ended it. */
+/* Removes and returns the request. Returns NULL if the request has already completed. */
 static struct open_request *take_request(struct requests *r, uint64_t ref)
 {
     pthread_mutex_lock(&r->lock);
@@ -163,7 +164,8 @@ int requests_send(struct requests *r, struct thread *t, struct msg **take, uint6
     return err && requests_cancel(r, ref) ? err : OK;
 }
 
-/* All open requests, or those to processes of this node (as nodes_resolve gives it), in the order they were opened. */
+/* Removes the open requests, and returns them as a list in the order in which they were opened. If `node` is
+ * not NULL, only the requests to that node are removed. */
 static struct open_request *take_all(struct requests *r, const struct nodes *nodes, const uint32_t *node)
 {
     struct open_request *first = NULL, **last = &first;
@@ -236,7 +238,7 @@ static int code_of(const uint8_t *data, size_t len)
     return err ? err : ERR_CALLFAILED;
 }
 
-/* Takes the message. */
+/* Takes ownership of the message. */
 static void on_reply(struct requests *r, struct thread *t, struct msg *m)
 {
     struct open_request *q = take_request(r, m->ref);
@@ -279,7 +281,8 @@ int requests_monitor(struct requests *r, struct thread *t, struct pid pid, reque
     if (ref)
         *ref = number;
     notify(r, t, NOTICE_MONITOR, number);
-    /* Sent by this thread, so that it keeps its place among the thread's messages to that process. */
+    /* The calling thread sends the signal itself, so that the signal stays in order with the thread's other
+     * messages to the process. */
     proc_send_signal(t, MSG_MONITOR, r->pid, pid, number, NULL);
     return OK;
 }
@@ -306,7 +309,7 @@ bool requests_demonitor(struct requests *r, struct thread *t, uint64_t ref)
     return stands;
 }
 
-/* Tells the reason, if there is one, unless the monitor was taken back. */
+/* Removes the monitor. Calls `down` if `reason` is not NULL and the monitor has not been cancelled. */
 static void end_monitor(struct requests *r, struct thread *t, struct monitor *m, const uint8_t *reason,
                         size_t len)
 {
@@ -319,7 +322,7 @@ static void end_monitor(struct requests *r, struct thread *t, struct monitor *m,
     monitor_delete(m);
 }
 
-/* The MONITOR is sent after this notice, so the DOWN that answers it comes later. */
+/* NOTICE_MONITOR is sent before the MONITOR signal, so this function always runs before the DOWN arrives. */
 static void make_monitor(struct requests *r, struct thread *t, struct system_process *n, uint64_t ref)
 {
     struct monitor *m = find_monitor(r, ref);

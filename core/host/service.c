@@ -1,4 +1,3 @@
-/* service.c - one function for each request that the host itself answers. */
 #include "host/service.h"
 #include "host/ranking.h"
 
@@ -33,20 +32,20 @@ struct service_request {
     struct pid from;
     struct read value;
     struct build reply;
-    const char *why; /* of a refusal, where the error's own text does not do; or NULL */
+    const char *why; /* the message for an error reply, or NULL for the error's default message */
 };
 
-/* Builds the answer, or refuses the request with an error. */
+/* Builds the reply in q->reply, or returns an error. */
 typedef int (*answerer)(struct service_parts *host, struct service_request *q);
 
 /* --- the cluster --- */
 
 struct leaving {
     struct host_shutdown *shutdown;
-    struct msg *asked; /* CLUSTER_STOP */
+    struct msg *asked; /* the CLUSTER_STOP request */
 };
 
-/* Answers cluster.stop. Without a cluster the host may have nothing left to do. */
+/* Replies to cluster.stop. The host may now have no work left, in which case it shuts down. */
 static void left(void *ctx, struct thread *t)
 {
     struct leaving *l = ctx;
@@ -101,7 +100,7 @@ static int status(struct service_parts *host, struct service_request *q)
     return OK;
 }
 
-/* The cluster answers when every node knows the name. */
+/* The cluster layer sends the reply, once every node knows the name. */
 static void register_name(struct service_parts *host, struct thread *t, const struct msg *m)
 {
     struct read name, pid;
@@ -138,14 +137,14 @@ static int names(struct service_parts *host, struct service_request *q)
 struct superseding {
     struct pid by, from;
     uint64_t ref;
-    _Atomic uint32_t left;  /* copies that live, and one for supersede */
-    _Atomic uint32_t users; /* monitors, and supersede */
+    _Atomic uint32_t left;  /* live copies, plus 1 for await_copies */
+    _Atomic uint32_t users; /* references: the monitors and await_copies */
 };
 
 static void superseding_unref(void *ctx)
 {
     struct superseding *w = ctx;
-    /* acq_rel: the last user frees what the others have read. */
+    /* acq_rel: all reads by other users must happen before the memory is freed. */
     if (atomic_fetch_sub_explicit(&w->users, 1, memory_order_acq_rel) == 1)
         mem_free(w);
 }
@@ -159,7 +158,7 @@ static void copy_ended(void *ctx, struct thread *t, struct pid pid, const uint8_
         proc_send_small_reply(t, w->by, w->from, w->ref, NULL, 0);
 }
 
-/* Replies when all these processes have ended. After an error there is no reply. */
+/* Replies once all processes in `found` have exited. On error, the caller must send the reply. */
 static int await_copies(struct service_parts *host, struct thread *t, const struct msg *m,
                         const struct buf *found)
 {
@@ -169,7 +168,8 @@ static int await_copies(struct service_parts *host, struct thread *t, const stru
     int err = OK;
     *w = (struct superseding){m->to, m->from, m->ref, count + 1, 1};
     for (uint32_t i = 0; i < count && !err; i++) {
-        atomic_fetch_add_explicit(&w->users, 1, memory_order_relaxed); /* relaxed: this function is a user */
+        /* relaxed: this function already holds a reference. */
+        atomic_fetch_add_explicit(&w->users, 1, memory_order_relaxed);
         err = requests_monitor(host->requests, t, pids[i], copy_ended, superseding_unref, w, NULL);
         if (err)
             superseding_unref(w);
@@ -270,7 +270,7 @@ static void build_cluster_stats(struct service_parts *host, struct build *b)
     build_kint(b, "late_spawns", (int64_t)s.late_spawns);
 }
 
-/* The turn that the watchdog has seen on this worker for too long, or nil. */
+/* Describes the worker's current turn if the watchdog considers it too long. Otherwise writes nil. */
 static void build_long_turn(struct worker *w, struct build *b)
 {
     const struct watched *d = &w->watched;
@@ -408,7 +408,7 @@ static void answer(struct service_parts *host, struct thread *t, const struct ms
     buf_fini(&buf);
 }
 
-/* Takes the message. */
+/* Takes ownership of the message. */
 static void on_request(struct service_parts *host, struct thread *t, struct msg *m)
 {
     if (m->code == REQ_CLUSTER_START && !host_shutdown_begun(host->shutdown)) {
@@ -434,7 +434,8 @@ static void on_request(struct service_parts *host, struct thread *t, struct msg 
     msg_free(m);
 }
 
-/* A stop or an exit signal does not end the service, which lives as long as the system thread. Takes the message. */
+/* Takes ownership of the message. STOP and exit signals do not stop the service, which lives as long as the
+ * system thread. */
 static void on_message(struct service *s, struct thread *t, struct msg *m)
 {
     if (m->kind == MSG_REQUEST) {

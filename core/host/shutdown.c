@@ -1,4 +1,3 @@
-/* shutdown.c - the steps of a graceful shutdown. Each begins when the one before has ended or run out of time. */
 #include "host/shutdown.h"
 
 #include <stdio.h>
@@ -89,7 +88,7 @@ static void on_reply(void *ctx, struct thread *t, int err, const uint8_t *data, 
     count_done(ctx, t);
 }
 
-/* Sends the message, which may be NULL for lack of memory. The current step waits for the reply. */
+/* Sends a request, and makes the current step wait for the reply. `m` is NULL if its allocation failed. */
 static void ask(struct host_shutdown *s, struct thread *t, struct msg *m, struct pid to, uint16_t code,
                 uint64_t timeout_ms)
 {
@@ -114,7 +113,7 @@ static void kill_process(struct thread *t, struct pid pid)
 
 /* --- hooks --- */
 
-/* The current step's next hook, in the order of registration. */
+/* Gets the current step's next hook, in order of registration. */
 static bool next_hook(struct host_shutdown *s, struct pid *out)
 {
     pthread_mutex_lock(&s->lock);
@@ -223,7 +222,7 @@ static void list_supervisors(struct host_shutdown *s)
     s->next = s->pid_count;
 }
 
-/* A supervisor that was starting when the others were listed is found by the next listing. */
+/* The list is rebuilt whenever it is exhausted, to find any supervisors that were still starting. */
 static void stop_supervisor(struct host_shutdown *s, struct thread *t)
 {
     if (s->next == 0)
@@ -241,8 +240,8 @@ static void kill_supervisors(struct host_shutdown *s, struct thread *t)
 
 /* --- the cluster and the other processes --- */
 
-/* The cluster is left first, so that remote supervisors move their children. If those were stopped like the
- * other processes, they would be restarted here. */
+/* The node leaves the cluster before the other processes are stopped, so that remote supervisors move their
+ * children away. If those children were simply stopped, they would be restarted on this node. */
 static void leave_cluster(struct host_shutdown *s, struct thread *t)
 {
     if (s->rounds > 0 || s->cluster->state == CLUSTER_OFF)
@@ -290,9 +289,9 @@ static const struct {
     const char *name;
     /* The step must end when this share of the timeout has passed. The rest is reserved for later steps. */
     unsigned until_percent;
-    /* Called again whenever all its replies have come. The step has ended when it waits for nothing. */
+    /* Called again when all awaited replies have arrived. The step ends if a call awaits no reply. */
     void (*run)(struct host_shutdown *s, struct thread *t);
-    /* Called when the step's time is over. NULL: the step enforces its limit itself. */
+    /* Called when the step runs out of time. If NULL, the step enforces its own time limit. */
     void (*abandon)(struct host_shutdown *s, struct thread *t);
 } steps[SHUTDOWN_DONE] = {
     [SHUTDOWN_HOOKS] = {"running the shutdown hooks", 60, run_user_hook, kill_user_hook},
@@ -335,7 +334,7 @@ static void on_step_too_slow(void *ctx, struct thread *t, int err, const uint8_t
     advance(s, t);
 }
 
-/* The current step has something to wait for. */
+/* Logs the current step and starts its timer. Called the first time that the step has to wait. */
 static void begin_waiting(struct host_shutdown *s, struct thread *t)
 {
     if (s->by_signal)
@@ -384,7 +383,7 @@ bool host_shutdown_begin(struct host_shutdown *s, struct thread *t, int exit_cod
     return true;
 }
 
-/* --- nothing left to do --- */
+/* --- automatic shutdown --- */
 
 static void check_work(struct host_shutdown *s, struct thread *t);
 
@@ -428,7 +427,7 @@ void host_shutdown_look(void *shutdown, struct thread *t)
 {
     struct host_shutdown *s = shutdown;
     uint64_t ref;
-    int err = requests_open(s->requests, t, 0, look, s, &ref); /* a request that times out at once */
+    int err = requests_open(s->requests, t, 0, look, s, &ref); /* a timeout of 0 acts as a deferred call */
     if (err == ERR_NOMEM)
         log_error(t->rt->log,
                   "out of memory: the host will not exit automatically after its last process exits", NULL);
@@ -446,7 +445,7 @@ static bool is_text(const uint8_t *data, size_t len, const char *text)
 static void log_failure(struct host_shutdown *s, const uint8_t *reason, size_t len)
 {
     const char *found;
-    size_t n, room = len + 256; /* the text has no field twice */
+    size_t n, room = len + 256; /* enough, because no field is printed twice */
     char source[256] = "", *text = mem_alloc(room), *traceback = mem_zalloc(1, room);
     struct buf what;
     buf_init(&what);
@@ -465,7 +464,7 @@ static void log_failure(struct host_shutdown *s, const uint8_t *reason, size_t l
     mem_free(traceback);
 }
 
-/* --- the log line that says why the host goes on --- */
+/* --- logging what keeps the host running --- */
 
 static void count_what_runs(struct thread *t, struct buf *names, size_t *processes)
 {

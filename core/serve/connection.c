@@ -18,67 +18,67 @@
 #include "serve/stream.h"
 #include "serve/timing.h"
 
-#define READ_BYTES   65536u /* one buffer for each read: an idle connection holds none */
-#define SMALL_INPUT  16384u /* a connection may buffer this much, whatever the others hold */
-#define NUMBER_SHIFT 8      /* a question's number lies above its flags */
+#define READ_BYTES   65536u /* allocated for each read, so that an idle connection has no buffer */
+#define SMALL_INPUT  16384u /* input that a connection may always buffer, regardless of the total */
+#define NUMBER_SHIFT 8      /* the ref of a call is its number shifted by this, plus its flags */
 #define START_REF    UINT64_MAX
-#define STOP_MS      5000u /* for the handler to end in */
-#define LINGER_MS    2000u /* for the client to take the last answer and close */
-#define GRACE_MS                                                                                             \
-    1000u /* while draining: how long after its last activity a client may still send a request */
+#define STOP_MS      5000u /* time allowed for the handler to exit */
+#define LINGER_MS    2000u /* time allowed for the client to read the last reply and close */
+/* While draining, a client may still send a request for this long after its last activity. */
+#define GRACE_MS     1000u
 #define KEEPALIVE_S  60u
-#define HEARTBEAT_MS 15000u /* of silence on an event stream, as the HTML standard suggests (section 9.2.7) */
-#define REPLY_BYTES  512u   /* room for a usual one */
+#define HEARTBEAT_MS 15000u /* idle time before a heartbeat on an event stream (HTML standard, 9.2.7) */
+#define REPLY_BYTES  512u   /* initial size of the output buffer */
 
 /* A connection's phase only moves forward. */
 enum phase {
     PHASE_OPEN,
-    PHASE_REPLYING,  /* no more questions are taken */
-    PHASE_CLOSING,   /* no more answers will come; the output is being sent */
-    PHASE_LINGERING, /* the client knows, and has a moment to close */
-    PHASE_CUT,       /* it is over */
+    PHASE_REPLYING,  /* no more requests are accepted */
+    PHASE_CLOSING,   /* no more replies will be added; the remaining output is being sent */
+    PHASE_LINGERING, /* closed for writing; waiting briefly for the client to close */
+    PHASE_CUT,       /* the connection is finished, and the process exits */
 };
 
-/* Output that a full socket has not taken yet. */
+/* Output that the socket has not accepted yet. */
 struct sending {
     uv_write_t request;
     struct buf data;
-    size_t left; /* to be taken by the client, when that was last looked at */
+    size_t left; /* bytes that the client had not read at the last check */
 };
 
 /* Casts and calls that cannot be completed yet. */
 struct pushes {
-    struct mailbox early; /* they wait for a pending HTTP response to open a stream */
+    struct mailbox early; /* waiting for a pending HTTP response to open a stream */
     size_t early_bytes;
-    struct mailbox calls; /* written; they are answered when the output is sent */
+    struct mailbox calls; /* already written; they get their replies once the output is sent */
 };
 
 struct connection {
     struct proc proc;
     uv_tcp_t tcp;
     struct serve_options *options;
-    struct pid handler;   /* none once it has ended */
-    uint64_t call_count;  /* number of the last question, */
-    uint64_t reply_count; /* number of the last question whose answer is written */
-    struct msg *early;    /* answers that wait for one before theirs */
+    struct pid handler;   /* PID_NONE once the handler has exited */
+    uint64_t call_count;  /* number of the last request */
+    uint64_t reply_count; /* number of the last request whose reply has been written */
+    struct msg *early;    /* replies that arrived out of order */
     struct stream stream;
-    struct buf in;  /* a message that has not come as a whole, or waits for answers before it */
-    struct buf out; /* to be sent at the end of the turn */
+    struct buf in;  /* an incomplete message, or messages that exceed max_pending */
+    struct buf out; /* output to send at the end of the turn */
     struct sending *sending;
-    struct pushes *pushes; /* NULL until one has to wait */
+    struct pushes *pushes; /* NULL until a cast or call has to wait */
     struct timings *timings;
-    size_t held;  /* bytes that wait for the client, as the server has counted them */
-    size_t input; /* bytes of buffered input, as the server has counted them */
+    size_t held;  /* this connection's share of options->unsent */
+    size_t input; /* this connection's share of options->input */
     struct timer timer;
-    uint64_t active_ns; /* the last message or answer, or the first byte of a message under way */
-    uint64_t sent_ns;   /* when the client last took something */
-    size_t owed;        /* while draining: messages that begin in so many bytes of `in` are still answered */
+    uint64_t active_ns; /* time of the last message or reply, or of an incomplete message's first byte */
+    uint64_t sent_ns;   /* when the client last read some output */
+    size_t owed;        /* while draining: messages that begin in this many bytes of `in` are still served */
     enum phase phase;
     enum stream_ending ending;
     bool draining;
     bool reading;
     bool heard_all;  /* the client has closed its side */
-    bool asked_back; /* whether it is still there */
+    bool asked_back; /* a ping has been sent since the client's last message */
 };
 
 static const struct proc_kind connection_kind;
@@ -114,7 +114,7 @@ static void enter(struct connection *c, enum phase phase)
         c->phase = phase;
 }
 
-/* The process looks at itself in a turn of its own. */
+/* Schedules a turn of the connection process, which then acts on the new state. */
 static void wake(struct connection *c)
 {
     process_ready(thread_of(c), &c->proc);
@@ -139,7 +139,7 @@ void connection_format_address(const struct sockaddr_storage *address, char out[
 static bool may_log(const struct connection *c, enum serve_topic topic)
 {
     _Atomic uint32_t *logged = &c->options->logged_s[topic];
-    /* relaxed: only the number of log lines depends on it. */
+    /* relaxed: the timestamp only limits the rate of log lines. */
     uint32_t last = atomic_load_explicit(logged, memory_order_relaxed);
     uint32_t now = (uint32_t)(thread_of(c)->now_ns / 1000000000u) + 1;
     return (last == 0 || (topic < TOPIC_RESPONSE && now >= last + SERVE_LOG_EVERY_S)) &&
@@ -185,7 +185,7 @@ static void log_timeout(const struct connection *c)
 
 /* --- time --- */
 
-/* When the client has had its time; TIME_FOREVER while it is not its turn. */
+/* Returns the time at which the client times out, or TIME_FOREVER if no timeout currently applies. */
 static uint64_t due_ns(const struct connection *c)
 {
     const struct serve_options *o = c->options;
@@ -198,7 +198,7 @@ static uint64_t due_ns(const struct connection *c)
         ms = o->idle_timeout_ms < HEARTBEAT_MS ? o->idle_timeout_ms : HEARTBEAT_MS;
     else if (is_streaming(c))
         ms = TIME_FOREVER;
-    else if (has_pending_calls(c)) /* a client that has closed its side may wait for the answer, or be gone */
+    else if (has_pending_calls(c)) /* after EOF, the client may still be waiting or may be gone */
         ms = c->heard_all ? o->idle_timeout_ms : TIME_FOREVER;
     else if (c->in.len > 0)
         ms = o->message_timeout_ms;
@@ -213,18 +213,18 @@ static uint64_t shortest_ms(const struct serve_options *o)
     return ms < o->write_timeout_ms ? ms : o->write_timeout_ms;
 }
 
-/* The timer runs out when the client's time does, or after the shortest of the limits: by then another one may count. So a
- * message costs no timer. */
+/* Sets the timer for the current deadline, but at most the shortest timeout from now. No other timeout can
+ * expire before then, so the timer does not need to be reset for each message. */
 static void watch(struct connection *c)
 {
     uint64_t now = thread_of(c)->now_ns, shortest = shortest_ms(c->options), due = due_ns(c);
     uint64_t look = shortest < (TIME_FOREVER - now) / 1000000u ? now + shortest * 1000000u : TIME_FOREVER;
     look = due < look ? due : look;
     if (look != TIME_FOREVER && timer_start(thread_of(c), &c->timer, look))
-        enter(c, PHASE_CUT); /* a client without a limit is none to keep */
+        enter(c, PHASE_CUT); /* without a timer, the client could stay connected forever */
 }
 
-/* Bytes that the client has not read yet, here and in the kernel's buffer. */
+/* Returns the number of unsent bytes in libuv's write queue and in the kernel's buffer. */
 static size_t count_unsent(const struct connection *c)
 {
     int fd, queued = 0;
@@ -233,7 +233,7 @@ static size_t count_unsent(const struct connection *c)
     return uv_stream_get_write_queue_size((const uv_stream_t *)&c->tcp) + (size_t)queued;
 }
 
-/* True if the client has read some of its output. However slow it is, it then gets more time. */
+/* If the client has read any output since the last check, restarts the write timeout and returns true. */
 static bool takes_some(struct connection *c)
 {
     size_t left = c->sending ? count_unsent(c) : 0;
@@ -244,7 +244,7 @@ static bool takes_some(struct connection *c)
     return true;
 }
 
-/* Moves the bytes that the kernel has received into `in`. False if there are none. */
+/* Moves the bytes that the kernel has received into `in`. Returns false if there are none. */
 static bool read_arrived(struct connection *c)
 {
     int fd, count = 0;
@@ -275,7 +275,7 @@ static void on_time(struct thread *t, struct timer *timer)
         c->active_ns = t->now_ns;
         watch(c);
     } else if (c->draining && c->phase == PHASE_OPEN && c->in.len == 0 && read_arrived(c)) {
-        watch(c); /* a busy worker runs its timers before it reads */
+        watch(c); /* the request arrived in time, but timers run before reads */
     } else {
         log_timeout(c);
         enter(c, PHASE_CUT);
@@ -300,7 +300,7 @@ static struct msg *new_call(struct thread *t, const struct buf *value)
     return m;
 }
 
-/* Sends the question to the handler. If that fails, the error is the answer. */
+/* Sends a request to the handler. If that fails, the error becomes the reply. */
 static void make_call(struct connection *c, const struct buf *value, const struct parsed *parsed)
 {
     struct thread *t = thread_of(c);
@@ -334,7 +334,8 @@ static void make_call(struct connection *c, const struct buf *value, const struc
     }
 }
 
-/* One message of these bytes; `room` is for its value. How many it takes; 0: there is no whole one. */
+/* Parses and dispatches one message, using `room` as scratch space. Returns the number of bytes consumed, or
+ * 0 if the message is incomplete. */
 static size_t parse_message(struct connection *c, const uint8_t *data, size_t len, struct buf *room)
 {
     struct build value;
@@ -394,7 +395,7 @@ static size_t parse_messages(struct connection *c, const uint8_t *data, size_t l
     return c->phase == PHASE_OPEN ? at : len;
 }
 
-/* Frees the room of a large message that has been parsed, which count_input no longer counts. */
+/* Shrinks the input buffer after a large message, because count_input ignores unused capacity. */
 static void shrink_input(struct connection *c)
 {
     struct buf rest;
@@ -405,7 +406,7 @@ static void shrink_input(struct connection *c)
     c->in = rest;
 }
 
-/* Reads on in the kept input, once there is room for questions or more bytes have come. */
+/* Resumes parsing the buffered input, after more bytes have arrived or a pending request has finished. */
 static void parse_buffered(struct connection *c)
 {
     if (c->in.len == 0)
@@ -425,11 +426,11 @@ static uint64_t set_input(struct connection *c, size_t bytes)
 {
     uint64_t change = (uint64_t)bytes - c->input;
     c->input = bytes;
-    /* relaxed: a sum, which orders nothing. */
+    /* relaxed: the sum publishes no other data. */
     return atomic_fetch_add_explicit(&c->options->input, change, memory_order_relaxed) + change;
 }
 
-/* The incomplete message gets an error, which is the last answer on the connection. */
+/* Replies to the incomplete message with an error, and accepts no more requests. */
 static void refuse_input(struct connection *c)
 {
     struct parsed parsed = {.flags = PARSED_LAST, .err = ERR_OVERLOADED, .why = "the server is overloaded"};
@@ -439,8 +440,8 @@ static void refuse_input(struct connection *c)
     enter(c, PHASE_REPLYING);
 }
 
-/* Counts the input held in memory for this client. As in count_held, a connection may hold as much as all
- * together leave free, so the largest messages are refused first. */
+/* Accounts for this connection's buffered input. As in count_held, a connection may use at most as much as
+ * remains free of the total, so the largest messages are refused first. */
 static void count_input(struct connection *c)
 {
     size_t bytes = c->in.len + stream_buffered(&c->stream);
@@ -498,8 +499,8 @@ static void on_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *buffer)
         keep_reading(c);
 }
 
-/* Reading pauses while too many questions are open or the client does not read its answers. Input after the
- * last question is thrown away. */
+/* Reading pauses while too many requests are pending, or while the client is not reading its replies. Input
+ * after the last accepted request is read and discarded. */
 static void keep_reading(struct connection *c)
 {
     uv_stream_t *stream = (uv_stream_t *)&c->tcp;
@@ -515,15 +516,16 @@ static void keep_reading(struct connection *c)
 
 /* --- output --- */
 
-/* Counts the output held in memory for this client. A connection may hold as much as all together leave
- * free. So the largest are cut off first, and clients that read are not. */
+/* Accounts for this connection's buffered output. A connection may use at most as much as remains free of the
+ * total. The connections with the largest backlog are therefore closed first, and clients that keep reading
+ * are unaffected. */
 static void count_held(struct connection *c)
 {
     struct serve_options *o = c->options;
     size_t held = c->sending ? c->sending->data.len + c->out.len : 0;
     if (held == c->held)
         return;
-    /* relaxed: a sum, which orders nothing. */
+    /* relaxed: the sum publishes no other data. */
     uint64_t all =
         atomic_fetch_add_explicit(&o->unsent, held - c->held, memory_order_relaxed) + held - c->held;
     bool grows = held > c->held;
@@ -550,7 +552,7 @@ static void on_sent(uv_write_t *request, int status)
     wake(c);
 }
 
-/* The rest is the loop's to send. */
+/* Passes the output after the first `sent` bytes to libuv, to be written asynchronously. */
 static void send_later(struct connection *c, size_t sent)
 {
     struct sending *s = mem_zalloc(1, sizeof *s);
@@ -591,7 +593,8 @@ static void send_out(struct connection *c)
         buf_fini(&c->out);
 }
 
-/* Something was written, or could not be. A client that does not take it is cut off. */
+/* Call after appending to `out`, with the result of that operation. Closes the connection on an error, or if
+ * there is too much unsent output. */
 static void wrote(struct connection *c, int err)
 {
     if (!err && c->out.len > c->options->max_unsent_bytes)
@@ -611,7 +614,7 @@ static void wrote(struct connection *c, int err)
               NULL);
 }
 
-/* Nothing more is written after the framing's goodbye. */
+/* Appends the framing's closing sequence, which is the last output of the connection. */
 static void close_output(struct connection *c)
 {
     if (c->phase < PHASE_CLOSING)
@@ -659,7 +662,7 @@ static void hold_push(struct connection *c, struct msg *m)
     enter(c, PHASE_CUT);
 }
 
-/* Takes the message. */
+/* Takes ownership of the message. */
 static void push(struct connection *c, struct msg *m)
 {
     struct written written = {0};
@@ -680,7 +683,8 @@ static void push(struct connection *c, struct msg *m)
     }
 }
 
-/* Writes or refuses the pushes that came before their response, once it is known which applies. */
+/* Writes or refuses the casts and calls that arrived before the response, once it is known whether the
+ * response opens a stream. */
 static void push_early(struct connection *c)
 {
     struct msg *m;
@@ -709,9 +713,10 @@ static void drop_pushes(struct connection *c)
         refuse_push(c, m);
 }
 
-/* --- answers --- */
+/* --- replies --- */
 
-/* TCP sends no keepalives while data is unacknowledged, and by default retransmits a heartbeat for 15 minutes. */
+/* TCP sends no keepalives while data is unacknowledged, and by default would retransmit a heartbeat to a dead
+ * client for 15 minutes. */
 static void limit_retransmissions(struct connection *c)
 {
     uint64_t ms = c->options->write_timeout_ms;
@@ -720,7 +725,8 @@ static void limit_retransmissions(struct connection *c)
         (void)setsockopt(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &limit_ms, sizeof limit_ms);
 }
 
-/* A streamed response is the last on its connection. It has no idle timeout, so TCP watches the client. */
+/* A streamed response is the last one on its connection. The stream has no idle timeout, so TCP keepalives
+ * are used to detect a dead client. */
 static void begin_streaming(struct connection *c)
 {
     enter(c, PHASE_REPLYING);
@@ -758,7 +764,7 @@ static void write_reply(struct connection *c, struct msg *m)
     thread_free_message(t, m);
 }
 
-/* An answer that came early and is due now; NULL when there is none. */
+/* Removes and returns the out-of-order reply that is now next in sequence, or returns NULL. */
 static struct msg *take_early(struct connection *c)
 {
     for (struct msg *prev = NULL, *m = c->early; m; prev = m, m = msg_next(m)) {
@@ -773,7 +779,8 @@ static struct msg *take_early(struct connection *c)
     return NULL;
 }
 
-/* Answers come in any order, from anybody, and are written in the order of their questions. Takes the message. */
+/* Replies may arrive in any order and from any process, but are written in request order. Takes ownership of
+ * the message. */
 static void on_reply(struct thread *t, struct connection *c, struct msg *m)
 {
     uint64_t number = m->ref >> NUMBER_SHIFT;
@@ -793,7 +800,7 @@ static void on_reply(struct thread *t, struct connection *c, struct msg *m)
 
 /* --- the handler --- */
 
-/* The behaviour's own arguments, and behind them a table about the connection. */
+/* Builds the handler's arguments: the behaviour's own arguments, followed by the table { pid, peer }. */
 static int build_args(struct thread *t, const struct connection *c, const char *peer, struct buf *out)
 {
     struct build b;
@@ -846,7 +853,7 @@ static void log_no_start(struct thread *t, const struct connection *c, const str
               why, NULL);
 }
 
-/* Takes the answer to its start. A client may have left before that. */
+/* Handles the reply to the handler's SPAWN. A failure is not logged if the connection is already closing. */
 static void on_started(struct thread *t, struct connection *c, struct msg *m)
 {
     if (m->flags & MSG_FAILED) {
@@ -860,8 +867,8 @@ static void on_started(struct thread *t, struct connection *c, struct msg *m)
 
 /* --- draining --- */
 
-/* Requests whose first byte has arrived are still answered. A client that has just connected, or has just been
- * told to keep its HTTP connection, may be sending a request right now. Closing would fail that request, so
+/* Requests whose first byte has arrived are still served. A client that has just connected, or whose HTTP
+ * connection was just kept alive, may be sending a request right now. Closing would fail that request, so
  * such a connection waits GRACE_MS for one more. */
 static void drain(struct connection *c)
 {
@@ -899,11 +906,11 @@ static void on_message(struct thread *t, struct connection *c, struct msg *m)
     case MSG_SEND:
     case MSG_CAST:
     case MSG_CALL:
-        if (c->heard_all || sends_heartbeats(c)) /* if the client is gone, this write will tell */
+        if (c->heard_all || sends_heartbeats(c)) /* the write will detect a dead client */
             c->active_ns = t->now_ns;
         push(c, m);
         return;
-    case MSG_CHILD_EXIT: /* failures of its unanswered calls follow this message */
+    case MSG_CHILD_EXIT: /* the errors for the handler's pending calls arrive after this message */
         c->handler = PID_NONE;
         c->ending = reason_is(m->data, m->len, "normal")     ? ENDING_NORMAL
                     : reason_is(m->data, m->len, "shutdown") ? ENDING_AWAY
@@ -916,13 +923,13 @@ static void on_message(struct thread *t, struct connection *c, struct msg *m)
     msg_free(m);
 }
 
-/* The last answer is out: the client is told that no more will come, and has a moment to close. A socket that is closed at
- * once takes the answer back when something more arrives. */
+/* After the last reply, shuts down the sending side and gives the client time to close. If the socket were
+ * closed immediately, further input would cause a reset, and the client could lose that reply. */
 static void linger(struct connection *c)
 {
     int fd;
-    bool delivered =
-        c->draining && count_unsent(c) == 0; /* the server's stop does not wait for idle clients */
+    /* A server that is stopping does not wait for a client that has received everything. */
+    bool delivered = c->draining && count_unsent(c) == 0;
     if (c->heard_all || delivered || uv_fileno((uv_handle_t *)&c->tcp, &fd) || shutdown(fd, SHUT_WR)) {
         enter(c, PHASE_CUT);
         return;
@@ -956,7 +963,7 @@ static void go_on(struct connection *c)
     keep_reading(c);
 }
 
-/* The process is exiting. False: it has to wait until its handler has ended and the last answers are out. */
+/* Returns false while an exiting connection must still wait for its handler or for unsent replies. */
 static bool may_end(struct thread *t, struct connection *c)
 {
     struct proc *p = &c->proc;
@@ -981,10 +988,10 @@ static void run(struct thread *t, struct proc *p)
     do {
         while ((m = process_take(p)) != NULL)
             on_message(t, c, m);
-        go_on(c); /* may answer questions itself */
+        go_on(c); /* may send replies to this process itself */
     } while (mailbox_peek(&p->mail));
     if (c->phase == PHASE_CUT) {
-        buf_fini(&c->out); /* now, for the handler may take long to end */
+        buf_fini(&c->out); /* free the output now, because the handler may be slow to exit */
         count_held(c);
         drop_pushes(c);
         process_begin_exit(t, p, t->rt->reasons[c->draining ? REASON_SHUTDOWN : REASON_NORMAL], 0);
@@ -995,7 +1002,7 @@ static void run(struct thread *t, struct proc *p)
         process_end_turn(t, p);
 }
 
-/* --- the beginning and the end --- */
+/* --- lifecycle --- */
 
 static void on_closed(uv_handle_t *handle)
 {
@@ -1007,9 +1014,9 @@ static void dispose(struct thread *t, struct proc *p)
     struct connection *c = connection_of(p);
     struct worker *w = worker_of_thread(t);
     int fd;
-    atomic_fetch_sub_explicit(&c->options->unsent, c->held, memory_order_relaxed); /* as in count_held */
+    atomic_fetch_sub_explicit(&c->options->unsent, c->held, memory_order_relaxed); /* see count_held */
     set_input(c, 0);
-    if (section_is_closed(&w->section)) { /* a lost worker's memory stays, and so does its loop */
+    if (section_is_closed(&w->section)) { /* a lost worker's memory and event loop are never freed */
         if (uv_fileno((uv_handle_t *)&c->tcp, &fd) == 0)
             shutdown(fd, SHUT_RDWR);
         return;
@@ -1046,7 +1053,7 @@ static const struct proc_kind connection_kind = {
     .takes_replies = true,
 };
 
-/* The listener is to forget it. */
+/* Cleans up after a failed start, and notifies the listener so that it forgets the connection. */
 static void give_up(struct thread *t, const struct connection_start *s, struct slot *slot)
 {
     close(s->fd);

@@ -11,11 +11,11 @@
 #include "term/json.h"
 #include "term/read.h"
 
-#define HEAD_BYTES 16384u /* of the request line and the headers */
+#define HEAD_BYTES 16384u /* limit for the request line and the headers together */
 #define FIELDS     100u
 #define KEY_TEXT   24u /* 16 bytes in base64 */
 
-/* Bytes of the request, by their place in it: it may move between two reads. */
+/* A range of the request's bytes. Offsets are used because the buffer may move between reads. */
 struct span {
     uint32_t at;
     uint32_t len;
@@ -27,7 +27,7 @@ struct field {
 
 struct http {
     llhttp_t parser;
-    const uint8_t *data; /* where the request lies during this read */
+    const uint8_t *data; /* the start of the request; valid only during the current read */
     size_t parsed;
     size_t checked;  /* bytes that check_lines has seen or skipped */
     size_t line_at;  /* where the current line begins */
@@ -35,14 +35,14 @@ struct http {
     uint64_t content_length;
     struct span target, body;
     struct buf chunks; /* the body, if it came in chunks */
-    const char *wrong; /* why the request is refused, or NULL */
-    int status;        /* of that refusal */
+    const char *wrong; /* the reason for refusing the request, or NULL */
+    int status;        /* the HTTP status of that refusal */
     bool after_cr, in_name, has_head, is_chunked, complete, keeps_alive, told_to_go_on, skips_json;
     uint32_t count;
     struct field fields[FIELDS];
 };
 
-/* The first refusal counts. */
+/* Only the first refusal is recorded. */
 static int refuse(struct http *h, int status, const char *why)
 {
     if (!h->wrong) {
@@ -54,9 +54,9 @@ static int refuse(struct http *h, int status, const char *why)
 
 /* --- line ends --- */
 
-/* llhttp 8 accepts a bare CR, a bare LF and folded lines in some places. A proxy may read those differently,
- * which allows request smuggling (RFC 9112, sections 2.2, 5.2 and 11.2). Checks all bytes up to `end` that are
- * not data of the body. */
+/* Checks the line endings of all bytes up to `end`, except for body data. llhttp 8 accepts a bare CR, a bare
+ * LF and folded lines in some places. A proxy may interpret those differently, which would allow request
+ * smuggling (RFC 9112, sections 2.2, 5.2 and 11.2). */
 static int check_lines(struct http *h, size_t end)
 {
     bool after_cr = h->after_cr;
@@ -86,7 +86,7 @@ static struct http *http_of(const llhttp_t *p)
     return p->data;
 }
 
-/* Extends a span by the piece that follows it. */
+/* Appends a fragment to a span. The fragment must directly follow the span. */
 static int extend(struct http *h, struct span *s, const char *at, size_t len)
 {
     uint32_t from = (uint32_t)((const uint8_t *)at - h->data);
@@ -157,7 +157,7 @@ static int on_body(llhttp_t *p, const char *at, size_t len)
 static int on_message_complete(llhttp_t *p)
 {
     http_of(p)->complete = true;
-    return HPE_PAUSED; /* the next request gets a parser of its own */
+    return HPE_PAUSED; /* each request gets a fresh parser */
 }
 
 static const llhttp_settings_t callbacks = {
@@ -223,7 +223,7 @@ static bool is_host(const struct http *h, const struct field *f)
     return true;
 }
 
-/* The reason for a 400, or NULL. */
+/* Returns the reason for a 400 response, or NULL if the headers are valid. */
 static const char *check_fields(struct http *h)
 {
     unsigned hosts = 0, encodings = 0;
@@ -247,7 +247,8 @@ static const char *check_fields(struct http *h)
                                      : NULL;
 }
 
-/* Once all headers are there. llhttp also accepts RTSP and other versions of HTTP. */
+/* Validates the request once all headers have arrived. The version is checked here because llhttp also
+ * accepts RTSP and other versions of HTTP. */
 static void check_head(struct http *h, const struct serve_options *o)
 {
     static const char version[] = " HTTP/1.";
@@ -257,7 +258,7 @@ static void check_head(struct http *h, const struct serve_options *o)
     const char *wrong = is_http ? check_fields(h) : "only HTTP/1.1 and HTTP/1.0 are supported";
     if (wrong)
         refuse(h, HTTP_STATUS_BAD_REQUEST, wrong);
-    else if (h->parser.method == HTTP_CONNECT) /* what follows it is not HTTP */
+    else if (h->parser.method == HTTP_CONNECT) /* the bytes after a CONNECT are not HTTP */
         refuse(h, HTTP_STATUS_NOT_IMPLEMENTED, "the CONNECT method is not supported");
     else if (h->content_length > o->max_message_bytes)
         refuse(h, HTTP_STATUS_PAYLOAD_TOO_LARGE, "the request body exceeds max_message_bytes");
@@ -316,7 +317,7 @@ static void build_query(struct build *b, const char *s, size_t len)
     }
 }
 
-/* Proxies and some clients write the whole address: "http://host/path". Its path begins behind the host. */
+/* Skips the scheme and host of an absolute URL ("http://host/path"), which proxies and some clients send. */
 static void skip_host(const char **s, size_t *len)
 {
     const char *host = **s == '/' ? NULL : memmem(*s, *len, "://", 3);
@@ -527,7 +528,7 @@ static void parse(struct http *h, const struct serve_options *o, const uint8_t *
         refuse(h, HTTP_STATUS_REQUEST_HEADER_FIELDS_TOO_LARGE, "the request headers exceed 16 KiB");
     else if (h->has_head && !had_head)
         check_head(h, o);
-    /* Chunks may be of one byte each, and carry more than their data. */
+    /* The raw size is limited too, because chunk headers can be much larger than the chunks' data. */
     if (h->chunks.len > o->max_message_bytes || h->parsed > HEAD_BYTES + 2 * o->max_message_bytes)
         refuse(h, HTTP_STATUS_PAYLOAD_TOO_LARGE, "the request body exceeds max_message_bytes");
 }
@@ -569,7 +570,7 @@ static void finish(struct http *h, struct build *value, struct parsed *out, stru
     out->flags |= *upgrade ? PARSED_UPGRADE : 0u;
 }
 
-/* Keeps the state of an incomplete request until the next read. */
+/* Saves the state of an incomplete request until the next read. Returns false if out of memory. */
 static bool keep(struct http **request, const struct http *h)
 {
     if (!*request)
@@ -587,7 +588,7 @@ bool http_read(struct http **request, const struct serve_options *o, bool skips_
     static const char go_on[] = "HTTP/1.1 100 Continue\r\n\r\n";
     struct http fresh, *h = *request ? *request : &fresh;
     if (h != &fresh && h->parsed == len)
-        return false; /* nothing new */
+        return false; /* no new bytes have arrived */
     if (h == &fresh)
         init(h);
     h->skips_json = skips_json;

@@ -21,10 +21,10 @@
 #include "serve/timing.h"
 
 #define BACKLOG        4096
-#define ACCEPT_AT_ONCE 256u /* then others have their turn */
-#define PAUSE_MS       100u /* when the system has no descriptor left */
-#define SPARE_FILES    64u  /* left for commands, the store and other nodes */
-#define HANDSHAKE_MS   2u   /* for TCP handshakes under way to complete before the socket closes */
+#define ACCEPT_AT_ONCE 256u /* maximum number of connections accepted before other work runs */
+#define PAUSE_MS       100u /* how long to stop accepting when descriptors run out */
+#define SPARE_FILES    64u  /* descriptors reserved for commands, the store and other nodes */
+#define HANDSHAKE_MS   2u   /* time for TCP handshakes in progress to finish before the socket closes */
 #define STOP_MS        5000u
 
 struct listener {
@@ -32,21 +32,21 @@ struct listener {
     uv_poll_t poll;
     int fd;
     struct serve_options *options;
-    struct map connections; /* table_key -> the listener itself */
-    struct listeners *all;  /* NULL: it is not among them */
+    struct map connections; /* a set of pids, keyed by table_key; the values are unused */
+    struct listeners *all;  /* NULL for an internal listener, which the host does not drain */
     struct list in_all;
     struct timer pause;
     struct timer handshakes;
-    struct pid caller; /* of REQ_DRAIN_SERVER, or none */
+    struct pid caller; /* the sender of REQ_DRAIN_SERVER, or PID_NONE */
     uint64_t caller_ref;
     uint64_t accepted;
-    uint32_t next; /* worker, in turn */
+    uint32_t next; /* round-robin counter for choosing a worker */
     bool polling;
-    bool is_scarce; /* descriptors have run short once: from then on each accept looks first */
+    bool is_scarce; /* descriptors have run low once, so every accept now checks for them first */
     bool ends;      /* accepts no more connections */
     bool draining;
-    bool stops;               /* exits once it is drained */
-    uint64_t next_warning_ns; /* of cannot_accept */
+    bool stops;               /* the listener exits once it is drained */
+    uint64_t next_warning_ns; /* when cannot_accept may log again */
 };
 
 static const struct proc_kind listener_kind;
@@ -63,7 +63,7 @@ static struct thread *thread_of(const struct listener *l)
 
 /* --- accepting --- */
 
-/* The next worker in turn, so that each gets as many connections. */
+/* Connections are distributed round-robin, unless the behaviour is bound to one worker. */
 static uint32_t next_thread(struct listener *l)
 {
     const struct sched *s = thread_of(l)->rt->ports.sched;
@@ -121,7 +121,8 @@ static void cannot_accept(struct listener *l, const char *why)
     l->next_warning_ns = now_ns + SERVE_LOG_EVERY_S * UINT64_C(1000000000);
 }
 
-/* The system gives out the lowest free descriptor, so a high one means that few are left. */
+/* True if `fd` is one of the reserved descriptors. The kernel always allocates the lowest free number, so a
+ * high number means that few are left. */
 static bool is_spare(int fd)
 {
     struct rlimit limit;
@@ -191,8 +192,8 @@ static void on_pause_over(struct thread *t, struct timer *timer)
 
 /* --- draining --- */
 
-/* From now on the address is free for another one. The descriptor is not: libuv would take the next file of its number for this
- * one when the handle is closed, and stop watching it. */
+/* Frees the address, but keeps the descriptor open until the poll handle is closed. Otherwise another file
+ * could reuse the number, and closing the handle would make libuv stop watching that file. */
 static void stop_listening(struct listener *l)
 {
     if (l->ends)
@@ -215,10 +216,10 @@ static bool next_connection(struct listener *l, uint32_t *it, struct pid *out)
     return true;
 }
 
-/* Closing a listening socket resets the connections in its backlog, whose clients may have sent a request
- * already. So it is first bound to an interface that does not exist: the kernel refuses new connections, but
- * keeps the backlog and completes the handshakes under way. Before Linux 5.7 this needs privileges; without
- * it, a connection that arrives in the microseconds before the close is reset. */
+/* Closing a listening socket resets the connections in its backlog, whose clients may already have sent a
+ * request. The socket is therefore first bound to a nonexistent interface. The kernel then refuses new
+ * connections, but keeps the backlog and completes the handshakes in progress. Before Linux 5.7 this requires
+ * privileges. If the call fails, a connection that arrives in the microseconds before the close is reset. */
 static void refuse_new_handshakes(int fd)
 {
     int nowhere = INT_MAX;
@@ -286,7 +287,7 @@ static void forget(struct listener *l, struct pid connection)
     accept_more(l);
 }
 
-/* [reason, struct pid, one after another]: their worker is lost. */
+/* Forgets the connections of a lost worker. The payload is [reason, a string of packed struct pid values]. */
 static void forget_lost(struct listener *l, const struct msg *m)
 {
     struct read r;
@@ -346,7 +347,7 @@ static void on_message(struct thread *t, struct listener *l, struct msg *m)
     msg_free(m);
 }
 
-/* --- the end --- */
+/* --- exiting --- */
 
 static void end_connections(struct thread *t, struct listener *l, struct blob *at_once)
 {
@@ -359,7 +360,7 @@ static void end_connections(struct thread *t, struct listener *l, struct blob *a
     }
 }
 
-/* The process is exiting. False: it has to wait until its connections have ended. */
+/* Called while the process is exiting. Returns false until all connections have exited. */
 static bool may_end(struct thread *t, struct listener *l)
 {
     struct proc *p = &l->proc;
@@ -405,7 +406,7 @@ static void dispose(struct thread *t, struct proc *p)
         pthread_mutex_unlock(&l->all->lock);
     }
     (void)shutdown(l->fd, SHUT_RDWR); /* frees the address, even if a forked process has a copy of fd */
-    if (section_is_closed(&worker_of_thread(t)->section)) { /* a lost worker's memory stays */
+    if (section_is_closed(&worker_of_thread(t)->section)) { /* a lost worker's memory is never freed */
         end_connections(t, l, t->rt->reasons[REASON_WORKER_STUCK]);
         return;
     }
@@ -431,7 +432,7 @@ static const struct proc_kind listener_kind = {
     .describe = describe,
 };
 
-/* --- the start --- */
+/* --- starting --- */
 
 static int resolve(const struct serve_options *o, struct sockaddr_storage *out, socklen_t *len)
 {
@@ -454,7 +455,7 @@ static int resolve(const struct serve_options *o, struct sockaddr_storage *out, 
     return inet_pton(AF_INET6, host, &v6->sin6_addr) == 1 ? 0 : EINVAL;
 }
 
-/* The listening socket, or -1 with errno. Accepted sockets inherit its options. */
+/* Returns the listening socket, or -1 with errno set. Accepted sockets inherit the socket's options. */
 static int listen_at(const struct sockaddr_storage *address, socklen_t len)
 {
     int one = 1;
@@ -506,7 +507,7 @@ static struct listener *new_listener(struct thread *t, struct serve_options *o, 
     return l;
 }
 
-/* A server that its supervisor restarts during a shutdown accepts nothing. */
+/* Adds the listener to the host's list. A listener that starts during a shutdown accepts no connections. */
 static void enlist(struct listeners *all, struct listener *l)
 {
     l->all = all;

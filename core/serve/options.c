@@ -22,7 +22,7 @@ static int read_framing(const uint8_t *map, size_t len, enum framing *out)
     return ERR_FORMAT;
 }
 
-/* Numbers; a time without an end is not among the keys. */
+/* An infinite timeout is omitted from the map. */
 static int read_numbers(const uint8_t *map, size_t len, struct serve_options *o)
 {
     int64_t port, thread, connections, pending, message, input, unsent, total;
@@ -90,7 +90,7 @@ struct serve_options *serve_options_ref(struct serve_options *o)
 
 void serve_options_unref(struct serve_options *o)
 {
-    /* acq_rel: the thread that frees it sees that all others are done with it. */
+    /* acq_rel: all uses by other threads must happen before the memory is freed. */
     if (o && atomic_fetch_sub_explicit(&o->refs, 1, memory_order_acq_rel) == 1)
         mem_free(o);
 }

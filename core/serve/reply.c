@@ -3,7 +3,7 @@
 #include <string.h>
 #include "term/json.h"
 
-#define MAX_FIELDS 8u /* a larger table is data, and is not searched for the mark */
+#define MAX_FIELDS 8u /* a table with more fields is plain data, and is not searched for the tag */
 
 static const char *const kinds[] = {
     [REPLY_RESPONSE] = "response", [REPLY_TEXT] = "text", [REPLY_BINARY] = "binary", [REPLY_CLOSE] = "close"};
@@ -25,7 +25,7 @@ static enum reply_kind read_kind(struct read r)
     return REPLY_DATA;
 }
 
-/* `r` is at the key's value. */
+/* `r` is positioned at the value that belongs to `key`. */
 static void read_field(const struct value *key, struct read r, struct reply *a)
 {
     if (key->type == TERM_BOOL && key->as.boolean) {

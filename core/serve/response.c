@@ -13,9 +13,9 @@
 
 #define NO_LENGTH UINT64_MAX
 
-/* What the behaviour's own headers mean for the rest of the response. */
+/* Facts from the behaviour's own headers that affect the rest of the response. */
 struct given {
-    uint64_t length; /* or NO_LENGTH */
+    uint64_t length; /* the Content-Length, or NO_LENGTH */
     bool has_type, is_events, is_encoded, closes;
 };
 
@@ -32,7 +32,7 @@ static bool is(const struct value *name, const char *other)
            ascii_casecmp(name->as.str.bytes, other, name->as.str.len) == 0;
 }
 
-/* One line. Numbers are written as text. */
+/* Writes one header line. The value must be a string or a number. */
 static int write_header(struct buf *out, const struct value *name, struct read *r)
 {
     const char *s;
@@ -58,7 +58,7 @@ static bool begins_with(struct read value, const char *text)
            ascii_casecmp(s, text, strlen(text)) == 0;
 }
 
-/* An integer, or a string of digits. */
+/* Accepts an integer or a string of digits. */
 static int read_length(struct read value, uint64_t *out)
 {
     const char *s;
@@ -110,7 +110,8 @@ static int write_headers(struct buf *out, const struct reply *a, struct given *g
 
 /* --- the server's own lines --- */
 
-/* Each response has a few lines that are known but for some digits; printf would take longer than all the rest of it. */
+/* Fills the digits into a fixed header line. With printf, formatting these lines would take longer than the
+ * rest of the response. */
 static void put_digits(char *at, int count, size_t v)
 {
     for (; count-- > 0; v /= 10)
@@ -124,7 +125,8 @@ static int write_line(struct buf *out, const char *begin, const char *end)
     return err ? err : buf_append(out, "\r\n", 2);
 }
 
-/* The reason phrases of RFC 9110, section 15, and RFC 6585. Others may be empty (RFC 9112, section 4). */
+/* Returns the reason phrase from RFC 9110, section 15, or RFC 6585. For other statuses the phrase is empty,
+ * which RFC 9112, section 4, allows. */
 static const char *reason_phrase(int64_t status)
 {
     static const struct {
@@ -265,7 +267,7 @@ static bool has_body(const struct reply *a)
     return a->status != 204 && a->status != 304;
 }
 
-/* Everything but the headers that frame the message. */
+/* Writes the status line and all headers except those that frame the message. */
 static int write_head(const struct reply *a, uint64_t now_s, struct buf *out, struct given *given)
 {
     const char *s;
@@ -289,7 +291,7 @@ static int write_whole(const struct reply *a, const struct response_to *to, stru
     int err = has_body(a) ? reply_write_body(a, &text) : 0;
     err = err ? err : write_head(a, to->now_s, out, &given);
     written->last |= given.closes;
-    /* A route for HEAD states the length that GET would have (RFC 9110, section 8.6). */
+    /* A handler for HEAD may state the length that a GET response would have (RFC 9110, section 8.6). */
     if (!err && has_body(a))
         err = write_length(out,
                            is_head && text.len == 0 && given.length != NO_LENGTH ? given.length : text.len);
@@ -326,7 +328,7 @@ static int write_stream(const struct reply *a, const struct response_to *to, str
     return err;
 }
 
-/* Writes the response that accepts a WebSocket. Frames follow from then on. */
+/* Writes the response that accepts a WebSocket upgrade. All later output consists of WebSocket frames. */
 static int write_upgrade(const struct reply *a, struct websocket *upgrade, struct buf *out)
 {
     struct given given = {.length = NO_LENGTH};
@@ -340,15 +342,15 @@ static int write_upgrade(const struct reply *a, struct websocket *upgrade, struc
     return err;
 }
 
-/* A response whose body is the reason phrase and a newline. The cause of a failure goes to the log only. */
+/* Writes a response whose body is the reason phrase. The cause of a failure is never sent to the client. */
 static int write_plain(int status, const struct response_to *to, struct buf *out, struct written *written)
 {
     uint8_t text[32];
     size_t len = (size_t)snprintf((char *)text + 1, sizeof text - 1, "%s\n", reason_phrase(status));
     ASSERT(len < sizeof text - 1);
-    text[0] = (uint8_t)(0xa0 | len); /* a string of up to 31 bytes */
+    text[0] = (uint8_t)(0xa0 | len); /* the term header for a string of up to 31 bytes */
     written->status = status;
-    written->last |= status >= 500; /* the process is gone, or does not keep up */
+    written->last |= status >= 500; /* the handler has exited or is overloaded */
     return write_whole(&(struct reply){.status = status, .body = text, .body_len = len + 1}, to, out,
                        written);
 }

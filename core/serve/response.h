@@ -38,8 +38,8 @@ int response_write(const struct msg *reply, const struct response_to *to, struct
                    struct written *written);
 /* Appends a chunk to an open body. Returns ERR_TOOLARGE if the chunk would exceed the Content-Length. */
 int response_push(struct body *body, const struct reply *chunk, struct buf *out, struct written *written);
-/* Appends an empty comment line, which clients ignore (HTML standard, section 9.2.6). Appends nothing in the middle
- * of a line. Requires `takes_comments`. */
+/* Appends an empty comment line, which clients ignore (HTML standard, section 9.2.6). Appends nothing in the
+ * middle of a line. Requires `takes_comments`. */
 int response_heartbeat(const struct body *body, struct buf *out);
 /* Closes the body. If `complete` is false, the body ends in a way that lets the client detect the
  * truncation. */

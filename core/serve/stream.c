@@ -64,7 +64,8 @@ static bool read_line(struct stream *f, const struct serve_options *o, const uin
     out->used = line + 1;
     if (line > 0 && data[line - 1] == '\r')
         line--;
-    out->empty = o->framing == FRAMING_JSON && is_blank(data, line); /* from a keyboard */
+    /* Blank lines are common when a person types the input. */
+    out->empty = o->framing == FRAMING_JSON && is_blank(data, line);
     if (out->empty)
         return true;
     if (o->framing == FRAMING_JSON)
@@ -104,7 +105,7 @@ bool stream_read(struct stream *f, const struct serve_options *o, const uint8_t 
     case FRAMING_LENGTH:
         return read_length(o, data, len, value, out);
     case FRAMING_HTTP:
-        if (f->websocket) /* until it is known whether it is one, nothing is read */
+        if (f->websocket) /* nothing is read until the upgrade is accepted or refused */
             return f->websocket->open && websocket_read(f->websocket, o, data, len, value, out);
         return http_read(&f->http, o, f->skips_json, data, len, value, out, &f->websocket);
     default:
@@ -121,7 +122,7 @@ static bool is_nil(const uint8_t *value, size_t len)
     return len == 0 || (len == 1 && value[0] == 0xc0);
 }
 
-/* A string as it is, anything else as JSON. */
+/* Writes a string unchanged, and any other value as JSON. */
 static int write_text(struct buf *out, const uint8_t *value, size_t len)
 {
     struct read r;
@@ -158,8 +159,8 @@ static bool has_code(const struct msg *reply, int err)
            memcmp(code, err_name(err), len) == 0;
 }
 
-/* An unhandled message gets no answer, and invalid JSON gets an error. Any other failure ends the
- * connection: the process is gone, or does not keep up. */
+/* An unhandled message gets no reply, and invalid JSON gets an error reply. Any other failure closes the
+ * connection, because the handler has exited or is overloaded. */
 static int write_failure(const struct serve_options *o, const struct msg *reply, struct buf *out, bool *last)
 {
     if (has_code(reply, ERR_UNHANDLED))
@@ -225,7 +226,7 @@ static int write_response(struct stream *s, const struct msg *reply, unsigned fl
 {
     struct response_to to = {flags, flags & PARSED_UPGRADE ? s->websocket : NULL, now_s};
     int err = response_write(reply, &to, &s->body, out, written);
-    if (to.upgrade && !to.upgrade->open) { /* refused: it stays with HTTP */
+    if (to.upgrade && !to.upgrade->open) { /* the upgrade was refused, so HTTP continues */
         websocket_free(to.upgrade);
         s->websocket = NULL;
     }
@@ -247,7 +248,7 @@ static int write_message(struct stream *s, const struct msg *reply, unsigned fla
 int stream_write(struct stream *s, const struct serve_options *o, const struct msg *reply, unsigned flags,
                  uint64_t now_s, struct buf *out, struct written *written)
 {
-    if (s->body.framing != BODY_NONE) /* requests that were pipelined after a streamed response get none */
+    if (s->body.framing != BODY_NONE) /* requests pipelined after a streamed response get no reply */
         return 0;
     written->last = flags & PARSED_LAST;
     if (speaks_frames(s))

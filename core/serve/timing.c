@@ -4,12 +4,12 @@
 #include "base/alloc.h"
 
 #define MAX_SERIES  2000u
-#define KEY_BYTES   320u /* longer routes are cut */
+#define KEY_BYTES   320u /* longer routes are truncated */
 #define CLASSES     5u
 #define CELL_SUM    CLASSES
 #define CELL_BUCKET (CLASSES + 1)
 
-/* The upper bounds of the buckets, in seconds. One more bucket takes the rest. */
+/* The upper bounds of the buckets, in seconds. A final bucket counts all longer requests. */
 #define BOUNDS     0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10
 #define QUOTE(...) #__VA_ARGS__
 #define TEXT(...)  QUOTE(__VA_ARGS__)

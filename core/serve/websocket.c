@@ -8,7 +8,7 @@
 #include "base/utf8.h"
 #include "term/read.h"
 
-#define CONTROL_BYTES 125u /* the most a control frame carries */
+#define CONTROL_BYTES 125u /* maximum payload of a control frame */
 #define DIGEST_BYTES  20u
 
 enum opcode { OP_MORE = 0, OP_TEXT = 1, OP_BINARY = 2, OP_CLOSE = 8, OP_PING = 9, OP_PONG = 10 };
@@ -40,7 +40,7 @@ void websocket_free(struct websocket *w)
 
 /* --- text --- */
 
-/* A browser closes its connection at a text frame that is not UTF-8, so such bytes become question marks. */
+/* Replaces invalid UTF-8 with question marks, because such a text frame makes a browser disconnect. */
 static void make_utf8(uint8_t *s, size_t len, struct written *written)
 {
     for (size_t at = 0; at < len;) {
@@ -59,12 +59,12 @@ static void make_utf8(uint8_t *s, size_t len, struct written *written)
 struct frame_head {
     bool is_last;
     unsigned opcode;
-    size_t len; /* of the head, mask included */
+    size_t len; /* size of the header, including the mask */
     uint64_t body;
     const uint8_t *mask;
 };
 
-/* The connection ends with this code. */
+/* Ends the connection with the given close code. */
 static bool refuse(struct websocket *w, size_t used, int err, unsigned code, struct parsed *out)
 {
     w->code = (uint16_t)code;
@@ -76,7 +76,7 @@ static bool refuse(struct websocket *w, size_t used, int err, unsigned code, str
     return true;
 }
 
-/* False: more bytes are needed. */
+/* Returns false if more bytes are needed. */
 static bool read_head(const uint8_t *data, size_t len, struct frame_head *h)
 {
     if (len < 2)
@@ -94,7 +94,7 @@ static bool read_head(const uint8_t *data, size_t len, struct frame_head *h)
     return true;
 }
 
-/* The checks that need the frame's head only. */
+/* Validates the frame's header. */
 static bool is_allowed(const struct websocket *w, const uint8_t *data, const struct frame_head *h)
 {
     bool masked = data[1] >> 7, extended = data[0] & 0x70;
@@ -111,13 +111,13 @@ static void unmask(uint8_t *data, size_t len, const uint8_t mask[4])
         data[i] ^= mask[i % 4];
 }
 
-/* The codes that may travel in a close frame: RFC 6455, section 7.4, and those registered since. */
+/* True for the codes that a close frame may carry: those of RFC 6455, section 7.4, and later additions. */
 static bool is_close_code(unsigned code)
 {
     return (code >= 1000 && code <= 1003) || (code >= 1007 && code <= 1014) || (code >= 3000 && code <= 4999);
 }
 
-/* The client's code is sent back: a browser reports the code that it receives. */
+/* The client's close code is echoed, because a browser reports the code that it receives. */
 static bool on_close(struct websocket *w, const uint8_t *body, size_t len, struct parsed *out)
 {
     if (len == 0)

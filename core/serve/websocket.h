@@ -35,7 +35,7 @@ struct websocket {
 struct websocket *websocket_new(const char *key, size_t len);
 void websocket_free(struct websocket *w); /* accepts NULL */
 
-/* Like stream_read. A text message becomes a string, and a binary message becomes an REPLY_BINARY value. */
+/* Like stream_read. A text message becomes a string, and a binary message becomes a REPLY_BINARY value. */
 bool websocket_read(struct websocket *w, const struct serve_options *o, const uint8_t *data, size_t len,
                     struct build *value, struct parsed *out);
 /* Appends a message or a close frame. A plain string is sent as a binary message if `binary` is true, and

@@ -21,7 +21,7 @@ void sim_disk_flush(struct sim_disk *d)
     d->flushed = d->bytes.len;
 }
 
-/* Writes reach the disk in their order, so a power cut keeps a prefix of them. */
+/* Writes reach the disk in order, so a power cut keeps a prefix of the unflushed data. */
 void sim_disk_cut_power(struct sim_disk *d, struct sim_rand *rand)
 {
     size_t kept = d->flushed + sim_rand_below(rand, d->bytes.len - d->flushed + 1);

@@ -2,10 +2,10 @@
 
 #include <stdio.h>
 
-#define PPM            2500 /* how much a clock may be off */
+#define PPM            2500 /* maximum drift of a clock, in parts per million */
 #define BORN_WALL_MS   1700000000000u
 #define LINE_MAX_BYTES 900
-#define PATIENCE       10000u /* turns in a row for which an exact clock stands still, or goes on slowly */
+#define PATIENCE       10000u /* consecutive turns after which a turn costs more time on an exact clock */
 
 /* --- env and log --- */
 
@@ -50,8 +50,8 @@ void sim_env_init(struct sim_env *e, struct sim_rand *run, struct sim_trace *tra
 
 void sim_env_be_exact(struct sim_env *e)
 {
-    e->clock.base_ns +=
-        e->clock.born_ns % SIM_MS; /* it shows the next millisecond when the true clock does */
+    /* Align the clock so that its milliseconds begin at the same moments as those of the true time. */
+    e->clock.base_ns += e->clock.born_ns % SIM_MS;
     e->clock.ppm = 0;
     e->clock.exact = true;
 }
@@ -114,7 +114,8 @@ static uint64_t cost_ns(struct sim_rand *r, bool system)
     return sim_rand_between(r, 1000, 30000);
 }
 
-/* Turns take longer the longer no thread has waited. So a loop that polls the clock reaches its time. */
+/* The simulated duration of a turn grows while the host stays busy, so that a loop that polls the clock
+ * eventually finishes. */
 static uint64_t exact_cost_ns(struct sim_env *e)
 {
     static const uint64_t costs_ns[] = {1, SIM_MS / 100, SIM_MS / 10, SIM_MS};

@@ -4,9 +4,9 @@
 
 #define HEALTHY_DELAY_NS  100000u
 #define HEALTHY_JITTER_NS 200000u
-#define RESTART_MS        3000u /* at most, after a graceful stop */
+#define RESTART_MS        3000u /* maximum delay before a restart after a graceful stop */
 
-/* The more often a kind stands here, the more often it comes. */
+/* Faults are drawn from this array, so a fault that is listed twice is twice as likely. */
 static const enum sim_fault deck[] = {SIM_CUT,    SIM_CUT,   SIM_STALL, SIM_PARTITION, SIM_PARTITION,
                                       SIM_FREEZE, SIM_CRASH, SIM_SLOW,  SIM_POWER,     SIM_STORE,
                                       SIM_TANGLE, SIM_STOP,  SIM_STOP,  SIM_HANG};
@@ -20,7 +20,7 @@ const char *sim_fault_name(unsigned fault)
 
 unsigned sim_faults_subset(unsigned kinds, uint64_t seed)
 {
-    struct sim_rand rand = {.state = ~seed}; /* independent of the run's own numbers */
+    struct sim_rand rand = {.state = ~seed}; /* independent of the run's own random numbers */
     unsigned chosen = (unsigned)sim_rand_next(&rand);
     if (seed % 3 == 1)
         chosen = (chosen & (1u << SIM_SLOW | 1u << SIM_DRIFT)) | 1u << SIM_STOP;
@@ -48,7 +48,8 @@ static int other_than(const struct sim_faults *f, int host)
     return (host + 1 + (int)sim_rand_below(chance(f), (uint64_t)n - 1)) % n;
 }
 
-/* Short ones are not noticed, middle ones make suspects, long ones end sessions. */
+/* Returns a random duration for a fault. A short fault goes unnoticed, a medium one makes nodes suspect, and
+ * a long one ends sessions. */
 static uint64_t some_time(const struct sim_faults *f)
 {
     static const uint64_t most_ms[] = {300, 1500, 4000, 9000, 25000};
@@ -61,7 +62,7 @@ static void block(struct sim_faults *f, int from, int to, uint64_t until_ns)
     f->until_ns[from][to] = until_ns;
 }
 
-/* --- troubles --- */
+/* --- faults --- */
 
 static void cut(struct sim_faults *f)
 {
@@ -140,7 +141,7 @@ static void crash(struct sim_faults *f)
     go_down(f, host, some_time(f), false);
 }
 
-/* Half of the time one host's power, half of the time everybody's. */
+/* Cuts the power of either one host or all hosts, with equal probability. */
 static void cut_power(struct sim_faults *f)
 {
     int host = any_host(f);
@@ -150,7 +151,7 @@ static void cut_power(struct sim_faults *f)
             go_down(f, i, some_time(f), true);
 }
 
-/* Half of the time for one host, half of the time for all. */
+/* Makes the store unavailable to either one host or all hosts, with equal probability. */
 static void break_store(struct sim_faults *f)
 {
     int host = any_host(f);
@@ -203,7 +204,8 @@ static void slow_down(struct sim_faults *f)
                    (unsigned)(w->delay_ns / 1000));
 }
 
-/* Kinds behind the last that is wanted are not drawn: a new one changes no run without it. */
+/* The deck is truncated after the last enabled fault. Appending a new fault to the deck therefore does not
+ * change any run that leaves that fault disabled. */
 static enum sim_fault draw(struct sim_faults *f)
 {
     size_t count = sizeof deck / sizeof deck[0];

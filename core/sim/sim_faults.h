@@ -24,9 +24,9 @@ enum sim_fault {
 };
 #define SIM_ALL_FAULTS  ((1u << SIM_FAULTS) - 1)
 #define SIM_CORE_FAULTS ((1u << SIM_POWER) - 1) /* faults for hosts without Lua or a store */
+/* The faults that need at least two hosts. */
 #define SIM_PAIR_FAULTS                                                                                      \
-    (1u << SIM_CUT | 1u << SIM_STALL | 1u << SIM_PARTITION | 1u << SIM_SLOW |                                \
-     1u << SIM_TANGLE) /* faults that need at least two hosts */
+    (1u << SIM_CUT | 1u << SIM_STALL | 1u << SIM_PARTITION | 1u << SIM_SLOW | 1u << SIM_TANGLE)
 
 /* Returns the name of a fault, such as "cut", or NULL if `fault` is out of range. */
 const char *sim_fault_name(unsigned fault);
@@ -49,9 +49,9 @@ struct sim_world {
     void (*crash)(void *ctx, int host, bool power_cut);
     void (*start)(void *ctx, int host);
     void (*break_store)(void *ctx, int host, uint64_t until_ns); /* NULL without SIM_STORE */
-    /* Hangs the host's present connection for records for ever. NULL without SIM_HANG. */
+    /* Makes the host's current connection for records hang forever. NULL without SIM_HANG. */
     void (*hang_connection)(void *ctx, int host);
-    /* Hangs all the host's connections for records, also new ones, until then. NULL without SIM_HANG. */
+    /* Hangs the host's current and new connections for records until `until_ns`. NULL without SIM_HANG. */
     void (*hang_store)(void *ctx, int host, uint64_t until_ns);
     void (*stop)(void *ctx, int host); /* NULL without SIM_STOP; must later call sim_faults_stopped */
     void (*troubled)(void *ctx);       /* called when a fault begins or ends */

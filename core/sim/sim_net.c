@@ -7,9 +7,9 @@
 #include "base/err.h"
 #include "net/operations.h"
 
-#define WINDOW      60000u /* bytes under way on one connection */
+#define WINDOW      60000u /* maximum bytes in flight in one direction of a connection */
 #define ADDRESS_MAX 300
-#define NOWHERE     SIM_HOSTS_MAX /* the peer of a dial to an address that no host has */
+#define NOWHERE     SIM_HOSTS_MAX /* the peer index for an address that belongs to no host */
 
 enum parcel_kind { PARCEL_ACCEPT, PARCEL_CONNECTED, PARCEL_REFUSED, PARCEL_BYTES, PARCEL_EOF, PARCEL_ERROR };
 
@@ -25,14 +25,14 @@ struct parcel {
 struct end {
     struct conn base;
     struct sim_station *station;
-    struct list all;   /* station.ends */
-    struct list queue; /* parcels for this end */
-    struct end *other; /* NULL: not connected (any more) */
+    struct list all;   /* linked into station.ends */
+    struct list queue; /* parcels in flight to this end */
+    struct end *other; /* the opposite end, or NULL if not connected */
     int peer;
     uint64_t last_due_ns;
     size_t queued;
-    struct buf out; /* being written */
-    bool syn;       /* on its way, to `peer` */
+    struct buf out; /* the bytes being written */
+    bool syn;       /* a SYN to `peer` is in flight */
     uint64_t syn_due_ns;
     bool finished;
     bool gone;
@@ -51,7 +51,7 @@ struct sim_station {
     void (*closed)(void *ctx); /* to be called in the next step */
     void *closed_ctx;
     struct list ends;
-    struct list all; /* net.stations */
+    struct list all; /* linked into net.stations */
 };
 
 struct sim_net {
@@ -61,7 +61,7 @@ struct sim_net {
     struct sim_net_way ways[SIM_HOSTS_MAX + 1][SIM_HOSTS_MAX + 1];
     char last_address[SIM_HOSTS_MAX][ADDRESS_MAX]; /* where each host listened last */
     struct list stations;
-    uint32_t syns; /* on their way */
+    uint32_t syns; /* number of SYNs in flight */
     uint64_t carried;
 };
 
@@ -135,7 +135,7 @@ static int index_of(const struct sim_net *net, const char *host, uint16_t port)
     for (int i = 0; i < SIM_HOSTS_MAX; i++)
         if (net->listening[i] && strcmp(net->listening[i]->address, address) == 0)
             return i;
-    /* No host listens there now. Find the last one that did, for the path to it may be blocked. */
+    /* No host listens there now. Use the last host that did, because the way to it may be blocked. */
     for (int i = 0; i < SIM_HOSTS_MAX; i++)
         if (strcmp(net->last_address[i], address) == 0)
             return i;
@@ -305,7 +305,7 @@ static bool go_on_writing(struct end *e)
 
 /* --- stations --- */
 
-/* An end the hub was never told of has no phase it could be closed in. */
+/* Closes the ends that have not been accepted yet, which hub_close does not know about. */
 static void forget_unaccepted(struct sim_station *s)
 {
     list_each_safe(&s->ends, it)
@@ -506,7 +506,7 @@ static void break_end(struct end *e)
     put(e, PARCEL_ERROR, *e->station->net->now_ns, NULL, 0);
 }
 
-/* A connection that one side does not know of yet is left alone: its first parcel may not be lost. */
+/* A connection that is still being established is not cut, because its first parcel must not be lost. */
 void sim_net_cut(struct sim_net *net, int a, int b)
 {
     struct sim_station *s = net->listening[a];
@@ -522,7 +522,7 @@ void sim_net_cut(struct sim_net *net, int a, int b)
     }
 }
 
-/* Delivers the SYN of a connection. False: it has not arrived yet. */
+/* Delivers the connection's SYN. Returns false if no SYN is due. */
 static bool arrive(struct sim_net *net, struct end *e)
 {
     int here = e->station->index;

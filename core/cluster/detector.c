@@ -1,6 +1,6 @@
 #include "cluster/detector.h"
 
-#include "base/assert.h"
+#include <stddef.h>
 #include "base/err.h"
 
 #define SHORTEST_HEARTBEAT_MS 10u

@@ -4,7 +4,6 @@
 #include <string.h>
 #include "base/assert.h"
 #include "base/err.h"
-#include "proc/process.h"
 #include "proc/send.h"
 
 #define LOSER_ROOM (NAME_BYTES_MAX + PID_TEXT_MAX + 64u)

@@ -2,7 +2,6 @@
 
 #include <string.h>
 #include "base/alloc.h"
-#include "base/assert.h"
 #include "base/err.h"
 #include "proc/pid.h"
 #include "term/read.h"

@@ -1,9 +1,7 @@
 #include "cluster/sessions.h"
 
-#include <string.h>
 #include "base/alloc.h"
 #include "base/assert.h"
-#include "base/err.h"
 #include "net/wire.h"
 #include "proc/system_process.h"
 

@@ -6,7 +6,6 @@
 #include "base/assert.h"
 #include "base/err.h"
 #include "proc/delay.h"
-#include "proc/system_process.h"
 #include "proc/send.h"
 
 /* The process that requested the start, and the ref of its call. */

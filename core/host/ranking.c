@@ -4,7 +4,6 @@
 #include "base/alloc.h"
 #include "base/err.h"
 #include "proc/process.h"
-#include "proc/request.h"
 #include "proc/send.h"
 #include "sched/round.h"
 #include "term/build.h"

@@ -1,6 +1,5 @@
 #include "host/shutdown.h"
 
-#include <stdio.h>
 #include <string.h>
 
 #include "base/alloc.h"

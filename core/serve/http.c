@@ -5,7 +5,6 @@
 #include <string.h>
 #include "base/ascii.h"
 #include "base/alloc.h"
-#include "base/err.h"
 #include "serve/reply.h"
 #include "serve/websocket.h"
 #include "term/json.h"

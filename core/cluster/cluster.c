@@ -704,8 +704,7 @@ int cluster_start(struct cluster *c, struct transport *transport, const struct c
     c->served.strict_versions = config->strict_versions;
     c->done = done;
     c->done_ctx = ctx;
-    c->settle_ms =
-        now_ms + (config->first_exchange_ms ? config->first_exchange_ms : CLUSTER_FIRST_EXCHANGE_MS);
+    c->settle_ms = now_ms + CLUSTER_FIRST_EXCHANGE_MS;
     routes_attach(&c->routes, transport);
     set_status(c, CLUSTER_STARTING);
     cluster_perform(c);
@@ -761,7 +760,7 @@ void cluster_nodes(struct cluster *c, struct build *b)
 
 int cluster_dial(struct cluster *c, const char *id, size_t len, uint64_t incarnation)
 {
-    if (!c->transport || node_id_parse(id, len, NULL, NULL, NULL, &(const char *){NULL}))
+    if (!c->transport || node_id_parse(id, len, NULL, NULL, NULL, NULL))
         return OK;
     int err = membership_alive(&c->membership, id, len, incarnation, cluster_now(c));
     cluster_perform(c);

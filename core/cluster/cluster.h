@@ -49,7 +49,7 @@ uint64_t cluster_incarnation(const struct cluster *c);
 /* Joins a cluster. Call this immediately after starting the transport, before the transport can deliver an
  * event. The cluster uses the transport until the `stopped` callback of cluster_stop runs. `done` is called
  * once, when this node has connected to all responding seeds and to all nodes known to those seeds. If
- * connecting takes longer than first_exchange_ms, `done` is called at that deadline instead. Errors:
+ * connecting takes longer than CLUSTER_FIRST_EXCHANGE_MS, `done` is called at that deadline instead. Errors:
  * ERR_STARTED, ERR_NOMEM and the errors of cluster_config_check. On error, nothing is changed and `done` is
  * never called. */
 int cluster_start(struct cluster *c, struct transport *transport, const struct cluster_config *config,

@@ -51,7 +51,6 @@ struct cluster_config {
     uint32_t heartbeat_ms;
     uint32_t suspect_ms;
     uint32_t down_ms;
-    uint32_t first_exchange_ms;
     const uint8_t *attributes; /* a map term, or NULL */
     size_t attributes_len;
     bool strict_versions;

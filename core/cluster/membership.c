@@ -27,17 +27,10 @@ static bool is_in_doubt(const struct node *n)
     return n->detector.suspect || n->detector.closed;
 }
 
-static void drop_taken(struct membership *m)
-{
-    mem_free(m->taken);
-    m->taken = NULL;
-}
-
 void membership_fini(struct membership *m)
 {
     while (membership_next_action(m))
         ;
-    drop_taken(m);
     for (uint32_t i = 0; i < m->count; i++)
         node_delete(m->nodes[i]);
     mem_free(m->nodes);
@@ -51,7 +44,8 @@ void membership_fini(struct membership *m)
 
 const struct membership_action *membership_next_action(struct membership *m)
 {
-    drop_taken(m);
+    mem_free(m->taken);
+    m->taken = NULL;
     struct list *first = list_pop_front(&m->actions);
     if (!first) {
         const char *broken = m->checked ? membership_broken_invariant(m) : NULL;
@@ -224,7 +218,6 @@ static struct membership_action *lose(struct membership *m, struct node *n, cons
         n->lost_incarnation = n->incarnation;
     n->open = n->unreachable = n->stats.draining = false;
     buf_fini(&n->held);
-    buf_init(&n->held);
     n->stats.processes = n->placed_since = 0;
     set_status(m, n, NODE_DOWN, reason, now_ms);
     return a;

@@ -179,12 +179,10 @@ struct buf *routes_borrow(struct routes *r, struct thread *from, struct buf *spa
 
 void routes_give_back(struct buf *buf, const struct buf *spare)
 {
-    if (buf != spare && buf->cap <= ROUTES_SCRATCH) {
+    if (buf != spare && buf->cap <= ROUTES_SCRATCH)
         buf_clear(buf);
-        return;
-    }
-    buf_fini(buf);
-    buf_init(buf);
+    else
+        buf_fini(buf);
 }
 
 static void flush_one(struct routes *r, uint64_t peer)

@@ -663,20 +663,13 @@ uint64_t cluster_incarnation(const struct cluster *c)
 
 /* --- start and stop --- */
 
-static int seed_all(struct cluster *c, const struct cluster_config *config, uint64_t now_ms)
-{
-    int err = 0;
-    for (size_t i = 0; !err && i < config->seed_count; i++)
-        err = membership_seed(&c->membership, config->seeds[i], now_ms);
-    return err;
-}
-
 static int prepare(struct cluster *c, const struct cluster_config *config, uint64_t now_ms)
 {
     struct detector_settings settings = cluster_settings_of(config);
     int err = membership_init(&c->membership, config->node_id, &settings, now_ms);
     c->membership.checked |= c->rt->env->simulated;
-    err = err ? err : seed_all(c, config, now_ms);
+    for (size_t i = 0; !err && i < config->seed_count; i++)
+        err = membership_seed(&c->membership, config->seeds[i], now_ms);
     err = err ? err : nodes_name_self(&c->rt->nodes, config->node_id);
     err =
         err ? err : view_set_self(&c->view, config->attributes, config->attributes_len, config->incarnation);

@@ -524,13 +524,8 @@ static bool follow(struct membership *m, struct node *n, uint64_t now_ms)
 
 static uint64_t patience(const struct node *n)
 {
-    switch ((enum node_status)n->status) {
-    case NODE_UNMET:
-    case NODE_REFUSED:
-        return MEMBERSHIP_UNMET_MS;
-    default:
-        return MEMBERSHIP_LOST_MS;
-    }
+    bool is_unmet = n->status == NODE_UNMET || n->status == NODE_REFUSED;
+    return is_unmet ? MEMBERSHIP_UNMET_MS : MEMBERSHIP_LOST_MS;
 }
 
 static void look_after(struct membership *m, struct node *n, uint64_t now_ms)

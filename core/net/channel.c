@@ -148,7 +148,6 @@ int channel_feed(struct channel *c, const uint8_t *data, size_t len)
     if (!err)
         err = feed(c, c->first.data, c->first.len);
     buf_fini(&c->first);
-    buf_init(&c->first);
     return err || part == len ? err : feed(c, data + part, len - part);
 }
 

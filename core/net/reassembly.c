@@ -49,7 +49,6 @@ int reassembly_add(struct reassembly *r, const struct frame *part, const uint8_t
     ASSERT(part->type == FRAME_DATA && part->len > 0 && part->len <= part->total);
     struct reassembly_lane *lane = &r->lanes[frame_lane(part->key)];
     buf_fini(&r->done);
-    buf_init(&r->done);
     *data = part->data;
     *len = part->len;
     if (lane->total == 0 && part->len == part->total)

@@ -303,7 +303,6 @@ static void on_written(uv_write_t *req, int status)
     struct uv_conn *c = req->data;
     c->base.writing = false;
     buf_fini(&c->out);
-    buf_init(&c->out);
     if (is_closed(c))
         return;
     if (status < 0)

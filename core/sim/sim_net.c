@@ -297,7 +297,6 @@ static bool go_on_writing(struct end *e)
     if (e->out.len)
         return n > 0;
     buf_fini(&e->out);
-    buf_init(&e->out);
     e->base.writing = false;
     conn_written(&e->base);
     return true;

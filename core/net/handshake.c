@@ -102,6 +102,17 @@ static bool is_offence(const struct conn *conn, enum refusal why)
     return !conn->ours && why != REFUSAL_BUSY && (conn->has_received || why != REFUSAL_CLOSED);
 }
 
+static int seal_frame(struct conn *conn, const struct frame *frame)
+{
+    struct buf buf;
+    buf_init(&buf);
+    int err = frame_encode(&buf, frame);
+    if (!err)
+        err = channel_seal(&conn->channel, buf.data, buf.len);
+    buf_fini(&buf);
+    return err;
+}
+
 static void queue_refusal(struct conn *conn, enum refusal why, uint64_t known_incarnation)
 {
     /* Reasons above REFUSAL_LAST_SENT are not part of the wire protocol. */
@@ -112,13 +123,8 @@ static void queue_refusal(struct conn *conn, enum refusal why, uint64_t known_in
                           .data = (const uint8_t *)conn->detail,
                           .len = strlen(conn->detail)};
     if (why == REFUSAL_VERSION)
-        frame.len = 0; /* another protocol version may not expect the explanation */
-    struct buf buf;
-    buf_init(&buf);
-    if (frame_encode(&buf, &frame) == 0)
-        /* If this fails, the peer simply sees the connection close. */
-        (void)channel_seal(&conn->channel, buf.data, buf.len);
-    buf_fini(&buf);
+        frame.len = 0;              /* another protocol version may not expect the explanation */
+    (void)seal_frame(conn, &frame); /* if this fails, the peer simply sees the connection close */
 }
 
 static bool worth_reporting(struct conn *conn, enum refusal why)
@@ -230,17 +236,16 @@ static void send_hello(struct conn *conn)
         conn->hub->port->write(conn);
 }
 
-static void info_of(const struct conn *conn, const struct hello *hello, const char *id,
-                    struct peer_info *info)
+static struct peer_info info_of(const struct conn *conn, const struct hello *hello)
 {
-    *info = (struct peer_info){.id = id,
-                               .incarnation = hello->incarnation,
-                               .birth = hello->birth,
-                               .secured = conn->channel.context != NULL,
-                               .attributes = hello->attributes,
-                               .attributes_len = hello->attributes_len,
-                               .known = hello->known,
-                               .known_len = hello->known_len};
+    return (struct peer_info){.id = conn->link->peer.id,
+                              .incarnation = hello->incarnation,
+                              .birth = hello->birth,
+                              .secured = conn->channel.context != NULL,
+                              .attributes = hello->attributes,
+                              .attributes_len = hello->attributes_len,
+                              .known = hello->known,
+                              .known_len = hello->known_len};
 }
 
 /* Checks whether the sender of the hello may connect. */
@@ -252,8 +257,7 @@ static enum refusal judge(struct conn *conn, const struct hello *hello, uint64_t
         snprintf(conn->detail, sizeof(conn->detail), "the certificate is not valid for %s", link->peer.id);
         return REFUSAL_CERTIFICATE;
     }
-    struct peer_info info;
-    info_of(conn, hello, link->peer.id, &info);
+    struct peer_info info = info_of(conn, hello);
     enum refusal why =
         hub->config.events->admit ? hub->config.events->admit(hub->config.ctx, &info, known) : REFUSAL_NONE;
     if (why)
@@ -267,14 +271,6 @@ static enum refusal judge(struct conn *conn, const struct hello *hello, uint64_t
 static bool same_life(const struct link *link, const struct hello *hello)
 {
     return link->peer.incarnation == hello->incarnation && link->peer.birth == hello->birth;
-}
-
-static void report_up(struct conn *conn, const struct hello *hello, uint64_t number, bool resumed)
-{
-    struct hub *hub = conn->hub;
-    struct peer_info info;
-    info_of(conn, hello, conn->link->peer.id, &info);
-    hub->config.events->peer_up(hub->config.ctx, number, &info, resumed);
 }
 
 /* Completes the handshake, and attaches the connection to the session. */
@@ -318,8 +314,10 @@ static void commit(struct conn *conn, const struct hello *hello, bool resumed)
     link_attach(link, conn, &hub->port->link, &conn->channel, conn->writing);
     if (over)
         hub->config.events->peer_closed(hub->config.ctx, over, why);
-    if (conn->phase == CONN_UP)
-        report_up(conn, hello, number, resumed);
+    if (conn->phase != CONN_UP)
+        return;
+    struct peer_info info = info_of(conn, hello);
+    hub->config.events->peer_up(hub->config.ctx, number, &info, resumed);
 }
 
 static enum refusal check_receiver(struct conn *conn, const struct hello *hello)
@@ -345,12 +343,6 @@ static void log_versions(struct conn *conn, unsigned theirs)
 {
     snprintf(conn->detail, sizeof(conn->detail),
              "the peer uses protocol version %u, but this node uses version %u", theirs, NET_VERSION);
-}
-
-static int keep_hello(struct conn *conn, const struct frame *frame)
-{
-    buf_clear(&conn->hello);
-    return buf_append(&conn->hello, frame->data, frame->len);
 }
 
 /* Resolves simultaneous dials between two nodes. Returns true if the incoming connection is kept, in which
@@ -399,7 +391,8 @@ static void choose_session(struct conn *conn, const struct hello *hello)
 /* The pointers in *hello point into conn->hello. */
 static int read_hello(struct conn *conn, const struct frame *frame, struct hello *hello)
 {
-    int err = keep_hello(conn, frame);
+    buf_clear(&conn->hello);
+    int err = buf_append(&conn->hello, frame->data, frame->len);
     if (!err)
         err = hello_decode(conn->hello.data, conn->hello.len, hello);
     if (err == ERR_VERSION)
@@ -444,17 +437,6 @@ static void receive_hello(struct conn *conn, const struct frame *frame)
         handshake_fail(conn, REFUSAL_CLOSED, false, 0);
     else
         hub->port->write(conn);
-}
-
-static int seal_ready(struct conn *conn, uint64_t challenge)
-{
-    struct buf buf;
-    buf_init(&buf);
-    int err = frame_encode(&buf, &(struct frame){.type = FRAME_READY, .challenge = challenge});
-    if (!err)
-        err = channel_seal(&conn->channel, buf.data, buf.len);
-    buf_fini(&buf);
-    return err;
 }
 
 /* Called when the acceptor wants to resume the session at a frame that this node has already discarded. Ends
@@ -507,7 +489,7 @@ static void receive_hello_ack(struct conn *conn, const struct frame *frame)
         give_up_session(conn);
         return;
     }
-    if (seal_ready(conn, hello.challenge)) {
+    if (seal_frame(conn, &(struct frame){.type = FRAME_READY, .challenge = hello.challenge})) {
         handshake_fail(conn, REFUSAL_CLOSED, false, 0);
         return;
     }

@@ -126,22 +126,18 @@ static struct link *reuse_slot(struct hub *hub, const char *node_id)
     return NULL;
 }
 
-static int new_slot(struct hub *hub, const char *node_id, struct link **out)
+static struct link *new_slot(struct hub *hub, const char *node_id)
 {
     struct link *l = mem_zalloc(1, sizeof(*l));
     if (!l)
-        return ERR_NOMEM;
+        return NULL;
     int err = link_init(l, node_id);
-    if (err) {
-        mem_free(l);
-        return err;
-    }
+    ASSERT(!err); /* the caller has validated the id */
     l->hub = hub;
     l->slot = hub->slots_used++;
     /* Pairs with the acquire in find (operations.c): a sender sees an initialised link. */
     atomic_store_explicit(&hub->slots[l->slot], l, memory_order_release);
-    *out = l;
-    return 0;
+    return l;
 }
 
 int hub_link(struct hub *hub, const char *node_id, struct link **out)
@@ -153,16 +149,10 @@ int hub_link(struct hub *hub, const char *node_id, struct link **out)
         return 0;
     if (strlen(node_id) > NET_MAX_NODE_ID || hello_parse_id(node_id, host, &port))
         return ERR_NODEID;
-    struct link *l = NULL;
-    if (hub->slots_used == hub->config.max_peers) {
-        l = reuse_slot(hub, node_id);
-        if (!l)
-            return ERR_OVERLOADED;
-    } else {
-        int err = new_slot(hub, node_id, &l);
-        if (err)
-            return err;
-    }
+    bool is_full = hub->slots_used == hub->config.max_peers;
+    struct link *l = is_full ? reuse_slot(hub, node_id) : new_slot(hub, node_id);
+    if (!l)
+        return is_full ? ERR_OVERLOADED : ERR_NOMEM;
     int err = smap_put(&hub->by_id, node_id, strlen(node_id), l);
     if (!err)
         *out = l; /* on error, the slot stays unused until reuse_slot finds it */

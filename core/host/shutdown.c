@@ -336,10 +336,8 @@ static void on_step_too_slow(void *ctx, struct thread *t, int err, const uint8_t
 /* Logs the current step and starts its timer. Called the first time that the step has to wait. */
 static void begin_waiting(struct host_shutdown *s, struct thread *t)
 {
-    if (s->by_signal)
-        log_info(t->rt->log, "shutting down", "step", steps[s->step].name, NULL);
-    else
-        log_debug(t->rt->log, "shutting down", "step", steps[s->step].name, NULL);
+    enum log_level level = s->by_signal ? LOG_INFO : LOG_DEBUG;
+    log_fields(t->rt->log, level, "shutting down", "step", steps[s->step].name, NULL);
     if (steps[s->step].abandon && requests_open(s->requests, t, time_left_ms(s, t), on_step_too_slow,
                                                 &s->tokens[s->step], &s->step_limit))
         log_error(t->rt->log, "out of memory: cannot set a time limit for this shutdown step", NULL);
@@ -432,15 +430,6 @@ void host_shutdown_look(void *shutdown, struct thread *t)
                   "out of memory: the host will not exit automatically after its last process exits", NULL);
 }
 
-static bool is_text(const uint8_t *data, size_t len, const char *text)
-{
-    struct read r;
-    const char *s;
-    size_t n;
-    read_init(&r, data, len);
-    return read_string(&r, &s, &n) == OK && n == strlen(text) && memcmp(s, text, n) == 0;
-}
-
 static void log_failure(struct host_shutdown *s, const uint8_t *reason, size_t len)
 {
     const char *found;
@@ -528,7 +517,7 @@ void host_shutdown_script_done(struct host_shutdown *s, struct thread *t, const 
     pthread_mutex_lock(&s->lock);
     s->script_done = true;
     pthread_mutex_unlock(&s->lock);
-    if (is_text(reason, len, "normal") || is_text(reason, len, "shutdown")) {
+    if (reason_is(reason, len, "normal") || reason_is(reason, len, "shutdown")) {
         uint64_t ref;
         check_work(s, t);
         if (!host_shutdown_begun(s))

@@ -207,19 +207,22 @@ static int check_listen(struct fields *x, const struct read *r, void *target)
     return OK;
 }
 
+static int parse_id(struct fields *x, const char *id, size_t *name_len, size_t *host_len, uint16_t *port)
+{
+    const char *why;
+    if (node_id_parse(id, strlen(id), name_len, host_len, port, &why))
+        return fields_fail(x, ERR_NODEID, "'%.200s' is not a valid node id (name@host:port): %s", id, why);
+    return OK;
+}
+
 static int check_seeds(struct fields *x, const struct read *r, void *target)
 {
     const struct string_list *list = &((const struct cluster_settings *)target)->seeds;
     int err = OK;
     (void)r;
     for (size_t i = 0; i < list->count && !err; i++) {
-        size_t name_len, host_len;
-        uint16_t port;
-        const char *why = "";
         size_t mark = fields_enter_index(x, (uint32_t)i + 1);
-        if (node_id_parse(list->items[i], strlen(list->items[i]), &name_len, &host_len, &port, &why))
-            err = fields_fail(x, ERR_NODEID, "'%.200s' is not a valid node id (name@host:port): %s",
-                              list->items[i], why);
+        err = parse_id(x, list->items[i], NULL, NULL, NULL);
         fields_leave(x, mark);
     }
     return err;
@@ -308,15 +311,10 @@ static bool listens_on_loopback(const struct cluster_settings *s)
 static int check_id(struct cluster_settings *s, struct fields *x)
 {
     char id[NODE_ID_MAX];
-    size_t name_len, host_len;
-    uint16_t port;
-    const char *why = "";
     int len = snprintf(id, sizeof id, "%s@%s:%u", s->node_name, s->host, s->port ? (unsigned)s->port : 1u);
     if (len < 0 || (size_t)len >= sizeof id)
         return fields_fail(x, ERR_NODEID, "the node id is too long");
-    if (node_id_parse(id, (size_t)len, &name_len, &host_len, &port, &why))
-        return fields_fail(x, ERR_NODEID, "'%.200s' is not a valid node id (name@host:port): %s", id, why);
-    return OK;
+    return parse_id(x, id, NULL, NULL, NULL);
 }
 
 static int check_secret(const struct cluster_settings *s, struct fields *x)
@@ -387,10 +385,10 @@ int cluster_settings_set_id(struct cluster_settings *s, const char *id, struct f
     struct fields x;
     size_t name_len, host_len;
     uint16_t port;
-    const char *why = "";
     fields_init(&x, error, ERR_CONFIG, "node");
-    if (node_id_parse(id, strlen(id), &name_len, &host_len, &port, &why))
-        return fields_fail(&x, ERR_NODEID, "'%.200s' is not a valid node id (name@host:port): %s", id, why);
+    int err = parse_id(&x, id, &name_len, &host_len, &port);
+    if (err)
+        return err;
     mem_free(s->node_name);
     mem_free(s->host);
     s->node_name = mem_strndup(id, name_len);

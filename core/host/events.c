@@ -52,8 +52,9 @@ static void subscriber_delete(struct subscriber *s)
 
 /* --- publishing --- */
 
-static bool matches(const struct subscriber *s, const char *type, size_t len)
+static bool matches(const void *subscriber, const char *type, size_t len)
 {
+    const struct subscriber *s = subscriber;
     if (s->type_count == 0)
         return true;
     for (uint32_t i = 0; i < s->type_count; i++)
@@ -309,66 +310,45 @@ static bool is_counted(const struct thread *t, const struct msg *m)
            read_bool(&r, &counted) == OK && counted;
 }
 
-static bool matches_event(const void *filter, const char *type, size_t len)
+static int build_history(struct hub *h, const struct msg *m, struct build *b)
 {
-    return matches(filter, type, len);
-}
-
-static void reply_history(struct thread *t, struct hub *h, const struct msg *m)
-{
-    struct pid self = h->process->proc.pid;
     struct subscriber *filter = mem_zalloc(1, sizeof *filter);
-    struct buf buf;
-    struct build b;
+    struct read r;
     int64_t since = 0;
-    buf_init(&buf);
-    build_init(&b, &buf);
-    int err = filter ? read_subscription(filter, m) : ERR_NOMEM;
+    if (!filter)
+        return ERR_NOMEM;
+    int err = read_subscription(filter, m);
     (void)read_find_int(m->data, m->len, "since", &since);
-    if (!err) {
-        uint64_t since_ms = since > 0 ? (uint64_t)since : 0;
-        struct read r;
-        if (read_find(m->data, m->len, "counts", &r))
-            history_build_counts(&h->history, &b, since_ms);
-        else
-            history_build(&h->history, &b, since_ms, matches_event, filter);
-        err = build_done(&b);
-    }
-    if (err)
-        proc_send_error(t, self, m->from, m->ref, err, NULL);
-    else
-        proc_send_reply(t, self, m->from, m->ref, buf.data, buf.len);
-    if (filter)
-        subscriber_delete(filter);
-    buf_fini(&buf);
+    uint64_t since_ms = since > 0 ? (uint64_t)since : 0;
+    if (!err && read_find(m->data, m->len, "counts", &r))
+        history_build_counts(&h->history, b, since_ms);
+    else if (!err)
+        history_build(&h->history, b, since_ms, matches, filter);
+    subscriber_delete(filter);
+    return err;
 }
 
-static void reply_ended_roots(struct thread *t, struct hub *h, const struct msg *m)
+static void build_ended_roots(struct hub *h, const struct msg *m, struct build *b)
 {
-    struct pid self = h->process->proc.pid;
     const char *path;
     size_t len;
     struct read r;
-    struct buf buf;
-    struct build b;
     read_init(&r, m->data, m->len);
-    buf_init(&buf);
-    build_init(&b, &buf);
     if (read_string(&r, &path, &len) == OK)
-        ended_roots_build_spec(&h->ended_roots, &b, path, len);
+        ended_roots_build_spec(&h->ended_roots, b, path, len);
     else
-        ended_roots_build(&h->ended_roots, &b);
-    if (build_done(&b))
-        proc_send_error(t, self, m->from, m->ref, build_done(&b), NULL);
-    else
-        proc_send_reply(t, self, m->from, m->ref, buf.data, buf.len);
-    buf_fini(&buf);
+        ended_roots_build(&h->ended_roots, b);
 }
 
+/* The reply is nil if the request builds no value. */
 static void on_request(struct thread *t, struct hub *h, const struct msg *m)
 {
     struct pid self = h->process->proc.pid;
-    int err = ERR_ARGUMENT;
+    struct buf buf;
+    struct build b;
+    int err = OK;
+    buf_init(&buf);
+    build_init(&b, &buf);
     if (m->code == REQ_SUBSCRIBE) {
         bool counted = is_counted(t, m);
         err = subscribe(t, h, m, counted);
@@ -378,20 +358,21 @@ static void on_request(struct thread *t, struct hub *h, const struct msg *m)
         struct subscriber *s = find_subscriber(h, m->from);
         if (s)
             drop_subscriber(t, h, s);
-        err = OK;
     } else if (m->code == REQ_EVENT) {
         err = on_event(t, h, m, EVENT_PUBLISH_AND_STORE);
     } else if (m->code == REQ_HISTORY) {
-        reply_history(t, h, m);
-        return;
+        err = build_history(h, m, &b);
     } else if (m->code == REQ_ENDED_ROOTS) {
-        reply_ended_roots(t, h, m);
-        return;
+        build_ended_roots(h, m, &b);
+    } else {
+        err = ERR_ARGUMENT;
     }
+    err = err ? err : build_done(&b);
     if (err)
         proc_send_error(t, self, m->from, m->ref, err, NULL);
     else
-        proc_send_reply(t, self, m->from, m->ref, NULL, 0);
+        proc_send_reply(t, self, m->from, m->ref, buf.data, buf.len);
+    buf_fini(&buf);
 }
 
 static void on_down(struct thread *t, struct hub *h, const struct msg *m)

@@ -41,7 +41,7 @@ static void schedule(struct cluster *c)
     next = sooner(next, sessions_next(&c->sessions));
     if (c->transport) { /* routes and membership need ticks only while the cluster is started */
         next = sooner(next, routes_next(&c->routes));
-        next = sooner(next, c->look ? 0 : membership_next(&c->membership));
+        next = sooner(next, c->must_tick ? 0 : membership_next(&c->membership));
     }
     if (c->done)
         next = sooner(next, c->settle_ms);
@@ -269,7 +269,7 @@ void cluster_perform(struct cluster *c)
         schedule(c);
 }
 
-static void break_off(struct cluster *c, uint64_t peer, const char *reason)
+static void end_session(struct cluster *c, uint64_t peer, const char *reason)
 {
     membership_broken(&c->membership, peer, reason, cluster_now(c));
     cluster_perform(c);
@@ -284,7 +284,7 @@ static void opened(void *ctx, struct node *n)
     int err = routes_open(&c->routes, n->index, peer);
     err = err ? err : exchange_send(&c->exchange, peer);
     if (err)
-        break_off(c, peer, err_name(err));
+        end_session(c, peer, err_name(err));
 }
 
 static int receive_frame(struct cluster *c, const struct node *n, const uint8_t *data, size_t len,
@@ -335,12 +335,12 @@ static void on_session_message(void *ctx, struct node *n, const uint8_t *data, s
     if (!of_process) /* messages between processes are frequent, and never change the membership */
         cluster_perform(c);
     if (err == ERR_NOMEM) /* the frame was dropped, so the two nodes are out of sync */
-        break_off(c, peer, err_name(err));
+        end_session(c, peer, err_name(err));
     if (err != ERR_FORMAT && err != ERR_TOODEEP && err != ERR_TOOLARGE)
         return;
     count(&c->malformed);
     log_malformed(c, peer, head, len, err);
-    break_off(c, peer, "protocol");
+    end_session(c, peer, "protocol");
 }
 
 static void begin_session(struct cluster *c, uint64_t peer, const struct peer_info *info)
@@ -359,7 +359,7 @@ static void begin_session(struct cluster *c, uint64_t peer, const struct peer_in
     err = exchange_learn_names(&c->exchange, n, &former);
     buf_fini(&former);
     if (err) {
-        break_off(c, peer, err_name(err));
+        end_session(c, peer, err_name(err));
         return;
     }
     sessions_open(&c->sessions, n);
@@ -398,7 +398,7 @@ static void on_peer_up(void *ctx, uint64_t peer, const struct peer_info *info, b
     }
     log_info(c->rt->log, "link restored", "node", info->id, NULL);
     membership_resumed(&c->membership, peer, cluster_now(c));
-    c->look = true; /* the node may no longer be suspect */
+    c->must_tick = true; /* the node may no longer be suspect */
     schedule(c);
 }
 
@@ -420,7 +420,7 @@ static void on_message(void *ctx, uint64_t peer, uint64_t key, const uint8_t *da
     struct cluster *c = ctx;
     (void)key;
     if (sessions_message(&c->sessions, peer, data, len, block))
-        break_off(c, peer, "overloaded");
+        end_session(c, peer, "overloaded");
 }
 
 static void on_urgent(void *ctx, uint64_t peer, const uint8_t *data, size_t len)
@@ -439,7 +439,7 @@ static void on_urgent(void *ctx, uint64_t peer, const uint8_t *data, size_t len)
 /* Called when a peer knows a higher incarnation of this node id, which means that the wall clock has gone
  * back. Raises the incarnation so that the peer accepts this node, and restarts all sessions. Returns true if
  * the peer is being dialled again. */
-static bool be_reborn(struct cluster *c, const char *node_id, uint64_t known)
+static bool raise_incarnation(struct cluster *c, const char *node_id, uint64_t known)
 {
     if (known < c->incarnation || known == UINT64_MAX)
         return false;
@@ -485,7 +485,7 @@ static void on_handshake_failed(void *ctx, const char *node_id, const char *addr
     if (!c->transport)
         return;
     log_failure(c, node_id, address, why, known, detail);
-    if (why == REFUSAL_STALE && known && be_reborn(c, node_id, known))
+    if (why == REFUSAL_STALE && known && raise_incarnation(c, node_id, known))
         return;
     membership_failed(&c->membership, node_id, why, cluster_now(c));
     cluster_perform(c);
@@ -508,7 +508,7 @@ const struct transport_events *cluster_events(void)
 /* --- ticks --- */
 
 /* Updates each failure detector with the time at which the transport last received data from the peer. */
-static void hear(struct cluster *c)
+static void update_last_received(struct cluster *c)
 {
     for (uint32_t i = 0; i < c->membership.count; i++) {
         uint64_t peer = c->membership.nodes[i]->peer;
@@ -522,14 +522,14 @@ static void tick_membership(struct cluster *c, uint64_t late_ms)
 {
     uint64_t now_ms = cluster_now(c), peer;
     while ((peer = routes_take_overrun(&c->routes)) != 0)
-        break_off(c, peer, "overloaded");
-    c->look = false;
+        end_session(c, peer, "overloaded");
+    c->must_tick = false;
     if (late_ms >= STALL_MS)
         membership_stalled(&c->membership, late_ms, now_ms);
-    hear(c);
+    update_last_received(c);
     if (membership_would_judge(&c->membership, now_ms)) {
         c->transport->ops->drain(c->transport);
-        hear(c);
+        update_last_received(c);
     }
     cluster_perform(c);
     membership_tick(&c->membership, now_ms);
@@ -747,7 +747,7 @@ static uint64_t count_refused(const struct cluster *c)
 
 void cluster_nodes(struct cluster *c, struct build *b)
 {
-    hear(c);
+    update_last_received(c);
     view_build(&c->view, b, count_refused(c));
 }
 
@@ -767,7 +767,7 @@ void cluster_node(struct cluster *c, struct build *b, const char *id, size_t len
         view_build_self(&c->view, b, count_refused(c));
         return;
     }
-    hear(c);
+    update_last_received(c);
     const struct node *n = membership_find(&c->membership, id, len);
     if (n && !n->gone)
         node_build(n, b, cluster_now(c), env_wall_ms(c->rt->env));
@@ -957,7 +957,7 @@ void cluster_fill_ports(struct cluster *c, struct ports *ports)
 
 /* --- statistics --- */
 
-static uint64_t figure(const _Atomic uint64_t *counter)
+static uint64_t read_counter(const _Atomic uint64_t *counter)
 {
     return atomic_load_explicit((_Atomic uint64_t *)(uintptr_t)counter, memory_order_relaxed);
 }
@@ -965,11 +965,11 @@ static uint64_t figure(const _Atomic uint64_t *counter)
 void cluster_stats(struct cluster *c, struct cluster_stats *out)
 {
     *out = (struct cluster_stats){
-        .messages_in = figure(&c->router.received),
-        .messages_out = figure(&c->routes.sent),
-        .malformed = figure(&c->malformed),
-        .bounced = figure(&c->router.bounced),
-        .superseded = figure(&c->superseded),
-        .late_spawns = figure(&c->served.late),
+        .messages_in = read_counter(&c->router.received),
+        .messages_out = read_counter(&c->routes.sent),
+        .malformed = read_counter(&c->malformed),
+        .bounced = read_counter(&c->router.bounced),
+        .superseded = read_counter(&c->superseded),
+        .late_spawns = read_counter(&c->served.late),
     };
 }

@@ -3,7 +3,7 @@
 #include <string.h>
 #include "base/err.h"
 
-#define PART 512u /* the maximum number of names, and of placements, in one EXCHANGE message */
+#define BATCH_MAX 512u /* the maximum number of names, and of placements, in one EXCHANGE message */
 
 static uint64_t now_ms(const struct exchange *x)
 {
@@ -100,7 +100,7 @@ static int read_stats(const struct exchange *x, uint64_t peer, struct read *r)
 
 /* --- the first exchange --- */
 
-struct parts {
+struct batch {
     const struct exchange *x;
     uint64_t peer;
     struct buf places; /* placements collected for the next message, one term each */
@@ -112,7 +112,7 @@ struct parts {
 
 /* Sends one EXCHANGE message with the collected placements and the next batch of names. `last` is true if no
  * more placements follow. Returns true if more names remain to be sent. */
-static bool send_part(struct parts *p, bool last)
+static bool send_batch(struct batch *p, bool last)
 {
     const struct exchange *x = p->x;
     struct frame_out f;
@@ -121,8 +121,8 @@ static bool send_part(struct parts *p, bool last)
     buf_init(&names);
     build_init(&b, &names);
     globals_hold(x->globals); /* a FREE frame for one of these names must not overtake this message */
-    uint32_t count = globals_export(x->globals, &p->names, PART, &b);
-    bool more = count == PART;
+    uint32_t count = globals_export(x->globals, &p->names, BATCH_MAX, &b);
+    bool more = count == BATCH_MAX;
     frame_begin(&f, CLUSTER_EXCHANGE);
     build_array(&f.build, 5);
     build_bool(&f.build, last && !more);
@@ -148,12 +148,12 @@ static bool send_part(struct parts *p, bool last)
 
 static void add_place(void *ctx, const struct place_key *key)
 {
-    struct parts *p = ctx;
+    struct batch *p = ctx;
     struct build b;
     if (p->err)
         return;
-    if (p->count == PART)
-        (void)send_part(p, false);
+    if (p->count == BATCH_MAX)
+        (void)send_batch(p, false);
     build_init(&b, &p->places);
     build_array(&b, 2);
     build_string(&b, key->path, key->path_len);
@@ -164,10 +164,10 @@ static void add_place(void *ctx, const struct place_key *key)
 
 int exchange_send(const struct exchange *x, uint64_t peer)
 {
-    struct parts p = {.x = x, .peer = peer};
+    struct batch p = {.x = x, .peer = peer};
     buf_init(&p.places);
     placement_each(x->placement, add_place, &p);
-    while (!p.err && send_part(&p, true))
+    while (!p.err && send_batch(&p, true))
         ;
     buf_fini(&p.places);
     return p.err;

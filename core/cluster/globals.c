@@ -668,7 +668,7 @@ static void peer_replied(struct globals *g, struct name_request *a, uint64_t pee
 
 /* True if the owner's node is this node, or is a peer that will send its own reply. Only that node is
  * trusted, because other nodes may not yet know that the owner has exited. */
-static bool answers_itself(struct globals *g, uint64_t peer, struct pid owner)
+static bool owner_will_reply(struct globals *g, uint64_t peer, struct pid owner)
 {
     uint64_t route = routes_get(g->routes, owner.node);
     return nodes_is_self(&g->rt->nodes, owner.node) || (route && route != peer);
@@ -681,7 +681,7 @@ static int receive_reply(struct globals *g, uint64_t peer, uint64_t number, stru
     struct name_request *a = find_request(g, number);
     if (err || !a || a->entered)
         return err;
-    if (pid_is_none(owner) || answers_itself(g, peer, owner)) {
+    if (pid_is_none(owner) || owner_will_reply(g, peer, owner)) {
         peer_replied(g, a, peer);
     } else if (owner.node != NODE_UNKNOWN && !routes_get(g->routes, owner.node)) {
         a->owner = owner;

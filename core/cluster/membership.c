@@ -458,12 +458,12 @@ void membership_failed(struct membership *m, const char *id, enum refusal why, u
     if (!n || n->peer || n->gone)
         return;
     n->settled = true;
-    bool nobody = why == REFUSAL_CONNECT || why == REFUSAL_SELF || why == REFUSAL_WRONG_RECEIVER;
-    if (!n->seed && n->status == NODE_UNMET && nobody)
+    bool is_absent = why == REFUSAL_CONNECT || why == REFUSAL_SELF || why == REFUSAL_WRONG_RECEIVER;
+    if (!n->seed && n->status == NODE_UNMET && is_absent)
         forget(m, n);
     else if (refusal_is_lasting(why) || why == REFUSAL_DENIED)
         set_status(m, n, NODE_REFUSED, refusal_name(why), now_ms);
-    else if (n->status == NODE_REFUSED && nobody)
+    else if (n->status == NODE_REFUSED && is_absent)
         set_status(m, n, NODE_DOWN, refusal_name(why), now_ms);
 }
 
@@ -479,15 +479,15 @@ void membership_stalled(struct membership *m, uint64_t stall_ms, uint64_t now_ms
 /* Asks a few other nodes when they last heard from `about`. The nodes are chosen round-robin. */
 static void probe(struct membership *m, struct node *about)
 {
-    uint32_t asked = 0;
-    for (uint32_t i = 0; i < m->count && asked < MEMBERSHIP_HELPERS; i++) {
+    uint32_t probes = 0;
+    for (uint32_t i = 0; i < m->count && probes < MEMBERSHIP_HELPERS; i++) {
         struct node *helper = m->nodes[(m->probe_turn + i) % m->count];
         if (helper == about || helper->status != NODE_UP)
             continue;
         act(m, MEMBER_PROBE, about)->peer = helper->peer;
-        asked++;
+        probes++;
     }
-    m->probe_turn += asked ? asked : 1;
+    m->probe_turn += probes ? probes : 1;
 }
 
 /* Acts on the detector's next verdict. Returns false if no more verdicts follow. */
@@ -522,13 +522,13 @@ static bool follow(struct membership *m, struct node *n, uint64_t now_ms)
     return false;
 }
 
-static uint64_t patience(const struct node *n)
+static uint64_t retention_ms(const struct node *n)
 {
     bool is_unmet = n->status == NODE_UNMET || n->status == NODE_REFUSED;
     return is_unmet ? MEMBERSHIP_UNMET_MS : MEMBERSHIP_LOST_MS;
 }
 
-static void look_after(struct membership *m, struct node *n, uint64_t now_ms)
+static void tick_node(struct membership *m, struct node *n, uint64_t now_ms)
 {
     if (n->peer) {
         while (follow(m, n, now_ms))
@@ -537,7 +537,7 @@ static void look_after(struct membership *m, struct node *n, uint64_t now_ms)
     }
     if (n->dial_ms && now_ms >= n->dial_ms)
         dial(m, n);
-    if (!n->seed && now_ms - n->since_ms >= patience(n))
+    if (!n->seed && now_ms - n->since_ms >= retention_ms(n))
         forget(m, n);
     if (n->seed && n->status == NODE_UNMET && now_ms - n->since_ms >= MEMBERSHIP_SEED_MS)
         set_status(m, n, NODE_DOWN, "never met", now_ms);
@@ -555,7 +555,7 @@ static void gossip(struct membership *m)
     }
 }
 
-static void beat(struct membership *m, uint64_t now_ms)
+static void send_heartbeats(struct membership *m, uint64_t now_ms)
 {
     if (now_ms < m->heartbeat_ms)
         return;
@@ -571,9 +571,9 @@ void membership_tick(struct membership *m, uint64_t now_ms)
 {
     ASSERT(list_empty(&m->actions));
     sweep(m);
-    beat(m, now_ms);
+    send_heartbeats(m, now_ms);
     for (uint32_t i = 0; i < m->count; i++)
-        look_after(m, m->nodes[i], now_ms);
+        tick_node(m, m->nodes[i], now_ms);
 }
 
 void membership_renounce(struct membership *m, uint64_t now_ms)

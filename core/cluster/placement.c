@@ -59,25 +59,25 @@ void placement_fini(struct placement *p)
 
 /* --- keys --- */
 
-static size_t parts_of(const char *path, size_t len)
+static size_t count_segments(const char *path, size_t len)
 {
-    size_t parts = 1;
+    size_t segments = 1;
     for (size_t i = 0; i < len; i++) {
         if (path[i] != '/')
             continue;
         if (i == 0 || i + 1 == len || path[i + 1] == '/')
             return 0;
-        parts++;
+        segments++;
     }
-    return parts;
+    return segments;
 }
 
 int placement_check_key(const struct place_key *key)
 {
     if (!key->path || !key->epoch || key->path_len == 0 || key->path_len > PLACEMENT_PATH_MAX)
         return ERR_FORMAT;
-    size_t parts = parts_of(key->path, key->path_len);
-    if (parts == 0 || parts > PLACEMENT_DEPTH_MAX || key->epoch_len != parts * 8)
+    size_t segments = count_segments(key->path, key->path_len);
+    if (segments == 0 || segments > PLACEMENT_DEPTH_MAX || key->epoch_len != segments * 8)
         return ERR_FORMAT;
     /* Real root numbers never get this high, and accepting one could make the next number overflow. */
     if ((uint8_t)key->epoch[0] > 0x7f)
@@ -197,7 +197,7 @@ static void sweep(struct placement *p)
     p->sweep_at = p->copies * 2 > PLACEMENT_SWEEP_MIN ? p->copies * 2 : PLACEMENT_SWEEP_MIN;
 }
 
-static void hear(struct place *place, const struct place_key *key)
+static void raise_highest(struct place *place, const struct place_key *key)
 {
     while (place->parent)
         place = place->parent;
@@ -212,7 +212,7 @@ static size_t root_len(const char *path, size_t len)
     return slash ? (size_t)(slash - path) : len;
 }
 
-static int heard(struct placement *p, const struct place_key *key)
+static int record_remote(struct placement *p, const struct place_key *key)
 {
     size_t len = root_len(key->path, key->path_len);
     if (memchr(key->path, '@', len))
@@ -220,7 +220,7 @@ static int heard(struct placement *p, const struct place_key *key)
     struct place *place = obtain(p, key->path, len);
     if (!place)
         return ERR_NOMEM;
-    hear(place, key);
+    raise_highest(place, key);
     return 0;
 }
 
@@ -313,7 +313,7 @@ static int supersede(struct placement *p, const struct place_key *key, bool lose
 {
     struct older o = {.p = p, .key = key, .lose_ties = lose_ties, .pids = found};
     pthread_mutex_lock(&p->lock);
-    int err = heard(p, key);
+    int err = record_remote(p, key);
     find_all_older(&o);
     pthread_mutex_unlock(&p->lock);
     const struct pid *pids = (const struct pid *)(const void *)found->data;
@@ -339,7 +339,7 @@ int placement_supersede_root(struct placement *p, const char *path, size_t len, 
     char epoch[PLACEMENT_DEPTH_MAX * 8] = {0};
     for (int i = 0; i < 8; i++)
         epoch[i] = (char)(root_epoch >> (56 - 8 * i));
-    struct place_key key = {path, len, epoch, parts_of(path, len) * 8};
+    struct place_key key = {path, len, epoch, count_segments(path, len) * 8};
     int err = placement_check_key(&key);
     return err ? err : supersede(p, &key, false, pids, &(uint32_t){0});
 }
@@ -386,7 +386,7 @@ static int add(struct placement *p, const struct place_key *key, struct pid pid,
     if (!place)
         return ERR_NOMEM;
     drop_dead(p, place);
-    hear(place, key);
+    raise_highest(place, key);
     if (has_copy(place, key, pid))
         return 0;
     struct copy *c = mem_zalloc(1, sizeof *c + key->epoch_len);
@@ -458,7 +458,7 @@ bool placement_has_token(struct placement *p, struct pid pid)
 int placement_record_remote(struct placement *p, const struct place_key *key)
 {
     pthread_mutex_lock(&p->lock);
-    int err = heard(p, key);
+    int err = record_remote(p, key);
     pthread_mutex_unlock(&p->lock);
     return err;
 }

@@ -34,7 +34,7 @@ size_t registration_room(const struct registration *c)
     return c->name_len + c->place.path_len + c->place.epoch_len;
 }
 
-static const char *keep(char **at, const char *s, size_t len)
+static const char *copy_string(char **at, const char *s, size_t len)
 {
     char *copy = *at;
     if (!s)
@@ -47,9 +47,9 @@ static const char *keep(char **at, const char *s, size_t len)
 void registration_copy(struct registration *to, const struct registration *from, char *texts)
 {
     *to = *from;
-    to->name = keep(&texts, from->name, from->name_len);
-    to->place.path = keep(&texts, from->place.path, from->place.path_len);
-    to->place.epoch = keep(&texts, from->place.epoch, from->place.epoch_len);
+    to->name = copy_string(&texts, from->name, from->name_len);
+    to->place.path = copy_string(&texts, from->place.path, from->place.path_len);
+    to->place.epoch = copy_string(&texts, from->place.epoch, from->place.epoch_len);
 }
 
 /* --- conflicts --- */

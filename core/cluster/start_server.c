@@ -247,11 +247,12 @@ static int launch(struct start_server *s, struct thread *t, const struct spawn *
 /* Logs a version mismatch, once for each combination of behaviour and node. */
 static void log_difference(struct start_server *s, const struct str *name, const char *peer)
 {
-    char told[512], text[256];
-    int len = snprintf(told, sizeof told, "%.*s@%s", name->len < 128 ? (int)name->len : 128, name->s, peer);
-    if (smap_get(&s->logged_mismatches, told, (size_t)len))
+    char log_key[512], text[256];
+    int len =
+        snprintf(log_key, sizeof log_key, "%.*s@%s", name->len < 128 ? (int)name->len : 128, name->s, peer);
+    if (smap_get(&s->logged_mismatches, log_key, (size_t)len))
         return;
-    (void)smap_put(&s->logged_mismatches, told, (size_t)len, s);
+    (void)smap_put(&s->logged_mismatches, log_key, (size_t)len, s);
     snprintf(text, sizeof text, "%.*s", (int)(name->len < 255 ? name->len : 255), name->s);
     log_warn(s->rt->log,
              "another node asked to start a behaviour, but the two nodes have different versions of the "

@@ -40,7 +40,7 @@ struct cluster {
     uint64_t incarnation;
     uint64_t settle_ms; /* the deadline for calling `done` */
     uint64_t tick_ms;   /* the time that the timer is set for */
-    bool look;          /* the next tick must run immediately */
+    bool must_tick;     /* the next tick must run immediately */
     bool performing;    /* inside cluster_perform */
     void (*done)(void *ctx);
     void *done_ctx;

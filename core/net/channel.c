@@ -64,7 +64,7 @@ static int judge_plain_hello(struct channel *c)
 }
 
 /* Handles an unencrypted frame on a TLS dialler. A REFUSE comes from a node that has no secret. */
-static int judge_plain_answer(struct channel *c)
+static int judge_plain_reply(struct channel *c)
 {
     struct frame frame;
     size_t used;
@@ -91,7 +91,7 @@ static int judge_first(struct channel *c)
         return c->server ? refuse_secret(c) : ERR_AUTH;
     }
     if (kind == KIND_FRAME)
-        return c->server ? judge_plain_hello(c) : judge_plain_answer(c);
+        return c->server ? judge_plain_hello(c) : judge_plain_reply(c);
     return c->server ? tls_first_record(c->first.data, c->first.len) : 1;
 }
 
@@ -137,10 +137,10 @@ int channel_feed(struct channel *c, const uint8_t *data, size_t len)
     if (c->begun)
         return feed(c, data, len);
     /* Buffer no more than one first record. The remaining bytes are fed once that record is accepted. */
-    size_t part = TLS_MAX_FIRST_RECORD - c->first.len;
-    if (part > len)
-        part = len;
-    int err = buf_append(&c->first, data, part);
+    size_t taken = TLS_MAX_FIRST_RECORD - c->first.len;
+    if (taken > len)
+        taken = len;
+    int err = buf_append(&c->first, data, taken);
     int go = err ? err : judge_first(c);
     if (go <= 0)
         return go == 0 && c->first.len == TLS_MAX_FIRST_RECORD ? ERR_FORMAT : go;
@@ -148,7 +148,7 @@ int channel_feed(struct channel *c, const uint8_t *data, size_t len)
     if (!err)
         err = feed(c, c->first.data, c->first.len);
     buf_fini(&c->first);
-    return err || part == len ? err : feed(c, data + part, len - part);
+    return err || taken == len ? err : feed(c, data + taken, len - taken);
 }
 
 int channel_next(struct channel *c, unsigned allowed, struct frame *out)

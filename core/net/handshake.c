@@ -339,7 +339,7 @@ static enum refusal why_unread(int err)
     return err == ERR_NOMEM ? REFUSAL_CLOSED : REFUSAL_GARBAGE;
 }
 
-static void log_versions(struct conn *conn, unsigned theirs)
+static void describe_versions(struct conn *conn, unsigned theirs)
 {
     snprintf(conn->detail, sizeof(conn->detail),
              "the peer uses protocol version %u, but this node uses version %u", theirs, NET_VERSION);
@@ -396,7 +396,7 @@ static int read_hello(struct conn *conn, const struct frame *frame, struct hello
     if (!err)
         err = hello_decode(conn->hello.data, conn->hello.len, hello);
     if (err == ERR_VERSION)
-        log_versions(conn, hello->version);
+        describe_versions(conn, hello->version);
     return err;
 }
 
@@ -521,7 +521,7 @@ static void receive_refusal(struct conn *conn, const struct frame *frame)
     if (why == REFUSAL_NONE || why > REFUSAL_LAST_SENT)
         why = frame->version == NET_VERSION ? REFUSAL_DENIED : REFUSAL_VERSION;
     if (why == REFUSAL_VERSION)
-        log_versions(conn, frame->version);
+        describe_versions(conn, frame->version);
     else
         snprintf(conn->detail, sizeof(conn->detail), "%.*s", (int)frame->len, (const char *)frame->data);
     handshake_fail(conn, why, false, frame->known_incarnation);

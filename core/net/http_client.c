@@ -153,7 +153,7 @@ bool http_address_is_public(const char *address)
         }                                                                                                    \
     } while (0)
 
-static size_t keep(struct http_transfer *t, struct buf *into, const char *data, size_t len)
+static size_t append_received(struct http_transfer *t, struct buf *into, const char *data, size_t len)
 {
     if (buf_append(into, data, len))
         FAIL(t, "out_of_memory", "out of memory");
@@ -209,7 +209,7 @@ static size_t on_header(char *line, size_t size, size_t len, void *ctx)
         FAIL(t, "connect_failed", "the response is compressed more than once");
     if (t->stage == STAGE_BODY) /* trailers are dropped: RFC 9110, section 6.5.1 */
         return t->result.error ? CURL_WRITEFUNC_ERROR : len;
-    size_t taken = keep(t, &t->result.head, line, len);
+    size_t taken = append_received(t, &t->result.head, line, len);
     if (len > 0 && (line[0] == '\r' || line[0] == '\n'))
         end_head(t);
     return taken;
@@ -220,7 +220,7 @@ static size_t on_body(char *data, size_t size, size_t len, void *ctx)
     struct http_transfer *t = ctx;
     (void)size;
     if (len <= t->request.max_body_bytes - t->result.body.len)
-        return keep(t, &t->result.body, data, len);
+        return append_received(t, &t->result.body, data, len);
     FAIL(t, "too_large", "the response body exceeds max_body_bytes (%zu)", t->request.max_body_bytes);
     return CURL_WRITEFUNC_ERROR;
 }

@@ -40,7 +40,7 @@ static void find_name(struct lookup *l, const struct addrinfo *first)
         l->name[0] = '\0';
 }
 
-static void *ask(void *arg)
+static void *resolve(void *arg)
 {
     struct lookup *l = arg;
     struct addrinfo hints = {.ai_family = AF_UNSPEC, .ai_socktype = SOCK_STREAM};
@@ -76,7 +76,7 @@ static int start(struct lookup **out, const char *host, bool wants_name, void (*
     l->wants_name = wants_name;
     memcpy(l->host, host, size);
     pthread_t thread;
-    if (pthread_create(&thread, NULL, ask, l)) {
+    if (pthread_create(&thread, NULL, resolve, l)) {
         free_lookup(l);
         return ERR_NOMEM;
     }

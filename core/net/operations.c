@@ -157,7 +157,7 @@ void conn_ended(struct conn *conn, enum peer_closed why)
         handshake_fail(conn, REFUSAL_CLOSED, false, 0);
 }
 
-static void look_at(struct conn *conn)
+static void serve_attention(struct conn *conn)
 {
     /* Pairs with the release in port_attention. */
     if (!atomic_exchange_explicit(&conn->attention, false, memory_order_acquire))
@@ -176,7 +176,7 @@ void hub_attention(struct hub *hub)
 {
     for (uint32_t i = 0; i < hub->slots_used; i++)
         if (hub_slot(hub, i)->conn)
-            look_at(hub_slot(hub, i)->conn);
+            serve_attention(hub_slot(hub, i)->conn);
 }
 
 /* --- operations --- */

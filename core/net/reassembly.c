@@ -44,23 +44,23 @@ static int append(struct reassembly_lane *lane, const struct frame *f)
     return buf_append(b, f->data, f->len);
 }
 
-int reassembly_add(struct reassembly *r, const struct frame *part, const uint8_t **data, size_t *len)
+int reassembly_add(struct reassembly *r, const struct frame *fragment, const uint8_t **data, size_t *len)
 {
-    ASSERT(part->type == FRAME_DATA && part->len > 0 && part->len <= part->total);
-    struct reassembly_lane *lane = &r->lanes[frame_lane(part->key)];
+    ASSERT(fragment->type == FRAME_DATA && fragment->len > 0 && fragment->len <= fragment->total);
+    struct reassembly_lane *lane = &r->lanes[frame_lane(fragment->key)];
     buf_fini(&r->done);
-    *data = part->data;
-    *len = part->len;
-    if (lane->total == 0 && part->len == part->total)
+    *data = fragment->data;
+    *len = fragment->len;
+    if (lane->total == 0 && fragment->len == fragment->total)
         return 1;
-    if (!fits(r, lane, part))
+    if (!fits(r, lane, fragment))
         return ERR_FORMAT;
-    int err = append(lane, part);
+    int err = append(lane, fragment);
     if (err)
         return err;
-    lane->total = part->total;
-    lane->key = part->key;
-    r->held += part->len;
+    lane->total = fragment->total;
+    lane->key = fragment->key;
+    r->held += fragment->len;
     if (have(lane) < lane->total)
         return 0;
     r->held -= lane->total;

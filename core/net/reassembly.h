@@ -33,6 +33,6 @@ void reassembly_fini(struct reassembly *r);
 /* Adds a DATA frame. Returns 0 if more fragments are expected. Returns 1 if the message is complete; *data is
  * then valid until the next call. If the frame contains the whole message, `*data` points into the frame.
  * Otherwise `*data` points into `done`, after NET_HEADROOM free bytes. */
-int reassembly_add(struct reassembly *r, const struct frame *part, const uint8_t **data, size_t *len);
+int reassembly_add(struct reassembly *r, const struct frame *fragment, const uint8_t **data, size_t *len);
 
 #endif

@@ -432,7 +432,7 @@ void tls_delete(struct tls *t)
 }
 
 /* The verify result describes the peer's certificate, whereas an alert from the peer concerns ours. */
-static void keep_reason(struct tls *t)
+static void save_reason(struct tls *t)
 {
     long judged = SSL_get_verify_result(t->ssl);
     unsigned long first = ERR_peek_error();
@@ -456,7 +456,7 @@ static int failure(struct tls *t, int result)
     int why = SSL_get_error(t->ssl, result);
     int err = why == SSL_ERROR_WANT_READ ? 0 : why == SSL_ERROR_ZERO_RETURN ? ERR_CLOSED : ERR_AUTH;
     if (err == ERR_AUTH)
-        keep_reason(t);
+        save_reason(t);
     ERR_clear_error();
     return err;
 }

@@ -475,7 +475,7 @@ static void on_lookup_done(void *t)
     uv_async_send(&((struct transport_uv *)t)->async);
 }
 
-static int ask(struct uv_conn *c, const char *host)
+static int start_lookup(struct uv_conn *c, const char *host)
 {
     struct transport_uv *t = c->t;
     list_each(&t->pending_lookups, it)
@@ -538,7 +538,7 @@ static struct conn *port_dial(void *ctx, const char *host, uint16_t port)
         if (!try_addresses(c, &one))
             fail_later(c);
     } else {
-        c->why = ask(c, host);
+        c->why = start_lookup(c, host);
         if (c->why)
             fail_later(c);
     }

@@ -70,7 +70,7 @@ static bool is_view_of_a_node(const char *type, size_t len)
     return (len == 7 && memcmp(type, "node_up", 7) == 0) || (len == 9 && memcmp(type, "node_down", 9) == 0);
 }
 
-static void hand_on(struct thread *t, struct hub *h, const uint8_t *event, size_t len, bool from_peer)
+static void publish(struct thread *t, struct hub *h, const uint8_t *event, size_t len, bool from_peer)
 {
     const char *type;
     size_t type_len;
@@ -119,7 +119,7 @@ static int on_event(struct thread *t, struct hub *h, const struct msg *m, enum e
     event_build(&b, &event);
     int err = build_done(&b);
     if (!err)
-        hand_on(t, h, buf.data, buf.len, false);
+        publish(t, h, buf.data, buf.len, false);
     buf_fini(&buf);
     return err;
 }
@@ -143,13 +143,13 @@ static void on_peer_event(struct thread *t, struct hub *h, const struct msg *m)
     build_raw(&b, r.at, (size_t)(r.end - r.at));
     build_kstring(&b, "node", peer->id);
     if (build_done(&b) == OK)
-        hand_on(t, h, buf.data, buf.len, true);
+        publish(t, h, buf.data, buf.len, true);
     buf_fini(&buf);
 }
 
 /* Sends SUBSCRIBE or UNSUBSCRIBE to a peer's hub. The reply is ignored: if the peer is lost, its subscription
  * disappears, and the next NODE_UP renews it. */
-static void ask_peer(struct thread *t, struct hub *h, struct peer *peer, uint16_t code)
+static void send_subscription(struct thread *t, struct hub *h, struct peer *peer, uint16_t code)
 {
     struct ports *ports = &t->rt->ports;
     struct buf buf;
@@ -181,7 +181,7 @@ static void update_peers(struct thread *t, struct hub *h)
     {
         struct peer *peer = list_entry(it, struct peer, all);
         if (peer->subscribed != wanted)
-            ask_peer(t, h, peer, wanted ? REQ_SUBSCRIBE : REQ_UNSUBSCRIBE);
+            send_subscription(t, h, peer, wanted ? REQ_SUBSCRIBE : REQ_UNSUBSCRIBE);
     }
 }
 

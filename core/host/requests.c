@@ -30,7 +30,7 @@ struct monitor {
     request_down down;
     void (*drop)(void *ctx);
     void *ctx;
-    bool made;      /* the system process has added the monitor to its links */
+    bool is_linked; /* the system process has added the monitor to its links */
     bool cancelled; /* guarded by the lock */
 };
 
@@ -131,7 +131,7 @@ bool requests_cancel(struct requests *r, uint64_t ref)
     return q != NULL;
 }
 
-static void answer(struct thread *t, struct open_request *q, int err, const uint8_t *data, size_t len)
+static void complete(struct thread *t, struct open_request *q, int err, const uint8_t *data, size_t len)
 {
     static const uint8_t nil[] = {0xc0};
     if (q->done)
@@ -146,7 +146,7 @@ static void reply_error(struct thread *t, struct open_request *q, int err)
     buf_init(&buf);
     build_init(&b, &buf);
     error_build(&b, err, NULL);
-    answer(t, q, err, buf.data, build_done(&b) ? 0 : buf.len);
+    complete(t, q, err, buf.data, build_done(&b) ? 0 : buf.len);
     buf_fini(&buf);
 }
 
@@ -247,7 +247,7 @@ static void on_reply(struct requests *r, struct thread *t, struct msg *m)
         return;
     }
     process_end_call(t, r->pid, q->target, q->ref, m->from);
-    answer(t, q, m->flags & MSG_FAILED ? code_of(m->data, m->len) : OK, m->data, m->len);
+    complete(t, q, m->flags & MSG_FAILED ? code_of(m->data, m->len) : OK, m->data, m->len);
     msg_free(m);
 }
 
@@ -328,8 +328,8 @@ static void make_monitor(struct requests *r, struct thread *t, struct system_pro
     struct monitor *m = find_monitor(r, ref);
     if (!m)
         return;
-    m->made = links_add(t, &n->proc, LINK_MONITORS, m->pid, ref, NULL) == OK;
-    if (m->made)
+    m->is_linked = links_add(t, &n->proc, LINK_MONITORS, m->pid, ref, NULL) == OK;
+    if (m->is_linked)
         return;
     struct blob *reason = t->rt->reasons[REASON_NOCONNECTION];
     end_monitor(r, t, m, reason->data, reason->len);
@@ -340,7 +340,7 @@ static void drop_monitor(struct requests *r, struct thread *t, struct system_pro
     struct monitor *m = find_monitor(r, ref);
     if (!m)
         return;
-    if (m->made)
+    if (m->is_linked)
         process_demonitor(t, &n->proc, ref);
     end_monitor(r, t, m, NULL, 0);
 }

@@ -36,22 +36,22 @@ struct service_request {
 };
 
 /* Builds the reply in q->reply, or returns an error. */
-typedef int (*answerer)(struct service_parts *host, struct service_request *q);
+typedef int (*request_handler)(struct service_parts *host, struct service_request *q);
 
 /* --- the cluster --- */
 
 struct leaving {
     struct host_shutdown *shutdown;
-    struct msg *asked; /* the CLUSTER_STOP request */
+    struct msg *request; /* the CLUSTER_STOP request */
 };
 
 /* Replies to cluster.stop. The host may now have no work left, in which case it shuts down. */
 static void left(void *ctx, struct thread *t)
 {
     struct leaving *l = ctx;
-    proc_send_reply(t, l->asked->to, l->asked->from, l->asked->ref, NULL, 0);
+    proc_send_reply(t, l->request->to, l->request->from, l->request->ref, NULL, 0);
     host_shutdown_look(l->shutdown, t);
-    msg_free(l->asked);
+    msg_free(l->request);
     mem_free(l);
 }
 
@@ -374,9 +374,9 @@ static int dump(struct service_parts *host, struct service_request *q)
 
 /* --- the process --- */
 
-static void answer(struct service_parts *host, struct thread *t, const struct msg *m)
+static void dispatch(struct service_parts *host, struct thread *t, const struct msg *m)
 {
-    static const answerer answerers[] = {
+    static const request_handler handlers[] = {
         [REQ_CLUSTER_NODES] = node_records,
         [REQ_CLUSTER_NODE] = node_record,
         [REQ_CLUSTER_DIAL] = dial,
@@ -392,14 +392,14 @@ static void answer(struct service_parts *host, struct thread *t, const struct ms
         [REQ_DUMP] = dump,
         [REQ_GUESTS] = guests,
     };
-    bool known = m->code < sizeof answerers / sizeof answerers[0] && answerers[m->code];
+    bool known = m->code < sizeof handlers / sizeof handlers[0] && handlers[m->code];
     struct service_request q = {
         .t = t, .from = m->from, .why = known ? NULL : "the host does not support this request"};
     struct buf buf;
     buf_init(&buf);
     build_init(&q.reply, &buf);
     read_init(&q.value, m->data, m->len);
-    int err = known ? answerers[m->code](host, &q) : ERR_ARGUMENT;
+    int err = known ? handlers[m->code](host, &q) : ERR_ARGUMENT;
     err = err ? err : build_done(&q.reply);
     if (err)
         proc_send_error(t, m->to, m->from, m->ref, err, q.why);
@@ -430,7 +430,7 @@ static void on_request(struct service_parts *host, struct thread *t, struct msg 
     else if (m->code == REQ_SHUTDOWN)
         shut_down(host, t, m);
     else
-        answer(host, t, m);
+        dispatch(host, t, m);
     msg_free(m);
 }
 

@@ -15,7 +15,7 @@
 #include "term/read.h"
 #include "vm/report.h"
 
-#define NAMES_TOLD 5u
+#define NAMES_LOGGED 5u
 
 void host_shutdown_init(struct host_shutdown *s)
 {
@@ -88,8 +88,8 @@ static void on_reply(void *ctx, struct thread *t, int err, const uint8_t *data, 
 }
 
 /* Sends a request, and makes the current step wait for the reply. `m` is NULL if its allocation failed. */
-static void ask(struct host_shutdown *s, struct thread *t, struct msg *m, struct pid to, uint16_t code,
-                uint64_t timeout_ms)
+static void send_request(struct host_shutdown *s, struct thread *t, struct msg *m, struct pid to,
+                         uint16_t code, uint64_t timeout_ms)
 {
     if (!m)
         return;
@@ -99,10 +99,10 @@ static void ask(struct host_shutdown *s, struct thread *t, struct msg *m, struct
     msg_free(m);
 }
 
-static void ask_stop(struct host_shutdown *s, struct thread *t, struct pid pid, uint64_t timeout_ms)
+static void request_stop(struct host_shutdown *s, struct thread *t, struct pid pid, uint64_t timeout_ms)
 {
-    ask(s, t, msg_new_blob(MSG_STOP, t->rt->reasons[REASON_SHUTDOWN]), pid, stop_code(timeout_ms),
-        timeout_ms);
+    send_request(s, t, msg_new_blob(MSG_STOP, t->rt->reasons[REASON_SHUTDOWN]), pid, stop_code(timeout_ms),
+                 timeout_ms);
 }
 
 static void kill_process(struct thread *t, struct pid pid)
@@ -185,7 +185,7 @@ static void run_internal_hooks(struct host_shutdown *s, struct thread *t)
 
 static void drain_server(void *ctx, struct thread *t, struct pid listener)
 {
-    ask(ctx, t, msg_new_copy(MSG_REQUEST, NULL, 0), listener, REQ_DRAIN_SERVER, TIME_FOREVER);
+    send_request(ctx, t, msg_new_copy(MSG_REQUEST, NULL, 0), listener, REQ_DRAIN_SERVER, TIME_FOREVER);
 }
 
 static void drain_servers(struct host_shutdown *s, struct thread *t)
@@ -227,7 +227,7 @@ static void stop_supervisor(struct host_shutdown *s, struct thread *t)
     if (s->next == 0)
         list_supervisors(s);
     while (s->waiting == 0 && s->next > 0)
-        ask_stop(s, t, s->pids[--s->next], TIME_FOREVER);
+        request_stop(s, t, s->pids[--s->next], TIME_FOREVER);
 }
 
 static void kill_supervisors(struct host_shutdown *s, struct thread *t)
@@ -273,7 +273,7 @@ static void stop_processes(struct host_shutdown *s, struct thread *t)
     for (size_t i = 0; i < s->pid_count; i++) {
         if (kills)
             kill_process(t, s->pids[i]);
-        ask_stop(s, t, s->pids[i], kills ? SHUTDOWN_KILL_MS : SHUTDOWN_PROCESS_MS);
+        request_stop(s, t, s->pids[i], kills ? SHUTDOWN_KILL_MS : SHUTDOWN_PROCESS_MS);
     }
 }
 
@@ -412,7 +412,7 @@ static void check_work(struct host_shutdown *s, struct thread *t)
                   "out of memory: the host will not exit automatically after its last process exits", NULL);
 }
 
-static void look(void *ctx, struct thread *t, int err, const uint8_t *data, size_t len)
+static void on_check_due(void *ctx, struct thread *t, int err, const uint8_t *data, size_t len)
 {
     (void)err;
     (void)data;
@@ -424,7 +424,8 @@ void host_shutdown_look(void *shutdown, struct thread *t)
 {
     struct host_shutdown *s = shutdown;
     uint64_t ref;
-    int err = requests_open(s->requests, t, 0, look, s, &ref); /* a timeout of 0 acts as a deferred call */
+    int err =
+        requests_open(s->requests, t, 0, on_check_due, s, &ref); /* a timeout of 0 acts as a deferred call */
     if (err == ERR_NOMEM)
         log_error(t->rt->log,
                   "out of memory: the host will not exit automatically after its last process exits", NULL);
@@ -463,7 +464,7 @@ static void count_what_runs(struct thread *t, struct buf *names, size_t *process
     *processes = 0;
     while (table_next(&t->rt->table, &index, &pid)) {
         ++*processes;
-        if (named < NAMES_TOLD && names_find_by_pid(&t->rt->names, pid, name))
+        if (named < NAMES_LOGGED && names_find_by_pid(&t->rt->names, pid, name))
             buf_printf(names, "%s%s", named++ ? ", " : ": ", name);
     }
 }

@@ -77,8 +77,8 @@ struct connection {
     enum stream_ending ending;
     bool draining;
     bool reading;
-    bool heard_all;  /* the client has closed its side */
-    bool asked_back; /* a ping has been sent since the client's last message */
+    bool received_eof; /* the client has closed its side */
+    bool ping_sent;    /* a ping has been sent since the client's last message */
 };
 
 static const struct proc_kind connection_kind;
@@ -199,7 +199,7 @@ static uint64_t due_ns(const struct connection *c)
     else if (is_streaming(c))
         ms = TIME_FOREVER;
     else if (has_pending_calls(c)) /* after EOF, the client may still be waiting or may be gone */
-        ms = c->heard_all ? o->idle_timeout_ms : TIME_FOREVER;
+        ms = c->received_eof ? o->idle_timeout_ms : TIME_FOREVER;
     else if (c->in.len > 0)
         ms = o->message_timeout_ms;
     else
@@ -218,9 +218,9 @@ static uint64_t shortest_ms(const struct serve_options *o)
 static void watch(struct connection *c)
 {
     uint64_t now = thread_of(c)->now_ns, shortest = shortest_ms(c->options), due = due_ns(c);
-    uint64_t look = shortest < (TIME_FOREVER - now) / 1000000u ? now + shortest * 1000000u : TIME_FOREVER;
-    look = due < look ? due : look;
-    if (look != TIME_FOREVER && timer_start(thread_of(c), &c->timer, look))
+    uint64_t check_ns = shortest < (TIME_FOREVER - now) / 1000000u ? now + shortest * 1000000u : TIME_FOREVER;
+    check_ns = due < check_ns ? due : check_ns;
+    if (check_ns != TIME_FOREVER && timer_start(thread_of(c), &c->timer, check_ns))
         enter(c, PHASE_CUT); /* without a timer, the client could stay connected forever */
 }
 
@@ -265,8 +265,8 @@ static void on_time(struct thread *t, struct timer *timer)
         watch(c);
         return;
     }
-    if (c->phase == PHASE_OPEN && !c->sending && !c->asked_back && stream_ping(&c->stream, &c->out)) {
-        c->asked_back = true;
+    if (c->phase == PHASE_OPEN && !c->sending && !c->ping_sent && stream_ping(&c->stream, &c->out)) {
+        c->ping_sent = true;
         c->active_ns = t->now_ns;
         watch(c);
     } else if (!c->sending && sends_heartbeats(c)) {
@@ -285,7 +285,7 @@ static void on_time(struct thread *t, struct timer *timer)
 
 /* --- input --- */
 
-static void keep_reading(struct connection *c);
+static void update_reading(struct connection *c);
 static void wrote(struct connection *c, int err);
 
 static struct msg *new_call(struct thread *t, const struct buf *value)
@@ -390,7 +390,7 @@ static size_t parse_messages(struct connection *c, const uint8_t *data, size_t l
     buf_fini(&room);
     if (at > 0) {
         c->active_ns = thread_of(c)->now_ns;
-        c->asked_back = false;
+        c->ping_sent = false;
     }
     return c->phase == PHASE_OPEN ? at : len;
 }
@@ -490,22 +490,23 @@ static void on_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *buffer)
     if (n < 0) {
         uv_read_stop(stream);
         c->reading = false;
-        c->heard_all = true;
+        c->received_eof = true;
         enter(c, n == UV_EOF && c->phase < PHASE_LINGERING ? PHASE_REPLYING : PHASE_CUT);
     }
     if (c->phase != PHASE_OPEN)
         wake(c);
     else
-        keep_reading(c);
+        update_reading(c);
 }
 
 /* Reading pauses while too many requests are pending, or while the client is not reading its replies. Input
  * after the last accepted request is read and discarded. */
-static void keep_reading(struct connection *c)
+static void update_reading(struct connection *c)
 {
     uv_stream_t *stream = (uv_stream_t *)&c->tcp;
     bool thrown_away = c->phase != PHASE_OPEN && c->phase != PHASE_CUT;
-    bool wanted = !c->heard_all && (thrown_away || (may_call(c) && !c->sending && !stream_waits(&c->stream)));
+    bool wanted =
+        !c->received_eof && (thrown_away || (may_call(c) && !c->sending && !stream_waits(&c->stream)));
     if (wanted == c->reading)
         return;
     int err = wanted ? uv_read_start(stream, get_buffer, on_read) : uv_read_stop(stream);
@@ -906,7 +907,7 @@ static void on_message(struct thread *t, struct connection *c, struct msg *m)
     case MSG_SEND:
     case MSG_CAST:
     case MSG_CALL:
-        if (c->heard_all || sends_heartbeats(c)) /* the write will detect a dead client */
+        if (c->received_eof || sends_heartbeats(c)) /* the write will detect a dead client */
             c->active_ns = t->now_ns;
         push(c, m);
         return;
@@ -930,7 +931,7 @@ static void linger(struct connection *c)
     int fd;
     /* A server that is stopping does not wait for a client that has received everything. */
     bool delivered = c->draining && count_unsent(c) == 0;
-    if (c->heard_all || delivered || uv_fileno((uv_handle_t *)&c->tcp, &fd) || shutdown(fd, SHUT_WR)) {
+    if (c->received_eof || delivered || uv_fileno((uv_handle_t *)&c->tcp, &fd) || shutdown(fd, SHUT_WR)) {
         enter(c, PHASE_CUT);
         return;
     }
@@ -946,7 +947,7 @@ static bool has_more_output(const struct connection *c)
     if (!is_streaming(c))
         return has_pending_calls(c);
     return !pid_is_none(c->handler) &&
-           (c->stream.body.framing == BODY_SIZED || !(c->draining || c->heard_all));
+           (c->stream.body.framing == BODY_SIZED || !(c->draining || c->received_eof));
 }
 
 static void go_on(struct connection *c)
@@ -960,7 +961,7 @@ static void go_on(struct connection *c)
         reply_to_calls(c);
     if (c->phase == PHASE_CLOSING && !c->sending && c->out.len == 0)
         linger(c);
-    keep_reading(c);
+    update_reading(c);
 }
 
 /* Returns false while an exiting connection must still wait for its handler or for unsent replies. */
@@ -1103,7 +1104,7 @@ static void begin(struct thread *t, void *arg)
     }
     if (s.draining)
         drain(c);
-    keep_reading(c);
+    update_reading(c);
     watch(c);
 }
 

@@ -36,7 +36,7 @@ struct http {
     struct buf chunks; /* the body, if it came in chunks */
     const char *wrong; /* the reason for refusing the request, or NULL */
     int status;        /* the HTTP status of that refusal */
-    bool after_cr, in_name, has_head, is_chunked, complete, keeps_alive, told_to_go_on, skips_json;
+    bool after_cr, in_name, has_head, is_chunked, complete, keeps_alive, sent_continue, skips_json;
     uint32_t count;
     struct field fields[FIELDS];
 };
@@ -552,11 +552,11 @@ static bool lists(const struct http *h, const char *name, const char *word)
 static struct websocket *find_upgrade(const struct http *h)
 {
     const struct field *key = find(h, "sec-websocket-key");
-    bool asked = h->parser.method == HTTP_GET && h->parser.http_minor > 0 &&
-                 lists(h, "upgrade", "websocket") && lists(h, "connection", "upgrade") &&
-                 has_value(h, "sec-websocket-version", "13");
-    return asked && key && key->value.len == KEY_TEXT ? websocket_new(text_of(h, key->value), KEY_TEXT)
-                                                      : NULL;
+    bool is_requested = h->parser.method == HTTP_GET && h->parser.http_minor > 0 &&
+                        lists(h, "upgrade", "websocket") && lists(h, "connection", "upgrade") &&
+                        has_value(h, "sec-websocket-version", "13");
+    return is_requested && key && key->value.len == KEY_TEXT ? websocket_new(text_of(h, key->value), KEY_TEXT)
+                                                             : NULL;
 }
 
 static void finish(struct http *h, struct build *value, struct parsed *out, struct websocket **upgrade)
@@ -570,7 +570,7 @@ static void finish(struct http *h, struct build *value, struct parsed *out, stru
 }
 
 /* Saves the state of an incomplete request until the next read. Returns false if out of memory. */
-static bool keep(struct http **request, const struct http *h)
+static bool save_state(struct http **request, const struct http *h)
 {
     if (!*request)
         *request = mem_alloc(sizeof **request);
@@ -594,11 +594,11 @@ bool http_read(struct http **request, const struct serve_options *o, bool skips_
     parse(h, o, data, len);
     if (!h->wrong && !h->complete) {
         bool waits =
-            h->has_head && h->parsed == len && !h->told_to_go_on && has_value(h, "expect", "100-continue");
-        h->told_to_go_on |= waits;
+            h->has_head && h->parsed == len && !h->sent_continue && has_value(h, "expect", "100-continue");
+        h->sent_continue |= waits;
         out->interim = waits ? go_on : NULL;
         out->interim_len = sizeof go_on - 1;
-        if (keep(request, h))
+        if (save_state(request, h))
             return false;
         refuse(h, HTTP_STATUS_SERVICE_UNAVAILABLE, "out of memory");
     }

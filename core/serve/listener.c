@@ -305,7 +305,7 @@ static void forget_lost(struct listener *l, const struct msg *m)
     }
 }
 
-static void answer(struct thread *t, const struct listener *l, const struct msg *m)
+static void reply_stats(struct thread *t, const struct listener *l, const struct msg *m)
 {
     struct buf buf;
     struct build b;
@@ -343,7 +343,7 @@ static void on_message(struct thread *t, struct listener *l, struct msg *m)
     else if (m->kind == MSG_NOTICE)
         forget_lost(l, m);
     else if (m->kind == MSG_CALL)
-        answer(t, l, m);
+        reply_stats(t, l, m);
     msg_free(m);
 }
 

@@ -167,10 +167,10 @@ static int write_failure(const struct serve_options *o, const struct msg *reply,
         return 0;
     const char *why;
     size_t len;
-    bool told = o->framing == FRAMING_JSON && !has_code(reply, ERR_CALLFAILED) &&
-                read_find_string(reply->data, reply->len, "message", &why, &len);
+    bool is_reported = o->framing == FRAMING_JSON && !has_code(reply, ERR_CALLFAILED) &&
+                       read_find_string(reply->data, reply->len, "message", &why, &len);
     *last = *last || !(has_code(reply, ERR_FORMAT) || has_code(reply, ERR_TOODEEP));
-    if (!told)
+    if (!is_reported)
         return 0;
     struct buf text;
     struct build b;

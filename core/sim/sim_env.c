@@ -2,10 +2,10 @@
 
 #include <stdio.h>
 
-#define PPM            2500 /* maximum drift of a clock, in parts per million */
-#define BORN_WALL_MS   1700000000000u
-#define LINE_MAX_BYTES 900
-#define PATIENCE       10000u /* consecutive turns after which a turn costs more time on an exact clock */
+#define PPM             2500 /* maximum drift of a clock, in parts per million */
+#define BORN_WALL_MS    1700000000000u
+#define LINE_MAX_BYTES  900
+#define TURNS_PER_LEVEL 10000u /* consecutive turns after which a turn costs more time on an exact clock */
 
 /* --- env and log --- */
 
@@ -123,8 +123,8 @@ static uint64_t exact_cost_ns(struct sim_env *e)
     if (now > e->stepped_ns + SIM_MS)
         e->turns = 0;
     e->stepped_ns = now;
-    uint32_t part = e->turns++ / PATIENCE;
-    return costs_ns[part < 3 ? part : 3];
+    uint32_t level = e->turns++ / TURNS_PER_LEVEL;
+    return costs_ns[level < 3 ? level : 3];
 }
 
 void sim_env_step(struct sim_env *e, struct worker *w, struct sim_rand *run)

@@ -218,14 +218,14 @@ static enum sim_fault draw(struct sim_faults *f)
     return kind;
 }
 
-static void cause_trouble(struct sim_faults *f)
+static void inject_fault(struct sim_faults *f)
 {
-    static void (*const troubles[SIM_FAULTS])(struct sim_faults *) = {
+    static void (*const injectors[SIM_FAULTS])(struct sim_faults *) = {
         [SIM_CUT] = cut,       [SIM_STALL] = stall,    [SIM_PARTITION] = partition, [SIM_FREEZE] = freeze,
         [SIM_CRASH] = crash,   [SIM_SLOW] = slow_down, [SIM_POWER] = cut_power,     [SIM_STORE] = break_store,
         [SIM_TANGLE] = tangle, [SIM_STOP] = stop,      [SIM_HANG] = hang,
     };
-    troubles[draw(f)](f);
+    injectors[draw(f)](f);
     f->world.troubled(f->world.ctx);
     f->next_ns = now(f) + sim_rand_between(chance(f), 50, 6000) * SIM_MS;
 }
@@ -289,7 +289,7 @@ void sim_faults_step(struct sim_faults *f)
         if (f->back_ns[i] <= now(f))
             come_back(f, i);
     if (f->next_ns <= now(f))
-        cause_trouble(f);
+        inject_fault(f);
     find_soonest(f);
 }
 

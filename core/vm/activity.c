@@ -15,7 +15,7 @@
 /* Indexed by enum about. */
 static const char *const abouts[] = {"socket", "network", "store", "route", "name", "call_all", NULL};
 
-/* --- the present wait --- */
+/* --- the current wait --- */
 
 static bool is_waiting(const struct co *co)
 {
@@ -74,7 +74,7 @@ const char *activity_callback(const struct co *co)
     }
 }
 
-/* Describes the next wait. Takes `detail`, which may be NULL. */
+/* Records what the coroutine's next wait is for. Takes ownership of `detail`, which may be NULL. */
 static void describe(struct co *co, enum about about, struct blob *detail)
 {
     blob_unref(co->detail);
@@ -97,8 +97,8 @@ void activity_describe_name(struct vm *vm, const struct named_dest *n)
 
 /* --- starting children --- */
 
-/* No route leads to a child before its `init` has returned. A child that stalls in `init` therefore has this
- * local name until then. A long path is cut at its front. */
+/* A child has no route until its `init` has returned. If it stalls in `init`, it is registered under this
+ * local name so that it can still be found. Only the end of a long path is used. */
 static size_t starting_name(const char *path, char out[NAME_BYTES_MAX + 1])
 {
     static const char prefix[] = "$starting/";
@@ -123,9 +123,9 @@ void activity_started(struct vm *vm, struct proc *p)
     names_unregister(&vm->shared->rt->names, name, starting_name(p->path, name));
 }
 
-/* --- the watch --- */
+/* --- detecting stalled calls --- */
 
-/* `args` is a list that contains the list of stalled processes. */
+/* `args` is an argument list with one element: the list of stalled processes. */
 static void start_detector(struct vm *vm, const struct build *args)
 {
     static const char name[] = "@deadlock";
@@ -141,7 +141,7 @@ static void start_detector(struct vm *vm, const struct build *args)
     msg_free(m);
 }
 
-/* Empties the list of `count` coroutines. */
+/* Starts the deadlock detector for the `count` coroutines in `stalled`, and empties that list. */
 static void examine(struct vm *vm, struct list *stalled, uint32_t count)
 {
     struct buf buf;
@@ -170,7 +170,8 @@ void activity_examine(struct vm *vm, const struct proc *p)
     examine(vm, &stalled, 1);
 }
 
-/* A call that waits for room on a link stays in the list until it has been sent. */
+/* Passes each call that has been blocked since the previous sweep to the deadlock detector. A call that is
+ * waiting for room on a full link stays in vm.watched until it has been sent. */
 static void sweep(struct thread *t, struct timer *timer)
 {
     struct vm *vm = container_of(timer, struct vm, sweep);
@@ -220,7 +221,6 @@ void activity_fini(struct vm *vm)
 
 /* --- requests --- */
 
-/* Reads the field `call` of a request. */
 static bool read_call(const struct nodes *nodes, const struct msg *request, struct ref *call)
 {
     struct read r;
@@ -230,7 +230,7 @@ static bool read_call(const struct nodes *nodes, const struct msg *request, stru
            ref_parse(nodes, v.as.str.bytes, v.as.str.len, call) == OK;
 }
 
-/* The place of a queued call. `msg` is NULL if it is not queued. */
+/* The position of a call in a mailbox. `msg` is NULL if the call is not in the mailbox. */
 struct queued {
     struct mailbox *box;
     struct msg *prev, *msg;
@@ -251,7 +251,7 @@ static struct queued find_queued(const struct nodes *nodes, struct proc *p, stru
     return q.msg || !(p->role & ROLE_LEAVING) ? q : find_in(nodes, handover_aside(p), call);
 }
 
-/* How far the process has come with a call to it. NULL: the call or its reply is on the way. */
+/* Returns the status of a call that was sent to `p`, or NULL if the call or its reply is in transit. */
 static const char *progress_of(const struct nodes *nodes, struct proc *p, struct ref call)
 {
     const struct co *co = p->kind_data;
@@ -261,7 +261,7 @@ static const char *progress_of(const struct nodes *nodes, struct proc *p, struct
     return is_current ? "handling" : "deferred";
 }
 
-/* Four fields. */
+/* Appends the four fields that describe the coroutine's wait. */
 static void build_wait(struct build *b, const struct nodes *nodes, const struct co *co)
 {
     char call[PID_TEXT_MAX];
@@ -300,7 +300,8 @@ static void build_activity(struct build *b, struct rt *rt, struct proc *p, const
                   read_call(&rt->nodes, request, &call) ? progress_of(&rt->nodes, p, call) : NULL);
 }
 
-/* Fails a call that no handler has seen: one in the mailbox, or the process's own while it has no route. */
+/* Replies with an error to a call that no handler has started on. The call is either in the mailbox of `p`,
+ * or was made by `p` and is still waiting for a route. Returns false if there is no such call. */
 static bool refuse_call(struct thread *t, struct proc *p, const struct msg *request)
 {
     const struct nodes *nodes = &t->rt->nodes;
@@ -344,9 +345,9 @@ void activity_reply(struct thread *t, struct proc *p, struct msg *request)
     msg_free(request);
 }
 
-/* --- for Lua --- */
+/* --- Lua functions --- */
 
-/* The calls of the helpers in the list at `idx` count as calls of the running callback. */
+/* Watches the calls of the helper processes listed at `idx` as if the running callback had made them. */
 static void watch_helpers(lua_State *L, struct vm *vm, int idx)
 {
     for (int i = 1, count = (int)lua_objlen(L, idx); i <= count; i++) {
@@ -362,7 +363,7 @@ static void watch_helpers(lua_State *L, struct vm *vm, int idx)
     activity_watch(vm, vm->running);
 }
 
-/* describe_wait(about [, target]): says what the next wait of this process is for; see enum about. */
+/* describe_wait(about [, target]): records what this process's next wait is for; see enum about. */
 static int describe_wait(lua_State *L)
 {
     struct vm *vm = vm_state(L);
@@ -377,7 +378,7 @@ static int describe_wait(lua_State *L)
     return 0;
 }
 
-/* starting_name(path) -> the local name of that child while it is stalled in `init` */
+/* starting_name(path) -> the local name that the child at `path` has while it is stalled in `init` */
 static int push_starting_name(lua_State *L)
 {
     char name[NAME_BYTES_MAX + 1];

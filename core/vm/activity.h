@@ -1,5 +1,5 @@
 /* activity.h - what a Lua process is doing and waiting for, as `dozor why` and the deadlock detector
- * (lua/dozor/runtime/deadlock.lua) see it; and the watch over calls, which starts that detector.
+ * (lua/dozor/runtime/deadlock.lua) see it; and the check for stalled calls that starts it.
  * Owns:    the description of a wait (co.about), and the list vm.watched with its timer.
  * Threads: the thread of the Lua state only.
  * Fails:   never; without memory, a request fails and a stalled call is not examined.
@@ -32,9 +32,9 @@ void activity_describe_name(struct vm *vm, const struct named_dest *n);
 void activity_examine(struct vm *vm, const struct proc *p);
 /* Call when `init` has returned and the process has ROLE_FINDABLE. */
 void activity_started(struct vm *vm, struct proc *p);
-/* Answers REQ_ACTIVITY and REQ_REFUSE_CALL; see `handle_at_once` in struct proc_kind. */
+/* Replies to REQ_ACTIVITY and REQ_REFUSE_CALL; see `handle_at_once` in struct proc_kind. */
 void activity_reply(struct thread *t, struct proc *p, struct msg *request);
-/* Names the callback that the coroutine is running. Returns NULL if it runs none. */
+/* Returns the name of the callback that the coroutine is running, or NULL if it is not in a callback. */
 const char *activity_callback(const struct co *co);
 
 #endif

@@ -61,7 +61,7 @@ int behaviors_add_dir(struct behaviors *b, const char *dir)
 
 /* --- sources --- */
 
-/* The whole file. ERR_NOBEHAVIOR when there is none. */
+/* Reads a whole file. Returns ERR_NOBEHAVIOR if the file cannot be opened or read. */
 static int read_file(const char *path, uint8_t **data, size_t *len)
 {
     struct buf buf;
@@ -76,9 +76,9 @@ static int read_file(const char *path, uint8_t **data, size_t *len)
     while (!err && (n = fread(block, 1, sizeof block, f)) > 0)
         err = buf_append(&buf, block, n);
     if (!err && ferror(f))
-        err = ERR_NOBEHAVIOR; /* a directory of that name, say */
+        err = ERR_NOBEHAVIOR; /* for example, the path is a directory */
     if (!err)
-        err = buf_reserve(&buf, 1); /* an empty file has bytes, too */
+        err = buf_reserve(&buf, 1); /* *data must not be NULL, even for an empty file */
     fclose(f);
     if (err)
         buf_fini(&buf);
@@ -87,7 +87,7 @@ static int read_file(const char *path, uint8_t **data, size_t *len)
     return err;
 }
 
-/* An entry that has taken the source. */
+/* Creates the registry entry for a file. The entry takes ownership of *source. */
 static int make(const char *path, uint8_t **source, size_t len, struct behavior **out)
 {
     struct behavior *e = mem_zalloc(1, sizeof *e);
@@ -120,7 +120,7 @@ static int load(const char *path, struct behavior **out)
 static int load_embedded(const char *name, struct behavior **out)
 {
     char key[NAME_MAX_LEN + 16];
-    bool module = strncmp(name, "dozor.", 6) == 0; /* processes of our own that any worker may run */
+    bool module = strncmp(name, "dozor.", 6) == 0; /* one of dozor's own modules, run as a behaviour */
     snprintf(key, sizeof key, "%s%s", module ? "" : "behaviors/", name);
     const struct embedded *found = embedded_find(embedded_sources, key);
     if (!found)
@@ -136,7 +136,7 @@ static int load_embedded(const char *name, struct behavior **out)
     return err;
 }
 
-/* A name that may be part of a file name below one of our directories. */
+/* True if the name is safe to use in a file path: it cannot refer to a file outside the search path. */
 static bool is_searchable(const char *name, size_t len)
 {
     if (len == 0 || len > NAME_MAX_LEN || name[0] == '/' || name[0] == '.' || memchr(name, '\0', len))
@@ -302,7 +302,7 @@ int behaviors_register_table(struct behaviors *b, const char *name, size_t len, 
     if (!old)
         err = put_table(b, name, len, thread, generation);
     else if (old->kind == BEHAVIOR_TABLE && old->thread == thread)
-        old->generation = generation; /* a fresh state took the place of a lost one */
+        old->generation = generation; /* the worker was lost and has a new Lua state */
     else
         err = ERR_EXIST;
     pthread_mutex_unlock(&b->lock);
@@ -325,7 +325,7 @@ int behaviors_set(struct behaviors *b, const char *name, size_t len, struct blob
     } else {
         blob_unref(s->value);
         s->value = blob_ref(value);
-        /* relaxed: readers take the lock before they look for the value. */
+        /* relaxed: readers take the lock before they read the value. */
         s->number = atomic_fetch_add_explicit(&b->last_setting, 1, memory_order_relaxed) + 1;
     }
     pthread_mutex_unlock(&b->lock);
@@ -355,7 +355,7 @@ struct blob *behaviors_next_setting(struct behaviors *b, uint32_t *number, const
     return found;
 }
 
-/* --- questions --- */
+/* --- queries --- */
 
 uint32_t behaviors_thread(struct behaviors *b, const char *name, size_t len)
 {
@@ -366,7 +366,8 @@ uint32_t behaviors_thread(struct behaviors *b, const char *name, size_t len)
     return thread;
 }
 
-/* Only other nodes ask for it, so a node without any never wakes the crypto library for it. */
+/* Computes the hash on first use. Only other nodes request it, so a standalone node avoids the cost of
+ * initialising OpenSSL. */
 static bool has_hash(struct behavior *e)
 {
     unsigned len = sizeof e->hash;

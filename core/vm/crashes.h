@@ -1,5 +1,5 @@
 /* crashes.h - the unexpected crashes of a test or a simulation, on all its nodes.
- * Owns:    the texts of the expected crashes, and the report of the first unexpected one.
+ * Owns:    the patterns of the expected crashes, and the report of the first unexpected one.
  * Threads: any; it has its own lock.
  * Fails:   aborts when out of memory. */
 #ifndef VM_CRASHES_H
@@ -15,25 +15,25 @@ struct blob;
 
 struct crash_tally {
     pthread_mutex_t lock;
-    struct buf expected; /* texts, each followed by a NUL */
+    struct buf expected; /* substrings of expected errors, each terminated by NUL */
     /* Set by the simulator while faults are injected. An error that a fault can cause, such as `timeout`, is
      * then not counted. */
     bool has_faults;
     uint32_t count;
     struct buf first;   /* the report of the first crash that was counted */
-    bool is_unreadable; /* that crash was the refusal of a record that other code has saved */
+    bool is_unreadable; /* the first crash came from loading a record that incompatible code had saved */
 };
 
 void crashes_init(struct crash_tally *c);
 void crashes_fini(struct crash_tally *c);
 /* From now on, a crash is not counted if the text of its error contains `text`. */
 void crashes_expect(struct crash_tally *c, const char *text);
-/* Counts a crash, unless it is expected or a fault explains it. `fields` describe it, as in the log. Does
- * nothing if `c` is NULL. */
+/* Counts a crash, unless it is expected or could be caused by an injected fault. `fields` are the fields of
+ * the crash's log entry. Does nothing if `c` is NULL. */
 void crashes_add(struct crash_tally *c, const struct blob *reason, const struct log_field *fields,
                  size_t count);
 /* Returns the number of crashes and moves the first one's report to `report`, which the caller finalizes.
- * Afterwards nothing is counted, expected or explained by a fault. */
+ * Also resets the count, the expected errors and `has_faults`. */
 uint32_t crashes_take(struct crash_tally *c, struct buf *report);
 
 #endif

@@ -1,5 +1,5 @@
-/* decode.c - tables are filled where they stand in LuaJIT's memory. The collector does not run meanwhile, so what is not on the
- * stack yet stays. */
+/* decode.c - builds tables directly in LuaJIT's memory. The garbage collector does not run during decoding,
+ * so new objects are safe even though they are not on the stack yet. */
 #include "vm/decode.h"
 
 #include <lj_cdata.h>
@@ -16,7 +16,7 @@
 #include "vm/function.h"
 #include "vm/state.h"
 
-#define AS_ARGS 0x8000u /* beside the flags of encode.h */
+#define AS_ARGS 0x8000u /* a private flag; must not overlap enum encode_flag */
 
 struct decoder {
     lua_State *L;
@@ -37,7 +37,7 @@ static tvalue pop(lua_State *L)
     return (--L->top)->u64;
 }
 
-/* A count is only as trustworthy as the bytes behind it: each value has one at least. */
+/* Rejects an element count that the remaining input cannot contain. Each value takes at least one byte. */
 static void check_count(const struct decoder *d, uint32_t count, uint32_t values)
 {
     if (count > (size_t)(d->r.end - d->r.at) / values)
@@ -86,7 +86,8 @@ static tvalue boxed(lua_State *L, CTypeID type, uint64_t bits)
     return v.u64;
 }
 
-/* nil when the reference is another state's; in the args of a process that is an error. */
+/* A reference that belongs to another Lua state decodes as nil. In the arguments of a process, such a
+ * reference raises an error. */
 static tvalue function(struct decoder *d, const struct value *v)
 {
     bool found = (d->flags & ENCODE_FUNCTIONS) &&
@@ -96,7 +97,7 @@ static tvalue function(struct decoder *d, const struct value *v)
     return found ? pop(d->L) : TVALUE_NIL;
 }
 
-/* Converts a number of any form; false for other values. */
+/* Converts an integer or a float to a Lua number. Returns false for other types. */
 static inline bool number(const struct value *v, tvalue *out)
 {
     if (v->type == TERM_INT)
@@ -139,7 +140,8 @@ static tvalue other(struct decoder *d, int depth)
     }
 }
 
-/* How long a whole number from 128 to 2^32 is, a counter or an id; 0: it is something else. */
+/* Decodes an unsigned integer of 8, 16 or 32 bits, which is the usual form of a counter or an id. Returns the
+ * number of bytes consumed, or 0 if the value has another type. */
 static inline size_t unsigned_number(const uint8_t *p, size_t left, uint8_t tag, tvalue *out)
 {
     size_t size = tag == 0xce ? 5 : tag == 0xcd ? 3 : tag == 0xcc ? 2 : 0;
@@ -154,7 +156,7 @@ static inline size_t unsigned_number(const uint8_t *p, size_t left, uint8_t tag,
     return size;
 }
 
-/* Decodes one value. The first byte is enough to tell the common ones. */
+/* Decodes one value. The common types are recognised by their first byte, without calling read_next. */
 static inline tvalue value(struct decoder *d, int depth)
 {
     const uint8_t *p = d->r.at;
@@ -177,7 +179,7 @@ static inline tvalue value(struct decoder *d, int depth)
     return other(d, depth);
 }
 
-/* --- strings that come often --- */
+/* --- the cache of frequent strings --- */
 
 static inline uint32_t load32(const char *s)
 {
@@ -193,7 +195,7 @@ static inline uint64_t load64(const char *s)
     return v;
 }
 
-/* A hash of the string's first and last 8 bytes. */
+/* Returns the string's index in the cache, which is a hash of its first and last 8 bytes. */
 static inline uint32_t place_of(const char *s, uint32_t len)
 {
     uint64_t first = 0, last = 0;
@@ -210,14 +212,15 @@ static inline uint32_t place_of(const char *s, uint32_t len)
     return (uint32_t)((first + last * 31 + len) * 0x9e3779b97f4a7c15ull >> (64 - KNOWN_TEXT_BITS));
 }
 
-/* The string of these bytes, at most KNOWN_TEXT_MAX; NULL when it is not known. */
+/* Returns the cached Lua string with these bytes, or NULL. `len` must not exceed KNOWN_TEXT_MAX. */
 static const GCstr *text_find(const struct known_texts *k, const char *bytes, uint32_t len)
 {
     const GCstr *s = k->at[place_of(bytes, len)];
     return s && s->len == len && memcmp(strdata(s), bytes, len) == 0 ? s : NULL;
 }
 
-/* A string on top of L (it stays) was not found: now and then one is known from now on. */
+/* Records a cache miss for the string on top of the stack, and leaves the string there. One miss in
+ * KNOWN_PATIENCE adds its string to the cache. */
 static void text_missed(lua_State *L, struct vm *vm)
 {
     struct known_texts *k = &vm->known_texts;
@@ -229,14 +232,14 @@ static void text_missed(lua_State *L, struct vm *vm)
     k->at[place] = NULL;
     lua_rawgeti(L, LUA_REGISTRYINDEX, vm->pinned);
     lua_pushvalue(L, -2);
-    lua_rawseti(L, -2, (int)(VM_DESTS + place) + 1); /* behind the pids of ident.c */
+    lua_rawseti(L, -2, (int)(VM_DESTS + place) + 1); /* ident.c uses the first VM_DESTS entries */
     lua_pop(L, 1);
     k->at[place] = tvalue_address(stack_get(L, lua_gettop(L)));
 }
 
-/* --- for others --- */
+/* --- entry points --- */
 
-/* A value that needs no memory of Lua's. */
+/* Decodes a value that needs no Lua allocation. Returns false for any other value. */
 static inline bool fixed(const struct vm *vm, const uint8_t *data, size_t len, tvalue *out)
 {
     struct read r = {data, data + len};

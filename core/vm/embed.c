@@ -1,4 +1,4 @@
-/* embed.c - a tool of the build: runs embed.lua with the LuaJIT that the program is linked with. */
+/* embed.c - a build tool that runs embed.lua with the same LuaJIT that dozor is linked with. */
 #include <lauxlib.h>
 #include <lualib.h>
 #include <stdio.h>

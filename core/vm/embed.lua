@@ -1,9 +1,9 @@
--- embed.lua OUT.c ROOT FILE...: writes files into the tables of embed.h. Modules are written twice, as text and as LuaJIT compiles
--- them, line numbers included: a starting node need not compile them for each of its workers.
+-- embed.lua OUT.c ROOT FILE...: generates the tables declared in embed.h. Each module is embedded both as
+-- source and as bytecode with line numbers, so that a node need not compile the module for every worker.
 
 local out_path, root = ...
 
---- The name in the table, the path for tracebacks, and whether it is a module.
+--- Returns the file's name in the table, its path for tracebacks, and whether the file is a module.
 local function describe(file)
   local text = file:match "^lua/dozor/cli/(new/.+)" or file:match "^lua/dozor/operate/(dashboard/assets/.+)"
   if text then return text, text, false end
@@ -34,9 +34,9 @@ local function put(list, name, path, data)
 end
 
 out:write '#include "vm/embed.h"\n\n'
--- Code and sources lie apart: the kernel maps the pages around each one that is read, and most sources are never read.
 local files = { select(3, ...) }
--- For the same reason the modules that every host loads come first.
+-- The kernel also maps the neighbours of each page that is read. To save memory, the data that every host
+-- reads is kept together: the common modules come first, and all bytecode precedes the rarely read sources.
 local function is_common(file) return file:find "^lua/dozor/[^/]+$" or file:find "^lua/dozor/runtime/" end
 table.sort(files, function(a, b)
   if not is_common(a) ~= not is_common(b) then return not is_common(b) end

@@ -1,4 +1,4 @@
-/* encode.c - tables are read where they stand in LuaJIT's memory: lua_next costs five times as much for each element. */
+/* encode.c - reads tables directly from LuaJIT's memory, which is five times faster than lua_next. */
 #include "vm/encode.h"
 
 #include <lj_tab.h>
@@ -13,25 +13,25 @@
 #include "vm/ident.h"
 #include "vm/state.h"
 
-#define TCDATA         10 /* LuaJIT's type number of cdata, which its headers do not name */
-#define MAX_HEAD       5u /* bytes in front of a text, a list or a map */
+#define TCDATA         10 /* LuaJIT's type number for cdata, which lua.h does not define */
+#define MAX_HEAD       5u /* the maximum header size of a string, list or map */
 #define MAX_NUMBER     9u
 #define JSON_MAX_BYTES (4 * TERM_MAX_BYTES)
 
-/* A table on the way down to a value; the chain of them is the value's path. */
+/* A table that encloses the value being encoded. The chain of levels gives the value's path for errors. */
 struct level {
     const struct level *up;
     const GCtab *table;
-    tvalue key; /* the present one */
+    tvalue key; /* the key of the entry being encoded */
 };
 
 struct encoder {
     lua_State *L;
     struct vm *vm;
     struct buf *out;
-    uint8_t *at;  /* where the next byte goes, */
-    uint8_t *end; /* and where the room for it ends */
-    size_t limit; /* of the buffer */
+    uint8_t *at;  /* the write position in `out` */
+    uint8_t *end; /* the end of the writable space in `out` */
+    size_t limit; /* the maximum size of the output, in bytes */
     const char *what;
     unsigned flags;
     int depth;
@@ -74,7 +74,7 @@ static void push_step(lua_State *L, tvalue key)
     lua_remove(L, -2);
 }
 
-/* message.list[3].cb */
+/* Pushes the path of the value being encoded, such as "message.list[3].cb". */
 static void push_path(lua_State *L, const char *what, const struct level *at)
 {
     const struct level *chain[TERM_MAX_DEPTH + 1];
@@ -88,7 +88,7 @@ static void push_path(lua_State *L, const char *what, const struct level *at)
     lua_concat(L, n + 1);
 }
 
-/* The level that is this table, from `at` upwards; NULL: it is not on the way. */
+/* Searches `at` and its enclosing levels for the table. Returns NULL if the table is not among them. */
 static const struct level *find_level(const struct level *at, const GCtab *table)
 {
     while (at && at->table != table)
@@ -114,7 +114,8 @@ static int refuse_kind(struct encoder *e, const struct level *at, const char *ki
     return refuse(e, at, lua_pushfstring(e->L, why, kind));
 }
 
-/* A table that contains itself is never small enough: that is said, at the first place where it does. */
+/* Raises the error for a value that is too large or too deep. If the cause is a table that contains itself,
+ * the error reports that instead, with the path at which the cycle first closes. */
 static int refuse_size(struct encoder *e, const struct level *at, const char *why)
 {
     const struct level *first = NULL;
@@ -126,7 +127,8 @@ static int refuse_size(struct encoder *e, const struct level *at, const char *wh
 
 /* --- bytes --- */
 
-/* Lua code may run until resume, even that of users (finalisers), and encode something else. */
+/* Stores the write position in the buffer. Until resume() is called, Lua code such as a user's finaliser may
+ * run, and may reallocate the buffer by encoding another value. */
 static void pause(struct encoder *e)
 {
     e->out->len = (size_t)(e->at - e->out->data);
@@ -158,7 +160,7 @@ static inline void room(struct encoder *e, size_t more, const struct level *at)
         grow(e, more, at);
 }
 
-/* The head and `width` bytes of v, most significant first. Gives the end. */
+/* Writes the byte `head`, followed by `width` bytes of `v` in big-endian order. Returns the new position. */
 static inline uint8_t *put(uint8_t *p, uint8_t head, uint64_t v, int width)
 {
     *p = head;
@@ -188,7 +190,7 @@ static inline uint8_t *put_integer(uint8_t *p, int64_t v)
     return v >= INT32_MIN ? put(p, 0xd2, u, 4) : put(p, 0xd3, u, 8);
 }
 
-/* A whole number that a double holds exactly is an integer; minus zero is none. */
+/* A whole number of magnitude up to 2^53 is encoded as an integer. Negative zero is encoded as a float. */
 static inline uint8_t *put_number(uint8_t *p, double v)
 {
     const double largest = 9007199254740992.0;
@@ -200,7 +202,7 @@ static inline uint8_t *put_number(uint8_t *p, double v)
     return put_integer(p, i);
 }
 
-/* The head of a list (0x90) or a map (0x80). */
+/* Writes the header of a list (`fix` is 0x90) or a map (`fix` is 0x80). */
 static inline uint8_t *put_count(uint8_t *p, uint8_t fix, uint32_t count)
 {
     if (count <= 15) {
@@ -211,7 +213,7 @@ static inline uint8_t *put_count(uint8_t *p, uint8_t fix, uint32_t count)
     return put(p, (uint8_t)((fix == 0x90 ? 0xdc : 0xde) + wide), count, wide ? 4 : 2);
 }
 
-/* Most strings are short: two overlapping moves instead of a call. */
+/* Most strings are short, and two overlapping fixed-size copies are faster than a call to memcpy. */
 static inline uint8_t *put_bytes(uint8_t *to, const char *from, size_t len)
 {
     if (len > 16) {
@@ -260,7 +262,7 @@ static void string(struct encoder *e, const GCstr *s, const struct level *at)
     e->at = put_bytes(e->at, strdata(s), len);
 }
 
-/* --- what is not plain; it is on top of the stack --- */
+/* --- functions, cdata and other special values; each is passed on top of the stack --- */
 
 static void as_text(struct encoder *e, const struct level *at)
 {
@@ -349,7 +351,8 @@ static void key(struct encoder *e, tvalue k, const struct level *here)
     }
 }
 
-/* A __tostring may take entries out of the table meanwhile: the count is mended. */
+/* A __tostring metamethod may remove entries while the table is being encoded. In that case, the count in the
+ * map's header is corrected afterwards. */
 static void map(struct encoder *e, uint32_t count, struct level *here)
 {
     tvalue v;
@@ -378,7 +381,8 @@ static void list(struct encoder *e, uint32_t count, struct level *here)
     }
 }
 
-/* The table is on the stack while it is read: a finaliser may take it out of where it was. */
+/* The table is pushed on the stack while it is encoded, so that it is not collected if a finaliser removes
+ * the last other reference to it. */
 static void table(struct encoder *e, tvalue v, const struct level *at)
 {
     struct level here = {at, tvalue_address(v), TVALUE_NIL};
@@ -422,7 +426,7 @@ static void value(struct encoder *e, tvalue v, const struct level *at)
     }
 }
 
-/* --- for others --- */
+/* --- entry points --- */
 
 static struct encoder begin(lua_State *L, const char *what, unsigned flags, struct buf *out)
 {
@@ -442,7 +446,6 @@ void encode_value(lua_State *L, int idx, const char *what, unsigned flags, struc
     pause(&e);
 }
 
-/* Gaps are nil. */
 void encode_args(lua_State *L, int idx, const char *what, unsigned flags, struct buf *out)
 {
     struct encoder e = begin(L, what, flags, out);
@@ -461,7 +464,7 @@ void encode_args(lua_State *L, int idx, const char *what, unsigned flags, struct
     pause(&e);
 }
 
-/* The buffer is given back when a message has made it large. */
+/* A buffer that has grown beyond VM_SCRATCH_MAX is freed, so that one large message does not pin memory. */
 struct buf *encode_scratch(struct vm *vm)
 {
     if (vm->scratch.cap > VM_SCRATCH_MAX) {

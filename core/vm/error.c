@@ -7,7 +7,8 @@
 #include "vm/state.h"
 #include "vm/traceback.h"
 
-/* Also the ready behaviours: an error in one of their client functions is about the line that has called it. */
+/* True for a stack frame that an error should not be attributed to. This includes the built-in behaviours, so
+ * that an error in one of their client functions points to the line that called the function. */
 static bool is_ours(const lua_Debug *ar)
 {
     return strcmp(ar->what, "C") == 0 || traceback_is_ours(ar) || strncmp(ar->short_src, "[builtin]", 9) == 0;
@@ -26,7 +27,7 @@ void error_push_where(lua_State *L)
     lua_pushliteral(L, "");
 }
 
-/* A line that the table has already, of another process, gives way. */
+/* If the error came from another process, its `where` field is overwritten with the caller's line. */
 void error_complete(lua_State *L)
 {
     error_push_where(L);

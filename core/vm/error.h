@@ -23,7 +23,7 @@ void error_complete(lua_State *L);
 void error_push_where(lua_State *L);
 /* Returns the running process; raises if there is none. */
 struct proc *vm_self(lua_State *L);
-/* Raises bad_argument if a function that takes `count` arguments has been given another one that is not nil. */
+/* Raises bad_argument if any argument after the first `count` is not nil. */
 void vm_refuse_extra(lua_State *L, const char *signature, int count);
 static inline void vm_check_count(lua_State *L, const char *signature, int count)
 {

@@ -17,7 +17,7 @@
 #include "vm/restrictions.h"
 #include "vm/vm.h"
 
-/* A host's worker without threads, of which only the Lua state is used. */
+/* A minimal host that has one worker and no threads. Only the worker's Lua state is used. */
 struct reader {
     struct env env;
     struct log log;
@@ -27,7 +27,7 @@ struct reader {
     struct sched sched;
     struct sched_hooks hooks;
     struct vm_shared shared;
-    char dir[PATH_MAX]; /* stands in for the script's directory */
+    char dir[PATH_MAX]; /* used as the script's directory */
     const char *path;
     const char *text;
     size_t len;
@@ -57,7 +57,7 @@ static enum eval_kind kind_of(const char *name)
     return kind;
 }
 
-/* lua/dozor/cli/config.lua runs the code. */
+/* Evaluates the code with lua/dozor/cli/config.lua, and encodes the result into r->out. */
 static int read_value(lua_State *L)
 {
     struct reader *r = lua_touserdata(L, 1);
@@ -80,13 +80,13 @@ static int read_value(lua_State *L)
     return 0;
 }
 
-/* The error is on top: a text, or an error table. */
+/* Appends the error on top of the stack (a string or a table) to r->message, and returns its error code. */
 static int keep_error(struct reader *r, lua_State *L, int status)
 {
     if (lua_istable(L, -1))
         lua_getfield(L, -1, "message");
     const char *text = lua_tostring(L, -1);
-    if (r->path && r->err != ERR_SCRIPT) /* else the text says file and line itself */
+    if (r->path && r->err != ERR_SCRIPT) /* a script error already contains the file and line */
         buf_printf(r->message, "%s: ", r->path);
     buf_printf(r->message, "%s", text ? text : "out of memory");
     return r->err && status != LUA_ERRMEM ? r->err : ERR_NOMEM;
@@ -128,8 +128,8 @@ static int run(struct reader *r)
     return err;
 }
 
-/* The directory in which a host would run the script: the one that contains `behaviors` if the file is
- * behaviors/NAME.lua or behaviors/NAME/init.lua, and otherwise the file's own directory. */
+/* Finds the directory that a host would use as the script's directory. For behaviors/NAME.lua and
+ * behaviors/NAME/init.lua, this is the parent of `behaviors`. Otherwise it is the file's own directory. */
 static void find_project(const char *path, char dir[PATH_MAX])
 {
     char real[PATH_MAX];
@@ -147,7 +147,7 @@ static void find_project(const char *path, char dir[PATH_MAX])
     }
 }
 
-/* The same directories as `dozor run` searches. */
+/* Adds the behaviour directories that `dozor run` would search. */
 static int add_behaviors(struct reader *r)
 {
     char dir[sizeof r->dir + sizeof "/behaviors"];
@@ -230,7 +230,7 @@ struct program {
     const char *module;
     const char *const *words;
     size_t count;
-    const struct buf *argument; /* a term that follows the words, or NULL */
+    const struct buf *argument; /* an encoded argument that is passed after `words`, or NULL */
     int code;
 };
 
@@ -252,7 +252,7 @@ static void offer_modules(lua_State *L)
     lua_pop(L, 2);
 }
 
-/* Pushes plain data. Pids, functions and the like need a host, and become false. */
+/* Decodes and pushes plain data. Nil, and values that need a host (such as pids), become false. */
 static void push_value(lua_State *L, struct read *r)
 {
     struct value v;

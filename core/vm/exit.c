@@ -46,9 +46,9 @@ struct co *vm_exit_begin(struct vm *vm, struct proc *p)
 /* --- crashes --- */
 
 struct crash {
-    lua_State *from; /* the error value is on top of it, */
-    bool traced;     /* and a traceback (or nil) below that */
-    bool brief;      /* the whole of it was too much for a message */
+    lua_State *from; /* the coroutine with the error value on top of its stack */
+    bool traced;     /* the stack slot below the error value contains a traceback or nil */
+    bool brief;      /* shorten the reason, because the full reason could not be encoded */
     struct blob *reason;
 };
 
@@ -62,7 +62,7 @@ static void push_traceback(lua_State *L, const struct crash *c)
         traceback_push(L, c->from, NULL, 0);
 }
 
-/* lua/dozor/runtime/errors.lua makes the reason of the error. */
+/* Converts the error to an exit reason with lua/dozor/runtime/errors.lua. */
 static int build_reason(lua_State *L)
 {
     struct crash *c = lua_touserdata(L, 1);
@@ -101,7 +101,8 @@ void vm_exit_crash(struct vm *vm, struct co *co)
     bool starting = !(p->flags & PROC_STARTED);
     if (!decided && !starting)
         report_crash(vm, co, reason);
-    else if (!decided && phase == PHASE_INIT && !pid_is_none(p->parent)) /* else dozor.spawn raises it */
+    /* Only a supervised child's failed `init` counts against a test. dozor.spawn raises the others. */
+    else if (!decided && phase == PHASE_INIT && !pid_is_none(p->parent))
         report_to_test(vm, p, "init", reason);
     if (!decided && (phase == PHASE_CALL || (co->msg && (co->msg->flags & MSG_ADDRESSED))))
         p->exit_how = EXIT_BY_MESSAGE;
@@ -115,12 +116,12 @@ void vm_exit_crash(struct vm *vm, struct co *co)
     process_begin_exit(vm->thread, p, reason, 0);
     blob_unref(reason);
     if (phase == PHASE_TERMINATE)
-        process_finish(vm->thread, p); /* with the reason it was ending for */
+        process_finish(vm->thread, p); /* the process keeps its original exit reason */
     else
         vm->pending = p;
 }
 
-/* --- what closes with a process --- */
+/* --- hooks that run when a process exits --- */
 
 struct hook {
     struct list all;
@@ -190,7 +191,7 @@ void vm_exit_free_hooks(struct vm *vm)
 void vm_exit_dispose(struct thread *t, struct proc *p)
 {
     struct vm *vm = t->vm;
-    if (vm_is_lost(vm)) { /* on the system thread: the Lua state is left as it is */
+    if (vm_is_lost(vm)) { /* the system thread must not touch a lost worker's Lua state */
         slab_give(&vm->procs, p);
         return;
     }

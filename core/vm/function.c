@@ -8,7 +8,7 @@
 #include "vm/error.h"
 #include "vm/state.h"
 
-#define SWEEP_MIN 64u /* holds before the first look for ended owners */
+#define SWEEP_MIN 64u /* the minimum number of holds that triggers a sweep */
 
 static void put32(uint8_t *p, uint32_t v)
 {
@@ -21,7 +21,8 @@ static uint32_t get32(const uint8_t *p)
     return (uint32_t)p[0] << 24 | (uint32_t)p[1] << 16 | (uint32_t)p[2] << 8 | p[3];
 }
 
-/* A number that stands for nothing: they come round after 2^32. */
+/* Returns an unused reference number. The counter wraps around at 2^32, so a number may still be in use. The
+ * table vm.functions must be on top of the stack. */
 static uint32_t fresh_number(lua_State *L, struct vm *vm)
 {
     for (;;) {
@@ -34,7 +35,7 @@ static uint32_t fresh_number(lua_State *L, struct vm *vm)
     }
 }
 
-/* The number of the value at idx, given now if it has none. */
+/* Returns the reference number of the value at idx, and assigns a number if the value has none yet. */
 static uint32_t number_of(lua_State *L, struct vm *vm, int idx)
 {
     lua_rawgeti(L, LUA_REGISTRYINDEX, vm->numbers);
@@ -92,7 +93,7 @@ bool vm_function_push(lua_State *L, const uint8_t *bytes, size_t len)
     return false;
 }
 
-/* --- behaviour tables in specs: a table is data, but for one that is wrapped in this function --- */
+/* --- behaviour tables in specs: wrapped in a closure, so that they are sent by reference --- */
 
 static int stand_in(lua_State *L)
 {
@@ -113,7 +114,7 @@ void function_push_table(lua_State *L, int idx)
         lua_getupvalue(L, idx, 1);
 }
 
-/* --- starts on their way --- */
+/* --- pending spawns --- */
 
 void function_spawning(lua_State *L, struct pid pid, int idx)
 {
@@ -131,17 +132,17 @@ void function_spawned(lua_State *L, struct pid pid)
     bool here = !lua_isnil(L, -1);
     lua_pop(L, 1);
     if (here) {
-        lua_pushnil(L); /* in place of a value: nothing is allocated, nothing raised */
+        lua_pushnil(L); /* overwriting an existing entry cannot allocate or raise */
         lua_rawseti(L, -2, (int)pid.slot);
     }
     lua_pop(L, 1);
 }
 
-/* --- what specs name --- */
+/* --- values that specs refer to --- */
 
 struct hold {
     struct pid owner;
-    int values; /* registry reference: each of them -> how often it was named */
+    int values; /* registry reference to a table: value -> number of references to that value */
 };
 
 static void release(struct vm *vm, uint64_t slot, struct hold *h)
@@ -151,8 +152,8 @@ static void release(struct vm *vm, uint64_t slot, struct hold *h)
     mem_free(h);
 }
 
-/* Drops holds whose owner has ended. Ends are not announced, so this runs whenever the number of holds has
- * doubled. */
+/* Frees the holds of processes that have exited. This module is not notified of exits, so the sweep runs
+ * whenever the number of holds has doubled. */
 static void sweep(struct vm *vm)
 {
     uint32_t it = 0;
@@ -218,7 +219,8 @@ struct let_go {
     uint8_t function[VM_FUNCTION_BYTES];
 };
 
-/* On the state's own thread. Nothing is allocated in Lua, nothing raised: the value has its key. */
+/* Drops one reference to a held value. Runs on the thread of the Lua state, outside any protected call. This
+ * is safe because updating an existing table entry cannot allocate or raise. */
 static void let_go(struct thread *t, void *arg)
 {
     struct let_go r;
@@ -247,7 +249,7 @@ void vm_release_functions(struct thread *t, struct pid owner, const uint8_t *fun
     for (size_t at = 0; at + VM_FUNCTION_BYTES <= len; at += VM_FUNCTION_BYTES) {
         struct let_go r = {.owner = owner};
         memcpy(r.function, functions + at, sizeof r.function);
-        /* Without memory for the message it is kept until the owner ends. */
+        /* If posting fails for lack of memory, the function stays referenced until its owner exits. */
         (void)thread_post_copy(t, get32(r.function), let_go, &r, sizeof r);
     }
 }

@@ -45,7 +45,8 @@ static void forget(struct vm *vm, struct handlers *h)
     delete (h);
 }
 
-/* A table without processes stays bound for a while, for it is often spawned again. */
+/* A behaviour table is often spawned again, so it stays bound after its last process exits. Beyond VM_UNUSED
+ * such tables, the least recently used is unbound. */
 static void retire(struct vm *vm, struct handlers *h)
 {
     list_push_back(&vm->unused, &h->idle);
@@ -100,7 +101,7 @@ struct handlers *handlers_bind(lua_State *L, struct vm *vm, const char *name, si
     struct handlers *h = create(name, len, number);
     int table = lua_gettop(L);
     if (h && name)
-        handlers_forget(vm, name, len); /* bound before, and the name stands for something newer */
+        handlers_forget(vm, name, len); /* unbind the previous version, if there is one */
     int err = !h || (name ? smap_put(&vm->handlers, name, len, h) : map_put(&vm->tables, number, h));
     if (err) {
         if (h)
@@ -113,10 +114,10 @@ struct handlers *handlers_bind(lua_State *L, struct vm *vm, const char *name, si
     h->handle_cast = reference(L, table, "handle_cast");
     h->handle_info = reference(L, table, "handle_info");
     h->terminate = reference(L, table, "terminate");
-    h->handle_owner = reference(L, table, "\nowner"); /* a field that no user's behaviour has */
+    h->handle_owner = reference(L, table, "\nowner"); /* the newline avoids clashes with users' fields */
     lua_pop(L, 1);
     if (!name)
-        retire(vm, h); /* until the process that is about to run it takes it */
+        retire(vm, h); /* the table counts as unused until handlers_attach is called */
     return h;
 }
 

@@ -1,6 +1,6 @@
-/* ident.c - pids, refs, dests and times as arguments and results.
- * A pid in Lua is its text; each worker remembers what the texts it last met mean, by the address of the
- * string. The address may belong to another string by now, so the bytes decide. */
+/* ident.c - in Lua, a pid or a ref is a string. Each worker caches the results of parsing such strings, keyed
+ * by the string's address. Lua may reuse an address for another string, so a cache hit also compares the
+ * bytes. */
 #include "vm/ident.h"
 
 #include <math.h>
@@ -32,7 +32,7 @@ static const struct text *find(struct vm *vm, const char *s, size_t len)
         fresh.is_ref = true;
     }
     if (fresh.ref.owner.node == NODE_UNKNOWN)
-        fresh.address = NULL; /* not cached: its host may become known */
+        fresh.address = NULL; /* do not cache the result, because the node may become known later */
     memcpy(fresh.text, s, len);
     *e = fresh;
     return e;
@@ -72,7 +72,7 @@ void ident_learn(struct vm *vm, lua_State *L, int idx, struct pid pid)
     *d = (struct dest){string, pid};
 }
 
-/* Text that only looks like a pid stays text. */
+/* A string that resembles a pid but is malformed, or has an unknown node, is encoded as a plain string. */
 uint8_t ident_ext(struct vm *vm, const char *s, size_t len)
 {
     struct ref ref = {0};
@@ -91,7 +91,7 @@ uint8_t ident_ext(struct vm *vm, const char *s, size_t len)
     return ref.owner.node == NODE_UNKNOWN ? 0 : ext;
 }
 
-/* The string at idx as what it identifies; of a pid only the owner is set. */
+/* Parses the string at idx as a ref or a pid, depending on `is_ref`. A pid is returned in out->owner. */
 static bool to_ident(lua_State *L, int idx, bool is_ref, struct ref *out)
 {
     size_t len;

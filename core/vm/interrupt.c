@@ -16,16 +16,16 @@
 #include "vm/state.h"
 #include "vm/traceback.h"
 
-#define COUNTED 20000000 /* instructions of the interpreter: some hundred milliseconds */
+#define COUNTED 20000000 /* instructions between calls of the simulator's hook: a few hundred milliseconds */
 
 static struct worker *worker_of(const struct vm *vm)
 {
     return worker_of_thread(vm->thread);
 }
 
-/* --- the border --- */
+/* --- entering and leaving the core --- */
 
-/* Upvalue 1: the address of the function, as the bits of a number. */
+/* Calls a C function inside the core's section. The function's address is stored in the bits of upvalue 1. */
 static int run_inside(lua_State *L)
 {
     uintptr_t function = (uintptr_t)curr_func(L)->c.upvalue[0].u64;
@@ -45,7 +45,7 @@ void interrupt_wrap(lua_State *L)
         lua_pushvalue(L, -1);
         lua_pushnumber(L, address.n);
         lua_pushcclosure(L, run_inside, 1);
-        lua_rawset(L, table); /* an existing key: lua_next goes on */
+        lua_rawset(L, table); /* assigning to an existing key is safe during lua_next */
     }
 }
 
@@ -92,7 +92,7 @@ const struct proc *interrupt_c_process(const struct vm *vm)
 
 /* --- the hook --- */
 
-/* The error value that takes a process out of its code. Users never see it. */
+/* Returns the error value that unwinds the stack of an exiting process. Users never see this value. */
 static void *raised(void)
 {
     static const char key = 'i';
@@ -105,7 +105,7 @@ int interrupt_raise(lua_State *L)
     return lua_error(L);
 }
 
-/* True when the process's code must not go on. During `terminate` only a kill counts. */
+/* True if the process's code must stop running. Only a kill stops a process that is running `terminate`. */
 static bool is_over(const struct proc *p)
 {
     return (p->flags & PROC_NO_TERMINATE) || ((p->flags & PROC_EXITING) && !(p->flags & PROC_TERMINATING));
@@ -154,8 +154,8 @@ static void heed(lua_State *L, struct vm *vm)
         end_turn(L, vm, p);
 }
 
-/* The hook stays set until the process has left its code: a loop around pcall catches one error after
- * another. */
+/* The hook stays set until the process's stack is fully unwound, because a loop around pcall could catch a
+ * single error and continue. */
 static void hook(lua_State *L, lua_Debug *ar)
 {
     struct vm *vm = vm_state(L);
@@ -179,12 +179,12 @@ void interrupt_arm(struct vm *vm)
         x->users_count = lua_gethookcount(vm->L);
     }
     x->hooked = true;
-    /* Calls and returns as well: compiled code that calls C gets there without an instruction in between. */
+    /* Also hook calls and returns: compiled code can call C without running an interpreted instruction. */
     lua_sethook(vm->L, hook, LUA_MASKCOUNT | LUA_MASKCALL | LUA_MASKRET, 1);
 }
 
-/* Under a simulator no time passes in a turn, so instructions are counted: the second call in one turn ends
- * it. */
+/* The simulator's clock does not advance during a turn, so endless loops are detected by counting
+ * instructions. If this hook runs twice in the same turn, it ends the process. */
 static void count(lua_State *L, lua_Debug *ar)
 {
     struct vm *vm = vm_state(L);
@@ -206,15 +206,16 @@ void interrupt_disarm(struct vm *vm)
     x->hooked = x->hooking = false;
     if (vm->shared->simulation)
         lua_sethook(vm->L, count, LUA_MASKCOUNT, COUNTED);
-    else if (lua_gethook(vm->L) == hook) /* else users have set another one meanwhile */
+    else if (lua_gethook(vm->L) == hook) /* do not overwrite a hook that the user has set since */
         lua_sethook(vm->L, x->users_hook, x->users_mask, x->users_count);
     x->users_hook = NULL;
 }
 
 /* --- the signal --- */
 
-/* LuaJIT calls no hook inside another one, or inside a finaliser. Either has kept ours waiting since the last signal;
- * one of the user's that does so is not called again: it would end every process of this worker. */
+/* Lets dozor's hook run when it has been blocked since the previous signal. LuaJIT calls no hook while
+ * another hook or a finaliser is running. If the user's hook is the cause, that hook is removed for good,
+ * because it would otherwise hang every process of this worker. */
 static void allow_hook(struct vm *vm)
 {
     global_State *g = G(vm->L);
@@ -242,7 +243,8 @@ static void on_signal(int signal, siginfo_t *info, void *context)
     errno = saved;
 }
 
-/* A free real-time signal, shared by all hosts of the program. 0 when there is none. */
+/* Installs the handler on an unused real-time signal, and returns the signal's number, or 0 if none is free.
+ * All hosts in the program share the same signal. */
 static int take_signal(void)
 {
     struct sigaction old, ours;
@@ -286,10 +288,10 @@ void interrupt_open(struct vm *vm)
 void interrupt_close(struct vm *vm)
 {
     if (vm->interrupt.signal)
-        mask(SIG_BLOCK, vm->interrupt.signal); /* a signal already sent is never delivered */
+        mask(SIG_BLOCK, vm->interrupt.signal); /* a pending signal must not reach the freed vm */
 }
 
-/* By the kernel's number of the thread: where the thread has ended meanwhile nothing happens. */
+/* The signal is addressed by kernel thread id, so sending it is harmless if the thread has already exited. */
 void interrupt_signal(struct vm *vm)
 {
     siginfo_t info;

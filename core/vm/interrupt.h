@@ -8,8 +8,8 @@
  *
  * The signal handler runs on the worker's thread and sets a hook. In interpreted code, LuaJIT calls the hook
  * before the next instruction. In compiled code, LuaJIT calls it at the next loop iteration. The hook does
- * what the guard has requested (guarded.asks). Setting a hook from another thread would corrupt the Lua
- * state.
+ * what the watchdog has requested (watched.requests). Setting a hook from another thread would corrupt the
+ * Lua state.
  *
  * Core functions called from Lua run inside the core's section (sched/section.h) and leave the section on
  * every exit path. The gate_* functions leave the section to run Lua or foreign code. At that point all core

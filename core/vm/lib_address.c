@@ -42,7 +42,7 @@ int address_post(struct vm *vm, struct pid to, struct msg **take)
     return proc_send(vm->thread, take);
 }
 
-/* Starts the hidden entry point "@name" on this worker, and does not wait for it. */
+/* Spawns the internal process `name` (such as "@router") on this worker, without waiting for it to start. */
 static struct pid launch_named(lua_State *L, struct vm *vm, const char *name)
 {
     struct pid pid = PID_NONE;
@@ -58,7 +58,8 @@ static struct pid launch_named(lua_State *L, struct vm *vm, const char *name)
     return pid;
 }
 
-/* Nobody waits for the router's start, because a luv callback may send to an address. */
+/* Returns this worker's router, and spawns it if necessary. This function must not wait for the router to
+ * start, because a luv callback may send to an address and cannot wait. */
 static struct pid router_of(lua_State *L, struct vm *vm)
 {
     if (table_find(&vm->shared->rt->table, vm->router))
@@ -88,7 +89,7 @@ struct msg *address_forward(lua_State *L, struct vm *vm, int idx, enum msg_kind 
     return m;
 }
 
-/* --- for the router and the coordinator --- */
+/* --- Lua functions for the router and the coordinator --- */
 
 static struct pid check_pid(lua_State *L, int idx)
 {
@@ -98,21 +99,21 @@ static struct pid check_pid(lua_State *L, int idx)
     return pid;
 }
 
-/* launch(name): starts the entry point "@name" without waiting for it. */
+/* launch(name): spawns the internal process `name` without waiting for it to start. */
 static int launch(lua_State *L)
 {
     (void)launch_named(L, vm_state(L), luaL_checkstring(L, 1));
     return 0;
 }
 
-/* router() -> the pid of this worker's router, which is started if need be. */
+/* router() -> the pid of this worker's router, which is started if necessary */
 static int router(lua_State *L)
 {
     vm_push_pid(L, router_of(L, vm_state(L)));
     return 1;
 }
 
-/* routes() -> a new table from address to pid, which the fast path reads from now on. */
+/* routes() -> a new route table (address -> pid), which address_route uses from now on */
 static int routes(lua_State *L)
 {
     lua_newtable(L);
@@ -121,8 +122,8 @@ static int routes(lua_State *L)
     return 1;
 }
 
-/* post(pid, is_cast, bytes) -> whether the packed value was sent. False: its node is not connected, or the link is full.
- * A full mailbox drops it, like any cast. Never hands over the turn. */
+/* post(pid, is_cast, bytes) -> false if the pid's node is not connected or its link is full, otherwise true.
+ * Sends an encoded message without yielding. As with any cast, a full mailbox drops the message. */
 static int post(lua_State *L)
 {
     struct vm *vm = vm_state(L);
@@ -136,8 +137,8 @@ static int post(lua_State *L)
     return 1;
 }
 
-/* post_marker(pid, worker) -> whether it was sent. The process has ended on that worker. The marker comes back after
- * every message to it that comes back. */
+/* post_marker(pid, worker) -> true if the marker was sent. `pid` is a process that has exited on `worker`.
+ * The marker returns to the router after all earlier unhandled messages to that process have returned. */
 static int post_marker(lua_State *L)
 {
     static const uint8_t nil[] = {0xc0};
@@ -157,7 +158,7 @@ static int post_marker(lua_State *L)
     return 1;
 }
 
-/* is_connected(pid) -> whether the process is on this node, or on one that is connected and not suspect. */
+/* is_connected(pid) -> true if the pid's node is this node, or is connected and not suspect */
 static int is_connected(lua_State *L)
 {
     const struct nodes *nodes = &vm_rt(L)->nodes;
@@ -166,7 +167,7 @@ static int is_connected(lua_State *L)
     return 1;
 }
 
-/* abandon_calls(pid): calls by address from this worker to the node of that process fail with noconnection. */
+/* abandon_calls(pid): fails this worker's pending calls by address to the pid's node, with noconnection. */
 static int abandon_calls(lua_State *L)
 {
     struct pid pid = check_pid(L, 1);
@@ -175,18 +176,18 @@ static int abandon_calls(lua_State *L)
     return 0;
 }
 
-/* worker_of(pid) -> the thread that a process of this host lives on; nil: it has ended. */
+/* worker_of(pid) -> the thread of a local process, or nothing if the process has exited */
 static int worker_of(lua_State *L)
 {
     const struct slot *slot = rt_slot(vm_rt(L), check_pid(L, 1));
     if (!slot)
         return 0;
-    /* relaxed: a process stays on its thread. */
+    /* relaxed: a process never moves to another thread. */
     lua_pushinteger(L, (lua_Integer)atomic_load_explicit(&slot->thread, memory_order_relaxed));
     return 1;
 }
 
-/* called_at() -> when the running process began its last call by address, on the clock of now(). */
+/* called_at() -> the time, as in now(), at which the running process began its last call to an address */
 static int called_at(lua_State *L)
 {
     const struct co *co = vm_state(L)->running;

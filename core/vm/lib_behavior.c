@@ -1,5 +1,5 @@
-/* lib_behavior.c - behaviours for lua/dozor/runtime/behaviors.lua: where sources are, what is registered, callbacks
- * of a compiled one. */
+/* lib_behavior.c - Lua functions that find, register and bind behaviours
+ * (lua/dozor/runtime/behaviors.lua). */
 #include "base/alloc.h"
 #include "base/err.h"
 #include "vm/decode.h"
@@ -22,7 +22,8 @@ static const char *check_text(lua_State *L, int idx, const char *argument, size_
     return lua_tolstring(L, idx, len);
 }
 
-/* behavior_find(name) -> "file", source, path; or "table", thread, is it this state's; or nothing. */
+/* behavior_find(name) -> "file", source, path; or "table", thread, and whether the table belongs to this Lua
+ * state; or nothing if the name is unknown */
 static int behavior_find(lua_State *L)
 {
     size_t len;
@@ -46,7 +47,7 @@ static int behavior_find(lua_State *L)
     return 3;
 }
 
-/* behavior_places(name) -> where it was looked for, as text */
+/* behavior_places(name) -> a string that lists the locations searched for this name */
 static int behavior_places(lua_State *L)
 {
     size_t len;
@@ -59,8 +60,8 @@ static int behavior_places(lua_State *L)
     return 1;
 }
 
-/* behavior_bind(name or nil, number, table, takes_from, local, counts_args, as_unit, routes): the callbacks,
- * for spawning by that name or reference. */
+/* behavior_bind(name or nil, number, table, takes_from, local, counts_args, as_unit, routes): caches the
+ * table's callbacks for later spawns by that name or reference number. See struct handlers for the flags. */
 static int behavior_bind(lua_State *L)
 {
     size_t len = 0;
@@ -82,7 +83,8 @@ static int behavior_bind(lua_State *L)
     return 0;
 }
 
-/* behavior_changed(name) -> source and path of its file as it is now; nothing when that is what is in use */
+/* behavior_changed(name) -> the current source and the path of the behaviour's file, or nothing if the file
+ * matches the code in use */
 static int behavior_changed(lua_State *L)
 {
     size_t len, source_len;
@@ -94,7 +96,7 @@ static int behavior_changed(lua_State *L)
         return vm_raise(L, err, "cannot read the file of behaviour %s", name);
     if (!source)
         return 0;
-    struct buf *copy = encode_scratch(vm_state(L)); /* pushing it may raise */
+    struct buf *copy = encode_scratch(vm_state(L)); /* copy `source`, which would leak if a push raised */
     err = buf_append(copy, source, source_len);
     mem_free(source);
     if (err || behaviors_find(behaviors(L), name, len, &b))
@@ -104,7 +106,6 @@ static int behavior_changed(lua_State *L)
     return 2;
 }
 
-/* behavior_replace(name, source): from now on the name stands for this. */
 static int behavior_replace(lua_State *L)
 {
     size_t len, source_len;
@@ -114,7 +115,7 @@ static int behavior_replace(lua_State *L)
     return err ? vm_raise(L, err, "%s", err_text(err)) : 0;
 }
 
-/* behavior_forget(name): the next process of that name binds it anew. Running processes keep their code. */
+/* behavior_forget(name): makes the next spawn bind the name again. Running processes keep their code. */
 static int behavior_forget(lua_State *L)
 {
     size_t len;
@@ -128,7 +129,7 @@ static int behavior_forget(lua_State *L)
     return 0;
 }
 
-/* set_everywhere(name, value): keeps a value for all Lua states of this host, also those made later. */
+/* set_everywhere(name, value): stores a setting for all current and future Lua states of this host. */
 static int set_everywhere(lua_State *L)
 {
     size_t len;
@@ -140,8 +141,8 @@ static int set_everywhere(lua_State *L)
     return err ? vm_raise(L, err, "%s", err_text(err)) : 0;
 }
 
-/* next_setting(last) -> number, name and value of the setting behind the last one this state has taken over; nothing when
- * there is none. */
+/* next_setting(last) -> the number, name and value of the first setting after number `last`, or nothing. Also
+ * records that this state has applied the settings up to `last`. */
 static int next_setting(lua_State *L)
 {
     const char *name;
@@ -152,7 +153,7 @@ static int next_setting(lua_State *L)
         return 0;
     lua_pushnumber(L, number);
     lua_pushstring(L, name);
-    struct buf *b = encode_scratch(vm_state(L)); /* decoding may raise */
+    struct buf *b = encode_scratch(vm_state(L)); /* copy `value`, which would leak if decoding raised */
     int err = buf_append(b, value->data, value->len);
     blob_unref(value);
     if (err)
@@ -161,7 +162,7 @@ static int next_setting(lua_State *L)
     return 3;
 }
 
-/* true; or nil, the short name of what is wrong */
+/* Pushes true on success, or nil and the error code's name. */
 static int push_outcome(lua_State *L, int err)
 {
     if (!err) {
@@ -173,7 +174,7 @@ static int push_outcome(lua_State *L, int err)
     return 2;
 }
 
-/* behavior_register_file(name, path) -> true; or nil, the short name of what is wrong */
+/* behavior_register_file(name, path) -> true, or nil and an error code */
 static int behavior_register_file(lua_State *L)
 {
     size_t len;
@@ -181,7 +182,7 @@ static int behavior_register_file(lua_State *L)
     return push_outcome(L, behaviors_register_file(behaviors(L), name, len, luaL_checkstring(L, 2)));
 }
 
-/* behavior_register_table(name) -> the same, for a table of this state */
+/* behavior_register_table(name) -> true, or nil and an error code. Registers a table of this Lua state. */
 static int behavior_register_table(lua_State *L)
 {
     size_t len;
@@ -191,7 +192,7 @@ static int behavior_register_table(lua_State *L)
                         behaviors_register_table(behaviors(L), name, len, vm->thread->index, vm->generation));
 }
 
-/* c_behavior(name) -> is there one in C */
+/* c_behavior(name) -> true if a C behaviour is registered under this name */
 static int c_behavior(lua_State *L)
 {
     size_t len;
@@ -206,7 +207,6 @@ static void collect(void *names, const char *name, size_t len)
     name_list_add(names, name, len);
 }
 
-/* behavior_names() -> list */
 static int behavior_names(lua_State *L)
 {
     struct name_list names = {.buf = encode_scratch(vm_state(L))};
@@ -214,7 +214,6 @@ static int behavior_names(lua_State *L)
     return name_list_push(L, &names);
 }
 
-/* load_native(path): a plugin in C. */
 static int load_native(lua_State *L)
 {
     size_t len;

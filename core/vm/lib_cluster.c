@@ -1,4 +1,4 @@
-/* lib_cluster.c - this host's node id, and cluster-wide names as far as it knows them. */
+/* lib_cluster.c - Lua functions for this host's node id and its view of the cluster-wide names. */
 #include <string.h>
 
 #include "base/err.h"
@@ -8,21 +8,20 @@
 #include "vm/lib.h"
 #include "vm/state.h"
 
-/* node() -> this host's node id. */
 static int node(lua_State *L)
 {
     lua_pushstring(L, nodes_self_id(&vm_rt(L)->nodes));
     return 1;
 }
 
-/* is_clustered() -> whether this host has joined a cluster, and so has a node id of its own. */
+/* is_clustered() -> true if this host has joined a cluster and therefore has its own node id */
 static int is_clustered(lua_State *L)
 {
     lua_pushboolean(L, nodes_self_is_named(&vm_rt(L)->nodes));
     return 1;
 }
 
-/* is_node_id(value) -> true; or false and what is wrong with it. */
+/* is_node_id(value) -> true, or false and the reason why the value is not a valid node id */
 static int is_node_id(lua_State *L)
 {
     size_t len;
@@ -36,7 +35,7 @@ static int is_node_id(lua_State *L)
     return 2;
 }
 
-/* global_whereis(name) -> pid or nil, as far as this node knows. */
+/* global_whereis(name) -> the pid in this node's copy of the cluster-wide names, or nil */
 static int global_whereis(lua_State *L)
 {
     size_t len;
@@ -63,8 +62,8 @@ static void mark_there(struct thread *t, void *arg)
     mark(t, pid);
 }
 
-/* mark_global(pid): the process will have a cluster-wide name, so its end has to free it. Only for processes
- * of this host; the flag is its own thread's. */
+/* mark_global(pid): flags a local process so that its exit unregisters its cluster-wide names. The flag is
+ * set on the process's own thread, because no other thread may write its flags. */
 static int mark_global(lua_State *L)
 {
     struct pid pid;

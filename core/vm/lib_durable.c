@@ -1,4 +1,4 @@
-/* lib_durable.c - what owners and the lease (lua/dozor/failover) need of the core besides messages. */
+/* lib_durable.c - Lua functions that support durable processes and leases (lua/dozor/failover). */
 #include "base/err.h"
 #include "proc/lease.h"
 #include "proc/links.h"
@@ -12,8 +12,8 @@
 #include "vm/start.h"
 #include "vm/state.h"
 
-/* pack(value, what, head) -> its bytes, behind those of `head`; what cannot be sent raises bad_message with the path, which begins with
- * `what`. */
+/* pack(value, what, head) -> the string `head` followed by the encoded value. A value that cannot be encoded
+ * raises bad_message, with a path that begins with `what`. */
 static int pack(lua_State *L)
 {
     struct buf *b = encode_scratch(vm_state(L));
@@ -26,7 +26,6 @@ static int pack(lua_State *L)
     return 1;
 }
 
-/* unpack(bytes) -> the value */
 static int unpack(lua_State *L)
 {
     size_t len;
@@ -37,7 +36,7 @@ static int unpack(lua_State *L)
     return 1;
 }
 
-/* digest(value) -> a hash of the value below 2^53; see term/digest.h. */
+/* digest(value) -> a 53-bit hash of the value; see term/digest.h */
 static int digest(lua_State *L)
 {
     struct buf *b = encode_scratch(vm_state(L));
@@ -47,8 +46,8 @@ static int digest(lua_State *L)
     return 1;
 }
 
-/* start_path() -> the path of the process that starts, "root/child", whether its id was generated, and whether
- * it has SPAWN_DYNAMIC. Returns nothing if the process has no path. */
+/* start_path() -> the path of the starting process (such as "root/child"), whether its id was generated, and
+ * whether it has SPAWN_DYNAMIC. Returns nothing if the process has no path. */
 static int start_path(lua_State *L)
 {
     struct vm *vm = vm_state(L);
@@ -69,19 +68,20 @@ static int set_flag(lua_State *L, enum proc_flag flag)
     return 0;
 }
 
-/* set_interruptible(on): may a STOP end this process while it waits, although its handler has not returned? */
+/* set_interruptible(on): while this is on, a STOP ends the process even if a handler is still waiting. */
 static int set_interruptible(lua_State *L)
 {
     return set_flag(L, PROC_INTERRUPTIBLE);
 }
 
-/* pause_after_crash(on): should it crash, does its supervisor wait before it starts it again, and not count that? */
+/* pause_after_crash(on): while this is on, the supervisor restarts this process after a delay if it crashes,
+ * and does not count the crash towards the restart limit. */
 static int pause_after_crash(lua_State *L)
 {
     return set_flag(L, PROC_PAUSES);
 }
 
-/* mark_durable(): this process keeps a record in the store, so by default it has a restart limit of its own. */
+/* mark_durable(): marks this process as durable, which gives it its own restart limit by default. */
 static int mark_durable(lua_State *L)
 {
     vm_self(L)->flags |= PROC_DURABLE;
@@ -97,7 +97,7 @@ static int guard(lua_State *L)
     return 0;
 }
 
-/* lease_generation() -> the number that `guard` takes for the current lease */
+/* lease_generation() -> the generation of the current lease, to be passed to guard() */
 static int current_generation(lua_State *L)
 {
     lua_pushinteger(L, lease_generation(vm_rt(L)));
@@ -117,8 +117,8 @@ static void end_guests(struct thread *t, void *arg)
     sched_each_process(worker_of_thread(t), end_if_guest, NULL);
 }
 
-/* fence(): the lease is lost, so the processes that it guards never run again. The guests exit, and the
- * caller must stop the others. */
+/* fence(): called when the lease is lost. Processes that depend on the lease never run again. Guests exit
+ * automatically, and the caller must stop the other processes. */
 static int fence(lua_State *L)
 {
     struct thread *t = vm_thread(L);
@@ -135,15 +135,15 @@ static int boot_ms(lua_State *L)
     return 1;
 }
 
-/* set_lease(until_ms): on the clock of boot_ms; 0: there is no lease; "infinity": it never expires. */
+/* set_lease(until_ms): sets the lease's expiry time, as in boot_ms(). 0 means that there is no lease, and
+ * "infinity" that the lease never expires. */
 static int set_lease(lua_State *L)
 {
     lease_set(vm_thread(L), vm_check_time(L, 1, "until_ms", 0));
     return 0;
 }
 
-/* is_quiet() -> true if this process has no unread message, no unanswered call and no link. Its exit would
- * end a linked process. */
+/* is_quiet() -> true if this process has no unread messages, pending calls or links */
 static int is_quiet(lua_State *L)
 {
     struct proc *p = vm_self(L);
@@ -152,15 +152,14 @@ static int is_quiet(lua_State *L)
     return 1;
 }
 
-/* is_stopping() -> whether the host has begun to shut down */
 static int is_stopping(lua_State *L)
 {
-    /* relaxed: the answer may be outdated at once. */
+    /* relaxed: the flag may change right after it is read, so ordering would not help. */
     lua_pushboolean(L, atomic_load_explicit(&vm_rt(L)->is_stopping, memory_order_relaxed));
     return 1;
 }
 
-/* random_id() -> a whole number from 2 to 2^53 - 1 that no script's math.randomseed can repeat */
+/* random_id() -> a random integer from 2 to 2^53 - 1, independent of math.randomseed */
 static int random_id(lua_State *L)
 {
     lua_pushnumber(L, (lua_Number)(env_random(vm_rt(L)->env) >> 11 | 2));

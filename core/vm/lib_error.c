@@ -1,4 +1,4 @@
-/* lib_error.c - errors made by Lua code as the core makes them, and the files inside dozor. */
+/* lib_error.c - Lua functions that create errors in the core's format, and that read embedded files. */
 #include "vm/lib_error.h"
 
 #include "base/err.h"
@@ -6,8 +6,7 @@
 #include "vm/error.h"
 #include "vm/lib.h"
 
-/* make_error(code, message [, fields]) -> the error table, for Lua code that raises what the core would
- * raise. */
+/* make_error(code, message [, fields]) -> an error table like those that the core raises */
 static int make_error(lua_State *L)
 {
     const char *code = luaL_checkstring(L, 1);
@@ -26,7 +25,7 @@ static int make_error(lua_State *L)
     return 1;
 }
 
-/* raise(text): as Lua's own functions do, with the line of the user's code that is to blame in front. */
+/* raise(text): raises a string error, prefixed with the location of the user code that called into dozor. */
 static int raise(lua_State *L)
 {
     luaL_checkstring(L, 1);

@@ -1,4 +1,4 @@
-/* lib_events.c - the pids of the core's own processes, and processes that nobody sees: for `dozor.on_event` and requests. */
+/* lib_events.c - Lua functions for the system processes, event types and hidden processes. */
 #include "base/err.h"
 #include "proc/request.h"
 #include "term/build.h"
@@ -23,7 +23,6 @@ static int events_pid(lua_State *L)
     return 1;
 }
 
-/* event_types() -> list */
 static int event_types(lua_State *L)
 {
     static const char *const types[] = {EVENT_TYPES};
@@ -35,8 +34,8 @@ static int event_types(lua_State *L)
     return 1;
 }
 
-/* spawn_hidden(what): a process on this worker that dozor.processes does not show and that keeps no host
- * running; `what` is a function, or a behaviour table. The answer is its pid. */
+/* spawn_hidden(what), then result() -> pid. Spawns a function or a behaviour table on this worker. The
+ * process is not listed by dozor.processes and does not keep the host running. */
 static int spawn_hidden(lua_State *L)
 {
     uint8_t reference[VM_FUNCTION_BYTES];

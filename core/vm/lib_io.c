@@ -1,5 +1,6 @@
-/* Descriptors are watched by an epoll instance of our own, one event at a time (EPOLLONESHOT), and libuv watches
- * only that. They belong to foreign libraries, which close them without notice: libuv would abort on that. */
+/* lib_io.c - file descriptors are watched through a private epoll instance (with EPOLLONESHOT), and libuv
+ * watches only that instance. The descriptors belong to other libraries, which may close them at any time,
+ * and libuv aborts if a descriptor that it watches is closed. */
 #include "vm/lib_io.h"
 
 #include <errno.h>
@@ -20,7 +21,7 @@
 #include "vm/lib_wait.h"
 #include "vm/state.h"
 
-#define EVENTS 256 /* taken from epoll in one round */
+#define EVENTS 256 /* the maximum number of events per epoll_wait */
 
 /* A process and the token of its `await`. */
 struct waiter {
@@ -32,15 +33,15 @@ struct vm_io {
     struct vm *vm;
     int epoll;
     uv_poll_t poll;
-    struct waiter *waiters; /* by descriptor: the latest process that has waited for it */
+    struct waiter *waiters; /* indexed by descriptor: the last process that waited for it */
     size_t waiter_count;
     uv_async_t async;
     pthread_mutex_t lock;
-    struct list finished;     /* jobs whose process is to be woken; under the lock */
+    struct list finished;     /* finished jobs whose process must be woken; guarded by `lock` */
     struct http_client *http; /* NULL before the first request */
 };
 
-/* A lookup or a request. Lua holds it as a light userdata, and calls job_delete exactly once. */
+/* A name lookup or an HTTP request. Lua holds it as a light userdata, and calls job_delete exactly once. */
 struct job {
     struct vm_io *io;
     struct list node;
@@ -141,7 +142,7 @@ static void reserve_waiter(lua_State *L, struct vm_io *io, size_t fd)
     io->waiter_count = count;
 }
 
-/* io_watch(token, fd, events): ends the `await` when the descriptor has one of these events of poll(2). */
+/* io_watch(token, fd, events): ends the `await` when one of these poll(2) events occurs on the descriptor. */
 static int io_watch(lua_State *L)
 {
     struct vm_io *io = io_of(L);
@@ -160,7 +161,7 @@ static int io_watch(lua_State *L)
 
 /* --- jobs --- */
 
-/* On the job's thread. */
+/* Called on the job's own thread when the job has finished. Wakes the worker's loop. */
 static void post(void *ctx)
 {
     struct job *job = ctx;
@@ -188,7 +189,7 @@ static int push_job(lua_State *L, struct job *job, int err)
     return 1;
 }
 
-/* job_delete(job): cancels it, if it is still running. */
+/* job_delete(job): frees the job, and cancels it if it is still running. */
 static int job_delete(lua_State *L)
 {
     struct job *job = lua_touserdata(L, 1);
@@ -211,7 +212,7 @@ static int lookup_start(lua_State *L)
                     (lua_toboolean(L, 3) ? lookup_new_named : lookup_new)(&job->lookup, host, post, job));
 }
 
-/* lookup_result(job) -> the list of addresses and the host's name; or nil and the system's reason */
+/* lookup_result(job) -> the list of addresses and the host name, or nil and the resolver's error message */
 static int lookup_result(lua_State *L)
 {
     const struct job *job = lua_touserdata(L, 1);
@@ -234,7 +235,8 @@ static int lookup_result(lua_State *L)
     return 2;
 }
 
-/* http_start(token, url, method, headers, body, ca_file, cert_file, key_file, max_body_bytes, public_only) -> job */
+/* http_start(token, url, method, headers, body, ca_file, cert_file, key_file, max_body_bytes, public_only) ->
+ * job */
 static int http_start(lua_State *L)
 {
     struct http_outbound request = {
@@ -278,7 +280,7 @@ static int http_result(lua_State *L)
     return 4;
 }
 
-/* --- the end of a process --- */
+/* --- exit hooks --- */
 
 struct at_end {
     struct pid pid;
@@ -304,7 +306,8 @@ static void process_ended(struct vm *vm, void *hook)
     mem_free(hook);
 }
 
-/* at_end(fn): calls fn(pid) in the running process's last moment. It cannot wait, and its errors are ignored. */
+/* at_end(fn): registers fn(pid) to be called when the running process exits. The function cannot wait, and
+ * its errors are ignored. */
 static int at_end(lua_State *L)
 {
     struct pid pid = vm_self(L)->pid;

@@ -1,5 +1,5 @@
-/* lib_json.c - `dozor.json`: values as JSON text and back, by way of their bytes. Lists that were decoded are marked, so that an
- * empty one stays a list. */
+/* lib_json.c - `dozor.json`. Values are converted to and from JSON through their term encoding. Decoded
+ * arrays get a marker metatable, so that an empty array is encoded as an array again. */
 #include "base/err.h"
 #include "term/json.h"
 #include "vm/decode.h"
@@ -70,7 +70,6 @@ static int run(lua_State *L, lua_CFunction convert, unsigned flags)
     return status ? lua_error(L) : 1;
 }
 
-/* json_encode(value) -> text */
 static int encode(lua_State *L)
 {
     luaL_checkany(L, 1);
@@ -84,7 +83,6 @@ static int encode_lossy(lua_State *L)
     return run(L, write_text, ENCODE_JSON);
 }
 
-/* json_decode(text) -> value */
 static int decode(lua_State *L)
 {
     if (lua_type(L, 1) != LUA_TSTRING)

@@ -1,4 +1,4 @@
-/* lib_link.c - links, monitors, trap_exit, kill. */
+/* lib_link.c - Lua functions for links, monitors, trap_exit and kill. */
 #include "base/err.h"
 #include "proc/links.h"
 #include "vm/encode.h"
@@ -15,7 +15,7 @@ static struct pid check_pid(lua_State *L, int idx)
     return pid;
 }
 
-/* Pushes { type =, reason =, pid = }, with the pid as it was given. */
+/* Pushes the table { type =, reason =, pid = }, where `pid` is the value at pid_idx. */
 static void push_notice(lua_State *L, const char *type, const char *reason, int pid_idx)
 {
     lua_createtable(L, 0, 4);
@@ -35,7 +35,6 @@ static void send_notice(lua_State *L, struct proc *p, int idx, uint64_t ref)
     proc_send_must(vm_thread(L), m);
 }
 
-/* link(pid) */
 static int link_(lua_State *L)
 {
     struct proc *p = vm_self(L);
@@ -49,8 +48,8 @@ static int link_(lua_State *L)
     return err ? vm_raise(L, err, "%s", err_text(err)) : 0;
 }
 
-/* A notice that is dropped may be the message that receive looked at last. A callback of luv runs while the
- * process's coroutine waits there. */
+/* Resets the position of a selective receive, which may point to the notice that is being removed. This can
+ * happen when a luv callback unlinks or demonitors while its process is waiting in `receive`. */
 static void forget_seen(struct proc *p)
 {
     struct co *co = p->kind_data;
@@ -58,7 +57,7 @@ static void forget_seen(struct proc *p)
         co->seen = NULL;
 }
 
-/* unlink(pid): an exit of that process that waits in the mailbox is not seen either (as in OTP). */
+/* unlink(pid): as in OTP, also removes that process's exit message if it is already in the mailbox. */
 static int unlink_(lua_State *L)
 {
     struct vm *vm = vm_state(L);
@@ -77,7 +76,8 @@ static int unlink_(lua_State *L)
     return 0;
 }
 
-/* Sends the `down` notice at once, for a process that is gone or out of reach. `pid_idx`: a pid, or nil. */
+/* Sends the `down` message immediately, for a process that has exited or is unreachable, and pushes the
+ * monitor's ref. The value at pid_idx is the pid or nil. */
 static int down_at_once(lua_State *L, struct proc *p, const char *reason, int pid_idx)
 {
     uint64_t ref = rt_next_ref(vm_rt(L));
@@ -89,7 +89,7 @@ static int down_at_once(lua_State *L, struct proc *p, const char *reason, int pi
     return 1;
 }
 
-/* monitor(dest [, reason]) -> ref; with a reason the process is known to be gone, or its node. */
+/* monitor(dest [, reason]) -> ref. If `reason` is given, the monitor fires immediately with that reason. */
 static int monitor(lua_State *L)
 {
     struct pid pid;
@@ -109,7 +109,7 @@ static int monitor(lua_State *L)
     return 1;
 }
 
-/* demonitor(ref) -> was it still to fire */
+/* demonitor(ref) -> true if the monitor had not fired yet */
 static int demonitor(lua_State *L)
 {
     struct vm *vm = vm_state(L);
@@ -124,7 +124,7 @@ static int demonitor(lua_State *L)
     return 1;
 }
 
-/* trap_exit(on) -> the setting before */
+/* trap_exit(on) -> the previous setting */
 static int trap_exit(lua_State *L)
 {
     struct proc *p = vm_self(L);
@@ -138,7 +138,7 @@ static int trap_exit(lua_State *L)
     return 1;
 }
 
-/* kill(dest): a no-op when it is gone. */
+/* kill(dest): does nothing if the process does not exist. */
 static int kill_(lua_State *L)
 {
     struct pid pid;

@@ -1,4 +1,4 @@
-/* lib_log.c - the host's log and lua-cjson. */
+/* lib_log.c - Lua functions for the host's log, and the loader of lua-cjson. */
 #include <lauxlib.h>
 #include <lua-cjson.h>
 #include <string.h>
@@ -10,8 +10,8 @@
 
 #define MAX_FIELDS 32
 
-/* The strings of both lists stay on the stack, so that the pointers into them stay good. The third list says which values
- * are JSON. */
+/* Reads the fields from arguments 3 to 5: the lists of names, values and is_json flags. The strings are left
+ * on the stack so that the pointers to them stay valid. */
 static size_t read_fields(lua_State *L, struct log_field *fields)
 {
     size_t count = lua_istable(L, 3) && lua_istable(L, 4) ? lua_objlen(L, 3) : 0;
@@ -33,7 +33,7 @@ static size_t read_fields(lua_State *L, struct log_field *fields)
     return count;
 }
 
-/* Adds a field, unless the line has one of that name. Returns the new count. */
+/* Adds a field unless a field with that name already exists. Returns the new count. */
 static size_t add_field(struct log_field *fields, size_t count, const char *name, const char *value)
 {
     for (size_t i = 0; i < count; i++)
@@ -43,7 +43,7 @@ static size_t add_field(struct log_field *fields, size_t count, const char *name
     return count + 1;
 }
 
-/* Adds the path and the pid of a supervised process to its lines. Returns the new count. */
+/* If the running process is supervised, adds its path and pid to the fields. Returns the new count. */
 static size_t add_process(lua_State *L, struct log_field *fields, size_t count, char text[PID_TEXT_MAX])
 {
     const struct proc *p = vm_current(L);
@@ -55,8 +55,8 @@ static size_t add_process(lua_State *L, struct log_field *fields, size_t count, 
     return add_field(fields, count, "process", text);
 }
 
-/* log(level, text [, names, values [, json]]): level 0 debug .. 3 error; both lists hold strings. Without the lists it
- * only tells whether such a line would be written when `text` is nil. */
+/* log(level, text [, names, values [, json]]) -> true if this level is enabled. Levels range from 0 (debug)
+ * to 3 (error). `names` and `values` are lists of strings. If `text` is nil, nothing is logged. */
 static int log_line(lua_State *L)
 {
     const struct log *log = vm_rt(L)->log;
@@ -72,7 +72,8 @@ static int log_line(lua_State *L)
     return 1;
 }
 
-/* Each module that `new` gives has a userdata of its own, as the first one. */
+/* Each instance of cjson has its own userdata, which release.c must ignore. cjson.new is therefore replaced
+ * with this function. */
 static int open_cjson(lua_State *L)
 {
     luaopen_cjson(L);

@@ -1,5 +1,5 @@
-/* lib_message.c - messages: send, cast, call, reply, request.
- * send and cast are the API's own functions: nothing in Lua stands around them. */
+/* lib_message.c - Lua functions for send, cast, call, reply and request. dozor.send and dozor.cast are these
+ * C functions themselves, without a Lua wrapper. */
 #include <string.h>
 
 #include "base/alloc.h"
@@ -36,8 +36,8 @@ static int hold_outgoing(lua_State *L)
     return 0;
 }
 
-/* retain_outgoing(on) -> the previous setting, or nil if nothing is being held back. While it is on, a wait
- * releases nothing. */
+/* retain_outgoing(on) -> the previous setting, or nil if messages are not being held back. While the setting
+ * is on, a wait does not release the held messages. */
 static int retain_outgoing(lua_State *L)
 {
     struct vm *vm = vm_state(L);
@@ -49,8 +49,8 @@ static int retain_outgoing(lua_State *L)
     return 1;
 }
 
-/* flush_outgoing() -> true if everything was sent. Returns nothing after a wait for room on a link; call it
- * again then. */
+/* flush_outgoing() -> true once all held messages have been sent. If a link is full, waits and then returns
+ * nothing, and the caller must call it again. */
 static int flush_outgoing(lua_State *L)
 {
     struct vm *vm = vm_state(L);
@@ -69,8 +69,8 @@ static int flush_outgoing(lua_State *L)
 
 /* --- send and cast --- */
 
-/* Resolves the dest of a one-way message; false: there is no such process. *remote: it is a name on another
- * node. */
+/* Resolves the destination at idx. Returns false if there is no such process. For a name on another node,
+ * sets *remote and fills in *n instead of *pid. */
 static bool find_target(lua_State *L, struct vm *vm, int idx, struct pid *pid, struct named_dest *n,
                         bool *remote)
 {
@@ -100,7 +100,7 @@ static inline bool check_target(lua_State *L, struct vm *vm, int idx, struct pid
 /* Prefetches the coroutine of a receiver on this worker, which is about to run. */
 static inline void fetch_receiver(const struct vm *vm, const struct slot *slot)
 {
-    /* relaxed: a process of this thread stays here. */
+    /* relaxed: a process of this thread never moves to another thread. */
     bool here = atomic_load_explicit(&slot->thread, memory_order_relaxed) == vm->thread->index;
     const struct proc *p = here ? slot->proc : NULL;
     const struct co *co = p && p->kind == &vm_kind ? p->kind_data : NULL;
@@ -110,11 +110,11 @@ static inline void fetch_receiver(const struct vm *vm, const struct slot *slot)
     __builtin_prefetch((const char *)co->L + 64);
 }
 
-/* To a process known by its pid that lives here. */
+/* The fast path of send and cast, for a live process on this node. */
 static int one_way_local(lua_State *L, struct vm *vm, struct slot *slot, struct msg *m)
 {
     if (proc_send_to_slot(vm->thread, slot, &m)) {
-        msg_free(m); /* its mailbox is full: counted there */
+        msg_free(m); /* the mailbox is full, and has counted the message as dropped */
         m = NULL;
     }
     fetch_receiver(vm, slot);
@@ -124,7 +124,8 @@ static int one_way_local(lua_State *L, struct vm *vm, struct slot *slot, struct 
     return wait_hand_over(L, vm);
 }
 
-/* A message that is held back until its turn is saved is routed only then, so it goes to the router. */
+/* Sends or casts to an address. A message that is held back always goes through the router, because the route
+ * may change before the message is released. */
 static int one_way_to_address(lua_State *L, struct vm *vm, enum msg_kind kind)
 {
     struct pid to;
@@ -133,7 +134,9 @@ static int one_way_to_address(lua_State *L, struct vm *vm, enum msg_kind kind)
         struct msg *m = encode_message(L, vm->thread, 2, "message", 0, kind);
         int err = address_post(vm, to, &m);
         msg_free(m);
-        if (!err || nodes_is_self(&vm->shared->rt->nodes, to.node)) /* a full mailbox has counted it */
+        /* A local error is a full mailbox, so the message is dropped. After a remote error, use the
+         * router. */
+        if (!err || nodes_is_self(&vm->shared->rt->nodes, to.node))
             return wait_after_send(L, vm, to);
     }
     struct msg *m = address_forward(L, vm, 1, kind);
@@ -206,7 +209,7 @@ static int raise_noproc(lua_State *L, int idx)
     return lua_error(L);
 }
 
-/* The process's host is not known here. */
+/* Raises noconnection for a pid whose node is unknown to this host. */
 static int raise_unreachable(lua_State *L, int idx)
 {
     vm_push_error(L, ERR_NOCONNECTION, "%s", err_text(ERR_NOCONNECTION));
@@ -215,7 +218,7 @@ static int raise_unreachable(lua_State *L, int idx)
     return lua_error(L);
 }
 
-/* Asks the name on another node and parks. */
+/* Sends a request to a name on another node, and suspends the process until the reply arrives. */
 static int request_named(lua_State *L, const struct named_dest *n, struct msg **take, uint64_t timeout)
 {
     struct vm *vm = vm_state(L);
@@ -240,8 +243,8 @@ static int request_named(lua_State *L, const struct named_dest *n, struct msg **
     return lua_error(L);
 }
 
-/* Lets the idle process answer within this turn. Where it does not, the wait is like any other from then
- * on. */
+/* Runs the idle process's handler nested in this turn. If the handler does not reply immediately, the timeout
+ * is started and the caller waits as it does for any other call. */
 static int run_direct_call(lua_State *L, struct vm *vm, struct proc *idle, struct msg *m, bool shared,
                            uint64_t timeout)
 {
@@ -260,7 +263,7 @@ static int run_direct_call(lua_State *L, struct vm *vm, struct proc *idle, struc
     return wait_park(L);
 }
 
-/* Asks an idle process of the same Lua state; the question is copied as a Lua value where that is possible. */
+/* Calls an idle process in the same Lua state. If possible, the request is copied instead of encoded. */
 static int call_idle(lua_State *L, struct vm *vm, struct proc *idle, uint64_t timeout, uint8_t flags)
 {
     bool shared = turn_takes_shared(idle) && turn_share(L, 2);
@@ -279,7 +282,7 @@ static int not_sent(lua_State *L)
     return 2;
 }
 
-/* vm_request, but the answer may be the primitive's result. */
+/* Like vm_request, but for a call. core.call returns a simple reply directly, without core.result(). */
 static int call_local(lua_State *L, struct vm *vm, struct msg **take, uint64_t timeout)
 {
     struct msg *m = *take;
@@ -304,7 +307,7 @@ static int call_local(lua_State *L, struct vm *vm, struct msg **take, uint64_t t
     return not_sent(L);
 }
 
-/* Calls `to`, or the name `named` on another node. `flags`: MSG_ADDRESSED or 0. `code`: OWNER_REQUEST or 0. */
+/* Calls `to`, or `named` if that is not NULL. `flags` is MSG_ADDRESSED or 0. `code` is OWNER_REQUEST or 0. */
 static inline int send_call(lua_State *L, struct vm *vm, struct pid to, const struct named_dest *named,
                             uint64_t timeout, uint8_t flags, uint16_t code)
 {
@@ -316,7 +319,8 @@ static inline int send_call(lua_State *L, struct vm *vm, struct pid to, const st
         msg_free(m);
         return pid_is_none(to) ? raise_noproc(L, 1) : raise_unreachable(L, 1);
     }
-    /* The caller waits, so it could never answer itself. A callback's call to its own address is a deadlock. */
+    /* A process cannot call itself, because it could not reply while it waits. If a callback calls its own
+     * address, the call is sent anyway, and the deadlock detector reports it. */
     if (!named && pid_eq(to, vm->current->pid) &&
         (!(flags & MSG_ADDRESSED) || (vm->current->flags & PROC_PLAIN))) {
         msg_free(m);
@@ -328,8 +332,9 @@ static inline int send_call(lua_State *L, struct vm *vm, struct pid to, const st
     return named ? request_named(L, named, &m, timeout) : call_local(L, vm, &m, timeout);
 }
 
-/* call(dest, message, timeout_ms) -> the reply, true; or nothing: then result(). nil, false: nothing was sent, because
- * the third argument is a table of options, or because dest is an address whose route is not known. */
+/* call(dest, message, timeout_ms) -> the reply and true, or nothing if the caller must use result(). Returns
+ * nil and false without sending anything if the third argument is a table of options, or if `dest` is an
+ * address without a known route. */
 static int call(lua_State *L)
 {
     struct vm *vm = vm_state(L);
@@ -356,8 +361,9 @@ static int call(lua_State *L)
     return send_call(L, vm, to, NULL, given > LUA_TNIL ? timeout : ADDRESS_TIMEOUT_NS, MSG_ADDRESSED, 0);
 }
 
-/* call_with(dest, message, timeout_ms, identified, addressed) -> as call. With `identified` the message is { id =, message = }. With
- * `addressed`, dest is an address or the pid that it has led to. */
+/* call_with(dest, message, timeout_ms, identified, addressed) -> the same results as call(). If `identified`
+ * is true, the message is { id =, message = }. If `addressed` is true, `dest` is an address or the pid that
+ * an address was resolved to. */
 static int call_with(lua_State *L)
 {
     struct vm *vm = vm_state(L);
@@ -375,8 +381,8 @@ static int call_with(lua_State *L)
     return send_call(L, vm, to, remote ? &n : NULL, timeout, flags, code);
 }
 
-/* send_control(kind, dest, value, timeout_ms): STOP and GET_INFO, then result(). An unknown name is answered
- * false, without waiting. */
+/* send_control(kind, dest, value, timeout_ms), then result(). Sends a STOP or GET_INFO. Returns false without
+ * waiting if `dest` is an unknown name. */
 static int send_control(lua_State *L)
 {
     static const char *const kinds[] = {"stop", "info", NULL};
@@ -426,19 +432,18 @@ static int send_reply(lua_State *L, bool failed)
     return wait_after_send(L, vm, from.owner);
 }
 
-/* reply(from, value) */
 static int reply(lua_State *L)
 {
     return send_reply(L, false);
 }
 
-/* reply_error(from, err): the call raises it. */
+/* reply_error(from, err): makes the call raise `err` in the caller. */
 static int reply_error(lua_State *L)
 {
     return send_reply(L, true);
 }
 
-/* The requests of proc/request.h that Lua code sends, and what a script called that became one. */
+/* The requests of proc/request.h that Lua code can send, each with the name used for it in error messages. */
 #define REQUEST(name, call)                                                                                  \
     {                                                                                                        \
 #name, call, REQ_##name                                                                              \
@@ -528,7 +533,8 @@ static int request(lua_State *L)
     if (!remote)
         start_check_request(L, to, code);
     if (remote || !nodes_is_self(&vm_rt(L)->nodes, to.node))
-        flags = 0; /* a name may have moved since the caller looked, and other nodes refuse functions */
+        /* Other nodes reject functions, and the name may have moved since the Lua wrapper checked it. */
+        flags = 0;
     struct msg *m = encode_message(L, vm_thread(L), 3, "argument", flags, MSG_REQUEST);
     m->to = to;
     m->code = code;

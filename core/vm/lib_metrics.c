@@ -1,5 +1,5 @@
-/* lib_metrics.c - the host's metrics, and what dozor.http needs to know of a request's connection. Metrics and
- * series are light userdata: they live as long as the host. */
+/* lib_metrics.c - Lua functions for the host's metrics, and for the connection data that dozor.http needs.
+ * Metrics and series live as long as the host, so they are passed to Lua as light userdata. */
 #include <lauxlib.h>
 #include <math.h>
 
@@ -15,8 +15,8 @@ static void *check_pointer(lua_State *L, int idx)
     return lua_touserdata(L, idx);
 }
 
-/* metric_define(name, about, cells, max_series [, type]) -> metric, the `about` and the name of its first
- * definition; nothing at the limit */
+/* metric_define(name, about, cells, max_series [, type]) -> the metric, and the `about` and `name` with which
+ * it was first defined. Returns nothing if there are too many metrics. */
 static int metric_define(lua_State *L)
 {
     static const char *const types[] = {"gauge", "counter", "histogram", NULL};
@@ -33,7 +33,7 @@ static int metric_define(lua_State *L)
     return 3;
 }
 
-/* metric_series(metric, key) -> series; or nil, and how often a series of this metric was refused */
+/* metric_series(metric, key) -> the series, or nil and the number of series that this metric has dropped */
 static int metric_series(lua_State *L)
 {
     size_t len;
@@ -49,7 +49,7 @@ static int metric_series(lua_State *L)
     return 2;
 }
 
-/* series_add(series, cell, amount [, settable]): cells count from 0 */
+/* series_add(series, cell, amount [, settable]): adds to a cell. Cells are numbered from 0. */
 static int series_add(lua_State *L)
 {
     uint32_t thread = lua_toboolean(L, 4) ? 0 : vm_state(L)->thread->index;
@@ -57,7 +57,6 @@ static int series_add(lua_State *L)
     return 0;
 }
 
-/* series_set(series, value): its first cell */
 static int series_set(lua_State *L)
 {
     metrics_set(check_pointer(L, 1), 0, luaL_checknumber(L, 2));
@@ -104,14 +103,15 @@ static int metrics_read(lua_State *L)
 static int lease_left_ms(lua_State *L)
 {
     struct rt *rt = vm_rt(L);
-    /* relaxed: it is only reported. */
+    /* relaxed: the value is used only as a metric. */
     uint64_t until_ns = atomic_load_explicit(&rt->lease_until_ns, memory_order_relaxed);
     uint64_t now_ns = env_boot_ns(rt->env), left_ns = until_ns > now_ns ? until_ns - now_ns : 0;
     lua_pushnumber(L, until_ns == TIME_FOREVER ? HUGE_VAL : (lua_Number)left_ns / 1e6);
     return 1;
 }
 
-/* name_route(route): does nothing unless the running turn handles a request of a connection on this worker */
+/* name_route(route): sets the route label of the HTTP request that is being handled. Does nothing unless the
+ * request came from a connection on this worker. */
 static int name_route(lua_State *L)
 {
     size_t len;
@@ -122,7 +122,7 @@ static int name_route(lua_State *L)
     return 0;
 }
 
-/* caller_of(from) -> pid; nothing if it is not the `from` of a call */
+/* caller_of(from) -> the caller's pid, or nothing if `from` does not identify a call */
 static int caller_of(lua_State *L)
 {
     struct ref from;

@@ -1,4 +1,4 @@
-/* lib_name.c - local registered names. */
+/* lib_name.c - Lua functions for locally registered names. */
 #include "base/err.h"
 #include "proc/names.h"
 #include "vm/encode.h"
@@ -23,7 +23,6 @@ static const char *check_name(lua_State *L, int idx, size_t *len)
     return check_name_as(L, idx, "name", len);
 }
 
-/* register(name [, pid]) */
 static int register_(lua_State *L)
 {
     size_t len;
@@ -49,7 +48,7 @@ static int register_(lua_State *L)
     return lua_error(L);
 }
 
-/* check_name(name, argument): raises unless it may be registered. */
+/* check_name(name, argument): raises bad_argument unless the name is valid for registration. */
 static int check(lua_State *L)
 {
     size_t len;
@@ -57,7 +56,6 @@ static int check(lua_State *L)
     return 0;
 }
 
-/* unregister(name) -> was it registered */
 static int unregister(lua_State *L)
 {
     size_t len;
@@ -66,7 +64,6 @@ static int unregister(lua_State *L)
     return 1;
 }
 
-/* whereis(name) -> pid or nil */
 static int whereis(lua_State *L)
 {
     size_t len;
@@ -101,11 +98,10 @@ int name_list_push(lua_State *L, const struct name_list *names)
 static void collect(void *names, const char *name, size_t len, struct pid pid)
 {
     (void)pid;
-    if (len == 0 || name[0] != '$') /* the core's own */
+    if (len == 0 || name[0] != '$') /* names that start with '$' are internal */
         name_list_add(names, name, len);
 }
 
-/* registered() -> list of names */
 static int registered(lua_State *L)
 {
     struct name_list names = {.buf = encode_scratch(vm_state(L))};

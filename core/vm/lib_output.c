@@ -1,4 +1,4 @@
-/* lib_output.c - lines to stdout, whole and at once, without a worker waiting for their reader. */
+/* lib_output.c - writes whole lines to stdout, without blocking the worker if the reader is slow. */
 #include <errno.h>
 #include <stdio.h>
 #include <stdio_ext.h>
@@ -10,7 +10,7 @@
 #include "vm/lib.h"
 #include "vm/state.h"
 
-#define CANNOT_WAIT_MS 1000 /* for a reader, where a process cannot */
+#define CANNOT_WAIT_MS 1000 /* how long to block for a slow reader when the process cannot yield */
 
 enum { UNKNOWN, A_READER, A_FILE };
 
@@ -24,11 +24,11 @@ static bool is_alive(struct rt *rt, uint64_t key)
     return table_find(&rt->table, (struct pid){.slot = (uint32_t)(key >> 32), .gen = (uint32_t)key});
 }
 
-/* Reserves stdout for this process's line; false while another process's line is half written. A line whose
- * process has ended stays as it is. */
+/* Reserves stdout for this process's line. Returns false while another live process has a partly written
+ * line. A partial line from a process that has exited is left unfinished. */
 static bool begin_line(struct printer *p, struct rt *rt, uint64_t me)
 {
-    /* relaxed, here and below: only the value itself matters. */
+    /* relaxed, here and below: these atomics do not publish any other data. */
     uint64_t holder = atomic_load_explicit(&p->line_of, memory_order_relaxed);
     if (holder == me)
         return true;
@@ -38,7 +38,7 @@ static bool begin_line(struct printer *p, struct rt *rt, uint64_t me)
                                                    memory_order_relaxed);
 }
 
-/* Looked up once: it saves a system call for each line. */
+/* The result is cached, which saves one system call per line. */
 static bool goes_to_file(struct printer *p)
 {
     int to = atomic_load_explicit(&p->to, memory_order_relaxed);
@@ -49,7 +49,8 @@ static bool goes_to_file(struct printer *p)
     return to == A_FILE;
 }
 
-/* Writes as much as the reader takes. Text that io.write has left in C's buffer goes first. */
+/* Writes as much as possible without blocking. Output that io.write has left in the stdio buffer is flushed
+ * first, to preserve the order. */
 static ssize_t write_some(struct printer *p, const char *text, size_t len)
 {
     bool to_file = goes_to_file(p);
@@ -64,15 +65,16 @@ static ssize_t write_some(struct printer *p, const char *text, size_t len)
     return n >= 0 ? n : errno == EINTR ? 0 : -errno;
 }
 
-/* A full disk is no reason to end a process, but one to be told. */
+/* A write error, such as a full disk, does not end the process. It is logged once, until a write succeeds. */
 static void log_lost(struct printer *p, const struct log *log, const char *why)
 {
     if (!atomic_exchange_explicit(&p->failing, true, memory_order_relaxed))
         log_warn(log, "print output was dropped", "why", why, NULL);
 }
 
-/* print(text, at, can_wait) -> how much of the text is written; less than all of it while the reader pauses.
- * nil: stdout has lost its reader. */
+/* print(text, at, can_wait) -> the offset up to which `text` has been written. The offset is less than the
+ * length if the caller must wait for the reader and retry. Returns nothing if the reader has closed
+ * stdout. */
 static int print(lua_State *L)
 {
     struct rt *rt = vm_rt(L);
@@ -122,7 +124,7 @@ static int ferror_address(lua_State *L)
     return 1;
 }
 
-/* shutdown(code [, why]) -> whether the host was not yet stopping */
+/* shutdown(code [, why]) -> true if this call began the shutdown */
 static int shutdown(lua_State *L)
 {
     const struct vm_shared *shared = vm_shared_of(L);

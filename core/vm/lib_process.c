@@ -1,5 +1,5 @@
-/* lib_process.c - making and ending processes, and what can be asked without asking them.
- * Lua checks the options and knows the defaults (lua/dozor/process.lua). */
+/* lib_process.c - Lua functions that spawn, end and inspect processes. lua/dozor/process.lua validates the
+ * options and supplies the defaults. */
 #include <string.h>
 
 #include "base/err.h"
@@ -59,12 +59,12 @@ static void fill_what(lua_State *L, struct spawn *s, uint8_t term[FUNCTION_TERM]
     s->function_len = FUNCTION_TERM;
 }
 
-/* Chooses the worker for a spawn. A behaviour that belongs to one Lua state runs there. Behaviours that
- * this state knows are not looked up again. */
+/* Chooses the worker for a spawn. A behaviour that belongs to one Lua state must run on that state's worker.
+ * The host's registry is not consulted for a file behaviour that this state has already bound. */
 static uint32_t choose(lua_State *L, struct vm *vm, const struct spawn *s)
 {
     struct rt *rt = vm->shared->rt;
-    if (lua_type(L, ARG_NODE) == LUA_TNUMBER) { /* a worker of this node, as dozor.info numbers them */
+    if (lua_type(L, ARG_NODE) == LUA_TNUMBER) { /* a worker number, as reported by dozor.info */
         lua_Integer worker = lua_tointeger(L, ARG_NODE);
         const struct sched *sched = vm->thread->sched ? worker_of_thread(vm->thread)->sched : NULL;
         if (!sched || worker < THREAD_WORKER ||
@@ -72,7 +72,7 @@ static uint32_t choose(lua_State *L, struct vm *vm, const struct spawn *s)
             vm_raise_argument(L, "worker", "a valid worker number", ARG_NODE);
         return (uint32_t)worker;
     }
-    bool internal = s->what == SPAWN_BEHAVIOR && s->name.s[0] == '@'; /* every Lua state has these */
+    bool internal = s->what == SPAWN_BEHAVIOR && s->name.s[0] == '@'; /* available in every Lua state */
     if (s->what != SPAWN_BEHAVIOR || (internal && !(s->flags & SPAWN_OWN_WORKER)))
         return vm->thread->index;
     const struct handlers *h = smap_get(&vm->handlers, s->name.s, s->name.len);
@@ -113,7 +113,7 @@ static int spawn_remote(lua_State *L, struct vm *vm, struct msg **take, uint64_t
     return vm_raise(L, err, "cannot spawn on %s: %s", node, err_text(err));
 }
 
-/* The asker's side of link and monitor, before the process can have done anything. */
+/* Creates the spawner's side of the link and the monitor, before the new process has had a chance to exit. */
 static int link_early(struct vm *vm, struct co *co, const struct spawn *s)
 {
     struct proc *p = vm->current;
@@ -135,7 +135,7 @@ static void drop_early(struct proc *p, struct pid target, uint64_t monitor)
         links_drop(p, watch);
 }
 
-/* Gives the worker made for `own_worker` to its process; none: the spawn failed, and the worker is free. */
+/* Assigns the worker reserved for `own_worker` to its process. PID_NONE releases it after a failed spawn. */
 static void assign_worker(struct vm *vm, const struct spawn *s, uint32_t thread, struct pid owner)
 {
     if (s->flags & SPAWN_OWN_WORKER)
@@ -150,8 +150,8 @@ static int push_ref(lua_State *L, const struct vm *vm, unsigned flags, uint64_t 
     return 1;
 }
 
-/* Lets the new process run its init within this turn. -> pid [, ref]; nothing when that waits or has failed:
- * then spawn_result(). */
+/* Runs the new process's `init` nested in this turn, and returns the pid and the optional monitor ref to Lua.
+ * If `init` waits or fails, returns nothing, and the Lua wrapper calls spawn_result(). */
 static int start_inside(lua_State *L, struct vm *vm, struct proc *p, unsigned flags)
 {
     struct co *co = vm->running;
@@ -187,7 +187,7 @@ static int spawn_local(lua_State *L, struct vm *vm, const struct spawn *s, struc
     if (!err)
         return wait_park(L);
     if (*take)
-        co->wait.replied = true; /* the start was never sent, so there is nothing to cancel */
+        co->wait.replied = true; /* the spawn was never sent, so there is nothing to cancel */
     drop_early(vm->current, co->wait.target, s->monitor_ref);
     process_unwait(vm->thread, vm->current);
     msg_free(*take);
@@ -195,8 +195,8 @@ static int spawn_local(lua_State *L, struct vm *vm, const struct spawn *s, struc
     return vm_raise(L, err, "%s", err_text(err));
 }
 
-/* spawn(what, args, name, global, flags, timeout_ms, max_messages, max_bytes, node) -> pid [, ref]; or
- * nothing: then spawn_result(flags). */
+/* spawn(what, args, name, global, flags, timeout_ms, max_messages, max_bytes, node) -> pid [, ref], or
+ * nothing if the caller must use spawn_result(flags) */
 static int spawn(lua_State *L)
 {
     struct vm *vm = vm_state(L);
@@ -213,13 +213,13 @@ static int spawn(lua_State *L)
     s.max_messages = (uint32_t)lua_tonumber(L, ARG_MESSAGES);
     s.max_bytes = (uint64_t)lua_tonumber(L, ARG_BYTES);
     bool remote = lua_type(L, ARG_NODE) == LUA_TSTRING;
+    /* A process that a start function spawns may become the child, so it inherits the lease dependency. */
     if (!remote && vm->running->phase == PHASE_START && (vm->current->role & ROLE_GUARDED))
-        s.flags |=
-            SPAWN_GUARDED | (vm->current->role & ROLE_GUEST ? SPAWN_GUEST : 0); /* it makes the child */
+        s.flags |= SPAWN_GUARDED | (vm->current->role & ROLE_GUEST ? SPAWN_GUEST : 0);
     if (!remote && vm->running->phase == PHASE_START && vm->current->path)
         s.made_for = (struct str){vm->current->path, strlen(vm->current->path)};
     if (remote) {
-        s.flags &= ~(uint32_t)(SPAWN_LINK | SPAWN_MONITOR); /* made when the pid is known */
+        s.flags &= ~(uint32_t)(SPAWN_LINK | SPAWN_MONITOR); /* link_late adds these once the pid is known */
         if (behaviors_hash(vm->shared->behaviors, s.name.s, s.name.len, hash))
             s.hash = (struct str){(const char *)hash, sizeof hash};
     } else if (s.flags & SPAWN_MONITOR) {
@@ -229,9 +229,9 @@ static int spawn(lua_State *L)
     encode_args(L, ARG_ARGS, "args", 0, args);
     s.args = args->data;
     s.args_len = args->len;
-    start_spawns_reserve(L, vm); /* before there is a message: it may raise */
+    start_spawns_reserve(L, vm); /* this and `choose` may raise, so call them before allocating `m` */
     if (!remote)
-        lua_pushnumber(L, choose(L, vm, &s)); /* so may this */
+        lua_pushnumber(L, choose(L, vm, &s));
     struct msg *m = remote ? spawn_pack(&vm->shared->rt->nodes, &s) : spawn_hold(&s);
     if (!m) {
         if (!remote)
@@ -242,8 +242,8 @@ static int spawn(lua_State *L)
     return remote ? spawn_remote(L, vm, &m, timeout) : spawn_local(L, vm, &s, &m, timeout);
 }
 
-/* Links and monitors a process that is not the one in the reserved slot: a supervisor, or a process of
- * another node. */
+/* Creates the link and the monitor after the start, when the new pid is not that of the reserved slot. This
+ * is the case for a supervisor and for a process on another node. */
 static void link_late(lua_State *L, struct vm *vm, struct pid pid, unsigned flags, uint64_t *monitor)
 {
     struct proc *p = vm->current;
@@ -256,7 +256,7 @@ static void link_late(lua_State *L, struct vm *vm, struct pid pid, unsigned flag
         vm_raise(L, err, "%s", err_text(err));
 }
 
-/* Pushes the pid of the process in the reserved slot itself, which has started: its text is the answer. */
+/* Pushes the pid from the spawn's reply. Used when the process has started in the reserved slot. */
 static void push_started(lua_State *L, struct vm *vm, struct co *co, struct proc *p)
 {
     struct msg *m = co->wait.reply;
@@ -267,7 +267,7 @@ static void push_started(lua_State *L, struct vm *vm, struct co *co, struct proc
     if (co->spawns)
         start_spawns_on_reply(vm, co, m);
     msg_free(co->held);
-    co->held = m; /* pushing may raise */
+    co->held = m; /* freed with the coroutine if the push raises */
     read_init(&r, m->data, m->len);
     int err = read_next(&r, &v);
     ASSERT(!err && v.type == TERM_PID);
@@ -276,7 +276,7 @@ static void push_started(lua_State *L, struct vm *vm, struct co *co, struct proc
     msg_free(m);
 }
 
-/* The start took too long and is cancelled. Pushes nil and the process, so that its end can be waited for. */
+/* Cancels a start that has timed out. Pushes nil and the pid, so that the caller can wait for its exit. */
 static int push_late(lua_State *L, struct vm *vm, struct proc *p, struct pid slot)
 {
     process_unwait(vm->thread, p);
@@ -285,7 +285,7 @@ static int push_late(lua_State *L, struct vm *vm, struct proc *p, struct pid slo
     return 2;
 }
 
-/* spawn_result(flags) -> pid [, ref]; or nil, pid after a timeout. Raises any other failure of the start. */
+/* spawn_result(flags) -> pid [, ref], or nil and the pid after a timeout. Raises if the start failed. */
 static int spawn_result(lua_State *L)
 {
     struct vm *vm = vm_state(L);
@@ -303,7 +303,7 @@ static int spawn_result(lua_State *L)
             drop_early(p, slot, monitor);
         if (!m && p->wait && p->wait->timed_out)
             return push_late(L, vm, p, slot);
-        wait_result(L); /* raises unless a pid came */
+        wait_result(L); /* raises if the spawn failed */
         if (!vm_to_pid(L, -1, &pid))
             return vm_raise(L, ERR_FORMAT, "the reply to a spawn request contains no pid");
         if (!pid_eq(pid, slot)) {
@@ -314,9 +314,9 @@ static int spawn_result(lua_State *L)
     return 1 + push_ref(L, vm, flags, monitor);
 }
 
-/* --- ending --- */
+/* --- exiting --- */
 
-/* The running process is exiting: its code does not go on. */
+/* Stops the code of the running process, which is exiting. Control never returns to that code. */
 static int stand_still(lua_State *L)
 {
     struct vm *vm = vm_state(L);
@@ -326,7 +326,6 @@ static int stand_still(lua_State *L)
     return wait_park(L);
 }
 
-/* exit(reason) */
 static int exit_(lua_State *L)
 {
     struct vm *vm = vm_state(L);
@@ -357,7 +356,7 @@ static int check_exiting(lua_State *L)
     return exiting || (p->flags & PROC_NO_TERMINATE) ? stand_still(L) : 0;
 }
 
-/* --- questions without a message --- */
+/* --- queries that need no message --- */
 
 static int self(lua_State *L)
 {
@@ -365,14 +364,12 @@ static int self(lua_State *L)
     return 1;
 }
 
-/* thread() -> the number of this worker's thread */
 static int thread(lua_State *L)
 {
     lua_pushinteger(L, (lua_Integer)vm_state(L)->thread->index);
     return 1;
 }
 
-/* current() -> the running process, or nil. */
 static int current(lua_State *L)
 {
     const struct proc *p = vm_current(L);
@@ -380,7 +377,7 @@ static int current(lua_State *L)
     return 1;
 }
 
-/* is_pid(value) -> whether it is a pid, of a process that may have ended */
+/* is_pid(value) -> true if the value is a pid, whether or not its process is alive */
 static int is_pid(lua_State *L)
 {
     struct pid pid;
@@ -388,7 +385,7 @@ static int is_pid(lua_State *L)
     return 1;
 }
 
-/* whereis_dest(dest) -> the pid a dest means now, or nil. */
+/* whereis_dest(dest) -> the pid that the destination currently resolves to, or nil */
 static int whereis_dest(lua_State *L)
 {
     struct pid pid;
@@ -397,7 +394,7 @@ static int whereis_dest(lua_State *L)
     return 1;
 }
 
-/* alive_local(dest) -> true, false, or nil: the process is on another node. */
+/* alive_local(dest) -> whether the process is alive, or nothing if it is on another node */
 static int alive_local(lua_State *L)
 {
     struct pid pid;
@@ -409,7 +406,7 @@ static int alive_local(lua_State *L)
     return 1;
 }
 
-/* awaits(from) -> whether the caller still waits for an answer from this process */
+/* awaits(from) -> true if the caller is still waiting for this process's reply */
 static int awaits(lua_State *L)
 {
     struct ref from;
@@ -419,14 +416,13 @@ static int awaits(lua_State *L)
     return 1;
 }
 
-/* watch_callers(): see ROLE_WATCHES_CALLERS. The notice also comes if another process has replied. */
+/* watch_callers(): sets ROLE_WATCHES_CALLERS. A call also counts as abandoned if another process replies. */
 static int watch_callers(lua_State *L)
 {
     vm_self(L)->role |= ROLE_WATCHES_CALLERS;
     return 0;
 }
 
-/* is_remote_call(from) -> whether the caller is on another node */
 static int is_remote_call(lua_State *L)
 {
     struct ref from;
@@ -442,7 +438,7 @@ static int handles_notice(lua_State *L)
     return 1;
 }
 
-/* handled_from() -> the `from` of the call that the running handler was given; nothing in other callbacks */
+/* handled_from() -> the `from` of the call that is being handled, or nothing outside handle_call */
 static int handled_from(lua_State *L)
 {
     const struct co *co = vm_state(L)->running;
@@ -452,7 +448,7 @@ static int handled_from(lua_State *L)
     return 1;
 }
 
-/* own_info() -> the table of dozor.info of the running process. */
+/* own_info() -> the dozor.info table of the running process */
 static int own_info(lua_State *L)
 {
     struct vm *vm = vm_state(L);
@@ -464,7 +460,8 @@ static int own_info(lua_State *L)
     return 1;
 }
 
-/* state_of(pid) -> true and the state itself of a behaviour on this worker; nothing for any other process. */
+/* state_of(pid) -> true and the process's state (not a copy). Returns nothing unless the process runs a
+ * behaviour on this worker and has started. */
 static int state_of(lua_State *L)
 {
     struct vm *vm = vm_state(L);
@@ -498,7 +495,7 @@ static int node_of(lua_State *L)
     if (!vm_to_pid(L, 1, &pid))
         return vm_raise_argument(L, "pid", "a pid", 1);
     const char *text = lua_tostring(L, 1);
-    if (pid.node == NODE_UNKNOWN) /* read from its text: "<name@host:port/..." */
+    if (pid.node == NODE_UNKNOWN) /* take the node id from the pid's string, "<name@host:port/..." */
         lua_pushlstring(L, text + 1, strcspn(text, "/") - 1);
     else
         lua_pushstring(L, nodes_get(&rt->nodes, nodes_resolve(&rt->nodes, pid.node))->id);

@@ -1,4 +1,4 @@
-/* lib_program.c - modules and functions of the program, found by `require` (struct vm_module). */
+/* lib_program.c - gives Lua access to the modules, functions and behaviours of the embedding program. */
 #include <stdio.h>
 
 #include "base/err.h"
@@ -9,7 +9,7 @@
 #include "vm/lib.h"
 #include "vm/state.h"
 
-/* Each argument is encoded by itself: a list of them would lose nils at its end. */
+/* Encodes the arguments one by one, because collecting them in a table would lose trailing nils. */
 static void encode_arguments(lua_State *L, int count, struct buf *out)
 {
     struct build b;
@@ -24,7 +24,7 @@ static void encode_arguments(lua_State *L, int count, struct buf *out)
     }
 }
 
-/* Raises the text that the function built, or the one of its error code. */
+/* Raises the message that the C function returned in `value`, or else the description of its error code. */
 static int raise(lua_State *L, int err, const struct buf *value)
 {
     struct read r;
@@ -58,14 +58,14 @@ static int call(lua_State *L)
     return 1;
 }
 
-/* The loader of a C function: `require` returns the function itself. */
+/* The module loader for a registered C function. `require` returns the function itself. */
 static int give(lua_State *L)
 {
     lua_pushvalue(L, lua_upvalueindex(1));
     return 1;
 }
 
-/* A loader of `require`. */
+/* An entry of package.loaders that finds the modules registered by the program. */
 static int find_module(lua_State *L)
 {
     size_t len;
@@ -86,10 +86,10 @@ static int find_module(lua_State *L)
     return 1;
 }
 
-/* --- owners whose behaviour is written in C --- */
+/* --- C behaviours that are durable or are units of failover --- */
 
-/* describe_native(name) -> { version =, durable =, [step] = whether it has that callback }; nil if no C behaviour
- * has this name. */
+/* describe_native(name) -> { version =, durable =, [step] = true if that callback exists }, or nothing if no
+ * C behaviour has this name */
 static int describe_native(lua_State *L)
 {
     size_t len;
@@ -110,8 +110,8 @@ static int describe_native(lua_State *L)
     return 1;
 }
 
-/* run_native(step, argument, token, name | from | version) -> the callback's result, the value that it built, and its
- * alarm changes. After an error: nil and the message. */
+/* run_native(step, argument, token, name | from | version) -> the callback's result code, the value that it
+ * built, and its alarm changes. Returns nil and a message if the callback failed. */
 static int run_native(lua_State *L)
 {
     struct vm *vm = vm_state(L);

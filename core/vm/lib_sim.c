@@ -1,7 +1,5 @@
-/* lib_sim.c - the primitives of `dozor.sim` (struct vm_simulation); outside of a simulator they answer nil.
- * Owns:    nothing.
- * Threads: the worker's own.
- * Fails:   never but by misuse, which sim.lua has looked for. */
+/* lib_sim.c - the C functions behind `dozor.sim` (struct vm_simulation). They return nothing outside a
+ * simulator. sim.lua validates their arguments. */
 #include "vm/crashes.h"
 #include "vm/encode.h"
 #include "vm/lib.h"
@@ -22,7 +20,6 @@ static int sim_phase(lua_State *L)
     return 1;
 }
 
-/* sim_seed() -> the seed of this run */
 static int sim_seed(lua_State *L)
 {
     const struct vm_simulation *s = simulation_of(L);
@@ -52,7 +49,7 @@ static int sim_is_deploying(lua_State *L)
     return 1;
 }
 
-/* sim_check(name) -> its number */
+/* sim_check(name) -> the number of the newly registered check */
 static int sim_check(lua_State *L)
 {
     const struct vm_simulation *s = simulation_of(L);
@@ -64,7 +61,6 @@ static int sim_check(lua_State *L)
     return 1;
 }
 
-/* sim_held(number) */
 static int sim_held(lua_State *L)
 {
     const struct vm_simulation *s = simulation_of(L);
@@ -73,7 +69,6 @@ static int sim_held(lua_State *L)
     return 0;
 }
 
-/* sim_failed(number, why) */
 static int sim_failed(lua_State *L)
 {
     const struct vm_simulation *s = simulation_of(L);
@@ -84,7 +79,6 @@ static int sim_failed(lua_State *L)
     return 0;
 }
 
-/* sim_note(text) */
 static int sim_note(lua_State *L)
 {
     const struct vm_simulation *s = simulation_of(L);
@@ -95,7 +89,7 @@ static int sim_note(lua_State *L)
     return 0;
 }
 
-/* sim_power(host, on): of `dozor test` */
+/* sim_power(host, on): starts or crashes a node. Works only under `dozor test`. */
 static int sim_power(lua_State *L)
 {
     const struct vm_simulation *s = simulation_of(L);
@@ -104,7 +98,7 @@ static int sim_power(lua_State *L)
     return 0;
 }
 
-/* sim_logged() -> the log's lines since it was last asked for; nothing but in `dozor test` */
+/* sim_logged() -> the log output since the previous call. Works only under `dozor test`. */
 static int sim_logged(lua_State *L)
 {
     const struct vm_simulation *s = simulation_of(L);
@@ -116,7 +110,7 @@ static int sim_logged(lua_State *L)
     return 1;
 }
 
-/* expect_crash(text) -> false outside of `dozor test` and `dozor sim` */
+/* expect_crash(text) -> false outside `dozor test` and `dozor sim` */
 static int expect_crash(lua_State *L)
 {
     struct crash_tally *crashes = vm_shared_of(L)->crashes;
@@ -127,7 +121,7 @@ static int expect_crash(lua_State *L)
     return 1;
 }
 
-/* count_crash(err, text): counts an error that ends no process against the test or the simulation */
+/* count_crash(err, text): counts an error that ended no process as a crash of the test or simulation. */
 static int count_crash(lua_State *L)
 {
     struct crash_tally *crashes = vm_shared_of(L)->crashes;
@@ -156,7 +150,7 @@ static int take_crashes(lua_State *L)
 static const char *const files[] = {"store", "leases", "deaths", "will",
                                     "notes", "stubs",  NULL}; /* enum vm_file */
 
-/* sim_read(file, from) -> its bytes from there on */
+/* sim_read(file, from) -> the file's contents, starting at offset `from` */
 static int sim_read(lua_State *L)
 {
     const struct vm_simulation *s = simulation_of(L);
@@ -169,7 +163,7 @@ static int sim_read(lua_State *L)
     return 1;
 }
 
-/* sim_write(file, at, bytes, flush) -> did it work? */
+/* sim_write(file, at, bytes, flush) -> true on success */
 static int sim_write(lua_State *L)
 {
     const struct vm_simulation *s = simulation_of(L);
@@ -183,7 +177,7 @@ static int sim_write(lua_State *L)
     return 1;
 }
 
-/* sim_hangs() -> the number of connections for records that have hung, and whether all hang now */
+/* sim_hangs() -> how often the store connection has hung, and whether all such connections hang now */
 static int sim_hangs(lua_State *L)
 {
     const struct vm_simulation *s = simulation_of(L);

@@ -1,5 +1,5 @@
-/* lib_supervisor.c - supervisors and selectors.
- * A spec is plain data but for its functions, which are written as references. */
+/* lib_supervisor.c - Lua functions for supervisors and node selectors. A spec is encoded as plain data,
+ * except that its functions are encoded as references. */
 #include <string.h>
 
 #include "base/err.h"
@@ -29,14 +29,14 @@ static int spawn_with_spec(lua_State *L, struct pid coordinator, uint32_t flags)
     return start_on_this_worker(L, m);
 }
 
-/* spawn_supervisor(spec): the answer is the pid, or what hindered the start. */
+/* spawn_supervisor(spec), then result() -> the supervisor's pid */
 static int spawn_supervisor(lua_State *L)
 {
     vm_check_wait(L, "supervisor.start");
     return spawn_with_spec(L, PID_NONE, 0);
 }
 
-/* spawn_local_supervisor(spec, coordinator, "units" | "tree"): the same for a part (sup/units.h). */
+/* spawn_local_supervisor(spec, coordinator, "units" | "tree"), then result() -> pid; see sup/units.h */
 static int spawn_local_supervisor(lua_State *L)
 {
     static const char *const modes[] = {"units", "tree", NULL};
@@ -85,7 +85,7 @@ static int register_selector(lua_State *L)
     int err = selectors ? selectors_register(selectors, name, len, &function) : OK;
     if (err && err != ERR_EXIST)
         return vm_raise(L, err, "%s", err_text(err));
-    if (!err) { /* names of selectors are never taken back */
+    if (!err) { /* a selector is never unregistered, so keep its function alive forever */
         lua_pushvalue(L, 2);
         luaL_ref(L, LUA_REGISTRYINDEX);
     }

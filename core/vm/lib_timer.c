@@ -13,17 +13,18 @@
 
 struct send_timer {
     struct timer timer;
-    struct list held_msgs; /* in co.timers, until it runs */
+    struct list held_msgs; /* entry in co.timers while the timer is held back */
     uint64_t due_ns;
-    struct map *owner; /* number -> timer: of the vm, or of the host for those of lost workers */
+    struct map *owner; /* the map that contains this timer: vm.timers or inherited_timers */
     uint64_t num;
     struct msg *msg;
-    struct named_dest
-        to;      /* name_len 0: msg->to is known; node_len 0: the name is looked up here and cluster-wide */
-    char text[]; /* of `to` */
+    /* If name_len is 0, msg->to is the destination. If only node_len is 0, the name is looked up locally and
+     * then cluster-wide. */
+    struct named_dest to;
+    char text[]; /* storage for the strings of `to` */
 };
 
-/* `t`: where it was started, or inherited. */
+/* `t` is the thread that started the timer, or that inherited it from a lost worker. */
 static void delete (struct thread *t, struct send_timer *timer)
 {
     timer_stop(t, &timer->timer);
@@ -40,7 +41,7 @@ static bool is_here(const struct send_timer *timer, const struct rt *rt)
     return named_dest_is_local(&timer->to, rt);
 }
 
-/* A full mailbox drops it like any send. */
+/* As with any send, the message is dropped if the receiver's mailbox is full. */
 static int send_due(struct send_timer *timer, struct thread *t)
 {
     if (timer->to.node_len)
@@ -50,7 +51,7 @@ static int send_due(struct send_timer *timer, struct thread *t)
     return pid_is_none(timer->msg->to) ? OK : proc_send(t, &timer->msg);
 }
 
-/* Sends the message. While the link to its node is full it tries again later. */
+/* Sends the timer's message. If the link to the destination node is full, retries after a delay. */
 static void fire(struct thread *t, struct timer *base)
 {
     struct send_timer *timer = container_of(base, struct send_timer, timer);
@@ -60,7 +61,8 @@ static void fire(struct thread *t, struct timer *base)
     delete (t, timer);
 }
 
-/* The message at idx + 1 for the dest at idx. A name is stored in *n, and looked up when the timer fires. */
+/* Encodes the value at idx + 1 as a message for the destination at idx. If the destination is a name, it is
+ * stored in *n and resolved when the timer fires. */
 static struct msg *message_for(lua_State *L, int idx, struct named_dest *n)
 {
     struct pid to = PID_NONE;
@@ -76,7 +78,7 @@ static struct msg *message_for(lua_State *L, int idx, struct named_dest *n)
     return m;
 }
 
-/* A timer with room for the text of the name. Takes the message, also when it raises. */
+/* Allocates a timer with a copy of the destination. Takes ownership of the message, even if it raises. */
 static struct send_timer *make(lua_State *L, struct msg *m, struct named_dest n)
 {
     struct send_timer *timer = mem_zalloc(1, sizeof *timer + n.name_len + n.node_len);
@@ -101,7 +103,7 @@ void timers_start_held(struct vm *vm, struct co *co)
     while ((node = list_pop_front(&co->timers)) != NULL) {
         struct send_timer *timer = list_entry(node, struct send_timer, held_msgs);
         if (run(vm, timer))
-            delete (vm->thread, timer); /* no memory: as a full mailbox would drop it */
+            delete (vm->thread, timer); /* out of memory: the message is dropped */
     }
 }
 
@@ -111,7 +113,7 @@ void timers_forget(struct vm *vm, struct co *co)
         delete (vm->thread, list_entry(co->timers.next, struct send_timer, held_msgs));
 }
 
-/* Starts the timer, or with `holds_outgoing` holds it back until the turn is saved. Pushes its reference. */
+/* Starts the timer, or holds it back until the state change is saved. Pushes the timer's ref. */
 static int begin(lua_State *L, struct send_timer *timer, uint64_t delay, bool holds_outgoing)
 {
     struct vm *vm = vm_state(L);
@@ -133,7 +135,6 @@ static int begin(lua_State *L, struct send_timer *timer, uint64_t delay, bool ho
     return 1;
 }
 
-/* send_after(ms, dest, message) -> timer */
 static int send_after(lua_State *L)
 {
     const struct co *co = vm_state(L)->running;
@@ -147,8 +148,9 @@ static int send_after(lua_State *L)
     return begin(L, make(L, m, n), delay, co && co->holds_outgoing);
 }
 
-/* notify_owner(pid, code [, delay_ms]) -> timer, with a delay. Sends a cast with that enum owner_code. OWNER_TIMER counts
- * as sent by address, so that an alarm that raises is not counted as a crash of the child. */
+/* notify_owner(pid, code [, delay_ms]) -> a timer if `delay_ms` is given. Sends a cast with this enum
+ * owner_code. OWNER_TIMER is flagged MSG_ADDRESSED, so that an error in an alarm's handler does not count as
+ * a crash of the child. */
 static int notify_owner(lua_State *L)
 {
     static const uint8_t nil[] = {0xc0};
@@ -170,7 +172,7 @@ static int notify_owner(lua_State *L)
     return 0;
 }
 
-/* cancel_timer(timer) -> was it pending */
+/* cancel_timer(timer) -> true if the timer had not fired yet */
 static int cancel_timer(lua_State *L)
 {
     struct vm *vm = vm_state(L);
@@ -212,9 +214,9 @@ void lib_timer_free(struct vm *vm)
     free_all(vm->thread, &vm->timers);
 }
 
-/* --- of lost workers --- */
+/* --- timers of lost workers --- */
 
-/* For a process that ends with the worker of this thread. */
+/* True if the timer's destination is a process on thread `t`, which exits when that worker is lost. */
 static bool is_for_own(const struct thread *t, const struct send_timer *timer)
 {
     struct slot *slot = timer->to.name_len == 0 && nodes_is_self(&t->rt->nodes, timer->msg->to.node)
@@ -235,7 +237,7 @@ static void inherit(struct thread *from, struct thread *system, struct send_time
     map_remove(timer->owner, timer->num);
     timer->owner = timers;
     if (timer_start(system, &timer->timer, due))
-        delete (system, timer); /* no memory: as a full mailbox would drop it */
+        delete (system, timer); /* out of memory: the message is dropped */
 }
 
 void vm_inherit_timers(struct vm *lost, struct thread *system)

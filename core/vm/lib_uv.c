@@ -1,5 +1,6 @@
-/* lib_uv.c - what lua/dozor/runtime/handles.lua needs of the core: callbacks that run as a process, and the end of a process or a state.
- * luv calls back through call_callback. Each function that a process gives luv is wrapped (`owned`), so that it knows whose it is. */
+/* lib_uv.c - the C side of lua/dozor/runtime/handles.lua. Each function that a process passes to luv is
+ * wrapped in an `owned` closure, which records the process. luv invokes every callback through call_callback,
+ * which runs the function on behalf of that process. */
 #include "vm/lib_uv.h"
 
 #include <errno.h>
@@ -28,13 +29,13 @@
 #include "vm/state.h"
 #include "vm/traceback.h"
 
-#define CLOSE_ROUNDS   1000 /* of a millisecond, for requests under way when the state goes, */
-#define PROGRAM_ROUNDS 200  /* and for programs that were told to end */
+#define CLOSE_ROUNDS   1000 /* how long to wait for pending requests when the state closes, in 1 ms steps */
+#define PROGRAM_ROUNDS 200  /* how long to wait for a signalled child program to exit, in 1 ms steps */
 #define AGENT_SOCKET   3
 
-/* Keys of the registry: their addresses. The functions and the table that open_uv was given, and luv's `close`; */
+/* The addresses of these variables are registry keys. They store open_uv's arguments and luv's `close`. */
 static const char run_key, lose_key, threads_key, close_key;
-/* the function that takes a traceback, the traceback, and a coroutine on which errors are looked at. */
+/* These keys store the error handler, its last traceback, and the coroutine on which errors are inspected. */
 static const char handler_key, trace_key, helper_key;
 
 static void registry_get(lua_State *L, const char *key)
@@ -43,7 +44,7 @@ static void registry_get(lua_State *L, const char *key)
     lua_rawget(L, LUA_REGISTRYINDEX);
 }
 
-/* Takes the value on top. */
+/* Pops a value and stores it in the registry. */
 static void registry_set(lua_State *L, const char *key)
 {
     lua_pushlightuserdata(L, (void *)(uintptr_t)key);
@@ -53,7 +54,7 @@ static void registry_set(lua_State *L, const char *key)
 
 /* --- running a callback as a process --- */
 
-/* True while the process may run callbacks: until it ends, and during `terminate`, which may wait for one. */
+/* True if the process may run callbacks. It may do so during `terminate`, which can wait for a callback. */
 static bool runs(const struct proc *p)
 {
     return !(p->flags & PROC_EXITING) || ((p->flags & PROC_TERMINATING) && !(p->flags & PROC_NO_TERMINATE));
@@ -92,13 +93,13 @@ void vm_leave(struct vm *vm, struct vm_frame *frame, lua_State *L, bool failed)
 
 /* --- callbacks --- */
 
-/* Never called: upvalue 1 is the function, upvalue 2 the pid of its process. */
+/* This closure only carries data: upvalue 1 is the callback, and upvalue 2 is the pid of its process. */
 static int owned(lua_State *L)
 {
     return vm_raise(L, ERR_ARGUMENT, "a luv callback can be called only by luv");
 }
 
-/* uv_own(...) -> the same, functions as those that luv calls back as the running process */
+/* uv_own(...) -> the arguments, with each function wrapped as a callback of the running process */
 static int uv_own(lua_State *L)
 {
     struct pid self = vm_self(L)->pid;
@@ -122,7 +123,8 @@ static int keep_trace(lua_State *L)
     return 1;
 }
 
-/* Takes the error on top. It is looked at on a coroutine of its own: the main one, where callbacks run, is not free. */
+/* Pops an error and ends the process with it. The error is moved to a helper coroutine, because vm_leave
+ * needs the main coroutine, on which callbacks run. */
 static void leave_failed(lua_State *L, struct vm *vm, struct vm_frame *frame)
 {
     registry_get(L, &helper_key);
@@ -134,8 +136,8 @@ static void leave_failed(lua_State *L, struct vm *vm, struct vm_frame *frame)
     vm_leave(vm, frame, helper, true);
 }
 
-/* Calls run(function, ...) as the process; the function is below nargs values. On failure it has ended the process and nothing is
- * left on the stack. */
+/* Calls run(function, ...) on behalf of the process. The function is on the stack, followed by `nargs`
+ * arguments. If the call fails, ends the process, leaves no results and returns a negative status. */
 static int call_as(lua_State *L, struct vm *vm, struct vm_frame *frame, int nargs, int nresults)
 {
     int base = lua_gettop(L) - nargs;
@@ -152,8 +154,8 @@ static int call_as(lua_State *L, struct vm *vm, struct vm_frame *frame, int narg
     return status ? -status : lua_gettop(L) - base + 1;
 }
 
-/* luv_CFpcall: the function and its arguments are on the stack. Only those that a process has passed are called; luv itself has
- * none. */
+/* Implements luv_CFpcall. The callback and its arguments are on the stack. Only callbacks that uv_own has
+ * wrapped are called. If their process has exited, they are passed to `lose` in handles.lua instead. */
 static int call_callback(lua_State *L, int nargs, int nresults, int flags)
 {
     int at = lua_gettop(L) - nargs;
@@ -180,21 +182,21 @@ static int call_callback(lua_State *L, int nargs, int nresults, int flags)
 
 /* --- requests --- */
 
-/* uv_requests() -> how many requests of this worker are under way */
+/* uv_requests() -> the number of libuv requests in progress on this worker */
 static int uv_requests(lua_State *L)
 {
     lua_pushnumber(L, worker_of_thread(vm_thread(L))->loop.active_reqs.count);
     return 1;
 }
 
-/* True while a thread of uv.new_thread runs. Joins those that have ended. */
+/* True if a thread created by uv.new_thread is still running. Joins the threads that have finished. */
 static bool runs_threads(lua_State *L)
 {
     bool runs = false;
     registry_get(L, &threads_key);
     lua_pushnil(L);
     while (lua_next(L, -2)) {
-        const uv_thread_t *thread = lua_touserdata(L, -2); /* luv's struct begins with it */
+        const uv_thread_t *thread = lua_touserdata(L, -2); /* the first member of luv's thread struct */
         if (pthread_tryjoin_np(*thread, NULL) == EBUSY)
             runs = true;
         lua_pop(L, 1);
@@ -203,9 +205,9 @@ static bool runs_threads(lua_State *L)
     return runs;
 }
 
-/* --- threads that luv makes --- */
+/* --- threads created by luv --- */
 
-/* Without NOEXIT an error in a thread's function ends the program. luv writes its text to stderr. */
+/* With NOEXIT, luv prints an error in a thread's function instead of exiting the program. */
 static int call_in_thread(lua_State *L, int nargs, int nresults, int flags)
 {
     return luv_cfpcall(L, nargs, nresults, flags | LUVF_CALLBACK_NOEXIT);
@@ -216,7 +218,7 @@ static int call_c_in_thread(lua_State *L, lua_CFunction function, void *ctx, int
     return luv_cfcpcall(L, function, ctx, flags | LUVF_CALLBACK_NOEXIT);
 }
 
-/* Opens the Lua state of a thread as luv does, with the two functions above. */
+/* Creates the Lua state for a luv thread. Unlike luv's default, it installs the two functions above. */
 static lua_State *open_thread(void)
 {
     lua_State *L = luaL_newstate();
@@ -231,13 +233,14 @@ static lua_State *open_thread(void)
     return L;
 }
 
-/* open_uv(run, lose, threads) -> luv's module, not wrapped, and true if the worker runs an event loop. Without
- * one, only synchronous file functions may be called. Called once a state, when `dozor.uv` is first used. */
+/* open_uv(run, lose, threads) -> the unwrapped luv module, and true if the worker has an event loop. Without
+ * a loop, only synchronous file functions may be called. Called once per Lua state, on first use of
+ * `dozor.uv`. */
 static int open_uv(lua_State *L)
 {
     static const char *const keys[] = {&threads_key, &lose_key, &run_key};
     struct thread *t = vm_thread(L);
-    /* luv runs callbacks on the coroutine that opened it: the main one, which never ends. */
+    /* luv runs callbacks on the coroutine that opened it, so use the main coroutine, which never ends. */
     lua_State *home = vm_state(L)->L;
     luv_set_loop(home, &worker_of_thread(t)->loop);
     luv_set_callback(home, call_callback);
@@ -264,7 +267,7 @@ static int open_uv(lua_State *L)
     return 2;
 }
 
-/* --- the store's agent. libuv would take SIGCHLD away from a program that embeds the host. --- */
+/* --- the store's agent, spawned without libuv, which would take over the program's SIGCHLD handler --- */
 
 static int spawn_with(pid_t *pid, const char *program, posix_spawn_file_actions_t *files, int socket,
                       int output)
@@ -277,8 +280,8 @@ static int spawn_with(pid_t *pid, const char *program, posix_spawn_file_actions_
     return err ? err : posix_spawnp(pid, program, files, NULL, argv, environ);
 }
 
-/* agent_spawn(program, socket, output) -> pid, or nil and the reason. The descriptors become the agent's 3 and
- * 2, and stay open here. */
+/* agent_spawn(program, socket, output) -> pid, or nil and an error message. `socket` becomes the agent's
+ * descriptor 3, and `output` its stderr. Both stay open in this process. */
 static int agent_spawn(lua_State *L)
 {
     const char *program = luaL_checkstring(L, 1);
@@ -299,8 +302,8 @@ static int agent_spawn(lua_State *L)
     return 1;
 }
 
-/* agent_stop(pid, kill) -> whether it is gone. Sends SIGKILL or SIGTERM, and blocks a moment to reap it. The
- * embedding program may have reaped it already. */
+/* agent_stop(pid, kill) -> true if the agent has exited. Sends SIGKILL or SIGTERM, and blocks briefly to reap
+ * the agent. The embedding program may have reaped it already. */
 static int agent_stop(lua_State *L)
 {
     pid_t pid = luaL_checkint(L, 1);
@@ -320,7 +323,7 @@ const luaL_Reg lib_uv[] = {
     {"agent_spawn", agent_spawn}, {"agent_stop", agent_stop}, {NULL, NULL},
 };
 
-/* --- the end of a state --- */
+/* --- closing the Lua state --- */
 
 static int close_left(lua_State *L)
 {
@@ -336,7 +339,7 @@ static void find_program(uv_handle_t *handle, void *found)
         *(bool *)found = true;
 }
 
-/* Programs that were told to end and have not yet. */
+/* True if a child program that has not been detached is still running. */
 static bool has_programs(uv_loop_t *loop)
 {
     bool found = false;
@@ -344,8 +347,8 @@ static bool has_programs(uv_loop_t *loop)
     return found;
 }
 
-/* A program that goes on after the host. luv would close its handle when the collector finds it, with callbacks that
- * come when there is no Lua state any more. */
+/* Closes the handle of a child program that outlives the host. Otherwise luv would close the handle during
+ * garbage collection, and its close callback would run after the Lua state has been freed. */
 static void leave_program(uv_handle_t *handle, void *ctx)
 {
     lua_State *L = ctx;

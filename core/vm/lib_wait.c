@@ -1,4 +1,4 @@
-/* lib_wait.c - receive, sleep, await, and result(): reading what was waited for. */
+/* lib_wait.c - Lua functions that wait (receive, sleep, await) or that fetch the result of a wait. */
 #include "vm/lib_wait.h"
 
 #include <string.h>
@@ -16,7 +16,7 @@
 #include "vm/unsent.h"
 #include "vm/wait.h"
 
-/* --- questions --- */
+/* --- requests --- */
 
 void vm_check_wait(lua_State *L, const char *call)
 {
@@ -51,7 +51,7 @@ int vm_request_spawn(lua_State *L, uint32_t thread, struct msg **take, uint64_t 
     int err = spawn_send(vm->thread, thread, take, &slot);
     if (err)
         return wait_not_sent(L, take, err);
-    vm->current->wait->target = slot; /* giving up tells it, which cancels the start */
+    vm->current->wait->target = slot; /* if the wait is abandoned, this cancels the start */
     if (vm->running->stage == STAGE_PASSED_ON && vm->running->phase == PHASE_START)
         relay_begin(vm->current);
     function_hold(L, slot);
@@ -60,13 +60,13 @@ int vm_request_spawn(lua_State *L, uint32_t thread, struct msg **take, uint64_t 
 
 /* --- results --- */
 
-/* True if result() was given the dest of the question, at index 1. */
+/* True if result() was given the request's destination as its first argument. */
 static bool has_dest(lua_State *L)
 {
     return lua_type(L, 1) == LUA_TSTRING || lua_type(L, 1) == LUA_TTABLE;
 }
 
-/* Raises timeout, with the dest and the time if result() was given them. */
+/* Raises a timeout error, which includes `dest` and `timeout_ms` if result() was given a destination. */
 static int raise_timeout(lua_State *L)
 {
     if (!has_dest(L))
@@ -95,7 +95,7 @@ static int refused(lua_State *L)
 /* The registry entry for the last error that a callee has sent with reply_error. */
 static const char last_refusal[] = "dozor.last_refusal";
 
-/* Raises the error in a failed REPLY, about the `dest` at that index if it is not 0. */
+/* Raises the error in a failed REPLY. If `dest` is not 0, it is the stack index of the error's `dest`. */
 static int raise_reply(lua_State *L, const struct msg *m, int dest)
 {
     luaL_checkstack(L, 8, "error");
@@ -114,8 +114,8 @@ static int raise_reply(lua_State *L, const struct msg *m, int dest)
     return lua_error(L);
 }
 
-/* is_refusal(err) -> whether the callee sent this error with reply_error, as opposed to the core. Ask before
- * the next wait. */
+/* is_refusal(err) -> true if the error came from the callee's reply_error rather than from the core. Only the
+ * most recent such error is recognised, so call this before the next wait. */
 static int is_refusal(lua_State *L)
 {
     lua_settop(L, 1);
@@ -124,7 +124,7 @@ static int is_refusal(lua_State *L)
     return 1;
 }
 
-/* The answer, kept in co->held while it is decoded (decoding may raise). */
+/* Ends the wait and pushes its reply. co->held owns the message during decoding, which may raise an error. */
 static int take_reply(lua_State *L, struct vm *vm, struct co *co, struct proc *p)
 {
     struct msg *m = co->wait.reply;
@@ -161,14 +161,14 @@ int wait_take_reply(lua_State *L, struct vm *vm)
     return 2;
 }
 
-/* result([dest, timeout_ms]) -> what was waited for: the answer of a question, nothing for a time; raises its
- * error or timeout, with whom it was asked of when that is given. */
+/* result([dest, timeout_ms]) -> the reply to a request, or nothing after other waits. Raises if the request
+ * failed or the wait timed out. The optional arguments are included in the error. */
 int wait_result(lua_State *L)
 {
     struct vm *vm = vm_state(L);
     struct proc *p = vm_self(L);
     struct co *co = vm->running;
-    if (!p->wait || !co) /* in a callback the process's wait is not the caller's */
+    if (!p->wait || !co) /* a luv callback must not consume the wait of its process */
         return co && co->refused ? refused(L) : 0;
     if (p->wait->kind == WAIT_REPLY)
         return take_reply(L, vm, co, p);
@@ -210,7 +210,7 @@ int wait_give(struct vm *vm, struct co *co, struct proc *p)
     return 2;
 }
 
-/* result_sender() -> the pid that answered; nil when the answer was nil. */
+/* result_sender() -> the pid of the process that replied, or nil if the reply was nil */
 static int result_sender(lua_State *L)
 {
     const struct proc *p = vm_self(L);
@@ -228,8 +228,8 @@ static bool is_one_way(const struct unsent *unsent)
     return unsent && (unsent->msg->kind == MSG_SEND || unsent->msg->kind == MSG_CAST);
 }
 
-/* refuse_wait(): cancels a wait whose token has reached a coroutine.resume that cannot yield. result() then
- * raises; for send and cast, which call no result(), the error is returned. */
+/* refuse_wait(): cancels the wait when its token reaches a coroutine.resume that cannot yield. The next
+ * result() then raises cannot_wait. send and cast never call result(), so their error is returned instead. */
 static int refuse_wait(lua_State *L)
 {
     struct vm *vm = vm_state(L);
@@ -278,7 +278,7 @@ static void push_request(lua_State *L, const struct msg *m)
     lua_setfield(L, -2, "message");
 }
 
-/* A message to an address that has come back. A marker has the number 0. */
+/* Pushes a message that was sent to an address and returned unhandled. For a marker, `number` is 0. */
 static void push_returned(lua_State *L, const struct msg *m)
 {
     lua_createtable(L, 0, 5);
@@ -311,8 +311,8 @@ void wait_push_message(lua_State *L, struct vm *vm, struct proc *p, struct msg *
         decode_value(L, m->data, m->len, 0);
 }
 
-/* The message after co->seen that receive may take; *prev is the one before it. A plain process gets nothing
- * that came behind a STOP. */
+/* Returns the next receivable message after co->seen, and sets *prev to its predecessor in the mailbox. A
+ * plain process receives no message that arrived after a STOP. */
 static struct msg *look_on(struct co *co, struct proc *p, struct msg **prev)
 {
     *prev = co->seen;
@@ -333,8 +333,8 @@ static void take_out(struct co *co, struct proc *p, struct msg *prev, struct msg
     co->seen = NULL;
 }
 
-/* Pushes the content of a received message. A call stays pending; other messages are freed. False: it was a
- * notice for the core. */
+/* Pushes the value of a received message. A call stays pending, and other messages are freed. Returns false
+ * and pushes nothing if the message is not for Lua code. */
 static bool deliver(lua_State *L, struct vm *vm, struct co *co, struct proc *p, struct msg *m)
 {
     if (m->kind == MSG_CALL && m->code) {
@@ -356,7 +356,7 @@ static bool deliver(lua_State *L, struct vm *vm, struct co *co, struct proc *p, 
     return true;
 }
 
-/* Pushes the oldest message and true; or nil and false. */
+/* Receives the oldest message and pushes it, followed by true. Pushes nil and false if there is none. */
 static int take_next(lua_State *L, struct vm *vm, struct co *co, struct proc *p)
 {
     struct msg *prev;
@@ -381,13 +381,14 @@ static int take(lua_State *L)
     return take_next(L, vm, vm->running, vm->current);
 }
 
-/* A message that was looked at. A later one may come to lie in the same block, so its number belongs to it. */
+/* Identifies a message that a selective receive has examined. The address alone is not enough, because a
+ * later message may reuse the same memory. */
 struct looked {
     const struct msg *at;
     lua_Number number;
 };
 
-/* Pushes the address and number of the message. Kinds without a number get one. */
+/* Pushes the message's address and number (struct looked). Assigns a number if the message has none. */
 static void push_looked(lua_State *L, struct thread *t, struct msg *m)
 {
     bool may_get_one =
@@ -408,8 +409,8 @@ static bool is_it(const struct msg *m, const struct looked *last)
     return m == last->at && (!m || (lua_Number)m->ref == last->number);
 }
 
-/* Goes on behind the message looked at before, from the oldest if that is gone. A `match` may itself receive:
- * then co->seen is another one's. */
+/* Restores co->seen to the message `last`, because a nested receive in a `match` function may have moved it.
+ * If that message has been removed, the scan restarts at the oldest message. */
 static void look_behind(struct co *co, const struct proc *p, const struct looked *last)
 {
     if (is_it(co->seen, last))
@@ -419,8 +420,8 @@ static void look_behind(struct co *co, const struct proc *p, const struct looked
         co->seen = msg_next(co->seen);
 }
 
-/* look([last, number]) -> true, the next message behind that one, which stays, and the two that name it to `look`
- * and take_seen; or false. */
+/* look([last, number]) -> true, the next message after `last`, and that message's address and number; or
+ * false if there is no such message. The message stays in the mailbox until take_seen removes it. */
 static int look(lua_State *L)
 {
     struct vm *vm = vm_state(L);
@@ -443,7 +444,8 @@ static int look(lua_State *L)
     return 4;
 }
 
-/* take_seen(last, number) -> true: takes that message; false: it is gone. A call is pending from now on. */
+/* take_seen(last, number) -> true, or false if the message is no longer in the mailbox. Removes a message
+ * that look() returned. If the message is a call, the call becomes pending. */
 static int take_seen(lua_State *L)
 {
     struct proc *p = vm_self(L);
@@ -466,7 +468,7 @@ static int take_seen(lua_State *L)
     return 1;
 }
 
-/* wait_message(timeout_ms): parks until a message for receive comes; received() tells whether one did. */
+/* wait_message(timeout_ms), then received(). Suspends the process until a receivable message arrives. */
 static int wait_message(lua_State *L)
 {
     vm_check_wait(L, "receive");
@@ -475,8 +477,8 @@ static int wait_message(lua_State *L)
     return wait_park(L);
 }
 
-/* receive(timeout_ms) -> the oldest message, true; nil, false when there is none and none is waited for;
- * nothing: one has come or time has run out meanwhile, received() and take() tell. */
+/* receive(timeout_ms) -> the oldest message and true; or nil and false if there is none and the timeout is 0.
+ * After a wait it may return nothing, and the caller must then use received() and take(). */
 static int receive(lua_State *L)
 {
     struct vm *vm = vm_state(L);
@@ -499,7 +501,7 @@ static int receive(lua_State *L)
     return wait_park(L);
 }
 
-/* received() -> false when the time ran out. */
+/* received() -> true if a message has arrived, or false if the wait timed out */
 static int received(lua_State *L)
 {
     struct vm *vm = vm_state(L);
@@ -531,7 +533,7 @@ void vm_wake(struct vm *vm, struct pid pid, uint64_t token)
         process_wake(vm->thread, p);
 }
 
-/* await_token() -> a number that names one wait of this worker. */
+/* await_token() -> a number, unique within this worker, that identifies one wait */
 static int await_token(lua_State *L)
 {
     vm_check_wait(L, "await");
@@ -539,7 +541,6 @@ static int await_token(lua_State *L)
     return 1;
 }
 
-/* await_park(token, timeout_ms) */
 static int await_park(lua_State *L)
 {
     vm_check_wait(L, "await");
@@ -548,7 +549,6 @@ static int await_park(lua_State *L)
     return wait_park(L);
 }
 
-/* await_wake(pid, token) */
 static int await_wake(lua_State *L)
 {
     struct pid pid;

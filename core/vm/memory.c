@@ -77,12 +77,13 @@ struct pid memory_choose_victim(const struct memory *h, struct pid current,
 
 /* --- the size of a state --- */
 
-#define SHORT_STRING 64u      /* shorter ones are not worth remembering, and count each time */
-#define SLOTS_ALWAYS 64u      /* looked at in each state */
-#define SLOTS_SHARED 1000000u /* beyond those, in all states together; each may use a quarter of the rest */
-#define SEEN_MAX     65536u   /* objects remembered from one state to the next */
+#define SHORT_STRING 64u      /* shorter strings are not deduplicated: each occurrence is counted */
+#define SLOTS_ALWAYS 64u      /* table slots that may be visited in every state */
+#define SLOTS_SHARED 1000000u /* extra slots for all states; each state may use a quarter of the remainder */
+#define SEEN_MAX     65536u   /* `seen` is cleared between states once it has more entries than this */
 
-/* The size of a string or a table that has not been counted yet. A table joins the queue. */
+/* Returns the size of a string or table, or 0 if it has already been counted. A new table is added to
+ * w->seen, so that its contents are visited later. */
 static size_t weigh(struct weighing *w, tvalue v)
 {
     uint32_t type = tvalue_type(v);
@@ -112,7 +113,7 @@ static size_t weigh_slots(struct weighing *w, const GCtab *t, uint32_t *slots)
     return bytes;
 }
 
-/* Breadth first: `seen` keeps the order of insertion, so it is the queue, too. */
+/* The traversal is breadth-first. `seen` preserves insertion order, so it also serves as the queue. */
 size_t memory_of_state(struct vm *vm, const struct proc *p, struct weighing *w)
 {
     if (p->kind != &vm_kind || !p->kind_index)
@@ -134,8 +135,8 @@ size_t memory_of_state(struct vm *vm, const struct proc *p, struct weighing *w)
 
 /* --- the limits --- */
 
-/* More than `alarm` would be in use. The collector is hurried on: the end of its marking takes a compiled
- * loop back to the interpreter, where the hook waits. */
+/* Called when an allocation would exceed memory.alarm. Sets the hook and speeds up the garbage collector. The
+ * end of the collector's mark phase forces a compiled loop back into the interpreter, where the hook runs. */
 static void alert(struct vm *vm, size_t used)
 {
     struct memory *h = &vm->memory;
@@ -199,13 +200,14 @@ void memory_relieve(lua_State *L, struct vm *vm)
     size_t step = (h->hard - h->soft) / 4;
     lua_gc(L, LUA_GCCOLLECT, 0);
     lua_gc(L, LUA_GCSETSTEPMUL, MEMORY_GC_STEPMUL);
-    if (h->turn_start > h->used) /* the collection does not count for the present turn */
+    if (h->turn_start > h->used) /* freed memory must not count as this turn's allocation */
         h->turn_start = h->used;
     h->hook_pending = false;
     if (h->used > h->soft)
         end_eater(L, vm);
     size_t from = h->used > h->soft ? h->used : h->soft;
-    /* Not at once again: a state that stands just below its limit would do nothing but collect. */
+    /* Set the next alarm at least `step` bytes away. Otherwise a state just below its limit would spend all
+     * its time collecting garbage. */
     h->alarm = h->used + step < h->soft ? h->soft : from + step;
     if (h->alarm > h->hard)
         h->alarm = h->hard;

@@ -1,4 +1,3 @@
-/* open.c - the table of all functions that Lua calls. */
 #include "vm/open.h"
 
 #include "vm/interrupt.h"

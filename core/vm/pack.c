@@ -12,8 +12,9 @@
 
 /* --- the arena --- */
 
-/* The first address tried: far from the system's own mappings, yet low enough for ThreadSanitizer and for kernels with
- * 39-bit addresses. AddressSanitizer has taken the first half of the places. */
+/* An arena is mapped at the first free one of PLACES addresses, starting at FIRST. FIRST is far from the
+ * system's own mappings, but low enough for ThreadSanitizer and for kernels with 39-bit addresses.
+ * AddressSanitizer occupies the first half of these addresses. */
 #define FIRST    ((uintptr_t)1 << 36)
 #define PLACES   8192u
 #define SMALLEST 16u
@@ -84,11 +85,11 @@ void *arena_alloc(void *arena, void *p, size_t old_size, size_t new_size)
 
 /* --- packed blocks --- */
 
-#define LUA_ADDRESS_BITS 47 /* of the pointer in a Lua value */
+#define LUA_ADDRESS_BITS 47 /* the width of the pointer in a Lua value */
 
 uintptr_t pack_top_address(void)
 {
-    return getauxval(AT_RANDOM); /* on the initial stack, which the kernel puts above everything else */
+    return getauxval(AT_RANDOM); /* this data is on the initial stack, which is the highest mapping */
 }
 
 bool pack_open(struct pack *h, struct slab_pool *pool, bool simulated, uintptr_t top_address)
@@ -97,7 +98,7 @@ bool pack_open(struct pack *h, struct slab_pool *pool, bool simulated, uintptr_t
     PRNGState *random = (void *)h->random;
     bool room = true;
     h->max = simulated || top_address >> LUA_ADDRESS_BITS ? 0 : PACK_MAX;
-    /* Every state needs a page of each, and LuaJIT crashes where it finds no memory for a new state. */
+    /* Preallocate a page of each size, because LuaJIT crashes if it runs out of memory creating a state. */
     for (uint32_t i = 0; i < PACK_MAX / PACK_STEP; i++) {
         slab_init(&h->slabs[i], (i + 1) * PACK_STEP, pool);
         room = room && (h->max == 0 || slab_grow(&h->slabs[i]));
@@ -125,13 +126,13 @@ static inline struct slab *slab_for(struct pack *h, size_t size)
     return &h->slabs[(size - 1) / PACK_STEP];
 }
 
-/* Not of 0 bytes either. */
+/* The subtraction wraps around for a size of 0, so an empty block is never packed. */
 static inline bool is_packed(const struct pack *h, size_t size)
 {
     return size - 1 < h->max;
 }
 
-/* Moves a block when its old or its new size is a packed one. */
+/* Reallocates a block when at least one of its old and new sizes is packed. */
 static void *move(struct pack *h, void *p, size_t old_size, size_t new_size)
 {
     bool packed = is_packed(h, old_size), packs = is_packed(h, new_size);

@@ -3,7 +3,7 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 
-/* The index in `references` of the page, or of the table that has it. */
+/* Returns the index in `references` of a direct page, or of the table that contains a later page. */
 static uint32_t reference_of(uint32_t page)
 {
     return page < PAGES_DIRECT ? page : PAGES_DIRECT + (page - PAGES_DIRECT) / REFERENCE_PAGE;
@@ -16,7 +16,7 @@ void pages_push_remote(lua_State *L, const struct pages *p, uint32_t page)
     lua_replace(L, -2);
 }
 
-/* References are added when the first page behind them is. */
+/* Creates a page or a table of pages, and stores its registry reference in references[at]. */
 static bool add_reference(lua_State *L, struct pages *p, uint32_t at)
 {
     int *grown = mem_realloc(p->references, (at + 1) * sizeof *grown);
@@ -28,7 +28,7 @@ static bool add_reference(lua_State *L, struct pages *p, uint32_t at)
     return true;
 }
 
-/* Fails with nothing done, or with a table of pages that the next try makes anew. */
+/* Adds a page. A failure may leave an empty table of pages behind, which the next attempt replaces. */
 static bool add_page(lua_State *L, struct pages *p, uint32_t page)
 {
     bool direct = page < PAGES_DIRECT, first = (page - PAGES_DIRECT) % REFERENCE_PAGE == 0;

@@ -7,9 +7,9 @@
 #include "vm/lib.h"
 #include "vm/wait.h"
 
-#define STEP 200 /* of lua_gc: some hundred microseconds */
+#define STEP 200 /* the size of a garbage collection step: a few hundred microseconds */
 
-/* LuaJIT lists all userdata behind the main coroutine, the newest first. */
+/* LuaJIT links all userdata into a list that starts at the main coroutine, newest first. */
 static const GCudata *newest(const struct vm *vm)
 {
     return gcrefp(vm->L->nextgc, const GCudata);
@@ -29,8 +29,8 @@ static void add_own(struct vm *vm, uint64_t metatable)
         vm->own_types[vm->own_type_count++] = metatable;
 }
 
-/* True for userdata that need no collection: a string.buffer and ours hold only memory, and luv's handles
- * are closed with their process (lib_uv.c). */
+/* True for userdata that need not be collected before a restart. A string.buffer and dozor's own userdata
+ * hold only memory, and luv's handles are closed with their process (lib_uv.c). */
 static bool is_harmless(const struct vm *vm, const GCudata *u)
 {
     return !gcrefu(u->metatable) || u->udtype == UDTYPE_BUFFER || is_own(vm, gcrefu(u->metatable));
@@ -44,8 +44,8 @@ static bool has_foreign(const struct vm *vm)
     return u != vm->own_userdata;
 }
 
-/* True if the spawn replaces an earlier process of the same child, or of a child above it: the numbers of its
- * epoch count starts. */
+/* True if the spawn restarts a child or one of the child's ancestors. After its first number, the epoch
+ * contains a big-endian start count for each level of the tree. */
 static bool is_replacement(const struct spawn *s)
 {
     for (size_t i = sizeof(uint64_t); i + sizeof(uint64_t) <= s->epoch.len; i += sizeof(uint64_t)) {
@@ -68,28 +68,28 @@ static int step(lua_State *L)
     return 0;
 }
 
-/* collections() -> how many cycles of the collector have ended in such steps */
+/* collections() -> the number of garbage collection cycles that release_step has completed */
 static int collections(lua_State *L)
 {
     lua_pushnumber(L, (lua_Number)vm_state(L)->collections);
     return 1;
 }
 
-/* release_step(): may hand over the turn. */
+/* release_step(): runs one garbage collection step, and yields if the cycle is not finished. */
 static int release_step(lua_State *L)
 {
     struct vm *vm = vm_state(L);
     vm->idle_finished = false;
     co_empty_pool(vm);
     if (lua_cpcall(vm->L, step, NULL))
-        lua_pop(vm->L, 1); /* the error of a finaliser */
+        lua_pop(vm->L, 1); /* ignore an error raised by a finaliser */
     if (!vm->idle_finished)
         return wait_hand_over(L, vm);
     vm->collections++;
     return 0;
 }
 
-/* cdata_flag() -> the address of the byte that says that there is cdata with finalisers. */
+/* cdata_flag() -> the address of vm.finalised_cdata, which Lua sets when a cdata object gets a finaliser */
 static int cdata_flag(lua_State *L)
 {
     lua_pushlightuserdata(L, &vm_state(L)->finalised_cdata);

@@ -42,12 +42,12 @@ void report_fini(struct vm *vm, struct handlers *h)
     log_left_out(vm, h);
 }
 
-/* May this crash of the behaviour be reported? */
+/* Applies the behaviour's rate limit. Returns true if this crash may be logged. */
 static bool admit(struct vm *vm, struct handlers *h)
 {
     uint64_t over_ns;
     bool reported = crash_rate_admit(&h->crashes.rate, vm->thread->now_ns, &over_ns);
-    if (over_ns) /* without memory for it, they are told with those of a later second */
+    if (over_ns) /* if the timer cannot start, the suppressed reports are included in a later count */
         (void)timer_start(vm->thread, &h->crashes.timer, over_ns);
     return reported;
 }
@@ -58,7 +58,7 @@ static const char *place_of(const struct co *co)
     return callback ? callback : "a plain process";
 }
 
-/* The message whose handler raised, as text; "" when there was none. */
+/* Formats the message whose handler raised the error. Writes "" if no message was being handled. */
 static void print_message(const struct co *co, char *out, size_t cap)
 {
     const struct msg *m = co->msg;
@@ -69,7 +69,7 @@ static void print_message(const struct co *co, char *out, size_t cap)
         term_print_redacted(m->data, m->len, out, cap);
 }
 
-/* "\n\tFILE:LINE:" of the first call in the traceback that has a file. */
+/* Extracts the file and line from the first traceback entry of the form "\tFILE:LINE:". */
 static bool first_place(const char *traceback, char *file, size_t room, int *line)
 {
     for (const char *at = strchr(traceback, '\t'); at; at = strchr(at, '\t')) {
@@ -85,7 +85,7 @@ static bool first_place(const char *traceback, char *file, size_t room, int *lin
     return false;
 }
 
-/* A regular file; nothing else is waited for. */
+/* Opens only a regular file. O_NONBLOCK prevents `open` from blocking on a FIFO or a device. */
 static FILE *open_source(const char *file)
 {
     struct stat st;
@@ -108,12 +108,12 @@ void vm_source_line(const char *traceback, char *out, size_t cap)
         line -= strchr(text, '\n') != NULL || feof(f);
     fclose(f);
     if (line > 0)
-        return; /* the file has changed */
+        return; /* the file is shorter than when it was loaded */
     text[strcspn(text, "\r\n")] = '\0';
     snprintf(out, cap, "%s", text + strspn(text, " \t"));
 }
 
-/* Removes the fields without a value, and returns the number of the others. */
+/* Removes the fields whose value is empty, and returns the number of remaining fields. */
 static size_t drop_empty(struct log_field *fields, size_t count)
 {
     size_t n = 0;
@@ -123,7 +123,7 @@ static size_t drop_empty(struct log_field *fields, size_t count)
     return n;
 }
 
-/* Keeps the report as an event, for `dozor why`. */
+/* Stores the crash report in the event history, where `dozor why` finds it. */
 static void keep(struct vm *vm, const struct proc *p, const struct log_field *fields, size_t count)
 {
     struct rt *rt = vm->shared->rt;
@@ -157,8 +157,8 @@ static void report(struct vm *vm, struct proc *p, const char *where, const char 
     char pid[PID_TEXT_MAX], parent[PID_TEXT_MAX], attempt[12], name[NAME_BYTES_MAX + 1] = "";
     char text[1024], traceback[2048], source[256];
     bool saves = p->flags & PROC_TERMINATING;
-    /* The host reports the end of its script itself. While it stops, a wait that fails because the other
-     * process has stopped is no news, except in `terminate`. */
+    /* While the host is shutting down, errors caused by other processes stopping are expected. They are
+     * reported only if they occur in `terminate`. */
     if (atomic_load(&rt->is_stopping) && !saves && term_is_by_shutdown(reason->data, reason->len))
         return;
     bool logs = may_log && !(p->flags & PROC_SCRIPT) && admit(vm, h);

@@ -12,7 +12,7 @@
 
 #define PAGE 4096u
 
-/* Hardened systems let no memory that was written to become executable. LuaJIT would end the program. */
+/* Hardened systems forbid making written memory executable, which would make the JIT compiler abort. */
 static bool may_compile(void)
 {
     void *page = mmap(NULL, PAGE, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
@@ -28,7 +28,7 @@ bool vm_check_compiler(lua_State *L)
     if (may_compile())
         return true;
     luaJIT_setmode(L, 0, LUAJIT_MODE_ENGINE | LUAJIT_MODE_OFF);
-    lua_getglobal(L, "jit"); /* scripts cannot switch it on again */
+    lua_getglobal(L, "jit"); /* replace jit.on with jit.off, so that scripts cannot enable the compiler */
     if (lua_istable(L, -1)) {
         lua_getfield(L, -1, "off");
         lua_setfield(L, -2, "on");
@@ -40,7 +40,7 @@ bool vm_check_compiler(lua_State *L)
 static const char other_lua[] = "cannot load C modules: the program links another Lua library, and C modules "
                                 "would use that library instead of dozor's LuaJIT";
 
-/* A loader of `require`. Its text is part of the error if no loader finds the module. */
+/* A loader for `require` that finds nothing. Its result becomes part of the "module not found" error. */
 static int find_no_module(lua_State *L)
 {
     lua_pushfstring(L, "\n\t%s", other_lua);
@@ -55,10 +55,10 @@ static int load_no_library(lua_State *L)
     return 3;
 }
 
-/* The last two of package.loaders look for modules in C. */
+/* The last two entries of package.loaders are the loaders for C modules. */
 void vm_check_modules(lua_State *L)
 {
-    /* Asked of the program itself: the default search begins with this library when that is linked with -Bsymbolic. */
+    /* Look the symbol up in the main program. With -Bsymbolic, the default search would start in libdozor. */
     void *program = dlopen(NULL, RTLD_LAZY);
     void *modules_use = program ? dlsym(program, "lua_gettop") : NULL;
     if (program)
@@ -82,7 +82,7 @@ struct library_query {
     bool found;
 };
 
-/* LuaJIT opens some of its libraries at once, and preloads the others. */
+/* LuaJIT opens some standard libraries immediately and lists the others in _PRELOAD, so check both tables. */
 static int find_library(lua_State *L)
 {
     struct library_query *query = lua_touserdata(L, 1);

@@ -25,7 +25,7 @@ struct selectors;
 struct printer {
     _Atomic uint64_t line_of; /* slot << 32 | gen of the process whose line is half written; 0: none */
     _Atomic bool failing;     /* the last line could not be written; the failure has been logged */
-    _Atomic int to;           /* the kind of descriptor behind stdout (an enum in output.c) */
+    _Atomic int to;           /* the kind of descriptor behind stdout (an enum in lib_output.c) */
 };
 
 /* Simulated files that survive the restart of a simulated host. They contain the records and leases of the
@@ -59,8 +59,8 @@ struct vm_simulation {
     /* Writes at offset `at` and discards the previous contents from there on. Returns false if the write
      * failed or its outcome is unknown. */
     bool (*write)(void *ctx, enum vm_file file, size_t at, const void *data, size_t len, bool flush);
-    /* Returns how often this host's connection for records has hung; a connection that was opened before the
-     * number changed never answers again. Sets *all to whether all such connections hang at the moment. */
+    /* Returns how often this host's store connection has hung. A connection that was opened before the count
+     * last changed never replies again. Sets *all to true if all store connections are currently hanging. */
     uint32_t (*hangs)(void *ctx, bool *all);
     /* Starts or crashes another node once the calling process yields. NULL except in `dozor test`. */
     void (*power)(void *ctx, uint32_t host, bool on);

@@ -1,7 +1,6 @@
-/* start.c - the first turn of a process: its behaviour, its names and links, init, and the reply to the
- * spawner. lua/dozor/runtime/boot.lua calls core.prepare() until that returns init itself. Steps that need Lua or
- * wait (compiling a behaviour, a cluster-wide name, a supervisor spec) run in between, and are written in
- * Lua. */
+/* start.c - the first turn of a process. lua/dozor/runtime/boot.lua calls core.prepare() repeatedly, until
+ * that function returns `init`. Each earlier call returns a step that is written in Lua or has to wait, such
+ * as compiling the behaviour, registering a cluster-wide name or starting a supervisor spec. */
 #include "vm/start.h"
 
 #include <stdio.h>
@@ -56,7 +55,7 @@ void start_unlink(struct vm *vm, struct proc *p)
         links_drop(p, b);
 }
 
-/* --- which behaviour --- */
+/* --- resolving the behaviour --- */
 
 static struct handlers *handlers_named(struct vm *vm, const struct spawn *s)
 {
@@ -73,7 +72,7 @@ static struct handlers *handlers_numbered(struct vm *vm, const struct spawn *s, 
     return map_get(&vm->tables, s->flags & SPAWN_UNIT ? number | HANDLERS_UNIT_NUMBER : number);
 }
 
-/* The 13 bytes inside the term. */
+/* Extracts the function reference (function.h) from the spawn's encoded `function` field. */
 static bool function_bytes(const struct spawn *s, const uint8_t **bytes)
 {
     struct read r;
@@ -134,7 +133,8 @@ static int resolve_table(lua_State *L, struct vm *vm, struct co *co, const struc
     return 4;
 }
 
-/* 0 when the process knows what it runs, else the step that finds out. */
+/* Resolves the process's behaviour and returns 0. If that requires Lua code, pushes the step to run and its
+ * arguments, and returns their count. */
 static int resolve(lua_State *L, struct vm *vm, struct co *co, const struct spawn *s)
 {
     if (co->proc->kind_state)
@@ -160,7 +160,8 @@ static int name_taken(lua_State *L, const struct str *name, struct pid owner)
     return lua_error(L);
 }
 
-/* 0, or the step that waits: the name belongs to a process that is ending. */
+/* Applies the spawn's local name, link and monitor, and returns 0. If an exiting process still owns the name,
+ * pushes a step that waits for that process, and returns the number of values pushed. */
 static int apply(lua_State *L, struct vm *vm, struct co *co, const struct spawn *s)
 {
     struct pid owner;
@@ -196,7 +197,8 @@ static void push_function(lua_State *L, struct vm *vm, struct co *co, const stru
         function_spawned(L, co->proc->pid);
 }
 
-/* The function of the first turn and its arguments. A plain process has started once it can run. */
+/* Pushes `init` or the process's function, followed by the arguments. A plain process has no `init`, so it
+ * counts as started from this point. */
 static int push_first(lua_State *L, struct vm *vm, struct co *co, const struct spawn *s)
 {
     struct proc *p = co->proc;
@@ -212,19 +214,18 @@ static int push_first(lua_State *L, struct vm *vm, struct co *co, const struct s
         co->phase = PHASE_START;
     } else if (!h) {
         co->phase = PHASE_PLAIN;
-        process_started(vm->thread, p); /* frees what s points into */
+        process_started(vm->thread, p); /* frees the spawn message that `s` points into */
     }
     return n + 1;
 }
 
-/* A guest depends on its node's lease, also on a node that has had no reason to take one so far. */
+/* True if the node must first acquire a lease. A guest depends on the lease of the node that it runs on. */
 static bool needs_lease(const struct vm *vm, const struct spawn *s)
 {
     return (s->flags & SPAWN_GUEST) && !lease_is_needed(vm->shared->rt);
 }
 
-/* prepare() -> the next step of the first turn and its arguments; the last one is init, or the function of a
- * plain process. */
+/* prepare() -> the next start step and its arguments. The last step is `init` or the process's function. */
 static int prepare(lua_State *L)
 {
     struct vm *vm = vm_state(L);
@@ -264,7 +265,8 @@ static int prepare(lua_State *L)
     return push_first(L, vm, co, &s);
 }
 
-/* The loop of boot.lua hands on exactly FIRST_ARGS arguments, nil for those that are not there. */
+/* True if the loop in boot.lua can call `init` directly. That loop always passes exactly FIRST_ARGS
+ * arguments, and pads missing arguments with nil. */
 static bool fits_loop(const struct spawn *s, const struct handlers *h)
 {
     struct read r;
@@ -273,7 +275,7 @@ static bool fits_loop(const struct spawn *s, const struct handlers *h)
     return !h->counts_args && (!s->args || (read_array(&r, &count) == 0 && count <= FIRST_ARGS));
 }
 
-/* The script has set something for every worker, or a behaviour was loaded again: this state is to take it over. */
+/* True if this Lua state has yet to apply a host-wide setting or a reloaded behaviour. */
 static bool has_news(const struct vm *vm)
 {
     return behaviors_has_setting_above(vm->shared->behaviors, vm->last_setting);
@@ -286,7 +288,7 @@ int start_first(lua_State *L, struct vm *vm, struct co *co)
     const struct handlers *h = co->proc->kind_state;
     co->phase = PHASE_PREPARE;
     co->began_ns = vm->thread->now_ns;
-    co->stage = STAGE_RELEASE; /* of the process before, otherwise */
+    co->stage = STAGE_RELEASE; /* a reused coroutine still has the previous process's stage */
     co->read_again = false;
     if (!s || !h || s->global_name.s || !fits_loop(s, h) || release_due(vm, s) || needs_lease(vm, s)) {
         lua_rawgeti(L, LUA_REGISTRYINDEX, vm->start);
@@ -297,8 +299,8 @@ int start_first(lua_State *L, struct vm *vm, struct co *co)
     return n ? n : push_first(L, vm, co, s);
 }
 
-/* Does a child that the supervisor starts or stops wait for the answer of the running handler? Others may stand between
- * them; only those of this worker are seen. */
+/* True if a starting or terminating child of `supervisor` is waiting for the running handler's reply, either
+ * directly or through a chain of calls. Only the processes on this worker are examined. */
 static bool answers_child_of(const struct vm *vm, struct pid supervisor)
 {
     const struct co *co = vm->running;
@@ -314,7 +316,7 @@ static bool answers_child_of(const struct vm *vm, struct pid supervisor)
     return false;
 }
 
-/* A local supervisor checks its direct requesters itself. */
+/* A supervisor on this node detects requests from its own starting children, so they are not checked. */
 void start_check_request(lua_State *L, struct pid to, uint16_t code)
 {
     struct vm *vm = vm_state(L);
@@ -336,9 +338,10 @@ void start_check_request(lua_State *L, struct pid to, uint16_t code)
                  "deadlock: the supervisor cannot reply until the calling process has finished starting");
 }
 
-/* --- the answers --- */
+/* --- replying to the spawn --- */
 
-/* Wakes the process in whose turn this one is nested, if it waits for this start. */
+/* If this start is nested in the spawner's turn and the spawner is still waiting, wakes the spawner without a
+ * reply message and returns true. */
 static bool wake_caller(struct vm *vm, const struct proc *p, const struct msg *spawn)
 {
     struct co *caller = vm->caller;
@@ -359,13 +362,14 @@ void start_init_returned(lua_State *L, struct vm *vm, struct co *co)
     pages_set(L, &vm->states, p->kind_index);
     struct msg *spawn = start_spawn_of(p);
     if (spawn && spawn->ref && wake_caller(vm, p, spawn))
-        spawn->ref = 0; /* answered */
+        spawn->ref = 0; /* the spawner needs no reply message */
     if (p->role & ROLE_FINDABLE)
         activity_started(vm, p);
     process_started(vm->thread, p);
 }
 
-/* Why the process that a start function returned cannot be the child; NULL: it is the child now. */
+/* Adopts the process that a start function returned as the supervisor's child. Returns NULL on success, or
+ * the end of an error message that explains why the process cannot be adopted. */
 static const char *refuses(struct rt *rt, struct pid function, struct pid parent, struct pid pid)
 {
     if (!nodes_is_self(&rt->nodes, pid.node))
@@ -383,7 +387,7 @@ static const char *refuses(struct rt *rt, struct pid function, struct pid parent
     return "which already has a supervisor";
 }
 
-/* The reason for which the start function ends. `pid` may be none: it returned none. */
+/* Ends the start function's process with bad_argument. `pid` is PID_NONE if the function returned no pid. */
 static void fail_function(struct vm *vm, struct proc *p, struct pid pid, const char *why)
 {
     struct rt *rt = vm->shared->rt;
@@ -416,8 +420,8 @@ static void give_to_child(struct vm *vm, struct co *co, struct pid child, uint64
             dependent_give(vm->thread, co->proc, child, spawns->pids[i], shutdown_ms);
 }
 
-/* True: the function has returned a child, and `value` is its pid. Else its process ends for the reason why not,
- * and the spawn is answered when nothing is left of what it had spawned. */
+/* Returns true if the start function returned a valid child. Otherwise the function's process begins to exit,
+ * and the spawn fails once all the processes that the function spawned have exited. */
 static bool returned_child(lua_State *L, struct vm *vm, struct co *co, const struct spawn *s)
 {
     struct pid pid = PID_NONE;
@@ -439,7 +443,7 @@ void start_function_returned(lua_State *L, struct vm *vm, struct co *co)
     bool child = unpack(vm, co->proc, &s) && !pid_is_none(s.parent);
     if (child && s.what == SPAWN_START && !returned_child(L, vm, co, &s))
         return;
-    mem_free(co->spawns); /* the coroutine may go on with another process */
+    mem_free(co->spawns); /* the coroutine may be reused for another process */
     co->spawns = NULL;
     if (co->stage == STAGE_PASSED_ON) {
         relay_reply(co->proc, value->data, value->len);
@@ -486,7 +490,7 @@ void vm_start_failed(struct vm *vm, struct proc *p, bool preparing, struct blob 
 {
     start_unlink(vm, p);
     if (p->links && p->links->dependents)
-        return; /* process_finish reports the failure when they are gone */
+        return; /* process_finish reports the failure after the dependents have exited */
     if (preparing) {
         process_fail_start(p, reason->data, reason->len, OK);
         return;
@@ -505,9 +509,10 @@ int start_on_this_worker(lua_State *L, struct msg *spawn)
     return vm_request_spawn(L, vm_thread(L)->index, &spawn, TIME_FOREVER);
 }
 
-/* --- a process that only starts another one --- */
+/* --- forwarding a spawn --- */
 
-/* start_args(wanted) -> the arguments of this spawn, if wanted; from now on the pid this first turn returns is its answer. */
+/* start_args(decode) -> the spawn's arguments if `decode` is true, otherwise nothing. After this call, the
+ * pid that the running function returns becomes the reply to the spawn. */
 static int start_args(lua_State *L)
 {
     struct vm *vm = vm_state(L);
@@ -519,7 +524,7 @@ static int start_args(lua_State *L)
     return decode_args(L, s.args, s.args && lua_toboolean(L, 1) ? s.args_len : 0, ENCODE_FUNCTIONS);
 }
 
-/* Notifies the parent that this child is a supervisor, so that it gets a supervisor's start timeout. */
+/* Notifies the parent that this child is a supervisor, which needs a supervisor's start timeout. */
 static void notify_parent(struct vm *vm, const struct spawn *s)
 {
     struct buf buf;
@@ -531,15 +536,15 @@ static void notify_parent(struct vm *vm, const struct spawn *s)
     build_string(&b, s->child_id.s, s->child_id.len);
     struct msg *m = build_done(&b) ? NULL : msg_new_copy(MSG_NOTICE, buf.data, buf.len);
     buf_fini(&buf);
-    ASSERT(m); /* an id of at most 255 bytes */
+    ASSERT(m); /* the message is small: a child id has at most 255 bytes */
     m->code = REQ_STARTS_TREE;
     m->to = s->parent;
     proc_send_must(vm->thread, m);
 }
 
-/* start_other(thread [, spec]): passes this spawn on to a worker (0: this one), as it is or as the supervisor
- * of the spec; the answer is the new pid. The asker makes its link and monitor when it sees that the pid is
- * another one. */
+/* start_other(thread [, spec]) -> the new pid. Forwards this process's spawn to a worker (0: the current
+ * worker). With `spec`, the spawn starts a supervisor instead. The forwarded spawn has no link or monitor:
+ * the original spawner creates those when it sees a different pid in the reply. */
 static int start_other(lua_State *L)
 {
     struct vm *vm = vm_state(L);
@@ -569,9 +574,9 @@ static int start_other(lua_State *L)
     return vm_request_spawn(L, thread ? thread : vm->thread->index, &m, TIME_FOREVER);
 }
 
-/* --- the port --- */
+/* --- creating the process --- */
 
-/* A behaviour this state knows already is the process's from the beginning. */
+/* If this Lua state has already bound the behaviour, attaches it now, so that the start needs no Lua step. */
 static void resolve_early(struct vm *vm, struct proc *p, const struct spawn *s)
 {
     struct handlers *h = NULL;
@@ -592,8 +597,8 @@ struct proc *start_resolved(const struct vm *vm, struct pid pid)
     return p && p->kind_state ? p : NULL;
 }
 
-/* awaits_start(pid) -> whether that process waits until the running one has started, directly or through
- * others of this worker */
+/* awaits_start(pid) -> true if that process is waiting for the running process to start, either directly or
+ * through a chain of spawns on this worker */
 static int awaits_start(lua_State *L)
 {
     struct vm *vm = vm_state(L);

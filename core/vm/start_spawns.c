@@ -35,7 +35,7 @@ void start_spawns_expect(struct co *co, uint64_t ref)
         co->spawns->ref = ref;
 }
 
-/* The process that an answer to a spawn names. */
+/* Returns the pid in the reply to a spawn, or PID_NONE if the spawn failed. */
 static struct pid named_in(struct vm *vm, const struct msg *m)
 {
     return m->flags & MSG_FAILED ? PID_NONE : msg_read_pid(&vm->shared->rt->nodes, m);
@@ -51,7 +51,7 @@ void start_spawns_on_reply(struct vm *vm, struct co *co, const struct msg *m)
     spawns->pids[spawns->count++] = pid;
 }
 
-/* The process whose start the wait is for: under way, or answered and not read yet. */
+/* Returns the local process whose start `w` is waiting for, or the pid in a reply that is still unread. */
 static struct pid asked_for(struct vm *vm, const struct wait *w)
 {
     if (w->reply)
@@ -72,9 +72,10 @@ void start_spawns_abandon(struct vm *vm, struct proc *p)
         struct pid pid = asked_for(vm, p->wait);
         spawns->pids[spawns->count++] = pid;
         const struct slot *slot = table_find(&vm->shared->rt->table, pid);
+        /* Ending the wait would cancel the start and kill the new supervisor. Clear the target, so that the
+         * supervisor is stopped gracefully as a dependent instead. */
         if (slot && slot_is_system(slot))
-            p->wait->target =
-                PID_NONE; /* the end of the wait would kill a supervisor, which stops in order */
+            p->wait->target = PID_NONE;
     }
     const struct msg *spawn = calls_find_kind(&p->calls, MSG_SPAWN);
     if (!spawn || spawn_unpack(&vm->shared->rt->nodes, spawn, &s))

@@ -1,6 +1,6 @@
 /* state.h - the data structures of one Lua state, which most files in core/vm share. The functions that
  * operate on these structures are declared in the headers of their own modules. vm.c and open.c create a
- * state, and Lua calls the functions in the lib_* files. The modules turn, callback, ending and start run
+ * state, and Lua calls the functions in the lib_* files. The modules turn, start and exit run
  * processes; unsent and wait suspend them; encode and decode convert their values.
  * Threads: the owning worker only.
  *
@@ -66,7 +66,7 @@ enum resume_with {
     RESUME_WITH_VALUES, /* the values passed to coroutine.resume, which are on the coroutine's stack */
 };
 
-/* What a wait is for, where enum wait_kind does not say enough (activity.h). */
+/* The purpose of a wait, in more detail than enum wait_kind gives (activity.h). */
 enum about {
     ABOUT_SOCKET,
     ABOUT_NETWORK, /* an HTTP request or a name lookup */
@@ -89,7 +89,7 @@ struct start_spawns {
 struct unsent {
     struct msg *msg;
     uint64_t until_ns;    /* for a CALL: the time at which the call times out */
-    struct unsent *next;  /* the next message in co.withheld */
+    struct unsent *next;  /* the next message in co.held_msgs */
     bool of_another;      /* a REPLY to a call that another process received */
     struct named_dest to; /* if node_len is 0, msg->to is the destination */
     char text[];          /* storage for the strings of `to` */
@@ -164,7 +164,7 @@ struct handlers {
     int handle_owner;  /* handles messages whose `code` is an enum owner_code */
     bool local;        /* the behaviour belongs to this Lua state and cannot be spawned on another worker */
     bool takes_from;   /* handle_call has a third parameter */
-    bool routes;       /* handle_call was made by dozor.http.routes */
+    bool routes;       /* handle_call was created by dozor.http.routes */
     bool counts_args;  /* init can distinguish a nil argument from a missing argument */
     bool forgotten;    /* replaced by a newer behaviour of the same name; freed when its last process exits */
     bool warned;       /* a warning about a state that is not a table has been logged */
@@ -248,7 +248,7 @@ struct vm {
     struct list forgotten; /* replaced behaviours that still have processes */
     struct map timers;     /* number -> struct timer of lib_timer.c */
     struct map at_end;     /* slot -> hooks to run when that process exits (exit.c) */
-    /* Stands for processes that have no behaviour; used only to rate-limit their crash reports. */
+    /* The placeholder behaviour of plain processes; used only to rate-limit their crash reports. */
     struct handlers plain;
     struct pages states;    /* the state values of processes */
     struct pages threads;   /* the coroutines */
@@ -269,12 +269,12 @@ struct vm {
     int error_meta;       /* the metatable of error tables */
     int routes;           /* see lib_address.h; 0: none */
     struct pid router;
-    struct list watched; /* the coroutines that have made a call since the last sweep but one (activity.h) */
+    struct list watched; /* the coroutines with a recent call, which may be stalled (activity.h) */
     struct timer sweep;
     bool is_sweeping; /* `sweep` is running */
     uint32_t function_count;
     uint32_t named_count;
-    uint32_t sweep_at; /* see function.c */
+    uint32_t sweep_at; /* the number of holds that triggers the next sweep (function.c) */
     struct map holds;  /* slot of a process -> the values that its spec refers to */
     uint32_t generation;
     uint32_t last_setting; /* the latest setting (behavior.h) that this state has applied */

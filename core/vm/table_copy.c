@@ -1,4 +1,4 @@
-/* table_copy.c - LuaJIT duplicates a table with its parts as they stand in memory; only the tables inside are left to copy. */
+/* table_copy.c - lj_tab_dup makes a shallow copy of a table. Nested tables are then copied recursively. */
 #include "vm/table_copy.h"
 
 #include <lj_gc.h>
@@ -7,7 +7,7 @@
 #include "vm/stack.h"
 
 #define MAX_DEPTH  32
-#define MAX_WEIGHT (1u << 20) /* bytes, about; larger tables are encoded */
+#define MAX_WEIGHT (1u << 20) /* approximate size limit in bytes; larger tables are encoded instead */
 
 struct copying {
     lua_State *L;
@@ -22,7 +22,7 @@ static bool weighs(struct copying *c, uint32_t more)
     return more <= MAX_WEIGHT && c->weight <= MAX_WEIGHT;
 }
 
-/* False: it cannot be sent, or is not for us to say. */
+/* If *v is a table, replaces it with a copy. Returns false if the value must be left to the codec. */
 static inline bool copy_value(struct copying *c, TValue *v, int depth)
 {
     uint32_t type = tvalue_type(v->u64);
@@ -43,8 +43,8 @@ static inline bool is_key(tvalue key)
     return type == T_STRING || type <= T_NUMBER_MAX || type == T_TRUE || type == T_FALSE;
 }
 
-/* Nothing here runs the collector, so what is not on the stack yet stays. An empty table with a metatable may be a list from
- * JSON, which stays one. */
+/* Nothing here runs the garbage collector, so the copies are safe even though they are not on the stack yet.
+ * An empty table with a metatable is left to the codec, because it may be a JSON list and must remain one. */
 static GCtab *copy(struct copying *c, const GCtab *t, int depth)
 {
     uint32_t nodes = t->hmask ? t->hmask + 1 : 0;

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define FIRST_LINES 12 /* of a deep stack, and */
+#define FIRST_LINES 12 /* a deep traceback shows only its first lines and its last levels */
 #define LAST_LEVELS 10
 
 bool traceback_is_ours(const lua_Debug *ar)
@@ -17,7 +17,8 @@ static bool look(lua_State *L, int level, lua_Debug *ar)
     return lua_getstack(L, level, ar) && lua_getinfo(L, "Snl", ar);
 }
 
-/* A coroutine that died of an error no longer knows the line of its last function; the message begins with it. */
+/* A coroutine that died of an error has no current line for its innermost function. Recover the line from the
+ * "FILE:LINE:" prefix of the error message. */
 static void find_line(lua_State *L, lua_Debug *ar)
 {
     size_t len = strlen(ar->short_src);
@@ -27,7 +28,7 @@ static void find_line(lua_State *L, lua_Debug *ar)
         ar->currentline = atoi(message + len + 1);
 }
 
-/* `named`: the caller is the user's, and so is the name it has for the function. */
+/* `named` is true if user code called the function. Only then is the caller's name for the function shown. */
 static void push_line(lua_State *L, const lua_Debug *ar, bool named)
 {
     if (*ar->what == 'C' || traceback_is_ours(ar))
@@ -64,7 +65,7 @@ void traceback_push(lua_State *L, lua_State *L1, const char *message, int level)
         push_line(L, &ar, called_by_user);
         if (++lines != FIRST_LINES)
             continue;
-        lua_getstack(L1, INT_MAX, &ar); /* there is none: i_ci is how many there are */
+        lua_getstack(L1, INT_MAX, &ar); /* this fails, but sets i_ci to the depth of the stack */
         if (ar.i_ci - LAST_LEVELS <= level)
             continue;
         level = ar.i_ci - LAST_LEVELS;
@@ -80,7 +81,7 @@ static int traceback(lua_State *L)
     int arg = lua_isthread(L, 1);
     lua_State *L1 = arg ? lua_tothread(L, 1) : L;
     if (!lua_isnoneornil(L, arg + 1) && !lua_isstring(L, arg + 1)) {
-        lua_pushvalue(L, arg + 1); /* an error value that is no text stays what it is */
+        lua_pushvalue(L, arg + 1); /* like the standard function, return a non-string value unchanged */
         return 1;
     }
     traceback_push(L, L1, lua_tostring(L, arg + 1), (int)luaL_optinteger(L, arg + 2, L == L1));

@@ -1,6 +1,6 @@
-/* turn.c - turns: a coroutine takes one message after another, of one ready process after another.
- * A coroutine that has nothing to do, or whose next process must be seen by `run` first, yields no value; one
- * whose process waits yields the wait token and stays that process's. */
+/* turn.c - a coroutine handles one message after another, and moves from one ready process to the next. The
+ * coroutine yields when no process is ready, or when `run` must deal with the next process. It also yields
+ * when its process waits, and then stays assigned to that process. */
 #include "vm/turn.h"
 
 #include <string.h>
@@ -39,8 +39,9 @@ static void push_state(lua_State *L, const struct vm *vm, const struct proc *p)
         pages_push(L, &vm->states, p->kind_index);
 }
 
-/* A callback's new state at idx; nil and none keep the present one. A table is hardly meant to become something else:
- * `return text:gsub(...)` returns a count, too. */
+/* Stores the value at idx as the process's new state, unless the value is nil or absent. Replacing a table
+ * with a non-table is logged, because it is usually a mistake: `return text:gsub(...)` also returns a
+ * count. */
 static void keep_state(lua_State *L, struct vm *vm, struct co *co, int idx)
 {
     struct proc *p = co->proc;
@@ -57,15 +58,15 @@ static void keep_state(lua_State *L, struct vm *vm, struct co *co, int idx)
     pages_set(L, &vm->states, p->kind_index);
 }
 
-/* --- a handler returned --- */
+/* --- after a handler returns --- */
 
-/* Answers the question with the bytes; the question's memory becomes the reply's when it is large enough. */
+/* Sends these bytes as the reply to the current call. The call's message is reused if it is large enough. */
 static void reply_bytes(lua_State *L, struct vm *vm, struct co *co, const uint8_t *data, size_t len)
 {
     struct proc *p = co->proc;
     struct msg *m = calls_remove(&p->calls, co->from, co->ref);
     if (!m)
-        return; /* the caller has given up, or somebody else has answered */
+        return; /* the caller has stopped waiting, or the reply was already sent */
     size_t room = m->flags & MSG_SMALL ? MSG_SMALL_ROOM : m->len;
     if (m->blob || len > room) {
         struct msg *reply = msg_new_copy(MSG_REPLY, data, len);
@@ -113,7 +114,7 @@ static void refuse_call(struct vm *vm, struct proc *p, struct pid from, uint64_t
     msg_free(m);
 }
 
-/* A longer string is left to the codec, which has limits. */
+/* A string longer than COPY_STRING is left to the codec, which enforces the size limit. */
 bool turn_share(lua_State *L, int idx)
 {
     switch (lua_type(L, idx)) {
@@ -134,8 +135,8 @@ bool turn_share(lua_State *L, int idx)
     return true;
 }
 
-/* Moves the answer straight to the caller's stack, if this turn is nested in the caller's. False: it is
- * not, the caller no longer waits, or the value has to be encoded. */
+/* If this turn is nested in the caller's turn, moves the reply directly to the caller's stack. Returns false
+ * if the turn is not nested, the caller is no longer waiting, or the value must be encoded. */
 static bool reply_to_caller(lua_State *L, struct vm *vm, struct co *co)
 {
     struct co *caller = vm->caller;
@@ -171,7 +172,9 @@ static void end_normally(struct vm *vm, struct co *co)
 
 static void returned(lua_State *L, struct vm *vm, struct co *co)
 {
-    if (co->proc->wait) /* begun in a coroutine that a C library resumes: it kept the token for itself */
+    /* A wait is left over if it began in a coroutine that a C library resumed, since the library does not
+     * pass the wait token on. */
+    if (co->proc->wait)
         process_unwait(vm->thread, co->proc);
     switch (co->phase) {
     case PHASE_CALL:
@@ -213,7 +216,7 @@ static inline void push_function(lua_State *L, const struct vm *vm, int referenc
         lua_rawgeti(L, LUA_REGISTRYINDEX, reference);
 }
 
-/* The owner's handler gets (code, state) for a cast, and (message, state, from) for a call. */
+/* handle_owner receives (code, state) for a cast, and (message, state, from) for a call. */
 static int push_for_owner(lua_State *L, struct vm *vm, struct co *co, const struct msg *m, int handler)
 {
     push_function(L, vm, handler);
@@ -280,7 +283,7 @@ static int push_one_way(lua_State *L, struct vm *vm, struct co *co, struct msg *
     return 3;
 }
 
-/* The handler and its arguments; 0 when the message needed none. */
+/* Pushes the message's handler and arguments, and returns their count, or 0 if no handler is to run. */
 static int push_turn(lua_State *L, struct vm *vm, struct co *co, struct msg *m)
 {
     struct proc *p = co->proc;
@@ -308,8 +311,8 @@ static void begin_turn(struct vm *vm, struct co *co)
 {
     co->turns_left--;
     co->began_ns = vm->thread->now_ns;
-    sched_turn_begin(worker_of_thread(vm->thread),
-                     co->proc); /* a message is a turn, however long the stretch */
+    /* The watchdog times each message separately, even if the coroutine does not yield between messages. */
+    sched_turn_begin(worker_of_thread(vm->thread), co->proc);
     memory_note_turn(&vm->memory, co->proc->pid);
 }
 
@@ -319,7 +322,7 @@ static void detach(struct co *co)
     co->proc = NULL;
 }
 
-/* Ends the turn of a process that has no valid lease. A stop does not wait for one. */
+/* Ends the turn of a process whose lease is not valid. A stop request takes effect even without a lease. */
 static void pause_for_lease(struct vm *vm, struct proc *p)
 {
     if (p->flags & PROC_STOP_MAILED)
@@ -330,7 +333,8 @@ static void pause_for_lease(struct vm *vm, struct proc *p)
         lease_pause(vm->thread, p);
 }
 
-/* Pushes the next turn of the coroutine's process. 0: there is none, and the process is detached. */
+/* Pushes the handler and arguments for the next turn of the coroutine's process. If the process has no
+ * further turn, detaches it from the coroutine and returns 0. */
 static int next_of_process(lua_State *L, struct vm *vm, struct co *co)
 {
     struct proc *p = co->proc;
@@ -365,7 +369,7 @@ static int next_of_process(lua_State *L, struct vm *vm, struct co *co)
     }
 }
 
-/* Goes on with the next ready process if this coroutine can run it. */
+/* Assigns the next ready process to this coroutine. Returns false if the coroutine must yield instead. */
 static bool take_next_process(struct vm *vm, struct co *co)
 {
     struct worker *w = worker_of_thread(vm->thread);
@@ -408,7 +412,7 @@ int turn_next(lua_State *L)
         return push_terminate(L, vm, co);
     if (co->phase != PHASE_NONE)
         returned(L, vm, co);
-    if (co->unsent) { /* the answer to a call: no further turn before it went out */
+    if (co->unsent) { /* the reply is waiting for a full link and must be sent before the next turn */
         unsent_wait(vm);
         return lua_yield(L, 0);
     }
@@ -423,8 +427,8 @@ int turn_next(lua_State *L)
     }
 }
 
-/* The handler for a message of this kind; LUA_NOREF when there is none, or its arguments take more than the
- * message and the state. */
+/* Returns the handler for this kind of message, or LUA_NOREF if there is no handler or the handler needs more
+ * arguments than the message and the state. */
 static int plain_handler(const struct handlers *h, uint8_t kind)
 {
     if (kind == MSG_CALL)
@@ -463,8 +467,9 @@ static inline bool takes_any_message(const struct rt *rt, const struct proc *p)
     return !p->role || (!(p->role & ROLE_LEAVING) && lease_allows(rt, p));
 }
 
-/* Pushes the first turn before the coroutine is resumed, which saves it a call of turn_next. That is
- * possible only where nothing is allocated, so that nothing can raise. Returns the number of values, or 0. */
+/* Pushes the first handler and its arguments before the coroutine is resumed, which saves a call of
+ * turn_next. No error may be raised here, so this works only for messages that decode without allocating.
+ * Returns the number of values pushed, or 0. */
 static int give_turn(struct vm *vm, struct co *co, struct proc *p)
 {
     struct msg *m = mailbox_peek(&p->mail);
@@ -481,7 +486,7 @@ static int give_turn(struct vm *vm, struct co *co, struct proc *p)
     return begin_given(vm, co, p, process_take(p));
 }
 
-/* --- a question without bytes --- */
+/* --- requests that were passed on the stack --- */
 
 struct writing {
     lua_State *from;
@@ -500,8 +505,8 @@ static int write_bytes(lua_State *L)
     return 0;
 }
 
-/* Encodes a pending call of `from` that was passed on the stack, so that a crash report can show it.
- * Without memory the call stays empty. */
+/* Encodes a pending call from `from` whose request was passed on the stack, so that a crash report can show
+ * the request. If memory runs out, the call's message stays empty. */
 static void write_request(struct vm *vm, const struct proc *p, struct pid from, uint64_t ref)
 {
     struct co *caller = vm->caller;
@@ -514,14 +519,14 @@ static void write_request(struct vm *vm, const struct proc *p, struct pid from, 
         lua_pop(vm->L, 1);
 }
 
-/* --- the kind --- */
+/* --- running processes --- */
 
-/* The coroutine has yielded while it still has its process. After a nested turn, that process's turn is
- * ended already. */
+/* Called when a coroutine has yielded and is still assigned to its process. If the process made a direct
+ * call, begin_nested has already ended its turn. */
 static void parked(struct vm *vm, struct co *co)
 {
     struct proc *p = co->proc;
-    if (co->phase == PHASE_TERMINATE && !p->wait) { /* exit inside terminate */
+    if (co->phase == PHASE_TERMINATE && !p->wait) { /* `terminate` called dozor.exit */
         co_drop(vm, co);
         process_finish(vm->thread, p);
         return;
@@ -541,10 +546,10 @@ static void resume(struct vm *vm, struct co *co, int values)
     memory_note_turn(&vm->memory, vm->current ? vm->current->pid : PID_NONE);
     vm->running = NULL;
     vm->current = NULL;
-    /* A look at the memory that this turn did not get to is left to the next. */
+    /* If a memory check is still pending, leave the hook set so that the check runs in the next turn. */
     if (vm->interrupt.hooked && !vm->memory.hook_pending)
         interrupt_disarm(vm);
-    /* relaxed: a figure for others to read. */
+    /* relaxed: other threads read this value only for statistics. */
     atomic_store_explicit(&vm->thread->lua_bytes, vm->memory.used, memory_order_relaxed);
     ASSERT(status != 0);
     if (status != LUA_YIELD) {
@@ -568,7 +573,7 @@ static void out_of_memory(struct vm *vm, struct proc *p)
 static void turn(struct vm *vm, struct proc *p)
 {
     struct co *co = p->kind_data;
-    bool idle = false; /* its coroutine is about to ask for a turn */
+    bool idle = false; /* the coroutine comes from the pool and is ready for a handler */
     bool terminating = (p->flags & PROC_TERMINATING) && !(p->flags & PROC_NO_TERMINATE);
     if ((p->flags & PROC_EXITING) && !terminating) {
         co = vm_exit_begin(vm, p);
@@ -607,7 +612,7 @@ static void run(struct thread *t, struct proc *p)
     }
 }
 
-/* --- a turn inside a turn --- */
+/* --- nested turns --- */
 
 static bool may_nest(const struct vm *vm)
 {
@@ -621,7 +626,7 @@ struct proc *turn_idle(struct vm *vm, struct pid to)
     if (!may_nest(vm))
         return NULL;
     struct slot *slot = nodes_is_self(&rt->nodes, to.node) ? table_find(&rt->table, to) : NULL;
-    /* relaxed: a process of this thread stays here. */
+    /* relaxed: a process of this thread never moves to another thread. */
     if (!slot || atomic_load_explicit(&slot->thread, memory_order_relaxed) != vm->thread->index)
         return NULL;
     struct proc *p = slot->proc;
@@ -637,7 +642,7 @@ bool turn_takes_shared(const struct proc *p)
     return plain_handler(p->kind_state, MSG_CALL) != LUA_NOREF;
 }
 
-/* Hands a call to the nested turn: from stack to stack, or through the mailbox. */
+/* Passes a call to the nested turn, either directly between the two Lua stacks or through the mailbox. */
 static int give_request(struct vm *vm, struct co *co, struct proc *p, struct msg *m, bool shared)
 {
     if (!shared) {
@@ -650,7 +655,7 @@ static int give_request(struct vm *vm, struct co *co, struct proc *p, struct msg
     return begin_given(vm, co, p, m);
 }
 
-/* Suspends the running turn for a nested turn of `p`. Returns the coroutine for that; NULL when out of
+/* Suspends the running turn for a nested turn of `p`. Returns a coroutine for `p`, or NULL if out of
  * memory. */
 static struct co *begin_nested(struct vm *vm, struct proc *p)
 {
@@ -666,14 +671,14 @@ static struct co *begin_nested(struct vm *vm, struct proc *p)
     return co_get(vm, p);
 }
 
-/* Ends a nested turn. True: the outer process's wait is over, and its turn goes on. */
+/* Ends a nested turn. Returns true if the outer process's wait is over and its turn continues. */
 static bool end_nested(struct vm *vm, struct co *caller, struct co *around)
 {
     vm->nested--;
     vm->caller = around;
     vm->running = caller;
     vm->current = caller->proc;
-    if (vm->pending) /* exiting: it ends in a turn of its own */
+    if (vm->pending) /* the nested process is exiting, and finishes its exit in a separate turn */
         process_end_turn(vm->thread, vm->pending);
     vm->pending = NULL;
     sched_turn_begin(worker_of_thread(vm->thread), caller->proc);
@@ -709,12 +714,12 @@ bool turn_start(struct vm *vm, struct proc *p)
     struct co *co = begin_nested(vm, p);
     sched_turn_begin(worker_of_thread(vm->thread), p);
     if (co) {
-        co->turns_left = 0; /* init only: messages wait for the run queue */
+        co->turns_left = 0; /* run only `init`; messages are handled later, from the run queue */
         resume(vm, co, 0);
     } else {
         out_of_memory(vm, p);
     }
-    /* A process whose init raised is gone, and its name free, before its spawner hears of it. */
+    /* If `init` raised, finish the exit now, so that the name is free when the spawner sees the error. */
     struct proc *failed = vm->pending;
     if (failed && !(failed->flags & PROC_STARTED)) {
         vm->pending = NULL;

@@ -15,7 +15,7 @@ void unsent_free(struct co *co)
     co->unsent = NULL;
 }
 
-/* Takes the message, also when it raises. */
+/* Takes ownership of the message, even if it raises an error. */
 static struct unsent *new_unsent(lua_State *L, struct msg **take, const struct named_dest *n)
 {
     struct unsent *u = mem_alloc(sizeof *u + (n ? n->node_len + n->name_len : 0));
@@ -45,7 +45,7 @@ int unsent_park(lua_State *L, struct msg **take, const struct named_dest *to)
     return park(L, take, to, TIME_FOREVER);
 }
 
-/* The call stays pending while its reply waits: if the process ends first, the caller gets call_failed. */
+/* The call stays pending until the reply is sent, so the caller gets call_failed if this process exits. */
 static bool park_reply(struct co *co, struct msg *m)
 {
     struct unsent *u = mem_zalloc(1, sizeof *u);
@@ -78,7 +78,7 @@ static int resend_reply(struct vm *vm, struct co *co, struct unsent *u)
 {
     struct msg *request = calls_remove(&co->proc->calls, u->msg->to, u->msg->ref);
     if (!request && !u->of_another)
-        return 0; /* the caller has given up */
+        return 0; /* the caller has stopped waiting */
     int err = proc_send_patiently(vm->thread, &u->msg);
     if (err && request)
         calls_add(&co->proc->calls, request);
@@ -110,8 +110,8 @@ static int send_unsent(struct vm *vm, struct unsent *u)
     return u->to.node_len ? named_dest_send(&u->to, vm->thread, &u->msg) : proc_send(vm->thread, &u->msg);
 }
 
-/* Sends the call again. The wait begins first, for the answer may come at once. A lasting failure becomes
- * the answer. */
+/* Retries sending a call. The wait begins before the send, because the reply may arrive immediately. Any
+ * error other than a full link is delivered to the process as the reply. */
 static void resend_request(struct vm *vm, struct co *co)
 {
     struct unsent *u = co->unsent;
@@ -123,7 +123,7 @@ static void resend_request(struct vm *vm, struct co *co)
     wait_begin(vm, WAIT_REPLY, ref, left ? target : PID_NONE, left)->resume_with = RESUME_WITH_REPLY;
     int err = left ? send_unsent(vm, u) : 0;
     if (err == ERR_OVERLOADED) {
-        p->wait->replied = true; /* the question was not sent, so there is nothing to cancel */
+        p->wait->replied = true; /* the call was not sent, so there is nothing to cancel */
         unsent_wait(vm);
         return;
     }
@@ -178,7 +178,7 @@ void held_free(struct co *co)
     }
 }
 
-/* A question stays pending while its answer is kept: should the process end first, the caller hears of that. */
+/* A call stays pending while its reply is held back, so the caller is notified if this process exits. */
 static void append_held(struct co *co, struct unsent *u)
 {
     const struct msg *m = u->msg;
@@ -219,7 +219,7 @@ static bool is_remote(const struct vm *vm, const struct unsent *u)
     return u->to.node_len || !nodes_is_self(&vm->shared->rt->nodes, u->msg->to.node);
 }
 
-/* Returns false if the message's link is full. A full mailbox drops the message, as it does any other. */
+/* Returns false if the message's link is full. A full local mailbox drops the message, as usual. */
 static bool send_held(struct vm *vm, struct co *co, struct unsent *u)
 {
     bool remote = is_remote(vm, u);

@@ -43,9 +43,9 @@ static inline bool held_is_on(const struct vm *vm)
 /* Like held_add, for C callbacks: returns ERR_NOMEM instead of raising an error. The message may also be
  * the CALL of a request made by the callback. */
 int held_try_add(struct vm *vm, struct msg **take);
-/* Sends the withheld messages in order. Returns false if it stopped at a message whose link is full. */
+/* Sends the held messages in order. Returns false if it stopped at a message whose link is full. */
 bool held_flush(struct vm *vm, struct co *co);
-/* Call before the running process waits. Sends the withheld messages, except replies: a reply acknowledges a
+/* Call before the running process waits. Sends the held messages, except replies: a reply acknowledges a
  * change, so only held_flush sends it. If a link is full, drops the rest and raises `overloaded`. */
 void held_flush_before_wait(lua_State *L, struct vm *vm);
 /* While `on` is set, held_flush_before_wait sends nothing. */

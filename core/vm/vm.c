@@ -1,4 +1,3 @@
-/* vm.c - a Lua state from its making to its end. */
 #include "vm/vm.h"
 
 #include <lj_obj.h>
@@ -30,8 +29,8 @@
 #include "vm/traceback.h"
 #include "vm/turn.h"
 
-#define IDLE_STEP   200        /* of lua_gc: some hundred microseconds */
-#define IDLE_GROWTH (1u << 20) /* an idle state collects only after it has grown by this and by a quarter */
+#define IDLE_STEP   200        /* the size of a garbage collection step: a few hundred microseconds */
+#define IDLE_GROWTH (1u << 20) /* an idle state collects garbage only after growing by this plus 25 % */
 
 lua_State *vm_main(struct vm *vm)
 {
@@ -63,17 +62,16 @@ bool vm_idle(struct vm *vm)
     return false;
 }
 
-/* --- making --- */
+/* --- creating a state --- */
 
-/* The embedded source of a module as a function, or a text saying that there is none (what package.loaders
- * expects). */
+/* A loader for package.loaders. Returns the embedded module as a function, or a "not found" string. */
 static int search_embedded(lua_State *L)
 {
     const char *name = luaL_checkstring(L, 1);
     const struct embedded *code = embedded_find(embedded_code, name);
     if (code && luaL_loadbuffer(L, (const char *)code->data, code->len, code->path) == 0)
         return 1;
-    lua_settop(L, 1); /* compiled by a LuaJIT of another version */
+    lua_settop(L, 1); /* there is no bytecode, or it is for another LuaJIT version: use the source */
     const struct embedded *e = strncmp(name, "behaviors/", 10) ? embedded_find(embedded_sources, name) : NULL;
     if (!e) {
         lua_pushfstring(L, "\n\tno module '%s' built into dozor", name);
@@ -121,7 +119,7 @@ static int new_weak_table(lua_State *L, const char *mode)
     return luaL_ref(L, LUA_REGISTRYINDEX);
 }
 
-/* Runs boot.lua with the table of primitives. It returns the Lua functions that C calls. */
+/* Runs boot.lua, which builds on dozor.core and returns the Lua functions that C calls. */
 static void boot(lua_State *L, struct vm *vm)
 {
     vm_open_core(L);
@@ -173,15 +171,16 @@ static void make_error_meta(lua_State *L, struct vm *vm)
     vm->error_meta = luaL_ref(L, LUA_REGISTRYINDEX);
 }
 
-/* A state that is being made for the simulator. */
+/* The allocator's context while a Lua state is being created under the simulator. */
 struct newborn {
     struct vm *vm;
     uint64_t chance;
-    lua_State *L; /* the first memory that it has asked for */
+    lua_State *L; /* the first allocation, which is the state itself */
 };
 
-/* The order of `pairs`, and when memory is collected, follow from numbers that LuaJIT draws for its strings. It seeds its
- * generator from the system; whatever it asks memory for afterwards comes before the first string. */
+/* Makes a simulated state deterministic. The order of `pairs` and the timing of garbage collections depend on
+ * LuaJIT's random generator, which lua_newstate seeds from the system. This allocator overwrites that seed.
+ * It is called after the seeding and before the first string is created. */
 static void *alloc_newborn(void *ctx, void *p, size_t old_size, size_t new_size)
 {
     struct newborn *n = ctx;
@@ -204,7 +203,7 @@ static lua_State *new_simulated_state(struct vm *vm)
     return L;
 }
 
-/* math.random begins with the same numbers in every state. */
+/* Without a seed, math.random would produce the same sequence in every Lua state. */
 static void seed(lua_State *L, struct vm *vm)
 {
     lua_getglobal(L, "math");
@@ -214,7 +213,7 @@ static void seed(lua_State *L, struct vm *vm)
     lua_pop(L, 1);
 }
 
-/* Reserves the registry's array part: a reference in its hash part costs three times as much to read. */
+/* Grows the registry's array part, because a reference in the hash part is three times slower to read. */
 static void reserve_references(lua_State *L)
 {
     int references[VM_REFERENCES];
@@ -226,7 +225,7 @@ static void reserve_references(lua_State *L)
         luaL_unref(L, LUA_REGISTRYINDEX, references[i]);
 }
 
-/* Strings are interned: the address is the same wherever a script writes it. */
+/* Strings are interned, so "infinity" can be recognised by its address as long as it is never collected. */
 static void pin_infinity(lua_State *L, struct vm *vm)
 {
     lua_pushliteral(L, "infinity");
@@ -237,9 +236,9 @@ static void pin_infinity(lua_State *L, struct vm *vm)
 static int setup(lua_State *L)
 {
     struct vm *vm = lua_touserdata(L, 1);
-    lua_gc(L, LUA_GCSTOP, 0); /* nearly all that a new state allocates stays in use */
+    lua_gc(L, LUA_GCSTOP, 0); /* setup creates almost no garbage */
     luaL_openlibs(L);
-    if (vm->shared->simulation) /* the compiler's choices depend on real time */
+    if (vm->shared->simulation) /* the JIT compiler's decisions are not deterministic */
         luaJIT_setmode(L, 0, LUAJIT_MODE_ENGINE | LUAJIT_MODE_OFF);
     if (!vm_check_compiler(L) && vm->generation == 1)
         log_warn(vm->shared->rt->log,
@@ -261,7 +260,7 @@ static int setup(lua_State *L)
     vm_add_searcher(L);
     boot(L, vm);
     release_init(L, vm);
-    lua_gc(L, LUA_GCRESTART, -1); /* -1: after the usual pause */
+    lua_gc(L, LUA_GCRESTART, -1); /* -1: wait for the usual pause before the first collection */
     return 0;
 }
 
@@ -315,7 +314,7 @@ struct vm *vm_new(struct thread *t, struct vm_shared *shared)
     return vm;
 }
 
-/* --- the end --- */
+/* --- freeing a state --- */
 
 static void end_process(void *ctx, struct thread *t, struct proc *p)
 {
@@ -345,7 +344,7 @@ void vm_free(struct vm *vm)
     ASSERT(!vm->current);
     interrupt_close(vm);
     activity_fini(vm);
-    if (vm->body) { /* else it never ran anything */
+    if (vm->body) { /* if setup failed before boot.lua returned, no process has ever run */
         sched_each_process(worker_of_thread(vm->thread), end_process, vm);
         lib_io_close(vm);
         if (!lib_uv_close(vm->L)) {

@@ -55,7 +55,8 @@ int wait_interrupt(lua_State *L)
     return interrupt_raise(L);
 }
 
-/* Only a coroutine of the process's own has to pass the token on. */
+/* A coroutine that the script created yields the wait token, so that its resumer can pass the wait outwards.
+ * The process's main coroutine yields directly to the scheduler and needs no token. */
 int wait_park(lua_State *L)
 {
     const struct co *co = vm_state(L)->running;
@@ -118,9 +119,9 @@ int wait_after_send(lua_State *L, struct vm *vm, struct pid to)
     return wait_hand_over(L, vm);
 }
 
-/* --- a process that yields by itself --- */
+/* --- coroutine.yield in a process's main coroutine --- */
 
-/* The free stack slots that every C function has. */
+/* The maximum number of values for resume_process. They must fit in a C function's guaranteed stack space. */
 #define VALUES_MAX (LUA_MINSTACK - 1)
 
 static int make_error(lua_State *L)
@@ -143,7 +144,7 @@ bool yield_wait(struct vm *vm, struct co *co)
     lua_settop(co->L, 0);
     if (!co->known) {
         if (lua_cpcall(vm->L, make_error, co->L))
-            lua_xmove(vm->L, co->L, 1); /* no memory for that text */
+            lua_xmove(vm->L, co->L, 1); /* out of memory: use that error instead */
         return false;
     }
     wait_begin(vm, WAIT_EVENT, 0, PID_NONE, TIME_FOREVER)->self_ending = true;
@@ -151,7 +152,8 @@ bool yield_wait(struct vm *vm, struct co *co)
     return true;
 }
 
-/* note_coroutine() -> is the running coroutine the process's own? Its code is about to learn which one it is. */
+/* note_coroutine() -> true if the running coroutine is the process's main coroutine. Called by
+ * coroutine.running, after which the script may keep a reference to the coroutine. */
 static int note_coroutine(lua_State *L)
 {
     struct co *co = vm_state(L)->running;
@@ -169,7 +171,8 @@ static int refuse(lua_State *L, const char *why)
     return 2;
 }
 
-/* resume_process(coroutine, ...) -> true: its yield will return the values; or false and the reason. */
+/* resume_process(coroutine, ...) -> true, or false and a reason. Wakes the process, whose pending
+ * coroutine.yield then returns the given values. */
 static int resume_process(lua_State *L)
 {
     struct vm *vm = vm_state(L);

@@ -1,5 +1,5 @@
-/* answer.c - dz_answer: a place where a thread waits for one answer.
- * Fails:   an answer that finds no memory is read as the error out_of_memory. */
+/* answer.c - dz_answer, which lets a thread block until the reply to a request arrives.
+ * Fails:   if the reply cannot be copied, the waiting thread gets out_of_memory instead. */
 #include "api/answer.h"
 
 #include <string.h>
@@ -11,10 +11,10 @@
 struct dz_answer {
     pthread_mutex_t lock;
     pthread_cond_t changed;
-    const dz_host *asked; /* by the request under way, or NULL */
-    uint64_t request;     /* the latest */
-    unsigned open;        /* requests that have not ended */
-    bool deleted;         /* by its owner; the last request to end frees it */
+    const dz_host *asked; /* the host of the request in progress, or NULL */
+    uint64_t request;     /* the number of the latest request */
+    unsigned open;        /* the number of requests that have not completed */
+    bool deleted;         /* dz_answer_delete was called; the last open request frees the struct */
     bool answered;
     int err;
     uint8_t *data;
@@ -36,7 +36,7 @@ dz_answer *dz_answer_new(void)
     return a;
 }
 
-/* Under the lock, which it gives back. */
+/* Releases the lock, and frees the dz_answer if it has been deleted and has no open requests. */
 static void leave(dz_answer *a)
 {
     bool last = a->deleted && a->open == 0;
@@ -69,7 +69,7 @@ uint64_t answer_begin(dz_answer *a, const dz_host *host)
     return request;
 }
 
-/* Under the lock. */
+/* Stores a copy of the reply and wakes the waiting thread. The caller must hold the lock. */
 static void keep(dz_answer *a, int err, const dz_reader *value)
 {
     size_t len = value ? (size_t)(value->end - value->at) : 0;
@@ -105,7 +105,7 @@ void dz_answer_done(void *answer, int err, const dz_reader *value)
     pthread_mutex_unlock(&a->lock);
 }
 
-/* Under the lock. False when the time is up. */
+/* Waits for the reply, and returns false on timeout. The caller must hold the lock. */
 static bool wait_until(dz_answer *a, const struct timespec *due)
 {
     int err = 0;

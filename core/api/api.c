@@ -1,4 +1,3 @@
-/* api.c - the host's maps of things that a program registers by name. */
 #include "api/api.h"
 
 #include <assert.h>
@@ -7,8 +6,9 @@
 #include "base/alloc.h"
 #include "base/err.h"
 
-/* Programs allocate these structs and the library cannot see their size. A change breaks every compiled program, so it needs
- * a new DZ_ABI and a new SONAME. dz_host_options, dz_call_options and dz_native_behavior carry their size and may grow at the end. */
+/* Programs allocate these structs, and the library cannot detect their size. Changing one of them breaks
+ * every compiled program, and so requires a new DZ_ABI and a new SONAME. dz_host_options, dz_call_options and
+ * dz_native_behavior have a `size` field, so new members may be appended to them. */
 static_assert(sizeof(dz_spawn_options) == 56 && sizeof(dz_reader) == 24 && sizeof(dz_process) == 16 &&
                   sizeof(dz_from) == 24,
               "the size of a struct in the binary interface has changed");

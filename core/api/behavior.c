@@ -1,7 +1,7 @@
-/* behavior.c - the registry of C behaviours, and the plain C process: one that is neither durable nor a unit.
+/* behavior.c - the registry of C behaviours, and plain C processes (those that are not durable or units).
  * Owns:    the struct of each process.
- * Threads: a process lives on one worker.
- * Fails:   the error of a callback becomes the exit reason. */
+ * Threads: each process runs on one worker.
+ * Fails:   an error returned by a callback becomes the exit reason. */
 #include "api/behavior.h"
 
 #include <stdio.h>
@@ -25,9 +25,9 @@
 struct c_process {
     struct proc proc;
     struct instance instance;
-    const uint8_t *args; /* in the pending SPAWN */
+    const uint8_t *args; /* points into the pending SPAWN message */
     size_t args_len;
-    struct str global; /* in the pending SPAWN, until it is requested */
+    struct str global; /* the cluster-wide name in the SPAWN; cleared once it has been requested */
     struct wait wait;
 };
 
@@ -35,7 +35,7 @@ struct c_process {
 
 int dz_host_register_behavior(dz_host *host, const char *name, const dz_native_behavior *behavior)
 {
-    /* An older program's struct is shorter. */
+    /* A program built with an older dozor.h passes a shorter struct. */
     bool known = behavior && behavior->size >= offsetof(dz_native_behavior, call) &&
                  behavior->size <= sizeof *behavior;
     if (!host || !api_is_name(name) || !known || !behavior->init)
@@ -66,12 +66,12 @@ bool behavior_exists(void *host, const char *name, size_t len)
     return behavior_find(api_host(host), name, len) != NULL;
 }
 
-/* --- the user's code --- */
+/* --- running callbacks --- */
 
 enum callback { CALL_INIT, CALL_CALL, CALL_CAST, CALL_INFO, CALL_TERMINATE, CALL_FREE };
 
-/* The only way into the user's code. It never returns if the worker is lost meanwhile; the callback's
- * arguments are not freed then (behavior_worker_lost). */
+/* Every callback is called through this function. If the worker is lost during the callback, the function
+ * never returns, and the callback's arguments are never freed (see behavior_worker_lost). */
 static int enter(struct dz_context *context, enum callback which, dz_reader *value, dz_from from,
                  struct dz_builder *reply)
 {
@@ -100,7 +100,7 @@ static int enter_with(struct dz_context *context, enum callback which, dz_reader
     return enter(context, which, value, (dz_from){.number = 0}, NULL);
 }
 
-/* --- how a callback's error becomes the end --- */
+/* --- callback results --- */
 
 static void exit_with_error(struct thread *t, struct c_process *c, const char *message)
 {
@@ -117,7 +117,7 @@ static void exit_with_error(struct thread *t, struct c_process *c, const char *m
     blob_unref(reason);
 }
 
-/* Acts on the result of a callback, and on an exit that the callback has asked for. */
+/* Begins the process's exit if the callback returned an error or called dz_context_exit. */
 static void after_callback(struct dz_context *context, int err)
 {
     struct c_process *c = container_of(context->c, struct c_process, instance);
@@ -148,8 +148,8 @@ static dz_reader reader_of(struct c_process *c, const uint8_t *data, size_t len)
 
 /* --- starting --- */
 
-/* Refuses the start before init has run: the process ends with the error as its reason, and then the spawn is
- * answered with it. */
+/* Fails the start before `init` has run. The process exits with the error as its reason, and the error is
+ * then sent as the reply to the spawn. */
 static void refuse(struct thread *t, struct c_process *c, const uint8_t *error, size_t len)
 {
     struct blob *reason = blob_new(error, len);
@@ -172,7 +172,7 @@ static void name_taken(struct thread *t, struct c_process *c, struct str name, s
     buf_fini(&buf);
 }
 
-/* A cluster-wide name is asked for before init runs; the process waits for the answer. */
+/* Requests the process's cluster-wide name. The process waits for the reply before it runs `init`. */
 static int request_global(struct thread *t, struct c_process *c, struct str name)
 {
     memset(&c->wait, 0, sizeof c->wait);
@@ -219,7 +219,7 @@ static void start(struct thread *t, struct c_process *c)
 
 /* --- messages --- */
 
-/* The error in a callback's result. Not to take a message is none. */
+/* Returns the error in a callback's result. DZ_NO_REPLY and DZ_UNHANDLED are not errors. */
 static int failure_of(int result)
 {
     return result == DZ_NO_REPLY || result == DZ_UNHANDLED ? OK : result;
@@ -265,7 +265,7 @@ static void on_info(struct thread *t, struct c_process *c, const uint8_t *data, 
         after_callback(&context, failure_of(enter_with(&context, CALL_INFO, &reader)));
 }
 
-/* DOWN and EXIT as the tables a behaviour sees. */
+/* Converts a DOWN or EXIT signal to a map, and passes the map to the `info` callback. */
 static void on_signal(struct thread *t, struct c_process *c, const struct msg *m)
 {
     struct buf buf;
@@ -323,9 +323,9 @@ static void on_message(struct thread *t, struct c_process *c, struct msg *m)
     msg_free(m);
 }
 
-/* --- turns and the end --- */
+/* --- running and exiting --- */
 
-/* Logs how many crashes were not logged one by one. */
+/* Logs the number of suppressed crash reports. */
 static void log_left_out(void *ctx, struct thread *t, int err, const uint8_t *data, size_t len)
 {
     struct c_behavior *b = ctx;
@@ -335,7 +335,8 @@ static void log_left_out(void *ctx, struct thread *t, int err, const uint8_t *da
     pthread_mutex_unlock(&b->host->lock);
 }
 
-/* May this crash have a line of its own? The first of a second that may not sees to it that the others are counted. */
+/* Applies the behaviour's rate limit, and returns true if this crash may be logged. The first suppressed
+ * crash in each second schedules log_left_out, using a request's timeout as the timer. */
 static bool admit_crash(struct thread *t, struct c_behavior *b)
 {
     uint64_t now_ns = env_now_ns(t->rt->env), over_ns, ref;
@@ -348,7 +349,7 @@ static bool admit_crash(struct thread *t, struct c_behavior *b)
     return admitted;
 }
 
-/* Logs an abnormal end, as often as those of Lua processes. */
+/* Logs an abnormal exit, with the same rate limit as for Lua processes. */
 static void log_crash(struct thread *t, struct c_process *c)
 {
     struct proc *p = &c->proc;
@@ -374,7 +375,7 @@ static void end(struct thread *t, struct c_process *c)
                       c->instance.behavior->callbacks.terminate;
     if (terminates && !(p->flags & PROC_TERMINATING)) {
         struct dz_context context = context_of(t, c);
-        struct blob *exit = blob_ref(p->exit); /* of its own: a kill puts another one in its place */
+        struct blob *exit = blob_ref(p->exit); /* take a reference, because a kill may replace p->exit */
         dz_reader reason = reader_of(c, exit->data, exit->len);
         p->flags |= PROC_TERMINATING;
         (void)enter_with(&context, CALL_TERMINATE, &reason);
@@ -416,7 +417,7 @@ static void dispose(struct thread *t, struct proc *p)
     struct c_process *c = (struct c_process *)(void *)p;
     bool lost = t->vm && vm_is_lost(t->vm);
     context_drop_timers(t, &c->instance);
-    if (lost) { /* no callbacks: this is the system thread */
+    if (lost) { /* this is the system thread, which must not run callbacks */
         if (interrupt_c_process(t->vm) != p)
             mem_free(c);
         return;
@@ -454,7 +455,7 @@ bool behavior_spawn(struct dz_host *host, struct thread *t, struct slot *slot, c
     }
     c->instance = (struct instance){.proc = &c->proc, .pid = msg->to, .host = host, .behavior = behavior};
     map_init(&c->instance.timers);
-    c->args = s->args; /* inside the message, which stays pending until the process has started */
+    c->args = s->args; /* points into the message, which stays pending until the process has started */
     c->args_len = s->args_len;
     c->global = s->global_name;
     spawn_set_role(t->rt, &c->proc, msg);
@@ -469,11 +470,11 @@ bool behavior_spawn(struct dz_host *host, struct thread *t, struct slot *slot, c
 
 /* --- a lost worker --- */
 
-/* A message of the same kind, from the same asker, without its bytes. */
+/* Creates a placeholder for a pending call: a copy of the message's header, without its data. */
 static struct msg *stand_in(const struct msg *m)
 {
     struct msg *copy = msg_new((enum msg_kind)m->kind, 0);
-    ASSERT(copy); /* a small struct */
+    ASSERT(copy); /* a small fixed-size allocation */
     copy->to = m->to;
     copy->from = m->from;
     copy->ref = m->ref;

@@ -1,4 +1,4 @@
-/* context.c - the dz_context functions: what the callbacks of a C behaviour may do. */
+/* context.c - the dz_context functions, which the callbacks of a C behaviour call. */
 #include "api/context.h"
 
 #include <stdio.h>
@@ -12,8 +12,8 @@
 #include "proc/send.h"
 #include "vm/unsent.h"
 
-/* Encloses each call of a callback into the core. If the worker was lost meanwhile, the thread blocks here
- * for ever. */
+/* A callback must enter the core's section before it uses the core. If the worker has been lost in the
+ * meantime, the thread blocks here forever. */
 static void enter_core(const dz_context *context)
 {
     section_enter(&worker_of_thread(context->t)->section);
@@ -38,7 +38,7 @@ static bool holds_messages(const dz_context *context)
     return context->c->owner && held_is_on(context->t->vm);
 }
 
-/* Sends the message, or holds it back. Takes it in any case. */
+/* Sends the message or holds it back. Takes ownership of the message, even on failure. */
 static int emit(dz_context *context, struct msg *m)
 {
     int err = holds_messages(context) ? held_try_add(context->t->vm, &m) : proc_send(context->t, &m);
@@ -167,7 +167,7 @@ static void fire(struct thread *t, struct timer *timer)
     map_remove(&l->c->timers, l->number);
     mem_free(l);
     proc_send(t, &m);
-    msg_free(m); /* a full mailbox does not get it */
+    msg_free(m); /* not NULL only if the send failed, for example on a full mailbox */
 }
 
 static void later_delete(struct thread *t, struct later *l)
@@ -244,13 +244,13 @@ void context_drop_timers(struct thread *t, struct instance *c)
     map_fini(&c->timers);
 }
 
-/* The process that has made a call, and the number that it knows the call by. */
+/* Identifies a pending call: the calling process, and the call number that its callback was given. */
 struct asked {
     struct pid pid;
     uint64_t number;
 };
 
-/* The reply goes to `info` in reserved room, so that a full mailbox does not lose it. */
+/* Delivers a reply to the caller's `info` callback, even if the caller's mailbox is full. */
 static void on_reply(void *ctx, struct thread *t, int err, const uint8_t *data, size_t len)
 {
     struct asked *a = ctx;
@@ -267,13 +267,14 @@ static void on_reply(void *ctx, struct thread *t, int err, const uint8_t *data, 
     if (m) {
         m->to = a->pid;
         proc_send_must(t, m);
-    } else { /* the asking process would wait for ever */
+    } else { /* out of memory: kill the caller, which would otherwise wait forever */
         proc_send_signal(t, MSG_KILL, PID_NONE, a->pid, 0, t->rt->reasons[REASON_OUT_OF_MEMORY]);
     }
     mem_free(a);
 }
 
-/* Sends the call, whose reply will go to `info`. Takes the message, which is NULL when out of memory. */
+/* Sends a call whose reply will be passed to the `info` callback. Takes ownership of `m`. A NULL `m` means
+ * that the caller ran out of memory. */
 static int ask(dz_context *context, struct msg *m, uint64_t timeout_ms, uint64_t *number)
 {
     struct instance *c = context->c;

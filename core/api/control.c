@@ -16,9 +16,9 @@
 #include "base/err.h"
 #include "term/build.h"
 
-#define BACKLOG 4096 /* while the node is stopped, each question stays here */
+#define BACKLOG 4096 /* large, because connections queue up here while the node is suspended */
 
-/* --- where it is --- */
+/* --- creating the socket --- */
 
 bool control_folder(char *out, size_t size, bool make)
 {
@@ -35,8 +35,9 @@ bool control_folder(char *out, size_t size, bool make)
     return lstat(out, &st) == 0 && S_ISDIR(st.st_mode) && st.st_uid == geteuid() && (st.st_mode & 077) == 0;
 }
 
-/* Listens at the path; -1 when a living node has it, or there can be no socket. The socket gets its name only
- * when it listens, so that a connection to it always succeeds. */
+/* Returns a socket that listens at `path`, or -1 if a running node uses that path or an error occurs. The
+ * socket is bound under a temporary name and then renamed, so a client never finds it before it is
+ * listening. */
 static int listen_at(const char *path)
 {
     struct sockaddr_un address = {.sun_family = AF_UNIX};
@@ -71,7 +72,7 @@ static bool is_welcome(int fd)
            (peer.uid == geteuid() || peer.uid == 0);
 }
 
-/* The process owns the descriptor once it is spawned. */
+/* Spawns a `@control` process for the connection. On success, that process owns the descriptor. */
 static int hand_over(struct control *c, int fd)
 {
     struct buf args;
@@ -86,7 +87,8 @@ static int hand_over(struct control *c, int fd)
     return err;
 }
 
-/* Accepts a connection and closes it. One that is not accepted would wake the loop for ever. */
+/* Rejects a connection when no descriptors are left, by briefly giving up the spare descriptor. A connection
+ * that stayed in the backlog would keep waking the loop. */
 static void turn_away(struct control *c)
 {
     close(c->spare);
@@ -96,7 +98,7 @@ static void turn_away(struct control *c)
     c->spare = open("/dev/null", O_RDONLY | O_CLOEXEC);
 }
 
-/* lua/dozor/operate/frames.lua: the node is stopping. */
+/* Sends the "node is stopping" frame (lua/dozor/operate/frames.lua), and closes the connection. */
 static void say_goodbye(int fd)
 {
     (void)!write(fd, "b0\n", 3);
@@ -140,7 +142,7 @@ int control_open(struct control *c, struct dz_host *host, uv_loop_t *loop, bool 
         const char *text = "cannot create the control socket";
         if (!has_folder && access(folder, F_OK) == 0) /* another user may have created it first */
             log_warn(&host->core.log, text, "folder", folder, "why", why, NULL);
-        else /* usual on a read-only file system */
+        else /* this is normal on a read-only file system */
             log_debug(&host->core.log, text, "folder", folder, "why", why, NULL);
         return err;
     }
@@ -162,7 +164,7 @@ void control_close(struct control *c)
     c->fd = -1;
 }
 
-/* --- for a host in another program, whose main thread is not ours --- */
+/* --- the control thread of an embedded host --- */
 
 struct control_thread {
     struct control control;
@@ -197,7 +199,7 @@ static void delete_thread(struct control_thread *t)
     mem_free(t);
 }
 
-/* The thread blocks all signals: they are for the program's own threads. */
+/* The new thread blocks all signals, so that they are delivered to the program's own threads. */
 static int start_thread(struct control_thread *t)
 {
     sigset_t all, old;

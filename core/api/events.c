@@ -1,7 +1,8 @@
-/* events.c - dozor.h's section "cluster, events". A subscription is a hidden system process, which receives the events, and
- * a thread, which runs the handler: one that blocks delays only itself.
+/* events.c - the section "cluster, events" of dozor.h. Each subscription has a hidden system process, which
+ * receives the events, and a thread, which runs the handler. A handler that blocks therefore delays only its
+ * own events.
  * Owns:    struct dz_subscription, shared by the process, the thread and the subscriber.
- * Threads: subscribe and unsubscribe any. */
+ * Threads: any thread may subscribe and unsubscribe. */
 #include "api/events.h"
 
 #include <pthread.h>
@@ -17,7 +18,7 @@
 #include "proc/send.h"
 #include "term/build.h"
 
-/* A handler that takes longer gets a warning in the log. */
+/* A warning is logged if a handler runs for longer than this. */
 #define PATIENCE_NS (100 * (uint64_t)1000000u)
 
 /* --- the cluster --- */
@@ -50,21 +51,21 @@ int dz_host_cluster_nodes(dz_host *host, dz_done done, void *ctx)
 /* --- events --- */
 
 struct dz_subscription {
-    struct list all; /* host.subscriptions */
+    struct list all; /* entry in host.subscriptions */
     struct dz_host *host;
     struct pid pid;
     dz_event handler;
     void *ctx;
     pthread_t thread;
     pthread_cond_t changed;
-    pthread_mutex_t lock; /* guards all below; not held while the handler runs */
-    struct msg *first;    /* events to come, oldest first */
+    pthread_mutex_t lock; /* guards the fields below; not held while the handler runs */
+    struct msg *first;    /* the queue of undelivered events, oldest first */
     struct msg *last;
     size_t waiting;
-    uint64_t began_ns; /* of the handler's call; 0: none is under way */
-    bool reported;     /* the log knows of this call */
-    bool ended;        /* the process: nothing more will come */
-    bool closed;       /* by the subscriber; queued events are dropped */
+    uint64_t began_ns; /* when the running handler was called; 0: the handler is not running */
+    bool reported;     /* a warning about the current handler call has been logged */
+    bool ended;        /* the process has exited, so no more events will arrive */
+    bool closed;       /* the subscriber has unsubscribed, so queued events are dropped */
     unsigned refs;
 };
 
@@ -87,7 +88,7 @@ static void unref(struct dz_subscription *s)
 
 /* --- the thread --- */
 
-/* Under the lock. Once a call of the handler. */
+/* Logs at most one warning per handler call. The caller must hold the lock. */
 static void warn_if_slow(struct dz_subscription *s)
 {
     if (s->reported || s->began_ns == 0 || env_now_ns(s->host->core.rt.env) - s->began_ns < PATIENCE_NS)
@@ -97,7 +98,7 @@ static void warn_if_slow(struct dz_subscription *s)
              "a C event handler is blocking, so later events for that handler are delayed", NULL);
 }
 
-/* Waits for the next event. NULL: there will be none. */
+/* Waits for the next event. Returns NULL once the subscription is closed, or has ended and is drained. */
 static struct msg *next_event(struct dz_subscription *s)
 {
     while (!s->first && !s->ended && !s->closed)
@@ -132,7 +133,7 @@ static void *run(void *arg)
     return NULL;
 }
 
-/* The program's signals are for its own threads. */
+/* The new thread blocks all signals, so that they are delivered to the program's own threads. */
 static int start_thread(struct dz_subscription *s)
 {
     sigset_t all, old;
@@ -143,7 +144,7 @@ static int start_thread(struct dz_subscription *s)
     return err ? ERR_NOMEM : OK;
 }
 
-/* Returns when the thread has ended; called by the handler itself, it lets the thread end by itself. */
+/* Joins the thread. A thread cannot join itself, so a call from the handler detaches it instead. */
 static void end_thread(struct dz_subscription *s)
 {
     if (pthread_equal(pthread_self(), s->thread))
@@ -152,8 +153,8 @@ static void end_thread(struct dz_subscription *s)
         pthread_join(s->thread, NULL);
 }
 
-/* No call of the handler begins after this, and none is under way but the caller's own. If the host has
- * ended, its last events are handled first: they say how it ended. */
+/* After this function returns, the handler is not called again, and is not running unless it is the caller.
+ * If the host has stopped, the queued events are delivered first, because they report why it stopped. */
 static void close_subscription(struct dz_subscription *s)
 {
     pthread_mutex_lock(&s->lock);
@@ -214,7 +215,7 @@ static void end(struct thread *t, struct system_process *n)
 static const struct system_process_ops subscription_ops = {
     .name = "$subscription", .handle = handle, .end = end};
 
-/* Unknown types are refused: their events would never come. */
+/* An unknown event type is rejected, because a subscription to it would silently receive nothing. */
 static bool all_known(const char *const *types, size_t count)
 {
     static const char *const known[] = {EVENT_TYPES};
@@ -295,7 +296,7 @@ int dz_host_subscribe(dz_host *host, const char *const *types, size_t count, boo
     s->host = host;
     s->handler = handler;
     s->ctx = ctx;
-    s->refs = 3; /* the subscriber, the thread, the process */
+    s->refs = 3; /* one each for the subscriber, the thread and the process */
     pthread_mutex_init(&s->lock, NULL);
     pthread_cond_init(&s->changed, NULL);
     int err = start(s, &m);
@@ -320,7 +321,8 @@ void dz_host_unsubscribe(dz_host *host, dz_subscription *subscription)
     bool listed = !list_empty(&subscription->all);
     list_remove(&subscription->all);
     pthread_mutex_unlock(&host->lock);
-    if (!listed) { /* called by the handler: another thread waits for it, and frees the subscription */
+    /* The handler is unsubscribing while another thread waits for it. That thread frees the subscription. */
+    if (!listed) {
         pthread_mutex_lock(&subscription->lock);
         subscription->closed = true;
         pthread_mutex_unlock(&subscription->lock);
@@ -344,7 +346,7 @@ static struct list *pop_subscription(struct dz_host *host)
     return node;
 }
 
-/* Events from before this call are still delivered. */
+/* Events that are already queued are delivered before each subscription is freed. */
 void events_drop_subscriptions(struct dz_host *host)
 {
     struct list *node;

@@ -37,7 +37,7 @@ int dz_address(char *out, size_t size, const char *supervisor, const char *id)
     return OK;
 }
 
-/* The router checks the rest. */
+/* A quick syntax check. The router validates the address fully. */
 static bool looks_like_address(const char *text)
 {
     return text && strncmp(text, "<@", 2) == 0 && strchr(text, '/') && text[strlen(text) - 1] == '>';
@@ -50,13 +50,14 @@ struct supervisor_name {
     char name[];
 };
 
-/* Host marks are odd, so no host takes such a handle for one of its processes. */
+/* Returns the mark for supervisor handles. It is even and host marks are odd, so no host can mistake a
+ * supervisor handle for a process. */
 static uint32_t handle_mark(const struct dz_host *host)
 {
     return host->mark ^ 1u;
 }
 
-/* The caller holds the host's lock. NULL when out of memory. */
+/* Finds or adds the entry for a name. Returns NULL when out of memory. The host's lock must be held. */
 static struct supervisor_name *intern(struct dz_host *host, const char *name)
 {
     size_t len = strlen(name);
@@ -94,7 +95,7 @@ const char *gateway_supervisor_name(struct dz_host *host, dz_process supervisor)
     return entry ? entry->name : NULL;
 }
 
-/* --- the process --- */
+/* --- the gateway process --- */
 
 struct pid gateway_pid(void *core)
 {
@@ -105,7 +106,7 @@ struct pid gateway_pid(void *core)
     return pid;
 }
 
-/* The spawn is posted under the lock, so every message to the gateway arrives after it. */
+/* The spawn is posted while the lock is held, so no message to the gateway can arrive before the spawn. */
 static int find_or_start(struct dz_host *host, struct pid *pid)
 {
     static const struct buf no_args = {0};
@@ -123,7 +124,7 @@ static int find_or_start(struct dz_host *host, struct pid *pid)
 
 /* --- messages --- */
 
-/* The struct of an older program is shorter, and its missing fields are zero. */
+/* A program built with an older dozor.h passes a shorter struct. The missing fields are set to zero. */
 static int copy_options(dz_call_options *out, const dz_call_options *options)
 {
     memset(out, 0, sizeof *out);

@@ -1,4 +1,4 @@
-/* host.c - dozor.h's section "hosts": options, the life of a host, and what programs add to it in C. */
+/* host.c - the section "hosts" of dozor.h: options, and the life cycle of a host. */
 #include "api/host.h"
 
 #include <fcntl.h>
@@ -22,8 +22,8 @@
 
 /* --- options --- */
 
-/* The options that are those of `dozor run` and of a config's `host`, and have the same defaults and limits: each is read by its
- * name. */
+/* The options shared with `dozor run` and with a config's `host` table. Each is passed to host_settings_set
+ * by name, so it has the same default and limits there and here. */
 #define OPTION(member) #member, offsetof(dz_host_options, member)
 static const struct {
     const char *name;
@@ -113,7 +113,7 @@ static int read_settings(struct host_settings *s, const dz_host_options *o, stru
     return err ? err : check_behaviors(o, error);
 }
 
-/* The struct of an older program is shorter. The missing fields get their defaults. */
+/* A program built with an older dozor.h passes a shorter struct. The missing fields get their defaults. */
 static int copy_options(dz_host_options *out, const dz_host_options *options, struct field_error *error)
 {
     dz_host_options_init(out);
@@ -141,7 +141,7 @@ int dz_host_options_check(const dz_host_options *options, char *why, size_t size
     return err;
 }
 
-/* --- making and freeing --- */
+/* --- creating and freeing --- */
 
 static bool spawn(struct host *core, struct thread *t, struct slot *slot, const struct spawn *s,
                   struct msg *msg)
@@ -316,7 +316,7 @@ static char *folder_of(const char *path)
     return mem_strndup(path, slash == path ? 1 : (size_t)(slash - path));
 }
 
-/* Takes both. */
+/* Takes ownership of `spawn` and `dir`. A NULL `spawn` means out of memory. */
 static int run(struct dz_host *host, struct msg *spawn, char *dir)
 {
     if (spawn)

@@ -1,4 +1,3 @@
-/* module.c - the registered functions and modules, and how a function is called. */
 #include "api/module.h"
 
 #include <string.h>
@@ -8,7 +7,7 @@
 #include "base/err.h"
 #include "vm/restrictions.h"
 
-/* A module with a function that opens it, or a function. */
+/* A registered module. Either `open` creates the module, or the module is the single `function`. */
 struct c_module {
     int (*open)(struct lua_State *L);
     dz_function function;
@@ -51,7 +50,8 @@ bool module_find(void *ctx, const char *name, size_t len, struct vm_module *out)
     return m != NULL;
 }
 
-/* The result takes the place of the arguments, which the function may read until it returns. */
+/* The result is built in a separate buffer and copied to `value` afterwards, because the function may read
+ * its arguments from `value` until it returns. */
 int module_call(void *ctx, void *function, struct buf *value)
 {
     const struct c_module *m = function;

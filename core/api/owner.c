@@ -33,9 +33,10 @@ bool owner_describe(void *host, const char *name, size_t len, struct vm_native *
     return true;
 }
 
-/* --- the life of an instance --- */
+/* --- creating and deleting instances --- */
 
-/* A call that was held back by a turn that failed would otherwise stay open until its timeout. */
+/* Fails the instance's pending calls. A call that was held back and never sent, because its turn failed,
+ * would otherwise stay open until its timeout. */
 static void end_calls(struct thread *t, struct instance *c)
 {
     uint32_t it = 0;
@@ -62,7 +63,7 @@ static void delete_instance(struct vm *vm, void *arg)
     mem_free(c);
 }
 
-/* NULL when out of memory. */
+/* Returns NULL when out of memory. */
 static struct instance *new_instance(struct dz_host *host, struct thread *t, struct proc *p, const char *name)
 {
     struct owned_instance *o = mem_zalloc(1, sizeof *o);
@@ -125,7 +126,7 @@ static int dispatch(struct dz_context *context, const struct vm_native_call *cal
     }
 }
 
-/* Forgets the unanswered call that this message replies to, if it does. */
+/* If the message is the reply to a pending call, removes that call from owner->calls. */
 static void note_reply(struct owner *owner, const dz_reader *message)
 {
     dz_reader field;
@@ -147,7 +148,7 @@ static int check_state(struct dz_context *context, const dz_builder *state)
     return err;
 }
 
-/* Empties `state` if it equals the last one, so that Lua need not decode it. */
+/* Empties `state` if it equals the previously saved state, so that Lua need not decode it. */
 static int skip_if_unchanged(struct owner *owner, dz_builder *state)
 {
     const struct buf *bytes = &state->buf;
@@ -190,7 +191,7 @@ static int run_callback(struct dz_context *context, const struct vm_native_call 
     return ERR_CALLFAILED;
 }
 
-/* Writes [what the callback built or nil, alarm change, ...]. */
+/* Writes an array that contains the value built by the callback (or nil), followed by its alarm changes. */
 static int write_results(struct buf *value, struct owner *owner, const dz_builder *built)
 {
     static const uint8_t nil[] = {0xc0};

@@ -1,4 +1,3 @@
-/* plugin.c - shared libraries that add behaviours, selectors and modules to a host. */
 #include "api/plugin.h"
 
 #include <dlfcn.h>
@@ -8,7 +7,7 @@
 
 #include "base/err.h"
 
-/* Opens a library by its path. dlopen would look for a name without a slash elsewhere. */
+/* Prefixes a bare file name with "./", because dlopen would otherwise search the library path. */
 static void *open_library(const char *path)
 {
     char here[4096];
@@ -27,7 +26,7 @@ int plugin_load(void *host, const char *path, const char **why)
         *why = dlerror();
         return ERR_IO;
     }
-    const unsigned *abi = dlsym(library, "dozor_plugin_abi"); /* none: it was built without dozor.h */
+    const unsigned *abi = dlsym(library, "dozor_plugin_abi"); /* NULL if it was built without dozor.h */
     if (abi && *abi != DZ_ABI) {
         *why = "the plug-in was built with a different version of dozor.h; rebuild it";
         dlclose(library);
@@ -40,7 +39,7 @@ int plugin_load(void *host, const char *path, const char **why)
         dlclose(library);
         return ERR_ARGUMENT;
     }
-    memcpy(&entry, &symbol, sizeof entry); /* ISO C knows no cast from object to function pointer */
+    memcpy(&entry, &symbol, sizeof entry); /* ISO C forbids casting void * to a function pointer */
     int err = entry(api_host(host));
     if (err) {
         *why = err_text(err);

@@ -1,5 +1,5 @@
-/* request.c - dozor.h's section "asking": requests whose answer comes to a callback.
- * Owns:    one struct api_request for each request, freed with its answer. */
+/* request.c - the section "requests" of dozor.h. Each request has a struct api_request, which is freed when
+ * the reply has been passed to the callback. */
 #include "api/request.h"
 
 #include <string.h>
@@ -20,11 +20,12 @@ struct api_request {
     enum api_reply_kind kind;
     dz_done done;
     void *ctx;
-    uint64_t number;   /* of the dz_answer that ctx is, if it is one */
-    struct pid target; /* killed when the answer does not come in time; or none */
+    uint64_t number;   /* if `ctx` is a dz_answer: the result of answer_begin */
+    struct pid target; /* the process to kill if the request times out, or PID_NONE */
 };
 
-/* `value` NULL: the request was not made. */
+/* Completes and frees the request. A NULL `value` means that the request was never sent. In that case a
+ * dz_answer still gets the error, but no other callback is called. */
 static void finish(struct api_request *a, int err, const dz_reader *value)
 {
     if (!a)
@@ -78,7 +79,7 @@ static struct api_request *api_request_new(struct dz_host *host, enum api_reply_
 int api_request_check(const dz_host *host, const dz_builder *value, dz_done done, const void *ctx)
 {
     if (done == dz_answer_done && !ctx)
-        return ERR_NOMEM; /* dz_answer_new found none */
+        return ERR_NOMEM; /* dz_answer_new ran out of memory */
     return !host ? ERR_ARGUMENT : value ? dz_builder_error(value) : OK;
 }
 
@@ -89,7 +90,7 @@ int api_request_refuse(dz_done done, void *ctx, int err)
     return err;
 }
 
-/* Takes both in any case. */
+/* Takes ownership of `a` and `m`, even on failure. If either is NULL, returns ERR_NOMEM. */
 static int send_request(struct api_request *a, struct msg *m, struct pid to, uint64_t timeout_ms)
 {
     struct thread t;
@@ -248,7 +249,7 @@ dz_process dz_host_whereis(dz_host *host, const char *name)
 
 /* --- starting --- */
 
-/* On a worker of its own, in the Lua state its table belongs to, or anywhere. */
+/* Chooses a new worker for own_worker, the owning worker for a table behaviour, and otherwise any worker. */
 static int choose_thread(struct host *host, struct thread *t, const struct spawn *s)
 {
     if (s->flags & SPAWN_OWN_WORKER)
@@ -291,9 +292,9 @@ int api_request_spawn(dz_host *host, const struct spawn *s, const char *node, dz
                    : spawn_local(core, &t, s, &m, &pid);
     }
     if (!err)
-        requests_sent_to(&core->requests, ref, pid); /* giving up cancels the start */
+        requests_sent_to(&core->requests, ref, pid); /* a timeout then cancels the start */
     else if (open && !requests_cancel(&core->requests, ref))
-        err = OK; /* it was answered meanwhile */
+        err = OK; /* the request has completed in the meantime, so the callback reports the outcome */
     else
         finish(a, err, NULL);
     msg_free(m);

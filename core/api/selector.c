@@ -1,7 +1,8 @@
-/* selector.c - selector functions written in C. A supervisor sees one as a reference to a function of no Lua state. They run
- * on a worker of their own: one that blocks delays no process and no Lua selector, and its children fail to start after a
- * second. After max_turn_ms that worker is replaced, like one that is stuck in a C behaviour.
- * Fails:   a selector that fails is "no available node". */
+/* selector.c - node selectors written in C. A supervisor sees a C selector as a function reference with the
+ * generation C_GENERATION. C selectors run on a dedicated worker, so a selector that blocks delays no process
+ * and no Lua selector. Its children fail to start after one second, and after max_turn_ms the worker is
+ * replaced.
+ * Fails:   a selector's error is reported as no_available_node. */
 #include "api/selector.h"
 
 #include <string.h>
@@ -15,18 +16,18 @@
 #include "term/read.h"
 #include "vm/interrupt.h"
 
-/* The generation that no Lua state has. */
+/* No Lua state ever has this generation. */
 #define C_GENERATION UINT32_MAX
 #define ANSWER_MAX   512u
 
-/* The worker of all C selectors. It stays reserved, so no process gets it as its `own_worker`. */
+/* Adds the worker that runs all C selectors. It stays reserved, so no process gets it as its `own_worker`. */
 static int make_worker(struct dz_host *host)
 {
     int worker = host->core.driven ? (int)THREAD_WORKER : sched_add_worker(&host->core.sched, true);
     if (worker < 0)
         return worker;
     host->selector_worker = (uint32_t)worker;
-    /* relaxed: a setting for the watchdog, which then counts blocked time, too. */
+    /* Make the watchdog count this worker's blocked time. relaxed: no other data depends on the flag. */
     atomic_store_explicit(&sched_worker(&host->core.sched, (uint32_t)worker)->may_block, false,
                           memory_order_relaxed);
     return OK;
@@ -74,7 +75,7 @@ static uint32_t u32_at(const char *bytes)
     return (uint32_t)p[0] << 24 | (uint32_t)p[1] << 16 | (uint32_t)p[2] << 8 | p[3];
 }
 
-/* The C selector that the SPAWN names. The form of a reference: term.h. */
+/* Finds the C selector that the SPAWN refers to. See term.h for the format of a function reference. */
 static bool find(struct dz_host *host, const struct spawn *s, struct c_selector *out)
 {
     struct read r;
@@ -92,7 +93,7 @@ static bool find(struct dz_host *host, const struct spawn *s, struct c_selector 
     return found;
 }
 
-/* args: { nodes, child_id }. */
+/* Calls the selector with the spawn's arguments, { nodes, child_id }. Returns true if it chose a node. */
 static bool choose(struct dz_host *host, const struct c_selector *selector, const struct spawn *s, char *out)
 {
     uint32_t count = 0;
@@ -113,17 +114,17 @@ static bool choose(struct dz_host *host, const struct c_selector *selector, cons
     return err == 0 && memchr(out, 0, ANSWER_MAX) != NULL;
 }
 
-/* --- its process: the watchdog sees only turns --- */
+/* --- a selector runs in a process, because the watchdog monitors only the turns of processes --- */
 
 struct selection {
     struct proc proc;
     struct dz_host *host;
     struct c_selector selector;
-    const uint8_t *args; /* inside the SPAWN, which is pending until the end */
+    const uint8_t *args; /* points into the SPAWN, which stays pending until the selector returns */
     size_t args_len;
 };
 
-/* The node id, or nil, is the answer to the SPAWN. */
+/* Replies to the SPAWN with the node id, or with nil if `node` is NULL. */
 static void answer_spawn(struct thread *t, struct proc *p, const char *node)
 {
     struct buf buf;
@@ -142,11 +143,12 @@ static void run(struct thread *t, struct proc *p)
 {
     char node[ANSWER_MAX];
     const struct selection *s = container_of(p, struct selection, proc);
-    if (!(p->flags & PROC_EXITING)) { /* else it was cancelled while another selector ran */
+    if (!(p->flags & PROC_EXITING)) { /* it may have been cancelled while another selector ran */
         struct spawn call = {.args = s->args, .args_len = s->args_len};
         struct c_selector selector = s->selector;
         struct dz_host *host = s->host;
-        interrupt_c_begin(t->vm, p); /* a lost worker frees `s`, and never returns from interrupt_c_end */
+        /* If the worker is lost, `s` is freed during the call, so the selector gets copies of its fields. */
+        interrupt_c_begin(t->vm, p);
         bool chosen = choose(host, &selector, &call, node);
         interrupt_c_end(t->vm);
         answer_spawn(t, p, chosen ? node : NULL);

@@ -1,5 +1,5 @@
-/* supervisor.c - dozor.h's section "supervisors": specs to start, and requests that a supervisor answers. These have no
- * deadline: a supervisor does one thing at a time, and ends each. */
+/* supervisor.c - the section "supervisors" of dozor.h. These requests have no timeout, because a supervisor
+ * handles them one at a time and always completes each one. */
 #include "api/request.h"
 #include "api/values.h"
 #include "base/assert.h"

@@ -1,5 +1,5 @@
-/* values.c - dozor.h's section "values": process ids, readers and builders, on top of term.
- * Fails:   readers say false and stay; builders keep their first error. */
+/* values.c - the section "values" of dozor.h: readers, builders and process handles. A reader that fails
+ * returns false and does not advance. */
 #include "api/values.h"
 
 #include <stdio.h>
@@ -12,7 +12,7 @@
 
 /* --- readers --- */
 
-/* NULL is a reader at the end. */
+/* A NULL reader is treated as an empty one. */
 static struct read cursor(const dz_reader *reader)
 {
     struct read r;
@@ -36,7 +36,8 @@ dz_type dz_reader_type(const dz_reader *reader)
     return types[v.type];
 }
 
-/* The next value if it is a scalar of this public type; the reader then stands behind it. */
+/* Reads the next value and advances the reader, if the value has this type. For an array or a map, only the
+ * header is read. */
 static bool read_typed(dz_reader *reader, dz_type type, struct value *v)
 {
     struct read r = cursor(reader);
@@ -374,7 +375,7 @@ int process_resolve(const dz_host *host, dz_process process, struct pid *pid)
     if (process.opaque[3] != host->mark)
         return ERR_ARGUMENT;
     if (!nodes_has(nodes_of(host), process.opaque[0]))
-        return ERR_NOPROC; /* its node has been gone for long */
+        return ERR_NOPROC; /* the node was lost long ago and its entry has been removed */
     *pid = pid_from_process(process);
     return OK;
 }

@@ -81,7 +81,7 @@ static int read_value(lua_State *L)
 }
 
 /* Appends the error on top of the stack (a string or a table) to r->message, and returns its error code. */
-static int keep_error(struct reader *r, lua_State *L, int status)
+static int store_error(struct reader *r, lua_State *L, int status)
 {
     if (lua_istable(L, -1))
         lua_getfield(L, -1, "message");
@@ -121,7 +121,7 @@ static int run(struct reader *r)
     if (!err) {
         lua_State *L = vm_main(sched_worker(&r->sched, 1)->thread.vm);
         int status = lua_cpcall(L, read_value, r);
-        err = status ? keep_error(r, L, status) : OK;
+        err = status ? store_error(r, L, status) : OK;
         sched_stop(&r->sched);
     }
     sched_fini(&r->sched);
@@ -200,11 +200,11 @@ int eval_text(const char *code, size_t len, struct buf *out, struct buf *message
 
 static int read_file(const char *path, struct buf *text)
 {
-    char part[4096];
+    char block[4096];
     FILE *f = fopen(path, "re");
     int err = f ? OK : ERR_IO;
-    for (size_t n; !err && (n = fread(part, 1, sizeof part, f)) > 0;)
-        err = buf_append(text, part, n);
+    for (size_t n; !err && (n = fread(block, 1, sizeof block, f)) > 0;)
+        err = buf_append(text, block, n);
     err = !err && ferror(f) ? ERR_IO : err;
     if (f)
         fclose(f);

@@ -95,7 +95,7 @@ bool vm_function_push(lua_State *L, const uint8_t *bytes, size_t len)
 
 /* --- behaviour tables in specs: wrapped in a closure, so that they are sent by reference --- */
 
-static int stand_in(lua_State *L)
+static int table_wrapper(lua_State *L)
 {
     return vm_raise(L, ERR_ARGUMENT, "a behaviour table cannot be called");
 }
@@ -104,13 +104,13 @@ int function_for_table(lua_State *L)
 {
     luaL_checktype(L, 1, LUA_TTABLE);
     lua_settop(L, 1);
-    lua_pushcclosure(L, stand_in, 1);
+    lua_pushcclosure(L, table_wrapper, 1);
     return 1;
 }
 
 void function_push_table(lua_State *L, int idx)
 {
-    if (lua_tocfunction(L, idx) == stand_in)
+    if (lua_tocfunction(L, idx) == table_wrapper)
         lua_getupvalue(L, idx, 1);
 }
 
@@ -214,16 +214,16 @@ void function_hold(lua_State *L, struct pid owner)
     lua_pop(L, 2);
 }
 
-struct let_go {
+struct unref_request {
     struct pid owner;
     uint8_t function[VM_FUNCTION_BYTES];
 };
 
 /* Drops one reference to a held value. Runs on the thread of the Lua state, outside any protected call. This
  * is safe because updating an existing table entry cannot allocate or raise. */
-static void let_go(struct thread *t, void *arg)
+static void unref_function(struct thread *t, void *arg)
 {
-    struct let_go r;
+    struct unref_request r;
     struct vm *vm = t->vm;
     memcpy(&r, arg, sizeof r);
     const struct hold *h = vm ? map_get(&vm->holds, r.owner.slot) : NULL;
@@ -247,10 +247,10 @@ static void let_go(struct thread *t, void *arg)
 void vm_release_functions(struct thread *t, struct pid owner, const uint8_t *functions, size_t len)
 {
     for (size_t at = 0; at + VM_FUNCTION_BYTES <= len; at += VM_FUNCTION_BYTES) {
-        struct let_go r = {.owner = owner};
+        struct unref_request r = {.owner = owner};
         memcpy(r.function, functions + at, sizeof r.function);
         /* If posting fails for lack of memory, the function stays referenced until its owner exits. */
-        (void)thread_post_copy(t, get32(r.function), let_go, &r, sizeof r);
+        (void)thread_post_copy(t, get32(r.function), unref_function, &r, sizeof r);
     }
 }
 

@@ -136,7 +136,7 @@ static void end_turn(lua_State *L, struct vm *vm, struct proc *p)
     lua_pop(L, 1);
 }
 
-static void heed(lua_State *L, struct vm *vm)
+static void handle_requests(lua_State *L, struct vm *vm)
 {
     struct worker *w = worker_of(vm);
     struct proc *p = vm->current;
@@ -162,7 +162,7 @@ static void hook(lua_State *L, lua_Debug *ar)
     (void)ar;
     INSIDE(&worker_of(vm)->section);
     vm->interrupt.hooking = true;
-    heed(L, vm);
+    handle_requests(L, vm);
     vm->interrupt.hooking = false;
     if (vm->current && is_over(vm->current))
         interrupt_raise(L);

@@ -174,9 +174,9 @@ static void post(void *ctx)
 static struct job *new_job(lua_State *L)
 {
     struct job job = {.io = io_of(L), .waiter = waiter_of(L)};
-    struct job *made = memcpy(alloc_must(sizeof job), &job, sizeof job);
-    list_init(&made->node);
-    return made;
+    struct job *copy = memcpy(alloc_must(sizeof job), &job, sizeof job);
+    list_init(&copy->node);
+    return copy;
 }
 
 static int push_job(lua_State *L, struct job *job, int err)

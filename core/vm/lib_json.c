@@ -24,7 +24,7 @@ static int write_text(lua_State *L)
     return 1;
 }
 
-static int complain(lua_State *L, const char *text, size_t len, size_t at, const char *why)
+static int raise_syntax_error(lua_State *L, const char *text, size_t len, size_t at, const char *why)
 {
     int line = 1;
     size_t from = 0;
@@ -48,7 +48,7 @@ static int read_text(lua_State *L)
     build_init(&b, &c->bytes);
     int err = json_read(&b, text, len, &why, &at);
     if (err && why)
-        return complain(L, text, len, at, why);
+        return raise_syntax_error(L, text, len, at, why);
     if (err)
         return vm_raise(L, err, "%s", err_text(err));
     decode_value(L, c->bytes.data, c->bytes.len, c->flags);

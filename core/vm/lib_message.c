@@ -172,13 +172,13 @@ static int one_way(lua_State *L, enum msg_kind kind)
     struct slot *slot = !remote && nodes_is_self(&rt->nodes, to.node) ? table_find(&rt->table, to) : NULL;
     if (slot)
         return one_way_local(L, vm, slot, m);
-    bool abroad = remote || !nodes_is_self(&vm->shared->rt->nodes, to.node);
+    bool is_on_other_node = remote || !nodes_is_self(&vm->shared->rt->nodes, to.node);
     int err = remote ? named_dest_send(&n, vm->thread, &m) : proc_send(vm->thread, &m);
-    if (err == ERR_OVERLOADED && abroad && vm->running && lua_isyieldable(L))
+    if (err == ERR_OVERLOADED && is_on_other_node && vm->running && lua_isyieldable(L))
         return unsent_park(L, &m, remote ? &n : NULL);
     if (err)
         msg_free(m);
-    if (err == ERR_OVERLOADED && abroad) {
+    if (err == ERR_OVERLOADED && is_on_other_node) {
         unsent_push_refused(L);
         lua_pushvalue(L, 1);
         lua_setfield(L, -2, "dest");
@@ -295,9 +295,9 @@ static int call_local(lua_State *L, struct vm *vm, struct msg **take, uint64_t t
     activity_note_call(vm, co, addressed);
     if (pid_eq(m->to, m->from))
         activity_examine(vm, co->proc);
-    bool abroad = !nodes_is_self(&vm->shared->rt->nodes, m->to.node);
+    bool is_on_other_node = !nodes_is_self(&vm->shared->rt->nodes, m->to.node);
     int err = proc_send(vm->thread, take);
-    if (err == ERR_OVERLOADED && abroad)
+    if (err == ERR_OVERLOADED && is_on_other_node)
         return unsent_park_request(L, take, NULL, timeout);
     if (err != ERR_NOCONNECTION || !addressed)
         return err ? wait_not_sent(L, take, err) : wait_park(L);

@@ -179,11 +179,11 @@ static int spawn_local(lua_State *L, struct vm *vm, const struct spawn *s, struc
     assign_worker(vm, s, thread, err ? PID_NONE : co->wait.target);
     if (!err)
         err = link_early(vm, co, s);
-    struct proc *made = err ? NULL : start_resolved(vm, co->wait.target);
-    if (!err && s->function && !made)
+    struct proc *spawned = err ? NULL : start_resolved(vm, co->wait.target);
+    if (!err && s->function && !spawned)
         function_spawning(L, co->wait.target, ARG_WHAT);
-    if (made && L == co->L && turn_may_start(vm))
-        return start_inside(L, vm, made, s->flags);
+    if (spawned && L == co->L && turn_may_start(vm))
+        return start_inside(L, vm, spawned, s->flags);
     if (!err)
         return wait_park(L);
     if (*take)
@@ -317,7 +317,7 @@ static int spawn_result(lua_State *L)
 /* --- exiting --- */
 
 /* Stops the code of the running process, which is exiting. Control never returns to that code. */
-static int stand_still(lua_State *L)
+static int stop_running(lua_State *L)
 {
     struct vm *vm = vm_state(L);
     if (!vm->running || !lua_isyieldable(L))
@@ -334,7 +334,7 @@ static int exit_(lua_State *L)
     struct blob *reason = encode_blob(L, 1, "reason", 0);
     process_begin_exit(vm->thread, p, reason, 0);
     blob_unref(reason);
-    return stand_still(L);
+    return stop_running(L);
 }
 
 /* exit_as("superseded" | "fenced" | "idle"): exits with one of the reasons that supervisors treat specially.
@@ -345,7 +345,7 @@ static int exit_as(lua_State *L)
     static const enum reason reasons[] = {REASON_SUPERSEDED, REASON_FENCED, REASON_IDLE};
     struct blob *reason = vm_rt(L)->reasons[reasons[luaL_checkoption(L, 1, NULL, names)]];
     process_begin_exit(vm_thread(L), vm_self(L), reason, 0);
-    return stand_still(L);
+    return stop_running(L);
 }
 
 /* check_exiting(): does not return if the running process is exiting. */
@@ -353,7 +353,7 @@ static int check_exiting(lua_State *L)
 {
     const struct proc *p = vm_self(L);
     bool exiting = (p->flags & PROC_EXITING) && !(p->flags & PROC_TERMINATING);
-    return exiting || (p->flags & PROC_NO_TERMINATE) ? stand_still(L) : 0;
+    return exiting || (p->flags & PROC_NO_TERMINATE) ? stop_running(L) : 0;
 }
 
 /* --- queries that need no message --- */

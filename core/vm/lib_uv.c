@@ -115,7 +115,7 @@ static int uv_own(lua_State *L)
     return lua_gettop(L);
 }
 
-static int keep_trace(lua_State *L)
+static int store_traceback(lua_State *L)
 {
     traceback_push(L, L, NULL, 1);
     registry_set(L, &trace_key);
@@ -258,7 +258,7 @@ static int open_uv(lua_State *L)
         registry_set(L, keys[i]);
     lua_getfield(L, 1, "close");
     registry_set(L, &close_key);
-    lua_pushcfunction(L, keep_trace);
+    lua_pushcfunction(L, store_traceback);
     registry_set(L, &handler_key);
     lua_newthread(L);
     registry_set(L, &helper_key);

@@ -313,7 +313,7 @@ void wait_push_message(lua_State *L, struct vm *vm, struct proc *p, struct msg *
 
 /* Returns the next receivable message after co->seen, and sets *prev to its predecessor in the mailbox. A
  * plain process receives no message that arrived after a STOP. */
-static struct msg *look_on(struct co *co, struct proc *p, struct msg **prev)
+static struct msg *next_receivable(struct co *co, struct proc *p, struct msg **prev)
 {
     *prev = co->seen;
     struct msg *m = co->seen ? msg_next(co->seen) : mailbox_peek(&p->mail);
@@ -363,7 +363,7 @@ static int take_next(lua_State *L, struct vm *vm, struct co *co, struct proc *p)
     struct msg *m;
     bool found = false;
     co->seen = NULL;
-    while (!found && (m = look_on(co, p, &prev)) != NULL) {
+    while (!found && (m = next_receivable(co, p, &prev)) != NULL) {
         take_out(co, p, prev, m);
         found = deliver(L, vm, co, p, m);
     }
@@ -404,19 +404,19 @@ static struct looked looked_at(lua_State *L, int idx)
     return (struct looked){lua_touserdata(L, idx), lua_tonumber(L, idx + 1)};
 }
 
-static bool is_it(const struct msg *m, const struct looked *last)
+static bool is_same_message(const struct msg *m, const struct looked *last)
 {
     return m == last->at && (!m || (lua_Number)m->ref == last->number);
 }
 
 /* Restores co->seen to the message `last`, because a nested receive in a `match` function may have moved it.
  * If that message has been removed, the scan restarts at the oldest message. */
-static void look_behind(struct co *co, const struct proc *p, const struct looked *last)
+static void restore_position(struct co *co, const struct proc *p, const struct looked *last)
 {
-    if (is_it(co->seen, last))
+    if (is_same_message(co->seen, last))
         return;
     co->seen = last->at ? mailbox_peek(&p->mail) : NULL;
-    while (co->seen && !is_it(co->seen, last))
+    while (co->seen && !is_same_message(co->seen, last))
         co->seen = msg_next(co->seen);
 }
 
@@ -431,8 +431,8 @@ static int look(lua_State *L)
     vm_check_wait(L, "receive");
     lua_settop(L, 2);
     struct looked last = looked_at(L, 1);
-    look_behind(co, p, &last);
-    struct msg *m = look_on(co, p, &prev);
+    restore_position(co, p, &last);
+    struct msg *m = next_receivable(co, p, &prev);
     if (!m) {
         lua_pushboolean(L, false);
         return 1;
@@ -453,7 +453,7 @@ static int take_seen(lua_State *L)
     struct looked last = looked_at(L, 1);
     struct msg *prev = NULL;
     struct msg *m = mailbox_peek(&p->mail);
-    while (m && !is_it(m, &last)) {
+    while (m && !is_same_message(m, &last)) {
         prev = m;
         m = msg_next(m);
     }

@@ -48,7 +48,7 @@ void memory_remember_turn(struct memory *h, struct pid pid)
         remember(h, pid, h->used - h->turn_start);
 }
 
-static size_t eaten_by(const struct memory *h, struct pid pid)
+static size_t allocated_by(const struct memory *h, struct pid pid)
 {
     for (uint32_t i = 0; i < MEMORY_EATERS; i++)
         if (pid_eq(h->eaters[i].pid, pid))
@@ -64,7 +64,7 @@ struct pid memory_choose_victim(const struct memory *h, struct pid current,
     if (!pid_is_none(current) && present >= h->soft / 4 && present >= excess)
         return current;
     struct pid worst = current;
-    size_t most = pid_is_none(current) ? 0 : present + eaten_by(h, current);
+    size_t most = pid_is_none(current) ? 0 : present + allocated_by(h, current);
     for (uint32_t i = 0; i < MEMORY_EATERS; i++) {
         const struct eater *e = &h->eaters[i];
         if (e->bytes <= most || !alive(ctx, e->pid))
@@ -175,7 +175,7 @@ static bool is_alive(void *ctx, struct pid pid)
     return p && !(p->flags & PROC_NO_TERMINATE);
 }
 
-static void end_eater(lua_State *L, struct vm *vm)
+static void end_victim(lua_State *L, struct vm *vm)
 {
     struct proc *current = vm->current;
     struct pid pid = memory_choose_victim(&vm->memory, current ? current->pid : PID_NONE, is_alive, vm);
@@ -204,7 +204,7 @@ void memory_relieve(lua_State *L, struct vm *vm)
         h->turn_start = h->used;
     h->hook_pending = false;
     if (h->used > h->soft)
-        end_eater(L, vm);
+        end_victim(L, vm);
     size_t from = h->used > h->soft ? h->used : h->soft;
     /* Set the next alarm at least `step` bytes away. Otherwise a state just below its limit would spend all
      * its time collecting garbage. */

@@ -58,8 +58,8 @@ static bool is_replacement(const struct spawn *s)
 
 bool release_due(const struct vm *vm, const struct spawn *s)
 {
-    bool made = vm->finalised_cdata || newest(vm) != vm->own_userdata;
-    return made && is_replacement(s) && (vm->finalised_cdata || has_foreign(vm));
+    bool has_new_objects = vm->finalised_cdata || newest(vm) != vm->own_userdata;
+    return has_new_objects && is_replacement(s) && (vm->finalised_cdata || has_foreign(vm));
 }
 
 static int step(lua_State *L)

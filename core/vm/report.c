@@ -21,14 +21,14 @@ static const char *name_of(const struct handlers *h)
     return h->name ? h->name : "(function)";
 }
 
-static void log_left_out(struct vm *vm, struct handlers *h)
+static void log_suppressed(struct vm *vm, struct handlers *h)
 {
     crash_rate_report(&h->crashes.rate, vm->shared->rt->log, name_of(h));
 }
 
 static void second_over(struct thread *t, struct timer *timer)
 {
-    log_left_out(t->vm, container_of(timer, struct handlers, crashes.timer));
+    log_suppressed(t->vm, container_of(timer, struct handlers, crashes.timer));
 }
 
 void report_init(struct handlers *h)
@@ -39,7 +39,7 @@ void report_init(struct handlers *h)
 void report_fini(struct vm *vm, struct handlers *h)
 {
     timer_stop(vm->thread, &h->crashes.timer);
-    log_left_out(vm, h);
+    log_suppressed(vm, h);
 }
 
 /* Applies the behaviour's rate limit. Returns true if this crash may be logged. */
@@ -124,7 +124,7 @@ static size_t drop_empty(struct log_field *fields, size_t count)
 }
 
 /* Stores the crash report in the event history, where `dozor why` finds it. */
-static void keep(struct vm *vm, const struct proc *p, const struct log_field *fields, size_t count)
+static void store_event(struct vm *vm, const struct proc *p, const struct log_field *fields, size_t count)
 {
     struct rt *rt = vm->shared->rt;
     struct buf buf;
@@ -156,10 +156,10 @@ static void report(struct vm *vm, struct proc *p, const char *where, const char 
     struct handlers *h = p->kind_state ? p->kind_state : &vm->plain;
     char pid[PID_TEXT_MAX], parent[PID_TEXT_MAX], attempt[12], name[NAME_BYTES_MAX + 1] = "";
     char text[1024], traceback[2048], source[256];
-    bool saves = p->flags & PROC_TERMINATING;
+    bool is_terminating = p->flags & PROC_TERMINATING;
     /* While the host is shutting down, errors caused by other processes stopping are expected. They are
      * reported only if they occur in `terminate`. */
-    if (atomic_load(&rt->is_stopping) && !saves && term_is_by_shutdown(reason->data, reason->len))
+    if (atomic_load(&rt->is_stopping) && !is_terminating && term_is_by_shutdown(reason->data, reason->len))
         return;
     bool logs = may_log && !(p->flags & PROC_SCRIPT) && admit(vm, h);
     if (!logs && !vm->shared->crashes)
@@ -185,7 +185,7 @@ static void report(struct vm *vm, struct proc *p, const char *where, const char 
         {"traceback", traceback, false},
     };
     if (logs)
-        keep(vm, p, fields, sizeof fields / sizeof fields[0]);
+        store_event(vm, p, fields, sizeof fields / sizeof fields[0]);
     size_t count = drop_empty(fields, sizeof fields / sizeof fields[0]);
     if (logs)
         log_write(rt->log, LOG_ERROR, "process crashed", fields, count);

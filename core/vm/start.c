@@ -276,7 +276,7 @@ static bool fits_loop(const struct spawn *s, const struct handlers *h)
 }
 
 /* True if this Lua state has yet to apply a host-wide setting or a reloaded behaviour. */
-static bool has_news(const struct vm *vm)
+static bool has_new_settings(const struct vm *vm)
 {
     return behaviors_has_setting_above(vm->shared->behaviors, vm->last_setting);
 }
@@ -292,7 +292,7 @@ int start_first(lua_State *L, struct vm *vm, struct co *co)
     co->read_again = false;
     if (!s || !h || s->global_name.s || !fits_loop(s, h) || release_due(vm, s) || needs_lease(vm, s)) {
         lua_rawgeti(L, LUA_REGISTRYINDEX, vm->start);
-        lua_pushboolean(L, has_news(vm));
+        lua_pushboolean(L, has_new_settings(vm));
         return 2;
     }
     int n = apply(L, vm, co, s);
@@ -301,7 +301,7 @@ int start_first(lua_State *L, struct vm *vm, struct co *co)
 
 /* True if a starting or terminating child of `supervisor` is waiting for the running handler's reply, either
  * directly or through a chain of calls. Only the processes on this worker are examined. */
-static bool answers_child_of(const struct vm *vm, struct pid supervisor)
+static bool blocks_child_of(const struct vm *vm, struct pid supervisor)
 {
     const struct co *co = vm->running;
     while (co && co->phase == PHASE_CALL) {
@@ -325,7 +325,7 @@ void start_check_request(lua_State *L, struct pid to, uint16_t code)
     size_t len = 0;
     bool ends = code == REQ_TERMINATE_CHILD || code == REQ_STOP_CHILD;
     bool changes = ends || code == REQ_START_CHILD || code == REQ_RESTART_CHILD;
-    if (changes && answers_child_of(vm, to) && !driver_is_local_supervisor(vm->shared->rt, to))
+    if (changes && blocks_child_of(vm, to) && !driver_is_local_supervisor(vm->shared->rt, to))
         vm_raise(L, ERR_CANNOTWAIT,
                  "deadlock: the supervisor cannot reply until one of its children finishes starting or "
                  "stopping, but that child is waiting for a reply from the calling process");
@@ -581,7 +581,7 @@ static void resolve_early(struct vm *vm, struct proc *p, const struct spawn *s)
 {
     struct handlers *h = NULL;
     const uint8_t *bytes;
-    if ((s->flags & SPAWN_FRESH) || has_news(vm))
+    if ((s->flags & SPAWN_FRESH) || has_new_settings(vm))
         return;
     if (s->what == SPAWN_BEHAVIOR && s->name.len > 0 && s->name.s[0] != '@')
         h = handlers_named(vm, s);

@@ -36,7 +36,7 @@ void start_spawns_expect(struct co *co, uint64_t ref)
 }
 
 /* Returns the pid in the reply to a spawn, or PID_NONE if the spawn failed. */
-static struct pid named_in(struct vm *vm, const struct msg *m)
+static struct pid pid_in_reply(struct vm *vm, const struct msg *m)
 {
     return m->flags & MSG_FAILED ? PID_NONE : msg_read_pid(&vm->shared->rt->nodes, m);
 }
@@ -44,7 +44,7 @@ static struct pid named_in(struct vm *vm, const struct msg *m)
 void start_spawns_on_reply(struct vm *vm, struct co *co, const struct msg *m)
 {
     struct start_spawns *spawns = co->spawns;
-    struct pid pid = spawns && m->ref == spawns->ref ? named_in(vm, m) : PID_NONE;
+    struct pid pid = spawns && m->ref == spawns->ref ? pid_in_reply(vm, m) : PID_NONE;
     if (pid_is_none(pid))
         return;
     ASSERT(spawns->count < spawns->cap);
@@ -52,10 +52,10 @@ void start_spawns_on_reply(struct vm *vm, struct co *co, const struct msg *m)
 }
 
 /* Returns the local process whose start `w` is waiting for, or the pid in a reply that is still unread. */
-static struct pid asked_for(struct vm *vm, const struct wait *w)
+static struct pid awaited_pid(struct vm *vm, const struct wait *w)
 {
     if (w->reply)
-        return named_in(vm, w->reply);
+        return pid_in_reply(vm, w->reply);
     return nodes_is_self(&vm->shared->rt->nodes, w->target.node) ? w->target : PID_NONE;
 }
 
@@ -69,7 +69,7 @@ void start_spawns_abandon(struct vm *vm, struct proc *p)
     co->spawns = NULL;
     if (p->wait && p->wait->kind == WAIT_REPLY && p->wait->ref == spawns->ref &&
         spawns->count < spawns->cap) {
-        struct pid pid = asked_for(vm, p->wait);
+        struct pid pid = awaited_pid(vm, p->wait);
         spawns->pids[spawns->count++] = pid;
         const struct slot *slot = table_find(&vm->shared->rt->table, pid);
         /* Ending the wait would cancel the start and kill the new supervisor. Clear the target, so that the

@@ -51,24 +51,24 @@ static GCtab *copy(struct copying *c, const GCtab *t, int depth)
     if (depth > MAX_DEPTH || !weighs(c, (t->asize + nodes) * 8) ||
         (gcrefu(t->metatable) && tab_measure(t).entries == 0))
         return NULL;
-    GCtab *made = lj_tab_dup(c->L, t);
-    for (uint32_t i = 0; i < made->asize; i++)
-        if (!copy_value(c, &tvref(made->array)[i], depth))
+    GCtab *duplicate = lj_tab_dup(c->L, t);
+    for (uint32_t i = 0; i < duplicate->asize; i++)
+        if (!copy_value(c, &tvref(duplicate->array)[i], depth))
             return NULL;
     for (uint32_t i = 0; i < nodes; i++) {
-        Node *n = &noderef(made->node)[i];
+        Node *n = &noderef(duplicate->node)[i];
         if (tvalue_type(n->val.u64) != T_NIL && (!is_key(n->key.u64) || !copy_value(c, &n->val, depth)))
             return NULL;
     }
-    return made;
+    return duplicate;
 }
 
 bool table_copy(lua_State *L, int idx)
 {
     struct copying c = {L, 0};
     lj_gc_check(L);
-    GCtab *made = copy(&c, tvalue_address(stack_get(L, idx)), 1);
-    if (made)
-        stack_push(L, tvalue_of_table(made));
-    return made;
+    GCtab *duplicate = copy(&c, tvalue_address(stack_get(L, idx)), 1);
+    if (duplicate)
+        stack_push(L, tvalue_of_table(duplicate));
+    return duplicate;
 }

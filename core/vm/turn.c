@@ -42,7 +42,7 @@ static void push_state(lua_State *L, const struct vm *vm, const struct proc *p)
 /* Stores the value at idx as the process's new state, unless the value is nil or absent. Replacing a table
  * with a non-table is logged, because it is usually a mistake: `return text:gsub(...)` also returns a
  * count. */
-static void keep_state(lua_State *L, struct vm *vm, struct co *co, int idx)
+static void store_state(lua_State *L, struct vm *vm, struct co *co, int idx)
 {
     struct proc *p = co->proc;
     if (stack_get(L, idx) == TVALUE_NIL)
@@ -157,7 +157,7 @@ static void call_returned(lua_State *L, struct vm *vm, struct co *co)
     }
     if (!reply_to_caller(L, vm, co) && lua_touserdata(L, 1) != vm_noreply())
         reply(L, vm, co, 1);
-    keep_state(L, vm, co, 2);
+    store_state(L, vm, co, 2);
 }
 
 static void end_normally(struct vm *vm, struct co *co)
@@ -182,7 +182,7 @@ static void returned(lua_State *L, struct vm *vm, struct co *co)
         break;
     case PHASE_CAST:
     case PHASE_INFO:
-        keep_state(L, vm, co, 1);
+        store_state(L, vm, co, 1);
         break;
     case PHASE_INIT:
         start_init_returned(L, vm, co);
@@ -491,7 +491,7 @@ static int give_turn(struct vm *vm, struct co *co, struct proc *p)
 struct writing {
     lua_State *from;
     int idx;
-    struct msg *question;
+    struct msg *request;
 };
 
 static int write_bytes(lua_State *L)
@@ -500,7 +500,7 @@ static int write_bytes(lua_State *L)
     lua_pushvalue(w->from, w->idx);
     lua_xmove(w->from, L, 1);
     struct blob *blob = encode_blob(L, -1, "message", ENCODE_LOSSY);
-    msg_set_blob(w->question, blob);
+    msg_set_blob(w->request, blob);
     blob_unref(blob);
     return 0;
 }

@@ -151,14 +151,14 @@ void unsent_wait(struct vm *vm)
 
 bool unsent_retry(struct vm *vm, struct co *co)
 {
-    bool asks = co->unsent->msg->kind == MSG_CALL;
-    if (!asks && resend(vm, co, co->unsent) != ERR_OVERLOADED) {
+    bool is_call = co->unsent->msg->kind == MSG_CALL;
+    if (!is_call && resend(vm, co, co->unsent) != ERR_OVERLOADED) {
         unsent_free(co);
         return true;
     }
     vm->running = co;
     vm->current = co->proc;
-    if (asks)
+    if (is_call)
         resend_request(vm, co);
     else
         unsent_wait(vm);

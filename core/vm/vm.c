@@ -172,32 +172,32 @@ static void make_error_meta(lua_State *L, struct vm *vm)
 }
 
 /* The allocator's context while a Lua state is being created under the simulator. */
-struct newborn {
+struct seeding {
     struct vm *vm;
-    uint64_t chance;
+    uint64_t seed;
     lua_State *L; /* the first allocation, which is the state itself */
 };
 
 /* Makes a simulated state deterministic. The order of `pairs` and the timing of garbage collections depend on
  * LuaJIT's random generator, which lua_newstate seeds from the system. This allocator overwrites that seed.
  * It is called after the seeding and before the first string is created. */
-static void *alloc_newborn(void *ctx, void *p, size_t old_size, size_t new_size)
+static void *alloc_and_seed(void *ctx, void *p, size_t old_size, size_t new_size)
 {
-    struct newborn *n = ctx;
-    void *made = vm_alloc(n->vm, p, old_size, new_size);
+    struct seeding *n = ctx;
+    void *block = vm_alloc(n->vm, p, old_size, new_size);
     if (!n->L) {
-        n->L = made;
-        return made;
+        n->L = block;
+        return block;
     }
     for (int i = 0; i < 4; i++)
-        G(n->L)->prng.u[i] = (n->chance + (uint64_t)i) * 0x9e3779b97f4a7c15ull | 1u << 20;
-    return made;
+        G(n->L)->prng.u[i] = (n->seed + (uint64_t)i) * 0x9e3779b97f4a7c15ull | 1u << 20;
+    return block;
 }
 
 static lua_State *new_simulated_state(struct vm *vm)
 {
-    struct newborn newborn = {.vm = vm, .chance = env_random(vm->shared->rt->env)};
-    lua_State *L = lua_newstate(alloc_newborn, &newborn);
+    struct seeding seeding = {.vm = vm, .seed = env_random(vm->shared->rt->env)};
+    lua_State *L = lua_newstate(alloc_and_seed, &seeding);
     if (L)
         lua_setallocf(L, vm_alloc, vm);
     return L;

@@ -11,10 +11,10 @@
 struct dz_answer {
     pthread_mutex_t lock;
     pthread_cond_t changed;
-    const dz_host *asked; /* the host of the request in progress, or NULL */
-    uint64_t request;     /* the number of the latest request */
-    unsigned open;        /* the number of requests that have not completed */
-    bool deleted;         /* dz_answer_delete was called; the last open request frees the struct */
+    const dz_host *request_host; /* the host of the request in progress, or NULL */
+    uint64_t request;            /* the number of the latest request */
+    unsigned open;               /* the number of requests that have not completed */
+    bool deleted;                /* dz_answer_delete was called; the last open request frees the struct */
     bool answered;
     int err;
     uint8_t *data;
@@ -37,7 +37,7 @@ dz_answer *dz_answer_new(void)
 }
 
 /* Releases the lock, and frees the dz_answer if it has been deleted and has no open requests. */
-static void leave(dz_answer *a)
+static void unlock(dz_answer *a)
 {
     bool last = a->deleted && a->open == 0;
     pthread_mutex_unlock(&a->lock);
@@ -55,7 +55,7 @@ void dz_answer_delete(dz_answer *answer)
         return;
     pthread_mutex_lock(&answer->lock);
     answer->deleted = true;
-    leave(answer);
+    unlock(answer);
 }
 
 uint64_t answer_begin(dz_answer *a, const dz_host *host)
@@ -63,14 +63,14 @@ uint64_t answer_begin(dz_answer *a, const dz_host *host)
     pthread_mutex_lock(&a->lock);
     uint64_t request = ++a->request;
     a->open++;
-    a->asked = host;
+    a->request_host = host;
     a->answered = false;
     pthread_mutex_unlock(&a->lock);
     return request;
 }
 
 /* Stores a copy of the reply and wakes the waiting thread. The caller must hold the lock. */
-static void keep(dz_answer *a, int err, const dz_reader *value)
+static void store_reply(dz_answer *a, int err, const dz_reader *value)
 {
     size_t len = value ? (size_t)(value->end - value->at) : 0;
     uint8_t *copy = len ? mem_alloc(len) : NULL;
@@ -81,7 +81,7 @@ static void keep(dz_answer *a, int err, const dz_reader *value)
     a->len = copy ? len : 0;
     a->host = value ? value->host : NULL;
     a->err = len && !copy ? ERR_NOMEM : err;
-    a->asked = NULL;
+    a->request_host = NULL;
     a->answered = true;
     pthread_cond_broadcast(&a->changed);
 }
@@ -90,9 +90,9 @@ void answer_end(dz_answer *a, uint64_t request, int err, const dz_reader *value)
 {
     pthread_mutex_lock(&a->lock);
     if (request == a->request && !a->deleted)
-        keep(a, err, value);
+        store_reply(a, err, value);
     a->open--;
-    leave(a);
+    unlock(a);
 }
 
 void dz_answer_done(void *answer, int err, const dz_reader *value)
@@ -101,7 +101,7 @@ void dz_answer_done(void *answer, int err, const dz_reader *value)
     if (!a)
         return;
     pthread_mutex_lock(&a->lock);
-    keep(a, err, value);
+    store_reply(a, err, value);
     pthread_mutex_unlock(&a->lock);
 }
 
@@ -136,7 +136,7 @@ int dz_answer_wait_for(dz_answer *answer, uint64_t timeout_ms, dz_reader *value)
         return ERR_NOMEM;
     pthread_mutex_lock(&answer->lock);
     int err = ERR_CANNOTWAIT;
-    if (answer->answered || !answer->asked || !host_is_inside(&answer->asked->core))
+    if (answer->answered || !answer->request_host || !host_is_inside(&answer->request_host->core))
         err = wait_until(answer, timeout_ms < century_ms ? &due : NULL) ? answer->err : ERR_TIMEOUT;
     if (answer->answered && value)
         *value = (dz_reader){answer->data, answer->data + answer->len, answer->host};

@@ -326,7 +326,7 @@ static void on_message(struct thread *t, struct c_process *c, struct msg *m)
 /* --- running and exiting --- */
 
 /* Logs the number of suppressed crash reports. */
-static void log_left_out(void *ctx, struct thread *t, int err, const uint8_t *data, size_t len)
+static void log_suppressed(void *ctx, struct thread *t, int err, const uint8_t *data, size_t len)
 {
     struct c_behavior *b = ctx;
     (void)err, (void)data, (void)len;
@@ -336,7 +336,7 @@ static void log_left_out(void *ctx, struct thread *t, int err, const uint8_t *da
 }
 
 /* Applies the behaviour's rate limit, and returns true if this crash may be logged. The first suppressed
- * crash in each second schedules log_left_out, using a request's timeout as the timer. */
+ * crash in each second schedules log_suppressed, using a request's timeout as the timer. */
 static bool admit_crash(struct thread *t, struct c_behavior *b)
 {
     uint64_t now_ns = env_now_ns(t->rt->env), over_ns, ref;
@@ -344,8 +344,8 @@ static bool admit_crash(struct thread *t, struct c_behavior *b)
     bool admitted = crash_rate_admit(&b->crashes, now_ns, &over_ns);
     pthread_mutex_unlock(&b->host->lock);
     if (over_ns &&
-        requests_open(&b->host->core.requests, t, (over_ns - now_ns) / 1000000u + 1, log_left_out, b, &ref))
-        log_left_out(b, t, OK, NULL, 0);
+        requests_open(&b->host->core.requests, t, (over_ns - now_ns) / 1000000u + 1, log_suppressed, b, &ref))
+        log_suppressed(b, t, OK, NULL, 0);
     return admitted;
 }
 
@@ -471,7 +471,7 @@ bool behavior_spawn(struct dz_host *host, struct thread *t, struct slot *slot, c
 /* --- a lost worker --- */
 
 /* Creates a placeholder for a pending call: a copy of the message's header, without its data. */
-static struct msg *stand_in(const struct msg *m)
+static struct msg *placeholder_for(const struct msg *m)
 {
     struct msg *copy = msg_new((enum msg_kind)m->kind, 0);
     ASSERT(copy); /* a small fixed-size allocation */
@@ -492,7 +492,7 @@ void behavior_worker_lost(struct thread *t)
     struct calls left = p->calls;
     p->calls = (struct calls){.last = NULL};
     for (struct msg *m = calls_next(&left, NULL); m; m = calls_next(&left, m))
-        calls_add(&p->calls, stand_in(m));
+        calls_add(&p->calls, placeholder_for(m));
 }
 
 static void end_one(void *ctx, struct thread *t, struct proc *p)

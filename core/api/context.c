@@ -245,7 +245,7 @@ void context_drop_timers(struct thread *t, struct instance *c)
 }
 
 /* Identifies a pending call: the calling process, and the call number that its callback was given. */
-struct asked {
+struct pending_call {
     struct pid pid;
     uint64_t number;
 };
@@ -253,7 +253,7 @@ struct asked {
 /* Delivers a reply to the caller's `info` callback, even if the caller's mailbox is full. */
 static void on_reply(void *ctx, struct thread *t, int err, const uint8_t *data, size_t len)
 {
-    struct asked *a = ctx;
+    struct pending_call *a = ctx;
     struct buf buf;
     struct build b;
     buf_init(&buf);
@@ -275,14 +275,14 @@ static void on_reply(void *ctx, struct thread *t, int err, const uint8_t *data, 
 
 /* Sends a call whose reply will be passed to the `info` callback. Takes ownership of `m`. A NULL `m` means
  * that the caller ran out of memory. */
-static int ask(dz_context *context, struct msg *m, uint64_t timeout_ms, uint64_t *number)
+static int send_call(dz_context *context, struct msg *m, uint64_t timeout_ms, uint64_t *number)
 {
     struct instance *c = context->c;
     struct requests *requests = &c->host->core.requests;
-    struct asked *a = m ? mem_zalloc(1, sizeof *a) : NULL;
+    struct pending_call *a = m ? mem_zalloc(1, sizeof *a) : NULL;
     uint64_t own = rt_next_ref(context->t->rt), ref;
     if (a)
-        *a = (struct asked){c->pid, own};
+        *a = (struct pending_call){c->pid, own};
     int err = a ? requests_open(requests, context->t, timeout_ms, on_reply, a, &ref) : ERR_NOMEM;
     if (err) {
         msg_free(m);
@@ -322,7 +322,7 @@ int dz_context_call(dz_context *context, dz_process to, const dz_builder *messag
     struct msg *m = msg_new_copy(MSG_CALL, message->buf.data, message->buf.len);
     if (m)
         m->to = pid;
-    return leave_core(context, ask(context, m, timeout_ms, number));
+    return leave_core(context, send_call(context, m, timeout_ms, number));
 }
 
 /* --- addresses and shared supervisors --- */
@@ -340,7 +340,7 @@ static int through_gateway(dz_context *context, const struct gateway_request *re
     if (err)
         return leave_core(context, err);
     m->from = context->c->pid;
-    err = m->kind == MSG_CALL ? ask(context, m, request->timeout_ms, number) : emit(context, m);
+    err = m->kind == MSG_CALL ? send_call(context, m, request->timeout_ms, number) : emit(context, m);
     return leave_core(context, err);
 }
 

@@ -64,7 +64,7 @@ static int listen_at(const char *path)
 
 /* --- connections --- */
 
-static bool is_welcome(int fd)
+static bool is_authorized(int fd)
 {
     struct ucred peer;
     socklen_t len = sizeof peer;
@@ -89,7 +89,7 @@ static int hand_over(struct control *c, int fd)
 
 /* Rejects a connection when no descriptors are left, by briefly giving up the spare descriptor. A connection
  * that stayed in the backlog would keep waking the loop. */
-static void turn_away(struct control *c)
+static void reject_connection(struct control *c)
 {
     close(c->spare);
     int fd = accept4(c->fd, NULL, NULL, SOCK_CLOEXEC);
@@ -99,7 +99,7 @@ static void turn_away(struct control *c)
 }
 
 /* Sends the "node is stopping" frame (lua/dozor/operate/frames.lua), and closes the connection. */
-static void say_goodbye(int fd)
+static void reply_stopping(int fd)
 {
     (void)!write(fd, "b0\n", 3);
     close(fd);
@@ -111,13 +111,13 @@ static void on_connection(uv_poll_t *poll, int status, int events)
     (void)events;
     int fd = status ? -1 : accept4(c->fd, NULL, NULL, SOCK_CLOEXEC);
     if (fd < 0 && (errno == EMFILE || errno == ENFILE))
-        turn_away(c);
+        reject_connection(c);
     if (fd < 0)
         return;
-    if (!is_welcome(fd))
+    if (!is_authorized(fd))
         close(fd);
     else if (host_shutdown_begun(&c->host->core.shutdown))
-        say_goodbye(fd);
+        reply_stopping(fd);
     else if (hand_over(c, fd))
         close(fd);
 }

@@ -19,11 +19,12 @@
 #include "term/build.h"
 
 /* A warning is logged if a handler runs for longer than this. */
-#define PATIENCE_NS (100 * (uint64_t)1000000u)
+#define SLOW_HANDLER_NS (100 * (uint64_t)1000000u)
 
 /* --- the cluster --- */
 
-static int ask(struct dz_host *host, uint16_t code, const dz_builder *value, dz_done done, void *ctx)
+static int request_system(struct dz_host *host, uint16_t code, const dz_builder *value, dz_done done,
+                          void *ctx)
 {
     int err = api_request_check(host, value, done, ctx);
     if (err)
@@ -35,17 +36,17 @@ int dz_host_cluster_start(dz_host *host, const dz_builder *config, dz_done done,
 {
     if (!config)
         return api_request_refuse(done, ctx, ERR_NOMEM);
-    return ask(host, REQ_CLUSTER_START, config, done, ctx);
+    return request_system(host, REQ_CLUSTER_START, config, done, ctx);
 }
 
 int dz_host_cluster_stop(dz_host *host, dz_done done, void *ctx)
 {
-    return ask(host, REQ_CLUSTER_STOP, NULL, done, ctx);
+    return request_system(host, REQ_CLUSTER_STOP, NULL, done, ctx);
 }
 
 int dz_host_cluster_nodes(dz_host *host, dz_done done, void *ctx)
 {
-    return ask(host, REQ_CLUSTER_NODES, NULL, done, ctx);
+    return request_system(host, REQ_CLUSTER_NODES, NULL, done, ctx);
 }
 
 /* --- events --- */
@@ -91,7 +92,7 @@ static void unref(struct dz_subscription *s)
 /* Logs at most one warning per handler call. The caller must hold the lock. */
 static void warn_if_slow(struct dz_subscription *s)
 {
-    if (s->reported || s->began_ns == 0 || env_now_ns(s->host->core.rt.env) - s->began_ns < PATIENCE_NS)
+    if (s->reported || s->began_ns == 0 || env_now_ns(s->host->core.rt.env) - s->began_ns < SLOW_HANDLER_NS)
         return;
     s->reported = true;
     log_warn(&s->host->core.log,

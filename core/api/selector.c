@@ -17,8 +17,8 @@
 #include "vm/interrupt.h"
 
 /* No Lua state ever has this generation. */
-#define C_GENERATION UINT32_MAX
-#define ANSWER_MAX   512u
+#define C_GENERATION  UINT32_MAX
+#define NODE_TEXT_MAX 512u
 
 /* Adds the worker that runs all C selectors. It stays reserved, so no process gets it as its `own_worker`. */
 static int make_worker(struct dz_host *host)
@@ -110,8 +110,8 @@ static bool choose(struct dz_host *host, const struct c_selector *selector, cons
     child_id[id_len] = 0;
     dz_reader reader = {nodes, nodes + nodes_len, host};
     out[0] = 0;
-    int err = selector->fn(selector->ctx, &reader, child_id, out, ANSWER_MAX);
-    return err == 0 && memchr(out, 0, ANSWER_MAX) != NULL;
+    int err = selector->fn(selector->ctx, &reader, child_id, out, NODE_TEXT_MAX);
+    return err == 0 && memchr(out, 0, NODE_TEXT_MAX) != NULL;
 }
 
 /* --- a selector runs in a process, because the watchdog monitors only the turns of processes --- */
@@ -125,7 +125,7 @@ struct selection {
 };
 
 /* Replies to the SPAWN with the node id, or with nil if `node` is NULL. */
-static void answer_spawn(struct thread *t, struct proc *p, const char *node)
+static void reply_to_spawn(struct thread *t, struct proc *p, const char *node)
 {
     struct buf buf;
     struct build b;
@@ -141,7 +141,7 @@ static void answer_spawn(struct thread *t, struct proc *p, const char *node)
 
 static void run(struct thread *t, struct proc *p)
 {
-    char node[ANSWER_MAX];
+    char node[NODE_TEXT_MAX];
     const struct selection *s = container_of(p, struct selection, proc);
     if (!(p->flags & PROC_EXITING)) { /* it may have been cancelled while another selector ran */
         struct spawn call = {.args = s->args, .args_len = s->args_len};
@@ -151,7 +151,7 @@ static void run(struct thread *t, struct proc *p)
         interrupt_c_begin(t->vm, p);
         bool chosen = choose(host, &selector, &call, node);
         interrupt_c_end(t->vm);
-        answer_spawn(t, p, chosen ? node : NULL);
+        reply_to_spawn(t, p, chosen ? node : NULL);
         process_begin_exit(t, p, t->rt->reasons[REASON_NORMAL], 0);
     }
     process_finish(t, p);

@@ -47,8 +47,8 @@ static enum gateway_operation operation_of(uint16_t code)
     }
 }
 
-static int ask(struct dz_host *host, dz_process supervisor, uint16_t code, const dz_builder *value,
-               dz_done done, void *ctx)
+static int request_supervisor(struct dz_host *host, dz_process supervisor, uint16_t code,
+                              const dz_builder *value, dz_done done, void *ctx)
 {
     struct pid pid;
     enum api_reply_kind kind = code == REQ_START_CHILD ? API_REPLY_NEW_CHILD : API_REPLY_SUPERVISOR;
@@ -72,7 +72,7 @@ static int request_for_child(struct dz_host *host, dz_process supervisor, uint16
         return api_request_refuse(done, ctx, ERR_ARGUMENT);
     builder_init(&b);
     dz_builder_string(&b, id);
-    int err = ask(host, supervisor, code, &b, done, ctx);
+    int err = request_supervisor(host, supervisor, code, &b, done, ctx);
     builder_fini(&b);
     return err;
 }
@@ -82,7 +82,7 @@ int dz_host_start_child(dz_host *host, dz_process supervisor, const dz_builder *
 {
     if (!child)
         return api_request_refuse(done, ctx, ERR_NOMEM);
-    return ask(host, supervisor, REQ_START_CHILD, child, done, ctx);
+    return request_supervisor(host, supervisor, REQ_START_CHILD, child, done, ctx);
 }
 
 int dz_host_terminate_child(dz_host *host, dz_process supervisor, const char *id, dz_done done, void *ctx)
@@ -97,7 +97,7 @@ int dz_host_restart_child(dz_host *host, dz_process supervisor, const char *id, 
 
 int dz_host_children(dz_host *host, dz_process supervisor, dz_done done, void *ctx)
 {
-    return ask(host, supervisor, REQ_CHILDREN, NULL, done, ctx);
+    return request_supervisor(host, supervisor, REQ_CHILDREN, NULL, done, ctx);
 }
 
 int dz_host_child(dz_host *host, dz_process supervisor, const char *id, dz_done done, void *ctx)
@@ -107,5 +107,5 @@ int dz_host_child(dz_host *host, dz_process supervisor, const char *id, dz_done 
 
 int dz_host_stats(dz_host *host, dz_process supervisor, dz_done done, void *ctx)
 {
-    return ask(host, supervisor, REQ_STATS, NULL, done, ctx);
+    return request_supervisor(host, supervisor, REQ_STATS, NULL, done, ctx);
 }

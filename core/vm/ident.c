@@ -120,6 +120,14 @@ bool vm_to_pid(lua_State *L, int idx, struct pid *pid)
     return found;
 }
 
+struct pid vm_check_pid(lua_State *L, int idx)
+{
+    struct pid pid = PID_NONE;
+    if (!vm_to_pid(L, idx, &pid))
+        vm_raise_argument(L, "pid", "a pid", idx);
+    return pid;
+}
+
 bool vm_to_ref(lua_State *L, int idx, struct ref *ref)
 {
     return to_ident(L, idx, true, ref);

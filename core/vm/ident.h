@@ -13,6 +13,7 @@ void vm_push_ref(lua_State *L, struct ref ref);
  * the string's address. */
 bool vm_to_pid(lua_State *L, int idx, struct pid *pid);
 bool vm_to_ref(lua_State *L, int idx, struct ref *ref);
+struct pid vm_check_pid(lua_State *L, int idx);
 /* Resolves a destination: a pid, or a local or cluster-wide name. Returns false and sets *pid to PID_NONE if
  * the name is unknown. Raises bad_argument for any other value, including { name =, node = }. */
 bool vm_check_dest(lua_State *L, int idx, const char *argument, struct pid *pid);

@@ -91,14 +91,6 @@ struct msg *address_forward(lua_State *L, struct vm *vm, int idx, enum msg_kind 
 
 /* --- Lua functions for the router and the coordinator --- */
 
-static struct pid check_pid(lua_State *L, int idx)
-{
-    struct pid pid = PID_NONE;
-    if (!vm_to_pid(L, idx, &pid))
-        vm_raise_argument(L, "pid", "a pid", idx);
-    return pid;
-}
-
 /* launch(name): spawns the internal process `name` without waiting for it to start. */
 static int launch(lua_State *L)
 {
@@ -127,7 +119,7 @@ static int routes(lua_State *L)
 static int post(lua_State *L)
 {
     struct vm *vm = vm_state(L);
-    struct pid to = check_pid(L, 1);
+    struct pid to = vm_check_pid(L, 1);
     size_t len;
     const char *bytes = luaL_checklstring(L, 3, &len);
     struct msg *m = msg_new_copy(lua_toboolean(L, 2) ? MSG_CAST : MSG_SEND, (const uint8_t *)bytes, len);
@@ -143,7 +135,7 @@ static int post_marker(lua_State *L)
 {
     static const uint8_t nil[] = {0xc0};
     struct vm *vm = vm_state(L);
-    struct pid to = check_pid(L, 1);
+    struct pid to = vm_check_pid(L, 1);
     uint16_t worker = (uint16_t)luaL_checkint(L, 2);
     struct msg *m = msg_new_copy(MSG_SEND, nil, sizeof nil);
     if (m) {
@@ -162,7 +154,7 @@ static int post_marker(lua_State *L)
 static int is_connected(lua_State *L)
 {
     const struct nodes *nodes = &vm_rt(L)->nodes;
-    struct pid pid = check_pid(L, 1);
+    struct pid pid = vm_check_pid(L, 1);
     lua_pushboolean(L, nodes_is_connected(nodes, pid.node));
     return 1;
 }
@@ -170,7 +162,7 @@ static int is_connected(lua_State *L)
 /* abandon_calls(pid): fails this worker's pending calls by address to the pid's node, with noconnection. */
 static int abandon_calls(lua_State *L)
 {
-    struct pid pid = check_pid(L, 1);
+    struct pid pid = vm_check_pid(L, 1);
     if (pid.node != NODE_UNKNOWN)
         loss_of_addressed_calls(vm_thread(L), nodes_resolve(&vm_rt(L)->nodes, pid.node));
     return 0;
@@ -179,7 +171,7 @@ static int abandon_calls(lua_State *L)
 /* worker_of(pid) -> the thread of a local process, or nothing if the process has exited */
 static int worker_of(lua_State *L)
 {
-    const struct slot *slot = rt_slot(vm_rt(L), check_pid(L, 1));
+    const struct slot *slot = rt_slot(vm_rt(L), vm_check_pid(L, 1));
     if (!slot)
         return 0;
     /* relaxed: a process never moves to another thread. */

@@ -7,14 +7,6 @@
 #include "vm/lib.h"
 #include "vm/state.h"
 
-static struct pid check_pid(lua_State *L, int idx)
-{
-    struct pid pid;
-    if (!vm_to_pid(L, idx, &pid))
-        vm_raise_argument(L, "pid", "a pid", idx);
-    return pid;
-}
-
 /* Pushes the table { type =, reason =, pid = }, where `pid` is the value at pid_idx. */
 static void push_notice(lua_State *L, const char *type, const char *reason, int pid_idx)
 {
@@ -38,7 +30,7 @@ static void send_notice(lua_State *L, struct proc *p, int idx, uint64_t ref)
 static int link_(lua_State *L)
 {
     struct proc *p = vm_self(L);
-    struct pid pid = check_pid(L, 1);
+    struct pid pid = vm_check_pid(L, 1);
     if (pid.node == NODE_UNKNOWN && (p->flags & PROC_TRAPS)) {
         push_notice(L, "exit", "noconnection", 1);
         send_notice(L, p, lua_gettop(L), 0);
@@ -62,7 +54,7 @@ static int unlink_(lua_State *L)
 {
     struct vm *vm = vm_state(L);
     struct proc *p = vm_self(L);
-    struct pid pid = check_pid(L, 1);
+    struct pid pid = vm_check_pid(L, 1);
     process_unlink(vm->thread, p, pid);
     struct msg *prev = NULL;
     for (struct msg *m = mailbox_peek(&p->mail); m; prev = m, m = msg_next(m)) {

@@ -30,8 +30,8 @@ static int register_(lua_State *L)
     struct rt *rt = vm_rt(L);
     const char *name = check_name(L, 1, &len);
     struct pid pid = vm_self(L)->pid;
-    if (!lua_isnoneornil(L, 2) && !vm_to_pid(L, 2, &pid))
-        return vm_raise_argument(L, "pid", "a pid", 2);
+    if (!lua_isnoneornil(L, 2))
+        pid = vm_check_pid(L, 2);
     if (!nodes_is_self(&rt->nodes, pid.node))
         return vm_raise_argument(L, "pid", "a pid on this node", 2);
     int err = names_register(&rt->names, &rt->table, name, len, pid, &owner);

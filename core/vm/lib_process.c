@@ -490,10 +490,8 @@ static int processes(lua_State *L)
 
 static int node_of(lua_State *L)
 {
-    struct pid pid;
     struct rt *rt = vm_rt(L);
-    if (!vm_to_pid(L, 1, &pid))
-        return vm_raise_argument(L, "pid", "a pid", 1);
+    struct pid pid = vm_check_pid(L, 1);
     const char *text = lua_tostring(L, 1);
     if (pid.node == NODE_UNKNOWN) /* take the node id from the pid's string, "<name@host:port/..." */
         lua_pushlstring(L, text + 1, strcspn(text, "/") - 1);

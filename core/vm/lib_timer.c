@@ -154,10 +154,8 @@ static int send_after(lua_State *L)
 static int notify_owner(lua_State *L)
 {
     static const uint8_t nil[] = {0xc0};
-    struct pid to;
     (void)vm_self(L);
-    if (!vm_to_pid(L, 1, &to))
-        return vm_raise_argument(L, "pid", "a pid", 1);
+    struct pid to = vm_check_pid(L, 1);
     uint16_t code = (uint16_t)luaL_checkint(L, 2);
     uint64_t delay = vm_check_time(L, 3, "delay_ms", 0);
     struct msg *m = msg_new_must(MSG_CAST, NULL, sizeof nil);

@@ -69,6 +69,16 @@ void vm_function_ref(lua_State *L, int idx, uint8_t out[VM_FUNCTION_BYTES])
     out[12] = lua_istable(L, idx) ? 't' : 'f';
 }
 
+void function_fill_spawn(lua_State *L, int idx, struct spawn *s, uint8_t term[VM_FUNCTION_TERM])
+{
+    static const uint8_t head[] = {0xc7, VM_FUNCTION_BYTES, EXT_FUNCTION};
+    memcpy(term, head, sizeof head);
+    vm_function_ref(L, idx, term + sizeof head);
+    s->what = lua_istable(L, idx) ? SPAWN_TABLE : SPAWN_FUNCTION;
+    s->function = term;
+    s->function_len = VM_FUNCTION_TERM;
+}
+
 struct sup_function function_parse(const uint8_t bytes[VM_FUNCTION_BYTES])
 {
     return (struct sup_function){get32(bytes), get32(bytes + 4), get32(bytes + 8), (char)bytes[12]};

@@ -15,12 +15,16 @@
 #include "sup/types.h"
 
 #define VM_FUNCTION_BYTES 13u
+#define VM_FUNCTION_TERM  (3u + VM_FUNCTION_BYTES) /* the size of a reference encoded as a term */
 
+struct spawn;
 struct thread;
 struct vm;
 
 /* Writes the reference to the function or table at idx. The same value always gets the same reference. */
 void vm_function_ref(lua_State *L, int idx, uint8_t out[VM_FUNCTION_BYTES]);
+/* Makes the spawn run the function or behaviour table at idx. The spawn points into `term` afterwards. */
+void function_fill_spawn(lua_State *L, int idx, struct spawn *s, uint8_t term[VM_FUNCTION_TERM]);
 /* Pushes the referenced value. Returns false and pushes nothing if the reference belongs to another Lua state
  * or the value has been collected. */
 bool vm_function_push(lua_State *L, const uint8_t *bytes, size_t len);

@@ -1,7 +1,6 @@
 /* lib_events.c - Lua functions for the system processes, event types and hidden processes. */
 #include "base/err.h"
 #include "proc/request.h"
-#include "term/build.h"
 #include "vm/function.h"
 #include "vm/ident.h"
 #include "vm/lib.h"
@@ -38,21 +37,13 @@ static int event_types(lua_State *L)
  * process is not listed by dozor.processes and does not keep the host running. */
 static int spawn_hidden(lua_State *L)
 {
-    uint8_t reference[VM_FUNCTION_BYTES];
+    uint8_t term[VM_FUNCTION_TERM];
     struct spawn s = {.flags = SPAWN_HIDDEN, .timeout_ms = TIME_FOREVER};
-    s.what = lua_istable(L, 1) ? SPAWN_TABLE : SPAWN_FUNCTION;
-    if (s.what == SPAWN_FUNCTION)
+    if (!lua_istable(L, 1))
         luaL_checktype(L, 1, LUA_TFUNCTION);
     vm_check_wait(L, "spawn");
-    vm_function_ref(L, 1, reference);
+    function_fill_spawn(L, 1, &s, term);
     function_named(L, 1);
-    uint8_t term[64];
-    struct buf buf = {.data = term, .cap = sizeof term, .limit = sizeof term};
-    struct build b;
-    build_init(&b, &buf);
-    build_ext(&b, EXT_FUNCTION, reference, sizeof reference);
-    s.function = buf.data;
-    s.function_len = buf.len;
     return start_on_this_worker(L, spawn_hold(&s));
 }
 

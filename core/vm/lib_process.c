@@ -34,29 +34,12 @@ enum {
     ARG_THREAD
 };
 
-static const uint8_t function_head[] = {0xc7, VM_FUNCTION_BYTES, EXT_FUNCTION};
-#define FUNCTION_TERM (sizeof function_head + VM_FUNCTION_BYTES)
-
 static struct str check_string(lua_State *L, int idx)
 {
     struct str s = {NULL, 0};
     if (lua_type(L, idx) == LUA_TSTRING)
         s.s = lua_tolstring(L, idx, &s.len);
     return s;
-}
-
-static void fill_what(lua_State *L, struct spawn *s, uint8_t term[FUNCTION_TERM])
-{
-    if (lua_type(L, ARG_WHAT) == LUA_TSTRING) {
-        s->what = SPAWN_BEHAVIOR;
-        s->name = check_string(L, ARG_WHAT);
-        return;
-    }
-    s->what = lua_istable(L, ARG_WHAT) ? SPAWN_TABLE : SPAWN_FUNCTION;
-    memcpy(term, function_head, sizeof function_head);
-    vm_function_ref(L, ARG_WHAT, term + sizeof function_head);
-    s->function = term;
-    s->function_len = FUNCTION_TERM;
 }
 
 /* Chooses the worker for a spawn. A behaviour that belongs to one Lua state must run on that state's worker.
@@ -201,10 +184,15 @@ static int spawn(lua_State *L)
 {
     struct vm *vm = vm_state(L);
     struct spawn s = {0};
-    uint8_t term[FUNCTION_TERM], hash[BEHAVIOR_HASH];
+    uint8_t term[VM_FUNCTION_TERM], hash[BEHAVIOR_HASH];
     vm_check_wait(L, "spawn");
     lua_settop(L, ARG_COUNT);
-    fill_what(L, &s, term);
+    if (lua_type(L, ARG_WHAT) == LUA_TSTRING) {
+        s.what = SPAWN_BEHAVIOR;
+        s.name = check_string(L, ARG_WHAT);
+    } else {
+        function_fill_spawn(L, ARG_WHAT, &s, term);
+    }
     s.flags = (uint32_t)lua_tonumber(L, ARG_FLAGS);
     uint64_t timeout = vm_check_time(L, ARG_TIMEOUT, "timeout_ms", 5000000000ull);
     s.timeout_ms = timeout == TIME_FOREVER ? TIME_FOREVER : timeout / 1000000u;

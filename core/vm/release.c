@@ -68,6 +68,15 @@ static int step(lua_State *L)
     return 0;
 }
 
+bool release_collect_step(struct vm *vm)
+{
+    co_empty_pool(vm);
+    if (lua_cpcall(vm->L, step, NULL) == 0)
+        return true;
+    lua_pop(vm->L, 1);
+    return false;
+}
+
 /* collections() -> the number of garbage collection cycles that release_step has completed */
 static int collections(lua_State *L)
 {
@@ -79,11 +88,7 @@ static int collections(lua_State *L)
 static int release_step(lua_State *L)
 {
     struct vm *vm = vm_state(L);
-    vm->idle_finished = false;
-    co_empty_pool(vm);
-    if (lua_cpcall(vm->L, step, NULL))
-        lua_pop(vm->L, 1); /* ignore an error raised by a finaliser */
-    if (!vm->idle_finished)
+    if (!release_collect_step(vm) || !vm->idle_finished)
         return wait_hand_over(L, vm);
     vm->collections++;
     return 0;

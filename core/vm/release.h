@@ -18,5 +18,7 @@ void release_know_luv(lua_State *L);
 void release_know_newest(lua_State *L);
 /* True if the process requested by this spawn must wait for a garbage collection before it starts. */
 bool release_due(const struct vm *vm, const struct spawn *s);
+/* Runs one garbage collection step and sets vm.idle_finished. Returns false if a finaliser raised. */
+bool release_collect_step(struct vm *vm);
 
 #endif

@@ -29,7 +29,6 @@
 #include "vm/traceback.h"
 #include "vm/turn.h"
 
-#define IDLE_STEP   200        /* the size of a garbage collection step: a few hundred microseconds */
 #define IDLE_GROWTH (1u << 20) /* an idle state collects garbage only after growing by this plus 25 % */
 
 lua_State *vm_main(struct vm *vm)
@@ -39,21 +38,12 @@ lua_State *vm_main(struct vm *vm)
 
 /* --- memory --- */
 
-static int idle_step(lua_State *L)
-{
-    vm_state(L)->idle_finished = lua_gc(L, LUA_GCSTEP, IDLE_STEP);
-    return 0;
-}
-
 bool vm_idle(struct vm *vm)
 {
     if (vm->memory.used < vm->idle_memory + vm->idle_memory / 4 + IDLE_GROWTH)
         return false;
-    co_empty_pool(vm);
-    if (lua_cpcall(vm->L, idle_step, NULL)) {
-        lua_pop(vm->L, 1);
+    if (!release_collect_step(vm))
         return false;
-    }
     if (!vm->idle_finished)
         return true;
     vm->idle_memory = vm->memory.used;

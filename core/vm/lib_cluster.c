@@ -48,18 +48,13 @@ static int global_whereis(lua_State *L)
     return 1;
 }
 
-static void mark(struct thread *t, struct pid pid)
-{
-    struct slot *slot = table_find(&t->rt->table, pid);
-    if (slot && atomic_load_explicit(&slot->thread, memory_order_acquire) == t->index && slot->proc)
-        slot->proc->flags |= PROC_GLOBAL;
-}
-
-static void mark_there(struct thread *t, void *arg)
+static void mark(struct thread *t, void *arg)
 {
     struct pid pid;
     memcpy(&pid, arg, sizeof pid);
-    mark(t, pid);
+    struct slot *slot = table_find(&t->rt->table, pid);
+    if (slot && atomic_load_explicit(&slot->thread, memory_order_acquire) == t->index && slot->proc)
+        slot->proc->flags |= PROC_GLOBAL;
 }
 
 /* mark_global(pid): flags a local process so that its exit unregisters its cluster-wide names. The flag is
@@ -74,11 +69,9 @@ static int mark_global(lua_State *L)
     if (!slot || slot_is_system(slot))
         return 0;
     uint32_t thread = atomic_load_explicit(&slot->thread, memory_order_acquire);
-    if (thread == t->index) {
-        mark(t, pid);
-        return 0;
-    }
-    if (thread_post_copy(t, thread, mark_there, &pid, sizeof pid))
+    if (thread == t->index)
+        mark(t, &pid);
+    else if (thread_post_copy(t, thread, mark, &pid, sizeof pid))
         return vm_raise(L, ERR_NOMEM, "out of memory");
     return 0;
 }

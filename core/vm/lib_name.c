@@ -8,7 +8,7 @@
 #include "vm/lib_name.h"
 #include "vm/state.h"
 
-static const char *check_name_as(lua_State *L, int idx, const char *argument, size_t *len)
+static const char *check_name(lua_State *L, int idx, const char *argument, size_t *len)
 {
     if (lua_type(L, idx) != LUA_TSTRING)
         vm_raise_argument(L, argument, "a string", idx);
@@ -18,17 +18,12 @@ static const char *check_name_as(lua_State *L, int idx, const char *argument, si
     return name;
 }
 
-static const char *check_name(lua_State *L, int idx, size_t *len)
-{
-    return check_name_as(L, idx, "name", len);
-}
-
 static int register_(lua_State *L)
 {
     size_t len;
     struct pid owner = PID_NONE;
     struct rt *rt = vm_rt(L);
-    const char *name = check_name(L, 1, &len);
+    const char *name = check_name(L, 1, "name", &len);
     struct pid pid = vm_self(L)->pid;
     if (!lua_isnoneornil(L, 2))
         pid = vm_check_pid(L, 2);
@@ -52,14 +47,14 @@ static int register_(lua_State *L)
 static int check(lua_State *L)
 {
     size_t len;
-    check_name_as(L, 1, luaL_checkstring(L, 2), &len);
+    check_name(L, 1, luaL_checkstring(L, 2), &len);
     return 0;
 }
 
 static int unregister(lua_State *L)
 {
     size_t len;
-    const char *name = check_name(L, 1, &len);
+    const char *name = check_name(L, 1, "name", &len);
     lua_pushboolean(L, names_unregister(&vm_rt(L)->names, name, len));
     return 1;
 }
@@ -67,7 +62,7 @@ static int unregister(lua_State *L)
 static int whereis(lua_State *L)
 {
     size_t len;
-    const char *name = check_name(L, 1, &len);
+    const char *name = check_name(L, 1, "name", &len);
     vm_push_pid(L, names_whereis(&vm_rt(L)->names, name, len));
     return 1;
 }

@@ -92,17 +92,12 @@ static struct send_timer *make(lua_State *L, struct msg *m, struct named_dest n)
     return timer;
 }
 
-static int run(struct vm *vm, struct send_timer *timer)
-{
-    return timer_start(vm->thread, &timer->timer, timer->due_ns);
-}
-
 void timers_start_held(struct vm *vm, struct co *co)
 {
     struct list *node;
     while ((node = list_pop_front(&co->timers)) != NULL) {
         struct send_timer *timer = list_entry(node, struct send_timer, held_msgs);
-        if (run(vm, timer))
+        if (timer_start(vm->thread, &timer->timer, timer->due_ns))
             delete (vm->thread, timer); /* out of memory: the message is dropped */
     }
 }
@@ -123,7 +118,8 @@ static int begin(lua_State *L, struct send_timer *timer, uint64_t delay, bool ho
     timer_init(&timer->timer, fire);
     list_init(&timer->held_msgs);
     timer->due_ns = delay == TIME_FOREVER ? TIME_FOREVER : env_now_ns(rt->env) + delay;
-    if (map_put(&vm->timers, timer->num, timer) || (!holds_outgoing && run(vm, timer))) {
+    if (map_put(&vm->timers, timer->num, timer) ||
+        (!holds_outgoing && timer_start(vm->thread, &timer->timer, timer->due_ns))) {
         delete (vm->thread, timer);
         return vm_raise(L, ERR_NOMEM, "out of memory");
     }

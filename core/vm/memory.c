@@ -26,8 +26,11 @@ void memory_set_limit(struct memory *h, uint64_t soft_mb)
 
 /* --- the processes that allocate most --- */
 
-static void remember(struct memory *h, struct pid pid, size_t bytes)
+void memory_remember_turn(struct memory *h, struct pid pid)
 {
+    if (pid_is_none(pid))
+        return;
+    size_t bytes = h->used - h->turn_start;
     struct eater *least = &h->eaters[0];
     for (uint32_t i = 0; i < MEMORY_EATERS; i++) {
         struct eater *e = &h->eaters[i];
@@ -40,12 +43,6 @@ static void remember(struct memory *h, struct pid pid, size_t bytes)
     }
     if (bytes > least->bytes)
         *least = (struct eater){pid, bytes};
-}
-
-void memory_remember_turn(struct memory *h, struct pid pid)
-{
-    if (!pid_is_none(pid))
-        remember(h, pid, h->used - h->turn_start);
 }
 
 static size_t allocated_by(const struct memory *h, struct pid pid)

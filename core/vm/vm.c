@@ -361,15 +361,6 @@ void vm_free(struct vm *vm)
 
 /* --- the script --- */
 
-static void build_script(struct build *b, const char *name, const char *code, size_t len)
-{
-    if (code)
-        build_array(b, 2);
-    build_cstring(b, name);
-    if (code)
-        build_string(b, code, len);
-}
-
 struct msg *vm_main_message(struct rt *rt, const char *script, int argc, const char *const *argv)
 {
     return vm_code_message(rt, script, NULL, 0, argc, argv);
@@ -386,7 +377,11 @@ struct msg *vm_code_message(struct rt *rt, const char *name, const char *code, s
     buf_init(&args);
     build_init(&b, &args);
     build_array(&b, (uint32_t)argc + 1);
-    build_script(&b, name, code, len);
+    if (code)
+        build_array(&b, 2);
+    build_cstring(&b, name);
+    if (code)
+        build_string(&b, code, len);
     for (int i = 0; i < argc; i++)
         build_cstring(&b, argv[i]);
     if (!build_done(&b)) {

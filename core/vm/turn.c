@@ -625,14 +625,9 @@ struct proc *turn_idle(struct vm *vm, struct pid to)
     struct rt *rt = vm->shared->rt;
     if (!may_nest(vm))
         return NULL;
-    struct slot *slot = nodes_is_self(&rt->nodes, to.node) ? table_find(&rt->table, to) : NULL;
-    /* relaxed: a process of this thread never moves to another thread. */
-    if (!slot || atomic_load_explicit(&slot->thread, memory_order_relaxed) != vm->thread->index)
-        return NULL;
-    struct proc *p = slot->proc;
-    if (!p || p->kind != &vm_kind || p->state != PROC_IDLE ||
-        (p->flags & (PROC_EXITING | PROC_TERMINATING)) || !process_may_take_call(p) ||
-        !takes_any_message(rt, p))
+    struct proc *p = nodes_is_self(&rt->nodes, to.node) ? vm_process(vm, to) : NULL;
+    if (!p || p->state != PROC_IDLE || (p->flags & (PROC_EXITING | PROC_TERMINATING)) ||
+        !process_may_take_call(p) || !takes_any_message(rt, p))
         return NULL;
     return sched_should_yield(worker_of_thread(vm->thread)) ? NULL : p;
 }

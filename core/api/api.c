@@ -1,6 +1,7 @@
 #include "api/api.h"
 
 #include <assert.h>
+#include <signal.h>
 #include <string.h>
 
 #include "base/alloc.h"
@@ -23,4 +24,14 @@ int api_register(struct dz_host *host, struct smap *map, const char *name, void 
     if (err)
         mem_free(entry);
     return same ? OK : err;
+}
+
+int api_start_thread(pthread_t *thread, void *(*run)(void *arg), void *arg)
+{
+    sigset_t all, old;
+    sigfillset(&all);
+    pthread_sigmask(SIG_SETMASK, &all, &old);
+    int err = pthread_create(thread, NULL, run, arg);
+    pthread_sigmask(SIG_SETMASK, &old, NULL);
+    return err ? ERR_NOMEM : OK;
 }

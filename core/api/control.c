@@ -2,7 +2,6 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -199,17 +198,6 @@ static void delete_thread(struct control_thread *t)
     mem_free(t);
 }
 
-/* The new thread blocks all signals, so that they are delivered to the program's own threads. */
-static int start_thread(struct control_thread *t)
-{
-    sigset_t all, old;
-    sigfillset(&all);
-    pthread_sigmask(SIG_SETMASK, &all, &old);
-    int err = pthread_create(&t->thread, NULL, serve, &t->loop);
-    pthread_sigmask(SIG_SETMASK, &old, NULL);
-    return err ? ERR_NOMEM : OK;
-}
-
 static int new_thread(struct dz_host *host)
 {
     struct control_thread *t = mem_zalloc(1, sizeof *t);
@@ -222,7 +210,7 @@ static int new_thread(struct dz_host *host)
     bool in_cluster = strcmp(dz_host_node(host), LOCAL_NODE_ID) != 0;
     int err = uv_async_init(&t->loop, &t->stop, on_stop) ? ERR_IO : OK;
     err = err ? err : control_open(&t->control, host, &t->loop, in_cluster);
-    err = err ? err : start_thread(t);
+    err = err ? err : api_start_thread(&t->thread, serve, &t->loop);
     if (err)
         delete_thread(t);
     else

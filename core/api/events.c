@@ -6,7 +6,6 @@
 #include "api/events.h"
 
 #include <pthread.h>
-#include <signal.h>
 #include <string.h>
 
 #include "api/request.h"
@@ -134,17 +133,6 @@ static void *run(void *arg)
     return NULL;
 }
 
-/* The new thread blocks all signals, so that they are delivered to the program's own threads. */
-static int start_thread(struct dz_subscription *s)
-{
-    sigset_t all, old;
-    sigfillset(&all);
-    pthread_sigmask(SIG_SETMASK, &all, &old);
-    int err = pthread_create(&s->thread, NULL, run, s);
-    pthread_sigmask(SIG_SETMASK, &old, NULL);
-    return err ? ERR_NOMEM : OK;
-}
-
 /* Joins the thread. A thread cannot join itself, so a call from the handler detaches it instead. */
 static void end_thread(struct dz_subscription *s)
 {
@@ -256,7 +244,7 @@ static int start(struct dz_subscription *s, struct msg **take)
 {
     struct thread t;
     host_thread(&s->host->core, &t);
-    int err = start_thread(s);
+    int err = api_start_thread(&s->thread, run, s);
     if (err) {
         s->refs -= 2;
         return err;

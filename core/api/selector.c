@@ -14,6 +14,7 @@
 #include "supervisor/selectors.h"
 #include "term/build.h"
 #include "term/read.h"
+#include "vm/function.h"
 #include "vm/interrupt.h"
 
 /* No Lua state ever has this generation. */
@@ -69,26 +70,21 @@ int dz_host_register_selector(dz_host *host, const char *name, dz_selector selec
     return err;
 }
 
-static uint32_t u32_at(const char *bytes)
-{
-    const uint8_t *p = (const uint8_t *)bytes;
-    return (uint32_t)p[0] << 24 | (uint32_t)p[1] << 16 | (uint32_t)p[2] << 8 | p[3];
-}
-
-/* Finds the C selector that the SPAWN refers to. See term.h for the format of a function reference. */
+/* Finds the C selector that the SPAWN refers to.  */
 static bool find(struct dz_host *host, const struct spawn *s, struct c_selector *out)
 {
     struct read r;
     struct value v;
     read_init(&r, s->function, s->function_len);
-    if (s->what != SPAWN_START || !s->function || read_next(&r, &v) || v.type != TERM_FUNCTION ||
-        u32_at(v.as.str.bytes + 4) != C_GENERATION)
+    if (s->what != SPAWN_START || !s->function || read_next(&r, &v) || v.type != TERM_FUNCTION)
         return false;
-    uint32_t number = u32_at(v.as.str.bytes + 8);
+    struct sup_function function = function_parse((const uint8_t *)v.as.str.bytes);
+    if (function.generation != C_GENERATION)
+        return false;
     pthread_mutex_lock(&host->lock);
-    bool found = number < host->selector_count;
+    bool found = function.number < host->selector_count;
     if (found)
-        *out = host->selectors[number];
+        *out = host->selectors[function.number];
     pthread_mutex_unlock(&host->lock);
     return found;
 }

@@ -247,22 +247,15 @@ static void on_call(struct thread *t, struct c_process *c, struct msg *m)
     after_callback(&context, failure_of(err));
 }
 
-static void on_cast(struct thread *t, struct c_process *c, const struct msg *m)
+/* Runs the `cast` or `info` callback, if the behaviour has it. */
+static void on_one_way(struct thread *t, struct c_process *c, enum callback which, dz_reader message,
+                       bool addressed)
 {
-    struct dz_context context = context_of(t, c);
-    dz_reader reader = reader_of(c, m->data, m->len);
-    context.by_message = m->flags & MSG_ADDRESSED;
-    if (c->instance.behavior->callbacks.cast)
-        after_callback(&context, failure_of(enter_with(&context, CALL_CAST, &reader)));
-}
-
-static void on_info(struct thread *t, struct c_process *c, const uint8_t *data, size_t len, bool addressed)
-{
+    const dz_native_behavior *b = &c->instance.behavior->callbacks;
     struct dz_context context = context_of(t, c);
     context.by_message = addressed;
-    dz_reader reader = reader_of(c, data, len);
-    if (c->instance.behavior->callbacks.info)
-        after_callback(&context, failure_of(enter_with(&context, CALL_INFO, &reader)));
+    if (which == CALL_CAST ? b->cast != NULL : b->info != NULL)
+        after_callback(&context, failure_of(enter_with(&context, which, &message)));
 }
 
 /* Converts a DOWN or EXIT signal to a map, and passes the map to the `info` callback. */
@@ -285,7 +278,7 @@ static void on_signal(struct thread *t, struct c_process *c, const struct msg *m
     build_pid_of(&b, &t->rt->nodes, m->from);
     build_kraw(&b, "reason", m->data, m->len);
     if (build_done(&b) == OK)
-        on_info(t, c, buf.data, buf.len, false);
+        on_one_way(t, c, CALL_INFO, reader_of(c, buf.data, buf.len), false);
     else
         process_begin_exit(t, &c->proc, t->rt->reasons[REASON_OUT_OF_MEMORY], 0);
     buf_fini(&buf);
@@ -304,11 +297,11 @@ static void on_message(struct thread *t, struct c_process *c, struct msg *m)
         process_stop(t, &c->proc, m);
         return;
     case MSG_CAST:
-        on_cast(t, c, m);
+        on_one_way(t, c, CALL_CAST, reader_of(c, m->data, m->len), m->flags & MSG_ADDRESSED);
         break;
     case MSG_SEND:
     case MSG_INFO:
-        on_info(t, c, m->data, m->len, m->flags & MSG_ADDRESSED);
+        on_one_way(t, c, CALL_INFO, reader_of(c, m->data, m->len), m->flags & MSG_ADDRESSED);
         break;
     case MSG_DOWN:
     case MSG_EXIT:

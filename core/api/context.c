@@ -119,32 +119,29 @@ void dz_context_exit(dz_context *context, const dz_builder *reason)
 static int send_value(dz_context *context, enum msg_kind kind, dz_process to, const dz_builder *value)
 {
     struct pid pid;
+    if (!context)
+        return ERR_ARGUMENT;
+    enter_core(context);
     int err = dz_builder_error(value);
     err = err ? err : process_resolve(context->c->host, to, &pid);
     if (err)
-        return err == ERR_NOPROC ? OK : err; /* a message to no process is dropped */
+        return leave_core(context, err == ERR_NOPROC ? OK : err); /* a message to no process is dropped */
     struct msg *m = msg_new_copy(kind, value->buf.data, value->buf.len);
     if (!m)
-        return ERR_NOMEM;
+        return leave_core(context, ERR_NOMEM);
     m->to = pid;
     m->from = context->c->pid;
-    return emit(context, m);
+    return leave_core(context, emit(context, m));
 }
 
 int dz_context_send(dz_context *context, dz_process to, const dz_builder *message)
 {
-    if (!context)
-        return ERR_ARGUMENT;
-    enter_core(context);
-    return leave_core(context, send_value(context, MSG_SEND, to, message));
+    return send_value(context, MSG_SEND, to, message);
 }
 
 int dz_context_cast(dz_context *context, dz_process to, const dz_builder *message)
 {
-    if (!context)
-        return ERR_ARGUMENT;
-    enter_core(context);
-    return leave_core(context, send_value(context, MSG_CAST, to, message));
+    return send_value(context, MSG_CAST, to, message);
 }
 
 int dz_context_reply(dz_context *context, dz_from from, const dz_builder *value)

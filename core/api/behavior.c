@@ -4,7 +4,6 @@
  * Fails:   an error returned by a callback becomes the exit reason. */
 #include "api/behavior.h"
 
-#include <stdio.h>
 #include <string.h>
 
 #include "api/context.h"
@@ -17,7 +16,6 @@
 #include "proc/links.h"
 #include "proc/crash_rate.h"
 #include "proc/dependent.h"
-#include "proc/request.h"
 #include "proc/send.h"
 #include "sup/strategy.h"
 #include "vm/interrupt.h"

@@ -1,7 +1,5 @@
 #include "api/module.h"
 
-#include <string.h>
-
 #include "api/values.h"
 #include "base/alloc.h"
 #include "base/err.h"

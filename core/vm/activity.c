@@ -8,7 +8,6 @@
 #include "proc/request.h"
 #include "term/read.h"
 #include "vm/encode.h"
-#include "vm/error.h"
 #include "vm/ident.h"
 #include "vm/lib.h"
 

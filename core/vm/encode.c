@@ -2,7 +2,6 @@
 #include "vm/encode.h"
 
 #include <lj_tab.h>
-#include <math.h>
 #include <string.h>
 
 #include "base/err.h"

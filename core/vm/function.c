@@ -3,7 +3,6 @@
 #include <string.h>
 
 #include "base/alloc.h"
-#include "base/assert.h"
 #include "base/err.h"
 #include "vm/error.h"
 #include "vm/state.h"

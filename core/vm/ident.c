@@ -3,7 +3,6 @@
  * bytes. */
 #include "vm/ident.h"
 
-#include <math.h>
 #include <string.h>
 
 #include "base/err.h"

@@ -1,5 +1,4 @@
 /* lib_events.c - Lua functions for the system processes, event types and hidden processes. */
-#include "base/err.h"
 #include "proc/request.h"
 #include "vm/function.h"
 #include "vm/ident.h"

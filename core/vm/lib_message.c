@@ -1,9 +1,6 @@
 /* lib_message.c - Lua functions for send, cast, call, reply and request. dozor.send and dozor.cast are these
  * C functions themselves, without a Lua wrapper. */
-#include <string.h>
 
-#include "base/alloc.h"
-#include "base/assert.h"
 #include "base/err.h"
 #include "proc/request.h"
 #include "sched/sched.h"

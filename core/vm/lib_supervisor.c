@@ -1,6 +1,5 @@
 /* lib_supervisor.c - Lua functions for supervisors and node selectors. A spec is encoded as plain data,
  * except that its functions are encoded as references. */
-#include <string.h>
 
 #include "base/err.h"
 #include "sup/selector.h"

@@ -1,8 +1,6 @@
 /* lib_wait.c - Lua functions that wait (receive, sleep, await) or that fetch the result of a wait. */
 #include "vm/lib_wait.h"
 
-#include <string.h>
-
 #include "base/assert.h"
 #include "base/err.h"
 #include "proc/relay.h"

@@ -1,6 +1,5 @@
 #include "vm/memory.h"
 
-#include <lauxlib.h>
 #include <string.h>
 
 #include "sched/alarm.h"

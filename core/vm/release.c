@@ -2,7 +2,6 @@
 
 #include <string.h>
 
-#include "base/assert.h"
 #include "vm/coroutine.h"
 #include "vm/lib.h"
 #include "vm/wait.h"

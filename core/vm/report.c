@@ -7,7 +7,6 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "base/err.h"
 #include "proc/request.h"
 #include "term/build.h"
 #include "term/read.h"

@@ -7,7 +7,6 @@
 
 #include "base/alloc.h"
 #include "base/assert.h"
-#include "base/err.h"
 #include "proc/dependent.h"
 #include "sched/sched.h"
 #include "vm/activity.h"

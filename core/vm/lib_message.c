@@ -110,10 +110,8 @@ static inline void fetch_receiver(const struct vm *vm, const struct slot *slot)
 /* The fast path of send and cast, for a live process on this node. */
 static int one_way_local(lua_State *L, struct vm *vm, struct slot *slot, struct msg *m)
 {
-    if (proc_send_to_slot(vm->thread, slot, &m)) {
+    if (proc_send_to_slot(vm->thread, slot, &m))
         msg_free(m); /* the mailbox is full, and has counted the message as dropped */
-        m = NULL;
-    }
     fetch_receiver(vm, slot);
     struct co *co = vm->running;
     if (!co || (++co->sent < VM_SENDS && table_messages(slot) <= VM_LONG_MAILBOX))

@@ -42,7 +42,6 @@
 /* The code that a coroutine is running. */
 enum phase {
     PHASE_NONE,    /* no code; the coroutine is looking for the next message */
-    PHASE_BEGIN,   /* a new process that has not run yet */
     PHASE_PREPARE, /* setting up the behaviour, names and links; an error is sent as the reply to the spawn */
     PHASE_INIT,
     PHASE_PLAIN, /* the main function of a process that was spawned from a function, not a behaviour */

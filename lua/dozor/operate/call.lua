@@ -85,10 +85,10 @@ local function failure_text(err)
   return ": " .. text.reason(err)
 end
 
----@param ask dozor.operate.Ask
-function M.call(ask)
-  local target = find.one(ask.words[1], ask.options.node)
-  local message = message_of(ask.words[2])
+---@param client dozor.operate.Client
+function M.call(client)
+  local target = find.one(client.words[1], client.options.node)
+  local message = message_of(client.words[2])
   local unit, dest = target.unit, target.pid
   if target.parts then serve.refuse("%s is a shared supervisor; call one of its children", target.path) end
   if unit and unit.id and target.child.status ~= "stopped" then dest = paths.address(unit.name, unit.id) end
@@ -97,13 +97,13 @@ function M.call(ask)
   end
   local ok, reply = pcall(process.call, dest, message)
   if not ok then
-    ask.err(("dozor: %s%s\n"):format(target.path, failure_text(reply)))
+    client.err(("dozor: %s%s\n"):format(target.path, failure_text(reply)))
     return 1
   end
-  if ask.options.json then
-    ask.json(reply)
+  if client.options.json then
+    client.json(reply)
   else
-    ask.out(show(reply, "") .. "\n")
+    client.out(show(reply, "") .. "\n")
   end
   return 0
 end

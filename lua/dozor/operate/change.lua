@@ -21,13 +21,13 @@ local POLL_MS = 5
 
 --- Returns the results of work(). Prints a note if that takes long: a node does not answer, or `terminate`
 --- still runs.
-local function patiently(ask, path, work, hint)
+local function patiently(client, path, work, hint)
   local done = false
   spawn.hidden(function()
     process.sleep(PATIENCE_MS)
     if not done then
       hint = hint or "dozor why " .. text.quoted(path)
-      ask.out(("%s  still in progress; for details: %s\n"):format(path, hint))
+      client.out(("%s  still in progress; for details: %s\n"):format(path, hint))
     end
   end)
   local ok, result = pcall(work)
@@ -38,8 +38,8 @@ end
 M.patiently = patiently
 
 --- "meters/c-17  runs on box-2 after 0.1 s"
-local function tell_running(ask, path, pid, began)
-  ask.out(
+local function tell_running(client, path, pid, began)
+  client.out(
     ("%s  running on %s after %s\n"):format(
       path,
       text.short(process.node_of(pid)),
@@ -65,26 +65,26 @@ function M.obstacle(sup, id)
 end
 
 --- A unit is stopped only when a node has agreed to take it. Its mark or its next message starts it again.
-local function report_unit_failure(ask, target, err)
+local function report_unit_failure(client, target, err)
   if target.pid and process.info(target.pid) then
-    return ask.err(("dozor: %s was left running: %s\n"):format(target.path, why_no_node(err)))
+    return client.err(("dozor: %s was left running: %s\n"):format(target.path, why_no_node(err)))
   end
-  ask.err(("dozor: %s failed to start: %s\n"):format(target.path, text.line(text.cause(err))))
-  ask.err(("  for details: dozor why %s\n"):format(text.quoted(target.path)))
+  client.err(("dozor: %s failed to start: %s\n"):format(target.path, text.line(text.cause(err))))
+  client.err(("  for details: dozor why %s\n"):format(text.quoted(target.path)))
 end
 
 --- Explains a failed restart. A child that was stopped for a move goes back to where it ran.
-local function report_failure(ask, target, node, err)
-  if target.unit then return report_unit_failure(ask, target, err) end
+local function report_failure(client, target, node, err)
+  if target.unit then return report_unit_failure(client, target, err) end
   local _, child = pcall(supervisor.child, target.sup, target.child.id)
   local status = err.code == "no_available_node" and child and child.status
   if status == "running" then
-    return ask.err(("dozor: %s was left running: %s\n"):format(target.path, why_no_node(err)))
+    return client.err(("dozor: %s was left running: %s\n"):format(target.path, why_no_node(err)))
   end
-  ask.err(("dozor: %s failed to start: %s\n"):format(target.path, text.reason(err)))
-  if err.cause then ask.err(("  %s\n"):format(text.line(text.reason(err.cause)))) end
+  client.err(("dozor: %s failed to start: %s\n"):format(target.path, text.reason(err)))
+  if err.cause then client.err(("  %s\n"):format(text.line(text.reason(err.cause)))) end
   if status == "pending" or status == "restarting" then
-    ask.err(
+    client.err(
       ("  the child will start when a node can accept it; see dozor why %s\n"):format(
         text.quoted(target.path)
       )
@@ -94,71 +94,75 @@ local function report_failure(ask, target, node, err)
     and target.pid
     and pcall(supervisor.restart_child, target.sup, target.child.id, target.child.node)
   then
-    ask.err(("  the child is running on %s again\n"):format(text.short(target.child.node)))
+    client.err(("  the child is running on %s again\n"):format(text.short(target.child.node)))
   else
-    ask.err(("  the child is now stopped; to try again: dozor start %s\n"):format(text.quoted(target.path)))
+    client.err(
+      ("  the child is now stopped; to try again: dozor start %s\n"):format(text.quoted(target.path))
+    )
   end
 end
 
 --- Starts the child again; on `node`, if one is given. Returns whether it has started.
-local function restart_child(ask, target, node)
+local function restart_child(client, target, node)
   local began = core.now()
   local ok, result = pcall(shared.restart_child, target, node)
   if ok then
-    tell_running(ask, target.path, result, began)
+    tell_running(client, target.path, result, began)
   else
-    report_failure(ask, target, node, result)
+    report_failure(client, target, node, result)
   end
   return ok
 end
 M.restart_child = restart_child
 
 --- The running children of a shared supervisor. They are listed first, because a restart may move them.
-local function restart_units(ask, target)
+local function restart_units(client, target)
   local name, children = paths.last(target.path), {}
   for _, part in ipairs(target.parts) do
     find.each_child(part, function(child) children[#children + 1] = child end)
   end
   for _, child in ipairs(children) do
     local path, unit = paths.join(target.path, child.id), { name = name, id = child.id }
-    if not restart_child(ask, { path = path, unit = unit, child = child, pid = child.pid }) then return 1 end
+    if not restart_child(client, { path = path, unit = unit, child = child, pid = child.pid }) then
+      return 1
+    end
   end
   return 0
 end
 
 --- All children of a root supervisor, in order; the first that does not start ends it. One stopped by hand
 --- stays so.
-local function restart_children(ask, target)
+local function restart_children(client, target)
   return find.each_child(target.inner, function(child)
     local known = child.status == "stopped" and supervisor.child(target.inner, child.id)
     if known and known.held then return false end
     local path = paths.join(target.path, child.id)
-    return not restart_child(ask, { path = path, sup = target.inner, child = child })
+    return not restart_child(client, { path = path, sup = target.inner, child = child })
   end) and 1 or 0
 end
 
 --- `restart --fresh`. A record can be moved only while no process holds it.
-local function restart_fresh(ask, target)
+local function restart_fresh(client, target)
   local child = target.child
   if not child then serve.refuse("--fresh: %s is not a child, so it has no saved state", target.path) end
   local obstacle = target.pid and M.obstacle(target.sup, child.id)
   if obstacle then serve.refuse("%s was left running: %s", target.path, obstacle) end
-  local set_aside = state.prepare_set_aside(ask, target)
-  ask.note("restart --fresh", target.path)
+  local set_aside = state.prepare_set_aside(client, target)
+  client.audit("restart --fresh", target.path)
   shared.stop_child(target)
   local ok, aside = pcall(set_aside)
   if ok then
     local hint = "dozor state show " .. text.quoted(aside)
-    ask.out(("%s  starting fresh; to see its previous state: %s\n"):format(target.path, hint))
+    client.out(("%s  starting fresh; to see its previous state: %s\n"):format(target.path, hint))
   else
-    ask.err(("dozor: cannot reset the saved state of %s: %s\n"):format(target.path, text.reason(aside)))
+    client.err(("dozor: cannot reset the saved state of %s: %s\n"):format(target.path, text.reason(aside)))
   end
-  return restart_child(ask, target) and ok and 0 or 1
+  return restart_child(client, target) and ok and 0 or 1
 end
 
 --- A root supervisor that gave up or was stopped starts on the node where it was. False: no node knows of
 --- one.
-local function start_ended(ask, word)
+local function start_ended(client, word)
   local last
   for _, answer in ipairs((nodes.ask("ended", word))) do
     if answer.value and (not last or answer.value.at > last.value.at) then last = answer end
@@ -171,53 +175,53 @@ local function start_ended(ask, word)
       word
     )
   end
-  ask.note("start", word)
+  client.audit("start", word)
   local began = core.now()
-  tell_running(ask, word, nodes.ask_one("start_ended", word, last.node), began)
+  tell_running(client, word, nodes.ask_one("start_ended", word, last.node), began)
   return true
 end
 
-local function tell_at_rest(ask, target)
-  ask.out(("%s  is %s; the next message will start it\n"):format(target.path, target.child.status))
+local function tell_at_rest(client, target)
+  client.out(("%s  is %s; the next message will start it\n"):format(target.path, target.child.status))
   return 0
 end
 
----@param ask dozor.operate.Ask
-function M.restart(ask)
-  local target = (ask.options.fresh and find.one or find.maybe)(ask.words[1], ask.options.node)
-  if not target and start_ended(ask, ask.words[1]) then return 0 end
-  target = target or find.one(ask.words[1]) -- says that there is none
+---@param client dozor.operate.Client
+function M.restart(client)
+  local target = (client.options.fresh and find.one or find.maybe)(client.words[1], client.options.node)
+  if not target and start_ended(client, client.words[1]) then return 0 end
+  target = target or find.one(client.words[1]) -- says that there is none
   if not target.child and not target.inner then
     serve.refuse("%s has no supervisor to restart it", target.path)
   end
-  if ask.options.fresh then
-    return patiently(ask, target.path, function() return restart_fresh(ask, target) end)
+  if client.options.fresh then
+    return patiently(client, target.path, function() return restart_fresh(client, target) end)
   end
-  if target.child and shared.is_at_rest(target.child) then return tell_at_rest(ask, target) end
-  ask.note("restart", target.path)
-  return patiently(ask, target.path, function()
-    if target.parts then return restart_units(ask, target) end
-    if target.inner and not target.child then return restart_children(ask, target) end
-    return restart_child(ask, target) and 0 or 1
+  if target.child and shared.is_at_rest(target.child) then return tell_at_rest(client, target) end
+  client.audit("restart", target.path)
+  return patiently(client, target.path, function()
+    if target.parts then return restart_units(client, target) end
+    if target.inner and not target.child then return restart_children(client, target) end
+    return restart_child(client, target) and 0 or 1
   end)
 end
 
 --- Stops a shared supervisor that has no record of its own to mark. The nodes forget its spec.
-local function stop_everywhere(ask, target)
-  patiently(ask, target.path, function() supervisor.stop(paths.last(target.path)) end)
-  ask.out(("%s  stopped on all nodes\n"):format(target.path))
-  ask.out "  it will start again when a node calls supervisor.ensure, for example after a restart\n"
+local function stop_everywhere(client, target)
+  patiently(client, target.path, function() supervisor.stop(paths.last(target.path)) end)
+  client.out(("%s  stopped on all nodes\n"):format(target.path))
+  client.out "  it will start again when a node calls supervisor.ensure, for example after a restart\n"
   return 0
 end
 
----@param ask dozor.operate.Ask
-function M.stop(ask)
-  local target = find.one(ask.words[1], ask.options.node)
-  ask.note("stop", target.path)
+---@param client dozor.operate.Client
+function M.stop(client)
+  local target = find.one(client.words[1], client.options.node)
+  client.audit("stop", target.path)
   if target.parts or target.unit and target.unit.kind == "named_tree" then
-    return stop_everywhere(ask, target)
+    return stop_everywhere(client, target)
   end
-  patiently(ask, target.path, function()
+  patiently(client, target.path, function()
     if target.child then
       shared.stop_child(target)
     elseif target.inner then
@@ -226,40 +230,40 @@ function M.stop(ask)
       process.stop(target.pid, "shutdown")
     end
   end)
-  ask.out(
+  client.out(
     ("%s  stopped%s\n"):format(
       target.path,
       (target.child or target.inner) and "; to start it again: dozor start " .. text.quoted(target.path) or ""
     )
   )
   if target.inner and not target.child then
-    ask.out "  a script may also start it again, for example after the host restarts\n"
+    client.out "  a script may also start it again, for example after the host restarts\n"
   end
   if target.child and not target.unit then
-    ask.out "  a child listed in the spec is also started again when its supervisor or the host restarts\n"
+    client.out "  a child listed in the spec is also started again when its supervisor or the host restarts\n"
   end
   return 0
 end
 
----@param ask dozor.operate.Ask
-function M.start(ask)
-  local target = find.maybe(ask.words[1], ask.options.node)
-  if not target and start_ended(ask, ask.words[1]) then return 0 end
-  target = target or find.one(ask.words[1]) -- says that there is none
+---@param client dozor.operate.Client
+function M.start(client)
+  local target = find.maybe(client.words[1], client.options.node)
+  if not target and start_ended(client, client.words[1]) then return 0 end
+  target = target or find.one(client.words[1]) -- says that there is none
   if not target.child or target.child.status == "running" then
-    if target.path ~= ask.words[1] and start_ended(ask, ask.words[1]) then return 0 end
-    ask.out(("%s  is already running\n"):format(target.path))
+    if target.path ~= client.words[1] and start_ended(client, client.words[1]) then return 0 end
+    client.out(("%s  is already running\n"):format(target.path))
     return 0
   end
-  if shared.is_at_rest(target.child) then return tell_at_rest(ask, target) end
-  ask.note("start", target.path)
-  return patiently(ask, target.path, function() return restart_child(ask, target) and 0 or 1 end)
+  if shared.is_at_rest(target.child) then return tell_at_rest(client, target) end
+  client.audit("start", target.path)
+  return patiently(client, target.path, function() return restart_child(client, target) and 0 or 1 end)
 end
 
 --- restart_child asks the child to stop; then there is nothing left to count for the one who kills it.
-local function kill_child(ask, target)
+local function kill_child(client, target)
   local sup, id, done = target.sup, target.child.id, false
-  spawn.hidden(function() done = restart_child(ask, target) and 0 or 1 end)
+  spawn.hidden(function() done = restart_child(client, target) and 0 or 1 end)
   while not done do
     local child = supervisor.child(sup, id)
     if child and child.status == "stopping" and child.pid == target.pid then process.kill(child.pid) end
@@ -267,31 +271,31 @@ local function kill_child(ask, target)
   end
   if done ~= 0 and target.unit and process.info(target.pid) then
     process.kill(target.pid)
-    ask.out(("%s  killed (treated as a crash)\n"):format(target.path))
+    client.out(("%s  killed (treated as a crash)\n"):format(target.path))
     return 0
   end
   return done
 end
 
 --- At once, without `terminate`. A child starts again, as its supervisor would do after a crash.
----@param ask dozor.operate.Ask
-function M.kill(ask)
-  local target = find.one(ask.words[1], ask.options.node)
+---@param client dozor.operate.Client
+function M.kill(client)
+  local target = find.one(client.words[1], client.options.node)
   if target.parts then serve.refuse("%s is a shared supervisor; kill one of its children", target.path) end
   if not target.pid then
     serve.refuse("%s does not run: dozor why %s", target.path, text.quoted(target.path))
   end
-  ask.note("kill", target.path)
+  client.audit("kill", target.path)
   local obstacle = target.child and M.obstacle(target.sup, target.child.id)
-  if target.child and not obstacle then return kill_child(ask, target) end
+  if target.child and not obstacle then return kill_child(client, target) end
   process.kill(target.pid)
   if obstacle then
-    ask.out(
+    client.out(
       ("%s  killed (treated as a crash); no node can restart it yet: %s\n"):format(target.path, obstacle)
     )
     return 0
   end
-  ask.out(
+  client.out(
     ("%s  killed%s\n"):format(
       target.path,
       target.inner and "; to start it again: dozor start " .. text.quoted(target.path) or ""

@@ -33,7 +33,7 @@ local BY = { "--by", "sort by mailbox (default), cpu, handled, memory or restart
 
 local MISSING_CHILD = "missing CHILD (supervisor/child, a name or a pid)"
 
---- The folder of a backup as the asker sees it: a service has a /tmp of its own, which ends with it.
+--- The folder of a backup as the client sees it: a service has a /tmp of its own, which ends with it.
 local function add_folder(words, options)
   local folder = words[1] == "backup" and words[2] and require("luv").fs_stat(words[2]:match "^.*/" or ".")
   options.folder = folder and ("%d:%d"):format(folder.dev, folder.ino) or nil

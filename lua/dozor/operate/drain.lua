@@ -44,16 +44,16 @@ local function pid_of(sup, id)
   return ok and child and child.pid or nil
 end
 
-local function report_stopped(ask, path, node, err)
-  ask.err(("dozor: %s is now stopped: %s\n"):format(path, text.line(text.reason(err))))
-  ask.err(
+local function report_stopped(client, path, node, err)
+  client.err(("dozor: %s is now stopped: %s\n"):format(path, text.line(text.reason(err))))
+  client.err(
     ("  to start it again: dozor undrain %s; dozor start %s\n"):format(text.short(node), text.quoted(path))
   )
 end
 
 --- Moves them one after another. A child without another node keeps running. If one fails to start on its
 --- new node, the next might too, so the rest stay. Returns how many are pinned, and how many others stay.
-local function move_all(ask, sup, ids, node)
+local function move_all(client, sup, ids, node)
   local began, told, moved, pinned, homeless, why = core.now(), core.now(), 0, 0, 0, nil
   for i, id in ipairs(ids) do
     local path = child_path(sup.path, id)
@@ -65,22 +65,24 @@ local function move_all(ask, sup, ids, node)
     elseif err.code == "no_available_node" and pid_of(sup, id) then
       homeless, why = homeless + 1, why or change.why_no_node(err)
     else
-      report_stopped(ask, path, node, err)
+      report_stopped(client, path, node, err)
       break
     end
     if core.now() - told > TELL_MS then
       told = core.now()
-      ask.out(("  %s  %s of %s\n"):format(sup.path, text.number(i), text.number(#ids)))
+      client.out(("  %s  %s of %s\n"):format(sup.path, text.number(i), text.number(#ids)))
     end
   end
   if moved > 0 then
     local took = text.duration(core.now() - began)
-    ask.out(("  %s  %s moved off %s in %s\n"):format(sup.path, count_children(moved), text.short(node), took))
+    client.out(
+      ("  %s  %s moved off %s in %s\n"):format(sup.path, count_children(moved), text.short(node), took)
+    )
   end
   if pinned > 0 then
-    ask.out(("  %s  %s can run only on that node\n"):format(sup.path, count_children(pinned)))
+    client.out(("  %s  %s can run only on that node\n"):format(sup.path, count_children(pinned)))
   end
-  if why then ask.out(("  %s  %s left running: %s\n"):format(sup.path, count_children(homeless), why)) end
+  if why then client.out(("  %s  %s left running: %s\n"):format(sup.path, count_children(homeless), why)) end
   return pinned, #ids - moved - pinned
 end
 
@@ -108,13 +110,13 @@ local function subject_of(moves)
   return moves[1].path == moves.supervisor and "the whole tree" or count_children(#moves)
 end
 
-local function report_failed_moves(ask, moves)
+local function report_failed_moves(client, moves)
   local first = moves[1]
   local cause = text.line(text.cause(first.cause), 160)
-  ask.err(
+  client.err(
     ("dozor: %s: %s stopped and did not start again: %s\n"):format(moves.supervisor, subject_of(moves), cause)
   )
-  ask.err(("  for details: dozor why %s\n"):format(text.quoted(first.path)))
+  client.err(("  for details: dozor why %s\n"):format(text.quoted(first.path)))
 end
 
 local function outcome_of(move)
@@ -125,10 +127,10 @@ local function outcome_of(move)
 end
 
 --- Has the node's coordinator move its units. Returns how many are pinned, and how many others stay or fail.
-local function drain_units(ask, coordinator, node)
+local function drain_units(client, coordinator, node)
   local began, pinned, stays = core.now(), 0, 0
   local all = change.patiently(
-    ask,
+    client,
     node.name,
     function() return call_coordinator(coordinator, "drain", true) end,
     "dozor status"
@@ -136,13 +138,13 @@ local function drain_units(ask, coordinator, node)
   for _, moves in ipairs(group(all, outcome_of)) do
     local outcome, start = outcome_of(moves[1]), ("  %s  %s"):format(moves.supervisor, subject_of(moves))
     if outcome == "moved" then
-      ask.out(("%s moved off %s in %s\n"):format(start, node.name, text.duration(core.now() - began)))
+      client.out(("%s moved off %s in %s\n"):format(start, node.name, text.duration(core.now() - began)))
     elseif outcome == "pinned" then
       pinned = pinned + #moves
-      ask.out(start .. " can run only on that node\n")
+      client.out(start .. " can run only on that node\n")
     elseif outcome == "left" then
       stays = stays + #moves
-      ask.out(
+      client.out(
         ("%s left running: %s\n"):format(
           start,
           change.why_no_node(moves[1].cause or { cause = "placed on the same node again" })
@@ -150,39 +152,39 @@ local function drain_units(ask, coordinator, node)
       )
     else
       stays = stays + #moves
-      report_failed_moves(ask, moves)
+      report_failed_moves(client, moves)
     end
   end
   return pinned, stays
 end
 
 --- Exits with 0 if stopping the node would end nothing but children that are pinned to it.
----@param ask dozor.operate.Ask
-function M.drain(ask)
-  local node, pinned, stays = node_named(ask.words[1]), 0, 0
+---@param client dozor.operate.Client
+function M.drain(client)
+  local node, pinned, stays = node_named(client.words[1]), 0, 0
   local coordinator = nodes.ask_one("drain", true, node.id)
-  ask.note("drain", node.id)
-  ask.out(("%s  no longer accepting new children\n"):format(node.name))
+  client.audit("drain", node.id)
+  client.out(("%s  no longer accepting new children\n"):format(node.name))
   if coordinator then
-    pinned, stays = drain_units(ask, coordinator, node)
+    pinned, stays = drain_units(client, coordinator, node)
   end
   local answers, silent = nodes.ask("supervisors_of", node.id)
   for _, answer in ipairs(answers) do
     for _, sup in ipairs(answer.value) do
       local ok, ids = pcall(children_on, sup, node.id) -- it may have moved with its parent
       if ok then
-        local tied, others = move_all(ask, sup, ids, node.id)
+        local tied, others = move_all(client, sup, ids, node.id)
         pinned, stays = pinned + tied, stays + others
       end
     end
   end
   for _, path in ipairs(nodes.ask_one("roots_reaching_out", nil, node.id)) do
     stays = stays + 1
-    ask.out(("  %s  not moved: this supervisor was started by a script on %s\n"):format(path, node.name))
+    client.out(("  %s  not moved: this supervisor was started by a script on %s\n"):format(path, node.name))
   end
   if #silent > 0 then
-    nodes.tell_silent(ask.err, silent)
-    ask.out(
+    nodes.tell_silent(client.err, silent)
+    client.out(
       (
         "%s  may still be running children whose supervisors are on the nodes that did not respond; "
         .. "retry: dozor drain %s\n"
@@ -191,7 +193,7 @@ function M.drain(ask)
     return 1
   end
   if stays > 0 then
-    ask.out(
+    client.out(
       ("%s  is not empty (see dozor tree); to cancel the drain: dozor undrain %s\n"):format(
         node.name,
         node.name
@@ -200,25 +202,25 @@ function M.drain(ask)
     return 1
   end
   local state = pinned > 0 and "is running only pinned children" or "is empty"
-  ask.out(("%s  %s and can be stopped\n"):format(node.name, state))
+  client.out(("%s  %s and can be stopped\n"):format(node.name, state))
   return 0
 end
 
----@param ask dozor.operate.Ask
-function M.undrain(ask)
-  local node = node_named(ask.words[1])
+---@param client dozor.operate.Client
+function M.undrain(client)
+  local node = node_named(client.words[1])
   local coordinator = nodes.ask_one("drain", false, node.id)
   if coordinator then call_coordinator(coordinator, "drain", false) end
-  ask.note("undrain", node.id)
-  ask.out(
+  client.audit("undrain", node.id)
+  client.out(
     ("%s  accepting new children again; children that were moved will not move back\n"):format(node.name)
   )
   return 0
 end
 
----@param ask dozor.operate.Ask
-function M.move(ask)
-  local target, node = find.one(ask.words[1], ask.options.node), node_named(ask.words[2])
+---@param client dozor.operate.Client
+function M.move(client)
+  local target, node = find.one(client.words[1], client.options.node), node_named(client.words[2])
   if target.parts then
     serve.refuse(
       "%s is a shared supervisor; move its children individually, or run dozor rebalance",
@@ -236,14 +238,14 @@ function M.move(ask)
   end
   if node.status ~= "up" then serve.refuse("%s is %s and cannot accept children", node.name, node.status) end
   if target.child.node == node.id and target.pid then
-    ask.out(("%s  running on %s (no move needed)\n"):format(target.path, node.name))
+    client.out(("%s  running on %s (no move needed)\n"):format(target.path, node.name))
     return 0
   end
-  ask.note("move", target.path .. " to " .. node.name)
+  client.audit("move", target.path .. " to " .. node.name)
   return change.patiently(
-    ask,
+    client,
     target.path,
-    function() return change.restart_child(ask, target, node.id) and 0 or 1 end
+    function() return change.restart_child(client, target, node.id) and 0 or 1 end
   )
 end
 
@@ -260,20 +262,20 @@ local function must_be_shared(name)
 end
 
 --- Prints one node's moves. Returns how many units have moved, and how many have failed.
-local function report_rebalanced(ask, all, verb)
+local function report_rebalanced(client, all, verb)
   local moved, failed = 0, 0
   for _, moves in ipairs(group(all, function(move) return move.to or move.is_busy and "busy" or "" end)) do
     local first = moves[1]
     if first.has_failed then
       failed = failed + #moves
-      report_failed_moves(ask, moves)
+      report_failed_moves(client, moves)
     elseif first.is_busy then
       local from = text.short(first.from)
-      ask.out(("%s  %s left on %s: too busy to move\n"):format(moves.supervisor, subject_of(moves), from))
+      client.out(("%s  %s left on %s: too busy to move\n"):format(moves.supervisor, subject_of(moves), from))
     elseif first.to ~= first.from then
       moved = moved + #moves
       local from, to = text.short(first.from), text.short(first.to)
-      ask.out(("%s  %s %s from %s to %s\n"):format(moves.supervisor, subject_of(moves), verb, from, to))
+      client.out(("%s  %s %s from %s to %s\n"):format(moves.supervisor, subject_of(moves), verb, from, to))
     end
   end
   return moved, failed
@@ -281,12 +283,12 @@ end
 
 --- The nodes take turns, and each leaves alone what the earlier ones have sent it. So no unit moves twice,
 --- even under a selector that answers differently each time.
----@param ask dozor.operate.Ask
-function M.rebalance(ask)
-  local name, dry_run = ask.words[1], ask.options["dry-run"]
+---@param client dozor.operate.Client
+function M.rebalance(client)
+  local name, dry_run = client.words[1], client.options["dry-run"]
   if name then must_be_shared(name) end
   local answers, silent = nodes.ask "coordinator"
-  if not dry_run then ask.note("rebalance", name) end
+  if not dry_run then client.audit("rebalance", name) end
   local verb, arrived, moved, failed = dry_run and "would move" or "moved", {}, 0, 0
   for _, answer in ipairs(answers) do
     local options = { name = name, dry_run = dry_run, except = arrived[answer.node] }
@@ -297,11 +299,11 @@ function M.rebalance(ask)
         arrived[move.to][move.path] = true
       end
     end
-    local more_moved, more_failed = report_rebalanced(ask, moves, verb)
+    local more_moved, more_failed = report_rebalanced(client, moves, verb)
     moved, failed = moved + more_moved, failed + more_failed
   end
-  nodes.tell_silent(ask.err, silent)
-  ask.out(
+  nodes.tell_silent(client.err, silent)
+  client.out(
     moved > 0 and ("%s %s in total\n"):format(count_children(moved), verb) or "nothing " .. verb .. "\n"
   )
   return failed + #silent > 0 and 1 or 0

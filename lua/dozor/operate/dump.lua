@@ -21,21 +21,21 @@ local function show_turn(out, turn)
   end
 end
 
----@param ask dozor.operate.Ask
-function M.dump(ask)
-  local answers, silent = nodes.ask("dump", nil, ask.options.node)
+---@param client dozor.operate.Client
+function M.dump(client)
+  local answers, silent = nodes.ask("dump", nil, client.options.node)
   for _, answer in ipairs(answers) do
-    if ask.options.json then
+    if client.options.json then
       answer.value.node, answer.value.turns = answer.node, require("dozor.json").list(answer.value.turns)
-      ask.json(answer.value)
+      client.json(answer.value)
     else
-      ask.out(("%s\n%s"):format(answer.node, answer.value.text))
+      client.out(("%s\n%s"):format(answer.node, answer.value.text))
       for _, turn in ipairs(answer.value.turns) do
-        show_turn(ask.out, turn)
+        show_turn(client.out, turn)
       end
     end
   end
-  nodes.tell_silent(ask.err, silent)
+  nodes.tell_silent(client.err, silent)
   return #silent > 0 and 1 or 0
 end
 

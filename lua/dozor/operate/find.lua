@@ -242,7 +242,7 @@ function M.past(target, sup_id, limit)
   return events
 end
 
---- The same as `maybe`; that there is none is the asker's mistake, too.
+--- The same as `maybe`; that there is none is the client's mistake, too.
 ---@param word string
 ---@param node? string
 ---@return dozor.operate.Target

@@ -8,7 +8,7 @@
 ---   x     the exit code, as text; the last frame
 ---   p     the prompt for a line that is to be typed
 ---   c     the answer to a `c`: what to insert, a new line, the candidates
---- The asker's:
+--- The client's:
 ---   q     the question: the command, its options, "--", its other words, each ended by a zero byte
 ---   l     the line that was typed
 ---   z     there are no more lines

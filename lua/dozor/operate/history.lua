@@ -21,8 +21,8 @@ local LONG_AGO_MS = 3600 * 1000 -- the default of `events --since`
 local UNITS = { s = 1000, m = 60000, h = 3600000, d = 86400000 }
 
 --- "15m" ago, or "02:58" today (yesterday, if that is still to come), as ms since 1970.
-local function since(ask, default)
-  local given, now = ask.options.since, os.time()
+local function since(client, default)
+  local given, now = client.options.since, os.time()
   if not given then return default and now * 1000 - default or 0 end
   local count, unit = given:match "^(%d+)([smhd])$"
   if count then return now * 1000 - count * UNITS[unit] end
@@ -54,16 +54,16 @@ local function merge(answers, since_ms)
   return all
 end
 
-local function show_lines(ask, entries, several)
+local function show_lines(client, entries, several)
   local lines = {}
   for i, entry in ipairs(entries) do
-    if ask.options.json then
+    if client.options.json then
       lines[i] = text.json { node = entry.node, line = entry.line }
     else
       lines[i] = (several and text.short(entry.node) .. " | " or "") .. entry.line .. "\n"
     end
   end
-  if #lines > 0 then ask.out(table.concat(lines)) end
+  if #lines > 0 then client.out(table.concat(lines)) end
 end
 
 --- The text itself; and how it is written in the `child` field of log lines, if it is an id or a name.
@@ -75,31 +75,32 @@ local function words_for(given, node)
   return words
 end
 
----@param ask dozor.operate.Ask
-function M.logs(ask)
-  local since_ms, words = since(ask), words_for(ask.words[1], ask.options.node)
-  local answers, silent = nodes.ask("log", { words = words }, ask.options.node)
+---@param client dozor.operate.Client
+function M.logs(client)
+  local since_ms, words = since(client), words_for(client.words[1], client.options.node)
+  local answers, silent = nodes.ask("log", { words = words }, client.options.node)
   local several, after = #answers + #silent > 1, {}
-  nodes.tell_silent(ask.err, silent)
+  nodes.tell_silent(client.err, silent)
   local lines = merge(answers, since_ms)
-  show_lines(ask, lines, several)
-  if #lines == 0 and not ask.options.follow then
-    ask.err(
-      ask.words[1] and ("dozor: no log line contains '%s'\n"):format(ask.words[1]) or "dozor: no log lines\n"
+  show_lines(client, lines, several)
+  if #lines == 0 and not client.options.follow then
+    client.err(
+      client.words[1] and ("dozor: no log line contains '%s'\n"):format(client.words[1])
+        or "dozor: no log lines\n"
     )
   end
-  while ask.options.follow do
+  while client.options.follow do
     for _, answer in ipairs(answers) do
       after[answer.value.host] = answer.value.total
     end
     process.sleep(FOLLOW_MS)
-    answers = nodes.ask("log", { words = {}, after = after }, ask.options.node, true)
+    answers = nodes.ask("log", { words = {}, after = after }, client.options.node, true)
     lines = merge(answers, since_ms)
     local wanted = {}
     for _, entry in ipairs(lines) do
       if holds_one(entry.line, words) then wanted[#wanted + 1] = entry end
     end
-    show_lines(ask, wanted, several)
+    show_lines(client, wanted, several)
   end
   return 0
 end
@@ -128,28 +129,28 @@ function M.collect(answers)
   return events
 end
 
-local function show_events(ask, events)
-  if ask.options.json then
+local function show_events(client, events)
+  if client.options.json then
     for _, event in ipairs(events) do
-      ask.json(event)
+      client.json(event)
     end
   else
-    ask.out(text.columns(timeline.rows(timeline.without_echoes(events))))
+    client.out(text.columns(timeline.rows(timeline.without_echoes(events))))
   end
 end
 
-local function follow(ask)
+local function follow(client)
   local me = process.self()
   require("dozor.events").on_event(function(event) process.send(me, event) end, { cluster = true })
   while true do
     local event = process.receive "infinity"
     event.node = event.node or core.node()
-    show_events(ask, { event })
+    show_events(client, { event })
   end
 end
 
 --- Goes on with the events that one node keeps, until that node is gone.
-local function follow_one(ask, node)
+local function follow_one(client, node)
   local me, hub = process.self(), nodes.ask_one("event_hub", nil, node)
   local watch = process.monitor(hub)
   request.call(hub, request.SUBSCRIBE, {})
@@ -163,25 +164,25 @@ local function follow_one(ask, node)
     local event = process.receive "infinity"
     if event.ref == watch then break end
     event.node = node
-    show_events(ask, { event })
+    show_events(client, { event })
   end
-  ask.err(("dozor: %s has exited or is unreachable\n"):format(node))
+  client.err(("dozor: %s has exited or is unreachable\n"):format(node))
   return 2
 end
 
 --- Prints the events of the last hour, or since the time given; with -f new ones, too.
----@param ask dozor.operate.Ask
-function M.events(ask)
-  local answers, silent = nodes.ask("history", { since = since(ask, LONG_AGO_MS) }, ask.options.node)
-  nodes.tell_silent(ask.err, silent)
+---@param client dozor.operate.Client
+function M.events(client)
+  local answers, silent = nodes.ask("history", { since = since(client, LONG_AGO_MS) }, client.options.node)
+  nodes.tell_silent(client.err, silent)
   local events = M.collect(answers)
-  show_events(ask, events)
-  if ask.options.follow and ask.options.node then
-    return answers[1] and follow_one(ask, answers[1].node) or 2
+  show_events(client, events)
+  if client.options.follow and client.options.node then
+    return answers[1] and follow_one(client, answers[1].node) or 2
   end
-  if ask.options.follow then return follow(ask) end
-  if #events == 0 and not ask.options.json then
-    ask.out(("no events since %s\n"):format(text.clock(since(ask, LONG_AGO_MS))))
+  if client.options.follow then return follow(client) end
+  if #events == 0 and not client.options.json then
+    client.out(("no events since %s\n"):format(text.clock(since(client, LONG_AGO_MS))))
   end
   return 0
 end

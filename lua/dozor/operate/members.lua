@@ -40,10 +40,10 @@ local function collect()
   return list
 end
 
----@param ask dozor.operate.Ask
-function M.nodes(ask)
+---@param client dozor.operate.Client
+function M.nodes(client)
   local list = collect()
-  if ask.options.json then return ask.json(list) end
+  if client.options.json then return client.json(list) end
   local rows = { { "NODE", "STATUS", "PROCESSES", "MEMORY", "UPTIME", "LEASE" } }
   for _, node in ipairs(list) do
     rows[#rows + 1] = {
@@ -56,7 +56,7 @@ function M.nodes(ask)
       node.detail,
     }
   end
-  ask.out(text.columns(rows, { [3] = true, [4] = true, [5] = true }))
+  client.out(text.columns(rows, { [3] = true, [4] = true, [5] = true }))
 end
 
 return M

@@ -13,8 +13,8 @@ local KEYS =
   { mailbox = "waiting", memory = "memory", handled = "handled/s", cpu = "cpu %", restarts = "restarts" }
 local UPDATE_MS, ROWS = 1000, 24
 
-local function options_of(ask, count)
-  local by = ask.options.by or "mailbox"
+local function options_of(client, count)
+  local by = client.options.by or "mailbox"
   if not KEYS[by] then
     serve.refuse("--by: expected mailbox, cpu, handled, memory or restarts, got '%s'", by)
   end
@@ -81,30 +81,30 @@ local function tell_missing(write, found)
   end
 end
 
----@param ask dozor.operate.Ask
-function M.ps(ask)
-  local options = options_of(ask, ask.words[1])
-  local found = collect(options, ask.options.node)
-  if ask.options.json then
-    ask.json(require("dozor.json").list(found.list))
+---@param client dozor.operate.Client
+function M.ps(client)
+  local options = options_of(client, client.words[1])
+  local found = collect(options, client.options.node)
+  if client.options.json then
+    client.json(require("dozor.json").list(found.list))
   else
-    ask.out(table_of(options, found.list))
+    client.out(table_of(options, found.list))
     if found.count > #found.list and options.by ~= "restarts" then
-      ask.out(text.plural(found.count, "process", "processes") .. " in total\n")
+      client.out(text.plural(found.count, "process", "processes") .. " in total\n")
     end
   end
-  tell_missing(ask.err, found)
+  tell_missing(client.err, found)
   return 0
 end
 
 --- The same once a second, as many as the terminal has lines for.
----@param ask dozor.operate.Ask
-function M.top(ask)
-  local columns, lines = tostring(ask.options.terminal or ""):match "^(%d+)x(%d+)$"
-  local options = options_of(ask, ask.words[1] or math.max(1, tonumber(lines or ROWS) - 4))
+---@param client dozor.operate.Client
+function M.top(client)
+  local columns, lines = tostring(client.options.terminal or ""):match "^(%d+)x(%d+)$"
+  local options = options_of(client, client.words[1] or math.max(1, tonumber(lines or ROWS) - 4))
   while true do
     local began = core.now()
-    local found = collect(options, ask.options.node)
+    local found = collect(options, client.options.node)
     local page = {
       ("%s  %s on %s\n"):format(
         text.clock(core.wall_ms()),
@@ -115,12 +115,12 @@ function M.top(ask)
     }
     tell_missing(function(line) page[#page + 1] = line end, found)
     local screen = table.concat(page)
-    if ask.options.json then
-      ask.json(require("dozor.json").list(found.list))
+    if client.options.json then
+      client.json(require("dozor.json").list(found.list))
     elseif columns then
-      ask.screen((screen:gsub("[^\n]+", function(line) return text.cut(line, tonumber(columns)) end)))
+      client.screen((screen:gsub("[^\n]+", function(line) return text.cut(line, tonumber(columns)) end)))
     else
-      ask.out(screen)
+      client.out(screen)
     end
     process.sleep(math.max(1, UPDATE_MS - (core.now() - began)))
   end

@@ -27,7 +27,7 @@ end
 
 --- Loads the changed file on every node, or on none. Returns how many have new code, and the previous code of
 --- each.
-local function load_everywhere(ask, name)
+local function load_everywhere(client, name)
   local changed, before = 0, {}
   for _, question in ipairs { "check_behavior", "load_behavior" } do
     changed = 0
@@ -47,7 +47,7 @@ local function load_everywhere(ask, name)
     end
   end
   if changed > 0 then
-    ask.out(
+    client.out(
       ("%s  loaded and checked; %s new code\n"):format(
         name,
         changed == 1 and "1 node has" or changed .. " nodes have"
@@ -95,21 +95,23 @@ local function crashed(watched, ms)
   if message then return watched[message.ref], text.reason(message.reason) end
 end
 
-local function restart_all(ask, name, children, before)
+local function restart_all(client, name, children, before)
   local watched, count, told = {}, 0, core.now()
   local function stop_at(path, why, done)
-    ask.err(("dozor: %s crashed: %s\n"):format(path, text.line(why)))
+    client.err(("dozor: %s crashed: %s\n"):format(path, text.line(why)))
     local version = behaviors.get(name).durable and behaviors.get(name).version
     restore(name, before)
     if version and done > 0 and version > (behaviors.get(name).version or 1) then
       local warning = "the old code cannot read state saved by version %s; "
         .. "a child that has saved its state with that version will stay pending after its next exit"
-      ask.err("  " .. warning:format(version) .. "\n")
+      client.err("  " .. warning:format(version) .. "\n")
     end
     local outcome = "%d of %d children were switched to the new code; "
       .. "each will revert to the old code when it next restarts"
-    ask.err("  reload stopped: " .. outcome:format(done, #children) .. "\n")
-    ask.err(("  fix the file, then run: dozor reload %s; dozor start %s\n"):format(name, text.quoted(path)))
+    client.err("  reload stopped: " .. outcome:format(done, #children) .. "\n")
+    client.err(
+      ("  fix the file, then run: dozor reload %s; dozor start %s\n"):format(name, text.quoted(path))
+    )
     return 1
   end
   for i, child in ipairs(children) do
@@ -123,37 +125,37 @@ local function restart_all(ask, name, children, before)
     if path then return stop_at(path, why, i) end
     if core.now() - told > TELL_MS then
       told = core.now()
-      ask.out(("  %s of %s\n"):format(text.number(i), text.number(#children)))
+      client.out(("  %s of %s\n"):format(text.number(i), text.number(#children)))
     end
   end
   local path, why = crashed(watched, LAST_MS)
   if path then return stop_at(path, why, #children) end
-  ask.out(("%s restarted with the new code\n"):format(text.plural(count, "child", "children")))
+  client.out(("%s restarted with the new code\n"):format(text.plural(count, "child", "children")))
   return 0
 end
 
 --- Warns of changed modules, which keep their old code. Returns true if there are any.
-local function warn_of_modules(ask, name)
+local function warn_of_modules(client, name)
   local found = false
   for _, answer in ipairs((nodes.ask("changed_modules", name))) do
     for _, path in ipairs(answer.value) do
-      ask.err(("dozor: the module %s has changed on %s\n"):format(path, text.short(answer.node)))
+      client.err(("dozor: the module %s has changed on %s\n"):format(path, text.short(answer.node)))
       found = true
     end
   end
-  if found then ask.err "  modules are not reloaded; restart the node to use their new code\n" end
+  if found then client.err "  modules are not reloaded; restart the node to use their new code\n" end
   return found
 end
 
----@param ask dozor.operate.Ask
-function M.reload(ask)
-  local name = ask.words[1]
-  local changed, before = load_everywhere(ask, name)
-  local modules_changed = warn_of_modules(ask, name)
+---@param client dozor.operate.Client
+function M.reload(client)
+  local name = client.words[1]
+  local changed, before = load_everywhere(client, name)
+  local modules_changed = warn_of_modules(client, name)
   if changed == 0 then
     local what = modules_changed and "%s itself is unchanged"
       or "nothing has changed in %s or in a loaded module"
-    ask.out(what:format(name) .. "; no children were restarted\n")
+    client.out(what:format(name) .. "; no children were restarted\n")
     return modules_changed and 1 or 0
   end
   local children, silent = children_with(name)
@@ -164,19 +166,20 @@ function M.reload(ask)
       serve.refuse("nothing was changed; %s could not be restarted: %s", child.path, obstacle)
     end
   end
-  ask.note("reload", name)
+  client.audit("reload", name)
   local loaded = behaviors.get(name)
   if type(loaded) == "function" or behaviors.is_spec(loaded) then
-    ask.out(("%s is a supervisor spec; running supervisors are unchanged\n"):format(name))
-    ask.out "  to apply the new spec, run dozor restart SUPERVISOR; for a root supervisor, rerun its script\n"
+    client.out(("%s is a supervisor spec; running supervisors are unchanged\n"):format(name))
+    client.out "  to apply the new spec, run dozor restart SUPERVISOR; "
+    client.out "for a root supervisor, rerun its script\n"
     nodes.ask("settle_behavior", name)
     return 0
   end
-  nodes.tell_silent(ask.err, silent)
+  nodes.tell_silent(client.err, silent)
   if #children == 0 then
-    ask.out "no child uses this behaviour; new processes (such as connections) will use the new code\n"
+    client.out "no child uses this behaviour; new processes (such as connections) will use the new code\n"
   end
-  local code = #children > 0 and restart_all(ask, name, children, before) or 0
+  local code = #children > 0 and restart_all(client, name, children, before) or 0
   if #silent > 0 or code ~= 0 then return 1 end
   nodes.ask("settle_behavior", name)
   return 0

@@ -32,12 +32,12 @@ local function connect(fd)
   end
 
   pipe:read_start(function(err, part)
-    if err or not part or #text > 2 * FRAME_BYTES then core.exit "normal" end -- the asker has gone
+    if err or not part or #text > 2 * FRAME_BYTES then core.exit "normal" end -- the client has gone
     text = text .. part
     look()
   end)
 
-  --- The next frame of the asker.
+  --- The next frame of the client.
   function line.read(timeout_ms)
     return await(function(done)
       waiting = done
@@ -68,65 +68,65 @@ end
 
 -- ---------------------------------------------------------------------------------------------- questions --
 
----@class dozor.operate.Ask
+---@class dozor.operate.Client
 ---@field command string
 ---@field words string[] what is no option
 ---@field options table<string, string|true>
----@field silent string[] nodes of the asker's machine that do not answer: "NAME PROCESS STATE"
+---@field silent string[] nodes of the client's machine that do not answer: "NAME PROCESS STATE"
 ---@field out fun(text: string)
 ---@field err fun(text: string)
 ---@field screen fun(text: string) replaces what the terminal shows
 ---@field json fun(value: any) one line
----@field note fun(command: string, target: string) puts what the operator does on the time line
+---@field audit fun(command: string, target: string) puts what the operator does on the time line
 ---@field prompt fun(text: string) asks for a line
 ---@field complete fun(text: string) answers a frame `c`
----@field read fun(timeout_ms?: number): string, string the next frame of the asker
+---@field read fun(timeout_ms?: number): string, string the next frame of the client
 
 --- "status\0--json\0--\0...".
 local function parse(bytes)
-  local ask, behind = { words = {}, options = {}, silent = {} }, false
+  local client, behind = { words = {}, options = {}, silent = {} }, false
   for word in bytes:gmatch "(%Z*)%z" do
-    if not ask.command then
-      ask.command = word
+    if not client.command then
+      client.command = word
     elseif behind then
-      ask.words[#ask.words + 1] = word
+      client.words[#client.words + 1] = word
     elseif word == "--" then
       behind = true
     else
       local name, value = word:match "^%-%-([%w-]+)=(.*)$"
       if name == "silent" then
-        ask.silent[#ask.silent + 1] = value
+        client.silent[#client.silent + 1] = value
       else
-        ask.options[name or word:sub(3)] = value or true
+        client.options[name or word:sub(3)] = value or true
       end
     end
   end
-  return ask
+  return client
 end
 
-local function command_of(ask)
+local function command_of(client)
   for _, command in ipairs(require "dozor.operate.commands") do
-    if command.name == ask.command then return command end
+    if command.name == client.command then return command end
   end
 end
 
 --- Raises on failure.
----@param ask dozor.operate.Ask
+---@param client dozor.operate.Client
 ---@return integer exit_code
-function M.run(ask)
-  local command = command_of(ask)
-  if command then return require("dozor.operate." .. command.file)[command.name](ask) or 0 end
-  ask.err(
+function M.run(client)
+  local command = command_of(client)
+  if command then return require("dozor.operate." .. command.file)[command.name](client) or 0 end
+  client.err(
     ("dozor: %s does not support the command %s: it is running a different version of dozor\n"):format(
       core.node(),
-      tostring(ask.command)
+      tostring(client.command)
     )
   )
   return 2
 end
 
 --- Records an operator's command on the time line.
-function M.note(user, command, target)
+function M.audit(user, command, target)
   request.call(
     core.events(),
     request.EVENT,
@@ -135,11 +135,11 @@ function M.note(user, command, target)
 end
 
 --- An error with the code "usage" is the user's mistake.
-local function exit_code(ask, ok, result)
+local function exit_code(client, ok, result)
   if ok then return result end
-  ask.err("dozor: " .. tostring(type(result) == "table" and result.message or result) .. "\n")
+  client.err("dozor: " .. tostring(type(result) == "table" and result.message or result) .. "\n")
   local usage = type(result) == "table" and result.code == "usage"
-  return ask.command == "status" and 3 or usage and 2 or 1
+  return client.command == "status" and 3 or usage and 2 or 1
 end
 
 local function collector(lines)
@@ -152,16 +152,18 @@ end
 
 --- Runs the command and returns its exit code. With --json the steps of a change are printed at its end, as
 --- one object.
-local function answer(ask)
-  local command = command_of(ask)
-  if not (ask.options.json and command and command.steps) then return exit_code(ask, pcall(M.run, ask)) end
+local function answer(client)
+  local command = command_of(client)
+  if not (client.options.json and command and command.steps) then
+    return exit_code(client, pcall(M.run, client))
+  end
   local json = require "dozor.json"
-  local out, steps, errors = ask.out, json.list {}, json.list {}
-  ask.out, ask.err = collector(steps), collector(errors)
-  local code = exit_code(ask, pcall(M.run, ask))
+  local out, steps, errors = client.out, json.list {}, json.list {}
+  client.out, client.err = collector(steps), collector(errors)
+  local code = exit_code(client, pcall(M.run, client))
   out(json_line {
-    command = ask.command,
-    args = ask.words,
+    command = client.command,
+    args = client.words,
     ok = code == 0,
     code = code,
     steps = steps,
@@ -181,16 +183,16 @@ function M.serve(fd)
   line.write("n", who_we_are())
   local kind, bytes = line.read(QUESTION_MS)
   if kind ~= "q" then return end
-  local ask = parse(bytes)
-  ask.read = line.read
-  function ask.out(text) line.write("o", printable(text)) end
-  function ask.err(text) line.write("e", printable(text)) end
-  function ask.screen(text) line.write("o", CLEAR .. printable(text)) end
-  function ask.prompt(text) line.write("p", text) end
-  function ask.complete(text) line.write("c", text) end
-  function ask.json(value) ask.out(json_line(value)) end
-  function ask.note(command, target) M.note(ask.options.user or "somebody", command, target) end
-  line.write("x", tostring(answer(ask)))
+  local client = parse(bytes)
+  client.read = line.read
+  function client.out(text) line.write("o", printable(text)) end
+  function client.err(text) line.write("e", printable(text)) end
+  function client.screen(text) line.write("o", CLEAR .. printable(text)) end
+  function client.prompt(text) line.write("p", text) end
+  function client.complete(text) line.write("c", text) end
+  function client.json(value) client.out(json_line(value)) end
+  function client.audit(command, target) M.audit(client.options.user or "somebody", command, target) end
+  line.write("x", tostring(answer(client)))
 end
 
 return M

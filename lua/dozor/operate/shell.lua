@@ -119,7 +119,7 @@ local function start(me)
 end
 
 --- Waits for the answer, and shows its printed lines meanwhile.
-local function run_line(ask, me, worker, line, is_last)
+local function run_line(client, me, worker, line, is_last)
   local answer
   spawn.hidden(function()
     local ok, result = pcall(process.call, worker, { line = line, last = is_last }, "infinity")
@@ -128,36 +128,36 @@ local function run_line(ask, me, worker, line, is_last)
   end)
   while true do
     local message = process.receive("infinity")
-    if type(message) == "table" and message.out then ask.out(message.out) end
+    if type(message) == "table" and message.out then client.out(message.out) end
     if type(message) == "table" and message.done then return answer end
   end
 end
 
 --- The next line, nil when there are no more; meanwhile names are completed.
-local function read_line(ask, worker)
+local function read_line(client, worker)
   while true do
-    local kind, bytes = ask.read()
+    local kind, bytes = client.read()
     if kind == "l" then return bytes end
     if kind == "z" then return nil end
     local ok, found = pcall(process.call, worker, { complete = bytes }, 1000)
-    ask.complete(ok and found or "")
+    client.complete(ok and found or "")
   end
 end
 
----@param ask dozor.operate.Ask
-function M.shell(ask)
+---@param client dozor.operate.Client
+function M.shell(client)
   local me, prompt, lines = process.self(), text.short(core.node()) .. "> ", {}
   local worker, failed = start(me), false
-  ask.note("shell", core.node())
+  client.audit("shell", core.node())
   while true do
-    ask.prompt(#lines == 0 and prompt or (" "):rep(#prompt - 2) .. "> ")
-    local line = read_line(ask, worker)
+    client.prompt(#lines == 0 and prompt or (" "):rep(#prompt - 2) .. "> ")
+    local line = read_line(client, worker)
     if not line and #lines == 0 then return failed and 1 or 0 end
     lines[#lines + 1] = line
-    local answer = run_line(ask, me, worker, table.concat(lines, "\n"), not line)
+    local answer = run_line(client, me, worker, table.concat(lines, "\n"), not line)
     failed = failed or answer.failed or answer.ended
     if answer.ended then
-      ask.err "the shell process exited; continuing in a new process (variables were lost)\n"
+      client.err "the shell process exited; continuing in a new process (variables were lost)\n"
       worker = start(me)
     end
     if not line then return failed and 1 or 0 end

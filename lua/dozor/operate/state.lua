@@ -2,7 +2,7 @@
 --- node that answers. Otherwise each node has a store of its own, and all of them are asked.
 
 local core = require "dozor.core"
-local client = require "dozor.store.client"
+local store = require "dozor.store.client"
 local find = require "dozor.operate.find"
 local coordinator = require "dozor.failover.coordinator"
 local nodes = require "dozor.operate.nodes"
@@ -23,9 +23,9 @@ local LIVE_MS = 500
 
 --- Asks the nodes that have the records: this one if the store is shared, else all of them or `only`. Without
 --- `--node`, a lost node counts as silent, because its store may have records.
-local function ask_stores(ask, question, args, only)
-  local answers, silent = nodes.ask(question, args, client.shared() and core.node() or only)
-  if client.shared() or ask.options.node then return answers, silent end
+local function ask_stores(client, question, args, only)
+  local answers, silent = nodes.ask(question, args, store.shared() and core.node() or only)
+  if store.shared() or client.options.node then return answers, silent end
   for _, lost in ipairs(nodes.ask_one("node", nil, core.node()).lost) do
     silent[#silent + 1] = { node = lost.node, why = "was lost" }
   end
@@ -40,9 +40,9 @@ end
 --- that have one, `--node` decides, or else the node where the child ran last.
 ---@param target? dozor.operate.Target
 ---@return dozor.operate.Record?
-local function record_of(ask, path, target)
-  local answers, silent = ask_stores(ask, "record", path)
-  local preferred = ask.options.node or target and target.child and target.child.node
+local function record_of(client, path, target)
+  local answers, silent = ask_stores(client, "record", path)
+  local preferred = client.options.node or target and target.child and target.child.node
   local found, names = nil, {}
   for _, answer in ipairs(answers) do
     if answer.value then
@@ -66,10 +66,10 @@ local MARKS = { always = "always on", stopped = "stopped" }
 
 local actions = {}
 
-local function print_records(ask, list, is_first)
-  if ask.options.json then
+local function print_records(client, list, is_first)
+  if client.options.json then
     for _, record in ipairs(list) do
-      ask.json(record)
+      client.json(record)
     end
     return
   end
@@ -86,29 +86,29 @@ local function print_records(ask, list, is_first)
       record.node and text.short(record.node),
     }
   end
-  ask.out(text.columns(rows))
+  client.out(text.columns(rows))
 end
 
-function actions.ls(ask, path)
+function actions.ls(client, path)
   path = path and path:match "^(.-)/*$"
-  local answers, silent = ask_stores(ask, "records", { path = path }, ask.options.node)
-  local is_named, count = not client.shared() and #require("dozor.cluster").nodes() > 1, 0
+  local answers, silent = ask_stores(client, "records", { path = path }, client.options.node)
+  local is_named, count = not store.shared() and #require("dozor.cluster").nodes() > 1, 0
   for _, answer in ipairs(answers) do
     local page = answer.value
     while page do
       for _, record in ipairs(page.list) do
         record.node = is_named and answer.node or nil
       end
-      if #page.list > 0 then print_records(ask, page.list, count == 0) end
+      if #page.list > 0 then print_records(client, page.list, count == 0) end
       count = count + #page.list
       page = page.after and nodes.ask_one("records", { path = path, after = page.after }, answer.node)
     end
   end
-  nodes.tell_silent(ask.err, silent)
+  nodes.tell_silent(client.err, silent)
   if #silent > 0 then return 1 end
-  if count > 0 or ask.options.json then return end
-  local where = is_named and ask.options.node and " on " .. text.short(ask.options.node) or ""
-  ask.out(("no saved state%s\n"):format(where))
+  if count > 0 or client.options.json then return end
+  local where = is_named and client.options.node and " on " .. text.short(client.options.node) or ""
+  client.out(("no saved state%s\n"):format(where))
 end
 
 --- The state of a process of this node, read on its worker. Its mailbox is not waited for. False: it has
@@ -126,47 +126,47 @@ function M.live(pid)
   return found and { behavior = info.behavior or "(table)", state = found.state, live = true } or false
 end
 
-local function show_live(ask, pid)
+local function show_live(client, pid)
   local answers, silent = nodes.ask("live_state", pid, process.node_of(pid))
-  nodes.tell_silent(ask.err, silent)
+  nodes.tell_silent(client.err, silent)
   local found = answers[1] and answers[1].value
   if not found then return false end
-  if ask.options.json then
-    ask.json(found)
+  if client.options.json then
+    client.json(found)
   else
-    ask.out(("%s, live: %s\n"):format(found.behavior, (show(found.state, ""))))
+    client.out(("%s, live: %s\n"):format(found.behavior, (show(found.state, ""))))
   end
   return true
 end
 
-local function print_extras(ask, record)
-  if record.mark then ask.out(("  marked as %s\n"):format(MARKS[record.mark])) end
+local function print_extras(client, record)
+  if record.mark then client.out(("  marked as %s\n"):format(MARKS[record.mark])) end
   for _, alarm in ipairs(record.alarms or {}) do
-    ask.out(("  %s\n"):format(text.alarm(alarm)))
+    client.out(("  %s\n"):format(text.alarm(alarm)))
   end
 end
 
 --- Shows the live state of a running child, and otherwise what it has saved.
-function actions.show(ask, word)
-  local target = find.maybe(word, ask.options.node)
+function actions.show(client, word)
+  local target = find.maybe(word, client.options.node)
   local path = target and target.path or word
-  if target and target.pid and show_live(ask, target.pid) then
-    local ok, record = pcall(record_of, ask, path, target)
-    if ok and record and not ask.options.json then print_extras(ask, record) end
+  if target and target.pid and show_live(client, target.pid) then
+    local ok, record = pcall(record_of, client, path, target)
+    if ok and record and not client.options.json then print_extras(client, record) end
     return
   end
-  local record = record_of(ask, path, target)
+  local record = record_of(client, path, target)
   if not record and not target and not path:find "/" then
     serve.refuse("%s is not running, so its full path is required; see dozor state ls", path)
   end
   must_exist(record, path)
-  if ask.options.json then return ask.json(record) end
+  if client.options.json then return client.json(record) end
   if record.behavior then
-    ask.out(("%s, version %s: %s\n"):format(record.behavior, record.version, show(record.state, "")))
+    client.out(("%s, version %s: %s\n"):format(record.behavior, record.version, show(record.state, "")))
   else
-    ask.out(record.is_damaged and "the saved state is damaged\n" or "no saved state\n")
+    client.out(record.is_damaged and "the saved state is damaged\n" or "no saved state\n")
   end
-  print_extras(ask, record)
+  print_extras(client, record)
 end
 
 -- ----------------------------------------------------------------------------------------------- changing --
@@ -203,12 +203,12 @@ end
 
 --- For `restart --fresh`: returns a function that moves the child's state to a free path, such as
 --- "meters~1/c-17", and returns that path. The root is renamed, because clients may choose the ids.
----@param ask dozor.operate.Ask
+---@param client dozor.operate.Client
 ---@param target dozor.operate.Target
 ---@return fun(): string
-function M.prepare_set_aside(ask, target)
+function M.prepare_set_aside(client, target)
   local path = target.path
-  local record = path:find "/" and record_of(ask, path, target)
+  local record = path:find "/" and record_of(client, path, target)
   if not record or record.bytes == 0 then serve.refuse("--fresh: %s has no saved state", path) end
   return function()
     local n = 0
@@ -223,11 +223,11 @@ function M.prepare_set_aside(ask, target)
 end
 
 --- Deletes a record and those below it. A child that is in its supervisor's spec then begins with `init`.
-function actions.forget(ask, path)
+function actions.forget(client, path)
   must_be_child_path(path)
   local target = resting_child(path)
-  local record = record_of(ask, path, target)
-  local below = not record and ask_stores(ask, "records", { path = path }, ask.options.node)
+  local record = record_of(client, path, target)
+  local below = not record and ask_stores(client, "records", { path = path }, client.options.node)
   for _, answer in ipairs(below or {}) do
     record = record or answer.value.list[1] and { node = answer.node } -- a supervisor has none of its own
   end
@@ -237,39 +237,41 @@ function actions.forget(ask, path)
   else
     change(record, "erase", { path = path })
   end
-  ask.note("state forget", path)
-  ask.out(("deleted the saved state of %s\n"):format(path))
+  client.audit("state forget", path)
+  client.out(("deleted the saved state of %s\n"):format(path))
 end
 
 --- Moves a record's state and alarms: a child at `to` begins with what was saved at `from`.
-function actions.mv(ask, from, to)
+function actions.mv(client, from, to)
   if not to then serve.refuse "missing destination; usage: dozor state mv PATH PATH" end
   must_be_child_path(to)
   if from == to then serve.refuse "the two paths are the same" end
   local target = resting_child(from)
   resting_child(to)
-  change(must_exist(record_of(ask, from, target), from), "move_record", { from = from, to = to })
-  ask.note("state mv", from .. " " .. to)
-  ask.out(("%s will start with the saved state of %s\n"):format(to, from))
+  change(must_exist(record_of(client, from, target), from), "move_record", { from = from, to = to })
+  client.audit("state mv", from .. " " .. to)
+  client.out(("%s will start with the saved state of %s\n"):format(to, from))
 end
 
 --- Gives a record to a behaviour that was renamed.
-function actions.adopt(ask, path, behavior)
+function actions.adopt(client, path, behavior)
   if not behavior then serve.refuse "missing behaviour; usage: dozor state adopt PATH BEHAVIOR" end
-  local record = must_exist(record_of(ask, path, resting_child(path)), path)
+  local record = must_exist(record_of(client, path, resting_child(path)), path)
   local is_known = false
   for _, answer in ipairs((nodes.ask("has_behavior", behavior))) do
     is_known = is_known or answer.value
   end
   if not is_known then serve.refuse("no node has a behaviour '%s'", behavior) end
   local former = change(record, "adopt", { key = path, behavior = behavior })
-  ask.note("state adopt", path .. " " .. behavior)
-  ask.out(("%s now belongs to the behaviour %s; it was saved by %s\n"):format(path, behavior, former))
+  client.audit("state adopt", path .. " " .. behavior)
+  client.out(("%s now belongs to the behaviour %s; it was saved by %s\n"):format(path, behavior, former))
 end
 
-local function must_share(folder, askers)
+local function must_share(folder, client_folder_id)
   local own = uv.fs_stat(folder)
-  if own and ("%d:%d"):format(own.dev, own.ino) == askers and uv.fs_access(folder, "W") then return end
+  if own and ("%d:%d"):format(own.dev, own.ino) == client_folder_id and uv.fs_access(folder, "W") then
+    return
+  end
   local writable = os.getenv "STATE_DIRECTORY" -- of systemd
   serve.refuse(
     "the backup is written by the node, which cannot write to %s%s",
@@ -278,37 +280,37 @@ local function must_share(folder, askers)
   )
 end
 
-function actions.backup(ask, file)
-  if not client.may_exist() then
+function actions.backup(client, file)
+  if not store.may_exist() then
     serve.refuse("%s has no store because none of its processes save state", core.node())
   end
   if file:sub(1, 1) ~= "/" then
     serve.refuse("the backup path must be absolute, because the node may be on another machine")
   end
-  if ask.options.folder then must_share(file:match "^.*/", ask.options.folder) end
+  if client.options.folder then must_share(file:match "^.*/", client.options.folder) end
   local there = uv.fs_lstat(file)
   if there and (there.size > 0 or there.type ~= "file") then
     serve.refuse("%s already exists; a backup never overwrites a file", file)
   end
   local failure = require("dozor.store.service").backup(file)
   if failure then serve.refuse("%s", failure) end
-  ask.out("saved to " .. file .. "\n")
+  client.out("saved to " .. file .. "\n")
 end
 
----@param ask dozor.operate.Ask
-function M.state(ask)
-  local action = actions[ask.words[1]]
+---@param client dozor.operate.Client
+function M.state(client)
+  local action = actions[client.words[1]]
   if not action then
     serve.refuse "unknown subcommand; usage: dozor state ls | show | mv | forget | adopt | backup"
   end
-  if ask.words[1] ~= "ls" and not ask.words[2] then
-    serve.refuse("missing path; usage: dozor state %s PATH", ask.words[1])
+  if client.words[1] ~= "ls" and not client.words[2] then
+    serve.refuse("missing path; usage: dozor state %s PATH", client.words[1])
   end
-  local trouble = action ~= actions.show and client.current_error()
+  local trouble = action ~= actions.show and store.current_error()
   if trouble then
     error(("the store of %s is not responding: %s"):format(text.short(core.node()), text.line(trouble)), 0)
   end
-  return action(ask, ask.words[2], ask.words[3])
+  return action(client, client.words[2], client.words[3])
 end
 
 return M

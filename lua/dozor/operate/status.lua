@@ -109,7 +109,7 @@ local function last_heartbeat(id)
   end
 end
 
---- "NAME PROCESS STATE", as the asker saw it.
+--- "NAME PROCESS STATE", as the client saw it.
 local function tell_outside(add, seen)
   local name, pid, state = seen:match "^(%S+) (%d+) (.*)$"
   if not name then return end
@@ -466,22 +466,22 @@ function M.judge(answers, silent, outside)
   return sum, telling
 end
 
----@param ask dozor.operate.Ask
-function M.status(ask)
-  local answers, silent = nodes.ask("summary", nil, ask.options.node)
-  local sum = M.judge(answers, silent, ask.silent)
+---@param client dozor.operate.Client
+function M.status(client)
+  local answers, silent = nodes.ask("summary", nil, client.options.node)
+  local sum = M.judge(answers, silent, client.silent)
   local told = sum.told
-  if ask.options.json then
-    ask.json(sum)
+  if client.options.json then
+    client.json(sum)
   else
-    ask.out(headline(sum.state == "fine" and "fine" or sum.state:upper(), sum))
+    client.out(headline(sum.state == "fine" and "fine" or sum.state:upper(), sum))
     local rows = {}
     for i = 1, math.min(#told, LINES) do
       rows[i] = { "  " .. told[i].subject, told[i].text, told[i].hint or "" }
     end
-    ask.out(text.columns(rows))
+    client.out(text.columns(rows))
     if #told > LINES then
-      ask.out(("  %s more; see dozor status --json\n"):format(text.number(#told - LINES)))
+      client.out(("  %s more; see dozor status --json\n"):format(text.number(#told - LINES)))
     end
   end
   return sum.state == "down" and 2 or sum.state == "degraded" and 1 or 0

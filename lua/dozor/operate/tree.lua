@@ -44,9 +44,9 @@ local function place_of(root)
     .. (#names > 0 and ", shared by " .. table.concat(names, ", ") or "")
 end
 
----@param ask dozor.operate.Ask
-function M.tree(ask)
-  local target = ask.words[1] and find.one(ask.words[1], ask.options.node)
+---@param client dozor.operate.Client
+function M.tree(client)
+  local target = client.words[1] and find.one(client.words[1], client.options.node)
   local only = target and target.path
   if target and not target.inner then
     serve.refuse(
@@ -56,7 +56,7 @@ function M.tree(ask)
       text.quoted(only)
     )
   end
-  local answers, silent = nodes.ask("trees", { fold = FOLD }, ask.options.node)
+  local answers, silent = nodes.ask("trees", { fold = FOLD }, client.options.node)
   local trees, roots = {}, {}
   local list, all_shared = shared.merge_trees(answers, FOLD)
   for _, tree in ipairs(list) do
@@ -67,26 +67,26 @@ function M.tree(ask)
     if only and path == only or not only and not (above and trees[above]) then roots[#roots + 1] = tree end
   end
   table.sort(roots, function(a, b) return a.path < b.path end)
-  nodes.tell_silent(ask.err, silent)
-  if ask.options.json then
+  nodes.tell_silent(client.err, silent)
+  if client.options.json then
     for _, tree in pairs(trees) do
       for _, child in ipairs(tree.children) do
         child.supervisor = trees[child_path(tree.path, child.id)]
       end
     end
-    ask.json(require("dozor.json").list(roots))
+    client.json(require("dozor.json").list(roots))
     return 0
   end
   for _, root in ipairs(roots) do
-    ask.out(("%s  %s%s\n"):format(root.path, root.strategy, place_of(root)))
-    show(ask.out, trees, root, "  ")
+    client.out(("%s  %s%s\n"):format(root.path, root.strategy, place_of(root)))
+    show(client.out, trees, root, "  ")
   end
   for _, all in ipairs(only and {} or all_shared) do
     if not trees[all.path] and not all.is_running then
-      ask.out(("%s  is not running    dozor why %s\n"):format(all.path, text.quoted(all.path)))
+      client.out(("%s  is not running    dozor why %s\n"):format(all.path, text.quoted(all.path)))
     end
   end
-  if #roots + #all_shared == 0 then ask.out "no supervisors\n" end
+  if #roots + #all_shared == 0 then client.out "no supervisors\n" end
   return 0
 end
 

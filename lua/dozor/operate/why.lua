@@ -315,20 +315,20 @@ local function tell_process(out, target)
 end
 
 --- Describes a child or supervisor that is gone. False when no node remembers it.
-local function tell_departed(ask, word)
+local function tell_departed(client, word)
   local answers = nodes.ask("departed", { word = word, limit = PAST })
   local function ended_at(answer) return answer.value.ended and answer.value.ended.at or 0 end
   table.sort(answers, function(a, b) return ended_at(a) > ended_at(b) end)
   for _, answer in ipairs(answers) do
     local ended, runs = answer.value.ended, runs_of(answer.value.events)
     if ended or #runs > 0 then
-      if ask.options.json then
-        ask.json(answer.value)
+      if client.options.json then
+        client.json(answer.value)
         return true
       end
       if ended then
         local cause = type(ended.reason) == "table" and ended.reason.cause or ended.reason
-        ask.out(
+        client.out(
           ("%s  is not running; supervisor `%s` %s at %s: %s%s\n"):format(
             word,
             ended.path,
@@ -339,9 +339,9 @@ local function tell_departed(ask, word)
           )
         )
       else
-        ask.out(("%s  no longer exists\n"):format(word))
+        client.out(("%s  no longer exists\n"):format(word))
       end
-      tell_past(ask.out, runs, crashes_of(runs), ended and ended.path == word)
+      tell_past(client.out, runs, crashes_of(runs), ended and ended.path == word)
       return true
     end
   end
@@ -355,28 +355,28 @@ local function activity_of(target)
   return pid and activity.of(pid)
 end
 
----@param ask dozor.operate.Ask
-function M.why(ask)
-  local target = find.maybe(ask.words[1], ask.options.node)
-  if not target and tell_departed(ask, ask.words[1]) then return 0 end
-  target = target or find.one(ask.words[1]) -- says that there is none
+---@param client dozor.operate.Client
+function M.why(client)
+  local target = find.maybe(client.words[1], client.options.node)
+  if not target and tell_departed(client, client.words[1]) then return 0 end
+  target = target or find.one(client.words[1]) -- says that there is none
   local known = target.child and describe_child(target)
   target.restarted = target.inner and last_restarts(target)
   target.shared = target.parts and describe_shared(target)
   target.explanation = target.unit and explain_unit(target)
   target.activity = activity_of(target)
-  if ask.options.json then
+  if client.options.json then
     target.past, target.stats = known and known.runs, known and known.stats
     for _, run in ipairs(target.past or {}) do
       run.crash = known.crashes[run.event.ended]
     end
     target.nodes = nil
-    ask.json(target)
+    client.json(target)
     return 0
   end
-  if target.child then tell_child(ask.out, target, known) end
-  if target.inner then tell_supervisor(ask.out, target) end
-  if not target.child and not target.inner then tell_process(ask.out, target) end
+  if target.child then tell_child(client.out, target, known) end
+  if target.inner then tell_supervisor(client.out, target) end
+  if not target.child and not target.inner then tell_process(client.out, target) end
   return 0
 end
 

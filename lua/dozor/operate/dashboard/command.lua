@@ -26,9 +26,9 @@ local function end_with_me(server)
   end)
 end
 
----@param ask dozor.operate.Ask
-function M.dashboard(ask)
-  local port, key = ask.options.port or "0", new_key()
+---@param client dozor.operate.Client
+function M.dashboard(client)
+  local port, key = client.options.port or "0", new_key()
   if not port:find "^%d+$" or tonumber(port) > 65535 then
     serve.refuse("--port: expected a number from 0 to 65535, got '%s'", port)
   end
@@ -36,9 +36,9 @@ function M.dashboard(ask)
     dashboard.listen("127.0.0.1:" .. port, "dashboard", { { key = key, server = process.self() } })
   end_with_me(server)
   local warning = "Anyone with this URL can view and control the cluster until you press Ctrl-C."
-  ask.out(("http://%s/?key=%s\n%s\n"):format(address, key, warning))
+  client.out(("http://%s/?key=%s\n%s\n"):format(address, key, warning))
   require("dozor.operate.nodes").ask("pulse", process.self())
-  ask.read "infinity"
+  client.read "infinity"
   return 0
 end
 

@@ -30,12 +30,12 @@ local INFO_MS = 1000 -- a process in a long turn does not say how it is
 local function run(command, words, options)
   local values, said = {}, {}
   options = options or {}
-  local ask = { command = command, words = words, options = options, silent = {} }
-  function ask.json(value) values[#values + 1] = value end
-  function ask.out(line) said[#said + 1] = line end
-  ask.err = ask.out
-  function ask.note(what, target) serve.note("the dashboard", what, target) end
-  local ok, code = pcall(serve.run, ask)
+  local client = { command = command, words = words, options = options, silent = {} }
+  function client.json(value) values[#values + 1] = value end
+  function client.out(line) said[#said + 1] = line end
+  client.err = client.out
+  function client.audit(what, target) serve.audit("the dashboard", what, target) end
+  local ok, code = pcall(serve.run, client)
   if not ok then
     said[#said + 1] = tostring(type(code) == "table" and code.message or code) .. "\n"
     code = type(code) == "table" and code.code == "usage" and 2 or 1

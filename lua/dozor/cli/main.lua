@@ -2,7 +2,7 @@
 --- its options. There is no host here: of dozor's modules those that need none.
 
 local uv = require "luv"
-local ask = require "dozor.cli.ask"
+local client = require "dozor.cli.client"
 local commands = require "dozor.operate.commands"
 
 local M = {}
@@ -160,7 +160,7 @@ local function run(command, typed, folder)
   if command.prepare then command.prepare(words, options) end
   local node = options.node
   options.node = nil
-  return ask.answer({ command = command, node = node, options = options, words = words }, folder)
+  return client.run({ command = command, node = node, options = options, words = words }, folder)
 end
 
 --- Usage errors have no traceback.
@@ -178,7 +178,7 @@ function M.main(folder, others, name, ...)
   local command = name and (find(LOCAL, name) or find(commands, name))
   local ok, result
   if not name then
-    ok, result = xpcall(ask.shell_alone, trace, find(commands, "shell"), folder)
+    ok, result = xpcall(client.shell_alone, trace, find(commands, "shell"), folder)
   elseif command then
     ok, result = xpcall(run, trace, command, { ... }, folder)
   else
@@ -186,9 +186,9 @@ function M.main(folder, others, name, ...)
   end
   uv.run "nowait" -- luv frees no handle whose closing is not over
   if ok then return result end
-  ask.say("%s", type(result) == "table" and result.misuse or result)
+  client.say("%s", type(result) == "table" and result.misuse or result)
   if type(result) ~= "table" then return FAILED end
-  return command and ask.misuse_code(command) or MISUSE
+  return command and client.misuse_code(command) or MISUSE
 end
 
 return M

@@ -1,4 +1,4 @@
---- ask.lua - the client side of a command: sends it to a running node (serve.lua), and prints the answer.
+--- client.lua - the client side of a command: sends it to a running node (serve.lua), and prints the answer.
 
 local ffi = require "ffi"
 local uv = require "luv"
@@ -13,7 +13,7 @@ local STATUS_MISUSE = 3 -- a monitor takes 2 for down
 local EPIPE, UNREAD = 32, 141 -- the exit code when the output's reader has gone: 128 + SIGPIPE
 local START_MS = 5000 -- of a host for a shell
 
----@class dozor.cli.Question
+---@class dozor.cli.Request
 ---@field command dozor.operate.Command
 ---@field node? string the one that is meant; nil: whichever
 ---@field options table<string, string|true> for the node
@@ -32,11 +32,11 @@ function M.misuse_code(command) return command.name == "status" and STATUS_MISUS
 -- --------------------------------------------------------------------------------------------- which node --
 
 --- Tells why there is no answer. For `dump` a node of this machine is also asked by a signal.
-local function tell_silent(question, node)
+local function tell_silent(request, node)
   if node.stopping then return M.say("%s is stopping", node.name) end
   local process = node.process and ("its process " .. node.process) or "it"
   M.say("%s is not responding; %s is %s", node.name, process, running.look(node))
-  if question.command.name == "dump" and node.process and uv.kill(node.process, "sigquit") then
+  if request.command.name == "dump" and node.process and uv.kill(node.process, "sigquit") then
     M.say(
       "sent SIGQUIT; the node will write a thread dump to its standard error "
         .. "(the journal, or the terminal it runs in)"
@@ -44,9 +44,9 @@ local function tell_silent(question, node)
   end
 end
 
-local function tell_all_silent(question, nodes)
+local function tell_all_silent(request, nodes)
   for _, node in ipairs(nodes) do
-    tell_silent(question, node)
+    tell_silent(request, node)
   end
   if #nodes == 0 then
     M.say(
@@ -57,28 +57,28 @@ local function tell_all_silent(question, nodes)
 end
 
 --- The node of that name; else a node of its cluster, which forwards the question.
-local function find_named(question, nodes)
+local function find_named(request, nodes)
   local names, silent = {}, nil
   for i, node in ipairs(nodes) do
     names[i] = node.name
-    if running.is_called(node.name, question.node) then
+    if running.is_called(node.name, request.node) then
       if node.knows then
-        if node.name:find "@" then question.options.node = node.name end
+        if node.name:find "@" then request.options.node = node.name end
         return node
       end
       silent = node
     end
   end
-  if silent then return tell_silent(question, silent) end
+  if silent then return tell_silent(request, silent) end
   for _, node in ipairs(nodes) do
-    if running.knows(node, question.node) then
-      question.options.node = question.node
+    if running.knows(node, request.node) then
+      request.options.node = request.node
       return node
     end
   end
   M.say(
     "no node %s is running on this machine or in its clusters%s",
-    question.node,
+    request.node,
     #names > 0 and "; running here: " .. table.concat(names, ", ") or ""
   )
 end
@@ -97,15 +97,15 @@ local function clusters(nodes)
 end
 
 --- Any node, if all that run here are in one cluster; else nil and the exit code.
-local function find_any(question, nodes)
+local function find_any(request, nodes)
   local found = clusters(nodes)
-  if #found == 0 then tell_all_silent(question, nodes) end
+  if #found == 0 then tell_all_silent(request, nodes) end
   if #found <= 1 then return found[1], DOWN end
   M.say "nodes of several clusters are running on this machine; choose one:"
   for _, node in ipairs(found) do
     io.stderr:write(
       "  dozor ",
-      table.concat({ question.command.name, unpack(question.words) }, " "),
+      table.concat({ request.command.name, unpack(request.words) }, " "),
       " --node ",
       node.name,
       "\n"
@@ -117,16 +117,16 @@ end
 -- --------------------------------------------------------------------------------------------- the answer --
 
 --- "status\0--json\0--\0...".
-local function pack(question)
-  local words = { question.command.name }
-  for name, value in pairs(question.options) do
+local function pack(request)
+  local words = { request.command.name }
+  for name, value in pairs(request.options) do
     words[#words + 1] = "--" .. name .. (value == true and "" or "=" .. value)
   end
-  for _, text in ipairs(question.silent or {}) do
+  for _, text in ipairs(request.silent or {}) do
     words[#words + 1] = "--silent=" .. text
   end
   words[#words + 1] = "--"
-  for _, word in ipairs(question.words) do
+  for _, word in ipairs(request.words) do
     words[#words + 1] = word
   end
   return table.concat(words, "\0") .. "\0"
@@ -156,11 +156,11 @@ end
 
 --- Asks the node and prints what it answers; the exit code. A command that changes something says so step by
 --- step, and may take its time.
-local function ask(question, node)
+local function send(request, node)
   local streams = { o = io.stdout, e = io.stderr }
-  local limit_ms = not question.command.acts and not question.options.follow and 2 * running.ANSWER_MS or nil
+  local limit_ms = not request.command.acts and not request.options.follow and 2 * running.ANSWER_MS or nil
   local read_line
-  node:write("q", pack(question))
+  node:write("q", pack(request))
   while true do
     local kind, bytes = node:read(limit_ms)
     if not kind and not node.ended then tell_silent({ command = {} }, node) end
@@ -189,13 +189,13 @@ local function silent_among(nodes)
 end
 
 --- Asks one node of each cluster; the worst exit code.
-local function ask_all(question, nodes)
+local function send_to_all(request, nodes)
   local worst
-  question.silent = silent_among(nodes)
+  request.silent = silent_among(nodes)
   for _, node in ipairs(clusters(nodes)) do
-    worst = math.max(worst or 0, ask(question, node))
+    worst = math.max(worst or 0, send(request, node))
   end
-  if not worst then tell_all_silent(question, nodes) end
+  if not worst then tell_all_silent(request, nodes) end
   return worst or DOWN
 end
 
@@ -213,20 +213,20 @@ local function add_surroundings(options)
 end
 
 --- The exit code. `folder`: where the user's own nodes have their sockets.
----@param question dozor.cli.Question
+---@param request dozor.cli.Request
 ---@param folder string
 ---@return integer
-function M.answer(question, folder)
-  local nodes = running.find(folder, question.node)
-  add_surroundings(question.options)
-  if not question.node and question.command.name == "status" then return ask_all(question, nodes) end
+function M.run(request, folder)
+  local nodes = running.find(folder, request.node)
+  add_surroundings(request.options)
+  if not request.node and request.command.name == "status" then return send_to_all(request, nodes) end
   local node, code
-  if question.node then
-    node, code = find_named(question, nodes), DOWN
+  if request.node then
+    node, code = find_named(request, nodes), DOWN
   else
-    node, code = find_any(question, nodes)
+    node, code = find_any(request, nodes)
   end
-  return node and ask(question, node) or code
+  return node and send(request, node) or code
 end
 
 -- -------------------------------------------------------------------------------------- a shell by itself --
@@ -254,7 +254,7 @@ function M.shell_alone(shell, folder)
     M.say "cannot start a host for the shell"
     return FAILED
   end
-  local code = M.answer({ command = shell, node = name, options = {}, words = {} }, folder)
+  local code = M.run({ command = shell, node = name, options = {}, words = {} }, folder)
   host:kill "sigterm"
   running.wait(function() return ended end)
   return code

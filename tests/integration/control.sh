@@ -225,7 +225,7 @@ return {
 LUA
   start pages env DOZOR_DASHBOARD_KEY=k "$dozor" up "$work/pages.lua"
   wait_until 30 answers "$((port + 1))" /metrics 'node="b@127.0.0.1:' 2>/dev/null || fail "nobody serves"
-  wait_until 30 answers "$((port + 2))" '/ask/now?key=k' '"node":"a@127.0.0.1:' 2>/dev/null || fail "no dashboard"
+  wait_until 30 answers "$((port + 2))" '/query/now?key=k' '"node":"a@127.0.0.1:' 2>/dev/null || fail "no dashboard"
   kill "$started"
   wait "$started" || fail "exit code $?"
 }
@@ -243,9 +243,9 @@ dashboard_stops_when_its_command_exits() {
   start page "$dozor" dashboard --node "$node" --port "$port"
   command=$started
   wait_until 30 says page "http://127.0.0.1:$port/?key=" || fail "no address"
-  fetch "$port" "/ask/now$(grep -o '?key=.*' "$work/page.log")"
+  fetch "$port" "/query/now$(grep -o '?key=.*' "$work/page.log")"
   expect fetched '"state":"fine"'
-  fetch "$port" /ask/now
+  fetch "$port" /query/now
   expect fetched "403 Forbidden"
   kill "$command"
   wait_until 30 refuses "$port" || fail "it is still there"

@@ -136,7 +136,7 @@ end
 local function completer(node)
   return function(before)
     node:write("c", before)
-    local kind, bytes = node:read(running.ANSWER_MS)
+    local kind, bytes = node:read(running.REPLY_MS)
     if kind ~= "c" then return "", "" end
     return bytes:match "^([^\n]*)\n?(.*)$"
   end
@@ -158,7 +158,7 @@ end
 --- step, and may take its time.
 local function send(request, node)
   local streams = { o = io.stdout, e = io.stderr }
-  local limit_ms = not request.command.acts and not request.options.follow and 2 * running.ANSWER_MS or nil
+  local limit_ms = not request.command.acts and not request.options.follow and 2 * running.REPLY_MS or nil
   local read_line
   node:write("q", pack(request))
   while true do

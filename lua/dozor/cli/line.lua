@@ -89,8 +89,8 @@ return function(complete)
     "dozor-complete",
     "complete a name",
     keep("unsigned char (*)(void *, int)", function()
-      local ok, answer = pcall(on_tab, lib, editor, complete)
-      return ok and answer or CC_ERROR
+      local ok, result = pcall(on_tab, lib, editor, complete)
+      return ok and result or CC_ERROR
     end)
   )
   lib.el_set(editor, EL_BIND, "^I", "dozor-complete", nil)

@@ -12,7 +12,7 @@ unsigned geteuid(void);
 
 local M = {}
 
-M.ANSWER_MS = 2000 -- a question is answered within
+M.REPLY_MS = 2000 -- a question is answered within
 local FRAME_BYTES = 8 * 1024 * 1024
 local SOL_SOCKET, SO_PEERCRED = 1, 17
 local STATES = {
@@ -172,7 +172,7 @@ local function find(folders)
       if not has_said_all(node) and not node.full and M.look(node) ~= "stopped" then return false end
     end
     return true
-  end, M.ANSWER_MS)
+  end, M.REPLY_MS)
   local here = {}
   for _, node in ipairs(nodes) do
     if not node.absent then here[#here + 1] = node end

@@ -178,7 +178,7 @@ end
 
 --- Closes the pipe whose end makes the node stop in order; our own exit closes it, too. A signal is not used:
 --- together with one from elsewhere it would end the node at once.
-local function ask_to_stop(node)
+local function request_stop(node)
   if not node.life:is_closing() then node.life:close() end
 end
 
@@ -202,7 +202,7 @@ local function on_end(node, pid, status, signal)
   if ends_all or index == 1 and stopping then
     exit_code = exit_code or signal ~= 0 and 128 + signal or status
   end
-  ask_to_stop(node)
+  request_stop(node)
   if ends_all or stopping then return stop_all() end
   if node.restarts then start_again(node) end
 end
@@ -256,7 +256,7 @@ function stop_all()
   for _, node in ipairs(nodes) do
     if node.process then
       if node.timer:is_active() then return end -- it was asked already
-      ask_to_stop(node)
+      request_stop(node)
       node.timer:start(stop_ms, 0, function()
         say("node %s did not stop in time and was killed", node.id)
         node.process:kill "sigkill"

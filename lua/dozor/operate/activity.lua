@@ -9,7 +9,7 @@ local text = require "dozor.operate.text"
 
 local M = {}
 
-local ASK_MS = 250
+local QUERY_MS = 250
 local NAMED = 5 -- callees of a `call_all`
 
 local WAITS = {
@@ -27,15 +27,15 @@ local WAITS = {
   store = "waiting for the store",
 }
 
-local function ask_all(pids, ask)
+local function query_all(pids, query)
   local values = {}
-  for i, result in pairs(nodes.at_once(pids, ask, ASK_MS)) do
+  for i, result in pairs(nodes.at_once(pids, query, QUERY_MS)) do
     values[i] = result.ok and result.value or nil
   end
   return values
 end
 
-local function activity_of(pid) return deadlock.activity(pid, nil, ASK_MS) end
+local function activity_of(pid) return deadlock.activity(pid, nil, QUERY_MS) end
 
 --- Its path, or else its name, or else its pid.
 local function name_of(pid)
@@ -51,9 +51,9 @@ local function targets_of(activity)
   if not target then return {} end
   if waits_for == "route" then return { path.of_address(target) } end
   if waits_for == "name" then return { ("%s on %s"):format(target.name, text.short(target.node)) } end
-  if waits_for ~= "call_all" then return { ask_all({ target }, name_of)[1] or target } end
+  if waits_for ~= "call_all" then return { query_all({ target }, name_of)[1] or target } end
   local names = {}
-  local of_helpers = ask_all(target, function(helper) return targets_of(activity_of(helper))[1] end)
+  local of_helpers = query_all(target, function(helper) return targets_of(activity_of(helper))[1] end)
   for i = 1, #target do
     names[#names + 1] = of_helpers[i]
   end
@@ -97,7 +97,7 @@ end
 ---@param child_path string
 ---@return dozor.Pid?
 function M.starting_pid(child_path)
-  local _, activity = next(ask_all(deadlock.starting_dests(child_path), activity_of))
+  local _, activity = next(query_all(deadlock.starting_dests(child_path), activity_of))
   return activity and activity.pid
 end
 

@@ -31,7 +31,7 @@ end
 --- A Lua value as it is written in a program; a single word is text.
 local function message_of(source)
   if source:find "^[%a_][%w_]*$" and not KEYWORDS[source] then return source end
-  local ok, result = pcall(nodes.ask_apart, "evaluate", source)
+  local ok, result = pcall(nodes.query_isolated, "evaluate", source)
   local err = not ok and text.reason(result) or result.error
   if err then
     serve.refuse(

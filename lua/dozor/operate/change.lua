@@ -164,8 +164,8 @@ end
 --- one.
 local function start_ended(client, word)
   local last
-  for _, answer in ipairs((nodes.ask("ended", word))) do
-    if answer.value and (not last or answer.value.at > last.value.at) then last = answer end
+  for _, reply in ipairs((nodes.query("ended", word))) do
+    if reply.value and (not last or reply.value.at > last.value.at) then last = reply end
   end
   if not last then return false end
   if not last.value.again then
@@ -177,7 +177,7 @@ local function start_ended(client, word)
   end
   client.audit("start", word)
   local began = core.now()
-  tell_running(client, word, nodes.ask_one("start_ended", word, last.node), began)
+  tell_running(client, word, nodes.query_one("start_ended", word, last.node), began)
   return true
 end
 

@@ -162,15 +162,15 @@ end
 ---@param client dozor.operate.Client
 function M.drain(client)
   local node, pinned, stays = node_named(client.words[1]), 0, 0
-  local coordinator = nodes.ask_one("drain", true, node.id)
+  local coordinator = nodes.query_one("drain", true, node.id)
   client.audit("drain", node.id)
   client.out(("%s  no longer accepting new children\n"):format(node.name))
   if coordinator then
     pinned, stays = drain_units(client, coordinator, node)
   end
-  local answers, silent = nodes.ask("supervisors_of", node.id)
-  for _, answer in ipairs(answers) do
-    for _, sup in ipairs(answer.value) do
+  local replies, silent = nodes.query("supervisors_of", node.id)
+  for _, reply in ipairs(replies) do
+    for _, sup in ipairs(reply.value) do
       local ok, ids = pcall(children_on, sup, node.id) -- it may have moved with its parent
       if ok then
         local tied, others = move_all(client, sup, ids, node.id)
@@ -178,7 +178,7 @@ function M.drain(client)
       end
     end
   end
-  for _, path in ipairs(nodes.ask_one("roots_reaching_out", nil, node.id)) do
+  for _, path in ipairs(nodes.query_one("roots_reaching_out", nil, node.id)) do
     stays = stays + 1
     client.out(("  %s  not moved: this supervisor was started by a script on %s\n"):format(path, node.name))
   end
@@ -209,7 +209,7 @@ end
 ---@param client dozor.operate.Client
 function M.undrain(client)
   local node = node_named(client.words[1])
-  local coordinator = nodes.ask_one("drain", false, node.id)
+  local coordinator = nodes.query_one("drain", false, node.id)
   if coordinator then call_coordinator(coordinator, "drain", false) end
   client.audit("undrain", node.id)
   client.out(
@@ -252,7 +252,7 @@ end
 --- Refuses a name that no node has ensured.
 local function must_be_shared(name)
   local names = {}
-  for i, all in ipairs(shared.merge((nodes.ask "shared"))) do
+  for i, all in ipairs(shared.merge((nodes.query "shared"))) do
     if all.name == name then return end
     names[i] = all.name
   end
@@ -287,12 +287,12 @@ end
 function M.rebalance(client)
   local name, dry_run = client.words[1], client.options["dry-run"]
   if name then must_be_shared(name) end
-  local answers, silent = nodes.ask "coordinator"
+  local replies, silent = nodes.query "coordinator"
   if not dry_run then client.audit("rebalance", name) end
   local verb, arrived, moved, failed = dry_run and "would move" or "moved", {}, 0, 0
-  for _, answer in ipairs(answers) do
-    local options = { name = name, dry_run = dry_run, except = arrived[answer.node] }
-    local moves = answer.value and call_coordinator(answer.value, "rebalance", options) or {}
+  for _, reply in ipairs(replies) do
+    local options = { name = name, dry_run = dry_run, except = arrived[reply.node] }
+    local moves = reply.value and call_coordinator(reply.value, "rebalance", options) or {}
     for _, move in ipairs(moves) do
       if move.to then
         arrived[move.to] = arrived[move.to] or {}

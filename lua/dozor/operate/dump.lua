@@ -23,14 +23,14 @@ end
 
 ---@param client dozor.operate.Client
 function M.dump(client)
-  local answers, silent = nodes.ask("dump", nil, client.options.node)
-  for _, answer in ipairs(answers) do
+  local replies, silent = nodes.query("dump", nil, client.options.node)
+  for _, reply in ipairs(replies) do
     if client.options.json then
-      answer.value.node, answer.value.turns = answer.node, require("dozor.json").list(answer.value.turns)
-      client.json(answer.value)
+      reply.value.node, reply.value.turns = reply.node, require("dozor.json").list(reply.value.turns)
+      client.json(reply.value)
     else
-      client.out(("%s\n%s"):format(answer.node, answer.value.text))
-      for _, turn in ipairs(answer.value.turns) do
+      client.out(("%s\n%s"):format(reply.node, reply.value.text))
+      for _, turn in ipairs(reply.value.turns) do
         show_turn(client.out, turn)
       end
     end

@@ -63,11 +63,11 @@ end
 
 --- The answers of the nodes as targets, each path once: a nested supervisor is known to the one above it, and
 --- to itself. A child on another node than its supervisor is known there by its name, and here by its path.
-local function merge(answers)
-  local targets, by_path, answered = {}, {}, {}
-  for _, answer in ipairs(answers) do
-    answered[answer.node] = true
-    for _, found in ipairs(answer.value) do
+local function merge(replies)
+  local targets, by_path, replied = {}, {}, {}
+  for _, reply in ipairs(replies) do
+    replied[reply.node] = true
+    for _, found in ipairs(reply.value) do
       local target = by_path[found.path]
       if not target then
         target = { path = found.path }
@@ -78,8 +78,8 @@ local function merge(answers)
   end
   local children = {}
   for _, target in ipairs(targets) do
-    target.nodes = (target.unit or target.parts) and answered or nil
-    if target.unit and not target.child then target.child = shared.absent_child(target.unit, answered) end
+    target.nodes = (target.unit or target.parts) and replied or nil
+    if target.unit and not target.child then target.child = shared.absent_child(target.unit, replied) end
     if target.child and target.pid then children[tostring(target.pid)] = true end
   end
   local distinct = {}
@@ -116,8 +116,8 @@ local PROMPT_MS = 400
 ---@param pid dozor.Pid
 ---@return boolean?
 function M.is_supervisor(pid)
-  local answer = nodes.at_once({ pid }, supervisor.is_running, PROMPT_MS)[1]
-  return answer and answer.ok and answer.value
+  local reply = nodes.at_once({ pid }, supervisor.is_running, PROMPT_MS)[1]
+  return reply and reply.ok and reply.value
 end
 
 --- "meters/inner/c-17" from the supervisor `meters` on.
@@ -127,7 +127,7 @@ local function descend(path)
   local second, below = rest:match "^([^/]+)/?(.*)$"
   if not second then return end
   local sup, target
-  for _, found in ipairs(merge((nodes.ask("find", { word = id_in(first), id = id_in(second) })))) do
+  for _, found in ipairs(merge((nodes.query("find", { word = id_in(first), id = id_in(second) })))) do
     if found.inner and found.path == first and not found.parts then sup = found.inner end
     if found.unit and found.path == first .. "/" .. second then target = found end
   end
@@ -167,8 +167,8 @@ end
 function M.maybe(word, node)
   local target = descend(word)
   if target then return target end
-  local answers, silent = nodes.ask("find", { word = word })
-  local targets = merge(answers)
+  local replies, silent = nodes.query("find", { word = word })
+  local targets = merge(replies)
   if node and #targets > 1 then targets = prefer(targets, node) end
   if #targets <= 1 then return targets[1], silent end
   for _, one in ipairs(targets) do
@@ -208,8 +208,8 @@ local function refuse_ended(word)
       M.escape_hint(word)
     )
   end
-  for _, answer in ipairs((nodes.ask("departed", { word = word, limit = 0 }))) do
-    local ended = answer.value.ended
+  for _, reply in ipairs((nodes.query("departed", { word = word, limit = 0 }))) do
+    local ended = reply.value.ended
     if ended and not M.maybe(ended.path) then
       serve.refuse(
         "%s is not running: supervisor `%s` %s; try dozor %s %s",
@@ -229,11 +229,11 @@ end
 ---@param limit integer
 function M.past(target, sup_id, limit)
   local args, events = { supervisor = sup_id, child = target.child.id, limit = limit }, {}
-  local answers = nodes.ask("past", args, target.nodes or process.node_of(target.sup))
-  for _, answer in ipairs(answers) do
-    table.move(answer.value, 1, #answer.value, #events + 1, events)
+  local replies = nodes.query("past", args, target.nodes or process.node_of(target.sup))
+  for _, reply in ipairs(replies) do
+    table.move(reply.value, 1, #reply.value, #events + 1, events)
   end
-  if #answers > 1 then
+  if #replies > 1 then
     table.sort(events, function(a, b)
       if a.timestamp ~= b.timestamp then return a.timestamp < b.timestamp end
       return a.seq < b.seq
@@ -250,14 +250,14 @@ function M.one(word, node)
   local target, silent = M.maybe(word, node)
   if target then return target end
   if #silent == 0 then refuse_ended(word) end -- a silent node is not waited for twice
-  local unasked = {}
+  local silent_nodes = {}
   for i, one in ipairs(silent) do
-    unasked[i] = one.node
+    silent_nodes[i] = one.node
   end
   serve.refuse(
     "there is no child, supervisor or process '%s'%s; see dozor tree%s",
     word,
-    #unasked > 0 and "; no reply from " .. table.concat(unasked, ", ") or "",
+    #silent_nodes > 0 and "; no reply from " .. table.concat(silent_nodes, ", ") or "",
     M.escape_hint(word)
   )
 end

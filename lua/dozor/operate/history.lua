@@ -39,12 +39,12 @@ end
 -- --------------------------------------------------------------------------------------------------- logs --
 
 --- The lines of several nodes in the order of their times; each node's own stay in theirs.
-local function merge(answers, since_ms)
+local function merge(replies, since_ms)
   local all = {}
-  for _, answer in ipairs(answers) do
-    for i, line in ipairs(answer.value.lines) do
-      local at = answer.value.times[i]
-      if at >= since_ms then all[#all + 1] = { at = at, number = #all, node = answer.node, line = line } end
+  for _, reply in ipairs(replies) do
+    for i, line in ipairs(reply.value.lines) do
+      local at = reply.value.times[i]
+      if at >= since_ms then all[#all + 1] = { at = at, number = #all, node = reply.node, line = line } end
     end
   end
   table.sort(all, function(a, b)
@@ -78,10 +78,10 @@ end
 ---@param client dozor.operate.Client
 function M.logs(client)
   local since_ms, words = since(client), words_for(client.words[1], client.options.node)
-  local answers, silent = nodes.ask("log", { words = words }, client.options.node)
-  local several, after = #answers + #silent > 1, {}
+  local replies, silent = nodes.query("log", { words = words }, client.options.node)
+  local several, after = #replies + #silent > 1, {}
   nodes.tell_silent(client.err, silent)
-  local lines = merge(answers, since_ms)
+  local lines = merge(replies, since_ms)
   show_lines(client, lines, several)
   if #lines == 0 and not client.options.follow then
     client.err(
@@ -90,12 +90,12 @@ function M.logs(client)
     )
   end
   while client.options.follow do
-    for _, answer in ipairs(answers) do
-      after[answer.value.host] = answer.value.total
+    for _, reply in ipairs(replies) do
+      after[reply.value.host] = reply.value.total
     end
     process.sleep(FOLLOW_MS)
-    answers = nodes.ask("log", { words = {}, after = after }, client.options.node, true)
-    lines = merge(answers, since_ms)
+    replies = nodes.query("log", { words = {}, after = after }, client.options.node, true)
+    lines = merge(replies, since_ms)
     local wanted = {}
     for _, entry in ipairs(lines) do
       if holds_one(entry.line, words) then wanted[#wanted + 1] = entry end
@@ -108,11 +108,11 @@ end
 -- ------------------------------------------------------------------------------------------------- events --
 
 --- The events of all nodes, as one list in the order of their clocks.
-function M.collect(answers)
+function M.collect(replies)
   local events = {}
-  for _, answer in ipairs(answers) do
-    for _, event in ipairs(answer.value) do
-      event.node = answer.node
+  for _, reply in ipairs(replies) do
+    for _, event in ipairs(reply.value) do
+      event.node = reply.node
       events[#events + 1] = event
     end
   end
@@ -151,7 +151,7 @@ end
 
 --- Goes on with the events that one node keeps, until that node is gone.
 local function follow_one(client, node)
-  local me, hub = process.self(), nodes.ask_one("event_hub", nil, node)
+  local me, hub = process.self(), nodes.query_one("event_hub", nil, node)
   local watch = process.monitor(hub)
   request.call(hub, request.SUBSCRIBE, {})
   if node ~= core.node() then -- node_up and node_down are not forwarded between nodes
@@ -173,12 +173,12 @@ end
 --- Prints the events of the last hour, or since the time given; with -f new ones, too.
 ---@param client dozor.operate.Client
 function M.events(client)
-  local answers, silent = nodes.ask("history", { since = since(client, LONG_AGO_MS) }, client.options.node)
+  local replies, silent = nodes.query("history", { since = since(client, LONG_AGO_MS) }, client.options.node)
   nodes.tell_silent(client.err, silent)
-  local events = M.collect(answers)
+  local events = M.collect(replies)
   show_events(client, events)
   if client.options.follow and client.options.node then
-    return answers[1] and follow_one(client, answers[1].node) or 2
+    return replies[1] and follow_one(client, replies[1].node) or 2
   end
   if client.options.follow then return follow(client) end
   if #events == 0 and not client.options.json then

@@ -18,12 +18,12 @@ local function collect()
     end
     return by_id[id]
   end
-  local answers, silent = nodes.ask "node"
+  local replies, silent = nodes.query "node"
   for _, member in ipairs(cluster.nodes()) do
     record(member.id, member.status).attributes = member.attributes
   end
-  for _, answer in ipairs(answers) do
-    local node, found = record(answer.node, "up"), answer.value
+  for _, reply in ipairs(replies) do
+    local node, found = record(reply.node, "up"), reply.value
     node.processes, node.memory_bytes, node.uptime_ms = found.processes, found.memory_bytes, found.uptime_ms
     node.lease, node.detail = found.lease and found.lease.state, shared.lease_problem(found.lease)
   end
@@ -31,8 +31,8 @@ local function collect()
     local node = record(one.node, "down")
     node.status, node.detail = node.status == "up" and "silent" or node.status, one.why
   end
-  for _, answer in ipairs(answers) do
-    for _, lost in ipairs(answer.value.lost) do
+  for _, reply in ipairs(replies) do
+    for _, lost in ipairs(reply.value.lost) do
       if not by_id[lost.node] then record(lost.node, "down").detail = "lost at " .. text.clock(lost.at) end
     end
   end

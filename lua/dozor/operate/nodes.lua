@@ -1,5 +1,5 @@
 --- nodes.lua - asks the nodes of the cluster, over the links there are, and all at once. The questions are in
---- queries.lua; on another node the process "@answer" runs them, on a worker of its own.
+--- queries.lua; on another node the process "@query" runs them, on a worker of its own.
 
 local core = require "dozor.core"
 local ports = require "dozor.runtime.ports"
@@ -14,37 +14,37 @@ M.LIMIT_MS = 1700
 --- Idle answering processes, by node. They are used again, for it costs 20 ms to start one.
 local waiting = {}
 
-local function start_answer(node, timeout_ms)
-  local pid = spawn.hidden("@answer", {}, { node = node, own_worker = true, timeout_ms = timeout_ms })
+local function start_runner(node, timeout_ms)
+  local pid = spawn.hidden("@query", {}, { node = node, own_worker = true, timeout_ms = timeout_ms })
   if not pid then error({ code = "timeout", message = node .. " is not responding" }, 0) end
   return pid
 end
 
 --- The answer of a process on a worker of its own.
-local function ask_apart(node, question, args, timeout_ms, again)
+local function call_runner(node, query, args, timeout_ms, again)
   local deadline = core.now() + timeout_ms
   local idle = waiting[node] or {}
   waiting[node] = idle
   local pid = again and table.remove(idle)
-  if not pid or not process.alive(pid) then pid = start_answer(node, timeout_ms) end
-  local ok, answer = pcall(
+  if not pid or not process.alive(pid) then pid = start_runner(node, timeout_ms) end
+  local ok, reply = pcall(
     process.call,
     pid,
-    { question = question, args = args, again = again },
+    { query = query, args = args, again = again },
     math.max(1, deadline - core.now())
   )
   if not ok then
     process.kill(pid) -- it may compute for ever
-    error(answer, 0)
+    error(reply, 0)
   end
   if again then idle[#idle + 1] = pid end
-  if answer.error then error(answer.error, 0) end
-  return answer.value
+  if reply.error then error(reply.error, 0) end
+  return reply.value
 end
 
-local function ask(node, question, args, timeout_ms, again)
-  if node == core.node() then return ports.queries[question](args) end
-  return ask_apart(node, question, args, timeout_ms, again)
+local function run_query(node, query, args, timeout_ms, again)
+  if node == core.node() then return ports.queries[query](args) end
+  return call_runner(node, query, args, timeout_ms, again)
 end
 
 --- Runs work(item) for each item at the same time; returns when all are done or the time is over.
@@ -76,15 +76,15 @@ local WHY = {
 }
 
 --- Asks every node that is up, or the one whose name or id is `only`, or those whose ids are its keys.
----@param question string a function of queries.lua
+---@param query string a function of queries.lua
 ---@param args any plain data
 ---@param only? string|table<string, boolean>
 ---@param again? boolean the same will be asked soon
 ---@return { node: string, value: any }[] answers this node's first, then by id
 ---@return { node: string, why: string, stopping?: boolean }[] silent those that did not answer, and what is
 ---   known of that
-function M.ask(question, args, only, again)
-  local wanted, answers, silent = {}, {}, {}
+function M.query(query, args, only, again)
+  local wanted, replies, silent = {}, {}, {}
   for _, node in ipairs(require("dozor.cluster").nodes()) do
     if not only or node.id == only or node.name == only or type(only) == "table" and only[node.id] then
       if node.status == "suspect" then
@@ -96,13 +96,13 @@ function M.ask(question, args, only, again)
   end
   local results = M.at_once(
     wanted,
-    function(node) return ask(node, question, args, M.LIMIT_MS, again) end,
+    function(node) return run_query(node, query, args, M.LIMIT_MS, again) end,
     M.LIMIT_MS + 100
   )
   for i, node in ipairs(wanted) do
     local result = results[i]
     if result and result.ok then
-      answers[#answers + 1] = { node = node, value = result.value }
+      replies[#replies + 1] = { node = node, value = result.value }
     else
       local err = result and result.value or { code = "timeout" }
       local code = type(err) == "table" and err.code or nil
@@ -113,7 +113,7 @@ function M.ask(question, args, only, again)
       }
     end
   end
-  return answers, silent
+  return replies, silent
 end
 
 --- Says whose answers are missing.
@@ -127,22 +127,22 @@ end
 
 --- Asks one node; raises on failure.
 ---@param node string its id
-function M.ask_one(question, args, node) return ask(node, question, args, M.LIMIT_MS) end
+function M.query_one(query, args, node) return run_query(node, query, args, M.LIMIT_MS) end
 
 --- Asks this node a question that may never return. It holds up no other question, and times out.
-function M.ask_apart(question, args) return ask_apart(core.node(), question, args, M.LIMIT_MS) end
+function M.query_isolated(query, args) return call_runner(core.node(), query, args, M.LIMIT_MS) end
 
 local PATIENCE_MS = 5000 -- without another question it ends
 
---- The body of the process "@answer".
-function M.answer()
+--- The body of the process "@query".
+function M.run_queries()
   repeat
     local call = process.receive(PATIENCE_MS)
     if type(call) ~= "table" or not call.from then return end
-    local asked = call.message
-    local ok, value = pcall(function() return ports.queries[asked.question](asked.args) end)
+    local request = call.message
+    local ok, value = pcall(function() return ports.queries[request.query](request.args) end)
     process.reply(call.from, ok and { value = value } or { error = value })
-  until not asked.again
+  until not request.again
 end
 
 return M

@@ -28,11 +28,11 @@ end
 --- Merges the nodes' rankings, and keeps the top.
 local function collect(options, only)
   local found = { list = {}, count = 0, busy = 0 }
-  local answers, silent = nodes.ask(options.by == "restarts" and "restarts" or "processes", options, only)
-  for _, answer in ipairs(answers) do
-    found.count, found.busy = found.count + answer.value.count, found.busy + answer.value.silent
-    for _, info in ipairs(answer.value.list) do
-      info.node_id = answer.node
+  local replies, silent = nodes.query(options.by == "restarts" and "restarts" or "processes", options, only)
+  for _, reply in ipairs(replies) do
+    found.count, found.busy = found.count + reply.value.count, found.busy + reply.value.silent
+    for _, info in ipairs(reply.value.list) do
+      info.node_id = reply.node
       found.list[#found.list + 1] = info
     end
   end
@@ -40,7 +40,7 @@ local function collect(options, only)
   for i = #found.list, options.limit + 1, -1 do
     found.list[i] = nil
   end
-  found.nodes, found.silent = #answers, silent
+  found.nodes, found.silent = #replies, silent
   return found
 end
 

@@ -18,18 +18,18 @@ local SLOT_MS, SLOTS = 900000, 96
 ---@class dozor.operate.Slot the worst of a quarter of an hour
 ---@field at number its beginning, in ms since 1970
 ---@field mailbox integer
----@field answer_ms number
+---@field response_ms number
 
 --- Adds what one probe found.
 ---@param ring dozor.operate.Slot[] the oldest first
-function M.note(ring, now_ms, mailbox, answer_ms)
+function M.note(ring, now_ms, mailbox, response_ms)
   local at, slot = now_ms - now_ms % SLOT_MS, ring[#ring]
   if not slot or slot.at ~= at then
-    slot = { at = at, mailbox = 0, answer_ms = 0 }
+    slot = { at = at, mailbox = 0, response_ms = 0 }
     ring[#ring + 1] = slot
     if #ring > SLOTS then table.remove(ring, 1) end
   end
-  slot.mailbox, slot.answer_ms = math.max(slot.mailbox, mailbox), math.max(slot.answer_ms, answer_ms)
+  slot.mailbox, slot.response_ms = math.max(slot.mailbox, mailbox), math.max(slot.response_ms, response_ms)
 end
 
 --- Asks each worker for its fullest mailbox, which it answers between two turns. One without a process of the

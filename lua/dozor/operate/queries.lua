@@ -24,23 +24,23 @@ end
 --- The last event of this type, or an empty table.
 local function last_event(event_type) return table.remove(history { event_type }) or {} end
 
-local REMEMBER_MS = 60000
-local answers, answers_since = {}, 0
+local CACHE_MS = 60000
+local cache, cache_since = {}, 0
 
 --- The result of compute(), cached until an event comes for which concerns(event) is true. A page asks every
 --- few seconds, and thousands of events take 10 ms to read.
-local function remembered(key, types, concerns, compute)
+local function cached(key, types, concerns, compute)
   local now = core.wall_ms()
-  if core.now() - answers_since > REMEMBER_MS then
-    answers, answers_since = {}, core.now()
+  if core.now() - cache_since > CACHE_MS then
+    cache, cache_since = {}, core.now()
   end
-  local known = answers[key]
+  local known = cache[key]
   local valid = known and known.at <= now
   for _, event in ipairs(valid and history(types, known.at) or {}) do
     valid = valid and not concerns(event)
   end
   local value = valid and known.value or compute()
-  answers[key] = { at = now, value = value }
+  cache[key] = { at = now, value = value }
   return value
 end
 
@@ -231,7 +231,7 @@ local function moved_from(node, since)
   local key = node .. since
   if moves[key] then return unpack(moves[key]) end
   local function is_move(event) return event.type == "child_migrated" and event.from_node == node end
-  local found = remembered(key, { "child_migrated" }, is_move, function()
+  local found = cached(key, { "child_migrated" }, is_move, function()
     local count, last, events = 0, since, history(nil, since)
     for _, event in ipairs(events) do
       if is_move(event) then
@@ -664,7 +664,7 @@ function M.past(args)
   local types = { "child_restarted", "child_migrated", "child_stopped", "child_pending" }
   local sup, child = args.supervisor, args.child
   local function is_its(event) return event.supervisor_id == sup and event.child_id == child end
-  return remembered(args.limit .. " " .. child_path(args.supervisor, args.child), types, is_its, function()
+  return cached(args.limit .. " " .. child_path(args.supervisor, args.child), types, is_its, function()
     local events = {}
     for _, event in ipairs(history(types)) do
       if is_its(event) then events[#events + 1] = event end
@@ -756,9 +756,9 @@ end
 ---@param args { words: string[], after?: table<string, integer> }
 function M.log(args)
   local host = tostring(core.system())
-  local answer, all, lines, times =
+  local reply, all, lines, times =
     request.call(core.system(), request.LOG_LINES, args.after and args.after[host] or 0), {}, {}, {}
-  for line in answer.text:gmatch "[^\n]+" do
+  for line in reply.text:gmatch "[^\n]+" do
     all[#all + 1] = line
   end
   for i, at in ipairs(M.times_of(all, core.wall_ms())) do
@@ -766,7 +766,7 @@ function M.log(args)
       lines[#lines + 1], times[#times + 1] = all[i], at
     end
   end
-  return { lines = lines, times = times, total = answer.total, host = host }
+  return { lines = lines, times = times, total = reply.total, host = host }
 end
 
 return M

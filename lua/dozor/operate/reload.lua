@@ -21,7 +21,7 @@ local FIRST_MS, LAST_MS, TELL_MS = 500, 500, 1000 -- how long the first one, and
 
 local function restore(name, before)
   for node, source in pairs(before) do
-    pcall(nodes.ask_one, "restore_behavior", { name = name, source = source }, node)
+    pcall(nodes.query_one, "restore_behavior", { name = name, source = source }, node)
   end
 end
 
@@ -29,16 +29,16 @@ end
 --- each.
 local function load_everywhere(client, name)
   local changed, before = 0, {}
-  for _, question in ipairs { "check_behavior", "load_behavior" } do
+  for _, query in ipairs { "check_behavior", "load_behavior" } do
     changed = 0
-    local answers, silent = nodes.ask(question, name)
+    local replies, silent = nodes.query(query, name)
     local failure = silent[1] and (": %s %s"):format(silent[1].node, silent[1].why)
-    for _, answer in ipairs(answers) do
-      if answer.value.error then
-        failure = failure or ("; on %s: %s"):format(text.short(answer.node), text.line(answer.value.error))
+    for _, reply in ipairs(replies) do
+      if reply.value.error then
+        failure = failure or ("; on %s: %s"):format(text.short(reply.node), text.line(reply.value.error))
       end
-      if answer.value.changed then
-        changed, before[answer.node] = changed + 1, answer.value.before
+      if reply.value.changed then
+        changed, before[reply.node] = changed + 1, reply.value.before
       end
     end
     if failure then
@@ -69,9 +69,9 @@ local function children_with(name)
         { sup = sup, name = stats.part and stats.id, id = child.id, path = paths.join(stats.path, child.id) }
     end, "running")
   end
-  local answers, silent = nodes.ask "supervisors"
-  for _, answer in ipairs(answers) do
-    for _, sup in ipairs(answer.value) do
+  local replies, silent = nodes.query "supervisors"
+  for _, reply in ipairs(replies) do
+    for _, sup in ipairs(reply.value) do
       local ok, err = pcall(add_those_of, sup)
       if not ok and not SUPERVISOR_GONE[err.code] then error(err, 0) end
     end
@@ -137,9 +137,9 @@ end
 --- Warns of changed modules, which keep their old code. Returns true if there are any.
 local function warn_of_modules(client, name)
   local found = false
-  for _, answer in ipairs((nodes.ask("changed_modules", name))) do
-    for _, path in ipairs(answer.value) do
-      client.err(("dozor: the module %s has changed on %s\n"):format(path, text.short(answer.node)))
+  for _, reply in ipairs((nodes.query("changed_modules", name))) do
+    for _, path in ipairs(reply.value) do
+      client.err(("dozor: the module %s has changed on %s\n"):format(path, text.short(reply.node)))
       found = true
     end
   end
@@ -172,7 +172,7 @@ function M.reload(client)
     client.out(("%s is a supervisor spec; running supervisors are unchanged\n"):format(name))
     client.out "  to apply the new spec, run dozor restart SUPERVISOR; "
     client.out "for a root supervisor, rerun its script\n"
-    nodes.ask("settle_behavior", name)
+    nodes.query("settle_behavior", name)
     return 0
   end
   nodes.tell_silent(client.err, silent)
@@ -181,7 +181,7 @@ function M.reload(client)
   end
   local code = #children > 0 and restart_all(client, name, children, before) or 0
   if #silent > 0 or code ~= 0 then return 1 end
-  nodes.ask("settle_behavior", name)
+  nodes.query("settle_behavior", name)
   return 0
 end
 

@@ -7,7 +7,7 @@ local request = require "dozor.runtime.request"
 local json_line = require("dozor.operate.text").json
 local printable = require("dozor.operate.text").printable
 
-local QUESTION_MS, WRITE_MS = 10000, 5000
+local REQUEST_MS, WRITE_MS = 10000, 5000
 local FRAME_BYTES, CHUNK_BYTES = 65536, 32768
 local CLEAR = "\27[H\27[2J"
 
@@ -152,7 +152,7 @@ end
 
 --- Runs the command and returns its exit code. With --json the steps of a change are printed at its end, as
 --- one object.
-local function answer(client)
+local function execute(client)
   local command = command_of(client)
   if not (client.options.json and command and command.steps) then
     return exit_code(client, pcall(M.run, client))
@@ -181,7 +181,7 @@ end
 function M.serve(fd)
   local line = connect(fd)
   line.write("n", who_we_are())
-  local kind, bytes = line.read(QUESTION_MS)
+  local kind, bytes = line.read(REQUEST_MS)
   if kind ~= "q" then return end
   local client = parse(bytes)
   client.read = line.read
@@ -192,7 +192,7 @@ function M.serve(fd)
   function client.complete(text) line.write("c", text) end
   function client.json(value) client.out(json_line(value)) end
   function client.audit(command, target) M.audit(client.options.user or "somebody", command, target) end
-  line.write("x", tostring(answer(client)))
+  line.write("x", tostring(execute(client)))
 end
 
 return M

@@ -180,13 +180,13 @@ end
 
 --- A child's record for a unit that no part has reported; nil if its supervisor has no such child.
 ---@param unit dozor.operate.Unit
----@param answered table<string, boolean> by node id
-function M.absent_child(unit, answered)
+---@param replied table<string, boolean> by node id
+function M.absent_child(unit, replied)
   local child = { id = unit.id or unit.name, restarts = 0 }
   if unit.trouble then
     child.status = "unknown"
   elseif unit.is_claimed then
-    child.status, child.node = answered[unit.holder or false] and "starting" or "unreachable", unit.holder
+    child.status, child.node = replied[unit.holder or false] and "starting" or "unreachable", unit.holder
   elseif unit.mark == "stopped" then
     child.status = "stopped"
   elseif unit.mark == "always" or unit.is_listed and not unit.is_temporary then
@@ -206,12 +206,12 @@ end
 function M.is_at_rest(child) return child.status == "sleeping" or child.status == "absent" end
 
 --- The work that keeps failing on any node, by path. Several nodes may have tried the same work.
----@param answers { value: { shared: table } }[]
+---@param replies { value: { shared: table } }[]
 ---@return dozor.failover.Failure[]
-function M.merge_failing(answers)
+function M.merge_failing(replies)
   local by_key, list = {}, {}
-  for _, answer in ipairs(answers) do
-    for _, failure in ipairs(answer.value.shared.failing or {}) do
+  for _, reply in ipairs(replies) do
+    for _, failure in ipairs(reply.value.shared.failing or {}) do
       local key = failure.path .. (failure.alarm and "\0" .. failure.alarm or "")
       local all = by_key[key]
       if not all then
@@ -252,12 +252,12 @@ end
 ---@field is_stopped? boolean that unit is marked as stopped
 
 --- Merges the nodes' reports.
----@param answers { node: string, value: { shared: table } }[]
+---@param replies { node: string, value: { shared: table } }[]
 ---@return dozor.operate.Shared[] by name
-function M.merge(answers)
+function M.merge(replies)
   local by_name, list = {}, {}
-  for _, answer in ipairs(answers) do
-    for name, registration in pairs(answer.value.shared.registrations) do
+  for _, reply in ipairs(replies) do
+    for name, registration in pairs(reply.value.shared.registrations) do
       local all = by_name[name]
       if not all then
         all =
@@ -265,7 +265,7 @@ function M.merge(answers)
         all.missing, all.unlisted, all.unclaimed, all.sleeping, all.stopped = 0, 0, 0, 0, 0
         by_name[name], list[#list + 1] = all, all
       end
-      all.nodes[#all.nodes + 1] = answer.node
+      all.nodes[#all.nodes + 1] = reply.node
       all.missing, all.unlisted = all.missing + registration.starting, all.unlisted + registration.queued
       all.tree, all.is_stopped = all.tree or registration.tree, all.is_stopped or registration.is_stopped
       all.is_running = all.is_running or registration.is_running
@@ -291,14 +291,14 @@ end
 
 --- The nodes' supervisors as one list, in which the parts of a shared supervisor are one entry. Such an entry
 --- has `parts` in place of `pid` and `node`, and what `merge` found in `shared`.
----@param answers { node: string, value: { trees: table[], shared: table } }[]
+---@param replies { node: string, value: { trees: table[], shared: table } }[]
 ---@param fold integer the most children to keep of each
 ---@return table[] trees
 ---@return dozor.operate.Shared[] shared
-function M.merge_trees(answers, fold)
-  local list, by_path, shared = {}, {}, M.merge(answers)
-  for _, answer in ipairs(answers) do
-    for _, tree in ipairs(answer.value.trees) do
+function M.merge_trees(replies, fold)
+  local list, by_path, shared = {}, {}, M.merge(replies)
+  for _, reply in ipairs(replies) do
+    for _, tree in ipairs(reply.value.trees) do
       local all = tree.is_part and by_path[tree.path]
       if all then
         all.count, all.restarts = all.count + tree.count, all.restarts + tree.restarts

@@ -120,16 +120,16 @@ end
 
 --- Waits for the answer, and shows its printed lines meanwhile.
 local function run_line(client, me, worker, line, is_last)
-  local answer
+  local reply
   spawn.hidden(function()
     local ok, result = pcall(process.call, worker, { line = line, last = is_last }, "infinity")
-    answer = ok and result or { ended = true }
+    reply = ok and result or { ended = true }
     process.send(me, { done = true })
   end)
   while true do
     local message = process.receive("infinity")
     if type(message) == "table" and message.out then client.out(message.out) end
-    if type(message) == "table" and message.done then return answer end
+    if type(message) == "table" and message.done then return reply end
   end
 end
 
@@ -154,14 +154,14 @@ function M.shell(client)
     local line = read_line(client, worker)
     if not line and #lines == 0 then return failed and 1 or 0 end
     lines[#lines + 1] = line
-    local answer = run_line(client, me, worker, table.concat(lines, "\n"), not line)
-    failed = failed or answer.failed or answer.ended
-    if answer.ended then
+    local reply = run_line(client, me, worker, table.concat(lines, "\n"), not line)
+    failed = failed or reply.failed or reply.ended
+    if reply.ended then
       client.err "the shell process exited; continuing in a new process (variables were lost)\n"
       worker = start(me)
     end
     if not line then return failed and 1 or 0 end
-    if not answer.more or line == "" then lines = {} end
+    if not reply.more or line == "" then lines = {} end
   end
 end
 

@@ -23,13 +23,13 @@ local LIVE_MS = 500
 
 --- Asks the nodes that have the records: this one if the store is shared, else all of them or `only`. Without
 --- `--node`, a lost node counts as silent, because its store may have records.
-local function ask_stores(client, question, args, only)
-  local answers, silent = nodes.ask(question, args, store.shared() and core.node() or only)
-  if store.shared() or client.options.node then return answers, silent end
-  for _, lost in ipairs(nodes.ask_one("node", nil, core.node()).lost) do
+local function query_stores(client, query, args, only)
+  local replies, silent = nodes.query(query, args, store.shared() and core.node() or only)
+  if store.shared() or client.options.node then return replies, silent end
+  for _, lost in ipairs(nodes.query_one("node", nil, core.node()).lost) do
     silent[#silent + 1] = { node = lost.node, why = "was lost" }
   end
-  return answers, silent
+  return replies, silent
 end
 
 local function fail_silent(node)
@@ -41,14 +41,14 @@ end
 ---@param target? dozor.operate.Target
 ---@return dozor.operate.Record?
 local function record_of(client, path, target)
-  local answers, silent = ask_stores(client, "record", path)
+  local replies, silent = query_stores(client, "record", path)
   local preferred = client.options.node or target and target.child and target.child.node
   local found, names = nil, {}
-  for _, answer in ipairs(answers) do
-    if answer.value then
-      found, names[#names + 1] = answer.value, text.short(answer.node)
-      found.node = answer.node
-      if answer.node == preferred or text.short(answer.node) == preferred then return found end
+  for _, reply in ipairs(replies) do
+    if reply.value then
+      found, names[#names + 1] = reply.value, text.short(reply.node)
+      found.node = reply.node
+      if reply.node == preferred or text.short(reply.node) == preferred then return found end
     end
   end
   if #names > 1 then
@@ -91,17 +91,17 @@ end
 
 function actions.ls(client, path)
   path = path and path:match "^(.-)/*$"
-  local answers, silent = ask_stores(client, "records", { path = path }, client.options.node)
+  local replies, silent = query_stores(client, "records", { path = path }, client.options.node)
   local is_named, count = not store.shared() and #require("dozor.cluster").nodes() > 1, 0
-  for _, answer in ipairs(answers) do
-    local page = answer.value
+  for _, reply in ipairs(replies) do
+    local page = reply.value
     while page do
       for _, record in ipairs(page.list) do
-        record.node = is_named and answer.node or nil
+        record.node = is_named and reply.node or nil
       end
       if #page.list > 0 then print_records(client, page.list, count == 0) end
       count = count + #page.list
-      page = page.after and nodes.ask_one("records", { path = path, after = page.after }, answer.node)
+      page = page.after and nodes.query_one("records", { path = path, after = page.after }, reply.node)
     end
   end
   nodes.tell_silent(client.err, silent)
@@ -116,9 +116,9 @@ end
 ---@param pid dozor.Pid
 ---@return { behavior: string, state: any, live: true }|false
 function M.live(pid)
-  local answer = nodes.at_once({ pid }, process.info, LIVE_MS)[1]
-  if not answer then error("cannot read the live state: the process's worker thread is busy", 0) end
-  local info = answer.ok and answer.value
+  local reply = nodes.at_once({ pid }, process.info, LIVE_MS)[1]
+  if not reply then error("cannot read the live state: the process's worker thread is busy", 0) end
+  local info = reply.ok and reply.value
   if not info or not info.worker then return false end
   local reader = spawn.hidden("@inspect", {}, { worker = info.worker, timeout_ms = LIVE_MS })
   if not reader then error("cannot read the live state: the process's worker thread is busy", 0) end
@@ -127,9 +127,9 @@ function M.live(pid)
 end
 
 local function show_live(client, pid)
-  local answers, silent = nodes.ask("live_state", pid, process.node_of(pid))
+  local replies, silent = nodes.query("live_state", pid, process.node_of(pid))
   nodes.tell_silent(client.err, silent)
-  local found = answers[1] and answers[1].value
+  local found = replies[1] and replies[1].value
   if not found then return false end
   if client.options.json then
     client.json(found)
@@ -216,7 +216,7 @@ function M.prepare_set_aside(client, target)
     repeat
       n = n + 1
       aside = path:gsub("/", "~" .. n .. "/", 1)
-    until not nodes.ask_one("record", aside, record.node)
+    until not nodes.query_one("record", aside, record.node)
     change(record, "move_record", { from = path, to = aside })
     return aside
   end
@@ -227,9 +227,9 @@ function actions.forget(client, path)
   must_be_child_path(path)
   local target = resting_child(path)
   local record = record_of(client, path, target)
-  local below = not record and ask_stores(client, "records", { path = path }, client.options.node)
-  for _, answer in ipairs(below or {}) do
-    record = record or answer.value.list[1] and { node = answer.node } -- a supervisor has none of its own
+  local below = not record and query_stores(client, "records", { path = path }, client.options.node)
+  for _, reply in ipairs(below or {}) do
+    record = record or reply.value.list[1] and { node = reply.node } -- a supervisor has none of its own
   end
   must_exist(record, path)
   if target and target.unit then
@@ -258,8 +258,8 @@ function actions.adopt(client, path, behavior)
   if not behavior then serve.refuse "missing behaviour; usage: dozor state adopt PATH BEHAVIOR" end
   local record = must_exist(record_of(client, path, resting_child(path)), path)
   local is_known = false
-  for _, answer in ipairs((nodes.ask("has_behavior", behavior))) do
-    is_known = is_known or answer.value
+  for _, reply in ipairs((nodes.query("has_behavior", behavior))) do
+    is_known = is_known or reply.value
   end
   if not is_known then serve.refuse("no node has a behaviour '%s'", behavior) end
   local former = change(record, "adopt", { key = path, behavior = behavior })

@@ -130,10 +130,10 @@ local function tell_outside(add, seen)
 end
 
 --- Each lost node once, with the children that all others took over.
-local function losses(answers)
+local function losses(replies)
   local by_node, list = {}, {}
-  for _, answer in ipairs(answers) do
-    for _, lost in ipairs(answer.value.lost) do
+  for _, reply in ipairs(replies) do
+    for _, lost in ipairs(reply.value.lost) do
       local known = by_node[lost.node]
       if known then
         known.moved, known.moved_ms = known.moved + lost.moved, math.max(known.moved_ms, lost.moved_ms)
@@ -151,10 +151,10 @@ local function losses(answers)
 end
 
 --- The last end of each root supervisor: it may have ended on several nodes in turn.
-local function tell_ended(add, answers)
+local function tell_ended(add, replies)
   local all, told = {}, {}
-  for _, answer in ipairs(answers) do
-    for _, sup in ipairs(answer.value.ended) do
+  for _, reply in ipairs(replies) do
+    for _, sup in ipairs(reply.value.ended) do
       all[#all + 1] = sup
     end
   end
@@ -244,12 +244,12 @@ local function merge_group(total, group)
 end
 
 --- The supervisors that have something to report, with the parts of a shared one merged.
----@param answers { value: { telling: table[] } }[] changed in place, so call it once
+---@param replies { value: { telling: table[] } }[] changed in place, so call it once
 ---@return table[]
-local function merge_telling(answers)
+local function merge_telling(replies)
   local list, parts = {}, {}
-  for _, answer in ipairs(answers) do
-    for _, sup in ipairs(answer.value.telling) do
+  for _, reply in ipairs(replies) do
+    for _, sup in ipairs(reply.value.telling) do
       local all = sup.is_part and parts[sup.path]
       if all then
         all.left = all.left and math.min(all.left, sup.left or all.left)
@@ -264,7 +264,7 @@ local function merge_telling(answers)
 end
 
 --- All there is to tell, the worst first.
-local function collect(answers, silent, outside, telling, all_shared)
+local function collect(replies, silent, outside, telling, all_shared)
   local told, seen = {}, {}
   local function add(weight, subject, what, hint, since)
     local item = { weight = weight, subject = subject, text = what, hint = hint, since = since, at = #told }
@@ -289,7 +289,7 @@ local function collect(answers, silent, outside, telling, all_shared)
     end
     seen[node.node] = true
   end
-  for _, lost in ipairs(losses(answers)) do
+  for _, lost in ipairs(losses(replies)) do
     if not seen[lost.node] then
       add(
         NODE_SILENT,
@@ -309,31 +309,31 @@ local function collect(answers, silent, outside, telling, all_shared)
       )
     end
   end
-  tell_ended(add, answers)
-  for _, answer in ipairs(answers) do
-    local found = answer.value
+  tell_ended(add, replies)
+  for _, reply in ipairs(replies) do
+    local found = reply.value
     if found.awaits_seeds then
       add(
         PENDING,
-        text.short(answer.node),
+        text.short(reply.node),
         "has not joined the cluster: no seed node has been reached",
         "dozor logs"
       )
     end
-    tell_workers(add, text.short(answer.node), found)
+    tell_workers(add, text.short(reply.node), found)
     if found.store then
       add(
         GAVE_UP,
-        text.short(answer.node),
+        text.short(reply.node),
         "cannot save state: " .. text.line(found.store, 80),
         "dozor logs store_unavailable",
         found.store_since
       )
     end
     local problem = shared.lease_problem(found.shared.lease)
-    if problem then add(NO_LEASE, text.short(answer.node), text.line(problem, 120), "dozor logs lease") end
+    if problem then add(NO_LEASE, text.short(reply.node), text.line(problem, 120), "dozor logs lease") end
     for _, err in pairs(found.shared.refused or {}) do
-      add(GAVE_UP, text.short(answer.node), text.line(err.message, 160), "dozor logs")
+      add(GAVE_UP, text.short(reply.node), text.line(err.message, 160), "dozor logs")
     end
     tell_mailbox(add, found.fullest)
   end
@@ -348,7 +348,7 @@ local function collect(answers, silent, outside, telling, all_shared)
     tell_shared(add, all)
     if all.first_missing then is_told[all.first_missing.path] = true end
   end
-  for _, failure in ipairs(shared.merge_failing(answers)) do
+  for _, failure in ipairs(shared.merge_failing(replies)) do
     if failure.alarm or not is_told[failure.path] then tell_failing(add, failure) end
   end
   for _, node in ipairs(require("dozor.cluster").nodes()) do
@@ -375,11 +375,11 @@ local function add_resting(sum, all_shared)
   end
 end
 
-local function add_up(answers, silent, outside)
-  local lost = losses(answers)
+local function add_up(replies, silent, outside)
+  local lost = losses(replies)
   local sum = {
-    nodes = #answers + #silent + #lost,
-    up = #answers,
+    nodes = #replies + #silent + #lost,
+    up = #replies,
     children = 0,
     running = 0,
     stopped = 0,
@@ -393,25 +393,25 @@ local function add_up(answers, silent, outside)
       known[node.node] = true
     end
   end
-  local has_answered = {}
-  for _, answer in ipairs(answers) do
-    has_answered[answer.node] = true
+  local has_replied = {}
+  for _, reply in ipairs(replies) do
+    has_replied[reply.node] = true
   end
   for _, line in ipairs(outside) do
     local name = line:match "^%S+"
-    if not known[name] and not has_answered[name] then
+    if not known[name] and not has_replied[name] then
       sum.nodes, known[name] = sum.nodes + 1, true
     end
   end
-  for _, answer in ipairs(answers) do
+  for _, reply in ipairs(replies) do
     for _, key in ipairs { "children", "running", "stopped", "processes" } do
-      sum[key] = sum[key] + answer.value[key]
+      sum[key] = sum[key] + reply.value[key]
     end
-    sum.complete = sum.complete and answer.value.complete and answer.value.shared.is_complete
-    sum.leases[answer.node] = (answer.value.shared.lease or {}).state
+    sum.complete = sum.complete and reply.value.complete and reply.value.shared.is_complete
+    sum.leases[reply.node] = (reply.value.shared.lease or {}).state
     -- Children on a node that does not answer are not counted as running.
     for node in pairs(known) do
-      sum.running = sum.running - (answer.value.by_node[node] or 0)
+      sum.running = sum.running - (reply.value.by_node[node] or 0)
     end
   end
   return sum
@@ -450,10 +450,10 @@ end
 --- Sums up the nodes' answers to the question `summary`.
 ---@return { state: "fine"|"degraded"|"down", told: table[] } sum with the figures; `told` has the worst first
 ---@return table[] telling the supervisors that have something to report
-function M.judge(answers, silent, outside)
-  local telling, all_shared = merge_telling(answers), shared.merge(answers)
-  local told = collect(answers, silent, outside, telling, all_shared)
-  local sum = add_up(answers, silent, outside)
+function M.judge(replies, silent, outside)
+  local telling, all_shared = merge_telling(replies), shared.merge(replies)
+  local told = collect(replies, silent, outside, telling, all_shared)
+  local sum = add_up(replies, silent, outside)
   add_resting(sum, all_shared)
   local degraded = told[1] and told[1].weight >= DEGRADED
   local down = degraded and sum.running == 0 and (sum.children > 0 or told[1].weight == GAVE_UP)
@@ -468,8 +468,8 @@ end
 
 ---@param client dozor.operate.Client
 function M.status(client)
-  local answers, silent = nodes.ask("summary", nil, client.options.node)
-  local sum = M.judge(answers, silent, client.silent)
+  local replies, silent = nodes.query("summary", nil, client.options.node)
+  local sum = M.judge(replies, silent, client.silent)
   local told = sum.told
   if client.options.json then
     client.json(sum)

@@ -56,9 +56,9 @@ function M.tree(client)
       text.quoted(only)
     )
   end
-  local answers, silent = nodes.ask("trees", { fold = FOLD }, client.options.node)
+  local replies, silent = nodes.query("trees", { fold = FOLD }, client.options.node)
   local trees, roots = {}, {}
-  local list, all_shared = shared.merge_trees(answers, FOLD)
+  local list, all_shared = shared.merge_trees(replies, FOLD)
   for _, tree in ipairs(list) do
     trees[tree.path] = tree
   end

@@ -56,8 +56,8 @@ local function crashes_of(runs, only)
     pids[#pids + 1] = run.event.ended
   end
   if #pids == 0 then return crashes end
-  for _, answer in ipairs((nodes.ask("crashes", pids, only))) do
-    for _, crash in ipairs(answer.value) do
+  for _, reply in ipairs((nodes.query("crashes", pids, only))) do
+    for _, crash in ipairs(reply.value) do
       crashes[crash.pid] = crash
     end
   end
@@ -233,8 +233,8 @@ end
 local function last_restarts(target)
   local args, list = { supervisor = supervisor.stats(target.inner).id, limit = SHOWN }, {}
   local where = target.parts and target.nodes or process.node_of(target.inner)
-  for _, answer in ipairs((nodes.ask("last_restarts", args, where))) do
-    table.move(answer.value, 1, #answer.value, #list + 1, list)
+  for _, reply in ipairs((nodes.query("last_restarts", args, where))) do
+    table.move(reply.value, 1, #reply.value, #list + 1, list)
   end
   if target.parts then table.sort(list, function(a, b) return a.at > b.at end) end
   return require("dozor.json").list { unpack(list, 1, math.min(#list, SHOWN)) }
@@ -242,7 +242,7 @@ end
 
 --- What the nodes know of a shared supervisor of units.
 local function describe_shared(target)
-  for _, all in ipairs(shared.merge((nodes.ask("shared", nil, target.nodes)))) do
+  for _, all in ipairs(shared.merge((nodes.query("shared", nil, target.nodes)))) do
     if all.path == target.path then return all end
   end
 end
@@ -297,11 +297,11 @@ end
 
 --- Describes a process without a supervisor.
 local function tell_process(out, target)
-  local answer = nodes.at_once({ target.pid }, process.info, 1000)[1]
-  if not answer then
+  local reply = nodes.at_once({ target.pid }, process.info, 1000)[1]
+  if not reply then
     return out(("%s  is busy in a long-running callback; see dozor dump\n"):format(target.path))
   end
-  local info = answer.ok and answer.value
+  local info = reply.ok and reply.value
   if not info then return out(("%s has just exited\n"):format(target.path)) end
   out(
     ("%s  %s on %s, %s waiting, no supervisor\n"):format(
@@ -316,14 +316,14 @@ end
 
 --- Describes a child or supervisor that is gone. False when no node remembers it.
 local function tell_departed(client, word)
-  local answers = nodes.ask("departed", { word = word, limit = PAST })
-  local function ended_at(answer) return answer.value.ended and answer.value.ended.at or 0 end
-  table.sort(answers, function(a, b) return ended_at(a) > ended_at(b) end)
-  for _, answer in ipairs(answers) do
-    local ended, runs = answer.value.ended, runs_of(answer.value.events)
+  local replies = nodes.query("departed", { word = word, limit = PAST })
+  local function ended_at(reply) return reply.value.ended and reply.value.ended.at or 0 end
+  table.sort(replies, function(a, b) return ended_at(a) > ended_at(b) end)
+  for _, reply in ipairs(replies) do
+    local ended, runs = reply.value.ended, runs_of(reply.value.events)
     if ended or #runs > 0 then
       if client.options.json then
-        client.json(answer.value)
+        client.json(reply.value)
         return true
       end
       if ended then

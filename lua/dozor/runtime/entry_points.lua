@@ -170,7 +170,7 @@ return function(internals)
   end
 
   --- Answers the questions of commands that run on other nodes.
-  function internals.answer() require("dozor.operate.nodes").answer() end
+  function internals.query() require("dozor.operate.nodes").run_queries() end
 
   --- Applies the stubs of a test on this worker, or on all of this node.
   function internals.stubs(all) require("dozor.operate.stubs").refresh(all) end

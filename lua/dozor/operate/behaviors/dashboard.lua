@@ -87,17 +87,17 @@ local function file(name, status)
   }
 end
 
-local function answer(value)
+local function uncached(value)
   return value and response { headers = { ["cache-control"] = "no-store" }, body = value } or nil
 end
 
-local answer_asked = dozor.http.routes {
-  ["GET /ask/:question"] = function(request, state)
-    local question = dashboard.questions[request.params.question]
-    return question and answer(question(request.query, state.server))
+local api = dozor.http.routes {
+  ["GET /query/:query"] = function(request, state)
+    local query = dashboard.queries[request.params.query]
+    return query and uncached(query(request.query, state.server))
   end,
   ["POST /do/:action"] = function(request)
-    return answer(dashboard.act(request.params.action, request.query.to))
+    return uncached(dashboard.act(request.params.action, request.query.to))
   end,
   ["GET /live"] = function(_, state)
     follow(state)
@@ -133,7 +133,7 @@ function M.handle_call(request, state)
     if request.path:find "^/[^/]+%.%l+$" then return file(request.path:sub(2)) end
   end
   if not is_allowed then return response { status = 403, body = REFUSED } end
-  return answer_asked(request, state)
+  return api(request, state)
 end
 
 return M

@@ -37,7 +37,7 @@ function M.dashboard(client)
   end_with_me(server)
   local warning = "Anyone with this URL can view and control the cluster until you press Ctrl-C."
   client.out(("http://%s/?key=%s\n%s\n"):format(address, key, warning))
-  require("dozor.operate.nodes").ask("pulse", process.self())
+  require("dozor.operate.nodes").query("pulse", process.self())
   client.read "infinity"
   return 0
 end

@@ -28,25 +28,25 @@ local INFO_MS = 1000 -- a process in a long turn does not say how it is
 ---@param options? table<string, string>
 ---@return { values: any[], text: string, code: integer }
 local function run(command, words, options)
-  local values, said = {}, {}
+  local values, output = {}, {}
   options = options or {}
   local client = { command = command, words = words, options = options, silent = {} }
   function client.json(value) values[#values + 1] = value end
-  function client.out(line) said[#said + 1] = line end
+  function client.out(line) output[#output + 1] = line end
   client.err = client.out
   function client.audit(what, target) serve.audit("the dashboard", what, target) end
   local ok, code = pcall(serve.run, client)
   if not ok then
-    said[#said + 1] = tostring(type(code) == "table" and code.message or code) .. "\n"
+    output[#output + 1] = tostring(type(code) == "table" and code.message or code) .. "\n"
     code = type(code) == "table" and code.code == "usage" and 2 or 1
   end
-  return { values = values, text = table.concat(said), code = code }
+  return { values = values, text = table.concat(output), code = code }
 end
 
 -- ---------------------------------------------------------------------------------------------------- now --
 
 --- A description of each node, the lost ones last.
-local function describe_nodes(answers, silent)
+local function describe_nodes(replies, silent)
   local list, by_id = {}, {}
   local function add(id, entry)
     if by_id[id] then return end
@@ -58,8 +58,8 @@ local function describe_nodes(answers, silent)
     why[node.node] = node.why
   end
   local values = {}
-  for _, answer in ipairs(answers) do
-    values[answer.node] = answer.value
+  for _, reply in ipairs(replies) do
+    values[reply.node] = reply.value
   end
   for _, record in ipairs(require("dozor.cluster").nodes()) do
     local value = values[record.id] or {}
@@ -73,8 +73,8 @@ local function describe_nodes(answers, silent)
       lease = value.shared and value.shared.lease and value.shared.lease.state,
     })
   end
-  for _, answer in ipairs(answers) do
-    for _, lost in ipairs(answer.value.lost) do
+  for _, reply in ipairs(replies) do
+    for _, lost in ipairs(reply.value.lost) do
       add(
         lost.node,
         { status = "lost", since = lost.at, reason = timeline.loss(lost.reason), moved = 0, moved_ms = 0 }
@@ -85,7 +85,7 @@ local function describe_nodes(answers, silent)
         entry.more = entry.more or lost.more
       end
     end
-    for id, count in pairs(answer.value.by_node) do
+    for id, count in pairs(reply.value.by_node) do
       if by_id[id] then by_id[id].children = by_id[id].children + count end
     end
   end
@@ -93,8 +93,8 @@ local function describe_nodes(answers, silent)
 end
 
 --- All supervisors, with the causes of children that do not run. Paths show the nesting.
-local function describe_supervisors(answers, entries)
-  local list, telling = shared.merge_trees(answers, FOLD), {}
+local function describe_supervisors(replies, entries)
+  local list, telling = shared.merge_trees(replies, FOLD), {}
   for _, entry in ipairs(entries) do
     telling[entry.path] = entry
   end
@@ -122,17 +122,17 @@ end
 
 --- The state of the whole cluster, as this node sees it.
 function M.now()
-  local answers, silent = nodes.ask("board", { fold = FOLD }, nil, true)
+  local replies, silent = nodes.query("board", { fold = FOLD }, nil, true)
   local summaries = {}
-  for i, answer in ipairs(answers) do
-    summaries[i] = { node = answer.node, value = answer.value.summary }
+  for i, reply in ipairs(replies) do
+    summaries[i] = { node = reply.node, value = reply.value.summary }
   end
   local sum, telling = status.judge(summaries, silent, {})
   sum.node, sum.time, sum.nodes_known = core.node(), core.wall_ms(), sum.nodes
-  sum.nodes, sum.supervisors = describe_nodes(summaries, silent), describe_supervisors(answers, telling)
+  sum.nodes, sum.supervisors = describe_nodes(summaries, silent), describe_supervisors(replies, telling)
   sum.counts = {}
-  for _, answer in ipairs(answers) do
-    for _, slot in ipairs(answer.value.counts) do
+  for _, reply in ipairs(replies) do
+    for _, slot in ipairs(reply.value.counts) do
       sum.counts[#sum.counts + 1] = slot
     end
   end
@@ -163,9 +163,9 @@ function M.rows(events)
   return rows
 end
 
-local questions = {}
+local queries = {}
 
-questions.now = M.now
+queries.now = M.now
 
 --- A page of the children of a supervisor, or of the parts of a shared one, whose pids `of` then lists.
 local function page_of(of, from, limit, state)
@@ -181,10 +181,10 @@ local function page_of(of, from, limit, state)
 end
 
 --- A page of a supervisor's children; nil for one that has ended meanwhile.
-function questions.children(query)
+function queries.children(params)
   local list = {}
-  local from = count_of(query.from, 1, 2 ^ 40)
-  local ok, found = pcall(page_of, query.of, from, count_of(query.limit, 100, 1000), query.status)
+  local from = count_of(params.from, 1, 2 ^ 40)
+  local ok, found = pcall(page_of, params.of, from, count_of(params.limit, 100, 1000), params.status)
   if not ok then return end
   for i, child in ipairs(found) do
     list[i] = {
@@ -200,9 +200,9 @@ function questions.children(query)
 end
 
 --- The newest of the last day.
-function questions.events()
+function queries.events()
   local events =
-    require("dozor.operate.history").collect((nodes.ask("history", { since = core.wall_ms() - DAY_MS })))
+    require("dozor.operate.history").collect((nodes.query("history", { since = core.wall_ms() - DAY_MS })))
   local rows = M.rows(events)
   local list = {}
   for i = math.max(1, #rows - ROWS + 1), #rows do
@@ -213,27 +213,27 @@ end
 
 --- The rings of all nodes as one list. They are kept as long as `server` lives; without one, as long as this
 --- node does.
-function questions.pulse(_, server)
+function queries.pulse(_, server)
   local slots = {}
-  for _, answer in ipairs((nodes.ask("pulse", server or core.system(), nil, true))) do
-    for _, slot in ipairs(answer.value) do
-      slots[#slots + 1], slot.node = slot, text.short(answer.node)
+  for _, reply in ipairs((nodes.query("pulse", server or core.system(), nil, true))) do
+    for _, slot in ipairs(reply.value) do
+      slots[#slots + 1], slot.node = slot, text.short(reply.node)
     end
   end
   return { slots = slots }
 end
 
 --- The metrics of each node, as runtime/metrics.lua reads them.
-function questions.metrics() return { time = core.now(), nodes = (nodes.ask("metrics", nil, nil, true)) } end
+function queries.metrics() return { time = core.now(), nodes = (nodes.query("metrics", nil, nil, true)) } end
 
-function questions.why(query)
-  if not query.of then return end
-  local answer = run("why", { query.of }, { json = true })
-  local found = answer.values[1]
+function queries.why(params)
+  if not params.of then return end
+  local reply = run("why", { params.of }, { json = true })
+  local found = reply.values[1]
   local pid = found and found.pid
   local known = pid and nodes.at_once({ pid }, process.info, INFO_MS)[1]
   local node = found and (found.unit and process.node_of(found.sup) or found.child and found.child.node)
-  local saved = node and nodes.ask("saved_text", found.path, node, true)[1]
+  local saved = node and nodes.query("saved_text", found.path, node, true)[1]
   saved = saved and saved.value
   if saved and #saved > SAVED_BYTES then
     saved = saved:sub(1, SAVED_BYTES)
@@ -241,19 +241,19 @@ function questions.why(query)
       .. text.quoted(found.path)
   end
   local info = known and known.ok and known.value or nil
-  return { found = found, info = info, saved = saved, text = answer.text }
+  return { found = found, info = info, saved = saved, text = reply.text }
 end
 
-function questions.processes(query)
-  local by = query.by or "mailbox"
-  local answer = run("ps", { tostring(count_of(query.count, 50, 1000)) }, { json = true, by = by })
-  return { by = by, list = answer.values[1] or {}, text = answer.text }
+function queries.processes(params)
+  local by = params.by or "mailbox"
+  local reply = run("ps", { tostring(count_of(params.count, 50, 1000)) }, { json = true, by = by })
+  return { by = by, list = reply.values[1] or {}, text = reply.text }
 end
 
-function questions.log(query)
-  local answer = run("logs", { query.of ~= "" and query.of or nil }, { json = true })
+function queries.log(params)
+  local reply = run("logs", { params.of ~= "" and params.of or nil }, { json = true })
   local all, lines = {}, {}
-  for line in answer.text:gmatch "[^\n]+" do
+  for line in reply.text:gmatch "[^\n]+" do
     if line:sub(1, 1) == "{" then all[#all + 1] = line end -- others say which nodes did not answer
   end
   for i = math.max(1, #all - ROWS + 1), #all do
@@ -262,7 +262,7 @@ function questions.log(query)
   return { lines = lines, count = #all }
 end
 
-M.questions = questions
+M.queries = queries
 
 local ACTIONS = { restart = true, stop = true, start = true, kill = true }
 
@@ -271,8 +271,8 @@ local ACTIONS = { restart = true, stop = true, start = true, kill = true }
 ---@param target string
 function M.act(action, target)
   if not ACTIONS[action] or type(target) ~= "string" then return end
-  local answer = run(action, { target })
-  return { ok = answer.code == 0, text = answer.text }
+  local reply = run(action, { target })
+  return { ok = reply.code == 0, text = reply.text }
 end
 
 -- ------------------------------------------------------------------------------------- where it is served --

@@ -63,13 +63,13 @@ function page() {
 /** "#processes" is a view; "#why=meters/c-17" opens the panel beside the one that is there. */
 function go() {
   const word = decodeURIComponent(location.hash.slice(1))
-  const asked = word.startsWith('why=') ? word.slice(4) : null
-  if (!asked) view = word in VIEWS ? word : 'overview'
+  const selected = word.startsWith('why=') ? word.slice(4) : null
+  if (!selected) view = word in VIEWS ? word : 'overview'
   leave(view)
   if (view !== 'service') metrics.hide()
-  if (asked && !target) opener = document.activeElement
-  const moved = asked !== target
-  target = asked
+  if (selected && !target) opener = document.activeElement
+  const moved = selected !== target
+  target = selected
   about(target, render)
   render()
   if (moved) requestAnimationFrame(() => (target ? document.querySelector('.panel') : opener?.isConnected ? opener : null)?.focus({ preventScroll: true }))

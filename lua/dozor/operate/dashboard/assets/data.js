@@ -3,7 +3,7 @@
 
 import { list, plural } from './format.js'
 
-const ASK_MS = 3000      // between two questions for the whole state
+const POLL_MS = 3000      // between two questions for the whole state
 const SOON_MS = 700      // after an event
 const HIDDEN_MS = 15000  // the same while nobody sees the page
 const PULSE_MS = 10000   // between two questions for the last day
@@ -40,43 +40,43 @@ function takeKey() {
 const key = takeKey()
 
 async function call(path, options) {
-  let answer
+  let response
   try {
-    answer = await fetch(path, { signal: AbortSignal.timeout(PATIENCE_MS), headers: { authorization: `Bearer ${key}` }, ...options })
+    response = await fetch(path, { signal: AbortSignal.timeout(PATIENCE_MS), headers: { authorization: `Bearer ${key}` }, ...options })
   } catch (error) {
     throw new Error(error.name === 'TimeoutError' ? 'the node is not responding' : 'the node cannot be reached')
   }
-  if (answer.ok) return answer.json()
-  throw new Error(answer.status === 403 ? (await answer.text()).trim() : `the node responded with ${answer.status} ${answer.statusText}`)
+  if (response.ok) return response.json()
+  throw new Error(response.status === 403 ? (await response.text()).trim() : `the node responded with ${response.status} ${response.statusText}`)
 }
 
-const words = query => new URLSearchParams(Object.entries(query).filter(([, value]) => value !== undefined && value !== '')).toString()
+const queryString = params => new URLSearchParams(Object.entries(params).filter(([, value]) => value !== undefined && value !== '')).toString()
 
-export const ask = (question, query = {}) => call(`ask/${question}?${words(query)}`)
-export const act = (action, to) => call(`do/${action}?${words({ to })}`, { method: 'POST', signal: undefined }) // it takes its time
+export const query = (name, params = {}) => call(`query/${name}?${queryString(params)}`)
+export const act = (action, to) => call(`do/${action}?${queryString({ to })}`, { method: 'POST', signal: undefined }) // it takes its time
 
 // ---------------------------------------------------------------------------------------------------------- the whole state --
 
-let timer, asking = false, again = false, pulseAsked = 0
+let timer, refreshing = false, again = false, pulseRequestedAt = 0
 
 async function renewPulse() {
-  if (state.pulse.length > 0 && Date.now() - pulseAsked < PULSE_MS) return
-  pulseAsked = Date.now()
+  if (state.pulse.length > 0 && Date.now() - pulseRequestedAt < PULSE_MS) return
+  pulseRequestedAt = Date.now()
   try {
-    state.pulse = list((await ask('pulse')).slots)
+    state.pulse = list((await query('pulse')).slots)
     changed()
   } catch { /* asked for again with a later state */ }
 }
 
 export async function refresh() {
-  if (asking) {
+  if (refreshing) {
     again = true
     return
   }
-  asking = true
+  refreshing = true
   clearTimeout(timer)
   try {
-    state.now = await ask('now')
+    state.now = await query('now')
     state.heard = Date.now()
     state.fault = null
     renewChildren()
@@ -84,16 +84,16 @@ export async function refresh() {
   } catch (error) {
     state.fault = error.message
   }
-  asking = false
+  refreshing = false
   changed()
-  timer = setTimeout(refresh, again ? SOON_MS : document.hidden ? HIDDEN_MS : ASK_MS)
+  timer = setTimeout(refresh, again ? SOON_MS : document.hidden ? HIDDEN_MS : POLL_MS)
   again = false
 }
 
 /** Something has happened: many things may happen at once. */
 function refreshSoon() {
-  if (asking) again = true
-  if (asking || document.hidden) return
+  if (refreshing) again = true
+  if (refreshing || document.hidden) return
   clearTimeout(timer)
   timer = setTimeout(refresh, Math.max(0, Math.min(SOON_MS, state.heard + SOON_MS - Date.now())))
 }
@@ -105,7 +105,7 @@ let retry_ms = 500
 
 async function loadEvents() {
   try {
-    state.events = joined([], list((await ask('events')).rows))
+    state.events = joined([], list((await query('events')).rows))
     state.fresh = 0
     changed()
   } catch { /* the next connection asks again */ }
@@ -171,16 +171,16 @@ export function follow() {
 // ---------------------------------------------------------------------------------------------------------------- children --
 
 async function loadPage(pid, known, from) {
-  if (known.asked.has(from)) return
-  known.asked.add(from)
+  if (known.loading.has(from)) return
+  known.loading.add(from)
   try {
-    const answer = await ask('children', { of: pid, from, limit: PAGE, status: known.status })
-    known.pages.set(from, list(answer.children))
+    const response = await query('children', { of: pid, from, limit: PAGE, status: known.status })
+    known.pages.set(from, list(response.children))
   } catch { // shown as missing; asked for again with the next state
     known.mark = null
     if (!known.pages.has(from)) known.pages.set(from, [])
   }
-  known.asked.delete(from)
+  known.loading.delete(from)
   changed()
 }
 
@@ -188,7 +188,7 @@ async function loadPage(pid, known, from) {
 export function childrenOf(pid, status, first, last) {
   let known = state.children.get(pid)
   if (!known || known.status !== status) {
-    known = { status, pages: new Map(), asked: new Set(), seen: [1, 1] }
+    known = { status, pages: new Map(), loading: new Set(), seen: [1, 1] }
     state.children.set(pid, known)
   }
   known.seen = [first, last]

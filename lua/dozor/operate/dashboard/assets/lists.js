@@ -2,25 +2,25 @@
 
 import { h } from './dom.js'
 import { bytes, list, number, plural, short } from './format.js'
-import { ask, state } from './data.js'
+import { query, state } from './data.js'
 import { empty, loading, nodeMark, whyLink } from './parts.js'
 import { axis, lane, newest } from './overview.js'
 
 const BY = { mailbox: 'mailbox', memory: 'memory', cpu: 'CPU', handled: 'messages/s', restarts: 'restarts' }
 
 /** A view that asks for its contents itself, again after each `ms`, while it is shown. */
-export function asker(question, ms) {
-  const view = { query: {}, answer: null, fault: null, timer: 0, shown: false }
+export function poller(name, ms) {
+  const view = { params: {}, reply: null, fault: null, timer: 0, shown: false }
   view.load = async render => {
     clearTimeout(view.timer)
-    const query = view.query
+    const params = view.params
     try {
-      const answer = await ask(question, query)
-      if (query !== view.query) return
-      view.answer = answer
+      const reply = await query(name, params)
+      if (params !== view.params) return
+      view.reply = reply
       view.fault = null
     } catch (error) {
-      if (query !== view.query) return
+      if (params !== view.params) return
       view.fault = error.message
     }
     if (!view.shown) return
@@ -37,8 +37,8 @@ export function asker(question, ms) {
     view.shown = false
     clearTimeout(view.timer)
   }
-  view.change = (query, render) => {
-    view.query = query
+  view.change = (params, render) => {
+    view.params = params
     drawn = 0
     view.load(render)
     render()
@@ -46,9 +46,9 @@ export function asker(question, ms) {
   return view
 }
 
-const ranking = asker('processes', 4000)
-ranking.query = { by: 'mailbox' }
-const log = asker('log', 3000)
+const ranking = poller('processes', 4000)
+ranking.params = { by: 'mailbox' }
+const log = poller('log', 3000)
 
 const STEP = 15 // rows
 let drawn = 0, drawnIn = null
@@ -84,13 +84,13 @@ function processRow(by, info, most) {
 
 export function processes(render) {
   ranking.show(render)
-  const by = ranking.query.by
-  const answer = ranking.answer?.by === by ? ranking.answer : null
-  const found = list(answer?.list)
+  const by = ranking.params.by
+  const reply = ranking.reply?.by === by ? ranking.reply : null
+  const found = list(reply?.list)
   return h('section', { key: 'processes', class: 'wide' },
     h('div', { class: 'bar-of-buttons', role: 'group', 'aria-label': 'rank by' },
       Object.keys(BY).map(key => h('button', { 'aria-pressed': String(key === by), onclick: () => ranking.change({ by: key }, render) }, BY[key]))),
-    ranking.fault && !answer ? empty(ranking.fault) : !answer ? loading() : found.length === 0 ? empty(by === 'cpu' ? 'No process is using the CPU right now.' : 'No processes.')
+    ranking.fault && !reply ? empty(ranking.fault) : !reply ? loading() : found.length === 0 ? empty(by === 'cpu' ? 'No process is using the CPU right now.' : 'No processes.')
       : h('table', { class: 'ranking' },
         h('thead', {}, h('tr', {}, h('th', {}, BY[by]), h('th', {}, by === 'restarts' ? 'child' : 'process'), h('th', {}, by === 'restarts' ? 'last reason' : 'status'), h('th', {}, 'node'))),
         h('tbody', {}, found.slice(0, gradually(found.length, render)).map(info => processRow(by, info, found[0].score)))))
@@ -113,12 +113,12 @@ const LEVEL = /\b(ERROR|WARN|error|warn)\b/
 /** Sets the search with which the log opens next. */
 export function searchLog(of) {
   log.hide()
-  Object.assign(log, { query: { of }, answer: null })
+  Object.assign(log, { params: { of }, reply: null })
 }
 
 export function logView(render) {
   log.show(render)
-  const lines = list(log.answer?.lines)
+  const lines = list(log.reply?.lines)
   const seen = new Map()
   for (const entry of lines) { // with keys a new line leaves the others untouched
     const text = entry.node + entry.line
@@ -127,9 +127,9 @@ export function logView(render) {
   }
   const several = list(state.now?.nodes).length > 1
   return h('section', { key: 'log', class: 'wide' },
-    h('label', { class: 'search' }, 'Lines containing ', h('input', { type: 'search', key: log.query.of, value: log.query.of, placeholder: 'child, process or text',
+    h('label', { class: 'search' }, 'Lines containing ', h('input', { type: 'search', key: log.params.of, value: log.params.of, placeholder: 'child, process or text',
       onchange: event => log.change({ of: event.target.value.trim() }, render) })),
-    log.fault && !log.answer ? empty(log.fault) : !log.answer ? loading() : lines.length === 0 ? empty('No matching log lines.')
+    log.fault && !log.reply ? empty(log.fault) : !log.reply ? loading() : lines.length === 0 ? empty('No matching log lines.')
       : h('ol', { class: 'log', tabindex: 0 }, lines.slice(-gradually(lines.length, render)).map(entry => {
         const level = LEVEL.exec(entry.line)?.[0].toLowerCase()
         return h('li', { key: entry.key, class: level || '' }, several && h('span', { class: 'on' }, nodeMark(entry.node), short(entry.node)), h('code', {}, entry.line))

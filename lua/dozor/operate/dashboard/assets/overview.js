@@ -199,7 +199,7 @@ function happenings() {
   const counts = list(state.now.counts)
   return [h('div', { class: 'lanes' }, lane(counts, 'restarts', 'restarts', 'warn'), lane(counts, 'moves', 'moves between nodes', 'info'),
     worstLane('mailbox', 'fullest mailbox', count => plural(count, 'message')),
-    worstLane('answer_ms', 'slowest probe response', ms => ms < 1000 ? `${Math.ceil(ms)} ms` : duration(ms)), axis(),
+    worstLane('response_ms', 'slowest probe response', ms => ms < 1000 ? `${Math.ceil(ms)} ms` : duration(ms)), axis(),
     h('small', {}, 'Mailboxes and workers are probed every 10 s while the dashboard or the metrics endpoint is enabled.')),
     state.events.length === 0 ? empty('No events in the last 24 hours.') : h('ol', { class: 'events' }, newest(40))]
 }

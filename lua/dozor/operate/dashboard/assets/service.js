@@ -3,13 +3,13 @@
 import { h } from './dom.js'
 import { duration, list, number, plural, short } from './format.js'
 import { empty, loading, nodeMark } from './parts.js'
-import { asker } from './lists.js'
+import { poller } from './lists.js'
 
 const WINDOW_MS = 60000 // rates and latencies are those of the last minute, or since the view was opened
 const MOST_ROWS = 200
 const CLASSES = 5 // the first cells of a route count its responses by the first digit of their status
 
-export const metrics = asker('metrics', 2000)
+export const metrics = poller('metrics', 2000)
 
 // ----------------------------------------------------------------------------------------------------------------- numbers --
 
@@ -17,27 +17,27 @@ let samples = []
 
 const keyOf = (node, metric, series) => JSON.stringify([node, metric.name, series.labels])
 
-function eachSeries(answer, visit) {
-  for (const { node, value } of list(answer.nodes)) {
+function eachSeries(reply, visit) {
+  for (const { node, value } of list(reply.nodes)) {
     for (const metric of list(value)) for (const series of list(metric.series)) visit(node, metric, series)
   }
 }
 
 /** The oldest sample within the window; none while there is only one. */
-function baseline(answer) {
-  if (samples.at(-1)?.time !== answer.time) {
+function baseline(reply) {
+  if (samples.at(-1)?.time !== reply.time) {
     const cells = new Map()
-    eachSeries(answer, (node, metric, series) => cells.set(keyOf(node, metric, series), series.cells))
-    const nodes = new Set(list(answer.nodes).map(entry => entry.node))
-    samples = [...samples.filter(sample => answer.time - sample.time <= WINDOW_MS), { time: answer.time, cells, nodes }]
+    eachSeries(reply, (node, metric, series) => cells.set(keyOf(node, metric, series), series.cells))
+    const nodes = new Set(list(reply.nodes).map(entry => entry.node))
+    samples = [...samples.filter(sample => reply.time - sample.time <= WINDOW_MS), { time: reply.time, cells, nodes }]
   }
   return samples.length > 1 ? samples[0] : null
 }
 
 /** One row for each metric and labels, summed over the nodes unless `byNode`. `recent` is the growth within the window. */
-function rowsOf(answer, base, wanted, byNode) {
+function rowsOf(reply, base, wanted, byNode) {
   const rows = new Map()
-  eachSeries(answer, (node, metric, series) => {
+  eachSeries(reply, (node, metric, series) => {
     if (!wanted(metric)) return
     const key = keyOf(byNode ? node : '', metric, series), cells = series.cells
     if (!rows.has(key)) rows.set(key, { key, node, metric, labels: list(series.labels), total: cells.map(() => 0), recent: cells.map(() => 0) })
@@ -99,13 +99,13 @@ const VALUES = ['value', 'per second', 'median', 'p99']
 
 export function service(render) {
   metrics.show(render)
-  const answer = metrics.answer
-  if (!answer) return h('div', { key: 'service' }, metrics.fault ? empty(metrics.fault) : loading())
-  const base = baseline(answer)
-  const rate = count => base ? decimal(count * 1000 / (answer.time - base.time)) : '–'
-  const routes = rowsOf(answer, base, metric => metric.type === 'requests').filter(row => sum(row.total) > 0)
-  const store = rowsOf(answer, base, metric => metric.name.startsWith('dozor_store_'), true)
-  const own = rowsOf(answer, base, metric => !metric.name.startsWith('dozor_'))
+  const reply = metrics.reply
+  if (!reply) return h('div', { key: 'service' }, metrics.fault ? empty(metrics.fault) : loading())
+  const base = baseline(reply)
+  const rate = count => base ? decimal(count * 1000 / (reply.time - base.time)) : '–'
+  const routes = rowsOf(reply, base, metric => metric.type === 'requests').filter(row => sum(row.total) > 0)
+  const store = rowsOf(reply, base, metric => metric.name.startsWith('dozor_store_'), true)
+  const own = rowsOf(reply, base, metric => !metric.name.startsWith('dozor_'))
   return h('div', { key: 'service', class: 'wide service' },
     routes.length === 0 && h('section', {}, h('h2', {}, 'Requests'), empty('No http_server has handled a request yet.')),
     table('Requests', ['route', 'server', 'per second', 'errors/s', 'median', 'p99', 'total', '4xx', '5xx'], routes, row => requestCells(row, rate)),

@@ -2,22 +2,22 @@
 
 import { h } from './dom.js'
 import { bytes, clock, duration, list, number, plural, reason, short } from './format.js'
-import { act, ask, refresh, state } from './data.js'
+import { act, query, refresh, state } from './data.js'
 import { searchLog } from './lists.js'
 import { loading, nodeMark, sign, whyLink } from './parts.js'
 
 const AGAIN_MS = 3000
 const LINKS = 5
 
-const view = { target: null, answer: null, fault: null, timer: 0, sure: null, doing: null, said: null }
+const view = { target: null, reply: null, fault: null, timer: 0, sure: null, doing: null, said: null }
 
 async function load(render) {
   clearTimeout(view.timer)
   const target = view.target
   try {
-    const answer = await ask('why', { of: target })
+    const reply = await query('why', { of: target })
     if (target !== view.target) return
-    view.answer = answer
+    view.reply = reply
     view.fault = null
   } catch (error) {
     if (target !== view.target) return
@@ -31,7 +31,7 @@ async function load(render) {
 export function about(target, render) {
   if (target === view.target) return
   clearTimeout(view.timer)
-  Object.assign(view, { target, answer: null, fault: null, sure: null, doing: null, said: null })
+  Object.assign(view, { target, reply: null, fault: null, sure: null, doing: null, said: null })
   if (target) load(render)
 }
 
@@ -149,14 +149,14 @@ function departed(found, render) {
 }
 
 function contents(render) {
-  if (view.fault && !view.answer) return h('p', { class: 'empty' }, view.fault)
-  if (!view.answer) return loading()
-  const found = view.answer.found
-  if (!found) return h('p', { class: 'empty' }, view.answer.text)
+  if (view.fault && !view.reply) return h('p', { class: 'empty' }, view.fault)
+  if (!view.reply) return loading()
+  const found = view.reply.found
+  if (!found) return h('p', { class: 'empty' }, view.reply.text)
   if (found.events) return departed(found, render)
   const past = list(found.past), restarted = list(found.restarted)
-  return [facts(found, view.answer.info), actions(found, render),
-    view.answer.saved && [h('h3', {}, 'Saved state'), h('pre', { class: 'saved' }, view.answer.saved)],
+  return [facts(found, view.reply.info), actions(found, render),
+    view.reply.saved && [h('h3', {}, 'Saved state'), h('pre', { class: 'saved' }, view.reply.saved)],
     restarted.length > 0 && [h('h3', {}, 'Recent restarts'), h('ol', { class: 'past' }, restarted.map(restart))],
     found.child && h('h3', {}, 'History'),
     found.child && (past.length > 0 ? h('ol', { class: 'past' }, past.map(run)) : h('p', { class: 'empty' }, 'No restarts or moves recorded.'))]
@@ -164,6 +164,6 @@ function contents(render) {
 
 export function panel(render) {
   return view.target && h('aside', { key: 'why', class: 'panel', 'aria-label': `why ${view.target}`, tabindex: -1 },
-    h('header', {}, h('h2', {}, view.answer?.found?.path || view.target), h('a', { href: '#', class: 'close', 'aria-label': 'close', title: 'close (Esc)' }, '×')),
+    h('header', {}, h('h2', {}, view.reply?.found?.path || view.target), h('a', { href: '#', class: 'close', 'aria-label': 'close', title: 'close (Esc)' }, '×')),
     contents(render))
 }

@@ -71,7 +71,7 @@ describe("dashboard", function()
     equal({ (ask(port, "POST /do/drain?to=local")), (ask(port, "GET /query/else")), (ask(port, "GET /../boot.lua")) }, { 404, 404, 404 })
     equal(select(3, ask(port, "POST /do/stop?to=shown/a%252Fb")).ok, true)
     local paths = {}
-    for _, item in ipairs(select(3, ask(port, "GET /query/now")).told) do paths[item.path or ""] = item.text end
+    for _, item in ipairs(select(3, ask(port, "GET /query/now")).findings) do paths[item.path or ""] = item.text end
     equal(paths["shown/a%2Fb"], "stopped manually")
     S.stop(sup)
     equal((ask(port, "GET /query/children?of=shown")), 404)

@@ -21,7 +21,7 @@ local START_MS = 5000 -- of a host for a shell
 
 --- Writes a line to standard error, behind all that was printed.
 ---@param text string
-function M.say(text, ...)
+function M.print_error(text, ...)
   io.stdout:flush()
   io.stderr:write("dozor: ", select("#", ...) > 0 and text:format(...) or text, "\n")
 end
@@ -32,24 +32,24 @@ function M.misuse_code(command) return command.name == "status" and STATUS_MISUS
 -- --------------------------------------------------------------------------------------------- which node --
 
 --- Tells why there is no answer. For `dump` a node of this machine is also asked by a signal.
-local function tell_silent(request, node)
-  if node.stopping then return M.say("%s is stopping", node.name) end
+local function print_silent(request, node)
+  if node.stopping then return M.print_error("%s is stopping", node.name) end
   local process = node.process and ("its process " .. node.process) or "it"
-  M.say("%s is not responding; %s is %s", node.name, process, running.look(node))
+  M.print_error("%s is not responding; %s is %s", node.name, process, running.state_of(node))
   if request.command.name == "dump" and node.process and uv.kill(node.process, "sigquit") then
-    M.say(
+    M.print_error(
       "sent SIGQUIT; the node will write a thread dump to its standard error "
         .. "(the journal, or the terminal it runs in)"
     )
   end
 end
 
-local function tell_all_silent(request, nodes)
+local function print_all_silent(request, nodes)
   for _, node in ipairs(nodes) do
-    tell_silent(request, node)
+    print_silent(request, node)
   end
   if #nodes == 0 then
-    M.say(
+    M.print_error(
       "no node is running on this machine%s",
       uv.getuid() ~= 0 and " as this user; use sudo to reach a system service" or ""
     )
@@ -69,14 +69,14 @@ local function find_named(request, nodes)
       silent = node
     end
   end
-  if silent then return tell_silent(request, silent) end
+  if silent then return print_silent(request, silent) end
   for _, node in ipairs(nodes) do
     if running.knows(node, request.node) then
       request.options.node = request.node
       return node
     end
   end
-  M.say(
+  M.print_error(
     "no node %s is running on this machine or in its clusters%s",
     request.node,
     #names > 0 and "; running here: " .. table.concat(names, ", ") or ""
@@ -99,9 +99,9 @@ end
 --- Any node, if all that run here are in one cluster; else nil and the exit code.
 local function find_any(request, nodes)
   local found = clusters(nodes)
-  if #found == 0 then tell_all_silent(request, nodes) end
+  if #found == 0 then print_all_silent(request, nodes) end
   if #found <= 1 then return found[1], DOWN end
-  M.say "nodes of several clusters are running on this machine; choose one:"
+  M.print_error "nodes of several clusters are running on this machine; choose one:"
   for _, node in ipairs(found) do
     io.stderr:write(
       "  dozor ",
@@ -150,7 +150,7 @@ local function put(stream, bytes)
   end
   if ok then return end
   if errno == EPIPE then return UNREAD end
-  M.say("cannot write to standard output: %s", why)
+  M.print_error("cannot write to standard output: %s", why)
   return FAILED
 end
 
@@ -163,8 +163,8 @@ local function send(request, node)
   node:write("q", pack(request))
   while true do
     local kind, bytes = node:read(limit_ms)
-    if not kind and not node.ended then tell_silent({ command = {} }, node) end
-    if not kind and node.ended then M.say("%s has exited", node.name) end
+    if not kind and not node.ended then print_silent({ command = {} }, node) end
+    if not kind and node.ended then M.print_error("%s has exited", node.name) end
     if not kind then return DOWN end
     if kind == "x" then return tonumber(bytes) end
     local failed = streams[kind] and put(streams[kind], bytes)
@@ -182,7 +182,7 @@ end
 local function silent_among(nodes)
   local silent = {}
   for _, node in ipairs(nodes) do
-    local state = node.knows and "gone" or running.look(node)
+    local state = node.knows and "gone" or running.state_of(node)
     if state ~= "gone" then silent[#silent + 1] = ("%s %d %s"):format(node.name, node.process or 0, state) end
   end
   return silent
@@ -195,7 +195,7 @@ local function send_to_all(request, nodes)
   for _, node in ipairs(clusters(nodes)) do
     worst = math.max(worst or 0, send(request, node))
   end
-  if not worst then tell_all_silent(request, nodes) end
+  if not worst then print_all_silent(request, nodes) end
   return worst or DOWN
 end
 
@@ -251,7 +251,7 @@ function M.shell_alone(shell, folder)
     running.wait(listens, 10)
   end
   if not host or ended or not listens() then
-    M.say "cannot start a host for the shell"
+    M.print_error "cannot start a host for the shell"
     return FAILED
   end
   local code = M.run({ command = shell, node = name, options = {}, words = {} }, folder)

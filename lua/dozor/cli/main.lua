@@ -186,7 +186,7 @@ function M.main(folder, others, name, ...)
   end
   uv.run "nowait" -- luv frees no handle whose closing is not over
   if ok then return result end
-  client.say("%s", type(result) == "table" and result.misuse or result)
+  client.print_error("%s", type(result) == "table" and result.misuse or result)
   if type(result) ~= "table" then return FAILED end
   return command and client.misuse_code(command) or MISUSE
 end

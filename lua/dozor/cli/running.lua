@@ -102,7 +102,7 @@ end
 function Node:write(kind, bytes) self.pipe:write(frames.pack(kind, bytes)) end
 
 --- A node's first frame names it. True when it has nothing more to say before it is asked.
-local function has_said_all(node)
+local function has_greeted(node)
   if not node.knows and not node.absent then
     local kind, ids, rest = frames.first(node.text, FRAME_BYTES)
     node.stopping = kind == "b"
@@ -169,7 +169,7 @@ local function find(folders)
   end
   M.wait(function()
     for _, node in ipairs(nodes) do
-      if not has_said_all(node) and not node.full and M.look(node) ~= "stopped" then return false end
+      if not has_greeted(node) and not node.full and M.state_of(node) ~= "stopped" then return false end
     end
     return true
   end, M.REPLY_MS)
@@ -200,7 +200,7 @@ end
 --- as "stopped" or "gone".
 ---@param node dozor.cli.Running
 ---@return string
-function M.look(node)
+function M.state_of(node)
   if node.stopping then return "stopping" end
   if not node.process then return "not accepting connections" end
   local file = io.open(("/proc/%d/stat"):format(node.process))

@@ -26,7 +26,7 @@ local NOT_REPLAYED =
   { trace = false, replay = false, stop = false, seed = true, seeds = true, first = true, jobs = true }
 
 --- The runs write to the same stdout, so each line is flushed at once.
-local function say(text, ...)
+local function print_line(text, ...)
   io.stdout:write(text:format(...), "\n")
   io.stdout:flush()
 end
@@ -61,8 +61,8 @@ local function start(plan, seed, done)
   local function finish()
     if not status or not pipe:is_closing() then return end
     local passed = status == 0 and signal == 0 and hash ~= ""
-    if signal ~= 0 then say("seed %s: terminated by signal %d", seed, signal) end
-    if not passed and not plan.trace then say("  replay: %s", replay_command(plan, seed)) end
+    if signal ~= 0 then print_line("seed %s: terminated by signal %d", seed, signal) end
+    if not passed and not plan.trace then print_line("  replay: %s", replay_command(plan, seed)) end
     done(passed, hash ~= "" and hash or NO_HASH)
   end
   local options = { args = { "sim", "--one", seed, unpack(plan.words) }, stdio = { 0, 1, 2, pipe } }
@@ -100,8 +100,8 @@ local function run_single(plan)
   if plan.replay then
     passed_again, again = run_and_wait(plan)
   end
-  say("seed %s: %s, hash %s", plan.first, passed and passed_again and "ok" or "FAILED", hash)
-  if again ~= hash then say("the replay diverged from the first run; its hash is %s", again) end
+  print_line("seed %s: %s, hash %s", plan.first, passed and passed_again and "ok" or "FAILED", hash)
+  if again ~= hash then print_line("the replay diverged from the first run; its hash is %s", again) end
   return passed and passed_again and again == hash
 end
 
@@ -111,7 +111,7 @@ local function run_many(plan)
   local function report_progress()
     if uv.hrtime() - reported_at < PROGRESS_NS or finished == plan.seeds then return end
     reported_at = uv.hrtime()
-    say("seeds run: %d of %d; failed so far: %d", finished, plan.seeds, failures)
+    print_line("seeds run: %d of %d; failed so far: %d", finished, plan.seeds, failures)
   end
   local function start_next()
     if started == plan.seeds or plan.stop and failures > 0 then return end
@@ -129,7 +129,7 @@ local function run_many(plan)
   uv.run()
   local per_second = started / ((uv.hrtime() - began) / 1e9)
   local text = "%d seeds, %d failed; %.0f schedules per minute, %.0f simulated seconds per second"
-  say(text, started, failures, per_second * 60, per_second * plan.run_ms / 1000)
+  print_line(text, started, failures, per_second * 60, per_second * plan.run_ms / 1000)
   return failures == 0
 end
 

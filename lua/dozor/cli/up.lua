@@ -96,7 +96,7 @@ local function put(sink, ...)
   end)
 end
 
-local function say(text, ...) put(sinks[STDERR], "dozor: ", text:format(...), "\n") end
+local function print_error(text, ...) put(sinks[STDERR], "dozor: ", text:format(...), "\n") end
 
 --- `2>&1`: one queue keeps the lines of both whole.
 local function share_reader()
@@ -162,9 +162,9 @@ end
 
 local start
 
-local function tell_end(node, pid, status, signal)
+local function print_end(node, pid, status, signal)
   if signal ~= 0 then
-    say(
+    print_error(
       "node %s (process %d) was terminated by signal %d (%s)",
       node.id,
       pid,
@@ -172,7 +172,7 @@ local function tell_end(node, pid, status, signal)
       ffi.string(ffi.C.strsignal(signal))
     )
   elseif status ~= 0 or not stopping and node.index ~= 1 then
-    say("node %s (process %d) exited with code %d", node.id, pid, status)
+    print_error("node %s (process %d) exited with code %d", node.id, pid, status)
   end
 end
 
@@ -185,7 +185,7 @@ end
 local function start_again(node)
   local young = uv.now() - node.started_ms < YOUNG_MS
   node.delay_ms = young and node.delay_ms and math.min(node.delay_ms * 2, RESTART_MAX_MS) or RESTART_MS
-  say("restarting node %s", node.id)
+  print_error("restarting node %s", node.id)
   node.timer:start(node.delay_ms, 0, function() start(node) end)
 end
 
@@ -197,7 +197,7 @@ local function on_end(node, pid, status, signal)
   for _, stream in ipairs(node.streams) do
     stream.finish()
   end
-  tell_end(node, pid, status, signal)
+  print_end(node, pid, status, signal)
   local ends_all = index == 1 and (not node.restarts or signal == 0 and status == 0)
   if ends_all or index == 1 and stopping then
     exit_code = exit_code or signal ~= 0 and 128 + signal or status
@@ -220,7 +220,7 @@ function start(node)
   }, function(status, signal) on_end(node, pid, status, signal) end)
   uv.fs_close(boot)
   if node.process then return resume_reading() end
-  say("cannot start node %s: %s", node.id, (tostring(pid):gsub("^%u+: ", "")))
+  print_error("cannot start node %s: %s", node.id, (tostring(pid):gsub("^%u+: ", "")))
   exit_code = exit_code or FAILED
   for _, stream in ipairs(node.streams) do
     stream.finish()
@@ -258,7 +258,7 @@ function stop_all()
       if node.timer:is_active() then return end -- it was asked already
       request_stop(node)
       node.timer:start(stop_ms, 0, function()
-        say("node %s did not stop in time and was killed", node.id)
+        print_error("node %s did not stop in time and was killed", node.id)
         node.process:kill "sigkill"
       end)
       return

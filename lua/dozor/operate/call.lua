@@ -49,18 +49,18 @@ end
 
 --- The value as a Lua program would write it, tables with sorted keys on lines of their own where they are
 --- long. A table that occurs several times, or contains itself, is shown once.
-local function show(value, indent, told)
+local function show(value, indent, shown)
   if type(value) == "string" then return ("%q"):format(value):gsub("\\\n", "\\n") end
   if type(value) == "number" and value % 1 == 0 and math.abs(value) <= 2 ^ 53 then
     return ("%d"):format(value)
   end
   if type(value) ~= "table" then return tostring(value) end
-  told = told or {}
-  if told[value] then return "{ ... }" end
-  told[value] = next(value) ~= nil
+  shown = shown or {}
+  if shown[value] then return "{ ... }" end
+  shown[value] = next(value) ~= nil
   local parts, keys = {}, {}
   for i, item in ipairs(value) do
-    parts[i] = show(item, indent .. "  ", told)
+    parts[i] = show(item, indent .. "  ", shown)
   end
   for key in pairs(value) do
     if not (type(key) == "number" and key % 1 == 0 and key >= 1 and key <= #parts) then
@@ -69,7 +69,7 @@ local function show(value, indent, told)
   end
   table.sort(keys, function(a, b) return tostring(a) < tostring(b) end)
   for _, key in ipairs(keys) do
-    parts[#parts + 1] = key_text(key) .. " = " .. show(value[key], indent .. "  ", told)
+    parts[#parts + 1] = key_text(key) .. " = " .. show(value[key], indent .. "  ", shown)
   end
   local line = "{ " .. table.concat(parts, ", ") .. " }"
   if #parts == 0 then return "{}" end

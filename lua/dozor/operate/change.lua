@@ -38,7 +38,7 @@ end
 M.patiently = patiently
 
 --- "meters/c-17  runs on box-2 after 0.1 s"
-local function tell_running(client, path, pid, began)
+local function print_running(client, path, pid, began)
   client.out(
     ("%s  running on %s after %s\n"):format(
       path,
@@ -107,7 +107,7 @@ local function restart_child(client, target, node)
   local began = core.now()
   local ok, result = pcall(shared.restart_child, target, node)
   if ok then
-    tell_running(client, target.path, result, began)
+    print_running(client, target.path, result, began)
   else
     report_failure(client, target, node, result)
   end
@@ -177,11 +177,11 @@ local function start_ended(client, word)
   end
   client.audit("start", word)
   local began = core.now()
-  tell_running(client, word, nodes.query_one("start_ended", word, last.node), began)
+  print_running(client, word, nodes.query_one("start_ended", word, last.node), began)
   return true
 end
 
-local function tell_at_rest(client, target)
+local function print_at_rest(client, target)
   client.out(("%s  is %s; the next message will start it\n"):format(target.path, target.child.status))
   return 0
 end
@@ -197,7 +197,7 @@ function M.restart(client)
   if client.options.fresh then
     return patiently(client, target.path, function() return restart_fresh(client, target) end)
   end
-  if target.child and shared.is_at_rest(target.child) then return tell_at_rest(client, target) end
+  if target.child and shared.is_at_rest(target.child) then return print_at_rest(client, target) end
   client.audit("restart", target.path)
   return patiently(client, target.path, function()
     if target.parts then return restart_units(client, target) end
@@ -255,7 +255,7 @@ function M.start(client)
     client.out(("%s  is already running\n"):format(target.path))
     return 0
   end
-  if shared.is_at_rest(target.child) then return tell_at_rest(client, target) end
+  if shared.is_at_rest(target.child) then return print_at_rest(client, target) end
   client.audit("start", target.path)
   return patiently(client, target.path, function() return restart_child(client, target) and 0 or 1 end)
 end

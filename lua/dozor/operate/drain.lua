@@ -15,7 +15,7 @@ local text = require "dozor.operate.text"
 
 local M = {}
 
-local TELL_MS = 1000
+local PROGRESS_MS = 1000
 
 --- The record of a node that is up.
 local function node_named(word)
@@ -54,7 +54,7 @@ end
 --- Moves them one after another. A child without another node keeps running. If one fails to start on its
 --- new node, the next might too, so the rest stay. Returns how many are pinned, and how many others stay.
 local function move_all(client, sup, ids, node)
-  local began, told, moved, pinned, homeless, why = core.now(), core.now(), 0, 0, 0, nil
+  local began, reported_at, moved, pinned, homeless, why = core.now(), core.now(), 0, 0, 0, nil
   for i, id in ipairs(ids) do
     local path = child_path(sup.path, id)
     local ok, err = handover.around(pid_of(sup, id), path, supervisor.restart_child, sup.pid, id)
@@ -68,8 +68,8 @@ local function move_all(client, sup, ids, node)
       report_stopped(client, path, node, err)
       break
     end
-    if core.now() - told > TELL_MS then
-      told = core.now()
+    if core.now() - reported_at > PROGRESS_MS then
+      reported_at = core.now()
       client.out(("  %s  %s of %s\n"):format(sup.path, text.number(i), text.number(#ids)))
     end
   end
@@ -183,7 +183,7 @@ function M.drain(client)
     client.out(("  %s  not moved: this supervisor was started by a script on %s\n"):format(path, node.name))
   end
   if #silent > 0 then
-    nodes.tell_silent(client.err, silent)
+    nodes.print_silent(client.err, silent)
     client.out(
       (
         "%s  may still be running children whose supervisors are on the nodes that did not respond; "
@@ -302,7 +302,7 @@ function M.rebalance(client)
     local more_moved, more_failed = report_rebalanced(client, moves, verb)
     moved, failed = moved + more_moved, failed + more_failed
   end
-  nodes.tell_silent(client.err, silent)
+  nodes.print_silent(client.err, silent)
   client.out(
     moved > 0 and ("%s %s in total\n"):format(count_children(moved), verb) or "nothing " .. verb .. "\n"
   )

@@ -35,7 +35,7 @@ function M.dump(client)
       end
     end
   end
-  nodes.tell_silent(client.err, silent)
+  nodes.print_silent(client.err, silent)
   return #silent > 0 and 1 or 0
 end
 

@@ -58,7 +58,7 @@ local function add_found(target, found)
   for field, value in pairs(found.unit) do
     unit[field] = unit[field] or value
   end
-  target.unit, unit.trouble = unit, unit.has_record == nil and unit.trouble or nil -- one read is enough
+  target.unit, unit.store_error = unit, unit.has_record == nil and unit.store_error or nil
 end
 
 --- The answers of the nodes as targets, each path once: a nested supervisor is known to the one above it, and

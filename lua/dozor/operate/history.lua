@@ -80,7 +80,7 @@ function M.logs(client)
   local since_ms, words = since(client), words_for(client.words[1], client.options.node)
   local replies, silent = nodes.query("log", { words = words }, client.options.node)
   local several, after = #replies + #silent > 1, {}
-  nodes.tell_silent(client.err, silent)
+  nodes.print_silent(client.err, silent)
   local lines = merge(replies, since_ms)
   show_lines(client, lines, several)
   if #lines == 0 and not client.options.follow then
@@ -174,7 +174,7 @@ end
 ---@param client dozor.operate.Client
 function M.events(client)
   local replies, silent = nodes.query("history", { since = since(client, LONG_AGO_MS) }, client.options.node)
-  nodes.tell_silent(client.err, silent)
+  nodes.print_silent(client.err, silent)
   local events = M.collect(replies)
   show_events(client, events)
   if client.options.follow and client.options.node then

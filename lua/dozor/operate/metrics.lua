@@ -306,8 +306,8 @@ function M.missing()
   for _, record in ipairs(require("dozor.cluster").nodes()) do
     if record.id == core.node() and record.status == "draining" then return "the node is draining" end
   end
-  local trouble = store.current_error()
-  if trouble then return "the node cannot save state: " .. trouble end
+  local store_error = store.current_error()
+  if store_error then return "the node cannot save state: " .. store_error end
   local problem = shared.lease_problem(shared.lease())
   if problem then return "the node " .. problem end
   local ended = node.missed_roots()[1]

@@ -119,7 +119,7 @@ end
 --- Says whose answers are missing.
 ---@param write fun(text: string)
 ---@param silent { node: string, why: string }[]
-function M.tell_silent(write, silent)
+function M.print_silent(write, silent)
   for _, node in ipairs(silent) do
     write(("dozor: %s %s, so it is omitted from the results\n"):format(node.node, node.why))
   end

@@ -69,8 +69,8 @@ local function table_of(options, list)
   return text.columns(rows, { true })
 end
 
-local function tell_missing(write, found)
-  nodes.tell_silent(write, found.silent)
+local function print_missing(write, found)
+  nodes.print_silent(write, found.silent)
   if found.busy > 0 then
     write(
       (
@@ -93,7 +93,7 @@ function M.ps(client)
       client.out(text.plural(found.count, "process", "processes") .. " in total\n")
     end
   end
-  tell_missing(client.err, found)
+  print_missing(client.err, found)
   return 0
 end
 
@@ -113,7 +113,7 @@ function M.top(client)
       ),
       table_of(options, found.list),
     }
-    tell_missing(function(line) page[#page + 1] = line end, found)
+    print_missing(function(line) page[#page + 1] = line end, found)
     local screen = table.concat(page)
     if client.options.json then
       client.json(require("dozor.json").list(found.list))

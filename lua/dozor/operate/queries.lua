@@ -299,9 +299,9 @@ function M.missed_roots()
   return list
 end
 
-local function store_trouble()
-  local ok, trouble = pcall(require("dozor.store.client").current_error)
-  return ok and trouble or nil
+local function store_error()
+  local ok, err = pcall(require("dozor.store.client").current_error)
+  return ok and err or nil
 end
 
 --- Totals, and the supervisors that have something to tell.
@@ -319,7 +319,7 @@ function M.summary()
     stopped = 0,
     by_node = {},
     awaits_seeds = host.cluster.awaits_seeds,
-    telling = {},
+    notable = {},
   }
   found.complete = each_supervisor(deadline, function(stats, pid)
     local by = stats.children_by_status
@@ -338,18 +338,18 @@ function M.summary()
       most = stats.max_restarts,
       within_ms = stats.within_ms,
     }
-    local tells = stats.restarts_left ~= nil and stats.restarts_left < stats.max_restarts
+    local is_notable = stats.restarts_left ~= nil and stats.restarts_left < stats.max_restarts
     for _, status in ipairs { "pending", "restarting", "stopped" } do
       if by[status] then
         local ok, some = pcall(examples, pid, status, by[status])
-        entry[status], tells = ok and some or nil, true
+        entry[status], is_notable = ok and some or nil, true
       end
     end
-    if tells then found.telling[#found.telling + 1] = entry end
+    if is_notable then found.notable[#found.notable + 1] = entry end
   end)
   found.fullest = M.processes({ by = "mailbox", limit = 1 }).list[1]
   found.lost, found.ended = lost_nodes(), recent_ends()
-  found.store = store_trouble()
+  found.store = store_error()
   found.shared = shared.report(found.store)
   found.store_since = found.store and last_event("store_unavailable").timestamp
   found.worker_lost = host.workers_lost > 0 and last_event "worker_stuck" or nil
@@ -399,7 +399,7 @@ local function trees_of(args)
 end
 
 --- This node's report on shared supervisors.
-function M.shared() return { shared = shared.report(store_trouble()) } end
+function M.shared() return { shared = shared.report(store_error()) } end
 
 function M.trees(args) return { trees = trees_of(args), shared = M.shared().shared } end
 

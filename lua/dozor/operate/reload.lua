@@ -17,7 +17,8 @@ local M = {}
 
 local SUPERVISOR_GONE = { supervisor_not_found = true, noproc = true, call_failed = true }
 
-local FIRST_MS, LAST_MS, TELL_MS = 500, 500, 1000 -- how long the first one, and all at the end, are watched
+local FIRST_MS, LAST_MS = 500, 500 -- how long the first one, and all at the end, are watched
+local PROGRESS_MS = 1000
 
 local function restore(name, before)
   for node, source in pairs(before) do
@@ -96,7 +97,7 @@ local function crashed(watched, ms)
 end
 
 local function restart_all(client, name, children, before)
-  local watched, count, told = {}, 0, core.now()
+  local watched, count, reported_at = {}, 0, core.now()
   local function stop_at(path, why, done)
     client.err(("dozor: %s crashed: %s\n"):format(path, text.line(why)))
     local version = behaviors.get(name).durable and behaviors.get(name).version
@@ -123,8 +124,8 @@ local function restart_all(client, name, children, before)
     end
     local path, why = crashed(watched, i == 1 and FIRST_MS or 0)
     if path then return stop_at(path, why, i) end
-    if core.now() - told > TELL_MS then
-      told = core.now()
+    if core.now() - reported_at > PROGRESS_MS then
+      reported_at = core.now()
       client.out(("  %s of %s\n"):format(text.number(i), text.number(#children)))
     end
   end
@@ -175,7 +176,7 @@ function M.reload(client)
     nodes.query("settle_behavior", name)
     return 0
   end
-  nodes.tell_silent(client.err, silent)
+  nodes.print_silent(client.err, silent)
   if #children == 0 then
     client.out "no child uses this behaviour; new processes (such as connections) will use the new code\n"
   end

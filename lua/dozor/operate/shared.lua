@@ -100,8 +100,8 @@ end
 --- This node's lease, its registration of each supervisor, and the work that keeps failing on it. `refused`
 --- has the error of each supervisor that this node may not run. `is_complete` is false if something could not
 --- be read.
----@param trouble? string why the store does not work
-function M.report(trouble)
+---@param store_error? string why the store does not work
+function M.report(store_error)
   local status = M.status()
   if not status then return { registrations = {}, is_complete = not coordinator.runs() } end
   for name, registration in pairs(status.registrations) do
@@ -110,14 +110,14 @@ function M.report(trouble)
     if registration.tree then tree.spec = nil end
     registration.is_running = registration.kind ~= "units" and core.global_whereis(name) ~= nil or nil
   end
-  local is_complete = not next(status.registrations) or not trouble and read_store(status.registrations)
-  local failing = not trouble and M.failing() or nil
+  local is_complete = not next(status.registrations) or not store_error and read_store(status.registrations)
+  local failing = not store_error and M.failing() or nil
   return {
     lease = M.lease(status),
     registrations = status.registrations,
     refused = status.refused,
     failing = failing,
-    is_complete = is_complete and (failing ~= nil or trouble ~= nil),
+    is_complete = is_complete and (failing ~= nil or store_error ~= nil),
   }
 end
 
@@ -134,12 +134,12 @@ end
 ---@field alarms? dozor.operate.Alarm[]
 ---@field is_claimed? boolean a lease holds its record
 ---@field holder? string the node with that lease
----@field trouble? string why the store could not be read
+---@field store_error? string why the store could not be read
 
 local function read_unit(unit, holders)
   local key = unit.id and paths.join(paths.escape(unit.name), unit.id) or paths.escape(unit.name)
   local record, lease = records.read(key), records.lease_of(key)
-  unit.has_record, unit.is_claimed, unit.trouble = record ~= nil, lease ~= nil, nil
+  unit.has_record, unit.is_claimed, unit.store_error = record ~= nil, lease ~= nil, nil
   unit.mark, unit.alarms, unit.holder =
     record and record.mark, record and record.alarms, lease and holders[lease]
 end
@@ -163,9 +163,9 @@ function M.find(word, id)
     want.entry.child = request.call(want.supervisor, request.CHILD, want.id or want.name)
     unit.holders = nil
     if unit.kind == "named_tree" then return end
-    unit.trouble = "the store is not responding"
+    unit.store_error = "the store is not responding"
     local ok, err = pcall(read_unit, unit, holders)
-    if not ok then unit.trouble = text.reason(err) end
+    if not ok then unit.store_error = text.reason(err) end
   end, STORE_MS)
   for _, want in ipairs(wanted) do
     local unit = want.entry and want.entry.unit
@@ -183,7 +183,7 @@ end
 ---@param replied table<string, boolean> by node id
 function M.absent_child(unit, replied)
   local child = { id = unit.id or unit.name, restarts = 0 }
-  if unit.trouble then
+  if unit.store_error then
     child.status = "unknown"
   elseif unit.is_claimed then
     child.status, child.node = replied[unit.holder or false] and "starting" or "unreachable", unit.holder

@@ -104,7 +104,7 @@ function actions.ls(client, path)
       page = page.after and nodes.query_one("records", { path = path, after = page.after }, reply.node)
     end
   end
-  nodes.tell_silent(client.err, silent)
+  nodes.print_silent(client.err, silent)
   if #silent > 0 then return 1 end
   if count > 0 or client.options.json then return end
   local where = is_named and client.options.node and " on " .. text.short(client.options.node) or ""
@@ -128,7 +128,7 @@ end
 
 local function show_live(client, pid)
   local replies, silent = nodes.query("live_state", pid, process.node_of(pid))
-  nodes.tell_silent(client.err, silent)
+  nodes.print_silent(client.err, silent)
   local found = replies[1] and replies[1].value
   if not found then return false end
   if client.options.json then
@@ -306,9 +306,12 @@ function M.state(client)
   if client.words[1] ~= "ls" and not client.words[2] then
     serve.refuse("missing path; usage: dozor state %s PATH", client.words[1])
   end
-  local trouble = action ~= actions.show and store.current_error()
-  if trouble then
-    error(("the store of %s is not responding: %s"):format(text.short(core.node()), text.line(trouble)), 0)
+  local store_error = action ~= actions.show and store.current_error()
+  if store_error then
+    error(
+      ("the store of %s is not responding: %s"):format(text.short(core.node()), text.line(store_error)),
+      0
+    )
   end
   return action(client, client.words[2], client.words[3])
 end

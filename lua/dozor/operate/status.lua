@@ -28,7 +28,7 @@ local function hint_about(command, path)
   return { command = ("dozor %s %s"):format(command, text.quoted(path)), path = path }
 end
 
-local function tell_group(add, sup, status, weight)
+local function check_group(add, sup, status, weight)
   local group = sup[status]
   if not group or #group.children == 0 then return end
   local child = group.children[1]
@@ -42,7 +42,7 @@ local function tell_group(add, sup, status, weight)
   )
 end
 
-local function tell_held(add, sup)
+local function check_stopped(add, sup)
   for _, child in ipairs(sup.stopped and sup.stopped.children or {}) do
     local path = child_path(sup.path, child.id)
     if child.held then
@@ -59,7 +59,7 @@ local function tell_held(add, sup)
   end
 end
 
-local function tell_limit(add, sup)
+local function check_limit(add, sup)
   if not sup.left or sup.left >= sup.most then return end
   local within = sup.within_ms >= 0 and " in " .. text.duration(sup.within_ms) or ""
   add(
@@ -74,7 +74,7 @@ local function tell_limit(add, sup)
   )
 end
 
-local function tell_mailbox(add, process)
+local function check_mailbox(add, process)
   if not process or process.mailbox < MANY then return end
   add(
     process.mailbox >= TOO_MANY and MAILBOX_FULL or DRAINING,
@@ -84,7 +84,7 @@ local function tell_mailbox(add, process)
   )
 end
 
-local function tell_workers(add, node, found)
+local function check_workers(add, node, found)
   for _, turn in ipairs(found.long_turns) do
     add(
       WORKER_BLOCKED,
@@ -110,7 +110,7 @@ local function last_heartbeat(id)
 end
 
 --- "NAME PROCESS STATE", as the client saw it.
-local function tell_outside(add, seen)
+local function check_unresponsive(add, seen)
   local name, pid, state = seen:match "^(%S+) (%d+) (.*)$"
   if not name then return end
   if state == "stopping" then
@@ -151,8 +151,8 @@ local function losses(replies)
 end
 
 --- The last end of each root supervisor: it may have ended on several nodes in turn.
-local function tell_ended(add, replies)
-  local all, told = {}, {}
+local function check_ended(add, replies)
+  local all, seen = {}, {}
   for _, reply in ipairs(replies) do
     for _, sup in ipairs(reply.value.ended) do
       all[#all + 1] = sup
@@ -160,8 +160,8 @@ local function tell_ended(add, replies)
   end
   table.sort(all, function(a, b) return a.at > b.at end)
   for _, sup in ipairs(all) do
-    local is_last = not told[sup.path]
-    told[sup.path] = true
+    local is_last = not seen[sup.path]
+    seen[sup.path] = true
     if is_last and sup.missed then
       local hint = sup.again and hint_about("start", sup.path) or "dozor events"
       if sup.by_hand then
@@ -184,7 +184,7 @@ local function tell_ended(add, replies)
 end
 
 --- A shared tree that does not run.
-local function tell_tree(add, all)
+local function check_tree(add, all)
   local tree, hint = all.tree, hint_about("why", all.path)
   if all.is_running and not tree then return end
   if all.is_stopped then return add(STOPPED, all.path, "stopped", hint_about("start", all.path)) end
@@ -211,8 +211,8 @@ local function tell_tree(add, all)
 end
 
 ---@param all dozor.operate.Shared
-local function tell_shared(add, all)
-  if all.kind ~= "units" then return tell_tree(add, all) end
+local function check_shared(add, all)
+  if all.kind ~= "units" then return check_tree(add, all) end
   if all.missing > 0 then
     local first = all.first_missing or { path = all.path }
     local cause = first.cause and text.line(text.cause(first.cause), 80) or "always on, but not running yet"
@@ -229,7 +229,7 @@ local function tell_shared(add, all)
 end
 
 ---@param failure dozor.failover.Failure
-local function tell_failing(add, failure)
+local function check_failing(add, failure)
   local what = failure.alarm and "alarm " .. text.name(failure.alarm) or "its start"
   local cause = failure.cause ~= nil and ": " .. text.line(text.cause(failure.cause), 80) or ""
   local line = ("%s has failed %s%s"):format(what, text.plural(failure.count, "time"), cause)
@@ -244,12 +244,12 @@ local function merge_group(total, group)
 end
 
 --- The supervisors that have something to report, with the parts of a shared one merged.
----@param replies { value: { telling: table[] } }[] changed in place, so call it once
+---@param replies { value: { notable: table[] } }[] changed in place, so call it once
 ---@return table[]
-local function merge_telling(replies)
+local function merge_notable(replies)
   local list, parts = {}, {}
   for _, reply in ipairs(replies) do
-    for _, sup in ipairs(reply.value.telling) do
+    for _, sup in ipairs(reply.value.notable) do
       local all = sup.is_part and parts[sup.path]
       if all then
         all.left = all.left and math.min(all.left, sup.left or all.left)
@@ -264,17 +264,18 @@ local function merge_telling(replies)
 end
 
 --- All there is to tell, the worst first.
-local function collect(replies, silent, outside, telling, all_shared)
-  local told, seen = {}, {}
+local function collect(replies, silent, unresponsive, notable, all_shared)
+  local findings, seen = {}, {}
   local function add(weight, subject, what, hint, since)
-    local item = { weight = weight, subject = subject, text = what, hint = hint, since = since, at = #told }
+    local item =
+      { weight = weight, subject = subject, text = what, hint = hint, since = since, at = #findings }
     if type(hint) == "table" then
       item.hint, item.path = hint.command, hint.path
     end
-    told[#told + 1] = item
+    findings[#findings + 1] = item
   end
-  for _, line in ipairs(outside) do
-    local name = tell_outside(add, line)
+  for _, line in ipairs(unresponsive) do
+    local name = check_unresponsive(add, line)
     if name then seen[name] = true end
   end
   for _, node in ipairs(silent) do
@@ -309,7 +310,7 @@ local function collect(replies, silent, outside, telling, all_shared)
       )
     end
   end
-  tell_ended(add, replies)
+  check_ended(add, replies)
   for _, reply in ipairs(replies) do
     local found = reply.value
     if found.awaits_seeds then
@@ -320,7 +321,7 @@ local function collect(replies, silent, outside, telling, all_shared)
         "dozor logs"
       )
     end
-    tell_workers(add, text.short(reply.node), found)
+    check_workers(add, text.short(reply.node), found)
     if found.store then
       add(
         GAVE_UP,
@@ -335,32 +336,32 @@ local function collect(replies, silent, outside, telling, all_shared)
     for _, err in pairs(found.shared.refused or {}) do
       add(GAVE_UP, text.short(reply.node), text.line(err.message, 160), "dozor logs")
     end
-    tell_mailbox(add, found.fullest)
+    check_mailbox(add, found.fullest)
   end
-  for _, sup in ipairs(telling) do
-    tell_group(add, sup, "pending", PENDING)
-    tell_group(add, sup, "restarting", RESTARTING)
-    tell_limit(add, sup)
-    tell_held(add, sup)
+  for _, sup in ipairs(notable) do
+    check_group(add, sup, "pending", PENDING)
+    check_group(add, sup, "restarting", RESTARTING)
+    check_limit(add, sup)
+    check_stopped(add, sup)
   end
-  local is_told = {}
+  local is_reported = {}
   for _, all in ipairs(all_shared) do
-    tell_shared(add, all)
-    if all.first_missing then is_told[all.first_missing.path] = true end
+    check_shared(add, all)
+    if all.first_missing then is_reported[all.first_missing.path] = true end
   end
   for _, failure in ipairs(shared.merge_failing(replies)) do
-    if failure.alarm or not is_told[failure.path] then tell_failing(add, failure) end
+    if failure.alarm or not is_reported[failure.path] then check_failing(add, failure) end
   end
   for _, node in ipairs(require("dozor.cluster").nodes()) do
     if node.status == "draining" and not seen[node.id] then
       add(DRAINING, text.short(node.id), "is draining and not accepting new children")
     end
   end
-  table.sort(told, function(a, b)
+  table.sort(findings, function(a, b)
     if a.weight ~= b.weight then return a.weight > b.weight end
     return a.at < b.at
   end)
-  return told
+  return findings
 end
 
 --- Adds the children that no part lists.
@@ -375,7 +376,7 @@ local function add_resting(sum, all_shared)
   end
 end
 
-local function add_up(replies, silent, outside)
+local function add_up(replies, silent, unresponsive)
   local lost = losses(replies)
   local sum = {
     nodes = #replies + #silent + #lost,
@@ -397,7 +398,7 @@ local function add_up(replies, silent, outside)
   for _, reply in ipairs(replies) do
     has_replied[reply.node] = true
   end
-  for _, line in ipairs(outside) do
+  for _, line in ipairs(unresponsive) do
     local name = line:match "^%S+"
     if not known[name] and not has_replied[name] then
       sum.nodes, known[name] = sum.nodes + 1, true
@@ -418,9 +419,9 @@ local function add_up(replies, silent, outside)
 end
 
 --- Since when something is broken, as far as that is known.
-local function since(told)
+local function since(findings)
   local first
-  for _, item in ipairs(told) do
+  for _, item in ipairs(findings) do
     if item.weight >= DEGRADED and item.since and item.since < (first or math.huge) then
       first = item.since
     end
@@ -448,40 +449,42 @@ local function headline(state, sum)
 end
 
 --- Sums up the nodes' answers to the question `summary`.
----@return { state: "fine"|"degraded"|"down", told: table[] } sum with the figures; `told` has the worst first
----@return table[] telling the supervisors that have something to report
-function M.judge(replies, silent, outside)
-  local telling, all_shared = merge_telling(replies), shared.merge(replies)
-  local told = collect(replies, silent, outside, telling, all_shared)
-  local sum = add_up(replies, silent, outside)
+---@return { state: "fine"|"degraded"|"down", findings: table[] } sum with the totals
+---@return table[] notable the supervisors that have something to report
+function M.summarize(replies, silent, unresponsive)
+  local notable, all_shared = merge_notable(replies), shared.merge(replies)
+  local findings = collect(replies, silent, unresponsive, notable, all_shared)
+  local sum = add_up(replies, silent, unresponsive)
   add_resting(sum, all_shared)
-  local degraded = told[1] and told[1].weight >= DEGRADED
-  local down = degraded and sum.running == 0 and (sum.children > 0 or told[1].weight == GAVE_UP)
-  sum.since = degraded and since(told) or nil
+  local degraded = findings[1] and findings[1].weight >= DEGRADED
+  local down = degraded and sum.running == 0 and (sum.children > 0 or findings[1].weight == GAVE_UP)
+  sum.since = degraded and since(findings) or nil
   sum.state = down and "down" or degraded and "degraded" or "fine"
-  sum.told = require("dozor.json").list(told)
-  for _, item in ipairs(told) do
+  sum.findings = require("dozor.json").list(findings)
+  for _, item in ipairs(findings) do
     item.degrades, item.weight, item.at = item.weight >= DEGRADED, nil, nil
   end
-  return sum, telling
+  return sum, notable
 end
 
 ---@param client dozor.operate.Client
 function M.status(client)
   local replies, silent = nodes.query("summary", nil, client.options.node)
-  local sum = M.judge(replies, silent, client.silent)
-  local told = sum.told
+  local sum = M.summarize(replies, silent, client.silent)
+  local findings = sum.findings
   if client.options.json then
+    sum.told = findings -- the name of the list in the output
+    sum.findings = nil
     client.json(sum)
   else
     client.out(headline(sum.state == "fine" and "fine" or sum.state:upper(), sum))
     local rows = {}
-    for i = 1, math.min(#told, LINES) do
-      rows[i] = { "  " .. told[i].subject, told[i].text, told[i].hint or "" }
+    for i = 1, math.min(#findings, LINES) do
+      rows[i] = { "  " .. findings[i].subject, findings[i].text, findings[i].hint or "" }
     end
     client.out(text.columns(rows))
-    if #told > LINES then
-      client.out(("  %s more; see dozor status --json\n"):format(text.number(#told - LINES)))
+    if #findings > LINES then
+      client.out(("  %s more; see dozor status --json\n"):format(text.number(#findings - LINES)))
     end
   end
   return sum.state == "down" and 2 or sum.state == "degraded" and 1 or 0

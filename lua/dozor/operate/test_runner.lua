@@ -252,7 +252,7 @@ end
 
 local function indented(text) return "       " .. text:gsub("\n%s*$", ""):gsub("\n", "\n       ") end
 
-local function tell_failure(problem, logged)
+local function print_failure(problem, logged)
   local source = problem.at and source_line(problem.at)
   if problem.at then print(indented(problem.at .. (source and ":  " .. source or ""))) end
   print(indented(problem.text))
@@ -293,7 +293,7 @@ function M.run(filter, ...)
       local known = standing()
       local problem = test.problem or run(test) or take_crashes()
       print((problem and "  FAIL " or "  ok   ") .. test.name)
-      if problem then tell_failure(problem, core.sim_logged()) end
+      if problem then print_failure(problem, core.sim_logged()) end
       end_what_is_new(known)
       stubs.clear()
       passed, failed = passed + (problem and 0 or 1), failed + (problem and 1 or 0)

@@ -33,7 +33,7 @@ local MOVES = {
 function M.move_cause(event) return MOVES[event.reason] and (" (%s)"):format(MOVES[event.reason]) or "" end
 
 --- The text for each type of event.
-local SAY = {
+local FORMATS = {
   node_up = function(e)
     return text.short(e.node_id),
       e.reason == "joined" and "joined the cluster" or "is back (" .. e.reason .. ")"
@@ -82,9 +82,9 @@ local SILENT = { node_failure_detected = true }
 ---@return string? subject, string? what
 local function describe(event)
   if SILENT[event.type] then return end
-  local say = SAY[event.type]
-  if not say then return event.type, text.line(core.json_encode_lossy(event), 120) end
-  return say(event)
+  local format = FORMATS[event.type]
+  if not format then return event.type, text.line(core.json_encode_lossy(event), 120) end
+  return format(event)
 end
 
 --- Events with the same key are shown as one line.
@@ -176,14 +176,14 @@ end
 ---@param events table[] in order
 ---@return table[]
 function M.without_echoes(events)
-  local told, seen, kept = {}, {}, {}
+  local reported, seen, kept = {}, {}, {}
   for _, event in ipairs(events) do
-    if event.ended then told[event.ended] = true end
+    if event.ended then reported[event.ended] = true end
   end
   for _, event in ipairs(events) do
     local key = event.node_id and event.incarnation and event.node_id .. "/" .. event.incarnation
     if
-      not (event.type == "process_crashed" and told[event.pid]) and not (key and seen[key] == event.type)
+      not (event.type == "process_crashed" and reported[event.pid]) and not (key and seen[key] == event.type)
     then
       kept[#kept + 1] = event
     end

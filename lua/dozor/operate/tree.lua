@@ -67,7 +67,7 @@ function M.tree(client)
     if only and path == only or not only and not (above and trees[above]) then roots[#roots + 1] = tree end
   end
   table.sort(roots, function(a, b) return a.path < b.path end)
-  nodes.tell_silent(client.err, silent)
+  nodes.print_silent(client.err, silent)
   if client.options.json then
     for _, tree in pairs(trees) do
       for _, child in ipairs(tree.children) do

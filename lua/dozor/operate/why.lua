@@ -69,7 +69,7 @@ local WHAT = { child_restarted = "exited", child_stopped = "stopped", child_pend
 -- the first call that is in a file: its line is the crash's `source`
 local SOURCE_AT = "\n\t[^%[\n][^:\n]*:(%d+):"
 
-local function tell_crash(out, crash)
+local function print_crash(out, crash)
   local message = crash.message ~= "" and "message " .. text.line(crash.message, 160) or ""
   if crash.source ~= "" then
     out(
@@ -84,7 +84,7 @@ local function tell_crash(out, crash)
   end
 end
 
-local function tell_traceback(out, crash)
+local function print_traceback(out, crash)
   for line in crash.traceback:gmatch "[^\n]+" do
     if not line:find "^stack traceback" then
       out("              " .. text.line(line):gsub("^%s+", "") .. "\n")
@@ -92,7 +92,7 @@ local function tell_traceback(out, crash)
   end
 end
 
-local function tell_past(out, runs, crashes, with_names)
+local function print_past(out, runs, crashes, with_names)
   for i, run in ipairs(runs) do
     local event, crash = run.event, crashes[run.event.ended]
     local what = WHAT[run.type] or ""
@@ -112,8 +112,8 @@ local function tell_past(out, runs, crashes, with_names)
         run.type ~= "child_migrated" and "  " .. text.line(run.reason) or ""
       )
     )
-    if crash then tell_crash(out, crash) end
-    if crash and i == 1 then tell_traceback(out, crash) end
+    if crash then print_crash(out, crash) end
+    if crash and i == 1 then print_traceback(out, crash) end
     if run.count > 1 then
       out(("            occurred %d times since %s\n"):format(run.count, text.clock(run.since)))
     end
@@ -131,7 +131,7 @@ local function status_of(child)
 end
 
 --- "a@h:1: draining; b@h:2: ..." as a line for each.
-local function tell_failure(out, failure)
+local function print_failure(out, failure)
   out(("  last attempt: %s\n"):format(text.line(text.cause(failure))))
   for node in tostring(type(failure) == "table" and failure.nodes or ""):gmatch "[^;]+" do
     out("    " .. text.line(node):gsub("^%s+", "") .. "\n")
@@ -145,7 +145,7 @@ local function describe_child(target)
 end
 
 --- Describes an orderly end from the child's record: the node keeps no event of it.
-local function tell_orderly_end(out, child, last)
+local function print_orderly_end(out, child, last)
   if child.status ~= "stopped" or child.held or child.last_failure ~= nil or child.last_exit == nil then
     return
   end
@@ -155,7 +155,7 @@ end
 
 --- The event of a crash comes with the restart; during a backoff only the child's record has the reason. Of
 --- an error with a code, too, the event has the code alone.
-local function tell_last_exit(out, child, last)
+local function print_last_exit(out, child, last)
   local has_code = last and type(child.last_exit) == "table" and child.last_exit.code == last.reason
   if child.last_exit == nil or child.status ~= "restarting" and not has_code then return end
   local reason = text.reason(child.last_exit)
@@ -163,7 +163,7 @@ local function tell_last_exit(out, child, last)
 end
 
 --- A supervisor takes a child for running until its node is declared lost, or its turn is ended.
-local function tell_silence(out, child)
+local function print_silence(out, child)
   for _, node in ipairs(require("dozor.cluster").nodes()) do
     if node.id == child.node and node.status == "suspect" then
       return out(("  but %s is not responding    dozor status\n"):format(node.name))
@@ -198,13 +198,13 @@ local function explain_unit(target)
       .. " owns the child but is not responding; another node can start it once the owner's lease expires"
   elseif status == "unknown" then
     return "no responding node is running the child, and the store cannot be read: "
-      .. text.line(unit.trouble)
+      .. text.line(unit.store_error)
   elseif status == "restarting" and not unit.id then
     return "the supervision tree has exited; its node will restart it after a delay"
   end
 end
 
-local function tell_child(out, target, known)
+local function print_child(out, target, known)
   local child = target.child
   local status, more = status_of(child)
   out(
@@ -223,11 +223,11 @@ local function tell_child(out, target, known)
   for _, alarm in ipairs(target.unit and target.unit.alarms or {}) do
     out(("  %s\n"):format(text.alarm(alarm)))
   end
-  if child.pid then tell_silence(out, child) end
-  if child.status ~= "running" and child.last_failure ~= nil then tell_failure(out, child.last_failure) end
-  tell_last_exit(out, child, known.runs[1])
-  tell_orderly_end(out, child, known.runs[1])
-  tell_past(out, known.runs, known.crashes)
+  if child.pid then print_silence(out, child) end
+  if child.status ~= "running" and child.last_failure ~= nil then print_failure(out, child.last_failure) end
+  print_last_exit(out, child, known.runs[1])
+  print_orderly_end(out, child, known.runs[1])
+  print_past(out, known.runs, known.crashes)
 end
 
 local function last_restarts(target)
@@ -261,7 +261,7 @@ local function states_of(stats, all)
   return #states > 0 and table.concat(states, ", ") or "no children"
 end
 
-local function tell_supervisor(out, target)
+local function print_supervisor(out, target)
   local parts, all, places = target.parts or { target.inner }, {}, {}
   for i, part in ipairs(parts) do
     all[i], places[i] = supervisor.stats(part), text.short(process.node_of(part))
@@ -296,7 +296,7 @@ local function tell_supervisor(out, target)
 end
 
 --- Describes a process without a supervisor.
-local function tell_process(out, target)
+local function print_process(out, target)
   local reply = nodes.at_once({ target.pid }, process.info, 1000)[1]
   if not reply then
     return out(("%s  is busy in a long-running callback; see dozor dump\n"):format(target.path))
@@ -315,7 +315,7 @@ local function tell_process(out, target)
 end
 
 --- Describes a child or supervisor that is gone. False when no node remembers it.
-local function tell_departed(client, word)
+local function print_departed(client, word)
   local replies = nodes.query("departed", { word = word, limit = PAST })
   local function ended_at(reply) return reply.value.ended and reply.value.ended.at or 0 end
   table.sort(replies, function(a, b) return ended_at(a) > ended_at(b) end)
@@ -341,7 +341,7 @@ local function tell_departed(client, word)
       else
         client.out(("%s  no longer exists\n"):format(word))
       end
-      tell_past(client.out, runs, crashes_of(runs), ended and ended.path == word)
+      print_past(client.out, runs, crashes_of(runs), ended and ended.path == word)
       return true
     end
   end
@@ -358,7 +358,7 @@ end
 ---@param client dozor.operate.Client
 function M.why(client)
   local target = find.maybe(client.words[1], client.options.node)
-  if not target and tell_departed(client, client.words[1]) then return 0 end
+  if not target and print_departed(client, client.words[1]) then return 0 end
   target = target or find.one(client.words[1]) -- says that there is none
   local known = target.child and describe_child(target)
   target.restarted = target.inner and last_restarts(target)
@@ -371,12 +371,16 @@ function M.why(client)
       run.crash = known.crashes[run.event.ended]
     end
     target.nodes = nil
+    if target.unit then -- the name of this field in the output
+      target.unit.trouble = target.unit.store_error
+      target.unit.store_error = nil
+    end
     client.json(target)
     return 0
   end
-  if target.child then tell_child(client.out, target, known) end
-  if target.inner then tell_supervisor(client.out, target) end
-  if not target.child and not target.inner then tell_process(client.out, target) end
+  if target.child then print_child(client.out, target, known) end
+  if target.inner then print_supervisor(client.out, target) end
+  if not target.child and not target.inner then print_process(client.out, target) end
   return 0
 end
 

@@ -54,13 +54,13 @@ local function follow(state)
   local me, live = dozor.self(), state.live
   dozor.on_event(function(event)
     event.node = event.node or dozor.node()
-    if #live == 0 then dozor.send_after(GATHER_MS, me, "tell") end
+    if #live == 0 then dozor.send_after(GATHER_MS, me, "flush") end
     live[#live + 1] = event
   end, { cluster = true })
 end
 
 function M.handle_info(message, state)
-  if message ~= "tell" then return end
+  if message ~= "flush" then return end
   local events = {}
   for i, event in ipairs(state.live) do
     events[i], state.live[i] = event, nil

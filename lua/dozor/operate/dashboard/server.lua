@@ -94,18 +94,18 @@ end
 
 --- All supervisors, with the causes of children that do not run. Paths show the nesting.
 local function describe_supervisors(replies, entries)
-  local list, telling = shared.merge_trees(replies, FOLD), {}
+  local list, notable = shared.merge_trees(replies, FOLD), {}
   for _, entry in ipairs(entries) do
-    telling[entry.path] = entry
+    notable[entry.path] = entry
   end
   for _, tree in ipairs(list) do
-    local entry = telling[tree.path] or {}
+    local entry = notable[tree.path] or {}
     tree.left, tree.most, tree.within_ms = entry.left, entry.most, entry.within_ms
-    tree.pid, tree.troubled = tree.pid or table.concat(tree.parts, " "), {}
+    tree.pid, tree.unhealthy = tree.pid or table.concat(tree.parts, " "), {}
     for _, state in ipairs { "pending", "restarting", "stopped" } do
       for _, child in ipairs(entry[state] and entry[state].children or {}) do
         local cause = child.failure or child.exit
-        tree.troubled[#tree.troubled + 1] = {
+        tree.unhealthy[#tree.unhealthy + 1] = {
           id = child.id,
           status = state,
           held = child.held,
@@ -127,9 +127,9 @@ function M.now()
   for i, reply in ipairs(replies) do
     summaries[i] = { node = reply.node, value = reply.value.summary }
   end
-  local sum, telling = status.judge(summaries, silent, {})
+  local sum, notable = status.summarize(summaries, silent, {})
   sum.node, sum.time, sum.nodes_known = core.node(), core.wall_ms(), sum.nodes
-  sum.nodes, sum.supervisors = describe_nodes(summaries, silent), describe_supervisors(replies, telling)
+  sum.nodes, sum.supervisors = describe_nodes(summaries, silent), describe_supervisors(replies, notable)
   sum.counts = {}
   for _, reply in ipairs(replies) do
     for _, slot in ipairs(reply.value.counts) do

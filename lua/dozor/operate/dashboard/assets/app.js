@@ -48,7 +48,7 @@ const tabs = () => h('nav', { key: 'tabs' }, Object.keys(VIEWS).map(name =>
 function fault() {
   if (!state.fault) return null
   return h('div', { key: 'fault', class: 'fault', role: 'alert' }, sign('down'), h('p', {}, `${state.fault[0].toUpperCase()}${state.fault.slice(1)}. `,
-    state.now ? `Showing data from ${clock(state.heard)}; the page will update when the node responds.` : 'Retrying.'))
+    state.now ? `Showing data from ${clock(state.receivedAt)}; the page will update when the node responds.` : 'Retrying.'))
 }
 
 function page() {

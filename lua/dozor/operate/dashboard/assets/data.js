@@ -14,7 +14,7 @@ const PAGE = 100         // children asked for at once
 
 export const state = {
   now: null,          // the last answer
-  heard: 0,           // when that was
+  receivedAt: 0,           // when that was
   fault: null,        // why there is no newer one
   live: false,        // do events arrive?
   events: null,       // rows of the time line, the newest last
@@ -77,7 +77,7 @@ export async function refresh() {
   clearTimeout(timer)
   try {
     state.now = await query('now')
-    state.heard = Date.now()
+    state.receivedAt = Date.now()
     state.fault = null
     renewChildren()
     renewPulse()
@@ -95,7 +95,7 @@ function refreshSoon() {
   if (refreshing) again = true
   if (refreshing || document.hidden) return
   clearTimeout(timer)
-  timer = setTimeout(refresh, Math.max(0, Math.min(SOON_MS, state.heard + SOON_MS - Date.now())))
+  timer = setTimeout(refresh, Math.max(0, Math.min(SOON_MS, state.receivedAt + SOON_MS - Date.now())))
 }
 document.addEventListener('visibilitychange', () => { if (!document.hidden) refresh() })
 

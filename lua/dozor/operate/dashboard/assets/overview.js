@@ -7,13 +7,13 @@ import { colourOf, empty, loading, longList, nodeMark, shareBar, sign, whyLink }
 
 // ---------------------------------------------------------------------------------------------------------- what is wrong --
 
-function troubles(now) {
-  const told = list(now.told)
-  if (told.length === 0) return h('p', { class: 'calm' }, sign('fine'), 'Nothing needs your attention.')
-  return h('ul', { class: 'told' }, told.slice(0, 12).map(item => {
+function findingList(now) {
+  const findings = list(now.findings)
+  if (findings.length === 0) return h('p', { class: 'calm' }, sign('fine'), 'Nothing needs your attention.')
+  return h('ul', { class: 'findings' }, findings.slice(0, 12).map(item => {
     const inside = [sign(item.degrades ? 'degraded' : 'note'), h('b', {}, item.subject), h('span', { class: 'text' }, item.text)]
     return h('li', { class: item.degrades ? 'warn' : '' }, item.path ? whyLink(item.path, inside, h('span', { class: 'go' }, 'why?')) : h('span', { class: 'row' }, inside))
-  }), told.length > 12 && h('li', { class: 'more' }, `${number(told.length - 12)} more; see dozor status --json`))
+  }), findings.length > 12 && h('li', { class: 'more' }, `${number(findings.length - 12)} more; see dozor status --json`))
 }
 
 // ------------------------------------------------------------------------------------------------------------------ nodes --
@@ -51,7 +51,7 @@ function childRow(tree, child, index) {
       child.restarts > 0 && `, restarted ${plural(child.restarts, 'time')}`), child.node && child.status === 'running' && h('span', { class: 'on' }, nodeMark(child.node), short(child.node))))
 }
 
-function troubledRow(tree, child) {
+function unhealthyRow(tree, child) {
   const how = child.held ? 'stopped manually' : child.status + (child.retry_in_ms ? `, retrying in ${duration(child.retry_in_ms)}` : '')
   return h('div', { key: child.id, class: 'child', role: 'listitem' }, whyLink(`${tree.path}/${escape(child.id)}`,
     sign(child.status), h('b', {}, child.id), h('span', { class: 'text' }, how, child.cause && `: ${child.cause}`)))
@@ -80,7 +80,7 @@ function restingRows(tree) {
   const text = (status, count, words) => [sign(status), h('b', {}, count), h('span', { class: 'text' }, words)]
   const rows = [
     unlisted > 0 && row('missing', whyLink(first_missing?.path ?? tree.path, text('missing', number(unlisted), 'missing'))),
-    ...ids.map(id => troubledRow(tree, { id, status: 'stopped' })),
+    ...ids.map(id => unhealthyRow(tree, { id, status: 'stopped' })),
     stopped > ids.length && row('stopped', whyLink(tree.path, text('stopped', number(stopped - ids.length), 'more stopped'))),
     sleeping > 0 && row('sleeping', whyLink(tree.path, text('sleeping', `${is_partial ? 'at least ' : ''}${number(sleeping)}`, 'sleeping')))
   ].filter(Boolean)
@@ -98,7 +98,7 @@ function supervisor(tree, below, render) {
   const isOpen = open.get(tree.path) ?? few.length > 0
   const unsure = list(state.now.nodes).reduce((sum, node) => sum + (node.status === 'silent' && tree.by_node[node.id] || 0), 0)
   const running = Math.max(0, (tree.by_status.running || 0) - unsure) // as the head of the page counts
-  const troubled = list(tree.troubled)
+  const unhealthy = list(tree.unhealthy)
   const units = tree.parts && tree.shared
   const count = tree.count + (units ? units.unlisted + units.stopped : 0)
   const toggle = () => {
@@ -116,7 +116,7 @@ function supervisor(tree, below, render) {
       h('span', { class: 'what' }, `${tree.strategy.replaceAll('_', ' ')}${placeOf(tree)}`),
       h('span', { class: `count ${running < count ? 'less' : ''}` }, running === count ? `${plural(count, 'child', 'children')} running` : `${number(running)} of ${number(count)} running`),
       shareBar(tree.by_node, tree.count)),
-    !isOpen && troubled.length > 0 && h('div', { class: 'children', role: 'list' }, troubled.map(child => troubledRow(tree, child))),
+    !isOpen && unhealthy.length > 0 && h('div', { class: 'children', role: 'list' }, unhealthy.map(child => unhealthyRow(tree, child))),
     isOpen && h('div', { class: 'children', role: few.length > 0 ? 'list' : undefined }, inside),
     units && restingRows(tree))
 }
@@ -138,14 +138,14 @@ const barOf = at => BARS - 1 - Math.max(0, Math.floor(state.now.time / BAR_MS) -
 const during = i => `in the 15 min from ${clock((Math.floor(state.now.time / BAR_MS) - (BARS - 1 - i)) * BAR_MS)}`
 
 /** A lane with a bar for each `{ value, title }`. The highest fills it, unless it is below `scale`. */
-function bars(items, label, figure, kind, scale) {
+function bars(items, label, summary, kind, scale) {
   const most = Math.max(scale, ...items.map(item => item?.value || 0)), step = WIDTH / BARS
   const bar = ({ value, title }, i) => {
     const height = value > 0 ? Math.max(3, value / most * (LANE - 2)) : 1
     return h('rect', { key: i, class: kind, x: i * step + 0.5, width: step - 1, y: LANE - 1 - height, height }, h('title', {}, title))
   }
-  return h('div', { class: 'lane' }, h('span', {}, label), h('b', {}, figure),
-    h('svg', { viewBox: `0 0 ${WIDTH} ${LANE}`, preserveAspectRatio: 'none', role: 'img', 'aria-label': `${label} in the last 24 hours: ${figure}` },
+  return h('div', { class: 'lane' }, h('span', {}, label), h('b', {}, summary),
+    h('svg', { viewBox: `0 0 ${WIDTH} ${LANE}`, preserveAspectRatio: 'none', role: 'img', 'aria-label': `${label} in the last 24 hours: ${summary}` },
       h('line', { class: 'ground', x1: 0, x2: WIDTH, y1: LANE - 0.5, y2: LANE - 0.5 }), items.map((item, i) => item && bar(item, i))))
 }
 
@@ -210,7 +210,7 @@ export function overview(render) {
   const all = nodes.reduce((sum, node) => sum + (node.children || 0), 0)
   return h('div', { key: 'overview', class: 'columns' },
     h('div', { class: 'main' },
-      h('section', { 'aria-label': 'What needs attention' }, troubles(now)),
+      h('section', { 'aria-label': 'What needs attention' }, findingList(now)),
       h('section', {}, h('h2', {}, 'Nodes'), h('ul', { class: 'nodes' }, nodes.map(node => nodeCard(node, all)))),
       h('section', {}, h('h2', {}, 'Supervisors'), supervisors(now, render))),
     h('section', { class: 'side' }, h('h2', {}, 'Last 24 hours'), happenings()))

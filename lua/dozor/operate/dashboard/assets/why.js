@@ -9,7 +9,7 @@ import { loading, nodeMark, sign, whyLink } from './parts.js'
 const AGAIN_MS = 3000
 const LINKS = 5
 
-const view = { target: null, reply: null, fault: null, timer: 0, sure: null, doing: null, said: null }
+const view = { target: null, reply: null, fault: null, timer: 0, sure: null, doing: null, result: null }
 
 async function load(render) {
   clearTimeout(view.timer)
@@ -31,7 +31,7 @@ async function load(render) {
 export function about(target, render) {
   if (target === view.target) return
   clearTimeout(view.timer)
-  Object.assign(view, { target, reply: null, fault: null, sure: null, doing: null, said: null })
+  Object.assign(view, { target, reply: null, fault: null, sure: null, doing: null, result: null })
   if (target) load(render)
 }
 
@@ -70,12 +70,12 @@ const DOES = {
 }
 
 async function perform(action, render) {
-  Object.assign(view, { sure: null, doing: action, said: null })
+  Object.assign(view, { sure: null, doing: action, result: null })
   render()
   try {
-    view.said = await act(action, view.target)
+    view.result = await act(action, view.target)
   } catch (error) {
-    view.said = { ok: false, text: error.message }
+    view.result = { ok: false, text: error.message }
   }
   view.doing = null
   load(render)
@@ -92,7 +92,7 @@ function actions(found, render) {
         h('button', { key: 'no', onclick: () => { view.sure = null; render() } }, 'No')]
     : names.map(name => h('button', { key: name, disabled: view.doing !== null, onclick: () => { view.sure = name; render() } }, view.doing === name ? `${name} …` : name))
   return [h('div', { class: 'actions', role: 'group', 'aria-label': 'actions' }, buttons),
-    view.said && h('p', { class: `said ${view.said.ok ? '' : 'bad'}`, role: 'status' }, view.said.text)]
+    view.result && h('p', { class: `result ${view.result.ok ? '' : 'bad'}`, role: 'status' }, view.result.text)]
 }
 
 // ---------------------------------------------------------------------------------------------------------------- the panel --
@@ -110,7 +110,7 @@ function facts(found, info) {
     add('restarts', number(child.restarts))
     if (child.status === 'restarting' && child.last_exit) add('last exit', reason(child.last_exit))
     if (child.status !== 'running' && child.last_failure) add('last attempt', reason(child.last_failure.code === 'child_start_failed' && child.last_failure.cause || child.last_failure))
-    if (child.status !== 'running' && child.last_failure?.nodes) add('each node', child.last_failure.nodes.split('; ').map(said => h('p', {}, said)))
+    if (child.status !== 'running' && child.last_failure?.nodes) add('each node', child.last_failure.nodes.split('; ').map(result => h('p', {}, result)))
   }
   if (found.activity) add('now', found.activity.text)
   if (found.shared) {

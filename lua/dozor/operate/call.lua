@@ -90,7 +90,9 @@ function M.call(client)
   local target = find.one(client.words[1], client.options.node)
   local message = message_of(client.words[2])
   local unit, dest = target.unit, target.pid
-  if target.parts then serve.refuse("%s is a shared supervisor; call one of its children", target.path) end
+  if target.local_supervisors then
+    serve.refuse("%s is a shared supervisor; call one of its children", target.path)
+  end
   if unit and unit.id and target.child.status ~= "stopped" then dest = paths.address(unit.name, unit.id) end
   if not dest then
     serve.refuse("%s is not running; see dozor why %s", target.path, text.quoted(target.path))

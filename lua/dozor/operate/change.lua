@@ -118,8 +118,8 @@ M.restart_child = restart_child
 --- The running children of a shared supervisor. They are listed first, because a restart may move them.
 local function restart_units(client, target)
   local name, children = paths.last(target.path), {}
-  for _, part in ipairs(target.parts) do
-    find.each_child(part, function(child) children[#children + 1] = child end)
+  for _, sup in ipairs(target.local_supervisors) do
+    find.each_child(sup, function(child) children[#children + 1] = child end)
   end
   for _, child in ipairs(children) do
     local path, unit = paths.join(target.path, child.id), { name = name, id = child.id }
@@ -200,7 +200,7 @@ function M.restart(client)
   if target.child and shared.is_at_rest(target.child) then return print_at_rest(client, target) end
   client.audit("restart", target.path)
   return patiently(client, target.path, function()
-    if target.parts then return restart_units(client, target) end
+    if target.local_supervisors then return restart_units(client, target) end
     if target.inner and not target.child then return restart_children(client, target) end
     return restart_child(client, target) and 0 or 1
   end)
@@ -218,7 +218,7 @@ end
 function M.stop(client)
   local target = find.one(client.words[1], client.options.node)
   client.audit("stop", target.path)
-  if target.parts or target.unit and target.unit.kind == "named_tree" then
+  if target.local_supervisors or target.unit and target.unit.kind == "named_tree" then
     return stop_everywhere(client, target)
   end
   patiently(client, target.path, function()
@@ -281,7 +281,9 @@ end
 ---@param client dozor.operate.Client
 function M.kill(client)
   local target = find.one(client.words[1], client.options.node)
-  if target.parts then serve.refuse("%s is a shared supervisor; kill one of its children", target.path) end
+  if target.local_supervisors then
+    serve.refuse("%s is a shared supervisor; kill one of its children", target.path)
+  end
   if not target.pid then
     serve.refuse("%s does not run: dozor why %s", target.path, text.quoted(target.path))
   end

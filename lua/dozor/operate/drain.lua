@@ -221,7 +221,7 @@ end
 ---@param client dozor.operate.Client
 function M.move(client)
   local target, node = find.one(client.words[1], client.options.node), node_named(client.words[2])
-  if target.parts then
+  if target.local_supervisors then
     serve.refuse(
       "%s is a shared supervisor; move its children individually, or run dozor rebalance",
       target.path

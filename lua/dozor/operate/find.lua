@@ -20,7 +20,7 @@ M.GONE = { supervisor_not_found = true, noproc = true, call_failed = true }
 ---@field path string how it is called here
 ---@field sup? dozor.Pid the supervisor whose child it is. For a unit that is a part, which is only read
 ---@field unit? dozor.operate.Unit
----@field parts? dozor.Pid[] for a shared supervisor of units; `inner` is the first of them
+---@field local_supervisors? dozor.Pid[] for a shared supervisor of units; `inner` is the first of them
 ---@field nodes? table<string, boolean> for both of these: the nodes that have answered
 ---@field child? table its record, see M.plain
 ---@field inner? dozor.Pid itself, when it is a supervisor
@@ -44,9 +44,10 @@ function M.plain(child)
 end
 
 local function add_found(target, found)
-  if found.is_part then
-    target.parts = target.parts or {}
-    target.parts[#target.parts + 1], target.inner = found.sup, target.inner or found.sup
+  if found.is_local_supervisor then
+    target.local_supervisors = target.local_supervisors or {}
+    target.local_supervisors[#target.local_supervisors + 1], target.inner =
+      found.sup, target.inner or found.sup
   elseif found.is_supervisor then
     target.inner, target.pid = found.sup, found.sup
   elseif found.child or not target.child then
@@ -78,7 +79,7 @@ local function merge(replies)
   end
   local children = {}
   for _, target in ipairs(targets) do
-    target.nodes = (target.unit or target.parts) and replied or nil
+    target.nodes = (target.unit or target.local_supervisors) and replied or nil
     if target.unit and not target.child then target.child = shared.absent_child(target.unit, replied) end
     if target.child and target.pid then children[tostring(target.pid)] = true end
   end
@@ -128,7 +129,7 @@ local function descend(path)
   if not second then return end
   local sup, target
   for _, found in ipairs(merge((nodes.query("find", { word = id_in(first), id = id_in(second) })))) do
-    if found.inner and found.path == first and not found.parts then sup = found.inner end
+    if found.inner and found.path == first and not found.local_supervisors then sup = found.inner end
     if found.unit and found.path == first .. "/" .. second then target = found end
   end
   if target then

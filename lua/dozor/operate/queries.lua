@@ -332,7 +332,7 @@ function M.summary()
     end
     local entry = {
       path = stats.path,
-      is_part = stats.part,
+      is_local_supervisor = stats.part,
       restarts = stats.total_restarts,
       left = stats.restarts_left,
       most = stats.max_restarts,
@@ -380,7 +380,7 @@ local function trees_of(args)
       path = stats.path,
       id = stats.id,
       pid = pid,
-      is_part = stats.part,
+      is_local_supervisor = stats.part,
       strategy = stats.strategy,
       count = stats.child_count,
       by_status = stats.children_by_status,
@@ -558,7 +558,8 @@ function M.find(args)
   each_supervisor(core.now() + LOOK_MS, function(stats, sup)
     if stats.path == word or stats.id == word or sup == pid then
       known[sup] = true
-      found[#found + 1] = { path = stats.path, sup = sup, is_supervisor = true, is_part = stats.part }
+      found[#found + 1] =
+        { path = stats.path, sup = sup, is_supervisor = true, is_local_supervisor = stats.part }
     end
     local child = request.call(sup, request.CHILD, word, "infinity")
     if not child and pid then child = request.call(sup, request.CHILD, pid, "infinity") end

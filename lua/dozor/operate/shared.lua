@@ -148,29 +148,34 @@ end
 --- supervisor `word`; without an id, the child `word` of any supervisor.
 ---@return { path: string, sup: dozor.Pid, unit: dozor.operate.Unit, child: dozor.ChildRecord? }[]
 function M.find(word, id)
-  local wanted, found = {}, {}
+  local candidates, found = {}, {}
   for name, registration in pairs((M.status() or { registrations = {} }).registrations) do
     local is_tree = registration.kind ~= "units"
     if name == word and (is_tree or id) or not is_tree and not id then
-      wanted[#wanted + 1] =
+      candidates[#candidates + 1] =
         { name = name, id = not is_tree and (id or word), supervisor = registration.supervisor }
     end
   end
-  nodes.at_once(wanted, function(want)
-    local root, unit = paths.escape(want.name), coordinator.call("describe_unit", want, COORDINATOR_MS)
+  nodes.at_once(candidates, function(candidate)
+    local root, unit =
+      paths.escape(candidate.name), coordinator.call("describe_unit", candidate, COORDINATOR_MS)
     local holders = unit.holders
-    want.entry = { path = want.id and paths.join(root, want.id) or root, sup = want.supervisor, unit = unit }
-    want.entry.child = request.call(want.supervisor, request.CHILD, want.id or want.name)
+    candidate.entry = {
+      path = candidate.id and paths.join(root, candidate.id) or root,
+      sup = candidate.supervisor,
+      unit = unit,
+    }
+    candidate.entry.child = request.call(candidate.supervisor, request.CHILD, candidate.id or candidate.name)
     unit.holders = nil
     if unit.kind == "named_tree" then return end
     unit.store_error = "the store is not responding"
     local ok, err = pcall(read_unit, unit, holders)
     if not ok then unit.store_error = text.reason(err) end
   end, STORE_MS)
-  for _, want in ipairs(wanted) do
-    local unit = want.entry and want.entry.unit
-    if unit and (id or unit.is_listed or unit.has_record or unit.failure or want.entry.child) then
-      found[#found + 1] = want.entry
+  for _, candidate in ipairs(candidates) do
+    local unit = candidate.entry and candidate.entry.unit
+    if unit and (id or unit.is_listed or unit.has_record or unit.failure or candidate.entry.child) then
+      found[#found + 1] = candidate.entry
     end
   end
   return found
@@ -290,7 +295,7 @@ local function add_counts(total, counts)
 end
 
 --- The nodes' supervisors as one list, in which the parts of a shared supervisor are one entry. Such an entry
---- has `parts` in place of `pid` and `node`, and what `merge` found in `shared`.
+--- has `local_supervisors` in place of `pid` and `node`, and what `merge` found in `shared`.
 ---@param replies { node: string, value: { trees: table[], shared: table } }[]
 ---@param fold integer the most children to keep of each
 ---@return table[] trees
@@ -299,25 +304,26 @@ function M.merge_trees(replies, fold)
   local list, by_path, shared = {}, {}, M.merge(replies)
   for _, reply in ipairs(replies) do
     for _, tree in ipairs(reply.value.trees) do
-      local all = tree.is_part and by_path[tree.path]
+      local all = tree.is_local_supervisor and by_path[tree.path]
       if all then
         all.count, all.restarts = all.count + tree.count, all.restarts + tree.restarts
         add_counts(all.by_status, tree.by_status)
         add_counts(all.by_node, tree.by_node)
         table.move(tree.children, 1, #tree.children, #all.children + 1, all.children)
-        all.parts[#all.parts + 1] = tree.pid
+        all.local_supervisors[#all.local_supervisors + 1] = tree.pid
       else
         list[#list + 1], by_path[tree.path] = tree, tree
-        if tree.is_part then
-          tree.parts, tree.pid, tree.node = { tree.pid }, nil, nil
+        if tree.is_local_supervisor then
+          tree.local_supervisors, tree.pid, tree.node = { tree.pid }, nil, nil
         end
       end
     end
   end
   for _, tree in ipairs(list) do
-    if tree.is_part then
+    if tree.is_local_supervisor then
       table.sort(tree.children, function(a, b) return a.id < b.id end)
-      tree.children, tree.is_part = { unpack(tree.children, 1, math.min(fold, #tree.children)) }, nil
+      tree.children, tree.is_local_supervisor =
+        { unpack(tree.children, 1, math.min(fold, #tree.children)) }, nil
     end
   end
   for _, all in ipairs(shared) do

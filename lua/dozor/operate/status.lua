@@ -247,16 +247,17 @@ end
 ---@param replies { value: { notable: table[] } }[] changed in place, so call it once
 ---@return table[]
 local function merge_notable(replies)
-  local list, parts = {}, {}
+  local list, first_by_path = {}, {}
   for _, reply in ipairs(replies) do
     for _, sup in ipairs(reply.value.notable) do
-      local all = sup.is_part and parts[sup.path]
+      local all = sup.is_local_supervisor and first_by_path[sup.path]
       if all then
         all.left = all.left and math.min(all.left, sup.left or all.left)
         all.restarting = merge_group(all.restarting, sup.restarting)
         all.pending = merge_group(all.pending, sup.pending)
       else
-        list[#list + 1], parts[sup.path] = sup, sup.is_part and sup or parts[sup.path]
+        list[#list + 1], first_by_path[sup.path] =
+          sup, sup.is_local_supervisor and sup or first_by_path[sup.path]
       end
     end
   end

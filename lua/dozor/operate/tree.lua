@@ -22,7 +22,7 @@ local function show(out, trees, tree, indent)
   if tree.count > #tree.children then
     out(("%s... %s more\n"):format(indent, text.number(tree.count - #tree.children)))
   end
-  local all = tree.parts and tree.shared
+  local all = tree.local_supervisors and tree.shared
   if not all then return end
   for _, id in ipairs(all.stopped_ids) do
     out(("%s%s  stopped\n"):format(indent, text.name(id)))
@@ -70,6 +70,8 @@ function M.tree(client)
   nodes.print_silent(client.err, silent)
   if client.options.json then
     for _, tree in pairs(trees) do
+      tree.parts = tree.local_supervisors -- the name of the list in the output
+      tree.local_supervisors = nil
       for _, child in ipairs(tree.children) do
         child.supervisor = trees[child_path(tree.path, child.id)]
       end

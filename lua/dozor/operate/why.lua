@@ -232,11 +232,11 @@ end
 
 local function last_restarts(target)
   local args, list = { supervisor = supervisor.stats(target.inner).id, limit = SHOWN }, {}
-  local where = target.parts and target.nodes or process.node_of(target.inner)
+  local where = target.local_supervisors and target.nodes or process.node_of(target.inner)
   for _, reply in ipairs((nodes.query("last_restarts", args, where))) do
     table.move(reply.value, 1, #reply.value, #list + 1, list)
   end
-  if target.parts then table.sort(list, function(a, b) return a.at > b.at end) end
+  if target.local_supervisors then table.sort(list, function(a, b) return a.at > b.at end) end
   return require("dozor.json").list { unpack(list, 1, math.min(#list, SHOWN)) }
 end
 
@@ -262,14 +262,15 @@ local function states_of(stats, all)
 end
 
 local function print_supervisor(out, target)
-  local parts, all, places = target.parts or { target.inner }, {}, {}
-  for i, part in ipairs(parts) do
-    all[i], places[i] = supervisor.stats(part), text.short(process.node_of(part))
+  local supervisors, all, places = target.local_supervisors or { target.inner }, {}, {}
+  for i, sup in ipairs(supervisors) do
+    all[i], places[i] = supervisor.stats(sup), text.short(process.node_of(sup))
   end
   table.sort(places)
   local stats, where =
-    shared.merge_stats(all), (target.parts and "shared by " or "on ") .. table.concat(places, ", ")
-  local form = target.parts and "%s  supervisor %s; %s; %s\n" or "%s  supervisor %s, %s; %s\n"
+    shared.merge_stats(all),
+    (target.local_supervisors and "shared by " or "on ") .. table.concat(places, ", ")
+  local form = target.local_supervisors and "%s  supervisor %s; %s; %s\n" or "%s  supervisor %s, %s; %s\n"
   out(form:format(target.path, where, states_of(stats, target.shared), limit_of(stats)))
   local function refer(path, status)
     out(("  %s is %s    dozor why %s\n"):format(last_id(path), status, text.quoted(path)))
@@ -277,8 +278,8 @@ local function print_supervisor(out, target)
   local missing = target.shared and target.shared.first_missing
   if missing then refer(missing.path, "missing") end
   for _, status in ipairs { "pending", "restarting" } do
-    for _, part in ipairs(parts) do
-      for _, child in ipairs(supervisor.children(part, { status = status, limit = SHOWN })) do
+    for _, sup in ipairs(supervisors) do
+      for _, child in ipairs(supervisor.children(sup, { status = status, limit = SHOWN })) do
         refer(child_path(target.path, child.id), status)
       end
     end
@@ -362,7 +363,7 @@ function M.why(client)
   target = target or find.one(client.words[1]) -- says that there is none
   local known = target.child and describe_child(target)
   target.restarted = target.inner and last_restarts(target)
-  target.shared = target.parts and describe_shared(target)
+  target.shared = target.local_supervisors and describe_shared(target)
   target.explanation = target.unit and explain_unit(target)
   target.activity = activity_of(target)
   if client.options.json then
@@ -371,7 +372,9 @@ function M.why(client)
       run.crash = known.crashes[run.event.ended]
     end
     target.nodes = nil
-    if target.unit then -- the name of this field in the output
+    target.parts = target.local_supervisors -- `parts` and `trouble` are the names in the output
+    target.local_supervisors = nil
+    if target.unit then
       target.unit.trouble = target.unit.store_error
       target.unit.store_error = nil
     end

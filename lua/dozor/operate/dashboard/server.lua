@@ -101,7 +101,7 @@ local function describe_supervisors(replies, entries)
   for _, tree in ipairs(list) do
     local entry = notable[tree.path] or {}
     tree.left, tree.most, tree.within_ms = entry.left, entry.most, entry.within_ms
-    tree.pid, tree.unhealthy = tree.pid or table.concat(tree.parts, " "), {}
+    tree.pid, tree.unhealthy = tree.pid or table.concat(tree.local_supervisors, " "), {}
     for _, state in ipairs { "pending", "restarting", "stopped" } do
       for _, child in ipairs(entry[state] and entry[state].children or {}) do
         local cause = child.failure or child.exit
@@ -171,9 +171,9 @@ queries.now = M.now
 local function page_of(of, from, limit, state)
   if not of:find "> <" then return supervisor.children(of, { from = from, limit = limit, status = state }) end
   local page = {}
-  for part in of:gmatch "<.->" do
-    local stats = supervisor.stats(part)
-    local children = supervisor.children(part, { from = from, limit = limit - #page, status = state })
+  for sup in of:gmatch "<.->" do
+    local stats = supervisor.stats(sup)
+    local children = supervisor.children(sup, { from = from, limit = limit - #page, status = state })
     table.move(children, 1, #children, #page + 1, page)
     from = math.max(1, from - (state and (stats.children_by_status[state] or 0) or stats.child_count))
   end

@@ -99,7 +99,7 @@ function supervisor(tree, below, render) {
   const unsure = list(state.now.nodes).reduce((sum, node) => sum + (node.status === 'silent' && tree.by_node[node.id] || 0), 0)
   const running = Math.max(0, (tree.by_status.running || 0) - unsure) // as the head of the page counts
   const unhealthy = list(tree.unhealthy)
-  const units = tree.parts && tree.shared
+  const units = tree.local_supervisors && tree.shared
   const count = tree.count + (units ? units.unlisted + units.stopped : 0)
   const toggle = () => {
     open.set(tree.path, !isOpen)

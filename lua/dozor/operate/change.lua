@@ -8,7 +8,7 @@ local nodes = require "dozor.operate.nodes"
 local process = require "dozor.process"
 local request = require "dozor.runtime.request"
 local serve = require "dozor.operate.serve"
-local shared = require "dozor.operate.shared"
+local shared_view = require "dozor.operate.shared_view"
 local spawn = require "dozor.runtime.spawn"
 local state = require "dozor.operate.state"
 local supervisor = require "dozor.supervisor"
@@ -105,7 +105,7 @@ end
 --- Starts the child again; on `node`, if one is given. Returns whether it has started.
 local function restart_child(client, target, node)
   local began = core.now()
-  local ok, result = pcall(shared.restart_child, target, node)
+  local ok, result = pcall(shared_view.restart_child, target, node)
   if ok then
     print_running(client, target.path, result, began)
   else
@@ -149,7 +149,7 @@ local function restart_fresh(client, target)
   if obstacle then serve.refuse("%s was left running: %s", target.path, obstacle) end
   local set_aside = state.prepare_set_aside(client, target)
   client.audit("restart --fresh", target.path)
-  shared.stop_child(target)
+  shared_view.stop_child(target)
   local ok, aside = pcall(set_aside)
   if ok then
     local hint = "dozor state show " .. text.quoted(aside)
@@ -197,7 +197,7 @@ function M.restart(client)
   if client.options.fresh then
     return patiently(client, target.path, function() return restart_fresh(client, target) end)
   end
-  if target.child and shared.is_at_rest(target.child) then return print_at_rest(client, target) end
+  if target.child and shared_view.is_at_rest(target.child) then return print_at_rest(client, target) end
   client.audit("restart", target.path)
   return patiently(client, target.path, function()
     if target.local_supervisors then return restart_units(client, target) end
@@ -223,7 +223,7 @@ function M.stop(client)
   end
   patiently(client, target.path, function()
     if target.child then
-      shared.stop_child(target)
+      shared_view.stop_child(target)
     elseif target.inner then
       supervisor.stop(target.inner, { code = "shutdown", by_hand = true })
     else
@@ -255,7 +255,7 @@ function M.start(client)
     client.out(("%s  is already running\n"):format(target.path))
     return 0
   end
-  if shared.is_at_rest(target.child) then return print_at_rest(client, target) end
+  if shared_view.is_at_rest(target.child) then return print_at_rest(client, target) end
   client.audit("start", target.path)
   return patiently(client, target.path, function() return restart_child(client, target) and 0 or 1 end)
 end

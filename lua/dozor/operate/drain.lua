@@ -9,7 +9,7 @@ local handover = require "dozor.failover.handover"
 local nodes = require "dozor.operate.nodes"
 local process = require "dozor.process"
 local serve = require "dozor.operate.serve"
-local shared = require "dozor.operate.shared"
+local shared_view = require "dozor.operate.shared_view"
 local supervisor = require "dozor.supervisor"
 local text = require "dozor.operate.text"
 
@@ -233,7 +233,7 @@ function M.move(client)
   if target.child.status == "stopped" then
     serve.refuse("%s is stopped; start it first: dozor start %s", target.path, text.quoted(target.path))
   end
-  if shared.is_at_rest(target.child) then
+  if shared_view.is_at_rest(target.child) then
     serve.refuse("%s is %s, so there is nothing to move", target.path, target.child.status)
   end
   if node.status ~= "up" then serve.refuse("%s is %s and cannot accept children", node.name, node.status) end
@@ -252,7 +252,7 @@ end
 --- Refuses a name that no node has ensured.
 local function must_be_shared(name)
   local names = {}
-  for i, all in ipairs(shared.merge((nodes.query "shared"))) do
+  for i, all in ipairs(shared_view.merge((nodes.query "shared"))) do
     if all.name == name then return end
     names[i] = all.name
   end

@@ -7,7 +7,7 @@ local nodes = require "dozor.operate.nodes"
 local process = require "dozor.process"
 local request = require "dozor.runtime.request"
 local serve = require "dozor.operate.serve"
-local shared = require "dozor.operate.shared"
+local shared_view = require "dozor.operate.shared_view"
 local supervisor = require "dozor.supervisor"
 local text = require "dozor.operate.text"
 
@@ -80,7 +80,7 @@ local function merge(replies)
   local children = {}
   for _, target in ipairs(targets) do
     target.nodes = (target.unit or target.local_supervisors) and replied or nil
-    if target.unit and not target.child then target.child = shared.absent_child(target.unit, replied) end
+    if target.unit and not target.child then target.child = shared_view.absent_child(target.unit, replied) end
     if target.child and target.pid then children[tostring(target.pid)] = true end
   end
   local distinct = {}

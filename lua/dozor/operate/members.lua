@@ -3,7 +3,7 @@
 local cluster = require "dozor.cluster"
 local json = require "dozor.json"
 local nodes = require "dozor.operate.nodes"
-local shared = require "dozor.operate.shared"
+local shared_view = require "dozor.operate.shared_view"
 local text = require "dozor.operate.text"
 
 local M = {}
@@ -25,7 +25,7 @@ local function collect()
   for _, reply in ipairs(replies) do
     local node, found = record(reply.node, "up"), reply.value
     node.processes, node.memory_bytes, node.uptime_ms = found.processes, found.memory_bytes, found.uptime_ms
-    node.lease, node.detail = found.lease and found.lease.state, shared.lease_problem(found.lease)
+    node.lease, node.detail = found.lease and found.lease.state, shared_view.lease_problem(found.lease)
   end
   for _, one in ipairs(silent) do
     local node = record(one.node, "down")

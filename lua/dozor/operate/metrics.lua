@@ -7,7 +7,7 @@ local is_named = require("dozor.runtime.path").is_named
 local coordinator = require "dozor.failover.coordinator"
 local node = require "dozor.operate.queries"
 local request = require "dozor.runtime.request"
-local shared = require "dozor.operate.shared"
+local shared_view = require "dozor.operate.shared_view"
 local store = require "dozor.store.client"
 local supervisor = require "dozor.supervisor"
 
@@ -199,7 +199,7 @@ local function supervisor_families(add)
 end
 
 local function failing_family(add)
-  local failing = shared.failing()
+  local failing = shared_view.failing()
   if not failing then return end
   local alarms = 0
   for _, failure in ipairs(failing) do
@@ -308,7 +308,7 @@ function M.missing()
   end
   local store_error = store.current_error()
   if store_error then return "the node cannot save state: " .. store_error end
-  local problem = shared.lease_problem(shared.lease())
+  local problem = shared_view.lease_problem(shared_view.lease())
   if problem then return "the node " .. problem end
   local ended = node.missed_roots()[1]
   if ended then return ("supervisor %s is not running"):format(ended.path) end

@@ -7,7 +7,7 @@ local nodes = require "dozor.operate.nodes"
 local process = require "dozor.process"
 local records = require "dozor.operate.records"
 local request = require "dozor.runtime.request"
-local shared = require "dozor.operate.shared"
+local shared_view = require "dozor.operate.shared_view"
 local supervisor = require "dozor.supervisor"
 local child_path = require("dozor.runtime.path").join
 local last_id = require("dozor.runtime.path").last
@@ -269,7 +269,7 @@ end
 local function ended_roots()
   local list, registrations = {}, nil
   for _, root in ipairs(request.call(core.events(), request.ENDED_ROOTS)) do
-    registrations = registrations or (shared.status() or { registrations = {} }).registrations
+    registrations = registrations or (shared_view.status() or { registrations = {} }).registrations
     local name = root.named and last_id(root.path)
     if not (name and (registrations[name] or core.global_whereis(name))) then list[#list + 1] = root end
   end
@@ -350,7 +350,7 @@ function M.summary()
   found.fullest = M.processes({ by = "mailbox", limit = 1 }).list[1]
   found.lost, found.ended = lost_nodes(), recent_ends()
   found.store = store_error()
-  found.shared = shared.report(found.store)
+  found.shared = shared_view.report(found.store)
   found.store_since = found.store and last_event("store_unavailable").timestamp
   found.worker_lost = host.workers_lost > 0 and last_event "worker_stuck" or nil
   found.long_turns = {}
@@ -367,7 +367,7 @@ function M.node()
     processes = host.processes,
     memory_bytes = host.memory_bytes,
     uptime_ms = host.uptime_ms,
-    lease = shared.lease(),
+    lease = shared_view.lease(),
     lost = lost_nodes(),
   }
 end
@@ -399,7 +399,7 @@ local function trees_of(args)
 end
 
 --- This node's report on shared supervisors.
-function M.shared() return { shared = shared.report(store_error()) } end
+function M.shared() return { shared = shared_view.report(store_error()) } end
 
 function M.trees(args) return { trees = trees_of(args), shared = M.shared().shared } end
 
@@ -456,7 +456,7 @@ function M.roots_reaching_out()
       if node ~= core.node() then reaches_out[root] = true end
     end
   end)
-  local paths, registrations = {}, (shared.status() or { registrations = {} }).registrations
+  local paths, registrations = {}, (shared_view.status() or { registrations = {} }).registrations
   for _, root in ipairs(roots) do
     if reaches_out[root] and not registrations[last_id(root)] then paths[#paths + 1] = root end
   end
@@ -545,11 +545,11 @@ M.supervisors = supervisor.list
 -- ----------------------------------------------------------------------------------------------- children --
 
 --- Finds the supervisors, children and registered processes of this node that are called `word`, and the
---- units that `shared.find` finds.
+--- units that `shared_view.find` finds.
 ---@param args { word: string, id: string?, only_running: boolean? }
 function M.find(args)
   local word, known, pid = args.word, {}, nil
-  local found = args.only_running and {} or shared.find(word, args.id)
+  local found = args.only_running and {} or shared_view.find(word, args.id)
   for _, entry in ipairs(found) do
     entry.child = find.plain(entry.child)
   end

@@ -3,7 +3,7 @@
 local child_path = require("dozor.runtime.path").join
 local core = require "dozor.core"
 local nodes = require "dozor.operate.nodes"
-local shared = require "dozor.operate.shared"
+local shared_view = require "dozor.operate.shared_view"
 local text = require "dozor.operate.text"
 
 local M = {}
@@ -332,7 +332,7 @@ local function collect(replies, silent, unresponsive, notable, all_shared)
         found.store_since
       )
     end
-    local problem = shared.lease_problem(found.shared.lease)
+    local problem = shared_view.lease_problem(found.shared.lease)
     if problem then add(NO_LEASE, text.short(reply.node), text.line(problem, 120), "dozor logs lease") end
     for _, err in pairs(found.shared.refused or {}) do
       add(GAVE_UP, text.short(reply.node), text.line(err.message, 160), "dozor logs")
@@ -350,7 +350,7 @@ local function collect(replies, silent, unresponsive, notable, all_shared)
     check_shared(add, all)
     if all.first_missing then is_reported[all.first_missing.path] = true end
   end
-  for _, failure in ipairs(shared.merge_failing(replies)) do
+  for _, failure in ipairs(shared_view.merge_failing(replies)) do
     if failure.alarm or not is_reported[failure.path] then check_failing(add, failure) end
   end
   for _, node in ipairs(require("dozor.cluster").nodes()) do
@@ -445,7 +445,7 @@ local function headline(state, sum)
     text.number(sum.running),
     text.plural(sum.children, "child", "children"),
     sum.complete and " running" or " running (the count is incomplete)",
-    sum.sleeping > 0 and ", " .. shared.sleeping_text(sum) or ""
+    sum.sleeping > 0 and ", " .. shared_view.sleeping_text(sum) or ""
   )
 end
 
@@ -453,7 +453,7 @@ end
 ---@return { state: "fine"|"degraded"|"down", findings: table[] } sum with the totals
 ---@return table[] notable the supervisors that have something to report
 function M.summarize(replies, silent, unresponsive)
-  local notable, all_shared = merge_notable(replies), shared.merge(replies)
+  local notable, all_shared = merge_notable(replies), shared_view.merge(replies)
   local findings = collect(replies, silent, unresponsive, notable, all_shared)
   local sum = add_up(replies, silent, unresponsive)
   add_resting(sum, all_shared)

@@ -4,7 +4,7 @@ local child_path = require("dozor.runtime.path").join
 local find = require "dozor.operate.find"
 local nodes = require "dozor.operate.nodes"
 local serve = require "dozor.operate.serve"
-local shared = require "dozor.operate.shared"
+local shared_view = require "dozor.operate.shared_view"
 local text = require "dozor.operate.text"
 
 local M = {}
@@ -27,7 +27,7 @@ local function show(out, trees, tree, indent)
   for _, id in ipairs(all.stopped_ids) do
     out(("%s%s  stopped\n"):format(indent, text.name(id)))
   end
-  local rest = { shared.sleeping_text(all) }
+  local rest = { shared_view.sleeping_text(all) }
   local unnamed = all.stopped - #all.stopped_ids
   rest[#rest + 1] = unnamed > 0 and text.number(unnamed) .. " more stopped" or nil
   rest[#rest + 1] = all.unlisted > 0 and text.number(all.unlisted) .. " missing" or nil
@@ -58,7 +58,7 @@ function M.tree(client)
   end
   local replies, silent = nodes.query("trees", { fold = FOLD }, client.options.node)
   local trees, roots = {}, {}
-  local list, all_shared = shared.merge_trees(replies, FOLD)
+  local list, all_shared = shared_view.merge_trees(replies, FOLD)
   for _, tree in ipairs(list) do
     trees[tree.path] = tree
   end

@@ -7,7 +7,7 @@ local find = require "dozor.operate.find"
 local last_id = require("dozor.runtime.path").last
 local nodes = require "dozor.operate.nodes"
 local process = require "dozor.process"
-local shared = require "dozor.operate.shared"
+local shared_view = require "dozor.operate.shared_view"
 local supervisor = require "dozor.supervisor"
 local text = require "dozor.operate.text"
 local timeline = require "dozor.operate.timeline"
@@ -242,7 +242,7 @@ end
 
 --- What the nodes know of a shared supervisor of units.
 local function describe_shared(target)
-  for _, all in ipairs(shared.merge((nodes.query("shared", nil, target.nodes)))) do
+  for _, all in ipairs(shared_view.merge((nodes.query("shared", nil, target.nodes)))) do
     if all.path == target.path then return all end
   end
 end
@@ -256,7 +256,7 @@ local function states_of(stats, all)
   if all then
     states[#states + 1] = all.unlisted > 0 and text.number(all.unlisted) .. " missing" or nil
     states[#states + 1] = all.stopped > 0 and text.number(all.stopped) .. " stopped" or nil
-    states[#states + 1] = shared.sleeping_text(all)
+    states[#states + 1] = shared_view.sleeping_text(all)
   end
   return #states > 0 and table.concat(states, ", ") or "no children"
 end
@@ -268,7 +268,7 @@ local function print_supervisor(out, target)
   end
   table.sort(places)
   local stats, where =
-    shared.merge_stats(all),
+    shared_view.merge_stats(all),
     (target.local_supervisors and "shared by " or "on ") .. table.concat(places, ", ")
   local form = target.local_supervisors and "%s  supervisor %s; %s; %s\n" or "%s  supervisor %s, %s; %s\n"
   out(form:format(target.path, where, states_of(stats, target.shared), limit_of(stats)))

@@ -5,7 +5,7 @@ local core = require "dozor.core"
 local nodes = require "dozor.operate.nodes"
 local process = require "dozor.process"
 local serve = require "dozor.operate.serve"
-local shared = require "dozor.operate.shared"
+local shared_view = require "dozor.operate.shared_view"
 local status = require "dozor.operate.status"
 local supervisor = require "dozor.supervisor"
 local text = require "dozor.operate.text"
@@ -94,7 +94,7 @@ end
 
 --- All supervisors, with the causes of children that do not run. Paths show the nesting.
 local function describe_supervisors(replies, entries)
-  local list, notable = shared.merge_trees(replies, FOLD), {}
+  local list, notable = shared_view.merge_trees(replies, FOLD), {}
   for _, entry in ipairs(entries) do
     notable[entry.path] = entry
   end

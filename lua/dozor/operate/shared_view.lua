@@ -1,4 +1,5 @@
---- shared.lua - shared supervisors, as commands see them. Each node reports on its lease and its parts, and
+--- shared_view.lua - shared supervisors, as commands see them.
+--- Each node reports on its lease and its parts, and
 --- the command merges those reports, so that operators see one supervisor. Reporting starts no coordinator,
 --- and does not wait long for the store.
 

@@ -1,4 +1,4 @@
---- client.lua - the client side of a command: sends it to a running node (serve.lua), and prints the answer.
+--- client.lua - the client side of a command: sends it to a running node (serve.lua), and prints the reply.
 
 local ffi = require "ffi"
 local uv = require "luv"
@@ -9,17 +9,17 @@ ffi.cdef "int memfd_create(const char *, unsigned);"
 local M = {}
 
 local FAILED, DOWN, MISUSE = 1, 2, 2
-local STATUS_MISUSE = 3 -- a monitor takes 2 for down
-local EPIPE, UNREAD = 32, 141 -- the exit code when the output's reader has gone: 128 + SIGPIPE
-local START_MS = 5000 -- of a host for a shell
+local STATUS_MISUSE = 3 -- `dozor status` uses exit code 2 for "down"
+local EPIPE, UNREAD = 32, 141 -- UNREAD is the exit code for a closed output pipe: 128 + SIGPIPE
+local START_MS = 5000 -- how long the host of a standalone shell may take to start
 
 ---@class dozor.cli.Request
 ---@field command dozor.operate.Command
----@field node? string the one that is meant; nil: whichever
----@field options table<string, string|true> for the node
+---@field node? string the value of --node; nil means any node
+---@field options table<string, string|true> the options that are sent to the node
 ---@field words string[]
 
---- Writes a line to standard error, behind all that was printed.
+--- Flushes standard output, then writes a line to standard error.
 ---@param text string
 function M.print_error(text, ...)
   io.stdout:flush()
@@ -29,9 +29,9 @@ end
 ---@param command dozor.operate.Command
 function M.misuse_code(command) return command.name == "status" and STATUS_MISUSE or MISUSE end
 
--- --------------------------------------------------------------------------------------------- which node --
+-- ---------------------------------------------------------------------------------------- choosing a node --
 
---- Tells why there is no answer. For `dump` a node of this machine is also asked by a signal.
+--- Explains why a local node does not reply. For `dump`, also sends it SIGQUIT to request a thread dump.
 local function print_silent(request, node)
   if node.stopping then return M.print_error("%s is stopping", node.name) end
   local process = node.process and ("its process " .. node.process) or "it"
@@ -56,7 +56,7 @@ local function print_all_silent(request, nodes)
   end
 end
 
---- The node of that name; else a node of its cluster, which forwards the question.
+--- Returns the local node named by --node, or else a local node of the same cluster, to forward the request.
 local function find_named(request, nodes)
   local names, silent = {}, nil
   for i, node in ipairs(nodes) do
@@ -83,7 +83,7 @@ local function find_named(request, nodes)
   )
 end
 
---- One node of each cluster that has any here.
+--- Returns one responding local node of each cluster.
 local function clusters(nodes)
   local found = {}
   for _, node in ipairs(nodes) do
@@ -96,7 +96,7 @@ local function clusters(nodes)
   return found
 end
 
---- Any node, if all that run here are in one cluster; else nil and the exit code.
+--- Returns any local node, if they all belong to one cluster. Otherwise returns nil and the exit code.
 local function find_any(request, nodes)
   local found = clusters(nodes)
   if #found == 0 then print_all_silent(request, nodes) end
@@ -114,9 +114,9 @@ local function find_any(request, nodes)
   return nil, MISUSE
 end
 
--- --------------------------------------------------------------------------------------------- the answer --
+-- ------------------------------------------------------------------------------------ sending the request --
 
---- "status\0--json\0--\0...".
+--- Encodes a request as "status\0--json\0--\0...".
 local function pack(request)
   local words = { request.command.name }
   for name, value in pairs(request.options) do
@@ -142,7 +142,7 @@ local function completer(node)
   end
 end
 
---- Prints it at once; nil, or the exit code when that fails.
+--- Writes and flushes the bytes. Returns nil on success, and otherwise the exit code.
 local function put(stream, bytes)
   local ok, why, errno = stream:write(bytes)
   if ok then
@@ -154,8 +154,8 @@ local function put(stream, bytes)
   return FAILED
 end
 
---- Asks the node and prints what it answers; the exit code. A command that changes something says so step by
---- step, and may take its time.
+--- Sends the request, prints the node's output and returns the exit code. There is no timeout for a command
+--- that changes something or keeps running.
 local function send(request, node)
   local streams = { o = io.stdout, e = io.stderr }
   local limit_ms = not request.command.acts and not request.options.follow and 2 * running.REPLY_MS or nil
@@ -178,7 +178,7 @@ local function send(request, node)
   end
 end
 
---- Lists the silent nodes as "NAME PROCESS STATE", for the report of the node that answers.
+--- Lists the unresponsive nodes as "NAME PROCESS STATE", so that a responding node can report them.
 local function silent_among(nodes)
   local silent = {}
   for _, node in ipairs(nodes) do
@@ -188,7 +188,7 @@ local function silent_among(nodes)
   return silent
 end
 
---- Asks one node of each cluster; the worst exit code.
+--- Sends the request to one node of each cluster. Returns the worst exit code.
 local function send_to_all(request, nodes)
   local worst
   request.silent = silent_among(nodes)
@@ -199,10 +199,10 @@ local function send_to_all(request, nodes)
   return worst or DOWN
 end
 
---- Adds the user's name, for the time line, and the terminal's width.
+--- Adds the user's name, which is recorded in events, and the terminal's size.
 local function add_surroundings(options)
   local known, user = pcall(uv.os_get_passwd)
-  -- a container has users without a name
+  -- In a container, the user may have no name.
   options.user = os.getenv "SUDO_USER" or known and user and user.username or "somebody"
   if uv.guess_handle(1) == "tty" then
     local terminal = uv.new_tty(1, false)
@@ -212,7 +212,7 @@ local function add_surroundings(options)
   end
 end
 
---- The exit code. `folder`: where the user's own nodes have their sockets.
+--- Runs a command and returns its exit code. `folder` contains the control sockets of this user's nodes.
 ---@param request dozor.cli.Request
 ---@param folder string
 ---@return integer
@@ -229,9 +229,9 @@ function M.run(request, folder)
   return node and send(request, node) or code
 end
 
--- -------------------------------------------------------------------------------------- a shell by itself --
+-- --------------------------------------------------------------------------------------- standalone shell --
 
---- Starts a host whose script waits, and a shell in it.
+--- Starts an idle host, runs a shell in it, and then stops the host.
 ---@param shell dozor.operate.Command
 ---@param folder string
 ---@return integer

@@ -1,5 +1,5 @@
---- config.lua - evaluates a cluster config, a supervisor spec or a behaviour before there is a host. The code
---- may use those functions of dozor that need no host.
+--- config.lua - evaluates a cluster config, a supervisor spec or a behaviour before a host exists. The
+--- evaluated code may call only the functions of dozor that need no host.
 
 local behaviors = require "dozor.runtime.behaviors"
 local check = require "dozor.check"
@@ -8,8 +8,8 @@ local spec = require "dozor.runtime.spec"
 
 local M = {}
 
---- The functions and modules that need no host. `http`, `metrics` and `uv` are loaded later, and are not
---- restricted: those of their functions that need a process raise an error themselves.
+--- The functions and modules that need no host. `http`, `metrics` and `uv` are loaded lazily, and are not
+--- restricted here: their functions raise an error themselves if they need a process.
 local PURE = {
   address = true,
   behaviors = true,
@@ -30,7 +30,7 @@ local function refuse(name)
   return function() error(REFUSAL:format(name), 2) end
 end
 
---- Functions that need a host raise; values can be read.
+--- Replaces each function that needs a host with one that raises an error. Other values stay readable.
 local function restrict(module, path)
   for name, value in pairs(module) do
     local field = path .. name
@@ -44,7 +44,7 @@ local function restrict(module, path)
   end
 end
 
---- Where the file's globals are, and a function that tells the first one written.
+--- Returns an environment for a file, and a function that reports the first undeclared global assigned in it.
 local function environment()
   local first
   local function note(_, key, value)
@@ -70,13 +70,13 @@ local function trace(err)
   return debug.traceback(err, 2)
 end
 
---- Does the text return no value? Then more could stand behind it.
+--- True if the source does not end in `return`. No statement may follow a `return`, so we try to append one.
 local function is_script(text) return loadstring(text:gsub("^#", "--#") .. "\nlocal _\n") ~= nil end
 
 local SPEC = { "children", "child_template" }
 local HANDLERS = { "handle_call", "handle_cast", "handle_info" }
 
---- True if the table has one of these fields with a value of this type, even if the name is misspelt.
+--- True if the table has a field of type `kind` whose name is one of `names`, or a misspelling of one.
 local function has_field(value, names, kind)
   for key, field in pairs(value) do
     if type(key) == "string" and type(field) == kind and select(2, check.nearest(key, names)) <= 2 then
@@ -86,7 +86,7 @@ local function has_field(value, names, kind)
   return false
 end
 
---- A module may have a function named `nodes` or `children`.
+--- True if the field is set and is not a function. A module may have a function named `nodes` or `children`.
 local function is_data(field) return field ~= nil and type(field) ~= "function" end
 
 local function kind_of(value)
@@ -95,7 +95,7 @@ local function kind_of(value)
   if is_data(rawget(value, "nodes")) then return "config" end
   if is_data(rawget(value, "children")) or is_data(rawget(value, "child_template")) then return "spec" end
   for _, name in ipairs(behaviors.CALLBACKS) do
-    local ok, callback = pcall(function() return value[name] end) -- it may be inherited, or `value` be strict
+    local ok, callback = pcall(function() return value[name] end) -- __index may raise
     if ok and callback ~= nil then return "behavior" end
   end
   if has_field(value, HANDLERS, "function") then return "behavior" end
@@ -103,15 +103,15 @@ local function kind_of(value)
   return "module"
 end
 
---- The problems of a behaviour's table, one text each.
+--- Returns the error messages for a behaviour's table.
 local function problems_of(path, value)
   local problems = {}
   behaviors.check_behavior(path, value, function(err) problems[#problems + 1] = err.message end)
   return problems
 end
 
---- Reads a file. Returns its kind ("script", which is not run, "config", "behavior", "function", "spec" or
---- "module") and its value, for a behaviour the list of its errors; or nil and why it cannot be read.
+--- Loads a file. Returns its kind ("script", "config", "behavior", "function", "spec" or "module") and its
+--- value, or nil and an error. A script is not run. For a behaviour, the value is the list of its errors.
 ---@param path string
 ---@param text string
 ---@return string? kind
@@ -134,8 +134,8 @@ function M.file(path, text)
   return kind, value
 end
 
---- The value of an expression, or of a chunk that returns one. A text that begins like a table is read as an
---- expression only, and gets that error.
+--- Evaluates an expression, or a chunk that returns a value. Input that begins with "{" is parsed only as an
+--- expression, so that its syntax error is the relevant one.
 ---@param text string
 ---@return string? kind
 ---@return any value

@@ -1,4 +1,4 @@
---- line.lua - reads typed lines, with history and completion on a terminal where libedit is installed.
+--- line.lua - reads lines of input. On a terminal it uses libedit, if installed, for history and completion.
 
 local ffi = require "ffi"
 local uv = require "luv"
@@ -22,7 +22,7 @@ local H_SETSIZE, H_ENTER, H_LOAD, H_SAVE, H_SETUNIQUE = 1, 10, 17, 18, 20
 local CC_NEWLINE, CC_REFRESH, CC_ERROR, CC_REDISPLAY = 1, 4, 6, 8
 local HISTORY_LINES = 1000
 
--- as an argument behind `...`, where a number would be a double
+-- Casts a variadic argument to int. The FFI would otherwise pass a Lua number as a double.
 local function int(n) return ffi.cast("int", n) end
 
 local function read_plainly(prompt)
@@ -33,7 +33,7 @@ local function read_plainly(prompt)
   return io.read "*l"
 end
 
---- Callbacks of libedit must live as long as the editor, which is never closed: the program ends with it.
+--- Anchors libedit's callbacks. They must live as long as the editor, which lasts until the program exits.
 local kept = {}
 
 local function keep(type, value)
@@ -41,7 +41,7 @@ local function keep(type, value)
   return kept[#kept]
 end
 
---- The history, which is in ~/.dozor_history; a function that adds a line to it.
+--- Loads the history from ~/.dozor_history. Returns a function that adds a line to the history.
 local function open_history(lib, editor)
   local history, event, home = lib.history_init(), ffi.new "history_event", os.getenv "HOME"
   local file = home and home .. "/.dozor_history"
@@ -51,11 +51,11 @@ local function open_history(lib, editor)
   if file then lib.history(history, event, H_LOAD, file) end
   return function(line)
     lib.history(history, event, H_ENTER, line)
-    if file then lib.history(history, event, H_SAVE, file) end -- at once: the program may be ended
+    if file then lib.history(history, event, H_SAVE, file) end -- save now: the program may be killed
   end
 end
 
---- The tab key: adds the candidates' common prefix, or shows them.
+--- Handles the tab key: inserts the candidates' common prefix, or lists the candidates.
 local function on_tab(lib, editor, complete)
   local line = lib.el_line(editor)
   local insert, candidates = complete(ffi.string(line.buffer, line.cursor - line.buffer))
@@ -69,10 +69,10 @@ local function on_tab(lib, editor, complete)
   return CC_REDISPLAY
 end
 
---- A function that reads a line: it takes the prompt, and returns nil at the end of the input, "" after
---- Ctrl-C.
----@param complete fun(before: string): string, string the text in front of the cursor -> what all candidates
----   have in common behind it, the candidates
+--- Returns a function that shows a prompt and reads a line. That function returns nil at the end of the
+--- input, and "" after Ctrl-C.
+---@param complete fun(before: string): string, string takes the text before the cursor, and returns the text
+---   to insert and the candidates
 ---@return fun(prompt: string): string?
 return function(complete)
   local found, lib = pcall(ffi.load, "libedit.so.2")
@@ -94,7 +94,7 @@ return function(complete)
     end)
   )
   lib.el_set(editor, EL_BIND, "^I", "dozor-complete", nil)
-  local dropped = false -- Ctrl-C is a key while a line is typed, and gives it up
+  local dropped = false -- during editing, Ctrl-C discards the line instead of sending SIGINT
   lib.el_set(editor, EL_SETTY, "-d", "-isig", nil)
   lib.el_set(
     editor,
@@ -121,6 +121,6 @@ return function(complete)
     if line ~= "\n" then remember(line) end
     return (line:gsub("\n$", ""))
   end
-  jit.off(read) -- compiled code cannot be called back
+  jit.off(read) -- a C function that calls back into Lua must not be called from compiled code
   return read
 end

@@ -1,5 +1,5 @@
---- main.lua - the commands that are written in Lua, in the program that is typed: finds the command, reads
---- its options. There is no host here: of dozor's modules those that need none.
+--- main.lua - the entry point of the commands that are written in Lua: finds the command and parses its
+--- options. It runs without a host, so it may use only the modules that need none.
 
 local uv = require "luv"
 local client = require "dozor.cli.client"
@@ -41,7 +41,7 @@ local function find(list, name)
   end
 end
 
---- The name most like the word, if any is near.
+--- Returns the name that is most similar to the word, or nil if none is similar enough.
 local function nearest(word, names)
   local near, letters = require("dozor.check").nearest(word, names)
   return letters <= #word / 3 + 1 and near or nil
@@ -72,8 +72,8 @@ local function unknown_option(command, word)
   refuse("unknown option %s; see dozor %s --help", word, command.name)
 end
 
---- Parses a command line: options by their names, which may stand anywhere before a "--", and the other
---- words. nil: help was asked for.
+--- Parses a command line into options and positional arguments. Options may appear anywhere before "--".
+--- Returns nil if help was requested.
 ---@param command dozor.operate.Command
 ---@param typed string[]
 ---@return table<string, string|true>? options
@@ -122,7 +122,7 @@ local function list_commands()
   end
 end
 
---- `others`: the commands that are written in C.
+--- Raises a usage error that suggests a similar name. `others` lists the commands that are written in C.
 local function unknown_command(word, others)
   local is_option, names = word:find "^%-", { "--help", "--version" }
   if not is_option then
@@ -163,15 +163,15 @@ local function run(command, typed, folder)
   return client.run({ command = command, node = node, options = options, words = words }, folder)
 end
 
---- Usage errors have no traceback.
+--- Adds a traceback to any error except a usage error.
 local function trace(err)
   return type(err) == "table" and err.misuse and err or debug.traceback(tostring(err), 2)
 end
 
---- The exit code of a command.
----@param folder string where the user's own nodes have their control sockets
----@param others string the names of the commands that are written in C, a space behind each
----@param name? string nil: a shell in a host of its own
+--- Runs a command and returns its exit code.
+---@param folder string the directory with the control sockets of this user's nodes
+---@param others string the names of the commands that are written in C, separated by spaces
+---@param name? string the command; nil starts a shell in a new host
 ---@return integer
 function M.main(folder, others, name, ...)
   if name == "--help" then return list_commands() or 0 end
@@ -184,7 +184,7 @@ function M.main(folder, others, name, ...)
   else
     ok, result = xpcall(unknown_command, trace, name, others)
   end
-  uv.run "nowait" -- luv frees no handle whose closing is not over
+  uv.run "nowait" -- finish closing handles, so that luv can free them
   if ok then return result end
   client.print_error("%s", type(result) == "table" and result.misuse or result)
   if type(result) ~= "table" then return FAILED end

@@ -1,10 +1,10 @@
---- new.lua - `dozor new NAME`: a project that runs, is tested and can be deployed. Its files are those in
---- lua/dozor/cli/new.
+--- new.lua - `dozor new NAME`: creates a working project with a test and deployment files, from the templates
+--- in lua/dozor/cli/new.
 
 local core = require "dozor.core"
 local uv = require "luv"
 
---- Where each file of lua/dozor/new goes.
+--- Each entry is a template's name, followed by its name in the project if that differs.
 local FILES = {
   { "README.md" },
   { "main.lua" },
@@ -36,7 +36,7 @@ local function refuse(text, ...)
   os.exit(1)
 end
 
---- It names the project's folder, its service and its container.
+--- Validates the name, which is used for the project's directory, its service and its container.
 local function check_name(name)
   if #name <= 64 and name:find "^%a[%w_-]*$" then return end
   local near = name:gsub("[^%w_-]+", "-"):gsub("^[^%a]+", ""):gsub("%-$", ""):sub(1, 64)
@@ -45,8 +45,8 @@ local function check_name(name)
   error({ misuse = ("'%s' is not a valid project name: %s%s"):format(name, rule, example) })
 end
 
---- The folders in which LuaLS may find the types of dozor's API: beside this program, and where a package
---- puts them.
+--- Lists the directories in which LuaLS may find dozor's API declarations, as quoted strings: one relative to
+--- this program, and the one that the Debian package installs.
 local function library()
   local packaged = "/usr/share/dozor/lua/dozor/_meta"
   local beside = PROGRAM:match "^(.*)/[^/]*$" .. "/.."
@@ -55,7 +55,7 @@ local function library()
   return (found and found ~= packaged and ('"%s", '):format(found) or "") .. ('"%s"'):format(packaged)
 end
 
---- As the user types it: by its name, if that finds it.
+--- Returns the command that runs this program: "dozor" if PATH resolves to it, and otherwise its full path.
 local function typed()
   for dir in (os.getenv "PATH" or ""):gmatch "[^:]+" do
     local found = uv.fs_realpath(dir .. "/dozor")

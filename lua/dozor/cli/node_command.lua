@@ -1,17 +1,17 @@
---- node_command.lua - the command line of each node of `dozor up`, from a validated cluster config.
+--- node_command.lua - builds the command line of each node of `dozor up` from a validated cluster config.
 
 local uv = require "luv"
 
 local M = {}
 
---- Relative paths in a config begin in the config's folder.
+--- Resolves a relative path against the directory of the config file.
 local function beside(config_path, path)
   if path:find "^/" then return path end
   return (config_path:match "^.*/" or "./") .. path
 end
 
---- All nodes use one store, so that a process finds its state wherever it starts. For a folder, that is a
---- shared file named after the config. A database's URL is not an option: it is in the boot message.
+--- Returns the value of --store. All nodes share one store, so that a process finds its state on any node. In
+--- a directory, the store is a file named after the config. A database URL goes in the boot message instead.
 local function store_of(config_path, typed, configured)
   local where = typed or configured or "dozor-state"
   if where:find("://", 1, true) then return nil end
@@ -20,13 +20,13 @@ local function store_of(config_path, typed, configured)
   return ("shared:%s/%s"):format(typed or beside(config_path, where), name)
 end
 
---- Each node serves at the port after the previous node's. Port 0 picks a free one everywhere.
+--- Gives each node the port after the previous node's. Port 0 stays 0, so that every node picks a free port.
 local function address_of(address, index)
   local host, port = address:match "^(.*):(.*)$"
   return ("%s:%d"):format(host, tonumber(port) == 0 and 0 or port + index - 1)
 end
 
---- The host options of one node, as option -> value. Those typed on the command line take precedence.
+--- Returns one node's host options, as option -> value. Options on the command line override the config.
 local function host_options(plan, index)
   local host, options, typed = plan.config.host or {}, {}, {}
   for name, value in pairs(host) do
@@ -48,9 +48,9 @@ local function append(list, words)
   end
 end
 
---- run --boot-fd 3 [host options] [--behaviors DIR]... [-- script arg...]
+--- Returns a node's arguments: run --boot-fd 3 [host options] [--behaviors DIR]... [-- script arg...]
 ---@param plan dozor.cli.UpPlan
----@param index integer of the node in the config
+---@param index integer the node's position in the config
 ---@return string[]
 function M.words(plan, index)
   local node, words = plan.config.nodes[index], { "run", "--boot-fd", "3" }

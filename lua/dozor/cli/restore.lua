@@ -5,7 +5,7 @@ local files = require "dozor.store.files"
 
 local function refuse(text, ...) error({ misuse = text:format(...) }, 0) end
 
---- The store's file: `where` itself, or the only one in that directory.
+--- Returns the store's file: `where` itself, or the only store in the directory `where`.
 local function file_of(where)
   if where:find "://" then
     refuse "only SQLite stores can be restored with this command; for PostgreSQL use pg_restore or psql"

@@ -1,5 +1,5 @@
---- running.lua - the nodes that run on this machine, as their control sockets show them. In the program that
---- is typed.
+--- running.lua - finds the nodes on this machine through their control sockets, and exchanges frames with
+--- them. It runs in the client.
 
 local ffi = require "ffi"
 local uv = require "luv"
@@ -12,7 +12,7 @@ unsigned geteuid(void);
 
 local M = {}
 
-M.REPLY_MS = 2000 -- a question is answered within
+M.REPLY_MS = 2000 -- a healthy node replies within this time
 local FRAME_BYTES = 8 * 1024 * 1024
 local SOL_SOCKET, SO_PEERCRED = 1, 17
 local STATES = {
@@ -26,7 +26,7 @@ local STATES = {
   X = "a zombie (exited, but not yet reaped)",
 }
 
---- Runs luv's loop until `done()` is true, which it returns; false after `ms` (nil: never).
+--- Runs luv's loop until done() is true or `ms` have passed (nil: no timeout). Returns the result of done().
 ---@param done fun(): boolean
 ---@param ms? integer
 ---@return boolean
@@ -46,11 +46,11 @@ end
 -- -------------------------------------------------------------------------------------------- connections --
 
 ---@class dozor.cli.Running
----@field name string its id; without a cluster local-PROCESS
----@field process? integer nil: it takes no connections, so that nobody knows
----@field knows? string[] the ids of the nodes in its cluster, itself first; nil: it has not said who it is
----@field stopping? boolean it has said so, instead of who it is
----@field full? boolean so many wait for it already that it takes no more connections
+---@field name string the node's id, or local-PID if it is not in a cluster
+---@field process? integer the OS process id; nil if the connection was not accepted
+---@field knows? string[] the ids of the nodes in its cluster, its own first; nil until the node has sent them
+---@field stopping? boolean the node has reported that it is stopping
+---@field full? boolean the socket's backlog is full
 ---@field ended? boolean
 local Node = {}
 Node.__index = Node
@@ -61,8 +61,8 @@ local function process_behind(pipe)
     or nil
 end
 
---- A node that was killed leaves its socket behind. One that is stopped takes no connections, and its queue
---- may be full.
+--- Connects to a control socket, and removes the socket if a killed node left it behind. A suspended node
+--- accepts no connections, so its backlog may be full.
 local function connect(path)
   local node =
     setmetatable({ name = path:match "([^/]+)%.sock$", pipe = uv.new_pipe(false), text = "" }, Node)
@@ -81,7 +81,7 @@ local function connect(path)
   return node
 end
 
---- The next frame: its letter and bytes. nil: none came within `ms` (nil: for ever), or the node has ended.
+--- Returns the kind and payload of the next frame, or nil if the node has exited or `ms` have passed.
 ---@param ms? integer
 ---@return string? kind
 ---@return string? bytes
@@ -101,7 +101,7 @@ end
 ---@param bytes string
 function Node:write(kind, bytes) self.pipe:write(frames.pack(kind, bytes)) end
 
---- A node's first frame names it. True when it has nothing more to say before it is asked.
+--- Reads the node's first frame, which identifies it. True if that frame has arrived or the node is gone.
 local function has_greeted(node)
   if not node.knows and not node.absent then
     local kind, ids, rest = frames.first(node.text, FRAME_BYTES)
@@ -117,14 +117,14 @@ local function has_greeted(node)
   return node.knows or node.ended or node.absent
 end
 
--- -------------------------------------------------------------------------------------------- who is here --
+-- ---------------------------------------------------------------------------------------------- discovery --
 
---- "a" means "a@127.0.0.1:4369", too.
+--- True if `wanted` is the node's id or its short name: "a" matches "a@127.0.0.1:4369".
 ---@param name string
 ---@param wanted string
 function M.is_called(name, wanted) return name == wanted or name:sub(1, #wanted + 1) == wanted .. "@" end
 
---- Is there a node of this name in the cluster of this one?
+--- True if the cluster of `node` has a member named `wanted`.
 ---@param node dozor.cli.Running
 ---@param wanted string
 function M.knows(node, wanted)
@@ -144,7 +144,7 @@ local function names_in(folder)
   return names
 end
 
---- The folders in which nodes of any user have their sockets; a service may have one of its own below /run.
+--- Lists the directories that may contain any user's control sockets, including those of services in /run.
 local function all_folders()
   local folders = { "/run/dozor" }
   for _, above in ipairs { "/run", "/run/user" } do
@@ -180,8 +180,8 @@ local function find(folders)
   return here
 end
 
---- The nodes whose sockets are in the folder; for root everybody's, if there is none there, or none called
---- `wanted`.
+--- Returns the nodes whose sockets are in `folder`. For root, searches the directories of all users if
+--- `folder` has no node, or none whose cluster includes `wanted`.
 ---@param folder string
 ---@param wanted? string
 ---@return dozor.cli.Running[]
@@ -196,8 +196,8 @@ function M.find(folder, wanted)
   return find(folders)
 end
 
---- The state of a node that does not answer: "stopping" if it has said so, else its OS process's state, such
---- as "stopped" or "gone".
+--- Returns the state of an unresponsive node: "stopping" if the node has reported that, and otherwise the
+--- state of its OS process, such as "stopped" or "gone".
 ---@param node dozor.cli.Running
 ---@return string
 function M.state_of(node)

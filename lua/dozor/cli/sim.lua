@@ -1,4 +1,4 @@
---- sim.lua - runs the seeds of `dozor sim`, each in an OS process of its own, and reports their results.
+--- sim.lua - runs the seeds of `dozor sim`, each in its own OS process, and reports the results.
 --- core/cli/sim.c validates the options and the config first, and simulates one seed in each process.
 
 local ffi = require "ffi"
@@ -10,15 +10,15 @@ local M = {}
 ---@field words string[] the command line after "sim"
 ---@field first string the first seed in decimal; it has up to 64 bits
 ---@field seeds integer
----@field jobs integer how many run at once
+---@field jobs integer how many seeds run in parallel
 ---@field run_ms integer the simulated time of one run
----@field single boolean --seed
+---@field single boolean true if --seed was given
 ---@field replay boolean
 ---@field trace boolean
----@field stop boolean at the first failure
+---@field stop boolean stop at the first failure
 
 local FAILED = 1
-local PROGRESS_NS = 2e9 -- the least time between two lines of progress
+local PROGRESS_NS = 2e9 -- the minimum interval between progress lines
 local NO_HASH = ("0"):rep(16)
 
 --- Options that a replay does not repeat, and whether each takes a value.

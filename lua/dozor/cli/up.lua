@@ -1,5 +1,6 @@
---- up.lua - the OS processes of `dozor up`, one for each node. It starts them, prefixes their output with the
---- node's name, reports their ends and stops them gracefully. core/cli/launcher.c has validated the config.
+--- up.lua - manages the OS processes of `dozor up`, one for each node. It starts them, prefixes their output
+--- with the node's name, reports their exits and stops them gracefully. core/cli/launcher.c has already
+--- validated the config.
 
 local buffer = require "string.buffer"
 local ffi = require "ffi"
@@ -17,24 +18,24 @@ void (*signal(int, void (*)(int)))(int);
 
 local M = {}
 
-local RESTART_MS, RESTART_MAX_MS = 200, 10000 -- before a node is started again; doubled while it dies young
+local RESTART_MS, RESTART_MAX_MS = 200, 10000 -- the restart delay doubles while a node exits within YOUNG_MS
 local YOUNG_MS = 5000
-local LINE_BYTES = 1024 * 1024 -- a longer line is cut
-local READER_MS = 1000 -- after a signal, how long the exit waits for the reader of our output
+local LINE_BYTES = 1024 * 1024 -- a longer line is split
+local READER_MS = 1000 -- after a signal, how long to wait for our remaining output to be read
 local RETRY_MS = 10
-local TWIN_MS, TWIN_LIMIT_MS = 100, 2000 -- as core/cli/signals.h has them
-local PIPE_BYTES = 4096 -- that a writable pipe takes without waiting
+local TWIN_MS, TWIN_LIMIT_MS = 100, 2000 -- the same values as in core/cli/signals.h
+local PIPE_BYTES = 4096 -- a writable pipe accepts this many bytes without blocking
 local EINTR, EAGAIN, POLLOUT = 4, 11, 4
 local MFD_CLOEXEC = 1
 local FAILED, INTERRUPTED, SIGHUP, SIGPIPE, STDOUT, STDERR = 1, 130, 1, 13, 1, 2
 
 ---@class dozor.Launched
----@field index integer the first one's end is the end of all
+---@field index integer the position in the config; the cluster stops when the first node exits for good
 ---@field id string
 ---@field restarts boolean
----@field boot string where its place in the cluster can be read
----@field words string[] of its command line
----@field process? userdata while it runs
+---@field boot string the path of the file that contains the node's boot message
+---@field words string[] the node's command-line arguments
+---@field process? userdata set while the node is running
 ---@field delay_ms? integer
 
 local nodes, program, stop_ms ---@type dozor.Launched[], string, integer
@@ -43,14 +44,13 @@ local stop_all
 
 -- ------------------------------------------------------------------------------------------------- output --
 
---- Our stdout and stderr. While a reader pauses, the nodes' output for it is not read either, so the nodes
---- wait as they would for that reader. The descriptors stay in blocking mode, because other programs share
---- that mode.
+--- Our stdout and stderr. While one of them is blocked, we stop reading the nodes' output for it, which
+--- passes the backpressure on. The descriptors stay in blocking mode, because other programs share that mode.
 local sinks =
   { [STDOUT] = { fd = STDOUT, waiting = buffer.new() }, [STDERR] = { fd = STDERR, waiting = buffer.new() } }
 local retry
 
---- Without its reader a program ends; so do all of ours, in order.
+--- Discards a sink's output from now on. Losing stdout stops all nodes gracefully, with SIGPIPE's exit code.
 local function lose_reader(sink)
   sink.gone = true
   sink.waiting:reset()
@@ -98,7 +98,7 @@ end
 
 local function print_error(text, ...) put(sinks[STDERR], "dozor: ", text:format(...), "\n") end
 
---- `2>&1`: one queue keeps the lines of both whole.
+--- If stdout and stderr are the same pipe or terminal (`2>&1`), uses one queue so that lines do not mix.
 local function share_reader()
   local out, err = uv.fs_fstat(STDOUT), uv.fs_fstat(STDERR)
   if out and err and out.dev == err.dev and out.ino == err.ino and out.type ~= "file" then
@@ -106,7 +106,7 @@ local function share_reader()
   end
 end
 
---- One stream of a node's output, cut into lines.
+--- Creates a stream that copies one output of a node to `sink`, line by line, with the node's name as prefix.
 local function new_stream(node, sink)
   local stream, pipe, rest = {}, uv.new_pipe(false), ""
   local prefix = ("[%s] "):format(node.id:match "^[^@]*")
@@ -147,8 +147,8 @@ local function new_stream(node, sink)
     end)
   end
 
-  --- Drains the output of a node that has ended, without waiting for EOF: programs that it started may hold
-  --- the pipe open for ever.
+  --- Drains the output of a node that has exited. Does not wait for EOF, because programs that the node
+  --- started may hold the pipe open forever.
   function stream.finish()
     local fd = open and pipe:fileno()
     local left = fd and uv.fs_read(fd, LINE_BYTES, -1)
@@ -176,8 +176,8 @@ local function print_end(node, pid, status, signal)
   end
 end
 
---- Closes the pipe whose end makes the node stop in order; our own exit closes it, too. A signal is not used:
---- together with one from elsewhere it would end the node at once.
+--- Closes the node's `life` pipe, which makes the node stop gracefully. The pipe also closes if we exit. We
+--- do not send a signal, because a second signal from elsewhere would then kill the node immediately.
 local function request_stop(node)
   if not node.life:is_closing() then node.life:close() end
 end
@@ -207,7 +207,7 @@ local function on_end(node, pid, status, signal)
   if node.restarts then start_again(node) end
 end
 
---- Each is in a session of its own, so that Ctrl-C reaches only us and we stop the nodes in order.
+--- Starts a node in its own session, so that Ctrl-C reaches only this process, which stops the nodes in turn.
 function start(node)
   local boot, pid = uv.fs_open(node.boot, "r", 0), nil
   node.life = uv.new_pipe(false)
@@ -229,7 +229,7 @@ function start(node)
   stop_all()
 end
 
--- ------------------------------------------------------------------------------------------------ the end --
+-- ----------------------------------------------------------------------------------------------- shutdown --
 
 local handles = {}
 
@@ -240,7 +240,7 @@ local function close_all()
   for _, handle in ipairs(handles) do
     handle:close()
   end
-  if not signalled then return end -- after a signal the exit does not wait for the reader of our output
+  if not signalled then return end -- only a signal limits the wait for our output to be read
   local patience = uv.new_timer()
   patience:start(READER_MS, 0, function()
     lose_reader(sinks[STDOUT])
@@ -250,12 +250,12 @@ local function close_all()
   patience:unref()
 end
 
---- Stops the nodes one after another. Called again each time a node has ended.
+--- Stops the nodes one after another. Called again each time a node has exited.
 function stop_all()
   stopping = true
   for _, node in ipairs(nodes) do
     if node.process then
-      if node.timer:is_active() then return end -- it was asked already
+      if node.timer:is_active() then return end -- this node is already stopping
       request_stop(node)
       node.timer:start(stop_ms, 0, function()
         print_error("node %s did not stop in time and was killed", node.id)
@@ -278,8 +278,8 @@ local function kill_all()
   end
 end
 
---- The first signal asks for the orderly stop, a second one for the end at once. One that follows on the
---- heels of the first may be the same request (core/cli/signals.h): it only limits the stop.
+--- The first signal starts a graceful stop, and a second one kills all nodes. A second signal within TWIN_MS
+--- may be a duplicate (see core/cli/signals.h), so it only sets a deadline for the graceful stop.
 local function watch_signals()
   local first_ms, count, limit = nil, 0, uv.new_timer()
   handles[1] = limit
@@ -302,9 +302,9 @@ local function watch_signals()
   end
 end
 
--- ---------------------------------------------------------------------------------------------- all of it --
+-- --------------------------------------------------------------------------------------------------- main --
 
---- Writes a boot message to a file without a name. Its path can be opened again for each start of the node.
+--- Writes a boot message to an anonymous file. Returns a path that can be reopened at each restart.
 local function boot_file(message)
   local fd = ffi.C.memfd_create("boot", MFD_CLOEXEC)
   assert(fd >= 0 and uv.fs_write(fd, message) == #message, "cannot write a node's boot message")
@@ -313,13 +313,13 @@ end
 
 ---@class dozor.cli.UpPlan
 ---@field program string
----@field path string of the config file
----@field config table what that file returns
+---@field path string the path of the config file
+---@field config table the value that the config file returns
 ---@field options string[] the host options on the command line: "--workers", "2", ...
 ---@field boots string[] each node's boot message (core/cli/boot.h)
 ---@field stop_ms integer a node that takes longer to stop is killed
 
---- Runs the cluster until its first node ends or a signal stops it.
+--- Runs the cluster until its first node exits or a signal stops it.
 ---@param plan dozor.cli.UpPlan
 ---@return integer exit_code
 function M.main(plan)

@@ -1,5 +1,5 @@
---- activity.lua - the line of `dozor why` about a running process: which callback it is in, for how long, and
---- what it is waiting for.
+--- activity.lua - describes a running process for `dozor why`: which callback the process is in, for how
+--- long, and what it is waiting for.
 
 local deadlock = require "dozor.runtime.deadlock"
 local nodes = require "dozor.operate.nodes"
@@ -10,7 +10,7 @@ local text = require "dozor.operate.text"
 local M = {}
 
 local QUERY_MS = 250
-local NAMED = 5 -- callees of a `call_all`
+local NAMED = 5 -- the maximum number of `call_all` destinations that are listed
 
 local WAITS = {
   call = "waiting for a call to %s",
@@ -37,7 +37,7 @@ end
 
 local function activity_of(pid) return deadlock.activity(pid, nil, QUERY_MS) end
 
---- Its path, or else its name, or else its pid.
+--- Returns the path of a process, or else its name, or else its pid.
 local function name_of(pid)
   local activity = activity_of(pid)
   if activity and activity.path then return activity.path end
@@ -45,7 +45,7 @@ local function name_of(pid)
   return info and (info.name or info.global) or pid
 end
 
---- The destinations of the calls or the request in which the process waits.
+--- Returns the names of the processes whose replies the process is waiting for.
 local function targets_of(activity)
   local waits_for, target = activity.waits_for, activity.target
   if not target then return {} end
@@ -70,10 +70,10 @@ end
 ---@field callback? string
 ---@field callback_ms? integer
 ---@field waits_for? string see dozor.runtime.Activity
----@field targets string[] the processes that it waits for
+---@field targets string[] the processes that this process is waiting for
 ---@field text string
 
---- Nil if the process is idle, does not answer, or does not run Lua.
+--- Describes what a process is doing. Returns nil if it is idle, does not reply, or does not run Lua.
 ---@param pid dozor.Pid
 ---@return dozor.operate.Activity?
 function M.of(pid)
@@ -93,7 +93,7 @@ function M.of(pid)
   }
 end
 
---- The pid of a child that is stalled in `init`, which its supervisor does not know yet.
+--- Returns the pid of a child that is still in `init`. Its supervisor does not know that pid yet.
 ---@param child_path string
 ---@return dozor.Pid?
 function M.starting_pid(child_path)

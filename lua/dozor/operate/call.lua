@@ -12,7 +12,7 @@ local M = {}
 
 local KEYWORDS = { ["nil"] = true, ["true"] = true, ["false"] = true }
 
---- Evaluates a Lua expression. It runs in a process of its own, for it may loop.
+--- Evaluates a Lua expression. The expression may loop forever, so call this in a separate process.
 ---@param source string
 ---@return { value: any, error: string? }
 function M.evaluate(source)
@@ -22,13 +22,13 @@ function M.evaluate(source)
   setfenv(chunk, setmetatable({}, { __index = refuse }))
   local ok, value = pcall(function()
     local message = chunk()
-    core.pack(message) -- raises if it cannot be sent
+    core.pack(message) -- raises if the value cannot be sent as a message
     return message
   end)
   return ok and { value = value } or { error = tostring(value) }
 end
 
---- A Lua value as it is written in a program; a single word is text.
+--- Parses the MESSAGE argument as a Lua expression. A single word is taken as a string.
 local function message_of(source)
   if source:find "^[%a_][%w_]*$" and not KEYWORDS[source] then return source end
   local ok, result = pcall(nodes.query_isolated, "evaluate", source)
@@ -47,8 +47,8 @@ local function key_text(key)
   return "[" .. (type(key) == "string" and ("%q"):format(key) or tostring(key)) .. "]"
 end
 
---- The value as a Lua program would write it, tables with sorted keys on lines of their own where they are
---- long. A table that occurs several times, or contains itself, is shown once.
+--- Formats a value as Lua source, with sorted keys. A long table gets one line per entry. A table that occurs
+--- several times, or contains itself, is expanded only once.
 local function show(value, indent, shown)
   if type(value) == "string" then return ("%q"):format(value):gsub("\\\n", "\\n") end
   if type(value) == "number" and value % 1 == 0 and math.abs(value) <= 2 ^ 53 then

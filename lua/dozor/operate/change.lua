@@ -1,5 +1,5 @@
---- change.lua - `dozor restart`, `stop`, `start` and `kill` of one child, supervisor or process. They do not
---- count in a restart intensity. Each is an event on the time line.
+--- change.lua - `dozor restart`, `stop`, `start` and `kill` of one child, supervisor or process. These
+--- commands are recorded as events, and do not count towards the restart intensity.
 
 local core = require "dozor.core"
 local find = require "dozor.operate.find"
@@ -19,8 +19,8 @@ local M = {}
 local PATIENCE_MS = 1000
 local POLL_MS = 5
 
---- Returns the results of work(). Prints a note if that takes long: a node does not answer, or `terminate`
---- still runs.
+--- Returns the result of work(). Prints a progress note if work() takes long, for example because a node is
+--- not responding or `terminate` is still running.
 local function patiently(client, path, work, hint)
   local done = false
   spawn.hidden(function()
@@ -37,7 +37,7 @@ local function patiently(client, path, work, hint)
 end
 M.patiently = patiently
 
---- "meters/c-17  runs on box-2 after 0.1 s"
+--- Prints a line such as "meters/c-17  running on box-2 after 0.1 s".
 local function print_running(client, path, pid, began)
   client.out(
     ("%s  running on %s after %s\n"):format(
@@ -48,7 +48,7 @@ local function print_running(client, path, pid, began)
   )
 end
 
---- Why no node fits, from the error no_available_node.
+--- Explains a `no_available_node` error in one line.
 local function why_no_node(err)
   local cause = text.line(text.reason(err.cause or err))
   return err.pinned and "it can run only on its current node; " .. err.nodes or cause
@@ -64,7 +64,7 @@ function M.obstacle(sup, id)
   if not ok and err.code == "no_available_node" then return why_no_node(err) end
 end
 
---- A unit is stopped only when a node has agreed to take it. Its mark or its next message starts it again.
+--- Reports that a unit was not restarted. If no node agreed to accept the unit, it is still running.
 local function report_unit_failure(client, target, err)
   if target.pid and process.info(target.pid) then
     return client.err(("dozor: %s was left running: %s\n"):format(target.path, why_no_node(err)))
@@ -73,7 +73,7 @@ local function report_unit_failure(client, target, err)
   client.err(("  for details: dozor why %s\n"):format(text.quoted(target.path)))
 end
 
---- Explains a failed restart. A child that was stopped for a move goes back to where it ran.
+--- Reports a failed restart. After a failed move, tries to start the child on its previous node.
 local function report_failure(client, target, node, err)
   if target.unit then return report_unit_failure(client, target, err) end
   local _, child = pcall(supervisor.child, target.sup, target.child.id)
@@ -102,7 +102,7 @@ local function report_failure(client, target, node, err)
   end
 end
 
---- Starts the child again; on `node`, if one is given. Returns whether it has started.
+--- Restarts the child, on `node` if one is given, and prints the outcome. Returns true if it started.
 local function restart_child(client, target, node)
   local began = core.now()
   local ok, result = pcall(shared_view.restart_child, target, node)
@@ -115,7 +115,7 @@ local function restart_child(client, target, node)
 end
 M.restart_child = restart_child
 
---- The running children of a shared supervisor. They are listed first, because a restart may move them.
+--- Restarts the children of a shared supervisor. They are listed first, because a restart may move them.
 local function restart_units(client, target)
   local name, children = paths.last(target.path), {}
   for _, sup in ipairs(target.local_supervisors) do
@@ -130,8 +130,8 @@ local function restart_units(client, target)
   return 0
 end
 
---- All children of a root supervisor, in order; the first that does not start ends it. One stopped by hand
---- stays so.
+--- Restarts the children of a root supervisor in order, except those that were stopped manually. Gives up at
+--- the first child that fails to start.
 local function restart_children(client, target)
   return find.each_child(target.inner, function(child)
     local known = child.status == "stopped" and supervisor.child(target.inner, child.id)
@@ -141,7 +141,7 @@ local function restart_children(client, target)
   end) and 1 or 0
 end
 
---- `restart --fresh`. A record can be moved only while no process holds it.
+--- Implements `restart --fresh`. The child is stopped first, because a record in use cannot be moved.
 local function restart_fresh(client, target)
   local child = target.child
   if not child then serve.refuse("--fresh: %s is not a child, so it has no saved state", target.path) end
@@ -160,8 +160,8 @@ local function restart_fresh(client, target)
   return restart_child(client, target) and ok and 0 or 1
 end
 
---- A root supervisor that gave up or was stopped starts on the node where it was. False: no node knows of
---- one.
+--- Starts a root supervisor that gave up or was stopped, on the node where it last ran. Returns false if no
+--- node remembers such a supervisor.
 local function start_ended(client, word)
   local last
   for _, reply in ipairs((nodes.query("ended", word))) do
@@ -190,7 +190,7 @@ end
 function M.restart(client)
   local target = (client.options.fresh and find.one or find.maybe)(client.words[1], client.options.node)
   if not target and start_ended(client, client.words[1]) then return 0 end
-  target = target or find.one(client.words[1]) -- says that there is none
+  target = target or find.one(client.words[1]) -- raises the "not found" error
   if not target.child and not target.inner then
     serve.refuse("%s has no supervisor to restart it", target.path)
   end
@@ -206,7 +206,7 @@ function M.restart(client)
   end)
 end
 
---- Stops a shared supervisor that has no record of its own to mark. The nodes forget its spec.
+--- Stops a shared supervisor that has no record to mark as stopped. Every node forgets its spec.
 local function stop_everywhere(client, target)
   patiently(client, target.path, function() supervisor.stop(paths.last(target.path)) end)
   client.out(("%s  stopped on all nodes\n"):format(target.path))
@@ -249,7 +249,7 @@ end
 function M.start(client)
   local target = find.maybe(client.words[1], client.options.node)
   if not target and start_ended(client, client.words[1]) then return 0 end
-  target = target or find.one(client.words[1]) -- says that there is none
+  target = target or find.one(client.words[1]) -- raises the "not found" error
   if not target.child or target.child.status == "running" then
     if target.path ~= client.words[1] and start_ended(client, client.words[1]) then return 0 end
     client.out(("%s  is already running\n"):format(target.path))
@@ -260,7 +260,7 @@ function M.start(client)
   return patiently(client, target.path, function() return restart_child(client, target) and 0 or 1 end)
 end
 
---- restart_child asks the child to stop; then there is nothing left to count for the one who kills it.
+--- Kills a child while a manual restart is stopping it, so that its supervisor does not count a crash.
 local function kill_child(client, target)
   local sup, id, done = target.sup, target.child.id, false
   spawn.hidden(function() done = restart_child(client, target) and 0 or 1 end)
@@ -277,7 +277,7 @@ local function kill_child(client, target)
   return done
 end
 
---- At once, without `terminate`. A child starts again, as its supervisor would do after a crash.
+--- Kills a process immediately, without calling `terminate`. A supervised child is then restarted.
 ---@param client dozor.operate.Client
 function M.kill(client)
   local target = find.one(client.words[1], client.options.node)

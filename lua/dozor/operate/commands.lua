@@ -1,11 +1,11 @@
---- commands.lua - the commands that ask a running node: their words, options and help, and the file of this
---- folder that implements each. Both the client (main.lua) and the node (serve.lua) read it.
+--- commands.lua - the commands that run in a node: their arguments, options and help, and the file in this
+--- folder that implements each. Both the client (cli/main.lua) and the node (serve.lua) read this table.
 
 ---@class dozor.operate.Option
----@field [1] string as it is typed
----@field [2] string help
----@field value? string what its value is called in the help; nil: it takes none
----@field name? string how the node knows it, where that is not what is typed
+---@field [1] string the option as it is typed
+---@field [2] string the help text
+---@field value? string the name of the option's value in the help; nil if the option takes no value
+---@field name? string the key in `client.options`, if it differs from the typed name
 
 ---@class dozor.operate.Command
 ---@field name string
@@ -13,14 +13,14 @@
 ---@field summary string one line, for the list of all commands
 ---@field help string
 ---@field options dozor.operate.Option[]
----@field least? integer how many other words it needs (0),
----@field most? integer and how many it takes (0)
----@field missing? string said when there are too few
----@field takes_path? boolean its help explains how ids are escaped
----@field acts? boolean it changes something, or goes on: it may take its time
----@field steps? boolean it tells its steps as text, of which serve.lua makes the answer to --json
----@field prepare? fun(words: string[], options: table) adds what only the program that is typed knows
----@field file string which answers, in the node
+---@field least? integer the minimum number of positional arguments (default 0)
+---@field most? integer the maximum number of positional arguments (default 0)
+---@field missing? string the error message for too few arguments
+---@field takes_path? boolean if true, the help explains how ids are escaped
+---@field acts? boolean the command changes something or keeps running, so the client sets no timeout
+---@field steps? boolean the command prints only text, which serve.lua wraps in an object for --json
+---@field prepare? fun(words: string[], options: table) runs in the client, and may add options
+---@field file string the module in this folder that implements the command
 
 local JSON = { "--json", "print the result as JSON" }
 local NODE = { "--node", "limit the command to NODE; `a` is short for a@HOST:PORT", value = "NODE" }
@@ -33,7 +33,8 @@ local BY = { "--by", "sort by mailbox (default), cpu, handled, memory or restart
 
 local MISSING_CHILD = "missing CHILD (supervisor/child, a name or a pid)"
 
---- The folder of a backup as the client sees it: a service has a /tmp of its own, which ends with it.
+--- Sends the device and inode of the backup's directory, so that the node can check that it sees the same
+--- directory. A systemd service may have a private /tmp, which is deleted when the service stops.
 local function add_folder(words, options)
   local folder = words[1] == "backup" and words[2] and require("luv").fs_stat(words[2]:match "^.*/" or ".")
   options.folder = folder and ("%d:%d"):format(folder.dev, folder.ino) or nil

@@ -1,4 +1,4 @@
---- dump.lua - `dozor dump`: what does every thread of a node do at this moment?
+--- dump.lua - `dozor dump`: shows what every thread of a node is doing.
 
 local nodes = require "dozor.operate.nodes"
 local text = require "dozor.operate.text"

@@ -1,5 +1,5 @@
---- find.lua - the target that a word of the command line names: a path of supervisors (`meters/c-17`), a
---- child's id, a name or a process id.
+--- find.lua - resolves a command's argument to a child, supervisor or process. The argument is a path
+--- (`meters/c-17`), a child's id, a registered name or a pid.
 
 local child_path = require("dozor.runtime.path").join
 local id_in = require("dozor.runtime.path").last
@@ -13,20 +13,20 @@ local text = require "dozor.operate.text"
 
 local M = {}
 
---- The error codes of a request to a supervisor that has ended meanwhile.
+--- The error codes of a request to a supervisor that has exited.
 M.GONE = { supervisor_not_found = true, noproc = true, call_failed = true }
 
 ---@class dozor.operate.Target
----@field path string how it is called here
----@field sup? dozor.Pid the supervisor whose child it is. For a unit that is a part, which is only read
+---@field path string the target's path, or its name if it has no supervisor
+---@field sup? dozor.Pid the target's supervisor; for a unit, a local supervisor that must only be read
 ---@field unit? dozor.operate.Unit
----@field local_supervisors? dozor.Pid[] for a shared supervisor of units; `inner` is the first of them
----@field nodes? table<string, boolean> for both of these: the nodes that have answered
----@field child? table its record, see M.plain
----@field inner? dozor.Pid itself, when it is a supervisor
----@field pid? dozor.Pid its process, if it has one
+---@field local_supervisors? dozor.Pid[] set if the target is a shared supervisor; `inner` is the first one
+---@field nodes? table<string, boolean> for a unit or a shared supervisor, the nodes that replied
+---@field child? table the child's record, as M.plain returns it
+---@field inner? dozor.Pid the target's pid, if the target is a supervisor
+---@field pid? dozor.Pid the target's process, if it is running
 
---- A child's record without the supervisor's internal fields.
+--- Returns a child's record without the supervisor's internal fields.
 function M.plain(child)
   return child
     and {
@@ -62,8 +62,8 @@ local function add_found(target, found)
   target.unit, unit.store_error = unit, unit.has_record == nil and unit.store_error or nil
 end
 
---- The answers of the nodes as targets, each path once: a nested supervisor is known to the one above it, and
---- to itself. A child on another node than its supervisor is known there by its name, and here by its path.
+--- Merges the nodes' replies into one target per path. A nested supervisor is found twice: as a child and as
+--- a supervisor. A remote child is also found twice: by its path, and by its name on its own node.
 local function merge(replies)
   local targets, by_path, replied = {}, {}, {}
   for _, reply in ipairs(replies) do
@@ -94,10 +94,10 @@ end
 
 local PAGE = 1000
 
---- Calls visit(child) for each child of the supervisor, in order, until one returns true; then it does, too.
+--- Calls visit(child) for each child in order. Stops and returns true as soon as `visit` returns true.
 ---@param sup dozor.Pid
 ---@param visit fun(child: dozor.ChildRecord): boolean?
----@param status? string only those in this state
+---@param status? string visit only the children with this status
 ---@return boolean
 function M.each_child(sup, visit, status)
   local from = 1
@@ -113,7 +113,7 @@ end
 
 local PROMPT_MS = 400
 
---- A supervisor answers at once. A process in an endless turn does not, and is not waited for.
+--- True if the process is a supervisor. The check has a short timeout, because a stuck process never replies.
 ---@param pid dozor.Pid
 ---@return boolean?
 function M.is_supervisor(pid)
@@ -121,7 +121,7 @@ function M.is_supervisor(pid)
   return reply and reply.ok and reply.value
 end
 
---- "meters/inner/c-17" from the supervisor `meters` on.
+--- Resolves a path such as "meters/inner/c-17" one level at a time. Returns nil if a level is missing.
 local function descend(path)
   local first, rest = path:match "^([^/]+)/(.+)$"
   if not first then return end
@@ -151,7 +151,7 @@ local function descend(path)
   return target
 end
 
---- Those that run on the node, or ran there last; all, if none does.
+--- Returns the targets that run, or last ran, on `node`. Returns all targets if there are none on that node.
 local function prefer(targets, node)
   local there = {}
   for _, target in ipairs(targets) do
@@ -161,9 +161,9 @@ local function prefer(targets, node)
   return #there > 0 and there or targets
 end
 
---- The target, or nil and the nodes that did not answer. Raises a usage error if the word is ambiguous.
+--- Returns the target, or nil and the nodes that did not reply. Raises a usage error if `word` is ambiguous.
 ---@param word string
----@param node? string decides between several
+---@param node? string if several targets match, prefer the one on this node
 ---@return dozor.operate.Target?
 function M.maybe(word, node)
   local target = descend(word)
@@ -173,7 +173,7 @@ function M.maybe(word, node)
   if node and #targets > 1 then targets = prefer(targets, node) end
   if #targets <= 1 then return targets[1], silent end
   for _, one in ipairs(targets) do
-    if (one.inner or one.unit) and one.path == word then return one, silent end -- a root has no longer name
+    if (one.inner or one.unit) and one.path == word then return one, silent end -- a root's path is exact
   end
   local lines = {}
   for i, one in ipairs(targets) do
@@ -187,7 +187,7 @@ function M.maybe(word, node)
   )
 end
 
---- For the end of a message about a path that was not found: the spelling that may have been meant.
+--- Returns a hint on escaping the slashes in an id, to append to a "not found" message, or "".
 ---@param word string
 ---@return string
 function M.escape_hint(word)
@@ -196,7 +196,7 @@ function M.escape_hint(word)
   return ("; if '%s' is one id, write %s"):format(id, text.quoted(child_path(root, id)))
 end
 
---- Refuses a name that is gone with its root supervisor, and says so.
+--- Raises a usage error if `word` was not found because a supervisor above it is not running.
 local function refuse_ended(word)
   local above = word:match "^(.+)/[^/]+$"
   local unit = above and M.maybe(above)
@@ -224,9 +224,9 @@ local function refuse_ended(word)
   end
 end
 
---- The last events of a child, the oldest first. Those of a unit are on all the nodes where it has run.
+--- Returns a child's last events, oldest first. A unit's events are collected from all nodes.
 ---@param target dozor.operate.Target
----@param sup_id string the id of its supervisor
+---@param sup_id string the id of the child's supervisor
 ---@param limit integer
 function M.past(target, sup_id, limit)
   local args, events = { supervisor = sup_id, child = target.child.id, limit = limit }, {}
@@ -243,14 +243,14 @@ function M.past(target, sup_id, limit)
   return events
 end
 
---- The same as `maybe`; that there is none is the client's mistake, too.
+--- Like `maybe`, but raises a usage error if there is no such target.
 ---@param word string
 ---@param node? string
 ---@return dozor.operate.Target
 function M.one(word, node)
   local target, silent = M.maybe(word, node)
   if target then return target end
-  if #silent == 0 then refuse_ended(word) end -- a silent node is not waited for twice
+  if #silent == 0 then refuse_ended(word) end -- do not wait for a silent node a second time
   local silent_nodes = {}
   for i, one in ipairs(silent) do
     silent_nodes[i] = one.node

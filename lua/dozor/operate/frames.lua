@@ -1,18 +1,18 @@
---- frames.lua - the format on the control socket: a letter, the length as text, a new line, then so many
---- bytes.
+--- frames.lua - the protocol of the control socket. A frame consists of a letter (its kind), the length of
+--- the payload in decimal, a newline, and the payload.
 ---
---- The node's:
----   n     at once: the ids of the nodes in its cluster, its own first, each with a space behind it
----   b     instead of that: the node is stopping, and answers nothing any more
----   o, e  text for standard output, for standard error
----   x     the exit code, as text; the last frame
----   p     the prompt for a line that is to be typed
----   c     the answer to a `c`: what to insert, a new line, the candidates
---- The client's:
----   q     the question: the command, its options, "--", its other words, each ended by a zero byte
----   l     the line that was typed
----   z     there are no more lines
----   c     what stands in front of the cursor, to be completed
+--- From the node:
+---   n     sent on connect: the ids of the cluster's nodes, its own first, each followed by a space
+---   b     sent instead of `n` if the node is stopping and accepts no more commands
+---   o, e  text for standard output and for standard error
+---   x     the exit code in decimal; always the last frame
+---   p     a prompt, which requests a line of input
+---   c     the reply to a `c`: the text to insert, a newline, and the candidates
+--- From the client:
+---   q     the request: the command, its options, "--" and its arguments, each followed by a zero byte
+---   l     a line of input
+---   z     the end of the input
+---   c     a completion request: the text before the cursor
 
 local M = {}
 
@@ -21,8 +21,8 @@ local M = {}
 ---@return string
 function M.pack(kind, bytes) return ("%s%d\n%s"):format(kind, #bytes, bytes) end
 
---- The first whole frame of the text: its letter, its bytes, and the rest of the text. nil if it is
---- incomplete; false if it is malformed or longer than `most` bytes.
+--- Parses the first frame in `text`. Returns its kind, its payload and the remaining text. Returns nil if the
+--- frame is incomplete, and false if it is malformed or longer than `most` bytes.
 ---@param text string
 ---@param most integer
 ---@return string|false|nil kind

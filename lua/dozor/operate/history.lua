@@ -1,4 +1,4 @@
---- history.lua - `dozor logs` and `dozor events`: what changed before it broke.
+--- history.lua - `dozor logs` and `dozor events`: the recent log lines and events of all nodes.
 
 local core = require "dozor.core"
 local escape = require("dozor.runtime.path").escape
@@ -20,7 +20,7 @@ local LONG_AGO_MS = 3600 * 1000 -- the default of `events --since`
 
 local UNITS = { s = 1000, m = 60000, h = 3600000, d = 86400000 }
 
---- "15m" ago, or "02:58" today (yesterday, if that is still to come), as ms since 1970.
+--- Returns --since as Unix ms. "15m" is an age; "02:58" is the most recent occurrence of that time of day.
 local function since(client, default)
   local given, now = client.options.since, os.time()
   if not given then return default and now * 1000 - default or 0 end
@@ -38,7 +38,7 @@ end
 
 -- --------------------------------------------------------------------------------------------------- logs --
 
---- The lines of several nodes in the order of their times; each node's own stay in theirs.
+--- Merges the log lines of several nodes by time, preserving the order of each node's own lines.
 local function merge(replies, since_ms)
   local all = {}
   for _, reply in ipairs(replies) do
@@ -66,7 +66,7 @@ local function show_lines(client, entries, several)
   if #lines > 0 then client.out(table.concat(lines)) end
 end
 
---- The text itself; and how it is written in the `child` field of log lines, if it is an id or a name.
+--- Returns the strings to search for: the argument, its escaped form and, if it names a child, the path.
 local function words_for(given, node)
   if not given then return {} end
   local words = { given, escape(given) }
@@ -107,7 +107,7 @@ end
 
 -- ------------------------------------------------------------------------------------------------- events --
 
---- The events of all nodes, as one list in the order of their clocks.
+--- Merges the events of all nodes into one list, sorted by timestamp.
 function M.collect(replies)
   local events = {}
   for _, reply in ipairs(replies) do
@@ -149,7 +149,7 @@ local function follow(client)
   end
 end
 
---- Goes on with the events that one node keeps, until that node is gone.
+--- Prints the new events of one node, until that node exits or becomes unreachable.
 local function follow_one(client, node)
   local me, hub = process.self(), nodes.query_one("event_hub", nil, node)
   local watch = process.monitor(hub)
@@ -170,7 +170,7 @@ local function follow_one(client, node)
   return 2
 end
 
---- Prints the events of the last hour, or since the time given; with -f new ones, too.
+--- Prints the events since --since (default: one hour ago). With -f, continues with new events.
 ---@param client dozor.operate.Client
 function M.events(client)
   local replies, silent = nodes.query("history", { since = since(client, LONG_AGO_MS) }, client.options.node)

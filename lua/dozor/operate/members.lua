@@ -1,4 +1,4 @@
---- members.lua - `dozor nodes`: the members of the cluster, and those that were lost within a day.
+--- members.lua - `dozor nodes`: lists the members of the cluster, and the nodes lost in the last day.
 
 local cluster = require "dozor.cluster"
 local json = require "dozor.json"
@@ -8,7 +8,7 @@ local text = require "dozor.operate.text"
 
 local M = {}
 
---- A record for each node, sorted by id. Only those that have answered have metrics.
+--- Returns a record for each node, sorted by id. Only the nodes that replied have statistics.
 local function collect()
   local by_id, list = {}, json.list {}
   local function record(id, status)

@@ -1,6 +1,5 @@
---- metrics.lua - a node's figures for monitors, in the OpenMetrics format; and whether it is ready.
---- Supervisors below another one count as that one: the number of series stays as small as the program's own
---- list of supervisors.
+--- metrics.lua - a node's metrics in the OpenMetrics format, and its readiness check. Nested supervisors are
+--- counted under their root supervisor, which keeps the number of series small.
 
 local core = require "dozor.core"
 local is_named = require("dozor.runtime.path").is_named
@@ -19,7 +18,7 @@ local STATUSES = { "running", "starting", "restarting", "stopping", "stopped", "
 
 -- --------------------------------------------------------------------------------------------- the format --
 
---- The bytes that follow the first one of a character: their count, and the range of the first (RFC 3629).
+--- Given a UTF-8 lead byte, returns the number of continuation bytes and the valid range of the first one.
 local function utf8_tail(first)
   if first >= 0xc2 and first <= 0xdf then return 1, 0x80, 0xbf end
   if first >= 0xe0 and first <= 0xef then
@@ -38,14 +37,14 @@ local function as_utf8(bytes)
   return (bytes:gsub(".", byte_in_hex))
 end
 
---- Prometheus rejects a whole page for one label that is not UTF-8, and labels may come from clients.
+--- Escapes a label value. Values may come from clients, and invalid UTF-8 makes Prometheus reject the page.
 local function escape(value)
   local valid = tostring(value):gsub("[\128-\255][\128-\191]*", as_utf8)
   return (valid:gsub("\\", "\\\\"):gsub('"', '\\"'):gsub("\n", "\\n"))
 end
 
---- A family: { name, type, help, samples }, each sample { value, label, its value, ..., suffix = }. Samples
---- whose labels are equal after escaping are added together, because a series may appear only once.
+--- Writes a family { name, type, help, samples }, where a sample is { value, label, label value, ... } with
+--- an optional `suffix`. Samples with equal escaped labels are summed, because a series may appear only once.
 local function write_family(out, family, node_id, plain)
   local name, kind, help, samples = unpack(family)
   local sample_name = kind == "counter" and name .. "_total" or name
@@ -69,9 +68,9 @@ end
 
 -- -------------------------------------------------------------------------- requests and recorded metrics --
 
-local CLASSES = 5 -- the first cells of a route: core/serve/timing.h
+local CLASSES = 5 -- a route's first cells count its responses by status class (core/serve/timing.h)
 
---- A sample with the labels of the series, and one more if given.
+--- Returns a sample with the labels of the series, plus `label` if it is given.
 local function sample_of(metric, series, value, suffix, label, label_value)
   local sample = { value, suffix = suffix }
   for i, name in ipairs(metric.labels) do
@@ -82,7 +81,7 @@ local function sample_of(metric, series, value, suffix, label, label_value)
   return sample
 end
 
---- `at`: the cell of the sum, which the buckets follow.
+--- Adds the samples of a histogram. Cell `at` contains the sum, and the next cells contain the buckets.
 local function add_histogram(samples, metric, series, at)
   local count = 0
   for i = 1, #metric.buckets + 1 do
@@ -140,9 +139,9 @@ local function recorded_families(add)
   add("dozor_metrics_dropped", "counter", "Values dropped because their metric reached max_series.", dropped)
 end
 
--- -------------------------------------------------------------------------------------------- the figures --
+-- --------------------------------------------------------------------------------------- built-in metrics --
 
---- "billing/in" counts as "billing"; the address behind the id of one without a name says nothing new.
+--- Returns the label of a path's root: "billing" for "billing/in". A generated id loses its "@node" suffix.
 local function root_of(path)
   local root = path:match "^[^/]*"
   return is_named(root) and root or root:match "^[^@]*"
@@ -237,9 +236,9 @@ local function behavior_families(add)
   )
 end
 
---- This node's figures as text.
+--- Returns this node's metrics as text.
 ---@param node_id string
----@param plain? boolean in Prometheus' text format, where a counter is called as its samples are
+---@param plain? boolean use Prometheus' text format, in which a counter's family name ends in _total
 ---@return string
 function M.text(node_id, plain)
   local host, out = request.call(core.system(), request.STATS_HOST), {}
@@ -288,15 +287,15 @@ function M.text(node_id, plain)
   return table.concat(out)
 end
 
---- A script that never returns has started its service after STARTED_MS. That time begins again after
---- `supervisor.ensure`, which may wait for seconds before the script gets to its servers.
+--- True while the main script may still be starting the service. A script that never returns is assumed to be
+--- ready STARTED_MS after its start or after its last `supervisor.ensure`, which can wait for seconds.
 local function is_starting(host)
   if not host.script_runs then return false end
   return host.uptime_ms < STARTED_MS
     or coordinator.runs() and coordinator.call("has_ensured_within", STARTED_MS)
 end
 
---- The reason why this node is not ready; nil when it is.
+--- Returns the reason why this node is not ready, or nil if it is ready.
 ---@return string?
 function M.missing()
   local host = request.call(core.system(), request.STATS_HOST)

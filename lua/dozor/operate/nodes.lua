@@ -1,5 +1,5 @@
---- nodes.lua - asks the nodes of the cluster, over the links there are, and all at once. The questions are in
---- queries.lua; on another node the process "@query" runs them, on a worker of its own.
+--- nodes.lua - runs a function of queries.lua on the nodes of the cluster in parallel, over the existing
+--- connections. On a remote node, the query runs in the process "@query", which has a dedicated worker.
 
 local core = require "dozor.core"
 local ports = require "dozor.runtime.ports"
@@ -8,10 +8,10 @@ local spawn = require "dozor.runtime.spawn"
 
 local M = {}
 
---- All questions of a command together take less than the 2 s in which it answers.
+--- The timeout of a query. It is shorter than the 2 s within which a command should reply.
 M.LIMIT_MS = 1700
 
---- Idle answering processes, by node. They are used again, for it costs 20 ms to start one.
+--- Idle "@query" processes by node. They are reused, because starting one takes 20 ms.
 local waiting = {}
 
 local function start_runner(node, timeout_ms)
@@ -20,7 +20,7 @@ local function start_runner(node, timeout_ms)
   return pid
 end
 
---- The answer of a process on a worker of its own.
+--- Runs a query in a "@query" process on `node`, and returns its result.
 local function call_runner(node, query, args, timeout_ms, again)
   local deadline = core.now() + timeout_ms
   local idle = waiting[node] or {}
@@ -34,7 +34,7 @@ local function call_runner(node, query, args, timeout_ms, again)
     math.max(1, deadline - core.now())
   )
   if not ok then
-    process.kill(pid) -- it may compute for ever
+    process.kill(pid) -- the query may be in an endless loop
     error(reply, 0)
   end
   if again then idle[#idle + 1] = pid end
@@ -47,8 +47,8 @@ local function run_query(node, query, args, timeout_ms, again)
   return call_runner(node, query, args, timeout_ms, again)
 end
 
---- Runs work(item) for each item at the same time; returns when all are done or the time is over.
----@return table<integer, { ok: boolean, value: any }> results by index; what has not come by then is missing
+--- Runs work(item) for all items concurrently. Returns when all have finished or the timeout expires.
+---@return table<integer, { ok: boolean, value: any }> results by index; unfinished items have no entry
 function M.at_once(items, work, timeout_ms)
   local results, left, finish = {}, #items, nil
   if left == 0 then return results end
@@ -72,17 +72,16 @@ local WHY = {
   timeout = "is not responding",
   noconnection = "is not reachable",
   behavior_not_found = "is running a different version of dozor",
-  no_available_node = "is stopping", -- it starts nothing for others then
+  no_available_node = "is stopping", -- a stopping node refuses remote spawns
 }
 
---- Asks every node that is up, or the one whose name or id is `only`, or those whose ids are its keys.
----@param query string a function of queries.lua
+--- Runs a query on every node, or only on the nodes that `only` selects.
+---@param query string the name of a function in queries.lua
 ---@param args any plain data
----@param only? string|table<string, boolean>
----@param again? boolean the same will be asked soon
----@return { node: string, value: any }[] answers this node's first, then by id
----@return { node: string, why: string, stopping?: boolean }[] silent those that did not answer, and what is
----   known of that
+---@param only? string|table<string, boolean> a node's name or id, or a set of ids
+---@param again? boolean keep the "@query" processes, because another query will follow soon
+---@return { node: string, value: any }[] replies this node's reply first, then the others by node id
+---@return { node: string, why: string, stopping?: boolean }[] silent the nodes that did not reply, and why
 function M.query(query, args, only, again)
   local wanted, replies, silent = {}, {}, {}
   for _, node in ipairs(require("dozor.cluster").nodes()) do
@@ -116,7 +115,7 @@ function M.query(query, args, only, again)
   return replies, silent
 end
 
---- Says whose answers are missing.
+--- Prints a warning for each node that did not reply.
 ---@param write fun(text: string)
 ---@param silent { node: string, why: string }[]
 function M.print_silent(write, silent)
@@ -125,14 +124,14 @@ function M.print_silent(write, silent)
   end
 end
 
---- Asks one node; raises on failure.
----@param node string its id
+--- Runs a query on one node, and returns its result. Raises on failure.
+---@param node string the node's id
 function M.query_one(query, args, node) return run_query(node, query, args, M.LIMIT_MS) end
 
---- Asks this node a question that may never return. It holds up no other question, and times out.
+--- Runs a query on a dedicated worker of this node, so that an endless loop only causes a timeout.
 function M.query_isolated(query, args) return call_runner(core.node(), query, args, M.LIMIT_MS) end
 
-local PATIENCE_MS = 5000 -- without another question it ends
+local PATIENCE_MS = 5000 -- a "@query" process exits after being idle for this long
 
 --- The body of the process "@query".
 function M.run_queries()

@@ -25,7 +25,7 @@ local function options_of(client, count)
   return { by = by, limit = limit }
 end
 
---- Merges the nodes' rankings, and keeps the top.
+--- Merges the nodes' rankings, and keeps the first `options.limit` entries.
 local function collect(options, only)
   local found = { list = {}, count = 0, busy = 0 }
   local replies, silent = nodes.query(options.by == "restarts" and "restarts" or "processes", options, only)
@@ -97,7 +97,7 @@ function M.ps(client)
   return 0
 end
 
---- The same once a second, as many as the terminal has lines for.
+--- Like `ps`, but refreshes every second. By default it lists as many processes as fit in the terminal.
 ---@param client dozor.operate.Client
 function M.top(client)
   local columns, lines = tostring(client.options.terminal or ""):match "^(%d+)x(%d+)$"

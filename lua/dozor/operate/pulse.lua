@@ -1,6 +1,6 @@
---- pulse.lua - a node's last day: its fullest mailbox, and how long its slowest worker took to answer. The
---- process "@pulse" probes the workers and keeps the ring, as long as one of the servers lives that asked for
---- it.
+--- pulse.lua - records a node's longest mailbox and slowest worker response over the last 24 hours. The
+--- process "@pulse" probes the workers and stores the results in a ring. It exits when all the dashboard and
+--- metrics servers that use it have exited.
 
 local core = require "dozor.core"
 local nodes = require "dozor.operate.nodes"
@@ -12,16 +12,16 @@ local M = {}
 
 local NAME = "dozor.pulse"
 local EVERY_MS = 10000
-local PROBE_MS = 60000 -- a worker that does not answer counts with so much
+local PROBE_MS = 60000 -- the timeout of a probe, and so the longest response time that is recorded
 local SLOT_MS, SLOTS = 900000, 96
 
----@class dozor.operate.Slot the worst of a quarter of an hour
----@field at number its beginning, in ms since 1970
+---@class dozor.operate.Slot the worst values in a 15-minute interval
+---@field at number the start of the interval, in Unix ms
 ---@field mailbox integer
 ---@field response_ms number
 
---- Adds what one probe found.
----@param ring dozor.operate.Slot[] the oldest first
+--- Adds the result of one probe to the ring.
+---@param ring dozor.operate.Slot[] oldest first
 function M.note(ring, now_ms, mailbox, response_ms)
   local at, slot = now_ms - now_ms % SLOT_MS, ring[#ring]
   if not slot or slot.at ~= at then
@@ -32,8 +32,8 @@ function M.note(ring, now_ms, mailbox, response_ms)
   slot.mailbox, slot.response_ms = math.max(slot.mailbox, mailbox), math.max(slot.response_ms, response_ms)
 end
 
---- Asks each worker for its fullest mailbox, which it answers between two turns. One without a process of the
---- program does not count.
+--- Requests each worker's longest mailbox, and times the reply, which a worker sends between two turns.
+--- Workers that run no application process are ignored.
 local function probe(ring)
   nodes.at_once(request.call(core.system(), request.STATS_HOST).workers, function(worker)
     local began = core.now()
@@ -51,7 +51,7 @@ local function probe(ring)
   end, "infinity")
 end
 
---- The body of the process "@pulse". A call brings the pid of a server, and is answered with the ring.
+--- The body of the process "@pulse". Each call carries a server's pid to monitor, and returns the ring.
 ---@param first dozor.Pid
 function M.run(first)
   local ring, servers = {}, { [first] = process.monitor(first) }
@@ -73,12 +73,12 @@ function M.run(first)
   process.kill(prober)
 end
 
---- This node's ring, which is kept from now on until `server` ends.
+--- Returns this node's ring, and keeps the probes running until the process `server` exits.
 ---@param server dozor.Pid
 ---@return dozor.operate.Slot[]
 function M.keep(server)
   if not process.whereis(NAME) then
-    -- The worker that answers another node is given back soon.
+    -- A remote query runs on a temporary worker, which is released soon, so "@pulse" needs its own.
     local own_worker = process.node_of(server) ~= core.node()
     local ok, err = pcall(spawn.hidden, "@pulse", { server }, { name = NAME, own_worker = own_worker })
     if not ok and err.code ~= "name_taken" then error(err, 0) end

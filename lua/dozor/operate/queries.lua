@@ -1,4 +1,4 @@
---- queries.lua - the questions that a command asks each node about itself. All answers are plain data.
+--- queries.lua - the queries that commands run on each node (see nodes.lua). All results are plain data.
 
 local core = require "dozor.core"
 local find = require "dozor.operate.find"
@@ -14,21 +14,21 @@ local last_id = require("dozor.runtime.path").last
 
 local M = {}
 
-local LOOK_MS = 1400 -- how long one answer may take
-local EXAMPLES = 3 -- children named of those in one state
+local LOOK_MS = 1400 -- the time budget of one query
+local EXAMPLES = 3 -- how many children are named for each status
 
 local function history(types, since)
   return request.call(core.events(), request.HISTORY, { types = types, since = since })
 end
 
---- The last event of this type, or an empty table.
+--- Returns the last event of this type, or an empty table.
 local function last_event(event_type) return table.remove(history { event_type }) or {} end
 
 local CACHE_MS = 60000
 local cache, cache_since = {}, 0
 
---- The result of compute(), cached until an event comes for which concerns(event) is true. A page asks every
---- few seconds, and thousands of events take 10 ms to read.
+--- Returns the result of compute(), cached until an event occurs for which concerns(event) is true. The
+--- dashboard polls every few seconds, and reading thousands of events takes 10 ms.
 local function cached(key, types, concerns, compute)
   local now = core.wall_ms()
   if core.now() - cache_since > CACHE_MS then
@@ -48,9 +48,9 @@ end
 
 local BUSY_MS = 400 -- the time over which processes are sampled
 local LONG_TURN = "in a long turn"
-local NAME_MS = 300 -- how long supervisors may take to say whose child one is
+local NAME_MS = 300 -- the timeout for looking up the paths of processes in their supervisors
 
---- The top processes of each thread, asked for in parallel. A thread that is stuck in a turn is left out.
+--- Collects the top processes of each thread. A thread that is stuck in a turn is counted in `silent`.
 local function rank(args, marks)
   local threads = request.call(core.system(), request.STATS_HOST).workers
   local results = nodes.at_once(
@@ -81,7 +81,7 @@ local function rank(args, marks)
   return found
 end
 
---- Totals of the processes of each behaviour.
+--- Returns the totals of processes, waiting messages and memory for each behaviour.
 ---@return table<string, { processes: integer, messages: integer, bytes: integer }>
 function M.behaviors()
   local host = request.call(core.system(), request.STATS_HOST)
@@ -110,7 +110,7 @@ function M.behaviors()
   return sums
 end
 
---- How many of the looks found each process at work.
+--- Samples the running processes for BUSY_MS. Returns the hits by pid, and the number of samples.
 local function sample()
   local looks, seen = 0, {}
   local until_ms = core.now() + BUSY_MS
@@ -124,7 +124,7 @@ local function sample()
   return seen, looks
 end
 
---- The processes that compute, in per cent of one core.
+--- Lists the processes that are using the CPU. The score is a percentage of one core.
 local function busiest()
   local seen, looks = sample()
   local found = { count = #process.processes(), list = {}, silent = 0 }
@@ -132,7 +132,7 @@ local function busiest()
   for pid in pairs(seen) do
     pids[#pids + 1] = pid
   end
-  -- One whose turn does not end does not answer.
+  -- A process that is stuck in a turn does not reply to process.info.
   local infos = nodes.at_once(pids, process.info, BUSY_MS)
   for i, pid in ipairs(pids) do
     local info = infos[i] and infos[i].ok and infos[i].value or { status = LONG_TURN }
@@ -142,7 +142,7 @@ local function busiest()
   return found
 end
 
---- Adds each child's path. A process that is stuck in a turn cannot name its supervisor.
+--- Sets `child` to the path of each supervised process. A stuck process is searched for in all supervisors.
 local function name_children(list)
   nodes.at_once(list, function(process_info)
     local sup, pid = process_info.supervisor, process_info.pid
@@ -157,7 +157,7 @@ local function name_children(list)
   end, NAME_MS)
 end
 
---- The processes with the most of `by`: mailbox, memory, handled (messages a second) or cpu.
+--- Returns the top processes, ranked by mailbox, memory, handled (messages per second) or cpu.
 ---@param args { by: string, limit: integer }
 function M.processes(args)
   local found
@@ -186,8 +186,8 @@ end
 
 -- -------------------------------------------------------------------------------------------- supervisors --
 
---- Calls visit(stats, pid) for each supervisor of this node; false when time has run out before the last. One
---- that ends meanwhile is left out.
+--- Calls visit(stats, pid) for each supervisor of this node, skipping any that exits meanwhile. Returns false
+--- if the deadline passed before all were visited.
 local function each_supervisor(deadline, visit)
   for _, pid in ipairs(supervisor.list()) do
     if core.now() > deadline then return false end
@@ -197,7 +197,7 @@ local function each_supervisor(deadline, visit)
   return true
 end
 
---- Those of one state: how many, and some of them with the cause.
+--- Describes the children with one status: their count, and a few examples with their last errors.
 local function examples(pid, status, count)
   local named = {}
   for _, child in ipairs(supervisor.children(pid, { status = status, limit = EXAMPLES })) do
@@ -221,12 +221,12 @@ local function by_time(a, b)
   return a.seq < b.seq
 end
 
-local MOVE_MS = 60000 -- the time in which the children of a lost node have moved, if they can
-local moves = {} -- the final figures of each such loss: they take thousands of events to work out
-local HISTORY_CHILDREN = 8000 -- as in core/host/history.h
+local MOVE_MS = 60000 -- the children of a lost node are assumed to have moved within this time
+local moves = {} -- the results of moved_from for losses older than MOVE_MS, which no longer change
+local HISTORY_CHILDREN = 8000 -- the number of child events that a node retains (core/host/history.h)
 
---- How many children of supervisors here moved from that node since then, how long that took, and whether
---- there may be more than the kept events tell.
+--- Returns how many children of this node's supervisors have moved off `node` since the time `since`, how
+--- long that took, and whether the count may be too low because older events were dropped.
 local function moved_from(node, since)
   local key = node .. since
   if moves[key] then return unpack(moves[key]) end
@@ -244,8 +244,8 @@ local function moved_from(node, since)
   return unpack(found)
 end
 
---- Nodes that were lost within a day and have not come back, as seen from here; those that left in order are
---- not missed.
+--- Lists the nodes that this node lost in the last day and that have not returned. A node that left the
+--- cluster gracefully is not listed.
 local function lost_nodes()
   local lost, list = {}, {}
   for _, event in ipairs(history({ "node_up", "node_down" }, core.wall_ms() - DAY_MS)) do
@@ -265,7 +265,7 @@ local function lost_nodes()
   return list
 end
 
---- The records of this node's root supervisors that have ended and do not run again on any node.
+--- Lists this node's root supervisors that have exited and have not been started again on any node.
 local function ended_roots()
   local list, registrations = {}, nil
   for _, root in ipairs(request.call(core.events(), request.ENDED_ROOTS)) do
@@ -276,8 +276,8 @@ local function ended_roots()
   return list
 end
 
---- How each root ended within the last day, the oldest first. `missed` is true for one that gave up, was
---- killed or was stopped by hand.
+--- Lists the root supervisors that exited in the last day, oldest first. `missed` is true if a supervisor
+--- gave up, was killed or was stopped manually.
 local function recent_ends()
   local list = {}
   for _, root in ipairs(ended_roots()) do
@@ -304,7 +304,8 @@ local function store_error()
   return ok and err or nil
 end
 
---- Totals, and the supervisors that have something to tell.
+--- Returns this node's totals and problems for `dozor status`. `notable` lists the supervisors that have
+--- recent restarts or children that are not running.
 function M.summary()
   local deadline = core.now() + LOOK_MS
   local host = request.call(core.system(), request.STATS_HOST)
@@ -360,7 +361,7 @@ function M.summary()
   return found
 end
 
---- What `dozor nodes` shows of this node.
+--- Returns this node's data for `dozor nodes`.
 function M.node()
   local host = request.call(core.system(), request.STATS_HOST)
   return {
@@ -372,7 +373,7 @@ function M.node()
   }
 end
 
---- The supervisors of this node with their children, at most `fold` of each.
+--- Lists the supervisors of this node, each with at most `args.fold` of its children.
 local function trees_of(args)
   local deadline, trees = core.now() + LOOK_MS, {}
   each_supervisor(deadline, function(stats, pid)
@@ -398,12 +399,12 @@ local function trees_of(args)
   return trees
 end
 
---- This node's report on shared supervisors.
+--- Returns this node's report on shared supervisors.
 function M.shared() return { shared = shared_view.report(store_error()) } end
 
 function M.trees(args) return { trees = trees_of(args), shared = M.shared().shared } end
 
---- Both at once, with the restarts and moves of the last day, for the dashboard.
+--- Returns the summary, the trees, and the counts of restarts and moves in the last day, for the dashboard.
 function M.board(args)
   local counts = request.call(
     core.events(),
@@ -414,7 +415,7 @@ function M.board(args)
   return { summary = summary, trees = trees_of(args), shared = summary.shared, counts = counts }
 end
 
---- The metrics of the servers, the store and the program. A lease expires only in a shared store.
+--- Returns the metrics of the servers, the store and the program. Only a shared store's lease can expire.
 function M.metrics()
   local metrics = require "dozor.runtime.metrics"
   if require("dozor.store.client").are_used() then
@@ -431,7 +432,7 @@ end
 
 function M.pulse(server) return require("dozor.operate.pulse").keep(server) end
 
---- The supervisors that have children on the node, except parts: their coordinator moves their children.
+--- Lists the supervisors with children on `node`, except local supervisors, which the coordinator drains.
 ---@param node string
 function M.supervisors_of(node)
   local list = {}
@@ -440,13 +441,13 @@ function M.supervisors_of(node)
       list[#list + 1] = { pid = pid, path = stats.path }
     end
   end)
-  -- parents first: their subtrees move with them
+  -- Parents come first, because their subtrees move with them.
   table.sort(list, function(a, b) return #a.path < #b.path end)
   return list
 end
 
---- This node's root supervisors whose trees have children on other nodes, which would end with this node.
---- A shared supervisor would start again elsewhere.
+--- Lists this node's root supervisors that have descendants on other nodes. Stopping this node would stop
+--- those descendants too. Shared supervisors are omitted, because they restart on another node.
 function M.roots_reaching_out()
   local roots, reaches_out = {}, {}
   each_supervisor(core.now() + LOOK_MS, function(stats)
@@ -463,7 +464,7 @@ function M.roots_reaching_out()
   return paths
 end
 
---- The last record of a root supervisor that does not run, or nil.
+--- Returns the latest exit record of a root supervisor that is not running, or nil.
 ---@param path string
 function M.ended(path)
   local last
@@ -479,11 +480,12 @@ function M.start_ended(path)
   return supervisor.start(spec)
 end
 
---- This node's coordinator, if it has one.
+--- Returns this node's coordinator, if it has one.
 ---@return dozor.Pid?
 function M.coordinator() return coordinator.runs() and coordinator.pid() or nil end
 
---- Returns the coordinator, which has to be told, too. One that starts later sees the node's status.
+--- Sets or clears this node's draining status. Returns the coordinator, which the caller must also notify. A
+--- coordinator that starts later reads the status itself.
 ---@param on boolean
 function M.drain(on)
   request.call(core.system(), request.DRAIN, on)
@@ -494,7 +496,7 @@ end
 
 function M.has_behavior(name) return require("dozor.runtime.behaviors").has(name) end
 
---- Does a changed file of this behaviour load?
+--- Checks whether the behaviour's file has changed and, if so, whether it compiles.
 ---@param name string
 function M.check_behavior(name)
   local behaviors = require "dozor.runtime.behaviors"
@@ -510,7 +512,7 @@ function M.check_behavior(name)
   return { changed = chunk ~= nil, error = not chunk and err or nil }
 end
 
---- The files of changed modules, except the behaviour's own, which a module may be, too.
+--- Lists the files of loaded modules that have changed, except the behaviour's own file.
 ---@param name string
 function M.changed_modules(name)
   local kind, _, own = core.behavior_find(name)
@@ -522,7 +524,7 @@ function M.changed_modules(name)
   return paths
 end
 
---- `changed` is also true when a restart or an unfinished reload has loaded the file already.
+--- Reloads a behaviour. `changed` is also true if a restart or an unfinished reload already loaded the file.
 ---@param name string
 function M.load_behavior(name)
   local ok, result = pcall(require("dozor.runtime.behaviors").reload, name)
@@ -532,20 +534,19 @@ end
 
 M.settle_behavior = require("dozor.runtime.settings").settle
 
---- Children that crash start again with the code from before the last load_behavior.
+--- Undoes load_behavior, so that children use the previous code when they next restart.
 ---@param args { name: string, source: string }
 function M.restore_behavior(args)
   core.behavior_replace(args.name, args.source)
   require("dozor.runtime.settings").renew(args.name, args.source)
 end
 
---- The supervisors of this node.
 M.supervisors = supervisor.list
 
 -- ----------------------------------------------------------------------------------------------- children --
 
---- Finds the supervisors, children and registered processes of this node that are called `word`, and the
---- units that `shared_view.find` finds.
+--- Finds this node's supervisors, children and registered processes that are named `word`. Also finds the
+--- units with that name, unless `only_running` is set.
 ---@param args { word: string, id: string?, only_running: boolean? }
 function M.find(args)
   local word, known, pid = args.word, {}, nil
@@ -581,18 +582,18 @@ function M.evaluate(source) return require("dozor.operate.call").evaluate(source
 
 function M.live_state(pid) return require("dozor.operate.state").live(pid) end
 
---- A child's saved state as text. It opens no store where none is used.
+--- Returns a child's saved state as text, or nil. Does not open a store on a node that uses none.
 function M.saved_text(path)
   local record = require("dozor.store.client").are_used() and records.read(path)
   return record and record.behavior and require("dozor.operate.call").show(record.state, "") or nil
 end
 
--- -------------------------------------------------------------------------------------- what has happened --
+-- ---------------------------------------------------------------------------------------- events and logs --
 
---- The process at which this node's events are subscribed to.
+--- Returns the process that manages the subscriptions to this node's events.
 M.event_hub = core.events
 
---- The events this node keeps, in order.
+--- Returns this node's retained events, oldest first.
 ---@param args { since: number, types?: string[], limit?: integer }
 function M.history(args)
   local events = history(args.types, args.since)
@@ -603,7 +604,7 @@ function M.history(args)
   return events
 end
 
---- The children that were restarted most often within the last hour, as far as their events are kept.
+--- Ranks the children by their restarts in the last hour. Only retained events are counted.
 ---@param args { limit: integer }
 function M.restarts(args)
   local by_path, list = {}, {}
@@ -622,7 +623,7 @@ function M.restarts(args)
   return { count = #list, list = list, silent = 0 }
 end
 
---- The last restart of each of a supervisor's children, the newest first.
+--- Returns the last restart of each of a supervisor's children, newest first.
 ---@param args { supervisor: string, limit: integer }
 function M.last_restarts(args)
   local events, seen, list = history { "child_restarted" }, {}, {}
@@ -637,9 +638,9 @@ function M.last_restarts(args)
   return list
 end
 
-local TRACE_MS = 300 -- how long a thread may take to say where it is
+local TRACE_MS = 300 -- how long to wait for the threads to report their tracebacks
 
---- The state of every thread, with tracebacks of the running turns.
+--- Returns the state of every thread, with tracebacks of the running turns.
 function M.dump()
   local began = core.wall_ms()
   local found = { text = request.call(core.system(), request.DUMP), turns = {} }
@@ -659,7 +660,7 @@ function M.dump()
   return found
 end
 
---- The last `limit` events of a child whose supervisor, or a part of it, runs here.
+--- Returns the last `limit` events of a child whose supervisor or local supervisor runs on this node.
 ---@param args { supervisor: string, child: string, limit: integer }
 function M.past(args)
   local types = { "child_restarted", "child_migrated", "child_stopped", "child_pending" }
@@ -677,8 +678,8 @@ function M.past(args)
   end)
 end
 
---- The history of a name that is gone: a root supervisor's end, and the events of children that were called
---- so.
+--- Returns the history of a name that no longer exists: the exit record of its root supervisor, and the
+--- events of the children that match the name.
 ---@param args { word: string, limit: integer }
 function M.departed(args)
   local events, word = {}, args.word
@@ -695,7 +696,7 @@ function M.departed(args)
   return { events = events, ended = ended }
 end
 
---- How these processes crashed, those of them that lived here.
+--- Returns this node's crash events for the given processes.
 ---@param pids dozor.Pid[]
 function M.crashes(pids)
   local wanted, found = {}, {}
@@ -708,7 +709,7 @@ function M.crashes(pids)
   return found
 end
 
---- "c-1" is not meant by "c-17".
+--- True if the line contains `word` as a whole word: "c-1" does not match "c-17".
 local function holds(line, word)
   local from, to = line:find(word, 1, true)
   while from do
@@ -728,10 +729,10 @@ local function holds_one(line, words)
 end
 M.holds_one = holds_one
 
-local DISORDER_MS = 60000 -- by so much a line may seem younger than the next
+local DISORDER_MS = 60000 -- how far the timestamps of consecutive log lines may be out of order
 
---- When each line was written, in ms since 1970 that never go back. Lines have UTC, and as text no date: then
---- it is the last day that fits the next line.
+--- Returns the time of each log line in Unix ms, adjusted so that the times never decrease. Timestamps are in
+--- UTC. A text line has no date, so it gets the latest date that puts it before the next line.
 ---@param lines string[]
 ---@param now number
 function M.times_of(lines, now)
@@ -752,8 +753,8 @@ function M.times_of(lines, now)
   return times
 end
 
---- The log lines that hold one of the words, with their times. `after` has the `total` of earlier answers by
---- their `host`, which is another one when a node has started again.
+--- Returns the log lines that contain one of the words, with their times. To get only new lines, pass the
+--- `total` of the previous reply in `after[host]`. The `host` of a node changes when the node restarts.
 ---@param args { words: string[], after?: table<string, integer> }
 function M.log(args)
   local host = tostring(core.system())

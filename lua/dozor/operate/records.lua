@@ -1,5 +1,5 @@
---- records.lua - reads the records in this node's store for operators. It changes nothing, and opens no store
---- where none can exist.
+--- records.lua - reads the records in this node's store for operators. It never writes, and it does not open
+--- a store on a node that cannot have one.
 
 local core = require "dozor.core"
 local client = require "dozor.store.client"
@@ -11,21 +11,21 @@ local M = {}
 ---@class dozor.operate.Alarm
 ---@field name string
 ---@field at number Unix ms
----@field tries? integer how many of its turns have failed
+---@field tries? integer how many attempts to handle the alarm have failed
 
 ---@class dozor.operate.Record
 ---@field path string
----@field bytes integer of the saved state
+---@field bytes integer the size of the saved state
 ---@field behavior? string
----@field version? number of the behaviour
----@field state? any not in lists
----@field is_damaged? boolean its state cannot be decoded
+---@field version? number the version of the behaviour that saved the state
+---@field state? any omitted by M.page
+---@field is_damaged? boolean the saved state cannot be decoded
 ---@field mark? "always"|"stopped"
----@field alarm_at? number of its first alarm
----@field alarms? dozor.operate.Alarm[] the earliest first; not in lists
----@field node? string the node whose store has it
+---@field alarm_at? number the time of the earliest alarm
+---@field alarms? dozor.operate.Alarm[] earliest first; omitted by M.page
+---@field node? string the node whose store contains the record
 
---- Runs a store operation. Raises while the store does not work, instead of waiting.
+--- Runs a store operation. If the store is unavailable, raises instead of waiting.
 local function try(...)
   local result, err = client.try(...)
   if err then error(err, 0) end
@@ -48,7 +48,7 @@ local function describe(path, row, with_state)
   return record
 end
 
---- The alarms of a record as a list; nil if it has none.
+--- Decodes a record's alarms into a list, earliest first. Returns nil if the record has none.
 ---@param packed string|false
 ---@return dozor.operate.Alarm[]?
 function M.alarms(packed)
@@ -61,7 +61,7 @@ function M.alarms(packed)
   return list
 end
 
---- The record of a path; nil if it has no state, mark or alarm.
+--- Returns the record at a path, or nil if it has no state, mark or alarm.
 ---@param path string
 ---@return dozor.operate.Record?
 function M.read(path)
@@ -72,18 +72,18 @@ function M.read(path)
   return record
 end
 
---- The lease that holds a record, if that lease exists.
+--- Returns the id of the lease that holds a record, or nil if no existing lease holds it.
 ---@param path string
 ---@return integer?
 function M.lease_of(path) return try("look_up", path).lease or nil end
 
---- One page of the store's `list`, and whether more may follow.
+--- Returns one page of the rows with keys between `after` and `before`, and whether more may follow.
 function M.rows(after, before)
   local rows = try("list", after, before)
   return rows, #rows == operations.PAGE
 end
 
---- One page of the records at and below a path, or of all records. `after` is set if more may follow.
+--- Returns one page of the records at and below `path`, or of all records. `after` is set if more may follow.
 ---@param args { path: string?, after: string? }
 ---@return { list: dozor.operate.Record[], after: string? }
 function M.page(args)
@@ -91,7 +91,7 @@ function M.page(args)
   local path, list = args.path, {}
   local own = path and not args.after and try("read", path)
   if own and not is_empty(own) then list[1] = describe(path, own) end
-  local before = path and path .. "0" or ("\255"):rep(256) -- "0" follows "/"
+  local before = path and path .. "0" or ("\255"):rep(256) -- "0" is the byte after "/"
   local rows, has_more = M.rows(args.after or path and path .. "/" or "", before)
   for _, row in ipairs(rows) do
     if not is_empty(row) then list[#list + 1] = describe(row.key, row) end

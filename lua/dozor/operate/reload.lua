@@ -1,6 +1,6 @@
---- reload.lua - `dozor reload BEHAVIOR`: new code without restarting the node. The file is read and checked
---- on every node first; then the children that run the behaviour start again with it, one after the other,
---- until one crashes.
+--- reload.lua - `dozor reload BEHAVIOR`: loads new code without restarting the node. First every node reads
+--- and checks the file. Then the children that run the behaviour are restarted one at a time. The reload
+--- stops at the first crash.
 
 local core = require "dozor.core"
 local change = require "dozor.operate.change"
@@ -17,7 +17,7 @@ local M = {}
 
 local SUPERVISOR_GONE = { supervisor_not_found = true, noproc = true, call_failed = true }
 
-local FIRST_MS, LAST_MS = 500, 500 -- how long the first one, and all at the end, are watched
+local FIRST_MS, LAST_MS = 500, 500 -- how long to watch for crashes after the first and the last restart
 local PROGRESS_MS = 1000
 
 local function restore(name, before)
@@ -26,8 +26,8 @@ local function restore(name, before)
   end
 end
 
---- Loads the changed file on every node, or on none. Returns how many have new code, and the previous code of
---- each.
+--- Loads the changed file on every node, or on none. Returns the number of nodes that have new code, and the
+--- previous source by node.
 local function load_everywhere(client, name)
   local changed, before = 0, {}
   for _, query in ipairs { "check_behavior", "load_behavior" } do
@@ -58,8 +58,8 @@ local function load_everywhere(client, name)
   return changed, before
 end
 
---- The children that run the behaviour, and the nodes that did not answer. Listing many takes longer than a
---- node has for an answer.
+--- Returns the children that run the behaviour, and the nodes that did not reply. The children are not listed
+--- inside a query, because listing many of them would exceed the query's timeout.
 local function children_with(name)
   local children = {}
   local function add_those_of(sup)
@@ -80,7 +80,7 @@ local function children_with(name)
   return children, silent
 end
 
---- Has one of those that were started again ended by itself?
+--- Waits up to `ms` for a restarted child to crash. Returns its path and the reason, or nil.
 local function crashed(watched, ms)
   local message = process.receive(
     ms,
@@ -135,7 +135,7 @@ local function restart_all(client, name, children, before)
   return 0
 end
 
---- Warns of changed modules, which keep their old code. Returns true if there are any.
+--- Warns about changed modules, which are not reloaded. Returns true if there are any.
 local function warn_of_modules(client, name)
   local found = false
   for _, reply in ipairs((nodes.query("changed_modules", name))) do

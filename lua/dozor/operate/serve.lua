@@ -1,5 +1,5 @@
---- serve.lua - the node's side of a command. Each command runs in a process of its own, on a worker that
---- commands share. Its handles close when it ends.
+--- serve.lua - the node's side of a command. Each command runs in its own process, on a worker that all
+--- commands share. The connection is closed when that process exits.
 
 local core = require "dozor.core"
 local frames = require "dozor.operate.frames"
@@ -32,12 +32,12 @@ local function connect(fd)
   end
 
   pipe:read_start(function(err, part)
-    if err or not part or #text > 2 * FRAME_BYTES then core.exit "normal" end -- the client has gone
+    if err or not part or #text > 2 * FRAME_BYTES then core.exit "normal" end -- disconnected, or flooding
     text = text .. part
     look()
   end)
 
-  --- The next frame of the client.
+  --- Waits for the client's next frame.
   function line.read(timeout_ms)
     return await(function(done)
       waiting = done
@@ -55,7 +55,7 @@ local function connect(fd)
   return line
 end
 
---- The nodes of this one's cluster, itself first.
+--- Returns the ids of the cluster's nodes, this node first, each followed by a space.
 local function who_we_are()
   local cluster = require "dozor.cluster"
   if cluster.status() ~= "running" then return ("local-%d "):format(require("dozor.uv").os_getpid()) end
@@ -66,23 +66,23 @@ local function who_we_are()
   return table.concat(ids)
 end
 
--- ---------------------------------------------------------------------------------------------- questions --
+-- ----------------------------------------------------------------------------------------------- commands --
 
 ---@class dozor.operate.Client
 ---@field command string
----@field words string[] what is no option
+---@field words string[] the positional arguments
 ---@field options table<string, string|true>
----@field silent string[] nodes of the client's machine that do not answer: "NAME PROCESS STATE"
+---@field silent string[] the unresponsive nodes on the client's machine, each as "NAME PROCESS STATE"
 ---@field out fun(text: string)
 ---@field err fun(text: string)
----@field screen fun(text: string) replaces what the terminal shows
----@field json fun(value: any) one line
----@field audit fun(command: string, target: string) puts what the operator does on the time line
----@field prompt fun(text: string) asks for a line
----@field complete fun(text: string) answers a frame `c`
----@field read fun(timeout_ms?: number): string, string the next frame of the client
+---@field screen fun(text: string) replaces the contents of the terminal
+---@field json fun(value: any) prints a value as one line of JSON
+---@field audit fun(command: string, target: string) records the operator's action as an event
+---@field prompt fun(text: string) prompts the user for a line
+---@field complete fun(text: string) replies to a completion request (frame `c`)
+---@field read fun(timeout_ms?: number): string, string waits for the client's next frame
 
---- "status\0--json\0--\0...".
+--- Parses a request such as "status\0--json\0--\0...".
 local function parse(bytes)
   local client, behind = { words = {}, options = {}, silent = {} }, false
   for word in bytes:gmatch "(%Z*)%z" do
@@ -110,7 +110,7 @@ local function command_of(client)
   end
 end
 
---- Raises on failure.
+--- Runs the client's command. Raises on failure.
 ---@param client dozor.operate.Client
 ---@return integer exit_code
 function M.run(client)
@@ -125,7 +125,7 @@ function M.run(client)
   return 2
 end
 
---- Records an operator's command on the time line.
+--- Records an operator's command as an event.
 function M.audit(user, command, target)
   request.call(
     core.events(),
@@ -134,7 +134,7 @@ function M.audit(user, command, target)
   )
 end
 
---- An error with the code "usage" is the user's mistake.
+--- Converts the result of pcall(M.run) to an exit code, and prints the error if there is one.
 local function exit_code(client, ok, result)
   if ok then return result end
   client.err("dozor: " .. tostring(type(result) == "table" and result.message or result) .. "\n")
@@ -150,8 +150,8 @@ local function collector(lines)
   end
 end
 
---- Runs the command and returns its exit code. With --json the steps of a change are printed at its end, as
---- one object.
+--- Runs the command and returns its exit code. With --json, the text of a command that has `steps` is
+--- collected and printed as one object at the end.
 local function execute(client)
   local command = command_of(client)
   if not (client.options.json and command and command.steps) then

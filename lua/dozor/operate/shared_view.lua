@@ -1,7 +1,6 @@
---- shared_view.lua - shared supervisors, as commands see them.
---- Each node reports on its lease and its parts, and
---- the command merges those reports, so that operators see one supervisor. Reporting starts no coordinator,
---- and does not wait long for the store.
+--- shared_view.lua - presents each shared supervisor to operators as a single supervisor. Each node reports
+--- on its lease and its local supervisors, and the command merges the reports. Reporting never starts a
+--- coordinator, and waits only briefly for the store.
 
 local core = require "dozor.core"
 local failover = require "dozor.failover.shared_supervisor"
@@ -17,33 +16,33 @@ local text = require "dozor.operate.text"
 local M = {}
 
 local COORDINATOR_MS, STORE_MS = 500, 800
-local EXAMPLES = 20 -- stopped children that are named
-local LARGE_BYTES, LARGE_KEPT_MS = 256 * 1024, 30000 -- a count that reads so much is not repeated at once
+local EXAMPLES = 20 -- how many stopped children are listed by name
+local LARGE_BYTES, LARGE_KEPT_MS = 256 * 1024, 30000 -- a count that reads more bytes is cached this long
 
 -- ---------------------------------------------------------------------------------------------- this node --
 
---- The coordinator's `status`; nil if this node has no coordinator, or it is too busy to reply.
+--- Returns the coordinator's `status`, or nil if this node has no coordinator or it is too busy to reply.
 function M.status()
   if not coordinator.runs() then return end
   local ok, status = pcall(coordinator.call, "status", nil, COORDINATOR_MS)
   return ok and status or nil
 end
 
---- This node's lease; nil if it needs none.
+--- Returns this node's lease, or nil if the node needs none.
 ---@return { state: "waiting"|"valid"|"lapsed", cause: string?, is_shared: boolean }?
 function M.lease(status)
   status = status or M.status()
   return status and status.lease.state ~= "none" and status.lease or nil
 end
 
-local large_counts = {} -- by name
+local large_counts = {} -- the cached results of count_resting, by supervisor name
 
---- Counts the records of a supervisor's children that no node holds. It reads one page of them.
+--- Counts a supervisor's sleeping and stopped children in the store. Reads only the first page of records.
 local function count_resting(name)
   local known = large_counts[name]
   if known and core.now() < known.expires_at then return known.counts end
   local root, bytes = paths.escape(name), 0
-  local rows, is_partial = records.rows(root .. "/", root .. "0") -- "0" follows "/"
+  local rows, is_partial = records.rows(root .. "/", root .. "0") -- "0" is the byte after "/"
   local counts = { sleeping = 0, stopped = 0, stopped_ids = {}, is_partial = is_partial }
   for _, row in ipairs(rows) do
     bytes = bytes + #(row.value or "")
@@ -60,7 +59,8 @@ local function count_resting(name)
   return counts
 end
 
---- Adds what only the store knows. Of the nodes that share a supervisor, the first one counts its records.
+--- Adds data from the store to the registrations, and returns false if a read failed. Only the first of the
+--- nodes that share a supervisor counts its records.
 local function read_store(registrations)
   local jobs = {}
   for name, registration in pairs(registrations) do
@@ -90,7 +90,7 @@ local function read_store(registrations)
   return true
 end
 
---- The starts and alarms that keep failing on this node; nil if the coordinator or the store does not answer.
+--- Returns the starts and alarms that keep failing on this node, or nil if they cannot be read in time.
 ---@return dozor.failover.Failure[]?
 function M.failing()
   if not coordinator.runs() then return {} end
@@ -98,10 +98,10 @@ function M.failing()
   return ok and failing or nil
 end
 
---- This node's lease, its registration of each supervisor, and the work that keeps failing on it. `refused`
---- has the error of each supervisor that this node may not run. `is_complete` is false if something could not
---- be read.
----@param store_error? string why the store does not work
+--- Returns this node's lease, its registration of each supervisor, and the starts and alarms that keep
+--- failing on it. `refused` contains an error for each supervisor that this node may not run. `is_complete`
+--- is false if some data could not be read.
+---@param store_error? string set if the store is unavailable
 function M.report(store_error)
   local status = M.status()
   if not status then return { registrations = {}, is_complete = not coordinator.runs() } end
@@ -123,17 +123,17 @@ function M.report(store_error)
 end
 
 ---@class dozor.operate.Unit a child of a shared supervisor, or a whole shared tree
----@field name string the supervisor
----@field id string|false false: the whole tree
+---@field name string the name of the shared supervisor
+---@field id string|false the child's id, or false for a whole tree
 ---@field kind string see dozor.failover.Registration
----@field is_listed? boolean it is in the spec
+---@field is_listed? boolean the child is listed in the spec
 ---@field is_temporary? boolean
 ---@field has_template? boolean
----@field failure? { cause: any, retry_in_ms: number } of the last attempt to start it
+---@field failure? { cause: any, retry_in_ms: number } set if the last attempt to start the unit failed
 ---@field has_record? boolean
 ---@field mark? string
 ---@field alarms? dozor.operate.Alarm[]
----@field is_claimed? boolean a lease holds its record
+---@field is_claimed? boolean a lease holds the unit's record
 ---@field holder? string the node with that lease
 ---@field store_error? string why the store could not be read
 
@@ -145,8 +145,8 @@ local function read_unit(unit, holders)
     record and record.mark, record and record.alarms, lease and holders[lease]
 end
 
---- What this node knows of the units that a command may mean: the tree `word`, and the child `id` of the
---- supervisor `word`; without an id, the child `word` of any supervisor.
+--- Describes the units that a command's argument may refer to: the shared tree `word`, or the child `id` of
+--- the supervisor `word`. Without `id`, it looks for a child `word` in every shared supervisor.
 ---@return { path: string, sup: dozor.Pid, unit: dozor.operate.Unit, child: dozor.ChildRecord? }[]
 function M.find(word, id)
   local candidates, found = {}, {}
@@ -184,9 +184,9 @@ end
 
 -- ------------------------------------------------------------------------------------------------ merging --
 
---- A child's record for a unit that no part has reported; nil if its supervisor has no such child.
+--- Returns a child record for a unit that no local supervisor has reported, or nil if there is no such child.
 ---@param unit dozor.operate.Unit
----@param replied table<string, boolean> by node id
+---@param replied table<string, boolean> the ids of the nodes that replied
 function M.absent_child(unit, replied)
   local child = { id = unit.id or unit.name, restarts = 0 }
   if unit.store_error then
@@ -207,11 +207,11 @@ function M.absent_child(unit, replied)
   return child.status and child
 end
 
---- Whether the child has no process because nothing needs one.
+--- True if the child has no process, and the next message would start one.
 ---@param child dozor.ChildRecord
 function M.is_at_rest(child) return child.status == "sleeping" or child.status == "absent" end
 
---- The work that keeps failing on any node, by path. Several nodes may have tried the same work.
+--- Merges the nodes' failing starts and alarms by path, because several nodes may have tried the same one.
 ---@param replies { value: { shared: table } }[]
 ---@return dozor.failover.Failure[]
 function M.merge_failing(replies)
@@ -245,21 +245,21 @@ end
 ---@field name string
 ---@field path string
 ---@field kind string
----@field nodes string[] those that have ensured it
+---@field nodes string[] the nodes that have ensured the supervisor
 ---@field missing integer always-on units that have not started yet
----@field unlisted integer those of them that no part lists
+---@field unlisted integer the missing units that no local supervisor lists
 ---@field first_missing? { path: string, cause: any }
 ---@field sleeping integer children with saved state or an alarm, and no process
 ---@field stopped integer
----@field stopped_ids string[] the first of them
----@field is_partial? boolean more children may sleep or be stopped than were counted
----@field tree? dozor.ChildRecord of a whole-tree unit, if a node holds it
----@field is_running? boolean that unit has its cluster-wide name, maybe on a node that was not asked
----@field is_stopped? boolean that unit is marked as stopped
+---@field stopped_ids string[] the ids of the first few stopped children
+---@field is_partial? boolean `sleeping` and `stopped` are lower bounds
+---@field tree? dozor.ChildRecord the record of a shared tree, if a node holds the tree
+---@field is_running? boolean the shared tree's global name is registered, on any node
+---@field is_stopped? boolean the shared tree is marked as stopped
 
---- Merges the nodes' reports.
+--- Merges the nodes' reports into one entry per shared supervisor.
 ---@param replies { node: string, value: { shared: table } }[]
----@return dozor.operate.Shared[] by name
+---@return dozor.operate.Shared[] list sorted by name
 function M.merge(replies)
   local by_name, list = {}, {}
   for _, reply in ipairs(replies) do
@@ -295,10 +295,10 @@ local function add_counts(total, counts)
   end
 end
 
---- The nodes' supervisors as one list, in which the parts of a shared supervisor are one entry. Such an entry
---- has `local_supervisors` in place of `pid` and `node`, and what `merge` found in `shared`.
+--- Lists the supervisors of all nodes, with one entry for each shared supervisor. Such an entry has
+--- `local_supervisors` instead of `pid` and `node`, and its result from `merge` in `shared`.
 ---@param replies { node: string, value: { trees: table[], shared: table } }[]
----@param fold integer the most children to keep of each
+---@param fold integer the maximum number of children to keep in each entry
 ---@return table[] trees
 ---@return dozor.operate.Shared[] shared
 function M.merge_trees(replies, fold)
@@ -333,15 +333,15 @@ function M.merge_trees(replies, fold)
   return list, shared
 end
 
---- "12 sleeping", "at least 950 sleeping"; nil if none is known to sleep.
+--- Returns "12 sleeping" or "at least 950 sleeping", or nil if the count is zero.
 ---@param all dozor.operate.Shared
 function M.sleeping_text(all)
   if all.sleeping == 0 then return end
   return ("%s%s sleeping"):format(all.is_partial and "at least " or "", text.number(all.sleeping))
 end
 
---- Why a node's lease is not valid; nil if it is, or if the node needs none. A store that is not shared
---- grants the lease as soon as it works.
+--- Explains why a node's lease is not valid. Returns nil if the lease is valid or not needed. Also returns
+--- nil for a private store, which grants the lease as soon as it is available.
 function M.lease_problem(lease)
   if not lease or lease.state == "valid" or not lease.is_shared then return end
   if lease.state == "lapsed" then
@@ -352,8 +352,8 @@ end
 
 -- ----------------------------------------------------------------------------------------------- changing --
 
---- Starts a child again, on `node` if one is given. A unit goes through its supervisor's name, so that its
---- record follows.
+--- Restarts a child, on `node` if one is given. A unit is restarted through the name of its shared
+--- supervisor, so that its record is updated too.
 ---@param target dozor.operate.Target
 ---@return dozor.Pid
 function M.restart_child(target, node)
@@ -368,7 +368,7 @@ function M.restart_child(target, node)
   return pid
 end
 
---- Stops a child until it is started by hand.
+--- Stops a child until it is started manually.
 ---@param target dozor.operate.Target
 function M.stop_child(target)
   local unit = target.unit

@@ -1,5 +1,5 @@
---- shell.lua - `dozor shell`: Lua inside a running node. The input runs in a process of its own, on a worker
---- of its own: an endless loop holds up nobody, and ends with the shell.
+--- shell.lua - `dozor shell`: evaluates Lua inside a running node. The input runs in a separate process on a
+--- dedicated worker, so an endless loop blocks no other process, and ends when the shell exits.
 
 local core = require "dozor.core"
 local process = require "dozor.process"
@@ -8,9 +8,9 @@ local text = require "dozor.operate.text"
 
 local M = {}
 
--- ------------------------------------------------------------------------------------ where the code runs --
+-- ------------------------------------------------------------------------------------------ the evaluator --
 
---- Writes the values on one line, as Lua source; or the error, and returns false.
+--- Writes the results of a pcall on one line, as Lua source. On failure, writes the error and returns false.
 local function show_all(write, ok, ...)
   local show, parts = require("dozor.operate.call").show, {}
   if not ok then
@@ -25,7 +25,7 @@ local function show_all(write, ok, ...)
   return true
 end
 
---- A chunk; or nil, whether more lines are needed, and the syntax error.
+--- Compiles the input. On failure, returns nil, whether the input is incomplete, and the syntax error.
 local function compile(source)
   local chunk = loadstring("return " .. source, "=shell")
   if chunk then return chunk end
@@ -35,7 +35,7 @@ local function compile(source)
   return nil, err:find "<eof>.?$" ~= nil, err
 end
 
---- The keys of a table, inherited ones too, that begin with `start`.
+--- Returns the sorted keys of a table that begin with `start`, including inherited keys.
 local function keys_of(value, start)
   local found, seen = {}, {}
   while type(value) == "table" and not seen[value] do
@@ -52,7 +52,7 @@ local function keys_of(value, start)
   return found
 end
 
---- Completions for a beginning such as `dozor.super`: see frames.lua, frame `c`.
+--- Completes a prefix such as `dozor.super`. Returns the payload of a frame `c` (see frames.lua).
 local function complete(env, before)
   local path, start = (before:match "([%a_][%w_.:]*)$" or ""):match "^(.-)([%w_]*)$"
   local value = env
@@ -70,7 +70,7 @@ local function complete(env, before)
   return common:sub(#start + 1) .. "\n" .. table.concat(found, "  ")
 end
 
---- The process "@evaluate": lines come as calls, printed text goes back as messages.
+--- The body of the process "@evaluate". It receives input as calls, and sends output to `front` as messages.
 ---@param front dozor.Pid
 function M.evaluate(front)
   local env = setmetatable({ dozor = require "dozor" }, { __index = _G })
@@ -102,9 +102,9 @@ function M.evaluate(front)
   end
 end
 
--- ------------------------------------------------------------------------------------------ who is typing --
+-- -------------------------------------------------------------------------------------------- the session --
 
---- Starts the evaluator. It ends with the shell, also in the middle of a loop.
+--- Starts the evaluator. It is killed when the shell exits, even in the middle of a loop.
 local function start(me)
   local worker = spawn.hidden("@evaluate", { me }, { own_worker = true })
   spawn.hidden(function()
@@ -118,7 +118,7 @@ local function start(me)
   return worker
 end
 
---- Waits for the answer, and shows its printed lines meanwhile.
+--- Sends the input to the evaluator, and prints the output until the evaluator replies.
 local function run_line(client, me, worker, line, is_last)
   local reply
   spawn.hidden(function()
@@ -133,7 +133,7 @@ local function run_line(client, me, worker, line, is_last)
   end
 end
 
---- The next line, nil when there are no more; meanwhile names are completed.
+--- Returns the next line, or nil at the end of the input. Serves completion requests while it waits.
 local function read_line(client, worker)
   while true do
     local kind, bytes = client.read()

@@ -1,5 +1,5 @@
 --- state.lua - `dozor state ls | show | mv | forget | adopt | backup`. A shared store is read through the
---- node that answers. Otherwise each node has a store of its own, and all of them are asked.
+--- node that runs the command. Otherwise each node has a private store, and all nodes are queried.
 
 local core = require "dozor.core"
 local store = require "dozor.store.client"
@@ -16,13 +16,13 @@ local uv = require "dozor.uv"
 
 local M = {}
 
-local LIVE_BYTES = 1024 * 1024 -- of a live state that are shown
+local LIVE_BYTES = 1024 * 1024 -- a larger live state is truncated
 local LIVE_MS = 500
 
 -- ------------------------------------------------------------------------------------------------ reading --
 
---- Asks the nodes that have the records: this one if the store is shared, else all of them or `only`. Without
---- `--node`, a lost node counts as silent, because its store may have records.
+--- Runs a query on this node if the store is shared, and otherwise on all nodes or on `only`. Without
+--- `--node`, a lost node is reported as silent, because its private store may contain records.
 local function query_stores(client, query, args, only)
   local replies, silent = nodes.query(query, args, store.shared() and core.node() or only)
   if store.shared() or client.options.node then return replies, silent end
@@ -36,8 +36,8 @@ local function fail_silent(node)
   error(("cannot read the store of %s: the node %s"):format(text.short(node.node), node.why), 0)
 end
 
---- The record of a path, with the `node` whose store has it; nil if there is none. Of several private stores
---- that have one, `--node` decides, or else the node where the child ran last.
+--- Returns the record at a path, with the `node` whose store contains it, or nil. If several private stores
+--- have such a record, prefers the node given with `--node`, or else the node where the child last ran.
 ---@param target? dozor.operate.Target
 ---@return dozor.operate.Record?
 local function record_of(client, path, target)
@@ -111,8 +111,8 @@ function actions.ls(client, path)
   client.out(("no saved state%s\n"):format(where))
 end
 
---- The state of a process of this node, read on its worker. Its mailbox is not waited for. False: it has
---- none.
+--- Reads the state of a local process directly on its worker, bypassing its mailbox. Returns false if the
+--- process has no state.
 ---@param pid dozor.Pid
 ---@return { behavior: string, state: any, live: true }|false
 function M.live(pid)
@@ -146,7 +146,7 @@ local function print_extras(client, record)
   end
 end
 
---- Shows the live state of a running child, and otherwise what it has saved.
+--- Shows the live state of a running child, or the saved state of a child that is not running.
 function actions.show(client, word)
   local target = find.maybe(word, client.options.node)
   local path = target and target.path or word
@@ -171,7 +171,7 @@ end
 
 -- ----------------------------------------------------------------------------------------------- changing --
 
---- The child at exactly this path, if there is one. Refuses a child that runs.
+--- Returns the child at exactly this path, if any. Raises a usage error if the child is running.
 local function resting_child(path)
   local target = find.maybe(path)
   if not target or target.path ~= path then return end
@@ -193,7 +193,7 @@ end
 
 local REFUSALS = { not_saved = true, in_use = true, owned_elsewhere = true }
 
---- Runs an operation in the coordinator of the node whose store has the record.
+--- Runs an operation in the coordinator of the node whose store contains the record.
 local function change(record, operation, job)
   local ok, result = pcall(process.call, coordinator.pid(record.node), { operation, job }, "infinity")
   if ok then return result end
@@ -201,8 +201,8 @@ local function change(record, operation, job)
   error(result, 0)
 end
 
---- For `restart --fresh`: returns a function that moves the child's state to a free path, such as
---- "meters~1/c-17", and returns that path. The root is renamed, because clients may choose the ids.
+--- For `restart --fresh`: returns a function that moves the child's state to an unused path, such as
+--- "meters~1/c-17", and returns that path. The suffix goes on the root, because clients may choose any id.
 ---@param client dozor.operate.Client
 ---@param target dozor.operate.Target
 ---@return fun(): string
@@ -222,14 +222,14 @@ function M.prepare_set_aside(client, target)
   end
 end
 
---- Deletes a record and those below it. A child that is in its supervisor's spec then begins with `init`.
+--- Deletes a record and the records below it. A child that is listed in a spec then starts with `init`.
 function actions.forget(client, path)
   must_be_child_path(path)
   local target = resting_child(path)
   local record = record_of(client, path, target)
   local below = not record and query_stores(client, "records", { path = path }, client.options.node)
   for _, reply in ipairs(below or {}) do
-    record = record or reply.value.list[1] and { node = reply.node } -- a supervisor has none of its own
+    record = record or reply.value.list[1] and { node = reply.node } -- a supervisor has no record itself
   end
   must_exist(record, path)
   if target and target.unit then
@@ -241,7 +241,7 @@ function actions.forget(client, path)
   client.out(("deleted the saved state of %s\n"):format(path))
 end
 
---- Moves a record's state and alarms: a child at `to` begins with what was saved at `from`.
+--- Moves a record's state and alarms, so that the child at `to` starts with the state saved at `from`.
 function actions.mv(client, from, to)
   if not to then serve.refuse "missing destination; usage: dozor state mv PATH PATH" end
   must_be_child_path(to)
@@ -253,7 +253,7 @@ function actions.mv(client, from, to)
   client.out(("%s will start with the saved state of %s\n"):format(to, from))
 end
 
---- Gives a record to a behaviour that was renamed.
+--- Assigns a record to a behaviour that was renamed.
 function actions.adopt(client, path, behavior)
   if not behavior then serve.refuse "missing behaviour; usage: dozor state adopt PATH BEHAVIOR" end
   local record = must_exist(record_of(client, path, resting_child(path)), path)
@@ -272,7 +272,7 @@ local function must_share(folder, client_folder_id)
   if own and ("%d:%d"):format(own.dev, own.ino) == client_folder_id and uv.fs_access(folder, "W") then
     return
   end
-  local writable = os.getenv "STATE_DIRECTORY" -- of systemd
+  local writable = os.getenv "STATE_DIRECTORY" -- set by systemd
   serve.refuse(
     "the backup is written by the node, which cannot write to %s%s",
     folder,

@@ -1,4 +1,4 @@
---- status.lua - `dozor status`: is it broken, since when, what is affected? The worst first, on one screen.
+--- status.lua - `dozor status`: lists the cluster's problems on one screen, worst first.
 
 local child_path = require("dozor.runtime.path").join
 local core = require "dozor.core"
@@ -10,20 +10,20 @@ local M = {}
 
 local LINES = 15
 
---- The weights of findings. One below DEGRADED is shown, and the state stays fine.
+--- The weights by which findings are sorted. A finding below DEGRADED does not make the cluster degraded.
 local NODE_SILENT, GAVE_UP, PENDING, RESTARTING, WORKER_LOST = 100, 90, 80, 70, 60
 local NO_LEASE, FAILING, WORKER_BLOCKED = 85, 75, 65
 local MAILBOX_FULL, NEAR_LIMIT, DEGRADED, DRAINING, STOPPED = 55, 50, 40, 20, 10
 
-local MANY, TOO_MANY = 10000, 100000 -- messages that wait for one process
+local MANY, TOO_MANY = 10000, 100000 -- mailbox lengths that are reported, and that degrade the cluster
 
---- Why the first of them is where it is.
+--- Returns the child's last start failure or exit reason as one line, or nil.
 local function cause_of(child)
   local failure = child.failure or child.exit
   return failure ~= nil and text.line(text.reason(failure), 80) or nil
 end
 
---- A hint for a command about a child or supervisor, whose path the dashboard links to.
+--- Returns a hint that suggests a command for a path. The dashboard links to that path.
 local function hint_about(command, path)
   return { command = ("dozor %s %s"):format(command, text.quoted(path)), path = path }
 end
@@ -109,7 +109,7 @@ local function last_heartbeat(id)
   end
 end
 
---- "NAME PROCESS STATE", as the client saw it.
+--- Reports a node that did not respond to the client, and returns its name. `seen` is "NAME PROCESS STATE".
 local function check_unresponsive(add, seen)
   local name, pid, state = seen:match "^(%S+) (%d+) (.*)$"
   if not name then return end
@@ -129,7 +129,7 @@ local function check_unresponsive(add, seen)
   return name
 end
 
---- Each lost node once, with the children that all others took over.
+--- Merges the replies into one entry per lost node, with the total number of children that moved off it.
 local function losses(replies)
   local by_node, list = {}, {}
   for _, reply in ipairs(replies) do
@@ -139,7 +139,7 @@ local function losses(replies)
         known.moved, known.moved_ms = known.moved + lost.moved, math.max(known.moved_ms, lost.moved_ms)
         known.at, known.more = math.min(known.at, lost.at), known.more or lost.more
       else
-        known = {} -- a copy, because the dashboard adds up the same answers
+        known = {} -- a copy, because the same replies are summed again later
         for field, value in pairs(lost) do
           known[field] = value
         end
@@ -150,7 +150,7 @@ local function losses(replies)
   return list
 end
 
---- The last end of each root supervisor: it may have ended on several nodes in turn.
+--- Reports the latest exit of each root supervisor, which may have exited on several nodes in turn.
 local function check_ended(add, replies)
   local all, seen = {}, {}
   for _, reply in ipairs(replies) do
@@ -183,7 +183,7 @@ local function check_ended(add, replies)
   end
 end
 
---- A shared tree that does not run.
+--- Reports a shared tree that is not running.
 local function check_tree(add, all)
   local tree, hint = all.tree, hint_about("why", all.path)
   if all.is_running and not tree then return end
@@ -243,8 +243,8 @@ local function merge_group(total, group)
   return total
 end
 
---- The supervisors that have something to report, with the parts of a shared one merged.
----@param replies { value: { notable: table[] } }[] changed in place, so call it once
+--- Lists the notable supervisors of all nodes, with one entry for each shared supervisor.
+---@param replies { value: { notable: table[] } }[] modified in place, so call this function only once
 ---@return table[]
 local function merge_notable(replies)
   local list, first_by_path = {}, {}
@@ -264,7 +264,7 @@ local function merge_notable(replies)
   return list
 end
 
---- All there is to tell, the worst first.
+--- Returns all findings, worst first.
 local function collect(replies, silent, unresponsive, notable, all_shared)
   local findings, seen = {}, {}
   local function add(weight, subject, what, hint, since)
@@ -365,7 +365,7 @@ local function collect(replies, silent, unresponsive, notable, all_shared)
   return findings
 end
 
---- Adds the children that no part lists.
+--- Adds the children that no local supervisor lists to the totals.
 local function add_resting(sum, all_shared)
   sum.sleeping, sum.missing = 0, 0
   for _, all in ipairs(all_shared) do
@@ -411,7 +411,7 @@ local function add_up(replies, silent, unresponsive)
     end
     sum.complete = sum.complete and reply.value.complete and reply.value.shared.is_complete
     sum.leases[reply.node] = (reply.value.shared.lease or {}).state
-    -- Children on a node that does not answer are not counted as running.
+    -- Children on a node that did not reply are not counted as running.
     for node in pairs(known) do
       sum.running = sum.running - (reply.value.by_node[node] or 0)
     end
@@ -419,7 +419,7 @@ local function add_up(replies, silent, unresponsive)
   return sum
 end
 
---- Since when something is broken, as far as that is known.
+--- Returns the earliest known start time of a finding that degrades the cluster.
 local function since(findings)
   local first
   for _, item in ipairs(findings) do
@@ -449,9 +449,9 @@ local function headline(state, sum)
   )
 end
 
---- Sums up the nodes' answers to the question `summary`.
----@return { state: "fine"|"degraded"|"down", findings: table[] } sum with the totals
----@return table[] notable the supervisors that have something to report
+--- Combines the nodes' replies to the query `summary`.
+---@return table sum the totals, the `state` ("fine", "degraded" or "down") and the `findings`, worst first
+---@return table[] notable the supervisors with recent restarts or with children that are not running
 function M.summarize(replies, silent, unresponsive)
   local notable, all_shared = merge_notable(replies), shared_view.merge(replies)
   local findings = collect(replies, silent, unresponsive, notable, all_shared)
@@ -474,7 +474,7 @@ function M.status(client)
   local sum = M.summarize(replies, silent, client.silent)
   local findings = sum.findings
   if client.options.json then
-    sum.told = findings -- the name of the list in the output
+    sum.told = findings -- the key in the output of --json
     sum.findings = nil
     client.json(sum)
   else

@@ -2,8 +2,8 @@
 --- whose functions run in the Lua state of the test.
 ---
 --- The test publishes a description of each stub. Simulated nodes read it from a file that they all share, so
---- a node that starts later has it before it loads any code. With the real clock there is one node, and the
---- description is one of its settings. Either way a worker applies it in `settings.catch_up`.
+--- a node that starts later gets the stub before it loads any code. With the real clock there is one node,
+--- and the description is one of its settings. In both cases a worker applies it in `settings.catch_up`.
 
 local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
@@ -22,18 +22,18 @@ local HTTP = "" -- the stub that holds the handler of test.http; no module has t
 
 local function pack(...) return { n = select("#", ...), ... } end
 
---- How a value travels: as a copy, or as the number under which the test's Lua state holds it.
+--- Describes a value for another Lua state. Plain data is copied. Anything else is an index into `held`.
 ---@class dozor.operate.Shape
 ---@field value? any a value without functions
----@field fn? integer a function
----@field object? integer a table with functions in it
----@field fields? table<any, dozor.operate.Shape> of the object, unless it was described already
+---@field fn? integer the index of a function
+---@field object? integer the index of a table that contains functions
+---@field fields? table<any, dozor.operate.Shape> the object's fields; omitted if they were already described
 
 -- ---------------------------------------------------------------------------------------- the test's side --
 
 local held, stubs, server = {}, {}, nil
 
---- A table's own fields and those it inherits, without metamethods.
+--- Returns a table's own and inherited fields, without metamethods.
 local function fields_of(object)
   local fields, meta = {}, getmetatable(object)
   if type(meta) == "table" and type(meta.__index) == "table" and meta.__index ~= object then
@@ -79,7 +79,7 @@ local function run(msg, from)
   if not ok then process.reply(from, { n = 2, { value = false }, { value = err } }) end
 end
 
---- Each call gets a process of its own, because a stub may sleep to play a slow service.
+--- Each call runs in its own process, because a stub may sleep to imitate a slow service.
 local serving = {
   init = function() return {} end,
   handle_call = function(msg, _, from)
@@ -90,10 +90,10 @@ local serving = {
 
 -- ------------------------------------------------------------------------------------------- the proxies --
 
-local numbers = setmetatable({}, { __mode = "k" }) -- proxy table -> the number of its object
+local numbers = setmetatable({}, { __mode = "k" }) -- proxy table -> the index of its object in `held`
 local import
 
---- Calls a function of the test. Returns what pcall returned there.
+--- Calls a function in the test's Lua state. Returns the results of the pcall there.
 local function call(node, fn, timeout_ms, ...)
   local args, objects = pack(...), {}
   for i = 1, args.n do
@@ -129,8 +129,8 @@ end
 
 -- -------------------------------------------------------------------------------------- replacing modules --
 
-local active = {} -- name -> { value = its proxy, is_local = the stub was made on this node }
-local undo = {} -- functions that put the real modules back, oldest first
+local active = {} -- name -> { value = the proxy, is_local = true if this node created the stub }
+local undo = {} -- functions that restore the real modules, oldest first
 local stand_ins = {} -- name -> the table that `require` returned while the real module was not loaded
 
 local function set_fields(target, fields, meta)
@@ -153,8 +153,8 @@ end
 
 local function current(name) return active[name] and active[name].value or require(name) end
 
---- Modules are changed in place, because behaviours keep them in locals and stay loaded from test to test.
---- For the same reason each function looks up the current stub when it is called.
+--- Patches a module in place, because behaviours hold modules in locals and stay loaded between tests. For
+--- the same reason, each patched function looks up the current stub when it is called.
 local function patch(target, name, base)
   local fields, meta, proxy = copy(target), debug.getmetatable(target), active[name].value
   undo[#undo + 1] = function()
@@ -186,14 +186,14 @@ local function replace_module(name)
   end
 end
 
---- A behaviour keeps the callbacks and client functions that the stub does not have.
+--- Patches a behaviour. Callbacks and client functions that the stub does not define are left unchanged.
 local function replace_behavior(name)
   local behavior = type(active[name].value) == "table" and behaviors.get(name)
   if type(behavior) == "table" then patch(behavior, name, copy(behavior)) end
 end
 
---- Applies one published entry to this Lua state; an entry without a name removes all stubs. In a simulation
---- whose nodes each make a stub, a node uses its own.
+--- Applies one published entry to this Lua state. An entry without a name removes all stubs. If several
+--- simulated nodes stub the same module, each of them uses its own stub.
 ---@param entry { name?: string, node?: string, shape?: dozor.operate.Shape }
 function M.apply(entry)
   local name, is_local = entry.name, entry.node == core.node()
@@ -227,12 +227,12 @@ end
 
 -- --------------------------------------------------------------------------------------------- publishing --
 
---- The entry point "@stubs". It makes its worker catch up, and with `all` the node's other workers, too.
+--- The body of "@stubs". Applies the published stubs on this worker or, with `all`, on all of this node's.
 ---@param all? boolean
 function M.refresh(all)
   settings.catch_up()
   for _, worker in ipairs(all and request.call(core.system(), request.STATS_HOST).workers or {}) do
-    pcall(spawn.hidden, "@stubs", {}, { worker = worker.index }) -- an extra worker may have ended meanwhile
+    pcall(spawn.hidden, "@stubs", {}, { worker = worker.index }) -- an extra worker may have exited
   end
 end
 
@@ -243,7 +243,7 @@ end
 
 local published = 0
 
---- Under `dozor sim` other nodes may be unreachable, and catch up when they next load code.
+--- Publishes an entry to all workers. Under `dozor sim`, other nodes apply it when they next load code.
 local function publish(entry)
   published = published + 1
   if file then
@@ -257,7 +257,7 @@ local function publish(entry)
   end
 end
 
---- Replaces a module, or with `name` nil answers HTTP requests, until `clear`. Waits.
+--- Replaces a module until `clear` is called. If `name` is nil, stubs HTTP requests instead. May wait.
 ---@param name string?
 ---@param value table|function
 function M.set(name, value)
@@ -270,7 +270,7 @@ function M.set(name, value)
   publish { name = name, node = core.node(), shape = stubs[name] }
 end
 
---- Publishes the stubs again: the node has got a new id by joining a cluster.
+--- Publishes the stubs again. Call it when the node's id has changed because it joined a cluster.
 function M.republish()
   for name, shape in pairs(stubs) do
     publish { name = name, node = core.node(), shape = shape }

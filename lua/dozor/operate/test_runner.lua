@@ -1,5 +1,5 @@
---- test_runner.lua - `dozor test`: runs the tests one after another, each in a process of its own. A test's
---- processes are ended after it.
+--- test_runner.lua - `dozor test`: runs the tests one after another, each in its own process. The processes
+--- that a test has started are killed after the test.
 
 local core = require "dozor.core"
 local cluster = require "dozor.cluster"
@@ -16,7 +16,7 @@ local LOOK_MS = 60000
 local WEEK_MS = 7 * 24 * 3600 * 1000
 local REAL_MS = 60000
 local LOG_LINES = 12
--- the host's exit codes, which core/cli/test.c knows: a test that ends the host gives another one
+-- The host's exit codes. If core/cli/test.c sees any other code, a test has stopped the host.
 local PASSED, FAILED = 100, 101
 
 local M = {}
@@ -32,7 +32,7 @@ local function cpu_ms() return tonumber(ffi.C.dozor_cpu_time()) / 1000 end
 
 local ensure = supervisor.ensure
 local ensured = {} -- { name, spec, args } of each supervisor that the running test has ensured
-local started = {} -- the ids of the nodes that it has started
+local started = {} -- the ids of the nodes that the running test has started
 
 local function ensure_remotely(node, entry)
   if not pcall(core.pack, entry) then
@@ -46,7 +46,7 @@ end
 
 local function is_shared(name) return coordinator.runs() and coordinator.call("is_ensured", name) end
 
---- Makes a node that the test has started ensure the test's supervisors, now and from now on.
+--- Ensures the test's supervisors on a node that the test has started. Later ones are ensured there too.
 ---@param node string
 function M.ensure_on(node)
   started[node] = true
@@ -82,7 +82,7 @@ end
 
 -- -------------------------------------------------------------------------------------------------- files --
 
---- The line "tests/meter_test.lua:12" is about; nil for a file that cannot be read.
+--- Returns the source line at a location such as "tests/meter_test.lua:12", or nil if it cannot be read.
 local function source_line(at)
   local path, number = at:match "^(.-):(%d+)"
   local file = path and io.open(path)
@@ -96,23 +96,23 @@ local function source_line(at)
 end
 
 local loading_from
-local stubs_of = {} -- file -> the stubs that it has made while it was loaded
-local expected_by = {} -- file -> the crashes that it has expected while it was loaded
-local ensured_by = {} -- file -> the supervisors that it has ensured while it was loaded
+local stubs_of = {} -- file -> the stubs that it created while loading
+local expected_by = {} -- file -> the crashes that it declared as expected while loading
+local ensured_by = {} -- file -> the supervisors that it ensured while loading
 
---- Registers a test of the file.
+--- Registers a test of the file that is being loaded.
 ---@param name string
 ---@param fn function
 function M.collect(name, fn) tests[#tests + 1] = { file = loading_from, name = name, fn = fn } end
 
---- A stub that is made outside a test applies to each test of its file.
+--- Records a stub that is created outside a test. Such a stub applies to every test of its file.
 ---@param name string?
 ---@param value table|function
 function M.note_stub(name, value)
   if loading_from then table.insert(stubs_of[loading_from], { name = name, value = value }) end
 end
 
---- Whether the error, or one that has caused it, says that the simulator lacks something.
+--- True if the error, or one of its causes, reports a feature that the simulator does not support.
 local function needs_real_time(err)
   local seen = {}
   while type(err) == "table" and not seen[err] do
@@ -127,7 +127,7 @@ local function describe_load_error(err)
   return { text = debug.traceback(tostring(err)), needs_real_time = needs_real_time(err) }
 end
 
---- A crash that is expected outside a test is expected in each test of its file.
+--- Records a crash that is expected outside a test. It is then expected in every test of the file.
 ---@param text string
 function M.note_expected_crash(text)
   if loading_from then table.insert(expected_by[loading_from], text) end
@@ -144,7 +144,7 @@ end
 local function load_tests(path)
   loading_from, stubs_of[path] = path, {}
   expected_by[path] = {}
-  take_crashes() -- cleaning up after the previous file may have caused some
+  take_crashes() -- discard crashes from the clean-up after the previous file
   local chunk, why = loadfile(path)
   local ok, problem = chunk ~= nil, { text = why }
   if chunk then
@@ -161,7 +161,7 @@ end
 
 -- ------------------------------------------------------------------------------------------------ running --
 
---- The text and place of an error that a test has raised.
+--- Returns the message and location of an error that a test has raised.
 local function describe(err)
   if type(err) == "table" and err.code == "test_failed" then return { at = err.at, text = err.message } end
   local text = type(err) == "table" and (err.code or err.message) and errors.text(err) or tostring(err)
@@ -171,7 +171,7 @@ local function describe(err)
   return { at = at, text = text, trace = trace, needs_real_time = needs_real_time(err) }
 end
 
---- Lists all that exists before a test, which the clean-up leaves alone.
+--- Returns the set of processes and supervisors that exist before a test. The clean-up skips them.
 local function standing()
   local known = {}
   for _, pid in ipairs(process.processes()) do
@@ -203,17 +203,17 @@ local function end_what_is_new(known)
   end
 end
 
--- the process of the test that runs, and the first check that has failed in another one
+-- The process of the running test, and the first check that has failed in any other process.
 local tester, elsewhere
 
---- A failed check fails the test, also where its error ends only a process or a handler that the test has
---- started.
+--- Records a failed check, so that the test fails even if the check ran in another process or in a handler
+--- that the test started.
 ---@param err table
 function M.note_failure(err)
   if core.current() ~= tester then elsewhere = elsewhere or describe(err) end
 end
 
---- Returns nil, or the failure.
+--- Runs one test. Returns nil if it passed, and otherwise the failure.
 local function run(test)
   local me, problem = process.self(), nil
   local pid, ref = process.spawn(function()
@@ -248,7 +248,7 @@ local function run(test)
   end
 end
 
--- ------------------------------------------------------------------------------------------------ telling --
+-- ---------------------------------------------------------------------------------------------- reporting --
 
 local function indented(text) return "       " .. text:gsub("\n%s*$", ""):gsub("\n", "\n       ") end
 
@@ -269,9 +269,9 @@ local function print_failure(problem, logged)
   end
 end
 
---- Ends the host with PASSED if all tests have passed, and there were some.
----@param filter string only tests whose name holds it
----@param ... string files
+--- Runs the tests and stops the host. The exit code is PASSED if at least one test ran and none failed.
+---@param filter string only tests whose names contain this string are run
+---@param ... string the test files
 function M.run(filter, ...)
   supervisor.ensure = ensure_everywhere
   for _, path in ipairs { ... } do
@@ -286,7 +286,7 @@ function M.run(filter, ...)
       for _, stub in ipairs(stubs_of[file]) do
         stubs.set(stub.name, stub.value)
       end
-      take_crashes() -- cleaning up after the previous test may have caused some
+      take_crashes() -- discard crashes from the clean-up after the previous test
       for _, text in ipairs(expected_by[file]) do
         core.expect_crash(text)
       end

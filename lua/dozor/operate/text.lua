@@ -1,4 +1,4 @@
---- text.lua - how the command line writes numbers, times and columns.
+--- text.lua - formats numbers, times, errors and tables for the output of commands.
 
 local core = require "dozor.core"
 
@@ -16,7 +16,7 @@ end
 
 ---@param count integer
 ---@param word string
----@param many? string its plural, where that is not the word and an `s`
+---@param many? string the plural, if it is not `word` followed by "s"
 function M.plural(count, word, many)
   return M.number(count) .. " " .. (count == 1 and word or many or word .. "s")
 end
@@ -38,15 +38,15 @@ function M.bytes(count)
   return ("%d MiB"):format(count / 1048576)
 end
 
---- The time of day; with the day when that is not today.
----@param ms number since 1970
+--- Formats the time of day, preceded by the date if that is not today.
+---@param ms number Unix ms
 function M.clock(ms)
   local at = math.floor(ms / 1000)
   local same_day = os.date("%Y-%m-%d", at) == os.date("%Y-%m-%d", os.time())
   return os.date(same_day and "%H:%M:%S" or "%Y-%m-%d %H:%M:%S", at)
 end
 
---- "alarm close at 12:00:00"
+--- Formats an alarm, for example "alarm close at 12:00:00".
 ---@param alarm dozor.operate.Alarm
 function M.alarm(alarm)
   local tries = alarm.tries and (", postponed after %s"):format(M.plural(alarm.tries, "attempt", "attempts"))
@@ -58,7 +58,7 @@ end
 ---@param node string
 function M.short(node) return (node:gsub("@.*", "")) end
 
---- " on box-1", behind a child's status. A child without a process is on no node.
+--- Returns " on box-1" to follow a child's status, or ", last on box-1" if the child has no process.
 ---@param child { status: string, node?: string }
 function M.place(child)
   if not child.node then return "" end
@@ -66,7 +66,7 @@ function M.place(child)
   return (gone and ", last on " or " on ") .. M.short(child.node)
 end
 
---- The first bytes of a text, without half a character at the end.
+--- Truncates a string to at most `most` bytes, without splitting a UTF-8 character.
 ---@param text string
 ---@param most integer
 function M.cut(text, most)
@@ -76,16 +76,16 @@ function M.cut(text, most)
   return text:sub(1, most)
 end
 
---- One line, without control characters.
+--- Converts a value to a single line without control characters.
 ---@param text any
----@param most? integer bytes
+---@param most? integer the maximum length in bytes
 function M.line(text, most)
   text = tostring(text):gsub("%s*\n%s*", " "):gsub("%c", " ")
   if most and #text > most then text = M.cut(text, most - 3) .. "..." end
   return text
 end
 
---- The forms of a UTF-8 character of several bytes, without the control characters U+0080 to U+009F.
+--- Patterns for the valid multi-byte UTF-8 characters, except the control characters U+0080 to U+009F.
 local WIDE = {
   "^\xc2[\xa0-\xbf]",
   "^[\xc3-\xdf].",
@@ -97,8 +97,8 @@ local WIDE = {
   "^\xf4[\x80-\x8f]..",
 }
 
---- Escapes control characters other than tab and newline, and bytes that are not UTF-8. Ids and reasons may
---- come from a client: they must not steer the operator's terminal, nor spoil JSON.
+--- Escapes invalid UTF-8, and control characters other than tab and newline. Ids and exit reasons may come
+--- from a client, and must not be able to control the operator's terminal or produce invalid JSON.
 ---@param text string
 ---@param is_json? boolean
 ---@return string
@@ -119,16 +119,16 @@ function M.printable(text, is_json)
   )
 end
 
---- The value as a line of JSON. Bytes that are not UTF-8 become U+FFFD.
+--- Encodes a value as one line of JSON. Invalid UTF-8 is replaced with U+FFFD.
 ---@param value any
 function M.json(value) return M.printable(core.json_encode_lossy(value), true) .. "\n" end
 
---- A name within a line.
+--- Escapes a name so that it can be printed within one line.
 ---@param name any
 function M.name(name) return (M.printable(tostring(name)):gsub("\n", "\\n")) end
 
---- A path as one word of a command that is suggested. Ids may come from a client, and people paste such
---- commands into a shell.
+--- Quotes a path as one shell word, for a suggested command. Ids may come from a client, and operators paste
+--- these commands into a shell.
 ---@param path string
 ---@return string
 function M.quoted(path)
@@ -139,7 +139,7 @@ function M.quoted(path)
   return "'" .. path:gsub("'", [['\'']]) .. "'"
 end
 
---- Rows as lines with columns as wide as their widest cell. Cells that `right` names are set to the right.
+--- Formats rows as aligned columns. The columns whose indexes are in the set `right` are right-aligned.
 ---@param rows any[][]
 ---@param right? table<integer, boolean>
 ---@return string
@@ -166,7 +166,7 @@ function M.columns(rows, right)
   return table.concat(lines)
 end
 
---- An exit reason or an error as text.
+--- Formats an exit reason or an error.
 ---@param reason any
 function M.reason(reason)
   if type(reason) ~= "table" then return tostring(reason) end
@@ -176,7 +176,7 @@ function M.reason(reason)
   return ok and shown or "?"
 end
 
---- The same, but of a failed start only its innermost cause, for a line that names the child already.
+--- Like `reason`, but unwraps `child_start_failed` errors. Use it in a line that already names the child.
 ---@param reason any
 function M.cause(reason)
   while type(reason) == "table" and reason.code == "child_start_failed" and reason.cause ~= nil do

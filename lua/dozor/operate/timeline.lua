@@ -1,11 +1,11 @@
---- timeline.lua - events as lines for people: when, where, what.
+--- timeline.lua - formats events as human-readable rows: time, node, subject and description.
 
 local core = require "dozor.core"
 local text = require "dozor.operate.text"
 
 local M = {}
 
---- The path of the supervisor whose child the event is about.
+--- Returns the path of the supervisor of the event's child.
 local function above(event) return (event.path:gsub("/[^/]*$", "")) end
 
 local function reason(value) return text.line(text.reason(value), 120) end
@@ -16,7 +16,7 @@ local LOSSES = {
   reported = "another node reported it down",
 }
 
---- The reason of a `node_down` in words.
+--- Describes the reason of a `node_down` event.
 ---@param code string
 function M.loss(code) return LOSSES[code] or tostring(code) end
 
@@ -28,11 +28,11 @@ local MOVES = {
   restart_child = "restart or move",
 }
 
---- " (drain)": why a unit has moved; "" for other children.
----@param event table a `child_migrated`
+--- Returns the cause of a unit's move, such as " (drain)", or "" for other children.
+---@param event table a `child_migrated` event
 function M.move_cause(event) return MOVES[event.reason] and (" (%s)"):format(MOVES[event.reason]) or "" end
 
---- The text for each type of event.
+--- For each event type, a function that returns the subject and the description.
 local FORMATS = {
   node_up = function(e)
     return text.short(e.node_id),
@@ -76,7 +76,7 @@ local FORMATS = {
   operator = function(e) return e.user, "ran: " .. e.command .. (e.target and " " .. e.target or "") end,
 }
 
---- Types that say nothing to a person which another does not say, too.
+--- Event types that are not shown, because another event reports the same fact.
 local SILENT = { node_failure_detected = true }
 
 ---@return string? subject, string? what
@@ -87,7 +87,7 @@ local function describe(event)
   return format(event)
 end
 
---- Events with the same key are shown as one line.
+--- Returns the event's grouping key, if any. Consecutive events with the same key are shown as one row.
 local function group_of(event)
   if event.type == "child_started" then return "started " .. event.supervisor_id end
   if event.type == "child_stopped" then
@@ -135,10 +135,10 @@ local function count_children(events, first, count)
   return children
 end
 
---- Events in the order of their times as rows { when, node, subject, what }; runs of the same are one row.
---- Programs find in each row also `type`, `count`, the time of the last one in `at`, and for a child its
---- `path`.
----@param events table[] each with `node`, where it was seen
+--- Converts sorted events to rows { time, node, subject, description }, merging consecutive similar events.
+--- Each row also has the fields `type`, `count`, `at` (the time of its last event) and, if it describes a
+--- single event of a child, `path`.
+---@param events table[] each has the `node` that recorded it
 ---@return table[]
 function M.rows(events)
   local rows, i = {}, 1
@@ -171,9 +171,9 @@ function M.rows(events)
   return rows
 end
 
---- Drops duplicates: a child's restart already shows its crash, and several nodes see the same node come and
---- go.
----@param events table[] in order
+--- Drops redundant events: a crash that the child's restart already reports, and repeated reports of the same
+--- node joining or leaving.
+---@param events table[] oldest first
 ---@return table[]
 function M.without_echoes(events)
   local reported, seen, kept = {}, {}, {}

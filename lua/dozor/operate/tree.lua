@@ -1,4 +1,4 @@
---- tree.lua - `dozor tree`: supervisors and their children, wherever they live.
+--- tree.lua - `dozor tree`: shows the supervisors and their children on all nodes.
 
 local child_path = require("dozor.runtime.path").join
 local find = require "dozor.operate.find"
@@ -34,7 +34,7 @@ local function show(out, trees, tree, indent)
   if #rest > 0 then out(("%s... %s\n"):format(indent, table.concat(rest, ", "))) end
 end
 
---- " on a", ", shared by a, b", or both.
+--- Returns " on a", ", shared by a, b", or both.
 local function place_of(root)
   local names = {}
   for i, node in ipairs(root.shared and root.shared.nodes or {}) do
@@ -70,7 +70,7 @@ function M.tree(client)
   nodes.print_silent(client.err, silent)
   if client.options.json then
     for _, tree in pairs(trees) do
-      tree.parts = tree.local_supervisors -- the name of the list in the output
+      tree.parts = tree.local_supervisors -- the key in the output of --json
       tree.local_supervisors = nil
       for _, child in ipairs(tree.children) do
         child.supervisor = trees[child_path(tree.path, child.id)]

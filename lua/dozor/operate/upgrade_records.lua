@@ -42,7 +42,7 @@ local function check_alarm(row, pid)
   end
 end
 
---- A record that no old spec lists does no harm, unless it has an alarm.
+--- Checks that the record's child can start. A record that no old spec lists fails only if it has an alarm.
 local function check_record(row)
   local ok, result = pcall(start, row.key)
   if ok then
@@ -71,7 +71,7 @@ local function check_records()
   until #rows < operations.PAGE
 end
 
---- One node checks a shared store for all.
+--- True if this node should check the store. A shared store is checked by the node with the lowest id.
 local function is_responsible()
   for _, node in ipairs(client.shared() and cluster.nodes() or {}) do
     if node.id < core.node() then return false end

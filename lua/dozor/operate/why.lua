@@ -1,4 +1,4 @@
---- why.lua - `dozor why CHILD`: why is it down, or here?
+--- why.lua - `dozor why CHILD`: explains why a child is down, or where it is running.
 
 local activity = require "dozor.operate.activity"
 local child_path = require("dozor.runtime.path").join
@@ -14,10 +14,10 @@ local timeline = require "dozor.operate.timeline"
 
 local M = {}
 
-local PAST, SHOWN = 200, 5 -- events that are read, and different ones that are shown
+local PAST, SHOWN = 200, 5 -- how many events are read, and how many distinct ones are shown
 local BUSY_MS = 250
 
---- `billing` allows 3 restarts in 5.0 s, 3 left
+--- Describes the restart intensity, such as "supervisor `billing` allows 3 restarts in 5.0 s, 3 left".
 local function limit_of(stats)
   if not stats.max_restarts then return ("supervisor `%s` never gives up"):format(stats.path) end
   local limit = text.plural(stats.max_restarts, "restart")
@@ -26,11 +26,11 @@ local function limit_of(stats)
   return ("supervisor `%s` allows %s, %s left"):format(stats.path, limit, text.number(stats.restarts_left))
 end
 
--- ----------------------------------------------------------------------------------------------- the past --
+-- ------------------------------------------------------------------------------------------------ history --
 
 local ENDS = { child_restarted = true, child_stopped = true }
 
---- Runs of events that say the same, the last ones first: { event, count, since }.
+--- Groups consecutive similar events into runs { type, reason, event, count, since }, newest first.
 local function runs_of(events)
   local runs = {}
   for i = #events, 1, -1 do
@@ -49,7 +49,7 @@ local function runs_of(events)
   return runs
 end
 
---- The crash reports of the processes in `runs`, by pid.
+--- Returns the crash reports of the processes in `runs`, by pid.
 local function crashes_of(runs, only)
   local pids, crashes = {}, {}
   for _, run in ipairs(runs) do
@@ -66,7 +66,7 @@ end
 
 local WHAT = { child_restarted = "exited", child_stopped = "stopped", child_pending = "is pending" }
 
--- the first call that is in a file: its line is the crash's `source`
+-- Captures the line number of a traceback's first frame in a file. The crash's `source` is that line's text.
 local SOURCE_AT = "\n\t[^%[\n][^:\n]*:(%d+):"
 
 local function print_crash(out, crash)
@@ -120,7 +120,7 @@ local function print_past(out, runs, crashes, with_names)
   end
 end
 
--- ---------------------------------------------------------------------------------------------- who it is --
+-- ------------------------------------------------------------------------------------------ current state --
 
 local function status_of(child)
   if child.held then return "stopped manually" end
@@ -130,7 +130,7 @@ local function status_of(child)
   return child.status, child.retry_in_ms and ", retrying in " .. text.duration(child.retry_in_ms) or ""
 end
 
---- "a@h:1: draining; b@h:2: ..." as a line for each.
+--- Prints the last start failure, with a line for each node in "a@h:1: draining; b@h:2: ...".
 local function print_failure(out, failure)
   out(("  last attempt: %s\n"):format(text.line(text.cause(failure))))
   for node in tostring(type(failure) == "table" and failure.nodes or ""):gmatch "[^;]+" do
@@ -144,7 +144,7 @@ local function describe_child(target)
   return { stats = stats, runs = runs, crashes = crashes_of(runs, target.nodes) }
 end
 
---- Describes an orderly end from the child's record: the node keeps no event of it.
+--- Prints a graceful exit from the child's record, because the node retains no event for such an exit.
 local function print_orderly_end(out, child, last)
   if child.status ~= "stopped" or child.held or child.last_failure ~= nil or child.last_exit == nil then
     return
@@ -153,8 +153,8 @@ local function print_orderly_end(out, child, last)
   out(("  exited and will not be restarted  %s\n"):format(text.line(text.reason(child.last_exit))))
 end
 
---- The event of a crash comes with the restart; during a backoff only the child's record has the reason. Of
---- an error with a code, too, the event has the code alone.
+--- Prints the exit reason from the child's record if the events lack it. During a backoff there is no event
+--- yet, and the event for an error with a code contains only the code.
 local function print_last_exit(out, child, last)
   local has_code = last and type(child.last_exit) == "table" and child.last_exit.code == last.reason
   if child.last_exit == nil or child.status ~= "restarting" and not has_code then return end
@@ -162,7 +162,7 @@ local function print_last_exit(out, child, last)
   if not last or last.reason ~= reason then out(("  last exit: %s\n"):format(text.line(reason))) end
 end
 
---- A supervisor takes a child for running until its node is declared lost, or its turn is ended.
+--- Warns if the child's node or worker is not responding. The supervisor still lists such a child as running.
 local function print_silence(out, child)
   for _, node in ipairs(require("dozor.cluster").nodes()) do
     if node.id == child.node and node.status == "suspect" then
@@ -174,7 +174,7 @@ local function print_silence(out, child)
   end
 end
 
---- What the status of a unit without a process means, and what would change it.
+--- Explains the status of a unit that has no process, and what would start the unit.
 ---@param target dozor.operate.Target
 ---@return string?
 local function explain_unit(target)
@@ -240,7 +240,7 @@ local function last_restarts(target)
   return require("dozor.json").list { unpack(list, 1, math.min(#list, SHOWN)) }
 end
 
---- What the nodes know of a shared supervisor of units.
+--- Returns the merged report on the target, which is a shared supervisor.
 local function describe_shared(target)
   for _, all in ipairs(shared_view.merge((nodes.query("shared", nil, target.nodes)))) do
     if all.path == target.path then return all end
@@ -315,7 +315,7 @@ local function print_process(out, target)
   if target.activity then out(("  %s\n"):format(target.activity.text)) end
 end
 
---- Describes a child or supervisor that is gone. False when no node remembers it.
+--- Describes a child or supervisor that no longer exists. Returns false if no node remembers it.
 local function print_departed(client, word)
   local replies = nodes.query("departed", { word = word, limit = PAST })
   local function ended_at(reply) return reply.value.ended and reply.value.ended.at or 0 end
@@ -360,7 +360,7 @@ end
 function M.why(client)
   local target = find.maybe(client.words[1], client.options.node)
   if not target and print_departed(client, client.words[1]) then return 0 end
-  target = target or find.one(client.words[1]) -- says that there is none
+  target = target or find.one(client.words[1]) -- raises the "not found" error
   local known = target.child and describe_child(target)
   target.restarted = target.inner and last_restarts(target)
   target.shared = target.local_supervisors and describe_shared(target)
@@ -372,7 +372,7 @@ function M.why(client)
       run.crash = known.crashes[run.event.ended]
     end
     target.nodes = nil
-    target.parts = target.local_supervisors -- `parts` and `trouble` are the names in the output
+    target.parts = target.local_supervisors -- --json uses the keys `parts` and `trouble`
     target.local_supervisors = nil
     if target.unit then
       target.unit.trouble = target.unit.store_error

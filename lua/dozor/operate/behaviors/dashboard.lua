@@ -4,11 +4,11 @@
 ---     { id = "dashboard", behavior = "http_server",
 ---       args = { { port = 8080, behavior = "dashboard", args = { { key = "..." } } } } }
 ---
---- All data and all actions need the key, as `Authorization: Bearer KEY` or as `?key=KEY`. The page takes it
---- from its address and keeps it in the browser's storage for this origin. A cookie would not do: browsers
---- send it to every port of the host. Without a configured key, every such request is refused.
+--- All data and all actions need the key, as `Authorization: Bearer KEY` or as `?key=KEY`. The page takes the
+--- key from its URL and saves it in the browser's local storage. It uses no cookie, because browsers send
+--- cookies to every port of the host. Without a configured key, every such request is refused.
 ---
---- GET /metrics, /healthz and /readyz answer everybody, as the behaviour "metrics" does.
+--- GET /metrics, /healthz and /readyz need no key, and work as in the behaviour "metrics".
 
 local dozor = require "dozor"
 local core = require "dozor.core"
@@ -26,7 +26,7 @@ local TYPES = {
 }
 local POLICY = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; "
   .. "connect-src 'self'; frame-ancestors 'none'"
-local GATHER_MS = 200 -- events within this time are sent together
+local GATHER_MS = 200 -- events that arrive within this interval are sent as one batch
 
 local REFUSED = "this dashboard requires a key: add ?key=... to the URL, or run `dozor dashboard`\n"
 
@@ -36,7 +36,7 @@ local response = dozor.http.response
 
 local function char_of(hex) return string.char(tonumber(hex, 16)) end
 
---- A `+` in a query arrives as a space, whichever was meant.
+--- Compares keys with `+` and space treated as equal, because URL decoding turns `+` into a space.
 local function is_key(given, key) return given ~= nil and given:gsub("%+", " ") == key:gsub("%+", " ") end
 
 local function has_key(request, key)
@@ -49,7 +49,7 @@ end
 
 -- -------------------------------------------------------------------------------------------- live events --
 
---- Sends the cluster's events, as rows of the time line.
+--- Subscribes to the cluster's events, and queues them for the WebSocket.
 local function follow(state)
   local me, live = dozor.self(), state.live
   dozor.on_event(function(event)
@@ -65,7 +65,7 @@ function M.handle_info(message, state)
   for i, event in ipairs(state.live) do
     events[i], state.live[i] = event, nil
   end
-  -- a browser hangs up on text that is no UTF-8
+  -- json_line replaces invalid UTF-8, which would make the browser close the WebSocket.
   dozor.cast(state.connection, json_line(dashboard.rows(events)))
 end
 
@@ -105,8 +105,8 @@ local api = dozor.http.routes {
   end,
 }
 
----@param options? { key?: string, server?: dozor.Pid } the nodes keep their last day until `server` ends; by
----   default, until this node does
+---@param options? { key?: string, server?: dozor.Pid } the nodes record probe results (pulse.lua) until the
+---   process `server` exits or, by default, until this node stops
 function M.init(options, connection)
   if not connection then
     options, connection = {}, options
@@ -121,14 +121,14 @@ function M.init(options, connection)
 end
 
 function M.handle_call(request, state)
-  if type(request) == "string" or not request.path then return end -- the WebSocket only sends events
+  if type(request) == "string" or not request.path then return end -- ignore WebSocket input
   if request.path == "/metrics" or request.path == "/healthz" or request.path == "/readyz" then
     return metrics.handle_call(request)
   end
   local is_allowed = has_key(request, state.key)
   request.query.key = nil
   if request.method == "GET" or request.method == "HEAD" then
-    -- The page's files hold no data. After a reload the page has to run before it can present the key.
+    -- Static files need no key: they contain no data, and the page's script must load to send the key.
     if request.path == "/" then return file("index.html", is_allowed and 200 or 403) end
     if request.path:find "^/[^/]+%.%l+$" then return file(request.path:sub(2)) end
   end

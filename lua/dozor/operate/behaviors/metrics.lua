@@ -1,14 +1,14 @@
---- metrics.lua - a handler for http_server that tells a monitor how this node is. `dozor run --metrics
---- HOST:PORT` starts one.
+--- metrics.lua - a handler for http_server that serves this node's metrics and health checks.
+--- `dozor run --metrics HOST:PORT` starts one.
 ---
 ---     { id = "metrics", behavior = "http_server", args = { { port = 9464, behavior = "metrics" } } }
 ---
 --- GET /metrics    the metrics of this node in the OpenMetrics format; in Prometheus' text format if an
 ---                 Accept header does not name OpenMetrics
---- GET /healthz    200 while the node answers
---- GET /readyz     200 when its script has returned (or has run for 2 s since its start and its last
----                 supervisor.ensure), it has joined, its supervisors run and it is not
----                 draining; else 503 and what is missing
+--- GET /healthz    200 while the node is responsive
+--- GET /readyz     200 if the main script has returned (or has run for 2 s since its start and its last
+---                 supervisor.ensure), the node has joined the cluster and is not draining, and its
+---                 supervisors are running; otherwise 503 with the reason
 
 local dozor = require "dozor"
 local metrics = require "dozor.operate.metrics"

@@ -1,4 +1,4 @@
---- command.lua - `dozor dashboard`: the cluster in a browser, for as long as the command runs.
+--- command.lua - `dozor dashboard`: serves the dashboard until the command is interrupted.
 
 local dashboard = require "dozor.operate.dashboard.server"
 local listener = require "dozor.listener"
@@ -16,7 +16,7 @@ local function new_key()
   )
 end
 
---- Ends the server with this process. A link would not: this process ends normally when the client has gone.
+--- Stops the server when this process exits. A link would not, because this process exits normally.
 local function end_with_me(server)
   local me = process.self()
   spawn.hidden(function()

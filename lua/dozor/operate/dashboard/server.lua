@@ -1,5 +1,5 @@
---- server.lua - the back end of behaviors/dashboard.lua: the answers of `dozor status`, `why`, `ps` and their
---- like as data. Also where the host options `dashboard` and `metrics` are served.
+--- server.lua - the back end of behaviors/dashboard.lua: returns the results of `dozor status`, `why`, `ps`
+--- and other commands as data. Also starts the listeners for the host options `dashboard` and `metrics`.
 
 local core = require "dozor.core"
 local nodes = require "dozor.operate.nodes"
@@ -13,16 +13,16 @@ local timeline = require "dozor.operate.timeline"
 
 local M = {}
 
-local FOLD = 20 -- children that a page gets with their supervisor
-local ROWS = 500 -- of the time line
+local FOLD = 20 -- a supervisor with more children is sent without them; the page loads them on demand
+local ROWS = 500 -- the maximum number of events or log lines in a reply
 local DAY_MS = 86400000
 local SAVED_BYTES = 4000
 local IDLE_MS = 60000
-local INFO_MS = 1000 -- a process in a long turn does not say how it is
+local INFO_MS = 1000 -- the timeout of process.info, which does not reply during a long turn
 
 -- ------------------------------------------------------------------------------------------- the commands --
 
---- Runs a command, and returns its JSON answer as a value.
+--- Runs a command. Returns the values that it printed as JSON, its text output and its exit code.
 ---@param command string
 ---@param words string[]
 ---@param options? table<string, string>
@@ -45,7 +45,7 @@ end
 
 -- ---------------------------------------------------------------------------------------------------- now --
 
---- A description of each node, the lost ones last.
+--- Returns a description of each node, with the lost nodes last.
 local function describe_nodes(replies, silent)
   local list, by_id = {}, {}
   local function add(id, entry)
@@ -92,7 +92,7 @@ local function describe_nodes(replies, silent)
   return list
 end
 
---- All supervisors, with the causes of children that do not run. Paths show the nesting.
+--- Lists all supervisors by path. Each entry names some children that are not running, with the cause.
 local function describe_supervisors(replies, entries)
   local list, notable = shared_view.merge_trees(replies, FOLD), {}
   for _, entry in ipairs(entries) do
@@ -120,7 +120,7 @@ local function describe_supervisors(replies, entries)
   return list
 end
 
---- The state of the whole cluster, as this node sees it.
+--- Returns the state of the whole cluster, as this node sees it.
 function M.now()
   local replies, silent = nodes.query("board", { fold = FOLD }, nil, true)
   local summaries = {}
@@ -145,8 +145,8 @@ local function count_of(value, default, most)
   return math.max(1, math.min(most, math.floor(tonumber(value) or default)))
 end
 
---- Events as rows for the page.
----@param events table[] in order, each with `node`
+--- Converts events to the rows that the page shows.
+---@param events table[] oldest first; each has the `node` that recorded it
 function M.rows(events)
   local rows = {}
   for i, row in ipairs(timeline.rows(timeline.without_echoes(events))) do
@@ -167,7 +167,7 @@ local queries = {}
 
 queries.now = M.now
 
---- A page of the children of a supervisor, or of the parts of a shared one, whose pids `of` then lists.
+--- Returns one page of children. `of` is a supervisor's pid, or the pids of several local supervisors.
 local function page_of(of, from, limit, state)
   if not of:find "> <" then return supervisor.children(of, { from = from, limit = limit, status = state }) end
   local page = {}
@@ -180,7 +180,7 @@ local function page_of(of, from, limit, state)
   return page
 end
 
---- A page of a supervisor's children; nil for one that has ended meanwhile.
+--- Returns one page of a supervisor's children, or nil if the supervisor has exited.
 function queries.children(params)
   local list = {}
   local from = count_of(params.from, 1, 2 ^ 40)
@@ -199,7 +199,7 @@ function queries.children(params)
   return { from = from, children = list }
 end
 
---- The newest of the last day.
+--- Returns the most recent events of the last 24 hours.
 function queries.events()
   local events =
     require("dozor.operate.history").collect((nodes.query("history", { since = core.wall_ms() - DAY_MS })))
@@ -211,8 +211,8 @@ function queries.events()
   return { rows = list, since = core.wall_ms() - DAY_MS }
 end
 
---- The rings of all nodes as one list. They are kept as long as `server` lives; without one, as long as this
---- node does.
+--- Returns the probe results of all nodes as one list. The nodes keep probing until the process `server`
+--- exits or, if there is none, until this node stops.
 function queries.pulse(_, server)
   local slots = {}
   for _, reply in ipairs((nodes.query("pulse", server or core.system(), nil, true))) do
@@ -223,7 +223,7 @@ function queries.pulse(_, server)
   return { slots = slots }
 end
 
---- The metrics of each node, as runtime/metrics.lua reads them.
+--- Returns the metrics of each node, in the format of runtime/metrics.lua.
 function queries.metrics() return { time = core.now(), nodes = (nodes.query("metrics", nil, nil, true)) } end
 
 function queries.why(params)
@@ -254,7 +254,7 @@ function queries.log(params)
   local reply = run("logs", { params.of ~= "" and params.of or nil }, { json = true })
   local all, lines = {}, {}
   for line in reply.text:gmatch "[^\n]+" do
-    if line:sub(1, 1) == "{" then all[#all + 1] = line end -- others say which nodes did not answer
+    if line:sub(1, 1) == "{" then all[#all + 1] = line end -- skip warnings about silent nodes
   end
   for i = math.max(1, #all - ROWS + 1), #all do
     lines[#lines + 1] = require("dozor.json").decode(all[i])
@@ -266,7 +266,7 @@ M.queries = queries
 
 local ACTIONS = { restart = true, stop = true, start = true, kill = true }
 
---- Runs an operator's action on a child, supervisor or process; nil for an action that is not offered here.
+--- Runs an action on a child, supervisor or process. Returns nil if the action is not in ACTIONS.
 ---@param action string
 ---@param target string
 function M.act(action, target)
@@ -275,14 +275,14 @@ function M.act(action, target)
   return { ok = reply.code == 0, text = reply.text }
 end
 
--- ------------------------------------------------------------------------------------- where it is served --
+-- ---------------------------------------------------------------------------------------------- listeners --
 
---- Starts a listener linked to the calling process, whose connections run on this worker. Raises
---- address_in_use and its like.
+--- Starts a listener that is linked to the caller. Its connections run on this worker. Raises an error such
+--- as `address_in_use` on failure.
 ---@param address string HOST:PORT
 ---@param behavior string
 ---@param args? any[]
----@return string address with the port that was taken
+---@return string address with the port that was actually bound
 ---@return dozor.Pid listener
 function M.listen(address, behavior, args)
   local host, port = address:match "^%[?(.-)%]?:(%d+)$"
@@ -318,11 +318,11 @@ local function serve_at(address, behavior, key)
   end
 end
 
---- Serves metrics and dashboard until the host ends. The dashboard serves the metrics, too, so both may have
---- one address.
----@param metrics string HOST:PORT, or ""
----@param dashboard string the same
----@param key string the dashboard's, or ""
+--- Serves the metrics and the dashboard until the host stops. The dashboard also serves the metrics, so the
+--- two addresses may be equal.
+---@param metrics string HOST:PORT, or "" if disabled
+---@param dashboard string HOST:PORT, or "" if disabled
+---@param key string the dashboard's key, or ""
 function M.serve(metrics, dashboard, key)
   if dashboard ~= "" then serve_at(dashboard, "dashboard", key ~= "" and key or nil) end
   if metrics ~= "" and metrics ~= dashboard then serve_at(metrics, "metrics") end

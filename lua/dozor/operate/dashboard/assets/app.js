@@ -1,4 +1,4 @@
-// app.js - the page: its head, the view that is chosen, and the panel beside it.
+// app.js - the layout of the page: the header, the selected view and the side panel.
 
 import { h, show } from './dom.js'
 import { clock, duration, number, plural, short } from './format.js'
@@ -23,7 +23,7 @@ function render() {
   })
 }
 
-// --------------------------------------------------------------------------------------------------------------- the head --
+// ------------------------------------------------------------------------------------------------------------- the header --
 
 function sentence(now) {
   const since = now.since ? ` since ${clock(now.since)} (${duration(now.time - now.since)})` : ''
@@ -58,9 +58,9 @@ function page() {
     state.now && panel(render)]
 }
 
-// -------------------------------------------------------------------------------------------------------------- where we are --
+// ---------------------------------------------------------------------------------------------------------------- navigation --
 
-/** "#processes" is a view; "#why=meters/c-17" opens the panel beside the one that is there. */
+/** Applies the URL fragment: "#processes" selects a view, and "#why=meters/c-17" opens the panel beside the current view. */
 function go() {
   const word = decodeURIComponent(location.hash.slice(1))
   const selected = word.startsWith('why=') ? word.slice(4) : null

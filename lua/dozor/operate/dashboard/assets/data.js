@@ -1,40 +1,39 @@
-// data.js - the page's data: the cluster's state is asked for again and again, events arrive by
-// themselves.
+// data.js - the page's data. The cluster's state is polled, and events arrive over a WebSocket.
 
 import { list, plural } from './format.js'
 
-const POLL_MS = 3000      // between two questions for the whole state
-const SOON_MS = 700      // after an event
-const HIDDEN_MS = 15000  // the same while nobody sees the page
-const PULSE_MS = 10000   // between two questions for the last day
-const CALM_MS = 15000    // the same for children, while nothing seems to change
-const PATIENCE_MS = 6000 // then a question has failed
+const POLL_MS = 3000     // the interval between polls of the cluster's state
+const SOON_MS = 700      // the interval after an event
+const HIDDEN_MS = 15000  // the interval while the page is hidden
+const PULSE_MS = 10000   // the interval between polls of the probe results
+const CALM_MS = 15000    // the interval between reloads of children whose supervisor looks unchanged
+const PATIENCE_MS = 6000 // the timeout of a query
 const MOST_EVENTS = 1000
-const PAGE = 100         // children asked for at once
+const PAGE = 100         // the number of children per query
 
 export const state = {
-  now: null,          // the last answer
-  receivedAt: 0,           // when that was
-  fault: null,        // why there is no newer one
-  live: false,        // do events arrive?
-  events: null,       // rows of the time line, the newest last
-  pulse: [],          // the worst of each quarter of an hour on each node
-  fresh: 0,           // so many of them came while the page was open
-  children: new Map() // pid of a supervisor -> { status, pages: Map(from -> rows), asked: Set }
+  now: null,          // the cluster's state, from the last successful poll
+  receivedAt: 0,      // when `now` was received
+  fault: null,        // the error of the last poll, if it failed
+  live: false,        // true while the WebSocket is connected
+  events: null,       // the rows of the timeline, newest last
+  pulse: [],          // each node's worst probe results per 15 minutes
+  fresh: 0,           // how many rows of `events` arrived over the WebSocket
+  children: new Map() // pid of a supervisor -> { status, pages: Map(from -> rows), loading: Set }
 }
 
 let changed = () => {}
-/** `fn` runs after each change. */
+/** Sets the function that is called after each change of `state`. */
 export const onChange = fn => { changed = fn }
 
-/** Moves the key from the address into this origin's storage, which other ports of the host cannot read. */
+/** Moves the key from the URL into this origin's local storage, which other ports of the host cannot read. */
 function takeKey() {
   const given = /[?&]key=([^&]*)/.exec(location.search)?.[1] // percent-encoded, as the node accepts it
   try {
     if (!given) return localStorage.getItem('key') ?? ''
     localStorage.setItem('key', given)
     history.replaceState(null, '', location.pathname + location.hash)
-  } catch { /* without storage it stays in the address */ }
+  } catch { /* without local storage, the key stays in the URL */ }
   return given ?? ''
 }
 const key = takeKey()
@@ -53,7 +52,7 @@ async function call(path, options) {
 const queryString = params => new URLSearchParams(Object.entries(params).filter(([, value]) => value !== undefined && value !== '')).toString()
 
 export const query = (name, params = {}) => call(`query/${name}?${queryString(params)}`)
-export const act = (action, to) => call(`do/${action}?${queryString({ to })}`, { method: 'POST', signal: undefined }) // it takes its time
+export const act = (action, to) => call(`do/${action}?${queryString({ to })}`, { method: 'POST', signal: undefined }) // no timeout
 
 // ---------------------------------------------------------------------------------------------------------- the whole state --
 
@@ -65,7 +64,7 @@ async function renewPulse() {
   try {
     state.pulse = list((await query('pulse')).slots)
     changed()
-  } catch { /* asked for again with a later state */ }
+  } catch { /* retried after the next poll */ }
 }
 
 export async function refresh() {
@@ -90,7 +89,7 @@ export async function refresh() {
   again = false
 }
 
-/** Something has happened: many things may happen at once. */
+/** Schedules an early poll after an event. A burst of events causes at most one poll per SOON_MS. */
 function refreshSoon() {
   if (refreshing) again = true
   if (refreshing || document.hidden) return
@@ -108,22 +107,22 @@ async function loadEvents() {
     state.events = joined([], list((await query('events')).rows))
     state.fresh = 0
     changed()
-  } catch { /* the next connection asks again */ }
+  } catch { /* retried when the WebSocket reconnects */ }
 }
 
 const MANY = /^[\d,]+ children /
 
-/** Does the row go on with what `last` told of several children? `c-7 moved from box-2 to box-1` does with `12 children moved from box-2`. */
+/** True if `row` continues the group `last`, as `c-7 moved from box-2 to box-1` continues `12 children moved from box-2`. */
 function goesOn(last, row) {
   if (!last || last.count === 1 || last.type !== row.type) return false
   const supervisor = row.count === 1 && row.path ? row.path.replace(/\/[^/]*$/, '') : row.subject
   return last.subject === supervisor && row.text.replace(MANY, '').startsWith(last.text.replace(MANY, ''))
 }
 
-/** The reason in `restart 3 on box-1: killed` and in `restarted 2 times: killed`. */
+/** Extracts the reason from `restart 3 on box-1: killed` or `restarted 2 times: killed`. */
 const causeOf = row => /^restart.*?: (.*)/.exec(row.text)?.[1]
 
-/** Thousands of children that start or move are told in many parts, and so is a crash loop: each becomes one row. */
+/** Appends rows to the events. A mass start, a mass move or a crash loop arrives in many batches, and is merged into one row. */
 function joined(events, rows) {
   const all = events.slice()
   for (const row of rows) {
@@ -150,7 +149,7 @@ function take(rows) {
   refreshSoon()
 }
 
-/** Events that were missed without a connection are asked for when there is one again. */
+/** Opens the WebSocket for live events. Each new connection reloads the history, so that no event is missed. */
 export function follow() {
   const socket = new WebSocket(new URL(`live?key=${key}`, location.href.replace(/^http/, 'ws').replace(/#.*/, '')))
   socket.onopen = () => {
@@ -176,7 +175,7 @@ async function loadPage(pid, known, from) {
   try {
     const response = await query('children', { of: pid, from, limit: PAGE, status: known.status })
     known.pages.set(from, list(response.children))
-  } catch { // shown as missing; asked for again with the next state
+  } catch { // show placeholders, and retry after the next poll
     known.mark = null
     if (!known.pages.has(from)) known.pages.set(from, [])
   }
@@ -184,7 +183,7 @@ async function loadPage(pid, known, from) {
   changed()
 }
 
-/** The children from `first` to `last` of a supervisor: undefined where they are still on their way. */
+/** Returns a supervisor's children from index `first` to `last`. A child that is still loading is undefined. */
 export function childrenOf(pid, status, first, last) {
   let known = state.children.get(pid)
   if (!known || known.status !== status) {
@@ -204,7 +203,7 @@ export function childrenOf(pid, status, first, last) {
 
 export const forgetChildren = pid => state.children.delete(pid)
 
-/** Only what is in sight stays, and is asked for again when something has changed: the last of 100,000 take 15 ms to find. */
+/** Reloads the visible pages if their supervisor has changed, and drops the others. A page of 100,000 children can take 15 ms. */
 function renewChildren() {
   for (const [pid, known] of state.children) {
     if (!known.drawn) {

@@ -1,9 +1,9 @@
-// dom.js - elements as descriptions, and the changes that make a page look like them. What stays the same is not touched, so
+// dom.js - a minimal virtual DOM. Rendering changes only the nodes that differ from their descriptions, so
 // focus, selection and scrolling survive each update.
 
 const SVG = new Set(['svg', 'path', 'rect', 'line', 'text', 'g', 'title'])
 
-/** Describes an element. `key` tells siblings apart; `style` is an object; `on...` are functions. */
+/** Describes an element. `key` identifies it among its siblings, `style` is an object, and `on...` are event handlers. */
 export function h(tag, props, ...children) {
   const flat = children.flat(Infinity).filter(child => child !== null && child !== undefined && child !== false && child !== '')
   return { tag, props: props || {}, children: flat }
@@ -45,7 +45,7 @@ function update(node, item) {
 const isAlike = (node, item) => typeof item !== 'object' ? node.nodeType === 3
   : node.described !== undefined && node.described.tag === item.tag && node.described.props.key === item.props.key
 
-/** Makes the children of `parent` look like the descriptions. */
+/** Updates the children of `parent` to match the descriptions. */
 export function show(parent, items) {
   const keyed = new Map()
   for (const node of parent.childNodes) if (node.described?.props.key !== undefined) keyed.set(node.described.props.key, node)

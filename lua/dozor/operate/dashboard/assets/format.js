@@ -1,6 +1,6 @@
 // format.js - numbers, times and reasons as text.
 
-/** A whole number with commas. Intl.NumberFormat takes 30 ms to start. */
+/** Formats an integer with commas. Intl.NumberFormat is avoided, because it takes 30 ms to initialize. */
 export const number = value => String(Math.round(value ?? 0)).replace(/\B(?=(\d{3})+$)/g, ',')
 export const plural = (count, one, many = one + 's') => `${number(count)} ${count === 1 ? one : many}`
 /** An empty Lua table may arrive as an object. */

@@ -1,4 +1,4 @@
-// lists.js - processes by what they use, all events, and the log.
+// lists.js - the views that list processes by resource use, events, and log lines.
 
 import { h } from './dom.js'
 import { bytes, list, number, plural, short } from './format.js'
@@ -8,7 +8,7 @@ import { axis, lane, newest } from './overview.js'
 
 const BY = { mailbox: 'mailbox', memory: 'memory', cpu: 'CPU', handled: 'messages/s', restarts: 'restarts' }
 
-/** A view that asks for its contents itself, again after each `ms`, while it is shown. */
+/** Returns the state of a view that repeats the query `name` every `ms` while the view is shown. */
 export function poller(name, ms) {
   const view = { params: {}, reply: null, fault: null, timer: 0, shown: false }
   view.load = async render => {
@@ -50,10 +50,10 @@ const ranking = poller('processes', 4000)
 ranking.params = { by: 'mailbox' }
 const log = poller('log', 3000)
 
-const STEP = 15 // rows
+const STEP = 15 // the number of rows added per frame
 let drawn = 0, drawnIn = null
 
-/** How many of `count` rows to draw: a few more with each frame, for hundreds at once hold the page up. */
+/** Returns how many of `count` rows to draw. Each frame adds a few, because hundreds at once would block the page. */
 function gradually(count, render) {
   drawn = Math.min(count, drawn + STEP)
   if (drawn < count) render()
@@ -96,7 +96,7 @@ export function processes(render) {
         h('tbody', {}, found.slice(0, gradually(found.length, render)).map(info => processRow(by, info, found[0].score)))))
 }
 
-/** A node's coming and going is in its own lane, whoever saw it. */
+/** Returns the node whose chart counts the row. A node_up or node_down counts for its subject, not for the observer. */
 const placeOf = row => row.type.startsWith('node_') ? row.subject : row.node
 
 const lanes = () => h('div', { class: 'lanes' },
@@ -110,7 +110,7 @@ export function events(render) {
 
 const LEVEL = /\b(ERROR|WARN|error|warn)\b/
 
-/** Sets the search with which the log opens next. */
+/** Sets the search text that the log view uses when it next opens. */
 export function searchLog(of) {
   log.hide()
   Object.assign(log, { params: { of }, reply: null })
@@ -120,7 +120,7 @@ export function logView(render) {
   log.show(render)
   const lines = list(log.reply?.lines)
   const seen = new Map()
-  for (const entry of lines) { // with keys a new line leaves the others untouched
+  for (const entry of lines) { // stable keys let a new line be added without redrawing the others
     const text = entry.node + entry.line
     seen.set(text, (seen.get(text) || 0) + 1)
     entry.key = `${seen.get(text)} ${text}`

@@ -1,11 +1,11 @@
-// overview.js - the first view: what is wrong, the nodes, the supervisors with their children, and what happens.
+// overview.js - the default view: problems, nodes, supervisors with their children, and recent events.
 
 import { h } from './dom.js'
 import { bytes, clock, duration, list, number, plural, short } from './format.js'
 import { childrenOf, forgetChildren, state } from './data.js'
 import { colourOf, empty, loading, longList, nodeMark, shareBar, sign, whyLink } from './parts.js'
 
-// ---------------------------------------------------------------------------------------------------------- what is wrong --
+// --------------------------------------------------------------------------------------------------------------- problems --
 
 function findingList(now) {
   const findings = list(now.findings)
@@ -40,8 +40,8 @@ function nodeCard(node, all) {
 
 // ------------------------------------------------------------------------------------------------------------ supervisors --
 
-const open = new Map()    // path -> is it, where somebody has said so
-const filters = new Map() // path -> only children of this state
+const open = new Map()    // path -> whether the supervisor is expanded, if the user has toggled it
+const filters = new Map() // path -> the status by which its children are filtered
 const escape = id => id.replace(/%/g, '%25').replace(/\//g, '%2F')
 
 function childRow(tree, child, index) {
@@ -97,7 +97,7 @@ function supervisor(tree, below, render) {
   const few = list(tree.children)
   const isOpen = open.get(tree.path) ?? few.length > 0
   const unsure = list(state.now.nodes).reduce((sum, node) => sum + (node.status === 'silent' && tree.by_node[node.id] || 0), 0)
-  const running = Math.max(0, (tree.by_status.running || 0) - unsure) // as the head of the page counts
+  const running = Math.max(0, (tree.by_status.running || 0) - unsure) // the header also excludes silent nodes
   const unhealthy = list(tree.unhealthy)
   const units = tree.local_supervisors && tree.shared
   const count = tree.count + (units ? units.unlisted + units.stopped : 0)
@@ -128,16 +128,16 @@ function supervisors(now, render) {
   return h('ul', { class: 'sups' }, trees.map(tree => supervisor(tree, below, render)))
 }
 
-// ----------------------------------------------------------------------------------------------------------- what happens --
+// ----------------------------------------------------------------------------------------------------------------- events --
 
 const WIDTH = 360, LANE = 34
-const BARS = 96, BAR_MS = 900000 // a day
+const BARS = 96, BAR_MS = 900000 // 24 hours in 15-minute bars
 
-/** The number of a time's bar; negative when it is too long ago. */
+/** Returns the index of the bar for a time. The index is negative if the time is too far in the past. */
 const barOf = at => BARS - 1 - Math.max(0, Math.floor(state.now.time / BAR_MS) - Math.floor(at / BAR_MS))
 const during = i => `in the 15 min from ${clock((Math.floor(state.now.time / BAR_MS) - (BARS - 1 - i)) * BAR_MS)}`
 
-/** A lane with a bar for each `{ value, title }`. The highest fills it, unless it is below `scale`. */
+/** Draws a chart with a bar for each `{ value, title }`. The full height is the largest value or `scale`, whichever is greater. */
 function bars(items, label, summary, kind, scale) {
   const most = Math.max(scale, ...items.map(item => item?.value || 0)), step = WIDTH / BARS
   const bar = ({ value, title }, i) => {
@@ -149,7 +149,7 @@ function bars(items, label, summary, kind, scale) {
       h('line', { class: 'ground', x1: 0, x2: WIDTH, y1: LANE - 0.5, y2: LANE - 0.5 }), items.map((item, i) => item && bar(item, i))))
 }
 
-/** A lane that adds up `key` of the rows. */
+/** Draws a chart of the sum of `row[key]` in each interval. */
 export function lane(rows, key, label, kind, asText = number) {
   const counts = new Array(BARS).fill(0)
   for (const row of rows) {
@@ -159,7 +159,7 @@ export function lane(rows, key, label, kind, asText = number) {
   return bars(items, label, asText(counts.reduce((a, b) => a + b, 0)), kind, 10)
 }
 
-/** A lane with the worst `key` of all nodes; a time without probes has no bar. */
+/** Draws a chart of the largest `slot[key]` of any node in each interval. An interval without probes has no bar. */
 function worstLane(key, label, asText) {
   const worst = new Array(BARS).fill(null)
   for (const slot of state.pulse) {
@@ -173,7 +173,7 @@ function worstLane(key, label, asText) {
 
 export const axis = () => h('div', { class: 'lane axis' }, h('span', {}, '24 hours ago'), h('span', {}, 'now'))
 
-/** A supervisor without a name is called sup_7@box-1@10.0.0.1:4369 in events: `reports` says more, where that is known. */
+/** Replaces a generated supervisor id, such as sup_7@box-1@10.0.0.1:4369, with the supervisor's path or a shorter form. */
 function pathOf(subject) {
   const [id, ...rest] = subject.split('/')
   const known = list(state.now?.supervisors).find(tree => tree.id === id)
@@ -186,7 +186,7 @@ export function eventRow(row, fresh) {
 }
 
 let ids = 0
-/** The newest first; each row keeps its place in the page. */
+/** Renders the last `count` events, newest first. Each row gets a stable key, so that its element is reused. */
 export function newest(count) {
   const events = state.events.slice(-count)
   for (const row of events) row.id ??= ++ids

@@ -1,9 +1,9 @@
-// parts.js - the parts that views share: signs for states, bars, lists with more rows than a page holds.
+// parts.js - components that the views share: status icons, bars and virtualized lists.
 
 import { h } from './dom.js'
 import { number, plural, short } from './format.js'
 
-/** A sign and a word for each state: the colour only repeats them. */
+/** The colour class and SVG path of each icon. The shapes differ too, so that no state is shown by colour alone. */
 const SIGNS = {
   fine: ['ok', 'M3 8.5l3.2 3.2L13 4.8'],
   bad: ['bad', 'M4 4l8 8M12 4l-8 8'],
@@ -34,7 +34,7 @@ export function sign(state) {
 }
 export const kindOf = state => SIGNS[OF_STATE[state] || 'warn'][0]
 
-/** The number of a node's colour; it keeps it as long as the page is open. */
+/** The index of each node's colour, which stays the same while the page is open. */
 const colours = new Map()
 export function colourOf(node) {
   if (!colours.has(node)) colours.set(node, colours.size % 8 + 1)
@@ -43,7 +43,7 @@ export function colourOf(node) {
 
 export const nodeMark = node => h('span', { class: `mark c${colourOf(node)}`, 'aria-hidden': 'true' })
 
-/** Shares of a whole, by node. */
+/** A stacked bar that shows each node's share of `total`. */
 export function shareBar(byNode, total) {
   const nodes = Object.keys(byNode || {}).sort()
   const label = nodes.map(node => `${short(node)} ${number(byNode[node])}`).join(', ')
@@ -51,7 +51,7 @@ export function shareBar(byNode, total) {
     nodes.map(node => h('span', { key: node, class: `c${colourOf(node)}`, style: { 'flex-grow': byNode[node] / Math.max(1, total) } })))
 }
 
-/** A link that shows why something is as it is. */
+/** A link that opens the panel for `target`. */
 export const whyLink = (target, ...inside) => h('a', { class: 'why', href: `#why=${encodeURIComponent(target)}` }, inside)
 
 export const empty = text => h('p', { class: 'empty' }, text)
@@ -62,9 +62,9 @@ export const loading = () => h('div', { class: 'loading', role: 'status', 'aria-
 const ROW = 30, SHOWN = 12
 const tops = new Map()
 
-/** `count` rows of which only those in sight exist. `rowsOf(first, last)` gives them, counted from 0. */
+/** A list of `count` rows that renders only the visible ones. `rowsOf(first, last)` returns them; indexes start at 0. */
 export function longList(key, count, rowsOf, render) {
-  const scrolled = tops.get(key) // a list that is made anew begins at its top
+  const scrolled = tops.get(key) // a recreated list starts at the top
   const top = Math.min(scrolled?.element.isConnected ? scrolled.top : 0, Math.max(0, count - SHOWN) * ROW)
   const first = Math.max(0, Math.floor(top / ROW) - 4), last = Math.min(count - 1, first + SHOWN + 8)
   const onscroll = event => {

@@ -5,7 +5,7 @@ import { duration, list, number, plural, short } from './format.js'
 import { empty, loading, nodeMark } from './parts.js'
 import { poller } from './lists.js'
 
-const WINDOW_MS = 60000 // rates and latencies are those of the last minute, or since the view was opened
+const WINDOW_MS = 60000 // rates and latencies cover the last minute, or the time since the view was opened
 const MOST_ROWS = 200
 const CLASSES = 5 // the first cells of a route count its responses by the first digit of their status
 
@@ -23,7 +23,7 @@ function eachSeries(reply, visit) {
   }
 }
 
-/** The oldest sample within the window; none while there is only one. */
+/** Records the reply as a sample. Returns the oldest sample in the window, or null if there is only one. */
 function baseline(reply) {
   if (samples.at(-1)?.time !== reply.time) {
     const cells = new Map()
@@ -34,7 +34,7 @@ function baseline(reply) {
   return samples.length > 1 ? samples[0] : null
 }
 
-/** One row for each metric and labels, summed over the nodes unless `byNode`. `recent` is the growth within the window. */
+/** Returns one row per series, summed over the nodes unless `byNode` is set. `recent` is the increase within the window. */
 function rowsOf(reply, base, wanted, byNode) {
   const rows = new Map()
   eachSeries(reply, (node, metric, series) => {

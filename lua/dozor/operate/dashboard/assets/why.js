@@ -1,4 +1,4 @@
-// why.js - the panel about one child, supervisor or process: why it is down, or here; and what can be done about it.
+// why.js - the panel for one child, supervisor or process: its state, its history and the available actions.
 
 import { h } from './dom.js'
 import { bytes, clock, duration, list, number, plural, reason, short } from './format.js'
@@ -35,12 +35,12 @@ export function about(target, render) {
   if (target) load(render)
 }
 
-// ---------------------------------------------------------------------------------------------------------------- the past --
+// ----------------------------------------------------------------------------------------------------------------- history --
 
 const WHAT = { child_restarted: 'exited', child_stopped: 'stopped', child_pending: 'is pending' }
 
 function crashOf(crash) {
-  const line = /\n\t[^[\n][^:\n]*:(\d+):/.exec(crash.traceback)?.[1] || '' // of the first call that is in a file, as `source` is
+  const line = /\n\t[^[\n][^:\n]*:(\d+):/.exec(crash.traceback)?.[1] || '' // the line number of `source`
   return [
     crash.source && h('pre', { class: 'source' }, h('span', { class: 'at' }, line), crash.source.trim()),
     crash.message && h('p', { class: 'message' }, 'message ', h('code', {}, crash.message)),
@@ -136,7 +136,7 @@ function facts(found, info) {
   return h('dl', {}, rows)
 }
 
-/** The panel of a target that is gone; a supervisor that gave up can be started again. */
+/** Renders the panel for a target that no longer exists. A supervisor that gave up gets a start button. */
 function departed(found, render) {
   const { ended } = found
   const events = list(found.events).slice(-20).reverse()

@@ -99,7 +99,7 @@ function M.call(client)
   end
   local ok, reply = pcall(process.call, dest, message)
   if not ok then
-    client.err(("dozor: %s%s\n"):format(target.path, failure_text(reply)))
+    client.err("dozor: %s%s\n", target.path, failure_text(reply))
     return 1
   end
   if client.options.json then

@@ -27,7 +27,7 @@ local function patiently(client, path, work, hint)
     process.sleep(PATIENCE_MS)
     if not done then
       hint = hint or "dozor why " .. text.quoted(path)
-      client.out(("%s  still in progress; for details: %s\n"):format(path, hint))
+      client.out("%s  still in progress; for details: %s\n", path, hint)
     end
   end)
   local ok, result = pcall(work)
@@ -40,11 +40,10 @@ M.patiently = patiently
 --- Prints a line such as "meters/c-17  running on box-2 after 0.1 s".
 local function print_running(client, path, pid, began)
   client.out(
-    ("%s  running on %s after %s\n"):format(
-      path,
-      text.short(process.node_of(pid)),
-      text.duration(core.now() - began)
-    )
+    "%s  running on %s after %s\n",
+    path,
+    text.short(process.node_of(pid)),
+    text.duration(core.now() - began)
   )
 end
 
@@ -67,10 +66,10 @@ end
 --- Reports that a unit was not restarted. If no node agreed to accept the unit, it is still running.
 local function report_unit_failure(client, target, err)
   if target.pid and process.info(target.pid) then
-    return client.err(("dozor: %s was left running: %s\n"):format(target.path, why_no_node(err)))
+    return client.err("dozor: %s was left running: %s\n", target.path, why_no_node(err))
   end
-  client.err(("dozor: %s failed to start: %s\n"):format(target.path, text.line(text.cause(err))))
-  client.err(("  for details: dozor why %s\n"):format(text.quoted(target.path)))
+  client.err("dozor: %s failed to start: %s\n", target.path, text.line(text.cause(err)))
+  client.err("  for details: dozor why %s\n", text.quoted(target.path))
 end
 
 --- Reports a failed restart. After a failed move, tries to start the child on its previous node.
@@ -79,26 +78,23 @@ local function report_failure(client, target, node, err)
   local _, child = pcall(supervisor.child, target.sup, target.child.id)
   local status = err.code == "no_available_node" and child and child.status
   if status == "running" then
-    return client.err(("dozor: %s was left running: %s\n"):format(target.path, why_no_node(err)))
+    return client.err("dozor: %s was left running: %s\n", target.path, why_no_node(err))
   end
-  client.err(("dozor: %s failed to start: %s\n"):format(target.path, text.reason(err)))
-  if err.cause then client.err(("  %s\n"):format(text.line(text.reason(err.cause)))) end
+  client.err("dozor: %s failed to start: %s\n", target.path, text.reason(err))
+  if err.cause then client.err("  %s\n", text.line(text.reason(err.cause))) end
   if status == "pending" or status == "restarting" then
     client.err(
-      ("  the child will start when a node can accept it; see dozor why %s\n"):format(
-        text.quoted(target.path)
-      )
+      "  the child will start when a node can accept it; see dozor why %s\n",
+      text.quoted(target.path)
     )
   elseif
     node
     and target.pid
     and pcall(supervisor.restart_child, target.sup, target.child.id, target.child.node)
   then
-    client.err(("  the child is running on %s again\n"):format(text.short(target.child.node)))
+    client.err("  the child is running on %s again\n", text.short(target.child.node))
   else
-    client.err(
-      ("  the child is now stopped; to try again: dozor start %s\n"):format(text.quoted(target.path))
-    )
+    client.err("  the child is now stopped; to try again: dozor start %s\n", text.quoted(target.path))
   end
 end
 
@@ -153,9 +149,9 @@ local function restart_fresh(client, target)
   local ok, aside = pcall(set_aside)
   if ok then
     local hint = "dozor state show " .. text.quoted(aside)
-    client.out(("%s  starting fresh; to see its previous state: %s\n"):format(target.path, hint))
+    client.out("%s  starting fresh; to see its previous state: %s\n", target.path, hint)
   else
-    client.err(("dozor: cannot reset the saved state of %s: %s\n"):format(target.path, text.reason(aside)))
+    client.err("dozor: cannot reset the saved state of %s: %s\n", target.path, text.reason(aside))
   end
   return restart_child(client, target) and ok and 0 or 1
 end
@@ -182,7 +178,7 @@ local function start_ended(client, word)
 end
 
 local function print_at_rest(client, target)
-  client.out(("%s  is %s; the next message will start it\n"):format(target.path, target.child.status))
+  client.out("%s  is %s; the next message will start it\n", target.path, target.child.status)
   return 0
 end
 
@@ -209,7 +205,7 @@ end
 --- Stops a shared supervisor that has no record to mark as stopped. Every node forgets its spec.
 local function stop_everywhere(client, target)
   patiently(client, target.path, function() supervisor.stop(paths.last(target.path)) end)
-  client.out(("%s  stopped on all nodes\n"):format(target.path))
+  client.out("%s  stopped on all nodes\n", target.path)
   client.out "  it will start again when a node calls supervisor.ensure, for example after a restart\n"
   return 0
 end
@@ -231,10 +227,9 @@ function M.stop(client)
     end
   end)
   client.out(
-    ("%s  stopped%s\n"):format(
-      target.path,
-      (target.child or target.inner) and "; to start it again: dozor start " .. text.quoted(target.path) or ""
-    )
+    "%s  stopped%s\n",
+    target.path,
+    (target.child or target.inner) and "; to start it again: dozor start " .. text.quoted(target.path) or ""
   )
   if target.inner and not target.child then
     client.out "  a script may also start it again, for example after the host restarts\n"
@@ -252,7 +247,7 @@ function M.start(client)
   target = target or find.one(client.words[1]) -- raises the "not found" error
   if not target.child or target.child.status == "running" then
     if target.path ~= client.words[1] and start_ended(client, client.words[1]) then return 0 end
-    client.out(("%s  is already running\n"):format(target.path))
+    client.out("%s  is already running\n", target.path)
     return 0
   end
   if shared_view.is_at_rest(target.child) then return print_at_rest(client, target) end
@@ -271,7 +266,7 @@ local function kill_child(client, target)
   end
   if done ~= 0 and target.unit and process.info(target.pid) then
     process.kill(target.pid)
-    client.out(("%s  killed (treated as a crash)\n"):format(target.path))
+    client.out("%s  killed (treated as a crash)\n", target.path)
     return 0
   end
   return done
@@ -292,16 +287,13 @@ function M.kill(client)
   if target.child and not obstacle then return kill_child(client, target) end
   process.kill(target.pid)
   if obstacle then
-    client.out(
-      ("%s  killed (treated as a crash); no node can restart it yet: %s\n"):format(target.path, obstacle)
-    )
+    client.out("%s  killed (treated as a crash); no node can restart it yet: %s\n", target.path, obstacle)
     return 0
   end
   client.out(
-    ("%s  killed%s\n"):format(
-      target.path,
-      target.inner and "; to start it again: dozor start " .. text.quoted(target.path) or ""
-    )
+    "%s  killed%s\n",
+    target.path,
+    target.inner and "; to start it again: dozor start " .. text.quoted(target.path) or ""
   )
   return 0
 end

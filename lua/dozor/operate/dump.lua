@@ -7,11 +7,10 @@ local M = {}
 
 local function show_turn(out, turn)
   out(
-    ("worker %d has been running %s for %s\n"):format(
-      turn.worker,
-      turn.child or turn.pid or "a process",
-      text.duration(turn.ms or 0)
-    )
+    "worker %d has been running %s for %s\n",
+    turn.worker,
+    turn.child or turn.pid or "a process",
+    text.duration(turn.ms or 0)
   )
   if not turn.traceback then
     return out "  no traceback: the process is in C code or cannot be interrupted\n"
@@ -29,7 +28,7 @@ function M.dump(client)
       reply.value.node, reply.value.turns = reply.node, require("dozor.json").list(reply.value.turns)
       client.json(reply.value)
     else
-      client.out(("%s\n%s"):format(reply.node, reply.value.text))
+      client.out("%s\n%s", reply.node, reply.value.text)
       for _, turn in ipairs(reply.value.turns) do
         show_turn(client.out, turn)
       end

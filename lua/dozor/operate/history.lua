@@ -166,7 +166,7 @@ local function follow_one(client, node)
     event.node = node
     show_events(client, { event })
   end
-  client.err(("dozor: %s has exited or is unreachable\n"):format(node))
+  client.err("dozor: %s has exited or is unreachable\n", node)
   return 2
 end
 
@@ -182,7 +182,7 @@ function M.events(client)
   end
   if client.options.follow then return follow(client) end
   if #events == 0 and not client.options.json then
-    client.out(("no events since %s\n"):format(text.clock(since(client, LONG_AGO_MS))))
+    client.out("no events since %s\n", text.clock(since(client, LONG_AGO_MS)))
   end
   return 0
 end

@@ -116,11 +116,11 @@ function M.query(query, args, only, again)
 end
 
 --- Prints a warning for each node that did not reply.
----@param write fun(text: string)
+---@param write fun(template: string, ...: any)
 ---@param silent { node: string, why: string }[]
 function M.print_silent(write, silent)
   for _, node in ipairs(silent) do
-    write(("dozor: %s %s, so it is omitted from the results\n"):format(node.node, node.why))
+    write("dozor: %s %s, so it is omitted from the results\n", node.node, node.why)
   end
 end
 

@@ -73,10 +73,9 @@ local function print_missing(write, found)
   nodes.print_silent(write, found.silent)
   if found.busy > 0 then
     write(
-      (
-        "dozor: some processes are not listed because a long-running callback is blocking %s; "
-        .. "see dozor dump\n"
-      ):format(text.plural(found.busy, "worker"))
+      "dozor: some processes are not listed because a long-running callback is blocking %s; "
+        .. "see dozor dump\n",
+      text.plural(found.busy, "worker")
     )
   end
 end
@@ -113,7 +112,7 @@ function M.top(client)
       ),
       table_of(options, found.list),
     }
-    print_missing(function(line) page[#page + 1] = line end, found)
+    print_missing(function(...) page[#page + 1] = text.format(...) end, found)
     local screen = table.concat(page)
     if client.options.json then
       client.json(require("dozor.json").list(found.list))

@@ -49,10 +49,9 @@ local function load_everywhere(client, name)
   end
   if changed > 0 then
     client.out(
-      ("%s  loaded and checked; %s new code\n"):format(
-        name,
-        changed == 1 and "1 node has" or changed .. " nodes have"
-      )
+      "%s  loaded and checked; %s new code\n",
+      name,
+      changed == 1 and "1 node has" or changed .. " nodes have"
     )
   end
   return changed, before
@@ -99,7 +98,7 @@ end
 local function restart_all(client, name, children, before)
   local watched, count, reported_at = {}, 0, core.now()
   local function stop_at(path, why, done)
-    client.err(("dozor: %s crashed: %s\n"):format(path, text.line(why)))
+    client.err("dozor: %s crashed: %s\n", path, text.line(why))
     local version = behaviors.get(name).durable and behaviors.get(name).version
     restore(name, before)
     if version and done > 0 and version > (behaviors.get(name).version or 1) then
@@ -110,9 +109,7 @@ local function restart_all(client, name, children, before)
     local outcome = "%d of %d children were switched to the new code; "
       .. "each will revert to the old code when it next restarts"
     client.err("  reload stopped: " .. outcome:format(done, #children) .. "\n")
-    client.err(
-      ("  fix the file, then run: dozor reload %s; dozor start %s\n"):format(name, text.quoted(path))
-    )
+    client.err("  fix the file, then run: dozor reload %s; dozor start %s\n", name, text.quoted(path))
     return 1
   end
   for i, child in ipairs(children) do
@@ -126,12 +123,12 @@ local function restart_all(client, name, children, before)
     if path then return stop_at(path, why, i) end
     if core.now() - reported_at > PROGRESS_MS then
       reported_at = core.now()
-      client.out(("  %s of %s\n"):format(text.number(i), text.number(#children)))
+      client.out("  %s of %s\n", text.number(i), text.number(#children))
     end
   end
   local path, why = crashed(watched, LAST_MS)
   if path then return stop_at(path, why, #children) end
-  client.out(("%s restarted with the new code\n"):format(text.plural(count, "child", "children")))
+  client.out("%s restarted with the new code\n", text.plural(count, "child", "children"))
   return 0
 end
 
@@ -140,7 +137,7 @@ local function warn_of_modules(client, name)
   local found = false
   for _, reply in ipairs((nodes.query("changed_modules", name))) do
     for _, path in ipairs(reply.value) do
-      client.err(("dozor: the module %s has changed on %s\n"):format(path, text.short(reply.node)))
+      client.err("dozor: the module %s has changed on %s\n", path, text.short(reply.node))
       found = true
     end
   end
@@ -170,7 +167,7 @@ function M.reload(client)
   client.audit("reload", name)
   local loaded = behaviors.get(name)
   if type(loaded) == "function" or behaviors.is_spec(loaded) then
-    client.out(("%s is a supervisor spec; running supervisors are unchanged\n"):format(name))
+    client.out("%s is a supervisor spec; running supervisors are unchanged\n", name)
     client.out "  to apply the new spec, run dozor restart SUPERVISOR; "
     client.out "for a root supervisor, rerun its script\n"
     nodes.query("settle_behavior", name)

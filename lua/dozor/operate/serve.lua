@@ -4,6 +4,7 @@
 local core = require "dozor.core"
 local frames = require "dozor.operate.frames"
 local request = require "dozor.runtime.request"
+local format = require("dozor.operate.text").format
 local json_line = require("dozor.operate.text").json
 local printable = require("dozor.operate.text").printable
 
@@ -73,8 +74,8 @@ end
 ---@field words string[] the positional arguments
 ---@field options table<string, string|true>
 ---@field silent string[] the unresponsive nodes on the client's machine, each as "NAME PROCESS STATE"
----@field out fun(text: string)
----@field err fun(text: string)
+---@field out fun(template: string, ...: any) prints to standard output; see text.format
+---@field err fun(template: string, ...: any) prints to standard error
 ---@field screen fun(text: string) replaces the contents of the terminal
 ---@field json fun(value: any) prints a value as one line of JSON
 ---@field audit fun(command: string, target: string) records the operator's action as an event
@@ -117,10 +118,9 @@ function M.run(client)
   local command = command_of(client)
   if command then return require("dozor.operate." .. command.file)[command.name](client) or 0 end
   client.err(
-    ("dozor: %s does not support the command %s: it is running a different version of dozor\n"):format(
-      core.node(),
-      tostring(client.command)
-    )
+    "dozor: %s does not support the command %s: it is running a different version of dozor\n",
+    core.node(),
+    tostring(client.command)
   )
   return 2
 end
@@ -143,8 +143,8 @@ local function exit_code(client, ok, result)
 end
 
 local function collector(lines)
-  return function(text)
-    for line in text:gmatch "%S[^\n]*" do
+  return function(...)
+    for line in format(...):gmatch "%S[^\n]*" do
       lines[#lines + 1] = line:gsub("^dozor: ", "")
     end
   end
@@ -173,9 +173,7 @@ local function execute(client)
 end
 
 --- Raises a usage error, which is printed without a traceback.
-function M.refuse(text, ...)
-  error({ code = "usage", message = select("#", ...) > 0 and text:format(...) or text }, 0)
-end
+function M.refuse(template, ...) error({ code = "usage", message = format(template, ...) }, 0) end
 
 ---@param fd integer
 function M.serve(fd)
@@ -185,8 +183,8 @@ function M.serve(fd)
   if kind ~= "q" then return end
   local client = parse(bytes)
   client.read = line.read
-  function client.out(text) line.write("o", printable(text)) end
-  function client.err(text) line.write("e", printable(text)) end
+  function client.out(...) line.write("o", printable(format(...))) end
+  function client.err(...) line.write("e", printable(format(...))) end
   function client.screen(text) line.write("o", CLEAR .. printable(text)) end
   function client.prompt(text) line.write("p", text) end
   function client.complete(text) line.write("c", text) end

@@ -108,7 +108,7 @@ function actions.ls(client, path)
   if #silent > 0 then return 1 end
   if count > 0 or client.options.json then return end
   local where = is_named and client.options.node and " on " .. text.short(client.options.node) or ""
-  client.out(("no saved state%s\n"):format(where))
+  client.out("no saved state%s\n", where)
 end
 
 --- Reads the state of a local process directly on its worker, bypassing its mailbox. Returns false if the
@@ -134,15 +134,15 @@ local function show_live(client, pid)
   if client.options.json then
     client.json(found)
   else
-    client.out(("%s, live: %s\n"):format(found.behavior, (show(found.state, ""))))
+    client.out("%s, live: %s\n", found.behavior, (show(found.state, "")))
   end
   return true
 end
 
 local function print_extras(client, record)
-  if record.mark then client.out(("  marked as %s\n"):format(MARKS[record.mark])) end
+  if record.mark then client.out("  marked as %s\n", MARKS[record.mark]) end
   for _, alarm in ipairs(record.alarms or {}) do
-    client.out(("  %s\n"):format(text.alarm(alarm)))
+    client.out("  %s\n", text.alarm(alarm))
   end
 end
 
@@ -162,7 +162,7 @@ function actions.show(client, word)
   must_exist(record, path)
   if client.options.json then return client.json(record) end
   if record.behavior then
-    client.out(("%s, version %s: %s\n"):format(record.behavior, record.version, show(record.state, "")))
+    client.out("%s, version %s: %s\n", record.behavior, record.version, show(record.state, ""))
   else
     client.out(record.is_damaged and "the saved state is damaged\n" or "no saved state\n")
   end
@@ -238,7 +238,7 @@ function actions.forget(client, path)
     change(record, "erase", { path = path })
   end
   client.audit("state forget", path)
-  client.out(("deleted the saved state of %s\n"):format(path))
+  client.out("deleted the saved state of %s\n", path)
 end
 
 --- Moves a record's state and alarms, so that the child at `to` starts with the state saved at `from`.
@@ -250,7 +250,7 @@ function actions.mv(client, from, to)
   resting_child(to)
   change(must_exist(record_of(client, from, target), from), "move_record", { from = from, to = to })
   client.audit("state mv", from .. " " .. to)
-  client.out(("%s will start with the saved state of %s\n"):format(to, from))
+  client.out("%s will start with the saved state of %s\n", to, from)
 end
 
 --- Assigns a record to a behaviour that was renamed.
@@ -264,7 +264,7 @@ function actions.adopt(client, path, behavior)
   if not is_known then serve.refuse("no node has a behaviour '%s'", behavior) end
   local former = change(record, "adopt", { key = path, behavior = behavior })
   client.audit("state adopt", path .. " " .. behavior)
-  client.out(("%s now belongs to the behaviour %s; it was saved by %s\n"):format(path, behavior, former))
+  client.out("%s now belongs to the behaviour %s; it was saved by %s\n", path, behavior, former)
 end
 
 local function must_share(folder, client_folder_id)

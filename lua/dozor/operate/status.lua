@@ -485,7 +485,7 @@ function M.status(client)
     end
     client.out(text.columns(rows))
     if #findings > LINES then
-      client.out(("  %s more; see dozor status --json\n"):format(text.number(#findings - LINES)))
+      client.out("  %s more; see dozor status --json\n", text.number(#findings - LINES))
     end
   end
   return sum.state == "down" and 2 or sum.state == "degraded" and 1 or 0

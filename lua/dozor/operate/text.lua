@@ -4,6 +4,11 @@ local core = require "dozor.core"
 
 local M = {}
 
+--- Like string.format, but a template without arguments is returned as it is, so it may contain "%".
+---@param template string
+---@return string
+function M.format(template, ...) return select("#", ...) > 0 and template:format(...) or template end
+
 --- 10211 -> "10,211"
 ---@param number number
 function M.number(number)

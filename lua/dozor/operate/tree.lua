@@ -16,22 +16,22 @@ local function show(out, trees, tree, indent)
     local below = trees[child_path(tree.path, child.id)]
     local node = child.node ~= tree.node and text.place(child) or ""
     local restarts = child.restarts > 0 and ", restarted " .. text.plural(child.restarts, "time") or ""
-    out(("%s%s  %s%s%s\n"):format(indent, text.name(child.id), child.status, node, restarts))
+    out("%s%s  %s%s%s\n", indent, text.name(child.id), child.status, node, restarts)
     if below then show(out, trees, below, indent .. "  ") end
   end
   if tree.count > #tree.children then
-    out(("%s... %s more\n"):format(indent, text.number(tree.count - #tree.children)))
+    out("%s... %s more\n", indent, text.number(tree.count - #tree.children))
   end
   local all = tree.local_supervisors and tree.shared
   if not all then return end
   for _, id in ipairs(all.stopped_ids) do
-    out(("%s%s  stopped\n"):format(indent, text.name(id)))
+    out("%s%s  stopped\n", indent, text.name(id))
   end
   local rest = { shared_view.sleeping_text(all) }
   local unnamed = all.stopped - #all.stopped_ids
   rest[#rest + 1] = unnamed > 0 and text.number(unnamed) .. " more stopped" or nil
   rest[#rest + 1] = all.unlisted > 0 and text.number(all.unlisted) .. " missing" or nil
-  if #rest > 0 then out(("%s... %s\n"):format(indent, table.concat(rest, ", "))) end
+  if #rest > 0 then out("%s... %s\n", indent, table.concat(rest, ", ")) end
 end
 
 --- Returns " on a", ", shared by a, b", or both.
@@ -80,12 +80,12 @@ function M.tree(client)
     return 0
   end
   for _, root in ipairs(roots) do
-    client.out(("%s  %s%s\n"):format(root.path, root.strategy, place_of(root)))
+    client.out("%s  %s%s\n", root.path, root.strategy, place_of(root))
     show(client.out, trees, root, "  ")
   end
   for _, all in ipairs(only and {} or all_shared) do
     if not trees[all.path] and not all.is_running then
-      client.out(("%s  is not running    dozor why %s\n"):format(all.path, text.quoted(all.path)))
+      client.out("%s  is not running    dozor why %s\n", all.path, text.quoted(all.path))
     end
   end
   if #roots + #all_shared == 0 then client.out "no supervisors\n" end

@@ -73,14 +73,13 @@ local function print_crash(out, crash)
   local message = crash.message ~= "" and "message " .. text.line(crash.message, 160) or ""
   if crash.source ~= "" then
     out(
-      ("            %s |  %s    %s\n"):format(
-        crash.traceback:match(SOURCE_AT) or "",
-        text.line(crash.source, 100),
-        message
-      )
+      "            %s |  %s    %s\n",
+      crash.traceback:match(SOURCE_AT) or "",
+      text.line(crash.source, 100),
+      message
     )
   elseif message ~= "" then
-    out(("            %s\n"):format(message))
+    out("            %s\n", message)
   end
 end
 
@@ -106,16 +105,15 @@ local function print_past(out, runs, crashes, with_names)
     end
     if with_names then what = event.child_id .. " " .. what end
     out(
-      ("  %s  %s%s\n"):format(
-        text.clock(event.timestamp),
-        what,
-        run.type ~= "child_migrated" and "  " .. text.line(run.reason) or ""
-      )
+      "  %s  %s%s\n",
+      text.clock(event.timestamp),
+      what,
+      run.type ~= "child_migrated" and "  " .. text.line(run.reason) or ""
     )
     if crash then print_crash(out, crash) end
     if crash and i == 1 then print_traceback(out, crash) end
     if run.count > 1 then
-      out(("            occurred %d times since %s\n"):format(run.count, text.clock(run.since)))
+      out("            occurred %d times since %s\n", run.count, text.clock(run.since))
     end
   end
 end
@@ -132,7 +130,7 @@ end
 
 --- Prints the last start failure, with a line for each node in "a@h:1: draining; b@h:2: ...".
 local function print_failure(out, failure)
-  out(("  last attempt: %s\n"):format(text.line(text.cause(failure))))
+  out("  last attempt: %s\n", text.line(text.cause(failure)))
   for node in tostring(type(failure) == "table" and failure.nodes or ""):gmatch "[^;]+" do
     out("    " .. text.line(node):gsub("^%s+", "") .. "\n")
   end
@@ -150,7 +148,7 @@ local function print_orderly_end(out, child, last)
     return
   end
   if last and last.type == "child_stopped" then return end
-  out(("  exited and will not be restarted  %s\n"):format(text.line(text.reason(child.last_exit))))
+  out("  exited and will not be restarted  %s\n", text.line(text.reason(child.last_exit)))
 end
 
 --- Prints the exit reason from the child's record if the events lack it. During a backoff there is no event
@@ -159,14 +157,14 @@ local function print_last_exit(out, child, last)
   local has_code = last and type(child.last_exit) == "table" and child.last_exit.code == last.reason
   if child.last_exit == nil or child.status ~= "restarting" and not has_code then return end
   local reason = text.reason(child.last_exit)
-  if not last or last.reason ~= reason then out(("  last exit: %s\n"):format(text.line(reason))) end
+  if not last or last.reason ~= reason then out("  last exit: %s\n", text.line(reason)) end
 end
 
 --- Warns if the child's node or worker is not responding. The supervisor still lists such a child as running.
 local function print_silence(out, child)
   for _, node in ipairs(require("dozor.cluster").nodes()) do
     if node.id == child.node and node.status == "suspect" then
-      return out(("  but %s is not responding    dozor status\n"):format(node.name))
+      return out("  but %s is not responding    dozor status\n", node.name)
     end
   end
   if not nodes.at_once({ child.pid }, process.info, BUSY_MS)[1] then
@@ -208,20 +206,19 @@ local function print_child(out, target, known)
   local child = target.child
   local status, more = status_of(child)
   out(
-    ("%s  %s%s%s%s; %s\n"):format(
-      target.path,
-      status,
-      text.place(child),
-      more or "",
-      child.restarts > 0 and ", restart " .. text.number(child.restarts) or "",
-      target.unit and not target.unit.id and "a shared tree, which fails over as a whole"
-        or limit_of(known.stats)
-    )
+    "%s  %s%s%s%s; %s\n",
+    target.path,
+    status,
+    text.place(child),
+    more or "",
+    child.restarts > 0 and ", restart " .. text.number(child.restarts) or "",
+    target.unit and not target.unit.id and "a shared tree, which fails over as a whole"
+      or limit_of(known.stats)
   )
-  if target.activity then out(("  %s\n"):format(target.activity.text)) end
-  if target.explanation then out(("  %s\n"):format(target.explanation)) end
+  if target.activity then out("  %s\n", target.activity.text) end
+  if target.explanation then out("  %s\n", target.explanation) end
   for _, alarm in ipairs(target.unit and target.unit.alarms or {}) do
-    out(("  %s\n"):format(text.alarm(alarm)))
+    out("  %s\n", text.alarm(alarm))
   end
   if child.pid then print_silence(out, child) end
   if child.status ~= "running" and child.last_failure ~= nil then print_failure(out, child.last_failure) end
@@ -273,7 +270,7 @@ local function print_supervisor(out, target)
   local form = target.local_supervisors and "%s  supervisor %s; %s; %s\n" or "%s  supervisor %s, %s; %s\n"
   out(form:format(target.path, where, states_of(stats, target.shared), limit_of(stats)))
   local function refer(path, status)
-    out(("  %s is %s    dozor why %s\n"):format(last_id(path), status, text.quoted(path)))
+    out("  %s is %s    dozor why %s\n", last_id(path), status, text.quoted(path))
   end
   local missing = target.shared and target.shared.first_missing
   if missing then refer(missing.path, "missing") end
@@ -286,12 +283,11 @@ local function print_supervisor(out, target)
   end
   for _, child in ipairs(target.restarted) do
     out(
-      ("  %s  %s restarted: %s    dozor why %s\n"):format(
-        text.clock(child.at),
-        child.id,
-        text.line(text.reason(child.reason), 100),
-        text.quoted(child.path)
-      )
+      "  %s  %s restarted: %s    dozor why %s\n",
+      text.clock(child.at),
+      child.id,
+      text.line(text.reason(child.reason), 100),
+      text.quoted(child.path)
     )
   end
 end
@@ -299,20 +295,17 @@ end
 --- Describes a process without a supervisor.
 local function print_process(out, target)
   local reply = nodes.at_once({ target.pid }, process.info, 1000)[1]
-  if not reply then
-    return out(("%s  is busy in a long-running callback; see dozor dump\n"):format(target.path))
-  end
+  if not reply then return out("%s  is busy in a long-running callback; see dozor dump\n", target.path) end
   local info = reply.ok and reply.value
-  if not info then return out(("%s has just exited\n"):format(target.path)) end
+  if not info then return out("%s has just exited\n", target.path) end
   out(
-    ("%s  %s on %s, %s waiting, no supervisor\n"):format(
-      target.path,
-      info.status,
-      text.short(info.node_id),
-      text.plural(info.mailbox, "message")
-    )
+    "%s  %s on %s, %s waiting, no supervisor\n",
+    target.path,
+    info.status,
+    text.short(info.node_id),
+    text.plural(info.mailbox, "message")
   )
-  if target.activity then out(("  %s\n"):format(target.activity.text)) end
+  if target.activity then out("  %s\n", target.activity.text) end
 end
 
 --- Describes a child or supervisor that no longer exists. Returns false if no node remembers it.
@@ -330,17 +323,16 @@ local function print_departed(client, word)
       if ended then
         local cause = type(ended.reason) == "table" and ended.reason.cause or ended.reason
         client.out(
-          ("%s  is not running; supervisor `%s` %s at %s: %s%s\n"):format(
-            word,
-            ended.path,
-            ended.gave_up and "gave up" or "exited",
-            text.clock(ended.at),
-            text.line(text.reason(cause), 120),
-            ended.again and "    dozor start " .. text.quoted(ended.path) or ""
-          )
+          "%s  is not running; supervisor `%s` %s at %s: %s%s\n",
+          word,
+          ended.path,
+          ended.gave_up and "gave up" or "exited",
+          text.clock(ended.at),
+          text.line(text.reason(cause), 120),
+          ended.again and "    dozor start " .. text.quoted(ended.path) or ""
         )
       else
-        client.out(("%s  no longer exists\n"):format(word))
+        client.out("%s  no longer exists\n", word)
       end
       print_past(client.out, runs, crashes_of(runs), ended and ended.path == word)
       return true

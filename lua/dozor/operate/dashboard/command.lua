@@ -36,7 +36,7 @@ function M.dashboard(client)
     dashboard.listen("127.0.0.1:" .. port, "dashboard", { { key = key, server = process.self() } })
   end_with_me(server)
   local warning = "Anyone with this URL can view and control the cluster until you press Ctrl-C."
-  client.out(("http://%s/?key=%s\n%s\n"):format(address, key, warning))
+  client.out("http://%s/?key=%s\n%s\n", address, key, warning)
   require("dozor.operate.nodes").query("pulse", process.self())
   client.read "infinity"
   return 0

@@ -32,7 +32,7 @@ local function run(command, words, options)
   options = options or {}
   local client = { command = command, words = words, options = options, silent = {} }
   function client.json(value) values[#values + 1] = value end
-  function client.out(line) output[#output + 1] = line end
+  function client.out(...) output[#output + 1] = text.format(...) end
   client.err = client.out
   function client.audit(what, target) serve.audit("the dashboard", what, target) end
   local ok, code = pcall(serve.run, client)

@@ -1,5 +1,6 @@
 --- client.lua - the client side of a command: sends it to a running node (serve.lua), and prints the reply.
 
+local append = require("dozor.operate.tables").append
 local ffi = require "ffi"
 local uv = require "luv"
 local running = require "dozor.cli.running"
@@ -126,9 +127,7 @@ local function pack(request)
     words[#words + 1] = "--silent=" .. text
   end
   words[#words + 1] = "--"
-  for _, word in ipairs(request.words) do
-    words[#words + 1] = word
-  end
+  append(words, request.words)
   return table.concat(words, "\0") .. "\0"
 end
 

@@ -83,32 +83,22 @@ return function(complete)
   lib.el_set(editor, EL_PROMPT, keep("const char *(*)(void *)", function() return shown end))
   lib.el_set(editor, EL_EDITOR, "emacs")
   lib.el_set(editor, EL_SIGNAL, int(1))
-  lib.el_set(
-    editor,
-    EL_ADDFN,
-    "dozor-complete",
-    "complete a name",
-    keep("unsigned char (*)(void *, int)", function()
-      local ok, result = pcall(on_tab, lib, editor, complete)
-      return ok and result or CC_ERROR
-    end)
-  )
-  lib.el_set(editor, EL_BIND, "^I", "dozor-complete", nil)
+  local function bind(key, name, help, handler)
+    lib.el_set(editor, EL_ADDFN, name, help, keep("unsigned char (*)(void *, int)", handler))
+    lib.el_set(editor, EL_BIND, key, name, nil)
+  end
+  bind("^I", "dozor-complete", "complete a name", function()
+    local ok, result = pcall(on_tab, lib, editor, complete)
+    return ok and result or CC_ERROR
+  end)
   local dropped = false -- during editing, Ctrl-C discards the line instead of sending SIGINT
   lib.el_set(editor, EL_SETTY, "-d", "-isig", nil)
-  lib.el_set(
-    editor,
-    EL_ADDFN,
-    "dozor-drop",
-    "give up the line",
-    keep("unsigned char (*)(void *, int)", function()
-      dropped = true
-      io.write "^C\n"
-      io.flush()
-      return CC_NEWLINE
-    end)
-  )
-  lib.el_set(editor, EL_BIND, "^C", "dozor-drop", nil)
+  bind("^C", "dozor-drop", "give up the line", function()
+    dropped = true
+    io.write "^C\n"
+    io.flush()
+    return CC_NEWLINE
+  end)
   local remember = open_history(lib, editor)
 
   local function read(prompt)

@@ -84,9 +84,7 @@ local function parse(command, typed)
     local word = typed[at]
     at = at + 1
     if word == "--" then
-      for i = at, #typed do
-        words[#words + 1] = typed[i]
-      end
+      table.move(typed, at, #typed, #words + 1, words)
       break
     elseif word == "--help" or word == "-h" then
       return nil

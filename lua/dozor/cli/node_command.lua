@@ -1,5 +1,7 @@
 --- node_command.lua - builds the command line of each node of `dozor up` from a validated cluster config.
 
+local append = require("dozor.operate.tables").append
+local sorted_keys = require("dozor.operate.tables").sorted_keys
 local uv = require "luv"
 
 local M = {}
@@ -42,24 +44,14 @@ local function host_options(plan, index)
   return options
 end
 
-local function append(list, words)
-  for _, word in ipairs(words) do
-    list[#list + 1] = word
-  end
-end
-
 --- Returns a node's arguments: run --boot-fd 3 [host options] [--behaviors DIR]... [-- script arg...]
 ---@param plan dozor.cli.UpPlan
 ---@param index integer the node's position in the config
 ---@return string[]
 function M.words(plan, index)
   local node, words = plan.config.nodes[index], { "run", "--boot-fd", "3" }
-  local options, names = host_options(plan, index), {}
-  for name in pairs(options) do
-    names[#names + 1] = name
-  end
-  table.sort(names)
-  for _, name in ipairs(names) do
+  local options = host_options(plan, index)
+  for _, name in ipairs(sorted_keys(options)) do
     append(words, { name, options[name] })
   end
   local default = uv.fs_stat(beside(plan.path, "behaviors"))

@@ -9,7 +9,9 @@ local request = require "dozor.runtime.request"
 local serve = require "dozor.operate.serve"
 local shared_view = require "dozor.operate.shared_view"
 local supervisor = require "dozor.supervisor"
+local tables = require "dozor.operate.tables"
 local text = require "dozor.operate.text"
+local timeline = require "dozor.operate.timeline"
 
 local M = {}
 
@@ -229,17 +231,10 @@ end
 ---@param sup_id string the id of the child's supervisor
 ---@param limit integer
 function M.past(target, sup_id, limit)
-  local args, events = { supervisor = sup_id, child = target.child.id, limit = limit }, {}
+  local args = { supervisor = sup_id, child = target.child.id, limit = limit }
   local replies = nodes.query("past", args, target.nodes or process.node_of(target.sup))
-  for _, reply in ipairs(replies) do
-    table.move(reply.value, 1, #reply.value, #events + 1, events)
-  end
-  if #replies > 1 then
-    table.sort(events, function(a, b)
-      if a.timestamp ~= b.timestamp then return a.timestamp < b.timestamp end
-      return a.seq < b.seq
-    end)
-  end
+  local events = tables.concat_replies(replies)
+  if #replies > 1 then table.sort(events, timeline.by_time) end
   return events
 end
 

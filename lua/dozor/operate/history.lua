@@ -113,11 +113,9 @@ function M.collect(replies)
   for _, reply in ipairs(replies) do
     for _, event in ipairs(reply.value) do
       event.node = reply.node
+      event.number = #events
       events[#events + 1] = event
     end
-  end
-  for i, event in ipairs(events) do
-    event.number = i
   end
   table.sort(events, function(a, b)
     if a.timestamp ~= b.timestamp then return a.timestamp < b.timestamp end

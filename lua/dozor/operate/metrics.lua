@@ -9,6 +9,7 @@ local request = require "dozor.runtime.request"
 local shared_view = require "dozor.operate.shared_view"
 local store = require "dozor.store.client"
 local supervisor = require "dozor.supervisor"
+local tables = require "dozor.operate.tables"
 
 local M = {}
 
@@ -148,38 +149,33 @@ local function root_of(path)
 end
 
 local function by_supervisor()
-  local roots, order = {}, {}
+  local roots = {}
   for _, pid in ipairs(supervisor.list()) do
     local ok, stats = pcall(supervisor.stats, pid)
     if ok then
       local name = root_of(stats.path)
-      local sum = roots[name]
-      if not sum then
-        sum = { name = name, restarts = 0, moves = 0, statuses = {} }
-        roots[name], order[#order + 1] = sum, sum
-      end
-      sum.restarts, sum.moves = sum.restarts + stats.total_restarts, sum.moves + stats.node_failure_restarts
-      if stats.restarts_left and (not sum.left or stats.restarts_left < sum.left) then
-        sum.left = stats.restarts_left
-      end
-      for status, count in pairs(stats.children_by_status) do
-        sum.statuses[status] = (sum.statuses[status] or 0) + count
-      end
+      local sum = roots[name] or { restarts = 0, moves = 0, statuses = {} }
+      roots[name] = sum
+      sum.restarts = sum.restarts + stats.total_restarts
+      sum.moves = sum.moves + stats.node_failure_restarts
+      if stats.restarts_left then sum.left = math.min(sum.left or math.huge, stats.restarts_left) end
+      tables.add_counts(sum.statuses, stats.children_by_status)
     end
   end
-  table.sort(order, function(a, b) return a.name < b.name end)
-  return order
+  return roots
 end
 
 local function supervisor_families(add)
   local children, restarts, moves, left = {}, {}, {}, {}
-  for _, sup in ipairs(by_supervisor()) do
+  local roots = by_supervisor()
+  for _, name in ipairs(tables.sorted_keys(roots)) do
+    local sup = roots[name]
     for _, status in ipairs(STATUSES) do
-      children[#children + 1] = { sup.statuses[status] or 0, "supervisor", sup.name, "status", status }
+      children[#children + 1] = { sup.statuses[status] or 0, "supervisor", name, "status", status }
     end
-    restarts[#restarts + 1] = { sup.restarts, "supervisor", sup.name }
-    moves[#moves + 1] = { sup.moves, "supervisor", sup.name }
-    if sup.left then left[#left + 1] = { sup.left, "supervisor", sup.name } end
+    restarts[#restarts + 1] = { sup.restarts, "supervisor", name }
+    moves[#moves + 1] = { sup.moves, "supervisor", name }
+    if sup.left then left[#left + 1] = { sup.left, "supervisor", name } end
   end
   add("dozor_children", "gauge", "Number of children by state.", children)
   add("dozor_restarts", "counter", "Child restarts, including moves to another node.", restarts)
@@ -209,14 +205,10 @@ local function failing_family(add)
 end
 
 local function behavior_families(add)
-  local sums, names = node.behaviors(), {}
-  for name in pairs(sums) do
-    names[#names + 1] = name
-  end
-  table.sort(names)
+  local sums = node.behaviors()
   local function samples(key)
     local list = {}
-    for i, name in ipairs(names) do
+    for i, name in ipairs(tables.sorted_keys(sums)) do
       list[i] = { sums[name][key], "behavior", name }
     end
     return list

@@ -4,6 +4,7 @@ local core = require "dozor.core"
 local nodes = require "dozor.operate.nodes"
 local process = require "dozor.process"
 local serve = require "dozor.operate.serve"
+local tables = require "dozor.operate.tables"
 local text = require "dozor.operate.text"
 
 local M = {}
@@ -37,9 +38,7 @@ local function collect(options, only)
     end
   end
   table.sort(found.list, function(a, b) return a.score > b.score end)
-  for i = #found.list, options.limit + 1, -1 do
-    found.list[i] = nil
-  end
+  found.list = tables.first(found.list, options.limit)
   found.nodes, found.silent = #replies, silent
   return found
 end

@@ -11,6 +11,8 @@ local shared_view = require "dozor.operate.shared_view"
 local supervisor = require "dozor.supervisor"
 local child_path = require("dozor.runtime.path").join
 local last_id = require("dozor.runtime.path").last
+local tables = require "dozor.operate.tables"
+local timeline = require "dozor.operate.timeline"
 
 local M = {}
 
@@ -50,21 +52,19 @@ local BUSY_MS = 400 -- the time over which processes are sampled
 local LONG_TURN = "in a long turn"
 local NAME_MS = 300 -- the timeout for looking up the paths of processes in their supervisors
 
+--- Sends a PROCESSES request to all threads in parallel. Returns the threads and the results of at_once.
+local function scan_threads(by, limit, marks)
+  local threads = request.call(core.system(), request.STATS_HOST).workers
+  local function scan(thread)
+    local args = { thread = thread.index, by = by, limit = limit, marks = marks and marks[thread.index] }
+    return request.call(core.system(), request.PROCESSES, args, LOOK_MS / 2)
+  end
+  return threads, nodes.at_once(threads, scan, LOOK_MS / 2 + 50)
+end
+
 --- Collects the top processes of each thread. A thread that is stuck in a turn is counted in `silent`.
 local function rank(args, marks)
-  local threads = request.call(core.system(), request.STATS_HOST).workers
-  local results = nodes.at_once(
-    threads,
-    function(thread)
-      return request.call(
-        core.system(),
-        request.PROCESSES,
-        { thread = thread.index, by = args.by, limit = args.limit, marks = marks and marks[thread.index] },
-        LOOK_MS / 2
-      )
-    end,
-    LOOK_MS / 2 + 50
-  )
+  local threads, results = scan_threads(args.by, args.limit, marks)
   local found = { count = 0, list = {}, silent = 0, marks = {} }
   for i, thread in ipairs(threads) do
     local result = results[i]
@@ -84,27 +84,11 @@ end
 --- Returns the totals of processes, waiting messages and memory for each behaviour.
 ---@return table<string, { processes: integer, messages: integer, bytes: integer }>
 function M.behaviors()
-  local host = request.call(core.system(), request.STATS_HOST)
-  local results = nodes.at_once(
-    host.workers,
-    function(thread)
-      return request.call(
-        core.system(),
-        request.PROCESSES,
-        { thread = thread.index, by = "behavior", limit = 1 },
-        LOOK_MS / 2
-      )
-    end,
-    LOOK_MS / 2 + 50
-  )
+  local _, results = scan_threads("behavior", 1)
   local sums = {}
   for _, result in pairs(results) do
     for name, found in pairs(result.ok and result.value or {}) do
-      local sum = sums[name] or { processes = 0, messages = 0, bytes = 0 }
-      for key, count in pairs(found) do
-        sum[key] = sum[key] + count
-      end
-      sums[name] = sum
+      sums[name] = tables.add_counts(sums[name] or { processes = 0, messages = 0, bytes = 0 }, found)
     end
   end
   return sums
@@ -177,9 +161,7 @@ function M.processes(args)
   end
   found.marks = nil
   table.sort(found.list, function(a, b) return a.score > b.score end)
-  for i = #found.list, args.limit + 1, -1 do
-    found.list[i] = nil
-  end
+  found.list = tables.first(found.list, args.limit)
   name_children(found.list)
   return found
 end
@@ -215,11 +197,6 @@ local function examples(pid, status, count)
 end
 
 local DAY_MS = 24 * 3600 * 1000
-
-local function by_time(a, b)
-  if a.timestamp ~= b.timestamp then return a.timestamp < b.timestamp end
-  return a.seq < b.seq
-end
 
 local MOVE_MS = 60000 -- the children of a lost node are assumed to have moved within this time
 local moves = {} -- the results of moved_from for losses older than MOVE_MS, which no longer change
@@ -269,7 +246,7 @@ end
 local function ended_roots()
   local list, registrations = {}, nil
   for _, root in ipairs(request.call(core.events(), request.ENDED_ROOTS)) do
-    registrations = registrations or (shared_view.status() or { registrations = {} }).registrations
+    registrations = registrations or shared_view.registrations()
     local name = root.named and last_id(root.path)
     if not (name and (registrations[name] or core.global_whereis(name))) then list[#list + 1] = root end
   end
@@ -328,9 +305,7 @@ function M.summary()
     found.children = found.children + stats.child_count
     found.running = found.running + (by.running or 0)
     found.stopped = found.stopped + (by.stopped or 0)
-    for node, count in pairs(stats.children_by_node) do
-      found.by_node[node] = (found.by_node[node] or 0) + count
-    end
+    tables.add_counts(found.by_node, stats.children_by_node)
     local entry = {
       path = stats.path,
       is_local_supervisor = stats.part,
@@ -457,7 +432,7 @@ function M.roots_reaching_out()
       if node ~= core.node() then reaches_out[root] = true end
     end
   end)
-  local paths, registrations = {}, (shared_view.status() or { registrations = {} }).registrations
+  local paths, registrations = {}, shared_view.registrations()
   for _, root in ipairs(roots) do
     if reaches_out[root] and not registrations[last_id(root)] then paths[#paths + 1] = root end
   end
@@ -597,11 +572,8 @@ M.event_hub = core.events
 ---@param args { since: number, types?: string[], limit?: integer }
 function M.history(args)
   local events = history(args.types, args.since)
-  table.sort(events, by_time)
-  for _ = 1, #events - (args.limit or #events) do
-    table.remove(events, 1)
-  end
-  return events
+  table.sort(events, timeline.by_time)
+  return tables.last(events, args.limit or #events)
 end
 
 --- Ranks the children by their restarts in the last hour. Only retained events are counted.
@@ -617,9 +589,7 @@ function M.restarts(args)
     entry.score, entry.reason = entry.score + 1, event.reason
   end
   table.sort(list, function(a, b) return a.score > b.score end)
-  for i = #list, args.limit + 1, -1 do
-    list[i] = nil
-  end
+  list = tables.first(list, args.limit)
   return { count = #list, list = list, silent = 0 }
 end
 
@@ -638,6 +608,7 @@ function M.last_restarts(args)
   return list
 end
 
+local PAST_TYPES = { "child_restarted", "child_migrated", "child_stopped", "child_pending" }
 local TRACE_MS = 300 -- how long to wait for the threads to report their tracebacks
 
 --- Returns the state of every thread, with tracebacks of the running turns.
@@ -663,18 +634,14 @@ end
 --- Returns the last `limit` events of a child whose supervisor or local supervisor runs on this node.
 ---@param args { supervisor: string, child: string, limit: integer }
 function M.past(args)
-  local types = { "child_restarted", "child_migrated", "child_stopped", "child_pending" }
   local sup, child = args.supervisor, args.child
   local function is_its(event) return event.supervisor_id == sup and event.child_id == child end
-  return cached(args.limit .. " " .. child_path(args.supervisor, args.child), types, is_its, function()
+  return cached(args.limit .. " " .. child_path(sup, child), PAST_TYPES, is_its, function()
     local events = {}
-    for _, event in ipairs(history(types)) do
+    for _, event in ipairs(history(PAST_TYPES)) do
       if is_its(event) then events[#events + 1] = event end
     end
-    for _ = 1, #events - args.limit do
-      table.remove(events, 1)
-    end
-    return events
+    return tables.last(events, args.limit)
   end)
 end
 
@@ -684,16 +651,13 @@ end
 function M.departed(args)
   local events, word = {}, args.word
   local ended = M.ended(word:match "^[^/]+" or word)
-  for _, past in ipairs(history { "child_restarted", "child_migrated", "child_stopped", "child_pending" }) do
+  for _, past in ipairs(history(PAST_TYPES)) do
     if past.child_id == word or past.path == word or past.supervisor_id == word then
       events[#events + 1] = past
     end
   end
   if not ended and #events > 0 then ended = M.ended(events[#events].path:match "^[^/]*") end
-  for _ = 1, #events - args.limit do
-    table.remove(events, 1)
-  end
-  return { events = events, ended = ended }
+  return { events = tables.last(events, args.limit), ended = ended }
 end
 
 --- Returns this node's crash events for the given processes.
@@ -721,13 +685,12 @@ local function holds(line, word)
   return false
 end
 
-local function holds_one(line, words)
+function M.holds_one(line, words)
   for _, word in ipairs(words) do
     if holds(line, word) then return true end
   end
   return #words == 0
 end
-M.holds_one = holds_one
 
 local DISORDER_MS = 60000 -- how far the timestamps of consecutive log lines may be out of order
 
@@ -764,7 +727,7 @@ function M.log(args)
     all[#all + 1] = line
   end
   for i, at in ipairs(M.times_of(all, core.wall_ms())) do
-    if holds_one(all[i], args.words) then
+    if M.holds_one(all[i], args.words) then
       lines[#lines + 1], times[#times + 1] = all[i], at
     end
   end

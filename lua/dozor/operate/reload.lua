@@ -11,11 +11,10 @@ local process = require "dozor.process"
 local behaviors = require "dozor.runtime.behaviors"
 local serve = require "dozor.operate.serve"
 local supervisor = require "dozor.supervisor"
+local tables = require "dozor.operate.tables"
 local text = require "dozor.operate.text"
 
 local M = {}
-
-local SUPERVISOR_GONE = { supervisor_not_found = true, noproc = true, call_failed = true }
 
 local FIRST_MS, LAST_MS = 500, 500 -- how long to watch for crashes after the first and the last restart
 local PROGRESS_MS = 1000
@@ -70,11 +69,9 @@ local function children_with(name)
     end, "running")
   end
   local replies, silent = nodes.query "supervisors"
-  for _, reply in ipairs(replies) do
-    for _, sup in ipairs(reply.value) do
-      local ok, err = pcall(add_those_of, sup)
-      if not ok and not SUPERVISOR_GONE[err.code] then error(err, 0) end
-    end
+  for _, sup in ipairs(tables.concat_replies(replies)) do
+    local ok, err = pcall(add_those_of, sup)
+    if not ok and not find.GONE[err.code] then error(err, 0) end
   end
   return children, silent
 end
@@ -114,7 +111,7 @@ local function restart_all(client, name, children, before)
   end
   for i, child in ipairs(children) do
     local ok, pid = pcall(supervisor.restart_child, child.name or child.sup, child.id)
-    local has_left = not ok and (pid.code == "child_not_found" or SUPERVISOR_GONE[pid.code])
+    local has_left = not ok and (pid.code == "child_not_found" or find.GONE[pid.code])
     if not ok and not has_left then return stop_at(child.path, text.reason(pid.cause or pid), i - 1) end
     if ok then
       watched[process.monitor(pid)], count = child.path, count + 1

@@ -134,12 +134,15 @@ function M.audit(user, command, target)
   )
 end
 
+function M.error_text(err) return tostring(type(err) == "table" and err.message or err) end
+
 --- Converts the result of pcall(M.run) to an exit code, and prints the error if there is one.
 local function exit_code(client, ok, result)
   if ok then return result end
-  client.err("dozor: " .. tostring(type(result) == "table" and result.message or result) .. "\n")
-  local usage = type(result) == "table" and result.code == "usage"
-  return client.command == "status" and 3 or usage and 2 or 1
+  client.err("dozor: %s\n", M.error_text(result))
+  if client.command == "status" then return 3 end
+  if type(result) == "table" and result.code == "usage" then return 2 end
+  return 1
 end
 
 local function collector(lines)

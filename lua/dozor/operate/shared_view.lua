@@ -11,6 +11,7 @@ local paths = require "dozor.runtime.path"
 local records = require "dozor.operate.records"
 local request = require "dozor.runtime.request"
 local supervisor = require "dozor.supervisor"
+local tables = require "dozor.operate.tables"
 local text = require "dozor.operate.text"
 
 local M = {}
@@ -27,6 +28,9 @@ function M.status()
   local ok, status = pcall(coordinator.call, "status", nil, COORDINATOR_MS)
   return ok and status or nil
 end
+
+--- Returns this node's registrations of shared supervisors, by name.
+function M.registrations() return (M.status() or { registrations = {} }).registrations end
 
 --- Returns this node's lease, or nil if the node needs none.
 ---@return { state: "waiting"|"valid"|"lapsed", cause: string?, is_shared: boolean }?
@@ -150,7 +154,7 @@ end
 ---@return { path: string, sup: dozor.Pid, unit: dozor.operate.Unit, child: dozor.ChildRecord? }[]
 function M.find(word, id)
   local candidates, found = {}, {}
-  for name, registration in pairs((M.status() or { registrations = {} }).registrations) do
+  for name, registration in pairs(M.registrations()) do
     local is_tree = registration.kind ~= "units"
     if name == word and (is_tree or id) or not is_tree and not id then
       candidates[#candidates + 1] =
@@ -276,9 +280,7 @@ function M.merge(replies)
       all.tree, all.is_stopped = all.tree or registration.tree, all.is_stopped or registration.is_stopped
       all.is_running = all.is_running or registration.is_running
       if registration.missing then add_missing(all, registration.missing) end
-      for field, value in pairs(registration.resting or {}) do
-        all[field] = value
-      end
+      tables.assign(all, registration.resting or {})
     end
   end
   for _, all in ipairs(list) do
@@ -287,12 +289,6 @@ function M.merge(replies)
   end
   table.sort(list, function(a, b) return a.name < b.name end)
   return list
-end
-
-local function add_counts(total, counts)
-  for key, count in pairs(counts) do
-    total[key] = (total[key] or 0) + count
-  end
 end
 
 --- Lists the supervisors of all nodes, with one entry for each shared supervisor. Such an entry has
@@ -308,9 +304,9 @@ function M.merge_trees(replies, fold)
       local all = tree.is_local_supervisor and by_path[tree.path]
       if all then
         all.count, all.restarts = all.count + tree.count, all.restarts + tree.restarts
-        add_counts(all.by_status, tree.by_status)
-        add_counts(all.by_node, tree.by_node)
-        table.move(tree.children, 1, #tree.children, #all.children + 1, all.children)
+        tables.add_counts(all.by_status, tree.by_status)
+        tables.add_counts(all.by_node, tree.by_node)
+        tables.append(all.children, tree.children)
         all.local_supervisors[#all.local_supervisors + 1] = tree.pid
       else
         list[#list + 1], by_path[tree.path] = tree, tree
@@ -323,8 +319,7 @@ function M.merge_trees(replies, fold)
   for _, tree in ipairs(list) do
     if tree.is_local_supervisor then
       table.sort(tree.children, function(a, b) return a.id < b.id end)
-      tree.children, tree.is_local_supervisor =
-        { unpack(tree.children, 1, math.min(fold, #tree.children)) }, nil
+      tree.children, tree.is_local_supervisor = tables.first(tree.children, fold), nil
     end
   end
   for _, all in ipairs(shared) do

@@ -3,6 +3,7 @@
 
 local core = require "dozor.core"
 local process = require "dozor.process"
+local serve = require "dozor.operate.serve"
 local spawn = require "dozor.runtime.spawn"
 local text = require "dozor.operate.text"
 
@@ -14,8 +15,7 @@ local M = {}
 local function show_all(write, ok, ...)
   local show, parts = require("dozor.operate.call").show, {}
   if not ok then
-    local err = ...
-    write(tostring(type(err) == "table" and err.message or err) .. "\n")
+    write(serve.error_text((...)) .. "\n")
     return false
   end
   for i = 1, select("#", ...) do

@@ -4,6 +4,7 @@ local child_path = require("dozor.runtime.path").join
 local core = require "dozor.core"
 local nodes = require "dozor.operate.nodes"
 local shared_view = require "dozor.operate.shared_view"
+local tables = require "dozor.operate.tables"
 local text = require "dozor.operate.text"
 
 local M = {}
@@ -130,21 +131,18 @@ local function check_unresponsive(add, seen)
 end
 
 --- Merges the replies into one entry per lost node, with the total number of children that moved off it.
-local function losses(replies)
+function M.losses(replies)
   local by_node, list = {}, {}
-  for _, reply in ipairs(replies) do
-    for _, lost in ipairs(reply.value.lost) do
-      local known = by_node[lost.node]
-      if known then
-        known.moved, known.moved_ms = known.moved + lost.moved, math.max(known.moved_ms, lost.moved_ms)
-        known.at, known.more = math.min(known.at, lost.at), known.more or lost.more
-      else
-        known = {} -- a copy, because the same replies are summed again later
-        for field, value in pairs(lost) do
-          known[field] = value
-        end
-        by_node[lost.node], list[#list + 1] = known, known
-      end
+  for _, lost in ipairs(tables.concat_replies(replies, "lost")) do
+    local known = by_node[lost.node]
+    if known then
+      known.moved = known.moved + lost.moved
+      known.moved_ms = math.max(known.moved_ms, lost.moved_ms)
+      known.at = math.min(known.at, lost.at)
+      known.more = known.more or lost.more
+    else
+      by_node[lost.node] = tables.assign({}, lost) -- a copy, because the same replies are summed again later
+      list[#list + 1] = by_node[lost.node]
     end
   end
   return list
@@ -152,12 +150,7 @@ end
 
 --- Reports the latest exit of each root supervisor, which may have exited on several nodes in turn.
 local function check_ended(add, replies)
-  local all, seen = {}, {}
-  for _, reply in ipairs(replies) do
-    for _, sup in ipairs(reply.value.ended) do
-      all[#all + 1] = sup
-    end
-  end
+  local all, seen = tables.concat_replies(replies, "ended"), {}
   table.sort(all, function(a, b) return a.at > b.at end)
   for _, sup in ipairs(all) do
     local is_last = not seen[sup.path]
@@ -239,7 +232,7 @@ end
 local function merge_group(total, group)
   if not total or not group then return total or group end
   total.count = total.count + group.count
-  table.move(group.children, 1, #group.children, #total.children + 1, total.children)
+  tables.append(total.children, group.children)
   return total
 end
 
@@ -248,17 +241,15 @@ end
 ---@return table[]
 local function merge_notable(replies)
   local list, first_by_path = {}, {}
-  for _, reply in ipairs(replies) do
-    for _, sup in ipairs(reply.value.notable) do
-      local all = sup.is_local_supervisor and first_by_path[sup.path]
-      if all then
-        all.left = all.left and math.min(all.left, sup.left or all.left)
-        all.restarting = merge_group(all.restarting, sup.restarting)
-        all.pending = merge_group(all.pending, sup.pending)
-      else
-        list[#list + 1], first_by_path[sup.path] =
-          sup, sup.is_local_supervisor and sup or first_by_path[sup.path]
-      end
+  for _, sup in ipairs(tables.concat_replies(replies, "notable")) do
+    local all = sup.is_local_supervisor and first_by_path[sup.path]
+    if all then
+      all.left = all.left and math.min(all.left, sup.left or all.left)
+      all.restarting = merge_group(all.restarting, sup.restarting)
+      all.pending = merge_group(all.pending, sup.pending)
+    else
+      list[#list + 1] = sup
+      if sup.is_local_supervisor then first_by_path[sup.path] = sup end
     end
   end
   return list
@@ -291,7 +282,7 @@ local function collect(replies, silent, unresponsive, notable, all_shared)
     end
     seen[node.node] = true
   end
-  for _, lost in ipairs(losses(replies)) do
+  for _, lost in ipairs(M.losses(replies)) do
     if not seen[lost.node] then
       add(
         NODE_SILENT,
@@ -378,7 +369,7 @@ local function add_resting(sum, all_shared)
 end
 
 local function add_up(replies, silent, unresponsive)
-  local lost = losses(replies)
+  local lost = M.losses(replies)
   local sum = {
     nodes = #replies + #silent + #lost,
     up = #replies,

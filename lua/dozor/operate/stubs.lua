@@ -14,6 +14,7 @@ local request = require "dozor.runtime.request"
 local settings = require "dozor.runtime.settings"
 local sim_file = require "dozor.store.sim_file"
 local spawn = require "dozor.runtime.spawn"
+local tables = require "dozor.operate.tables"
 
 local M = {}
 
@@ -143,20 +144,12 @@ local function set_fields(target, fields, meta)
   debug.setmetatable(target, meta)
 end
 
-local function copy(fields)
-  local result = {}
-  for key, value in pairs(fields) do
-    result[key] = value
-  end
-  return result
-end
-
 local function current(name) return active[name] and active[name].value or require(name) end
 
 --- Patches a module in place, because behaviours hold modules in locals and stay loaded between tests. For
 --- the same reason, each patched function looks up the current stub when it is called.
 local function patch(target, name, base)
-  local fields, meta, proxy = copy(target), debug.getmetatable(target), active[name].value
+  local fields, meta, proxy = tables.assign({}, target), debug.getmetatable(target), active[name].value
   undo[#undo + 1] = function()
     set_fields(target, fields, meta)
     numbers[target] = nil
@@ -189,7 +182,7 @@ end
 --- Patches a behaviour. Callbacks and client functions that the stub does not define are left unchanged.
 local function replace_behavior(name)
   local behavior = type(active[name].value) == "table" and behaviors.get(name)
-  if type(behavior) == "table" then patch(behavior, name, copy(behavior)) end
+  if type(behavior) == "table" then patch(behavior, name, tables.assign({}, behavior)) end
 end
 
 --- Applies one published entry to this Lua state. An entry without a name removes all stubs. If several

@@ -25,6 +25,7 @@ local tests = {}
 
 --- os.clock is simulated, too, so a test's CPU time comes from C.
 local ffi = require "ffi"
+local tables = require "dozor.operate.tables"
 ffi.cdef 'long dozor_cpu_time(void) __asm__("clock");'
 local function cpu_ms() return tonumber(ffi.C.dozor_cpu_time()) / 1000 end
 
@@ -69,12 +70,8 @@ local function ensure_everywhere(spec, args)
 end
 
 local function stop_shared()
-  local names = {}
-  for name in pairs(coordinator.runs() and coordinator.call("status").registrations or {}) do
-    names[#names + 1] = name
-  end
-  table.sort(names)
-  for _, name in ipairs(names) do
+  local registrations = coordinator.runs() and coordinator.call("status").registrations or {}
+  for _, name in ipairs(tables.sorted_keys(registrations)) do
     coordinator.call("stop", name)
   end
   ensured, started = {}, {}

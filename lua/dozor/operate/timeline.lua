@@ -5,6 +5,12 @@ local text = require "dozor.operate.text"
 
 local M = {}
 
+--- Orders events by time, for table.sort.
+function M.by_time(a, b)
+  if a.timestamp ~= b.timestamp then return a.timestamp < b.timestamp end
+  return a.seq < b.seq
+end
+
 --- Returns the path of the supervisor of the event's child.
 local function above(event) return (event.path:gsub("/[^/]*$", "")) end
 
@@ -87,21 +93,19 @@ local function describe(event)
   return format(event)
 end
 
+--- For the event types that are grouped, the field that must be equal as well as the supervisor.
+local GROUPED_BY = {
+  child_started = "type",
+  child_stopped = "reason",
+  child_migrated = "from_node",
+  child_pending = "cause",
+  child_restarted = "reason",
+}
+
 --- Returns the event's grouping key, if any. Consecutive events with the same key are shown as one row.
 local function group_of(event)
-  if event.type == "child_started" then return "started " .. event.supervisor_id end
-  if event.type == "child_stopped" then
-    return "stopped " .. event.supervisor_id .. " " .. tostring(event.reason)
-  end
-  if event.type == "child_migrated" then
-    return "moved " .. event.supervisor_id .. " " .. tostring(event.from_node)
-  end
-  if event.type == "child_pending" then
-    return "pending " .. event.supervisor_id .. " " .. tostring(event.cause)
-  end
-  if event.type == "child_restarted" then
-    return "restarted " .. event.supervisor_id .. " " .. tostring(event.reason)
-  end
+  local field = GROUPED_BY[event.type]
+  return field and ("%s %s %s"):format(event.type, event.supervisor_id, tostring(event[field]))
 end
 
 local function children_text(count) return text.plural(count, "child", "children") end
@@ -119,8 +123,7 @@ local MANY = {
   end,
   child_restarted = function(e, count, children)
     if children == 1 then return e.path, ("restarted %d times: %s"):format(count, reason(e.reason)) end
-    return above(e),
-      ("%d restarts of %s: %s"):format(count, text.plural(children, "child", "children"), reason(e.reason))
+    return above(e), ("%d restarts of %s: %s"):format(count, children_text(children), reason(e.reason))
   end,
 }
 

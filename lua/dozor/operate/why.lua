@@ -9,6 +9,7 @@ local nodes = require "dozor.operate.nodes"
 local process = require "dozor.process"
 local shared_view = require "dozor.operate.shared_view"
 local supervisor = require "dozor.supervisor"
+local tables = require "dozor.operate.tables"
 local text = require "dozor.operate.text"
 local timeline = require "dozor.operate.timeline"
 
@@ -56,10 +57,8 @@ local function crashes_of(runs, only)
     pids[#pids + 1] = run.event.ended
   end
   if #pids == 0 then return crashes end
-  for _, reply in ipairs((nodes.query("crashes", pids, only))) do
-    for _, crash in ipairs(reply.value) do
-      crashes[crash.pid] = crash
-    end
+  for _, crash in ipairs(tables.concat_replies((nodes.query("crashes", pids, only)))) do
+    crashes[crash.pid] = crash
   end
   return crashes
 end
@@ -228,13 +227,11 @@ local function print_child(out, target, known)
 end
 
 local function last_restarts(target)
-  local args, list = { supervisor = supervisor.stats(target.inner).id, limit = SHOWN }, {}
+  local args = { supervisor = supervisor.stats(target.inner).id, limit = SHOWN }
   local where = target.local_supervisors and target.nodes or process.node_of(target.inner)
-  for _, reply in ipairs((nodes.query("last_restarts", args, where))) do
-    table.move(reply.value, 1, #reply.value, #list + 1, list)
-  end
+  local list = tables.concat_replies((nodes.query("last_restarts", args, where)))
   if target.local_supervisors then table.sort(list, function(a, b) return a.at > b.at end) end
-  return require("dozor.json").list { unpack(list, 1, math.min(#list, SHOWN)) }
+  return require("dozor.json").list(tables.first(list, SHOWN))
 end
 
 --- Returns the merged report on the target, which is a shared supervisor.

@@ -8,6 +8,7 @@ local serve = require "dozor.operate.serve"
 local shared_view = require "dozor.operate.shared_view"
 local status = require "dozor.operate.status"
 local supervisor = require "dozor.supervisor"
+local tables = require "dozor.operate.tables"
 local text = require "dozor.operate.text"
 local timeline = require "dozor.operate.timeline"
 
@@ -22,11 +23,11 @@ local INFO_MS = 1000 -- the timeout of process.info, which does not reply during
 
 -- ------------------------------------------------------------------------------------------- the commands --
 
---- Runs a command. Returns the values that it printed as JSON, its text output and its exit code.
+--- Runs a command. Returns the values that it printed as JSON, its text output and whether it succeeded.
 ---@param command string
 ---@param words string[]
 ---@param options? table<string, string>
----@return { values: any[], text: string, code: integer }
+---@return { values: any[], text: string, ok: boolean }
 local function run(command, words, options)
   local values, output = {}, {}
   options = options or {}
@@ -35,12 +36,9 @@ local function run(command, words, options)
   function client.out(...) output[#output + 1] = text.format(...) end
   client.err = client.out
   function client.audit(what, target) serve.audit("the dashboard", what, target) end
-  local ok, code = pcall(serve.run, client)
-  if not ok then
-    output[#output + 1] = tostring(type(code) == "table" and code.message or code) .. "\n"
-    code = type(code) == "table" and code.code == "usage" and 2 or 1
-  end
-  return { values = values, text = table.concat(output), code = code }
+  local ok, result = pcall(serve.run, client)
+  if not ok then client.out(serve.error_text(result) .. "\n") end
+  return { values = values, text = table.concat(output), ok = ok and result == 0 }
 end
 
 -- ---------------------------------------------------------------------------------------------------- now --
@@ -73,18 +71,13 @@ local function describe_nodes(replies, silent)
       lease = value.shared and value.shared.lease and value.shared.lease.state,
     })
   end
+  for _, lost in ipairs(status.losses(replies)) do
+    local entry = { status = "lost", since = lost.at, reason = timeline.loss(lost.reason), more = lost.more }
+    entry.moved = lost.moved
+    entry.moved_ms = lost.moved_ms
+    add(lost.node, entry)
+  end
   for _, reply in ipairs(replies) do
-    for _, lost in ipairs(reply.value.lost) do
-      add(
-        lost.node,
-        { status = "lost", since = lost.at, reason = timeline.loss(lost.reason), moved = 0, moved_ms = 0 }
-      )
-      local entry = by_id[lost.node]
-      if entry.status == "lost" then
-        entry.moved, entry.moved_ms = entry.moved + lost.moved, math.max(entry.moved_ms, lost.moved_ms)
-        entry.more = entry.more or lost.more
-      end
-    end
     for id, count in pairs(reply.value.by_node) do
       if by_id[id] then by_id[id].children = by_id[id].children + count end
     end
@@ -130,12 +123,7 @@ function M.now()
   local sum, notable = status.summarize(summaries, silent, {})
   sum.node, sum.time, sum.nodes_known = core.node(), core.wall_ms(), sum.nodes
   sum.nodes, sum.supervisors = describe_nodes(summaries, silent), describe_supervisors(replies, notable)
-  sum.counts = {}
-  for _, reply in ipairs(replies) do
-    for _, slot in ipairs(reply.value.counts) do
-      sum.counts[#sum.counts + 1] = slot
-    end
-  end
+  sum.counts = tables.concat_replies(replies, "counts")
   return sum
 end
 
@@ -174,7 +162,7 @@ local function page_of(of, from, limit, state)
   for sup in of:gmatch "<.->" do
     local stats = supervisor.stats(sup)
     local children = supervisor.children(sup, { from = from, limit = limit - #page, status = state })
-    table.move(children, 1, #children, #page + 1, page)
+    tables.append(page, children)
     from = math.max(1, from - (state and (stats.children_by_status[state] or 0) or stats.child_count))
   end
   return page
@@ -201,14 +189,9 @@ end
 
 --- Returns the most recent events of the last 24 hours.
 function queries.events()
-  local events =
-    require("dozor.operate.history").collect((nodes.query("history", { since = core.wall_ms() - DAY_MS })))
-  local rows = M.rows(events)
-  local list = {}
-  for i = math.max(1, #rows - ROWS + 1), #rows do
-    list[#list + 1] = rows[i]
-  end
-  return { rows = list, since = core.wall_ms() - DAY_MS }
+  local since = core.wall_ms() - DAY_MS
+  local events = require("dozor.operate.history").collect((nodes.query("history", { since = since })))
+  return { rows = tables.last(M.rows(events), ROWS), since = since }
 end
 
 --- Returns the probe results of all nodes as one list. The nodes keep probing until the process `server`
@@ -256,8 +239,8 @@ function queries.log(params)
   for line in reply.text:gmatch "[^\n]+" do
     if line:sub(1, 1) == "{" then all[#all + 1] = line end -- skip warnings about silent nodes
   end
-  for i = math.max(1, #all - ROWS + 1), #all do
-    lines[#lines + 1] = require("dozor.json").decode(all[i])
+  for i, line in ipairs(tables.last(all, ROWS)) do
+    lines[i] = require("dozor.json").decode(line)
   end
   return { lines = lines, count = #all }
 end
@@ -272,7 +255,7 @@ local ACTIONS = { restart = true, stop = true, start = true, kill = true }
 function M.act(action, target)
   if not ACTIONS[action] or type(target) ~= "string" then return end
   local reply = run(action, { target })
-  return { ok = reply.code == 0, text = reply.text }
+  return { ok = reply.ok, text = reply.text }
 end
 
 -- ---------------------------------------------------------------------------------------------- listeners --

@@ -50,10 +50,8 @@ local function print_all_silent(request, nodes)
     print_silent(request, node)
   end
   if #nodes == 0 then
-    M.print_error(
-      "no node is running on this machine%s",
-      uv.getuid() ~= 0 and " as this user; use sudo to reach a system service" or ""
-    )
+    local hint = uv.getuid() ~= 0 and " as this user; use sudo to reach a system service" or ""
+    M.print_error("no node is running on this machine%s", hint)
   end
 end
 
@@ -77,11 +75,8 @@ local function find_named(request, nodes)
       return node
     end
   end
-  M.print_error(
-    "no node %s is running on this machine or in its clusters%s",
-    request.node,
-    #names > 0 and "; running here: " .. table.concat(names, ", ") or ""
-  )
+  local hint = #names > 0 and "; running here: " .. table.concat(names, ", ") or ""
+  M.print_error("no node %s is running on this machine or in its clusters%s", request.node, hint)
 end
 
 --- Returns one responding local node of each cluster.
@@ -104,13 +99,8 @@ local function find_any(request, nodes)
   if #found <= 1 then return found[1], DOWN end
   M.print_error "nodes of several clusters are running on this machine; choose one:"
   for _, node in ipairs(found) do
-    io.stderr:write(
-      "  dozor ",
-      table.concat({ request.command.name, unpack(request.words) }, " "),
-      " --node ",
-      node.name,
-      "\n"
-    )
+    local words = table.concat({ request.command.name, unpack(request.words) }, " ")
+    io.stderr:write(("  dozor %s --node %s\n"):format(words, node.name))
   end
   return nil, MISUSE
 end
@@ -157,7 +147,8 @@ end
 --- that changes something or keeps running.
 local function send(request, node)
   local streams = { o = io.stdout, e = io.stderr }
-  local limit_ms = not request.command.acts and not request.options.follow and 2 * running.REPLY_MS or nil
+  local may_take_long = request.command.acts or request.options.follow
+  local limit_ms = not may_take_long and 2 * running.REPLY_MS or nil
   local read_line
   node:write("q", pack(request))
   while true do
@@ -171,8 +162,13 @@ local function send(request, node)
     if kind == "p" then
       read_line = read_line or require "dozor.cli.line"(completer(node))
       local line = read_line(bytes)
-      if not line and uv.guess_handle(0) == "tty" then return 0 end
-      node:write(line and "l" or "z", line or "")
+      if line then
+        node:write("l", line)
+      elseif uv.guess_handle(0) == "tty" then
+        return 0
+      else
+        node:write("z", "")
+      end
     end
   end
 end
@@ -202,7 +198,8 @@ end
 local function add_surroundings(options)
   local known, user = pcall(uv.os_get_passwd)
   -- In a container, the user may have no name.
-  options.user = os.getenv "SUDO_USER" or known and user and user.username or "somebody"
+  local name = known and user and user.username
+  options.user = os.getenv "SUDO_USER" or name or "somebody"
   if uv.guess_handle(1) == "tty" then
     local terminal = uv.new_tty(1, false)
     local columns, rows = terminal:get_winsize()
@@ -238,11 +235,8 @@ function M.shell_alone(shell, folder)
   local script = ffi.C.memfd_create("shell", 0)
   uv.fs_write(script, "require('dozor').sleep 'infinity'", 0)
   local ended = false
-  local host, process = uv.spawn(
-    "/proc/self/exe",
-    { args = { "run", "/proc/self/fd/" .. script }, stdio = { 0, 1, 2 } },
-    function() ended = true end
-  )
+  local options = { args = { "run", "/proc/self/fd/" .. script }, stdio = { 0, 1, 2 } }
+  local host, process = uv.spawn("/proc/self/exe", options, function() ended = true end)
   local name = "local-" .. tostring(process)
   local function listens() return ended or uv.fs_stat(("%s/%s.sock"):format(folder, name)) ~= nil end
   local late = uv.hrtime() + START_MS * 1e6

@@ -53,10 +53,8 @@ local function show_help(command)
   local lines = { ("usage: dozor %s\n\n%s\n"):format(command.usage, command.help) }
   if command.takes_path then lines[2] = "Inside an id, write / as %2F and % as %25: rooms/a%2Fb.\n" end
   for _, option in ipairs(command.options) do
-    lines[#lines + 1] = ("  %-28s %s"):format(
-      option[1] .. (option.value and " " .. option.value or ""),
-      option[2]
-    )
+    local usage = option[1] .. (option.value and " " .. option.value or "")
+    lines[#lines + 1] = ("  %-28s %s"):format(usage, option[2])
   end
   lines[#lines + 1] = ("  %-28s %s"):format("--help", "show this help")
   print(table.concat(lines, "\n"))
@@ -163,7 +161,8 @@ end
 
 --- Adds a traceback to any error except a usage error.
 local function trace(err)
-  return type(err) == "table" and err.misuse and err or debug.traceback(tostring(err), 2)
+  if type(err) == "table" and err.misuse then return err end
+  return debug.traceback(tostring(err), 2)
 end
 
 --- Runs a command and returns its exit code.

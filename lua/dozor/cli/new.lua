@@ -52,7 +52,8 @@ local function library()
   local beside = PROGRAM:match "^(.*)/[^/]*$" .. "/.."
   local found = uv.fs_realpath(beside .. "/share/dozor/lua/dozor/_meta")
     or uv.fs_realpath(beside .. "/../lua/dozor/_meta")
-  return (found and found ~= packaged and ('"%s", '):format(found) or "") .. ('"%s"'):format(packaged)
+  if found and found ~= packaged then return ('"%s", "%s"'):format(found, packaged) end
+  return ('"%s"'):format(packaged)
 end
 
 --- Returns the command that runs this program: "dozor" if PATH resolves to it, and otherwise its full path.
@@ -85,6 +86,7 @@ return function(path)
     local to = (file[2] or file[1]):gsub("@NAME@", name)
     write(path .. "/" .. to, (core.embedded("new/" .. file[1]):gsub("@(%u+)@", words)))
   end
-  words.PATH, words.DOZOR = path, typed()
+  words.PATH = path
+  words.DOZOR = typed()
   print((NEXT:gsub("@(%u+)@", words)))
 end

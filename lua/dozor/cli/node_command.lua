@@ -35,7 +35,8 @@ local function host_options(plan, index)
     options["--" .. name:gsub("_", "-")] = tostring(value)
   end
   for i = 1, #plan.options, 2 do
-    typed[plan.options[i]], options[plan.options[i]] = plan.options[i + 1], plan.options[i + 1]
+    typed[plan.options[i]] = plan.options[i + 1]
+    options[plan.options[i]] = plan.options[i + 1]
   end
   options["--store"] = store_of(plan.path, typed["--store"], host.store)
   for _, name in ipairs { "--metrics", "--dashboard" } do
@@ -55,7 +56,8 @@ function M.words(plan, index)
     append(words, { name, options[name] })
   end
   local default = uv.fs_stat(beside(plan.path, "behaviors"))
-  local folders = { default and default.type == "directory" and "behaviors" or nil }
+  local folders = {}
+  if default and default.type == "directory" then folders[1] = "behaviors" end
   append(folders, plan.config.behaviors or {})
   append(folders, node.behaviors or {})
   for _, folder in ipairs(folders) do

@@ -11,18 +11,13 @@ local function file_of(where)
     refuse "only SQLite stores can be restored with this command; for PostgreSQL use pg_restore or psql"
   end
   if where:find "%.db$" then return where end
-  local entries, found = uv.fs_scandir(where), {}
-  for name in entries and uv.fs_scandir_next or next, entries or {} do
-    found[#found + 1] = name:match "^(.*%.db)%.lock$"
+  local found = {}
+  for _, path in ipairs(require("dozor.cli.running").paths_in(where)) do
+    found[#found + 1] = path:match "([^/]*%.db)%.lock$"
   end
   if #found == 1 then return where .. "/" .. found[1] end
-  refuse(
-    "%s contains %s; specify a store file, which is named after its node or script: --store %s/%s",
-    where,
-    #found == 0 and "no store" or "several stores",
-    where,
-    found[1] or "main.db"
-  )
+  local form = "%s contains %s; specify a store file, which is named after its node or script: --store %s/%s"
+  refuse(form, where, #found == 0 and "no store" or "several stores", where, found[1] or "main.db")
 end
 
 ---@param backup string?

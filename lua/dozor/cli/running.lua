@@ -57,8 +57,8 @@ Node.__index = Node
 
 local function process_behind(pipe)
   local credentials, size = ffi.new "int[3]", ffi.new("unsigned[1]", 12)
-  return ffi.C.getsockopt(pipe:fileno(), SOL_SOCKET, SO_PEERCRED, credentials, size) == 0 and credentials[0]
-    or nil
+  if ffi.C.getsockopt(pipe:fileno(), SOL_SOCKET, SO_PEERCRED, credentials, size) ~= 0 then return nil end
+  return credentials[0]
 end
 
 --- Connects to a control socket, and removes the socket if a killed node left it behind. A suspended node
@@ -75,7 +75,8 @@ local function connect(path)
     end
     node.process = process_behind(node.pipe)
     node.pipe:read_start(function(_, part)
-      node.text, node.ended = node.text .. (part or ""), not part
+      node.text = node.text .. (part or "")
+      node.ended = not part
     end)
   end)
   return node
@@ -107,7 +108,8 @@ local function has_greeted(node)
     local kind, ids, rest = frames.first(node.text, FRAME_BYTES)
     node.stopping = kind == "b"
     if kind == "n" then
-      node.knows, node.text = {}, rest
+      node.knows = {}
+      node.text = rest
       for id in ids:gmatch "%S+" do
         table.insert(node.knows, id)
       end
@@ -134,7 +136,8 @@ function M.knows(node, wanted)
   return false
 end
 
-local function names_in(folder)
+--- Returns the paths of a directory's entries, or an empty list if the directory cannot be read.
+function M.paths_in(folder)
   local found, names = uv.fs_scandir(folder), {}
   while found do
     local name = uv.fs_scandir_next(found)
@@ -148,11 +151,11 @@ end
 local function all_folders()
   local folders = { "/run/dozor" }
   for _, above in ipairs { "/run", "/run/user" } do
-    for _, path in ipairs(names_in(above)) do
+    for _, path in ipairs(M.paths_in(above)) do
       folders[#folders + 1] = path .. "/dozor"
     end
   end
-  for _, path in ipairs(names_in "/tmp") do
+  for _, path in ipairs(M.paths_in "/tmp") do
     if path:find "^/tmp/dozor%-" then folders[#folders + 1] = path end
   end
   return folders
@@ -161,9 +164,10 @@ end
 local function find(folders)
   local nodes, seen = {}, {}
   for _, folder in ipairs(folders) do
-    for _, path in ipairs(names_in(folder)) do
+    for _, path in ipairs(M.paths_in(folder)) do
       if path:find "%.sock$" and not seen[path] then
-        seen[path], nodes[#nodes + 1] = true, connect(path)
+        seen[path] = true
+        nodes[#nodes + 1] = connect(path)
       end
     end
   end

@@ -100,9 +100,10 @@ local function run_single(plan)
   if plan.replay then
     passed_again, again = run_and_wait(plan)
   end
-  print_line("seed %s: %s, hash %s", plan.first, passed and passed_again and "ok" or "FAILED", hash)
+  passed = passed and passed_again
+  print_line("seed %s: %s, hash %s", plan.first, passed and "ok" or "FAILED", hash)
   if again ~= hash then print_line("the replay diverged from the first run; its hash is %s", again) end
-  return passed and passed_again and again == hash
+  return passed and again == hash
 end
 
 local function run_many(plan)
@@ -135,6 +136,9 @@ end
 
 ---@param plan dozor.cli.SimPlan
 ---@return integer exit_code
-function M.main(plan) return (plan.single and run_single or run_many)(plan) and 0 or FAILED end
+function M.main(plan)
+  local run = plan.single and run_single or run_many
+  return run(plan) and 0 or FAILED
+end
 
 return M

@@ -101,9 +101,8 @@ local function print_error(text, ...) put(sinks[STDERR], "dozor: ", text:format(
 --- If stdout and stderr are the same pipe or terminal (`2>&1`), uses one queue so that lines do not mix.
 local function share_reader()
   local out, err = uv.fs_fstat(STDOUT), uv.fs_fstat(STDERR)
-  if out and err and out.dev == err.dev and out.ino == err.ino and out.type ~= "file" then
-    sinks[STDERR] = sinks[STDOUT]
-  end
+  if not out or not err or out.type == "file" then return end
+  if out.dev == err.dev and out.ino == err.ino then sinks[STDERR] = sinks[STDOUT] end
 end
 
 --- Creates a stream that copies one output of a node to `sink`, line by line, with the node's name as prefix.
@@ -164,13 +163,8 @@ local start
 
 local function print_end(node, pid, status, signal)
   if signal ~= 0 then
-    print_error(
-      "node %s (process %d) was terminated by signal %d (%s)",
-      node.id,
-      pid,
-      signal,
-      ffi.string(ffi.C.strsignal(signal))
-    )
+    local name = ffi.string(ffi.C.strsignal(signal))
+    print_error("node %s (process %d) was terminated by signal %d (%s)", node.id, pid, signal, name)
   elseif status ~= 0 or not stopping and node.index ~= 1 then
     print_error("node %s (process %d) exited with code %d", node.id, pid, status)
   end
@@ -184,13 +178,16 @@ end
 
 local function start_again(node)
   local young = uv.now() - node.started_ms < YOUNG_MS
-  node.delay_ms = young and node.delay_ms and math.min(node.delay_ms * 2, RESTART_MAX_MS) or RESTART_MS
+  if young and node.delay_ms then
+    node.delay_ms = math.min(node.delay_ms * 2, RESTART_MAX_MS)
+  else
+    node.delay_ms = RESTART_MS
+  end
   print_error("restarting node %s", node.id)
   node.timer:start(node.delay_ms, 0, function() start(node) end)
 end
 
 local function on_end(node, pid, status, signal)
-  local index = node.index
   node.process:close()
   node.process = nil
   node.timer:stop()
@@ -198,10 +195,9 @@ local function on_end(node, pid, status, signal)
     stream.finish()
   end
   print_end(node, pid, status, signal)
-  local ends_all = index == 1 and (not node.restarts or signal == 0 and status == 0)
-  if ends_all or index == 1 and stopping then
-    exit_code = exit_code or signal ~= 0 and 128 + signal or status
-  end
+  local code = signal ~= 0 and 128 + signal or status
+  local ends_all = node.index == 1 and (not node.restarts or code == 0)
+  if node.index == 1 and (ends_all or stopping) then exit_code = exit_code or code end
   request_stop(node)
   if ends_all or stopping then return stop_all() end
   if node.restarts then start_again(node) end
@@ -209,15 +205,15 @@ end
 
 --- Starts a node in its own session, so that Ctrl-C reaches only this process, which stops the nodes in turn.
 function start(node)
-  local boot, pid = uv.fs_open(node.boot, "r", 0), nil
+  local boot = uv.fs_open(node.boot, "r", 0)
   node.life = uv.new_pipe(false)
   node.streams = { new_stream(node, sinks[STDOUT]), new_stream(node, sinks[STDERR]) }
   node.started_ms = uv.now()
-  node.process, pid = uv.spawn(program, {
-    args = node.words,
-    stdio = { nil, node.streams[1].pipe, node.streams[2].pipe, boot, node.life },
-    detached = true,
-  }, function(status, signal) on_end(node, pid, status, signal) end)
+  local stdio = { nil, node.streams[1].pipe, node.streams[2].pipe, boot, node.life }
+  local process, pid
+  local function on_exit(status, signal) on_end(node, pid, status, signal) end
+  process, pid = uv.spawn(program, { args = node.words, stdio = stdio, detached = true }, on_exit)
+  node.process = process
   uv.fs_close(boot)
   if node.process then return resume_reading() end
   print_error("cannot start node %s: %s", node.id, (tostring(pid):gsub("^%u+: ", "")))

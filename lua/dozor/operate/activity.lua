@@ -42,7 +42,8 @@ local function name_of(pid)
   local activity = activity_of(pid)
   if activity and activity.path then return activity.path end
   local info = process.info(pid)
-  return info and (info.name or info.global) or pid
+  if not info then return pid end
+  return info.name or info.global or pid
 end
 
 --- Returns the names of the processes whose replies the process is waiting for.

@@ -63,9 +63,7 @@ local function show(value, indent, shown)
     parts[i] = show(item, indent .. "  ", shown)
   end
   for key in pairs(value) do
-    if not (type(key) == "number" and key % 1 == 0 and key >= 1 and key <= #parts) then
-      keys[#keys + 1] = key
-    end
+    if parts[key] == nil then keys[#keys + 1] = key end
   end
   table.sort(keys, function(a, b) return tostring(a) < tostring(b) end)
   for _, key in ipairs(keys) do

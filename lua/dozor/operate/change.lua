@@ -39,18 +39,14 @@ M.patiently = patiently
 
 --- Prints a line such as "meters/c-17  running on box-2 after 0.1 s".
 local function print_running(client, path, pid, began)
-  client.out(
-    "%s  running on %s after %s\n",
-    path,
-    text.short(process.node_of(pid)),
-    text.duration(core.now() - began)
-  )
+  local node = text.short(process.node_of(pid))
+  client.out("%s  running on %s after %s\n", path, node, text.duration(core.now() - began))
 end
 
 --- Explains a `no_available_node` error in one line.
 local function why_no_node(err)
-  local cause = text.line(text.reason(err.cause or err))
-  return err.pinned and "it can run only on its current node; " .. err.nodes or cause
+  if err.pinned then return "it can run only on its current node; " .. err.nodes end
+  return text.line(text.reason(err.cause or err))
 end
 M.why_no_node = why_no_node
 
@@ -129,12 +125,13 @@ end
 --- Restarts the children of a root supervisor in order, except those that were stopped manually. Gives up at
 --- the first child that fails to start.
 local function restart_children(client, target)
-  return find.each_child(target.inner, function(child)
+  local has_failed = find.each_child(target.inner, function(child)
     local known = child.status == "stopped" and supervisor.child(target.inner, child.id)
     if known and known.held then return false end
     local path = paths.join(target.path, child.id)
     return not restart_child(client, { path = path, sup = target.inner, child = child })
-  end) and 1 or 0
+  end)
+  return has_failed and 1 or 0
 end
 
 --- Implements `restart --fresh`. The child is stopped first, because a record in use cannot be moved.
@@ -153,7 +150,8 @@ local function restart_fresh(client, target)
   else
     client.err("dozor: cannot reset the saved state of %s: %s\n", target.path, text.reason(aside))
   end
-  return restart_child(client, target) and ok and 0 or 1
+  if not restart_child(client, target) then return 1 end
+  return ok and 0 or 1
 end
 
 --- Starts a root supervisor that gave up or was stopped, on the node where it last ran. Returns false if no
@@ -177,6 +175,8 @@ local function start_ended(client, word)
   return true
 end
 
+local function start_hint(target) return "; to start it again: dozor start " .. text.quoted(target.path) end
+
 local function print_at_rest(client, target)
   client.out("%s  is %s; the next message will start it\n", target.path, target.child.status)
   return 0
@@ -184,7 +184,8 @@ end
 
 ---@param client dozor.operate.Client
 function M.restart(client)
-  local target = (client.options.fresh and find.one or find.maybe)(client.words[1], client.options.node)
+  local find_target = client.options.fresh and find.one or find.maybe
+  local target = find_target(client.words[1], client.options.node)
   if not target and start_ended(client, client.words[1]) then return 0 end
   target = target or find.one(client.words[1]) -- raises the "not found" error
   if not target.child and not target.inner then
@@ -226,11 +227,8 @@ function M.stop(client)
       process.stop(target.pid, "shutdown")
     end
   end)
-  client.out(
-    "%s  stopped%s\n",
-    target.path,
-    (target.child or target.inner) and "; to start it again: dozor start " .. text.quoted(target.path) or ""
-  )
+  local can_start = target.child or target.inner
+  client.out("%s  stopped%s\n", target.path, can_start and start_hint(target) or "")
   if target.inner and not target.child then
     client.out "  a script may also start it again, for example after the host restarts\n"
   end
@@ -290,11 +288,7 @@ function M.kill(client)
     client.out("%s  killed (treated as a crash); no node can restart it yet: %s\n", target.path, obstacle)
     return 0
   end
-  client.out(
-    "%s  killed%s\n",
-    target.path,
-    target.inner and "; to start it again: dozor start " .. text.quoted(target.path) or ""
-  )
+  client.out("%s  killed%s\n", target.path, target.inner and start_hint(target) or "")
   return 0
 end
 

@@ -36,8 +36,9 @@ local MISSING_CHILD = "missing CHILD (supervisor/child, a name or a pid)"
 --- Sends the device and inode of the backup's directory, so that the node can check that it sees the same
 --- directory. A systemd service may have a private /tmp, which is deleted when the service stops.
 local function add_folder(words, options)
-  local folder = words[1] == "backup" and words[2] and require("luv").fs_stat(words[2]:match "^.*/" or ".")
-  options.folder = folder and ("%d:%d"):format(folder.dev, folder.ino) or nil
+  if words[1] ~= "backup" or not words[2] then return end
+  local folder = require("luv").fs_stat(words[2]:match "^.*/" or ".")
+  if folder then options.folder = ("%d:%d"):format(folder.dev, folder.ino) end
 end
 
 ---@type dozor.operate.Command[]

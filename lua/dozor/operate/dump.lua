@@ -25,7 +25,8 @@ function M.dump(client)
   local replies, silent = nodes.query("dump", nil, client.options.node)
   for _, reply in ipairs(replies) do
     if client.options.json then
-      reply.value.node, reply.value.turns = reply.node, require("dozor.json").list(reply.value.turns)
+      reply.value.node = reply.node
+      reply.value.turns = require("dozor.json").list(reply.value.turns)
       client.json(reply.value)
     else
       client.out("%s\n%s", reply.node, reply.value.text)

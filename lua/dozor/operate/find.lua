@@ -48,20 +48,23 @@ end
 local function add_found(target, found)
   if found.is_local_supervisor then
     target.local_supervisors = target.local_supervisors or {}
-    target.local_supervisors[#target.local_supervisors + 1], target.inner =
-      found.sup, target.inner or found.sup
+    table.insert(target.local_supervisors, found.sup)
+    target.inner = target.inner or found.sup
   elseif found.is_supervisor then
-    target.inner, target.pid = found.sup, found.sup
+    target.inner = found.sup
+    target.pid = found.sup
   elseif found.child or not target.child then
-    target.sup, target.child = found.sup or target.sup, found.child or target.child
-    target.pid = found.pid or found.child and found.child.pid or target.pid
+    target.sup = found.sup or target.sup
+    target.child = found.child or target.child
+    target.pid = (found.child or found).pid or target.pid
   end
   if not found.unit then return end
   local unit = target.unit or found.unit
   for field, value in pairs(found.unit) do
     unit[field] = unit[field] or value
   end
-  target.unit, unit.store_error = unit, unit.has_record == nil and unit.store_error or nil
+  target.unit = unit
+  if unit.has_record ~= nil then unit.store_error = nil end -- one successful read is enough
 end
 
 --- Merges the nodes' replies into one target per path. A nested supervisor is found twice: as a child and as
@@ -74,22 +77,22 @@ local function merge(replies)
       local target = by_path[found.path]
       if not target then
         target = { path = found.path }
-        by_path[found.path], targets[#targets + 1] = target, target
+        by_path[found.path] = target
+        targets[#targets + 1] = target
       end
       add_found(target, found)
     end
   end
   local children = {}
   for _, target in ipairs(targets) do
-    target.nodes = (target.unit or target.local_supervisors) and replied or nil
+    if target.unit or target.local_supervisors then target.nodes = replied end
     if target.unit and not target.child then target.child = shared_view.absent_child(target.unit, replied) end
     if target.child and target.pid then children[tostring(target.pid)] = true end
   end
   local distinct = {}
   for _, target in ipairs(targets) do
-    if target.child or target.inner or target.pid and not children[tostring(target.pid)] then
-      distinct[#distinct + 1] = target
-    end
+    local is_other_process = target.pid and not children[tostring(target.pid)]
+    if target.child or target.inner or is_other_process then distinct[#distinct + 1] = target end
   end
   return distinct
 end
@@ -118,10 +121,7 @@ local PROMPT_MS = 400
 --- True if the process is a supervisor. The check has a short timeout, because a stuck process never replies.
 ---@param pid dozor.Pid
 ---@return boolean?
-function M.is_supervisor(pid)
-  local reply = nodes.at_once({ pid }, supervisor.is_running, PROMPT_MS)[1]
-  return reply and reply.ok and reply.value
-end
+local function is_supervisor(pid) return (nodes.try(supervisor.is_running, pid, PROMPT_MS)) end
 
 --- Resolves a path such as "meters/inner/c-17" one level at a time. Returns nil if a level is missing.
 local function descend(path)
@@ -149,7 +149,7 @@ local function descend(path)
     if rest then sup = child.pid end
   end
   if rest and target and target.unit then return end
-  if target and target.pid and M.is_supervisor(target.pid) then target.inner = target.pid end
+  if target and target.pid and is_supervisor(target.pid) then target.inner = target.pid end
   return target
 end
 
@@ -157,7 +157,8 @@ end
 local function prefer(targets, node)
   local there = {}
   for _, target in ipairs(targets) do
-    local id = target.child and target.child.node or process.node_of(target.pid or target.sup or target.inner)
+    local id = target.child and target.child.node
+    if not id then id = process.node_of(target.pid or target.sup or target.inner) end
     if id == node or text.short(id) == node then there[#there + 1] = target end
   end
   return #there > 0 and there or targets
@@ -181,12 +182,8 @@ function M.maybe(word, node)
   for i, one in ipairs(targets) do
     lines[i] = "\n  " .. one.path
   end
-  serve.refuse(
-    "%d processes are named '%s'; choose one:%s",
-    #targets,
-    word,
-    table.concat(lines, "", 1, math.min(#lines, 10))
-  )
+  local choices = table.concat(tables.first(lines, 10))
+  serve.refuse("%d processes are named '%s'; choose one:%s", #targets, word, choices)
 end
 
 --- Returns a hint on escaping the slashes in an id, to append to a "not found" message, or "".
@@ -203,25 +200,15 @@ local function refuse_ended(word)
   local above = word:match "^(.+)/[^/]+$"
   local unit = above and M.maybe(above)
   if unit and unit.unit and not unit.pid then
-    serve.refuse(
-      "%s is not running because %s is not running; see dozor why %s%s",
-      word,
-      above,
-      text.quoted(above),
-      M.escape_hint(word)
-    )
+    local form = "%s is not running because %s is not running; see dozor why %s%s"
+    serve.refuse(form, word, above, text.quoted(above), M.escape_hint(word))
   end
   for _, reply in ipairs((nodes.query("departed", { word = word, limit = 0 }))) do
     local ended = reply.value.ended
     if ended and not M.maybe(ended.path) then
-      serve.refuse(
-        "%s is not running: supervisor `%s` %s; try dozor %s %s",
-        word,
-        ended.path,
-        ended.gave_up and "gave up" or "has exited",
-        ended.again and "start" or "why",
-        text.quoted(ended.path)
-      )
+      local form = "%s is not running: supervisor `%s` %s; try dozor %s %s"
+      local verb = ended.gave_up and "gave up" or "has exited"
+      serve.refuse(form, word, ended.path, verb, ended.again and "start" or "why", text.quoted(ended.path))
     end
   end
 end
@@ -250,12 +237,9 @@ function M.one(word, node)
   for i, one in ipairs(silent) do
     silent_nodes[i] = one.node
   end
-  serve.refuse(
-    "there is no child, supervisor or process '%s'%s; see dozor tree%s",
-    word,
-    #silent_nodes > 0 and "; no reply from " .. table.concat(silent_nodes, ", ") or "",
-    M.escape_hint(word)
-  )
+  local missing = #silent > 0 and "; no reply from " .. table.concat(silent_nodes, ", ") or ""
+  local form = "there is no child, supervisor or process '%s'%s; see dozor tree%s"
+  serve.refuse(form, word, missing, M.escape_hint(word))
 end
 
 return M

@@ -30,8 +30,11 @@ function M.pack(kind, bytes) return ("%s%d\n%s"):format(kind, #bytes, bytes) end
 ---@return string? rest
 function M.first(text, most)
   local kind, length, from = text:match "^(%a)(%d+)\n()"
-  if not kind and (#text > 12 or text:find "^[^%a]" or text:find "^%a[^%d]") then return false end
-  if not kind then return nil end
+  if not kind then
+    local is_malformed = text:find "^[^%a]" or text:find "^%a[^%d]"
+    if is_malformed or #text > 12 then return false end
+    return nil
+  end
   if tonumber(length) > most then return false end
   if #text - from + 1 < tonumber(length) then return nil end
   return kind, text:sub(from, from + length - 1), text:sub(from + length)

@@ -31,7 +31,9 @@ local function since(client, default)
     serve.refuse("--since: expected a time like 90s, 15m, 2h, 1d or 02:58, got '%s'", given)
   end
   local at = os.date("*t", now)
-  at.hour, at.min, at.sec = tonumber(hour), tonumber(minute), tonumber(second) or 0
+  at.hour = tonumber(hour)
+  at.min = tonumber(minute)
+  at.sec = tonumber(second) or 0
   local time = os.time(at)
   return (time > now and time - 86400 or time) * 1000
 end

@@ -24,12 +24,16 @@ local function collect()
   end
   for _, reply in ipairs(replies) do
     local node, found = record(reply.node, "up"), reply.value
-    node.processes, node.memory_bytes, node.uptime_ms = found.processes, found.memory_bytes, found.uptime_ms
-    node.lease, node.detail = found.lease and found.lease.state, shared_view.lease_problem(found.lease)
+    node.processes = found.processes
+    node.memory_bytes = found.memory_bytes
+    node.uptime_ms = found.uptime_ms
+    node.lease = found.lease and found.lease.state
+    node.detail = shared_view.lease_problem(found.lease)
   end
   for _, one in ipairs(silent) do
     local node = record(one.node, "down")
-    node.status, node.detail = node.status == "up" and "silent" or node.status, one.why
+    if node.status == "up" then node.status = "silent" end
+    node.detail = one.why
   end
   for _, reply in ipairs(replies) do
     for _, lost in ipairs(reply.value.lost) do

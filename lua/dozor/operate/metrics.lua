@@ -22,12 +22,12 @@ local STATUSES = { "running", "starting", "restarting", "stopping", "stopped", "
 --- Given a UTF-8 lead byte, returns the number of continuation bytes and the valid range of the first one.
 local function utf8_tail(first)
   if first >= 0xc2 and first <= 0xdf then return 1, 0x80, 0xbf end
-  if first >= 0xe0 and first <= 0xef then
-    return 2, first == 0xe0 and 0xa0 or 0x80, first == 0xed and 0x9f or 0xbf
-  end
-  if first >= 0xf0 and first <= 0xf4 then
-    return 3, first == 0xf0 and 0x90 or 0x80, first == 0xf4 and 0x8f or 0xbf
-  end
+  if first == 0xe0 then return 2, 0xa0, 0xbf end
+  if first == 0xed then return 2, 0x80, 0x9f end
+  if first >= 0xe1 and first <= 0xef then return 2, 0x80, 0xbf end
+  if first == 0xf0 then return 3, 0x90, 0xbf end
+  if first == 0xf4 then return 3, 0x80, 0x8f end
+  if first >= 0xf1 and first <= 0xf3 then return 3, 0x80, 0xbf end
 end
 
 local function byte_in_hex(byte) return ("%%%02X"):format(byte:byte()) end
@@ -75,11 +75,10 @@ local CLASSES = 5 -- a route's first cells count its responses by status class (
 local function sample_of(metric, series, value, suffix, label, label_value)
   local sample = { value, suffix = suffix }
   for i, name in ipairs(metric.labels) do
-    sample[2 * i], sample[2 * i + 1] = name, series.labels[i]
+    sample[2 * i] = name
+    sample[2 * i + 1] = series.labels[i]
   end
-  local last = #sample
-  sample[last + 1], sample[last + 2] = label, label_value
-  return sample
+  return tables.append(sample, { label, label_value })
 end
 
 --- Adds the samples of a histogram. Cell `at` contains the sum, and the next cells contain the buckets.

@@ -27,12 +27,8 @@ local function call_runner(node, query, args, timeout_ms, again)
   waiting[node] = idle
   local pid = again and table.remove(idle)
   if not pid or not process.alive(pid) then pid = start_runner(node, timeout_ms) end
-  local ok, reply = pcall(
-    process.call,
-    pid,
-    { query = query, args = args, again = again },
-    math.max(1, deadline - core.now())
-  )
+  local request = { query = query, args = args, again = again }
+  local ok, reply = pcall(process.call, pid, request, math.max(1, deadline - core.now()))
   if not ok then
     process.kill(pid) -- the query may be in an endless loop
     error(reply, 0)
@@ -68,6 +64,18 @@ function M.at_once(items, work, timeout_ms)
   return results
 end
 
+--- Returns work(item), or nil if that raises or times out. The second result is true after a timeout.
+function M.try(work, item, timeout_ms)
+  local result = M.at_once({ item }, work, timeout_ms)[1]
+  if not result then return nil, true end
+  if result.ok then return result.value end
+end
+
+local function is_selected(node, only)
+  if type(only) == "table" then return only[node.id] end
+  return not only or node.id == only or node.name == only
+end
+
 local WHY = {
   timeout = "is not responding",
   noconnection = "is not reachable",
@@ -85,7 +93,7 @@ local WHY = {
 function M.query(query, args, only, again)
   local wanted, replies, silent = {}, {}, {}
   for _, node in ipairs(require("dozor.cluster").nodes()) do
-    if not only or node.id == only or node.name == only or type(only) == "table" and only[node.id] then
+    if is_selected(node, only) then
       if node.status == "suspect" then
         silent[#silent + 1] = { node = node.id, why = "is not responding (suspect)" }
       else
@@ -93,11 +101,8 @@ function M.query(query, args, only, again)
       end
     end
   end
-  local results = M.at_once(
-    wanted,
-    function(node) return run_query(node, query, args, M.LIMIT_MS, again) end,
-    M.LIMIT_MS + 100
-  )
+  local function run(node) return run_query(node, query, args, M.LIMIT_MS, again) end
+  local results = M.at_once(wanted, run, M.LIMIT_MS + 100)
   for i, node in ipairs(wanted) do
     local result = results[i]
     if result and result.ok then

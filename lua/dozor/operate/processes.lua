@@ -31,7 +31,8 @@ local function collect(options, only)
   local found = { list = {}, count = 0, busy = 0 }
   local replies, silent = nodes.query(options.by == "restarts" and "restarts" or "processes", options, only)
   for _, reply in ipairs(replies) do
-    found.count, found.busy = found.count + reply.value.count, found.busy + reply.value.silent
+    found.count = found.count + reply.value.count
+    found.busy = found.busy + reply.value.silent
     for _, info in ipairs(reply.value.list) do
       info.node_id = reply.node
       found.list[#found.list + 1] = info
@@ -39,7 +40,8 @@ local function collect(options, only)
   end
   table.sort(found.list, function(a, b) return a.score > b.score end)
   found.list = tables.first(found.list, options.limit)
-  found.nodes, found.silent = #replies, silent
+  found.nodes = #replies
+  found.silent = silent
   return found
 end
 
@@ -71,11 +73,8 @@ end
 local function print_missing(write, found)
   nodes.print_silent(write, found.silent)
   if found.busy > 0 then
-    write(
-      "dozor: some processes are not listed because a long-running callback is blocking %s; "
-        .. "see dozor dump\n",
-      text.plural(found.busy, "worker")
-    )
+    local form = "dozor: some processes are not listed because a long-running callback is blocking %s; "
+    write(form .. "see dozor dump\n", text.plural(found.busy, "worker"))
   end
 end
 
@@ -103,14 +102,10 @@ function M.top(client)
   while true do
     local began = core.now()
     local found = collect(options, client.options.node)
-    local page = {
-      ("%s  %s on %s\n"):format(
-        text.clock(core.wall_ms()),
-        text.plural(found.count, "process", "processes"),
-        text.plural(found.nodes, "node")
-      ),
-      table_of(options, found.list),
-    }
+    local totals = text.plural(found.count, "process", "processes")
+      .. " on "
+      .. text.plural(found.nodes, "node")
+    local page = { ("%s  %s\n"):format(text.clock(core.wall_ms()), totals), table_of(options, found.list) }
     print_missing(function(...) page[#page + 1] = text.format(...) end, found)
     local screen = table.concat(page)
     if client.options.json then

@@ -29,7 +29,8 @@ function M.note(ring, now_ms, mailbox, response_ms)
     ring[#ring + 1] = slot
     if #ring > SLOTS then table.remove(ring, 1) end
   end
-  slot.mailbox, slot.response_ms = math.max(slot.mailbox, mailbox), math.max(slot.response_ms, response_ms)
+  slot.mailbox = math.max(slot.mailbox, mailbox)
+  slot.response_ms = math.max(slot.response_ms, response_ms)
 end
 
 --- Requests each worker's longest mailbox, and times the reply, which a worker sends between two turns.
@@ -37,17 +38,10 @@ end
 local function probe(ring)
   nodes.at_once(request.call(core.system(), request.STATS_HOST).workers, function(worker)
     local began = core.now()
-    local ok, found = pcall(
-      function()
-        return request.call(
-          core.system(),
-          request.PROCESSES,
-          { thread = worker.index, by = "mailbox", limit = 1 },
-          PROBE_MS
-        ).list[1]
-      end
-    )
-    if found then M.note(ring, core.wall_ms(), ok and found.score or 0, core.now() - began) end
+    local args = { thread = worker.index, by = "mailbox", limit = 1 }
+    local ok, reply = pcall(request.call, core.system(), request.PROCESSES, args, PROBE_MS)
+    if ok and not reply.list[1] then return end
+    M.note(ring, core.wall_ms(), ok and reply.list[1].score or 0, core.now() - began)
   end, "infinity")
 end
 

@@ -69,7 +69,8 @@ local function rank(args, marks)
   for i, thread in ipairs(threads) do
     local result = results[i]
     if result and result.ok then
-      found.count, found.marks[thread.index] = found.count + result.value.count, result.value.marks
+      found.count = found.count + result.value.count
+      found.marks[thread.index] = result.value.marks
       for _, entry in ipairs(result.value.list) do
         entry.info.score = entry.score
         found.list[#found.list + 1] = entry.info
@@ -119,8 +120,10 @@ local function busiest()
   -- A process that is stuck in a turn does not reply to process.info.
   local infos = nodes.at_once(pids, process.info, BUSY_MS)
   for i, pid in ipairs(pids) do
-    local info = infos[i] and infos[i].ok and infos[i].value or { status = LONG_TURN }
-    info.pid, info.score = pid, math.floor(seen[pid] * 100 / looks + 0.5)
+    local result = infos[i] or {}
+    local info = result.ok and result.value or { status = LONG_TURN }
+    info.pid = pid
+    info.score = math.floor(seen[pid] * 100 / looks + 0.5)
     found.list[#found.list + 1] = info
   end
   return found
@@ -226,7 +229,8 @@ end
 local function lost_nodes()
   local lost, list = {}, {}
   for _, event in ipairs(history({ "node_up", "node_down" }, core.wall_ms() - DAY_MS)) do
-    lost[event.node_id] = event.type == "node_down" and event.reason ~= "goodbye" and event or nil
+    local is_loss = event.type == "node_down" and event.reason ~= "goodbye"
+    lost[event.node_id] = is_loss and event or nil
   end
   for node, event in pairs(lost) do
     local count, took, more = moved_from(node, event.timestamp)
@@ -260,7 +264,8 @@ local function recent_ends()
   for _, root in ipairs(ended_roots()) do
     local reason = type(root.reason) == "table" and root.reason or {}
     root.missed = root.gave_up or root.reason == "killed" or reason.by_hand
-    root.reason, root.by_hand = reason.cause or root.reason, reason.by_hand
+    root.reason = reason.cause or root.reason
+    root.by_hand = reason.by_hand
     local counts = root.missed or root.named and root.reason ~= "superseded"
     if counts and root.at >= core.wall_ms() - DAY_MS then list[#list + 1] = root end
   end
@@ -318,13 +323,15 @@ function M.summary()
     for _, status in ipairs { "pending", "restarting", "stopped" } do
       if by[status] then
         local ok, some = pcall(examples, pid, status, by[status])
-        entry[status], is_notable = ok and some or nil, true
+        entry[status] = ok and some or nil
+        is_notable = true
       end
     end
     if is_notable then found.notable[#found.notable + 1] = entry end
   end)
   found.fullest = M.processes({ by = "mailbox", limit = 1 }).list[1]
-  found.lost, found.ended = lost_nodes(), recent_ends()
+  found.lost = lost_nodes()
+  found.ended = recent_ends()
   found.store = store_error()
   found.shared = shared_view.report(found.store)
   found.store_since = found.store and last_event("store_unavailable").timestamp
@@ -381,11 +388,8 @@ function M.trees(args) return { trees = trees_of(args), shared = M.shared().shar
 
 --- Returns the summary, the trees, and the counts of restarts and moves in the last day, for the dashboard.
 function M.board(args)
-  local counts = request.call(
-    core.events(),
-    request.HISTORY,
-    { counts = true, since = math.floor(core.wall_ms() - DAY_MS) }
-  )
+  local since = math.floor(core.wall_ms() - DAY_MS)
+  local counts = request.call(core.events(), request.HISTORY, { counts = true, since = since })
   local summary = M.summary()
   return { summary = summary, trees = trees_of(args), shared = summary.shared, counts = counts }
 end
@@ -551,7 +555,8 @@ end
 
 -- -------------------------------------------------------------------------------------------------- store --
 
-M.record, M.records = records.read, records.page
+M.record = records.read
+M.records = records.page
 
 function M.evaluate(source) return require("dozor.operate.call").evaluate(source) end
 
@@ -560,7 +565,7 @@ function M.live_state(pid) return require("dozor.operate.state").live(pid) end
 --- Returns a child's saved state as text, or nil. Does not open a store on a node that uses none.
 function M.saved_text(path)
   local record = require("dozor.store.client").are_used() and records.read(path)
-  return record and record.behavior and require("dozor.operate.call").show(record.state, "") or nil
+  if record and record.behavior then return (require("dozor.operate.call").show(record.state, "")) end
 end
 
 -- ---------------------------------------------------------------------------------------- events and logs --
@@ -584,9 +589,11 @@ function M.restarts(args)
     local entry = by_path[event.path]
     if not entry then
       entry = { path = event.path, score = 0 }
-      by_path[event.path], list[#list + 1] = entry, entry
+      by_path[event.path] = entry
+      list[#list + 1] = entry
     end
-    entry.score, entry.reason = entry.score + 1, event.reason
+    entry.score = entry.score + 1
+    entry.reason = event.reason
   end
   table.sort(list, function(a, b) return a.score > b.score end)
   list = tables.first(list, args.limit)
@@ -721,14 +728,15 @@ end
 ---@param args { words: string[], after?: table<string, integer> }
 function M.log(args)
   local host = tostring(core.system())
-  local reply, all, lines, times =
-    request.call(core.system(), request.LOG_LINES, args.after and args.after[host] or 0), {}, {}, {}
+  local reply = request.call(core.system(), request.LOG_LINES, (args.after or {})[host] or 0)
+  local all, lines, times = {}, {}, {}
   for line in reply.text:gmatch "[^\n]+" do
     all[#all + 1] = line
   end
   for i, at in ipairs(M.times_of(all, core.wall_ms())) do
     if M.holds_one(all[i], args.words) then
-      lines[#lines + 1], times[#times + 1] = all[i], at
+      lines[#lines + 1] = all[i]
+      times[#times + 1] = at
     end
   end
   return { lines = lines, times = times, total = reply.total, host = host }

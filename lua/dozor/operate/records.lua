@@ -43,7 +43,8 @@ local function describe(path, row, with_state)
     record.is_damaged = true
     return record
   end
-  record.behavior, record.version = saved.behavior, saved.version
+  record.behavior = saved.behavior
+  record.version = saved.version
   if with_state then record.state = saved.fields end
   return record
 end
@@ -91,8 +92,12 @@ function M.page(args)
   local path, list = args.path, {}
   local own = path and not args.after and try("read", path)
   if own and not is_empty(own) then list[1] = describe(path, own) end
-  local before = path and path .. "0" or ("\255"):rep(256) -- "0" is the byte after "/"
-  local rows, has_more = M.rows(args.after or path and path .. "/" or "", before)
+  local after, before = "", ("\255"):rep(256)
+  if path then
+    after = path .. "/"
+    before = path .. "0" -- "0" is the byte after "/"
+  end
+  local rows, has_more = M.rows(args.after or after, before)
   for _, row in ipairs(rows) do
     if not is_empty(row) then list[#list + 1] = describe(row.key, row) end
   end

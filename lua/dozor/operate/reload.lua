@@ -18,6 +18,7 @@ local M = {}
 
 local FIRST_MS, LAST_MS = 500, 500 -- how long to watch for crashes after the first and the last restart
 local PROGRESS_MS = 1000
+local GRACEFUL = { normal = true, shutdown = true, idle = true }
 
 local function restore(name, before)
   for node, source in pairs(before) do
@@ -38,7 +39,8 @@ local function load_everywhere(client, name)
         failure = failure or ("; on %s: %s"):format(text.short(reply.node), text.line(reply.value.error))
       end
       if reply.value.changed then
-        changed, before[reply.node] = changed + 1, reply.value.before
+        changed = changed + 1
+        before[reply.node] = reply.value.before
       end
     end
     if failure then
@@ -46,13 +48,8 @@ local function load_everywhere(client, name)
       serve.refuse("nothing was changed%s", failure)
     end
   end
-  if changed > 0 then
-    client.out(
-      "%s  loaded and checked; %s new code\n",
-      name,
-      changed == 1 and "1 node has" or changed .. " nodes have"
-    )
-  end
+  local subject = changed == 1 and "1 node has" or changed .. " nodes have"
+  if changed > 0 then client.out("%s  loaded and checked; %s new code\n", name, subject) end
   return changed, before
 end
 
@@ -78,17 +75,10 @@ end
 
 --- Waits up to `ms` for a restarted child to crash. Returns its path and the reason, or nil.
 local function crashed(watched, ms)
-  local message = process.receive(
-    ms,
-    function(msg)
-      return type(msg) == "table"
-        and msg.type == "down"
-        and watched[msg.ref] ~= nil
-        and msg.reason ~= "normal"
-        and msg.reason ~= "shutdown"
-        and msg.reason ~= "idle"
-    end
-  )
+  local message = process.receive(ms, function(msg)
+    if type(msg) ~= "table" or msg.type ~= "down" then return false end
+    return watched[msg.ref] ~= nil and not GRACEFUL[msg.reason]
+  end)
   if message then return watched[message.ref], text.reason(message.reason) end
 end
 
@@ -114,7 +104,8 @@ local function restart_all(client, name, children, before)
     local has_left = not ok and (pid.code == "child_not_found" or find.GONE[pid.code])
     if not ok and not has_left then return stop_at(child.path, text.reason(pid.cause or pid), i - 1) end
     if ok then
-      watched[process.monitor(pid)], count = child.path, count + 1
+      watched[process.monitor(pid)] = child.path
+      count = count + 1
     end
     local path, why = crashed(watched, i == 1 and FIRST_MS or 0)
     if path then return stop_at(path, why, i) end
@@ -174,8 +165,8 @@ function M.reload(client)
   if #children == 0 then
     client.out "no child uses this behaviour; new processes (such as connections) will use the new code\n"
   end
-  local code = #children > 0 and restart_all(client, name, children, before) or 0
-  if #silent > 0 or code ~= 0 then return 1 end
+  if #children > 0 and restart_all(client, name, children, before) ~= 0 then return 1 end
+  if #silent > 0 then return 1 end
   nodes.query("settle_behavior", name)
   return 0
 end

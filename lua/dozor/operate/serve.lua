@@ -162,7 +162,8 @@ local function execute(client)
   end
   local json = require "dozor.json"
   local out, steps, errors = client.out, json.list {}, json.list {}
-  client.out, client.err = collector(steps), collector(errors)
+  client.out = collector(steps)
+  client.err = collector(errors)
   local code = exit_code(client, pcall(M.run, client))
   out(json_line {
     command = client.command,

@@ -36,7 +36,7 @@ function M.registrations() return (M.status() or { registrations = {} }).registr
 ---@return { state: "waiting"|"valid"|"lapsed", cause: string?, is_shared: boolean }?
 function M.lease(status)
   status = status or M.status()
-  return status and status.lease.state ~= "none" and status.lease or nil
+  if status and status.lease.state ~= "none" then return status.lease end
 end
 
 local large_counts = {} -- the cached results of count_resting, by supervisor name
@@ -51,16 +51,32 @@ local function count_resting(name)
   for _, row in ipairs(rows) do
     bytes = bytes + #(row.value or "")
     local is_free = not row.lease and not row.key:find("/", #root + 2, true)
+    local has_data = row.value or row.alarm_at
     if is_free and row.mark == "stopped" then
       counts.stopped = counts.stopped + 1
       if counts.stopped <= EXAMPLES then counts.stopped_ids[counts.stopped] = paths.last(row.key) end
-    elseif is_free and not row.mark and (row.value or row.alarm_at) then
+    elseif is_free and has_data and not row.mark then
       counts.sleeping = counts.sleeping + 1
     end
   end
-  large_counts[name] = bytes > LARGE_BYTES and { counts = counts, expires_at = core.now() + LARGE_KEPT_MS }
-    or nil
+  local entry = { counts = counts, expires_at = core.now() + LARGE_KEPT_MS }
+  large_counts[name] = bytes > LARGE_BYTES and entry or nil
   return counts
+end
+
+local function read_missing(registrations)
+  for name, missing in pairs(coordinator.call("missing", nil, STORE_MS)) do
+    if registrations[name] then registrations[name].missing = missing end
+  end
+end
+
+local function read_records(name, registration)
+  if registration.kind == "tree" then
+    registration.is_stopped = (records.read(paths.escape(name)) or {}).mark == "stopped"
+  else
+    registration.resting = count_resting(name)
+    if not registration.has_template then registration.resting.sleeping = 0 end
+  end
 end
 
 --- Adds data from the store to the registrations, and returns false if a read failed. Only the first of the
@@ -69,22 +85,8 @@ local function read_store(registrations)
   local jobs = {}
   for name, registration in pairs(registrations) do
     if registration.kind ~= "named_tree" then
-      jobs[1] = jobs[1]
-        or function()
-          for its_name, missing in pairs(coordinator.call("missing", nil, STORE_MS)) do
-            (registrations[its_name] or {}).missing = missing
-          end
-        end
-      jobs[#jobs + 1] = registration.is_first
-          and function()
-            if registration.kind == "tree" then
-              registration.is_stopped = (records.read(paths.escape(name)) or {}).mark == "stopped"
-            else
-              registration.resting = count_resting(name)
-              registration.resting.sleeping = registration.has_template and registration.resting.sleeping or 0
-            end
-          end
-        or nil
+      jobs[1] = function() read_missing(registrations) end
+      if registration.is_first then jobs[#jobs + 1] = function() read_records(name, registration) end end
     end
   end
   local results = nodes.at_once(jobs, function(job) return job() end, STORE_MS)
@@ -110,10 +112,14 @@ function M.report(store_error)
   local status = M.status()
   if not status then return { registrations = {}, is_complete = not coordinator.runs() } end
   for name, registration in pairs(status.registrations) do
-    local ok, tree = pcall(request.call, registration.supervisor, request.CHILD, name, COORDINATOR_MS)
-    registration.tree = registration.kind ~= "units" and ok and tree or nil
-    if registration.tree then tree.spec = nil end
-    registration.is_running = registration.kind ~= "units" and core.global_whereis(name) ~= nil or nil
+    if registration.kind ~= "units" then
+      local ok, tree = pcall(request.call, registration.supervisor, request.CHILD, name, COORDINATOR_MS)
+      if ok and tree then
+        tree.spec = nil
+        registration.tree = tree
+      end
+      registration.is_running = core.global_whereis(name) ~= nil or nil
+    end
   end
   local is_complete = not next(status.registrations) or not store_error and read_store(status.registrations)
   local failing = not store_error and M.failing() or nil
@@ -141,12 +147,18 @@ end
 ---@field holder? string the node with that lease
 ---@field store_error? string why the store could not be read
 
-local function read_unit(unit, holders)
-  local key = unit.id and paths.join(paths.escape(unit.name), unit.id) or paths.escape(unit.name)
+local function read_unit(unit, key, holders)
   local record, lease = records.read(key), records.lease_of(key)
-  unit.has_record, unit.is_claimed, unit.store_error = record ~= nil, lease ~= nil, nil
-  unit.mark, unit.alarms, unit.holder =
-    record and record.mark, record and record.alarms, lease and holders[lease]
+  unit.store_error = nil
+  unit.has_record = record ~= nil
+  unit.mark = record and record.mark
+  unit.alarms = record and record.alarms
+  unit.is_claimed = lease ~= nil
+  unit.holder = lease and holders[lease]
+end
+
+local function exists(entry)
+  return entry.child or entry.unit.is_listed or entry.unit.has_record or entry.unit.failure
 end
 
 --- Describes the units that a command's argument may refer to: the shared tree `word`, or the child `id` of
@@ -155,58 +167,52 @@ end
 function M.find(word, id)
   local candidates, found = {}, {}
   for name, registration in pairs(M.registrations()) do
-    local is_tree = registration.kind ~= "units"
-    if name == word and (is_tree or id) or not is_tree and not id then
-      candidates[#candidates + 1] =
-        { name = name, id = not is_tree and (id or word), supervisor = registration.supervisor }
-    end
+    local candidate = { name = name, id = false, supervisor = registration.supervisor }
+    if registration.kind == "units" then candidate.id = id or word end
+    local searches_all = candidate.id and not id
+    if name == word or searches_all then candidates[#candidates + 1] = candidate end
   end
   nodes.at_once(candidates, function(candidate)
-    local root, unit =
-      paths.escape(candidate.name), coordinator.call("describe_unit", candidate, COORDINATOR_MS)
-    local holders = unit.holders
-    candidate.entry = {
-      path = candidate.id and paths.join(root, candidate.id) or root,
-      sup = candidate.supervisor,
-      unit = unit,
-    }
+    local unit = coordinator.call("describe_unit", candidate, COORDINATOR_MS)
+    local path, holders = paths.escape(candidate.name), unit.holders
+    if candidate.id then path = paths.join(path, candidate.id) end
+    candidate.entry = { path = path, sup = candidate.supervisor, unit = unit }
     candidate.entry.child = request.call(candidate.supervisor, request.CHILD, candidate.id or candidate.name)
     unit.holders = nil
     if unit.kind == "named_tree" then return end
     unit.store_error = "the store is not responding"
-    local ok, err = pcall(read_unit, unit, holders)
+    local ok, err = pcall(read_unit, unit, path, holders)
     if not ok then unit.store_error = text.reason(err) end
   end, STORE_MS)
   for _, candidate in ipairs(candidates) do
-    local unit = candidate.entry and candidate.entry.unit
-    if unit and (id or unit.is_listed or unit.has_record or unit.failure or candidate.entry.child) then
-      found[#found + 1] = candidate.entry
-    end
+    local entry = candidate.entry
+    if entry and (id or exists(entry)) then found[#found + 1] = entry end
   end
   return found
 end
 
 -- ------------------------------------------------------------------------------------------------ merging --
 
+local function absent_status(unit, replied)
+  if unit.store_error then return "unknown" end
+  if unit.is_claimed then return replied[unit.holder] and "starting" or "unreachable" end
+  if unit.mark == "stopped" then return "stopped" end
+  if unit.mark == "always" or unit.is_listed and not unit.is_temporary then return "missing" end
+  if not unit.has_template and not unit.is_listed then return nil end
+  if unit.failure then return "failing" end
+  if unit.has_record or unit.is_listed then return "sleeping" end
+  return "absent"
+end
+
 --- Returns a child record for a unit that no local supervisor has reported, or nil if there is no such child.
 ---@param unit dozor.operate.Unit
 ---@param replied table<string, boolean> the ids of the nodes that replied
 function M.absent_child(unit, replied)
-  local child = { id = unit.id or unit.name, restarts = 0 }
-  if unit.store_error then
-    child.status = "unknown"
-  elseif unit.is_claimed then
-    child.status, child.node = replied[unit.holder or false] and "starting" or "unreachable", unit.holder
-  elseif unit.mark == "stopped" then
-    child.status = "stopped"
-  elseif unit.mark == "always" or unit.is_listed and not unit.is_temporary then
-    child.status = "missing"
-  elseif unit.has_template or unit.is_listed then
-    local is_known = unit.has_record or unit.is_listed
-    child.status = unit.failure and "failing" or is_known and "sleeping" or "absent"
-  end
+  local child = { id = unit.id or unit.name, restarts = 0, status = absent_status(unit, replied) }
+  child.node = unit.holder
   if unit.failure then
-    child.last_failure, child.retry_in_ms = unit.failure.cause, unit.failure.retry_in_ms
+    child.last_failure = unit.failure.cause
+    child.retry_in_ms = unit.failure.retry_in_ms
   end
   return child.status and child
 end
@@ -229,7 +235,11 @@ function M.merge_failing(replies)
         by_key[key] = all
         list[#list + 1] = all
       end
-      all.count = failure.alarm and math.max(all.count, failure.count) or all.count + failure.count
+      if failure.alarm then
+        all.count = math.max(all.count, failure.count)
+      else
+        all.count = all.count + failure.count
+      end
       all.since = math.min(all.since, failure.since)
       all.cause = all.cause or failure.cause
     end
@@ -270,21 +280,26 @@ function M.merge(replies)
     for name, registration in pairs(reply.value.shared.registrations) do
       local all = by_name[name]
       if not all then
-        all =
-          { name = name, path = paths.escape(name), kind = registration.kind, nodes = {}, stopped_ids = {} }
-        all.missing, all.unlisted, all.unclaimed, all.sleeping, all.stopped = 0, 0, 0, 0, 0
-        by_name[name], list[#list + 1] = all, all
+        all = { name = name, path = paths.escape(name), kind = registration.kind, nodes = {} }
+        tables.assign(all, { missing = 0, unlisted = 0, unclaimed = 0, sleeping = 0, stopped = 0 })
+        all.stopped_ids = {}
+        by_name[name] = all
+        list[#list + 1] = all
       end
       all.nodes[#all.nodes + 1] = reply.node
-      all.missing, all.unlisted = all.missing + registration.starting, all.unlisted + registration.queued
-      all.tree, all.is_stopped = all.tree or registration.tree, all.is_stopped or registration.is_stopped
+      all.missing = all.missing + registration.starting
+      all.unlisted = all.unlisted + registration.queued
+      all.tree = all.tree or registration.tree
+      all.is_stopped = all.is_stopped or registration.is_stopped
       all.is_running = all.is_running or registration.is_running
       if registration.missing then add_missing(all, registration.missing) end
       tables.assign(all, registration.resting or {})
     end
   end
   for _, all in ipairs(list) do
-    all.missing, all.unlisted, all.unclaimed = all.missing + all.unclaimed, all.unlisted + all.unclaimed, nil
+    all.missing = all.missing + all.unclaimed
+    all.unlisted = all.unlisted + all.unclaimed
+    all.unclaimed = nil
     table.sort(all.nodes)
   end
   table.sort(list, function(a, b) return a.name < b.name end)
@@ -303,15 +318,19 @@ function M.merge_trees(replies, fold)
     for _, tree in ipairs(reply.value.trees) do
       local all = tree.is_local_supervisor and by_path[tree.path]
       if all then
-        all.count, all.restarts = all.count + tree.count, all.restarts + tree.restarts
+        all.count = all.count + tree.count
+        all.restarts = all.restarts + tree.restarts
         tables.add_counts(all.by_status, tree.by_status)
         tables.add_counts(all.by_node, tree.by_node)
         tables.append(all.children, tree.children)
         all.local_supervisors[#all.local_supervisors + 1] = tree.pid
       else
-        list[#list + 1], by_path[tree.path] = tree, tree
+        list[#list + 1] = tree
+        by_path[tree.path] = tree
         if tree.is_local_supervisor then
-          tree.local_supervisors, tree.pid, tree.node = { tree.pid }, nil, nil
+          tree.local_supervisors = { tree.pid }
+          tree.pid = nil
+          tree.node = nil
         end
       end
     end
@@ -319,11 +338,12 @@ function M.merge_trees(replies, fold)
   for _, tree in ipairs(list) do
     if tree.is_local_supervisor then
       table.sort(tree.children, function(a, b) return a.id < b.id end)
-      tree.children, tree.is_local_supervisor = tables.first(tree.children, fold), nil
+      tree.children = tables.first(tree.children, fold)
+      tree.is_local_supervisor = nil
     end
   end
   for _, all in ipairs(shared) do
-    (by_path[all.path] or {}).shared = all
+    if by_path[all.path] then by_path[all.path].shared = all end
   end
   return list, shared
 end

@@ -42,7 +42,8 @@ local function keys_of(value, start)
     seen[value] = true
     for key in pairs(value) do
       if type(key) == "string" and key:sub(1, #start) == start and not seen[key] then
-        found[#found + 1], seen[key] = key, true
+        found[#found + 1] = key
+        seen[key] = true
       end
     end
     local meta = getmetatable(value)
@@ -84,7 +85,8 @@ function M.evaluate(front)
   end
   while true do
     local call = process.receive("infinity")
-    local message = type(call) == "table" and call.type == "call" and call.message or {}
+    local is_call = type(call) == "table" and call.type == "call"
+    local message = is_call and call.message or {}
     if message.complete then
       process.reply(call.from, complete(env, message.complete))
     elseif message.line then
@@ -109,10 +111,8 @@ local function start(me)
   local worker = spawn.hidden("@evaluate", { me }, { own_worker = true })
   spawn.hidden(function()
     process.monitor(me)
-    process.receive(
-      "infinity",
-      function(message) return type(message) == "table" and message.type == "down" end
-    )
+    local function is_down(message) return type(message) == "table" and message.type == "down" end
+    process.receive("infinity", is_down)
     process.kill(worker)
   end)
   return worker
@@ -152,7 +152,7 @@ function M.shell(client)
   while true do
     client.prompt(#lines == 0 and prompt or (" "):rep(#prompt - 2) .. "> ")
     local line = read_line(client, worker)
-    if not line and #lines == 0 then return failed and 1 or 0 end
+    if not line and #lines == 0 then break end
     lines[#lines + 1] = line
     local reply = run_line(client, me, worker, table.concat(lines, "\n"), not line)
     failed = failed or reply.failed or reply.ended
@@ -160,9 +160,10 @@ function M.shell(client)
       client.err "the shell process exited; continuing in a new process (variables were lost)\n"
       worker = start(me)
     end
-    if not line then return failed and 1 or 0 end
+    if not line then break end
     if not reply.more or line == "" then lines = {} end
   end
+  return failed and 1 or 0
 end
 
 return M

@@ -42,11 +42,13 @@ end
 ---@return dozor.operate.Record?
 local function record_of(client, path, target)
   local replies, silent = query_stores(client, "record", path)
-  local preferred = client.options.node or target and target.child and target.child.node
+  local child = target and target.child or {}
+  local preferred = client.options.node or child.node
   local found, names = nil, {}
   for _, reply in ipairs(replies) do
     if reply.value then
-      found, names[#names + 1] = reply.value, text.short(reply.node)
+      found = reply.value
+      names[#names + 1] = text.short(reply.node)
       found.node = reply.node
       if reply.node == preferred or text.short(reply.node) == preferred then return found end
     end
@@ -76,9 +78,10 @@ local function print_records(client, list, is_first)
   local rows = { is_first and { "path", "behavior", "version", "bytes", "mark", "next alarm" } or nil }
   if is_first and list[1].node then rows[1][7] = "node" end
   for _, record in ipairs(list) do
+    local behavior = record.behavior or "-"
     rows[#rows + 1] = {
       record.path,
-      record.is_damaged and "(damaged)" or record.behavior or "-",
+      record.is_damaged and "(damaged)" or behavior,
       record.version or "-",
       record.bytes,
       MARKS[record.mark] or "-",
@@ -107,8 +110,8 @@ function actions.ls(client, path)
   nodes.print_silent(client.err, silent)
   if #silent > 0 then return 1 end
   if count > 0 or client.options.json then return end
-  local where = is_named and client.options.node and " on " .. text.short(client.options.node) or ""
-  client.out("no saved state%s\n", where)
+  local node = is_named and client.options.node
+  client.out("no saved state%s\n", node and " on " .. text.short(node) or "")
 end
 
 --- Reads the state of a local process directly on its worker, bypassing its mailbox. Returns false if the
@@ -116,14 +119,14 @@ end
 ---@param pid dozor.Pid
 ---@return { behavior: string, state: any, live: true }|false
 function M.live(pid)
-  local reply = nodes.at_once({ pid }, process.info, LIVE_MS)[1]
-  if not reply then error("cannot read the live state: the process's worker thread is busy", 0) end
-  local info = reply.ok and reply.value
+  local info, is_busy = nodes.try(process.info, pid, LIVE_MS)
+  if is_busy then error("cannot read the live state: the process's worker thread is busy", 0) end
   if not info or not info.worker then return false end
   local reader = spawn.hidden("@inspect", {}, { worker = info.worker, timeout_ms = LIVE_MS })
   if not reader then error("cannot read the live state: the process's worker thread is busy", 0) end
   local found = process.call(reader, { pid = pid, bytes = LIVE_BYTES }, LIVE_MS)
-  return found and { behavior = info.behavior or "(table)", state = found.state, live = true } or false
+  if not found then return false end
+  return { behavior = info.behavior or "(table)", state = found.state, live = true }
 end
 
 local function show_live(client, pid)
@@ -176,11 +179,8 @@ local function resting_child(path)
   local target = find.maybe(path)
   if not target or target.path ~= path then return end
   if target.pid or target.unit and target.child.status == "restarting" then
-    serve.refuse(
-      "%s is running and would overwrite this change; stop it first with: dozor stop %s",
-      path,
-      text.quoted(path)
-    )
+    local form = "%s is running and would overwrite this change; stop it first with: dozor stop %s"
+    serve.refuse(form, path, text.quoted(path))
   end
   return target
 end
@@ -273,11 +273,8 @@ local function must_share(folder, client_folder_id)
     return
   end
   local writable = os.getenv "STATE_DIRECTORY" -- set by systemd
-  serve.refuse(
-    "the backup is written by the node, which cannot write to %s%s",
-    folder,
-    writable and "; it can write to " .. writable or ""
-  )
+  local hint = writable and "; it can write to " .. writable or ""
+  serve.refuse("the backup is written by the node, which cannot write to %s%s", folder, hint)
 end
 
 function actions.backup(client, file)

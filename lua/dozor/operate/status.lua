@@ -10,6 +10,7 @@ local text = require "dozor.operate.text"
 local M = {}
 
 local LINES = 15
+local EXIT_CODES = { fine = 0, degraded = 1, down = 2 }
 
 --- The weights by which findings are sorted. A finding below DEGRADED does not make the cluster degraded.
 local NODE_SILENT, GAVE_UP, PENDING, RESTARTING, WORKER_LOST = 100, 90, 80, 70, 60
@@ -34,13 +35,8 @@ local function check_group(add, sup, status, weight)
   if not group or #group.children == 0 then return end
   local child = group.children[1]
   local cause = cause_of(child)
-  add(
-    weight,
-    sup.path,
-    ("%s %s%s"):format(text.number(group.count), status, cause and ": " .. cause or ""),
-    hint_about("why", child_path(sup.path, child.id)),
-    child.since
-  )
+  local what = ("%s %s%s"):format(text.number(group.count), status, cause and ": " .. cause or "")
+  add(weight, sup.path, what, hint_about("why", child_path(sup.path, child.id)), child.since)
 end
 
 local function check_stopped(add, sup)
@@ -49,13 +45,8 @@ local function check_stopped(add, sup)
     if child.held then
       add(STOPPED, path, "stopped manually", hint_about("start", path))
     elseif child.failure ~= nil then
-      add(
-        PENDING,
-        path,
-        "stopped after failing to start: " .. cause_of(child),
-        hint_about("start", path),
-        child.since
-      )
+      local what = "stopped after failing to start: " .. cause_of(child)
+      add(PENDING, path, what, hint_about("start", path), child.since)
     end
   end
 end
@@ -63,45 +54,56 @@ end
 local function check_limit(add, sup)
   if not sup.left or sup.left >= sup.most then return end
   local within = sup.within_ms >= 0 and " in " .. text.duration(sup.within_ms) or ""
-  add(
-    sup.left * 2 < sup.most and NEAR_LIMIT or STOPPED,
-    sup.path,
-    ("restarted children %s%s; %d more allowed before the supervisor gives up"):format(
-      text.plural(sup.most - sup.left, "time"),
-      within,
-      sup.left
-    ),
-    hint_about("why", sup.path)
-  )
+  local form = "restarted children %s%s; %d more allowed before the supervisor gives up"
+  local what = form:format(text.plural(sup.most - sup.left, "time"), within, sup.left)
+  add(sup.left * 2 < sup.most and NEAR_LIMIT or STOPPED, sup.path, what, hint_about("why", sup.path))
 end
 
 local function check_mailbox(add, process)
   if not process or process.mailbox < MANY then return end
-  add(
-    process.mailbox >= TOO_MANY and MAILBOX_FULL or DRAINING,
-    process.child or process.name or process.behavior or process.pid,
-    text.plural(process.mailbox, "message") .. " waiting",
-    "dozor ps"
-  )
+  local weight = process.mailbox >= TOO_MANY and MAILBOX_FULL or DRAINING
+  local subject = process.child or process.name or process.behavior or process.pid
+  add(weight, subject, text.plural(process.mailbox, "message") .. " waiting", "dozor ps")
 end
 
 local function check_workers(add, node, found)
   for _, turn in ipairs(found.long_turns) do
-    add(
-      WORKER_BLOCKED,
-      turn.who or turn.pid or node,
-      ("has been blocking a worker on %s for %s; other processes on that worker are waiting"):format(
-        node,
-        text.duration(turn.ms)
-      ),
-      "dozor dump",
-      core.wall_ms() - turn.ms
-    )
+    local form = "has been blocking a worker on %s for %s; other processes on that worker are waiting"
+    local what = form:format(node, text.duration(turn.ms))
+    add(WORKER_BLOCKED, turn.who or turn.pid or node, what, "dozor dump", core.wall_ms() - turn.ms)
   end
   local lost = found.worker_lost
   if not lost then return end
   local what = "abandoned " .. text.plural(found.workers_lost, "stuck worker")
-  add(WORKER_LOST, node, lost.who and what .. ", most recently in " .. lost.who or what, nil, lost.timestamp)
+  if lost.who then what = what .. ", most recently in " .. lost.who end
+  add(WORKER_LOST, node, what, nil, lost.timestamp)
+end
+
+--- Reports the problems in one node's reply to the query `summary`.
+local function check_node(add, node, found)
+  if found.awaits_seeds then
+    add(PENDING, node, "has not joined the cluster: no seed node has been reached", "dozor logs")
+  end
+  check_workers(add, node, found)
+  if found.store then
+    local what = "cannot save state: " .. text.line(found.store, 80)
+    add(GAVE_UP, node, what, "dozor logs store_unavailable", found.store_since)
+  end
+  local problem = shared_view.lease_problem(found.shared.lease)
+  if problem then add(NO_LEASE, node, text.line(problem, 120), "dozor logs lease") end
+  for _, err in pairs(found.shared.refused or {}) do
+    add(GAVE_UP, node, text.line(err.message, 160), "dozor logs")
+  end
+  check_mailbox(add, found.fullest)
+end
+
+local function check_lost(add, lost)
+  local what = "lost at " .. text.clock(lost.at)
+  if lost.moved > 0 then
+    local count = (lost.more and "at least " or "") .. text.plural(lost.moved, "child", "children")
+    what = ("%s; %s moved in %s"):format(what, count, text.duration(lost.moved_ms))
+  end
+  add(NODE_SILENT, text.short(lost.node), what, nil, lost.at)
 end
 
 local function last_heartbeat(id)
@@ -120,13 +122,8 @@ local function check_unresponsive(add, seen)
   end
   local hint = state == "stopped" and "kill -CONT " .. pid or "dozor dump --node " .. text.short(name)
   local process = pid == "0" and "it" or "its process " .. pid
-  add(
-    NODE_SILENT,
-    text.short(name),
-    ("is not responding; %s is %s"):format(process, state),
-    hint,
-    last_heartbeat(name)
-  )
+  local what = ("is not responding; %s is %s"):format(process, state)
+  add(NODE_SILENT, text.short(name), what, hint, last_heartbeat(name))
   return name
 end
 
@@ -160,17 +157,9 @@ local function check_ended(add, replies)
       if sup.by_hand then
         add(STOPPED, sup.path, "stopped manually at " .. text.clock(sup.at), hint)
       else
-        add(
-          GAVE_UP,
-          sup.path,
-          ("%s at %s: %s"):format(
-            sup.gave_up and "gave up" or "exited",
-            text.clock(sup.at),
-            text.line(text.reason(sup.reason), 80)
-          ),
-          hint,
-          sup.at
-        )
+        local verb = sup.gave_up and "gave up" or "exited"
+        local what = ("%s at %s: %s"):format(verb, text.clock(sup.at), text.line(text.reason(sup.reason), 80))
+        add(GAVE_UP, sup.path, what, hint, sup.at)
       end
     end
   end
@@ -192,12 +181,8 @@ local function check_tree(add, all)
     add(GAVE_UP, all.path, what, hint, tree.down_since)
   elseif not tree then
     local cause = all.first_missing and all.first_missing.cause
-    add(
-      GAVE_UP,
-      all.path,
-      "is not running" .. (cause and ": " .. text.line(text.cause(cause), 80) or ""),
-      hint
-    )
+    local detail = cause and ": " .. text.line(text.cause(cause), 80) or ""
+    add(GAVE_UP, all.path, "is not running" .. detail, hint)
   elseif tree.status ~= "running" then
     add(PENDING, all.path, "is " .. tree.status, hint)
   end
@@ -209,12 +194,8 @@ local function check_shared(add, all)
   if all.missing > 0 then
     local first = all.first_missing or { path = all.path }
     local cause = first.cause and text.line(text.cause(first.cause), 80) or "always on, but not running yet"
-    add(
-      PENDING,
-      all.path,
-      ("%s missing: %s"):format(text.number(all.missing), cause),
-      hint_about("why", first.path)
-    )
+    local what = ("%s missing: %s"):format(text.number(all.missing), cause)
+    add(PENDING, all.path, what, hint_about("why", first.path))
   end
   for _, id in ipairs(all.stopped_ids) do
     add(STOPPED, child_path(all.path, id), "stopped", hint_about("start", child_path(all.path, id)))
@@ -262,7 +243,8 @@ local function collect(replies, silent, unresponsive, notable, all_shared)
     local item =
       { weight = weight, subject = subject, text = what, hint = hint, since = since, at = #findings }
     if type(hint) == "table" then
-      item.hint, item.path = hint.command, hint.path
+      item.hint = hint.command
+      item.path = hint.path
     end
     findings[#findings + 1] = item
   end
@@ -272,63 +254,17 @@ local function collect(replies, silent, unresponsive, notable, all_shared)
   end
   for _, node in ipairs(silent) do
     if not seen[node.node] then
-      add(
-        node.stopping and DRAINING or NODE_SILENT,
-        text.short(node.node),
-        node.why,
-        nil,
-        last_heartbeat(node.node)
-      )
+      local weight = node.stopping and DRAINING or NODE_SILENT
+      add(weight, text.short(node.node), node.why, nil, last_heartbeat(node.node))
     end
     seen[node.node] = true
   end
   for _, lost in ipairs(M.losses(replies)) do
-    if not seen[lost.node] then
-      add(
-        NODE_SILENT,
-        text.short(lost.node),
-        ("lost at %s%s"):format(
-          text.clock(lost.at),
-          lost.moved > 0
-              and ("; %s%s moved in %s"):format(
-                lost.more and "at least " or "",
-                text.plural(lost.moved, "child", "children"),
-                text.duration(lost.moved_ms)
-              )
-            or ""
-        ),
-        nil,
-        lost.at
-      )
-    end
+    if not seen[lost.node] then check_lost(add, lost) end
   end
   check_ended(add, replies)
   for _, reply in ipairs(replies) do
-    local found = reply.value
-    if found.awaits_seeds then
-      add(
-        PENDING,
-        text.short(reply.node),
-        "has not joined the cluster: no seed node has been reached",
-        "dozor logs"
-      )
-    end
-    check_workers(add, text.short(reply.node), found)
-    if found.store then
-      add(
-        GAVE_UP,
-        text.short(reply.node),
-        "cannot save state: " .. text.line(found.store, 80),
-        "dozor logs store_unavailable",
-        found.store_since
-      )
-    end
-    local problem = shared_view.lease_problem(found.shared.lease)
-    if problem then add(NO_LEASE, text.short(reply.node), text.line(problem, 120), "dozor logs lease") end
-    for _, err in pairs(found.shared.refused or {}) do
-      add(GAVE_UP, text.short(reply.node), text.line(err.message, 160), "dozor logs")
-    end
-    check_mailbox(add, found.fullest)
+    check_node(add, text.short(reply.node), reply.value)
   end
   for _, sup in ipairs(notable) do
     check_group(add, sup, "pending", PENDING)
@@ -358,11 +294,14 @@ end
 
 --- Adds the children that no local supervisor lists to the totals.
 local function add_resting(sum, all_shared)
-  sum.sleeping, sum.missing = 0, 0
+  sum.sleeping = 0
+  sum.missing = 0
   for _, all in ipairs(all_shared) do
     if all.kind == "units" then
-      sum.children, sum.stopped = sum.children + all.unlisted + all.stopped, sum.stopped + all.stopped
-      sum.sleeping, sum.missing = sum.sleeping + all.sleeping, sum.missing + all.missing
+      sum.children = sum.children + all.unlisted + all.stopped
+      sum.stopped = sum.stopped + all.stopped
+      sum.sleeping = sum.sleeping + all.sleeping
+      sum.missing = sum.missing + all.missing
       sum.is_partial = sum.is_partial or all.is_partial
     end
   end
@@ -393,7 +332,8 @@ local function add_up(replies, silent, unresponsive)
   for _, line in ipairs(unresponsive) do
     local name = line:match "^%S+"
     if not known[name] and not has_replied[name] then
-      sum.nodes, known[name] = sum.nodes + 1, true
+      sum.nodes = sum.nodes + 1
+      known[name] = true
     end
   end
   for _, reply in ipairs(replies) do
@@ -414,20 +354,15 @@ end
 local function since(findings)
   local first
   for _, item in ipairs(findings) do
-    if item.weight >= DEGRADED and item.since and item.since < (first or math.huge) then
-      first = item.since
-    end
+    if item.weight >= DEGRADED and item.since then first = math.min(first or math.huge, item.since) end
   end
   return first
 end
 
 local function headline(state, sum)
   if sum.since then
-    state = ("%s since %s (%s)"):format(
-      state,
-      text.clock(sum.since),
-      text.duration(core.wall_ms() - sum.since)
-    )
+    local elapsed = text.duration(core.wall_ms() - sum.since)
+    state = ("%s since %s (%s)"):format(state, text.clock(sum.since), elapsed)
   end
   return ("%s  %d of %s up, %s of %s%s%s\n"):format(
     state,
@@ -440,6 +375,12 @@ local function headline(state, sum)
   )
 end
 
+local function overall_state(sum, worst)
+  if not worst or worst.weight < DEGRADED then return "fine" end
+  if sum.running == 0 and (sum.children > 0 or worst.weight == GAVE_UP) then return "down" end
+  return "degraded"
+end
+
 --- Combines the nodes' replies to the query `summary`.
 ---@return table sum the totals, the `state` ("fine", "degraded" or "down") and the `findings`, worst first
 ---@return table[] notable the supervisors with recent restarts or with children that are not running
@@ -448,13 +389,13 @@ function M.summarize(replies, silent, unresponsive)
   local findings = collect(replies, silent, unresponsive, notable, all_shared)
   local sum = add_up(replies, silent, unresponsive)
   add_resting(sum, all_shared)
-  local degraded = findings[1] and findings[1].weight >= DEGRADED
-  local down = degraded and sum.running == 0 and (sum.children > 0 or findings[1].weight == GAVE_UP)
-  sum.since = degraded and since(findings) or nil
-  sum.state = down and "down" or degraded and "degraded" or "fine"
+  sum.since = since(findings)
+  sum.state = overall_state(sum, findings[1])
   sum.findings = require("dozor.json").list(findings)
   for _, item in ipairs(findings) do
-    item.degrades, item.weight, item.at = item.weight >= DEGRADED, nil, nil
+    item.degrades = item.weight >= DEGRADED
+    item.weight = nil
+    item.at = nil
   end
   return sum, notable
 end
@@ -479,7 +420,7 @@ function M.status(client)
       client.out("  %s more; see dozor status --json\n", text.number(#findings - LINES))
     end
   end
-  return sum.state == "down" and 2 or sum.state == "degraded" and 1 or 0
+  return EXIT_CODES[sum.state]
 end
 
 return M

@@ -99,7 +99,8 @@ local function call(node, fn, timeout_ms, ...)
   local args, objects = pack(...), {}
   for i = 1, args.n do
     if numbers[args[i]] then
-      objects[i], args[i] = numbers[args[i]], nil
+      objects[i] = numbers[args[i]]
+      args[i] = nil
     end
   end
   local dest = node and { name = SERVER, node = node } or SERVER
@@ -121,7 +122,8 @@ function import(shape, node, objects)
   end
   if not shape.object then return shape.value end
   local object = objects[shape.object] or {}
-  objects[shape.object], numbers[object] = object, shape.object
+  objects[shape.object] = object
+  numbers[object] = shape.object
   for key, field in pairs(shape.fields or {}) do
     object[key] = import(field, node, objects)
   end
@@ -155,8 +157,8 @@ local function patch(target, name, base)
     numbers[target] = nil
   end
   for key, value in pairs(proxy) do
-    base[key] = type(value) ~= "function" and value
-      or type(value) == "function" and function(...) return current(name)[key](...) end
+    base[key] = value
+    if type(value) == "function" then base[key] = function(...) return current(name)[key](...) end end
   end
   set_fields(target, base)
   numbers[target] = numbers[proxy]
@@ -194,7 +196,9 @@ function M.apply(entry)
     for i = #undo, 1, -1 do
       undo[i]()
     end
-    active, undo, http_client.handler = {}, {}, nil
+    active = {}
+    undo = {}
+    http_client.handler = nil
   elseif is_local or not (active[name] and active[name].is_local) then
     local node = not is_local and entry.node or nil
     active[name] = { value = import(entry.shape, node, {}), is_local = is_local }

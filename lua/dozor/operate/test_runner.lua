@@ -139,7 +139,8 @@ local function take_crashes()
 end
 
 local function load_tests(path)
-  loading_from, stubs_of[path] = path, {}
+  loading_from = path
+  stubs_of[path] = {}
   expected_by[path] = {}
   take_crashes() -- discard crashes from the clean-up after the previous file
   local chunk, why = loadfile(path)
@@ -150,7 +151,8 @@ local function load_tests(path)
   local crash = take_crashes()
   if ok then problem = crash end
   if problem then tests[#tests + 1] = { file = path, name = "the file can be loaded", problem = problem } end
-  loading_from, ensured_by[path] = nil, ensured
+  loading_from = nil
+  ensured_by[path] = ensured
   stop_shared()
   if store.are_used() then store.call "clear" end
   stubs.clear()
@@ -161,7 +163,8 @@ end
 --- Returns the message and location of an error that a test has raised.
 local function describe(err)
   if type(err) == "table" and err.code == "test_failed" then return { at = err.at, text = err.message } end
-  local text = type(err) == "table" and (err.code or err.message) and errors.text(err) or tostring(err)
+  local is_error_table = type(err) == "table" and (err.code or err.message)
+  local text = is_error_table and errors.text(err) or tostring(err)
   local trace = debug.traceback("", 2):gsub("^%s*stack traceback:\n", "")
   local at = text:match "^(%S-:%d+): " or trace:match "(%S-:%d+): "
   if at and text:sub(1, #at + 2) == at .. ": " then text = text:sub(#at + 3) end
@@ -293,14 +296,19 @@ function M.run(filter, ...)
       if problem then print_failure(problem, core.sim_logged()) end
       end_what_is_new(known)
       stubs.clear()
-      passed, failed = passed + (problem and 0 or 1), failed + (problem and 1 or 0)
+      if problem then
+        failed = failed + 1
+      else
+        passed = passed + 1
+      end
     end
   end
   if passed + failed == 0 then
     print(filter == "" and "no tests" or ("no test name contains '%s'"):format(filter))
   end
   print(("%d passed, %d failed"):format(passed, failed))
-  require "dozor".shutdown(failed == 0 and passed > 0 and PASSED or FAILED)
+  local is_success = failed == 0 and passed > 0
+  require "dozor".shutdown(is_success and PASSED or FAILED)
 end
 
 return M

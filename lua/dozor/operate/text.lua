@@ -23,7 +23,8 @@ end
 ---@param word string
 ---@param many? string the plural, if it is not `word` followed by "s"
 function M.plural(count, word, many)
-  return M.number(count) .. " " .. (count == 1 and word or many or word .. "s")
+  if count == 1 then return "1 " .. word end
+  return M.number(count) .. " " .. (many or word .. "s")
 end
 
 ---@param ms number
@@ -54,8 +55,7 @@ end
 --- Formats an alarm, for example "alarm close at 12:00:00".
 ---@param alarm dozor.operate.Alarm
 function M.alarm(alarm)
-  local tries = alarm.tries and (", postponed after %s"):format(M.plural(alarm.tries, "attempt", "attempts"))
-    or ""
+  local tries = alarm.tries and ", postponed after " .. M.plural(alarm.tries, "attempt") or ""
   return ("alarm %s at %s%s"):format(M.name(alarm.name), M.clock(alarm.at), tries)
 end
 

@@ -16,6 +16,8 @@ local function above(event) return (event.path:gsub("/[^/]*$", "")) end
 
 local function reason(value) return text.line(text.reason(value), 120) end
 
+local function nonempty(value) return value ~= "" and value end
+
 local LOSSES = {
   refused = "connection refused",
   timeout = "it stopped responding",
@@ -34,9 +36,13 @@ local MOVES = {
   restart_child = "restart or move",
 }
 
---- Returns the cause of a unit's move, such as " (drain)", or "" for other children.
+--- Describes a move, such as "moved from a to b (drain)". Only the move of a unit has a cause.
 ---@param event table a `child_migrated` event
-function M.move_cause(event) return MOVES[event.reason] and (" (%s)"):format(MOVES[event.reason]) or "" end
+function M.move(event)
+  local from, to = text.short(event.from_node or "?"), text.short(event.to_node or "?")
+  local cause = MOVES[event.reason]
+  return ("moved from %s to %s%s"):format(from, to, cause and " (" .. cause .. ")" or "")
+end
 
 --- For each event type, a function that returns the subject and the description.
 local FORMATS = {
@@ -59,14 +65,10 @@ local FORMATS = {
   child_restarted = function(e)
     return e.path, ("restart %d on %s: %s"):format(e.attempt, text.short(e.node_id or "?"), reason(e.reason))
   end,
-  child_migrated = function(e)
-    return e.path,
-      ("moved from %s to %s"):format(text.short(e.from_node or "?"), text.short(e.to_node or "?"))
-        .. M.move_cause(e)
-  end,
+  child_migrated = function(e) return e.path, M.move(e) end,
   child_pending = function(e) return e.path, "is pending: " .. reason(e.cause) end,
   process_crashed = function(e)
-    local subject = e.name ~= "" and e.name or e.behavior ~= "" and e.behavior or e.pid
+    local subject = nonempty(e.name) or nonempty(e.behavior) or e.pid
     return subject, ("crashed in %s: %s"):format(e["in"] or "?", reason(e.reason))
   end,
   mailbox_overflow = function(e)
@@ -132,7 +134,8 @@ local function count_children(events, first, count)
   for i = first, first + count - 1 do
     local id = events[i].child_id
     if id and not seen[id] then
-      seen[id], children = true, children + 1
+      seen[id] = true
+      children = children + 1
     end
   end
   return children
@@ -157,6 +160,7 @@ function M.rows(events)
     else
       subject, what = describe(first)
     end
+    local is_one_child = count == 1 and first.child_id
     if subject then
       rows[#rows + 1] = {
         text.clock(first.timestamp),
@@ -166,7 +170,7 @@ function M.rows(events)
         type = first.type,
         count = count,
         at = events[i + count - 1].timestamp,
-        path = count == 1 and first.child_id and first.path or nil,
+        path = is_one_child and first.path or nil,
       }
     end
     i = i + count
@@ -185,11 +189,9 @@ function M.without_echoes(events)
   end
   for _, event in ipairs(events) do
     local key = event.node_id and event.incarnation and event.node_id .. "/" .. event.incarnation
-    if
-      not (event.type == "process_crashed" and reported[event.pid]) and not (key and seen[key] == event.type)
-    then
-      kept[#kept + 1] = event
-    end
+    local is_reported = event.type == "process_crashed" and reported[event.pid]
+    local is_repeated = key and seen[key] == event.type
+    if not is_reported and not is_repeated then kept[#kept + 1] = event end
     if key then seen[key] = event.type end
   end
   return kept

@@ -49,12 +49,9 @@ function M.tree(client)
   local target = client.words[1] and find.one(client.words[1], client.options.node)
   local only = target and target.path
   if target and not target.inner then
-    serve.refuse(
-      "%s %s; see dozor why %s",
-      only,
-      target.unit and not target.pid and "is not running" or "is not a supervisor",
-      text.quoted(only)
-    )
+    local what = "is not a supervisor"
+    if target.unit and not target.pid then what = "is not running" end
+    serve.refuse("%s %s; see dozor why %s", only, what, text.quoted(only))
   end
   local replies, silent = nodes.query("trees", { fold = FOLD }, client.options.node)
   local trees, roots = {}, {}
@@ -63,8 +60,9 @@ function M.tree(client)
     trees[tree.path] = tree
   end
   for path, tree in pairs(trees) do
-    local above = path:match "^(.*)/[^/]*$"
-    if only and path == only or not only and not (above and trees[above]) then roots[#roots + 1] = tree end
+    local is_root = path == only
+    if not only then is_root = not trees[path:match "^(.*)/[^/]*$"] end
+    if is_root then roots[#roots + 1] = tree end
   end
   table.sort(roots, function(a, b) return a.path < b.path end)
   nodes.print_silent(client.err, silent)

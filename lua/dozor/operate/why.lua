@@ -31,15 +31,17 @@ end
 
 local ENDS = { child_restarted = true, child_stopped = true }
 
+local function are_similar(a, b) return a == b or ENDS[a] and ENDS[b] end
+
 --- Groups consecutive similar events into runs { type, reason, event, count, since }, newest first.
 local function runs_of(events)
   local runs = {}
   for i = #events, 1, -1 do
     local event, run = events[i], runs[#runs]
     local reason = text.reason(event.reason or event.cause)
-    local same = run and (run.type == event.type or ENDS[run.type] and ENDS[event.type])
-    if same and run.reason == reason then
-      run.count, run.since = run.count + 1, event.timestamp
+    if run and run.reason == reason and are_similar(run.type, event.type) then
+      run.count = run.count + 1
+      run.since = event.timestamp
     elseif #runs < SHOWN then
       runs[#runs + 1] =
         { type = event.type, reason = reason, event = event, count = 1, since = event.timestamp }
@@ -71,12 +73,8 @@ local SOURCE_AT = "\n\t[^%[\n][^:\n]*:(%d+):"
 local function print_crash(out, crash)
   local message = crash.message ~= "" and "message " .. text.line(crash.message, 160) or ""
   if crash.source ~= "" then
-    out(
-      "            %s |  %s    %s\n",
-      crash.traceback:match(SOURCE_AT) or "",
-      text.line(crash.source, 100),
-      message
-    )
+    local line = crash.traceback:match(SOURCE_AT) or ""
+    out("            %s |  %s    %s\n", line, text.line(crash.source, 100), message)
   elseif message ~= "" then
     out("            %s\n", message)
   end
@@ -95,20 +93,13 @@ local function print_past(out, runs, crashes, with_names)
     local event, crash = run.event, crashes[run.event.ended]
     local what = WHAT[run.type] or ""
     if run.type == "child_migrated" then
-      what = ("moved from %s to %s"):format(
-        text.short(event.from_node or "?"),
-        text.short(event.to_node or "?")
-      ) .. timeline.move_cause(event)
+      what = timeline.move(event)
     elseif crash then
       what = "crashed in " .. crash["in"]
     end
     if with_names then what = event.child_id .. " " .. what end
-    out(
-      "  %s  %s%s\n",
-      text.clock(event.timestamp),
-      what,
-      run.type ~= "child_migrated" and "  " .. text.line(run.reason) or ""
-    )
+    if run.type ~= "child_migrated" then what = what .. "  " .. text.line(run.reason) end
+    out("  %s  %s\n", text.clock(event.timestamp), what)
     if crash then print_crash(out, crash) end
     if crash and i == 1 then print_traceback(out, crash) end
     if run.count > 1 then
@@ -143,9 +134,8 @@ end
 
 --- Prints a graceful exit from the child's record, because the node retains no event for such an exit.
 local function print_orderly_end(out, child, last)
-  if child.status ~= "stopped" or child.held or child.last_failure ~= nil or child.last_exit == nil then
-    return
-  end
+  if child.status ~= "stopped" or child.held then return end
+  if child.last_failure ~= nil or child.last_exit == nil then return end
   if last and last.type == "child_stopped" then return end
   out("  exited and will not be restarted  %s\n", text.line(text.reason(child.last_exit)))
 end
@@ -204,16 +194,10 @@ end
 local function print_child(out, target, known)
   local child = target.child
   local status, more = status_of(child)
-  out(
-    "%s  %s%s%s%s; %s\n",
-    target.path,
-    status,
-    text.place(child),
-    more or "",
-    child.restarts > 0 and ", restart " .. text.number(child.restarts) or "",
-    target.unit and not target.unit.id and "a shared tree, which fails over as a whole"
-      or limit_of(known.stats)
-  )
+  local restarts = child.restarts > 0 and ", restart " .. text.number(child.restarts) or ""
+  local is_tree = target.unit and not target.unit.id
+  local policy = is_tree and "a shared tree, which fails over as a whole" or limit_of(known.stats)
+  out("%s  %s%s%s%s; %s\n", target.path, status, text.place(child), more or "", restarts, policy)
   if target.activity then out("  %s\n", target.activity.text) end
   if target.explanation then out("  %s\n", target.explanation) end
   for _, alarm in ipairs(target.unit and target.unit.alarms or {}) do
@@ -258,14 +242,14 @@ end
 local function print_supervisor(out, target)
   local supervisors, all, places = target.local_supervisors or { target.inner }, {}, {}
   for i, sup in ipairs(supervisors) do
-    all[i], places[i] = supervisor.stats(sup), text.short(process.node_of(sup))
+    all[i] = supervisor.stats(sup)
+    places[i] = text.short(process.node_of(sup))
   end
   table.sort(places)
-  local stats, where =
-    shared_view.merge_stats(all),
-    (target.local_supervisors and "shared by " or "on ") .. table.concat(places, ", ")
-  local form = target.local_supervisors and "%s  supervisor %s; %s; %s\n" or "%s  supervisor %s, %s; %s\n"
-  out(form:format(target.path, where, states_of(stats, target.shared), limit_of(stats)))
+  local stats = shared_view.merge_stats(all)
+  local form = "%s  supervisor on %s, %s; %s\n"
+  if target.local_supervisors then form = "%s  supervisor shared by %s; %s; %s\n" end
+  out(form, target.path, table.concat(places, ", "), states_of(stats, target.shared), limit_of(stats))
   local function refer(path, status)
     out("  %s is %s    dozor why %s\n", last_id(path), status, text.quoted(path))
   end
@@ -279,29 +263,18 @@ local function print_supervisor(out, target)
     end
   end
   for _, child in ipairs(target.restarted) do
-    out(
-      "  %s  %s restarted: %s    dozor why %s\n",
-      text.clock(child.at),
-      child.id,
-      text.line(text.reason(child.reason), 100),
-      text.quoted(child.path)
-    )
+    local at, reason = text.clock(child.at), text.line(text.reason(child.reason), 100)
+    out("  %s  %s restarted: %s    dozor why %s\n", at, child.id, reason, text.quoted(child.path))
   end
 end
 
 --- Describes a process without a supervisor.
 local function print_process(out, target)
-  local reply = nodes.at_once({ target.pid }, process.info, 1000)[1]
-  if not reply then return out("%s  is busy in a long-running callback; see dozor dump\n", target.path) end
-  local info = reply.ok and reply.value
+  local info, is_busy = nodes.try(process.info, target.pid, 1000)
+  if is_busy then return out("%s  is busy in a long-running callback; see dozor dump\n", target.path) end
   if not info then return out("%s has just exited\n", target.path) end
-  out(
-    "%s  %s on %s, %s waiting, no supervisor\n",
-    target.path,
-    info.status,
-    text.short(info.node_id),
-    text.plural(info.mailbox, "message")
-  )
+  local form = "%s  %s on %s, %s waiting, no supervisor\n"
+  out(form, target.path, info.status, text.short(info.node_id), text.plural(info.mailbox, "message"))
   if target.activity then out("  %s\n", target.activity.text) end
 end
 
@@ -356,7 +329,8 @@ function M.why(client)
   target.explanation = target.unit and explain_unit(target)
   target.activity = activity_of(target)
   if client.options.json then
-    target.past, target.stats = known and known.runs, known and known.stats
+    target.past = known and known.runs
+    target.stats = known and known.stats
     for _, run in ipairs(target.past or {}) do
       run.crash = known.crashes[run.event.ended]
     end

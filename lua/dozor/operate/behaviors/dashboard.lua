@@ -51,20 +51,18 @@ end
 
 --- Subscribes to the cluster's events, and queues them for the WebSocket.
 local function follow(state)
-  local me, live = dozor.self(), state.live
+  local me = dozor.self()
   dozor.on_event(function(event)
     event.node = event.node or dozor.node()
-    if #live == 0 then dozor.send_after(GATHER_MS, me, "flush") end
-    live[#live + 1] = event
+    if #state.live == 0 then dozor.send_after(GATHER_MS, me, "flush") end
+    table.insert(state.live, event)
   end, { cluster = true })
 end
 
 function M.handle_info(message, state)
   if message ~= "flush" then return end
-  local events = {}
-  for i, event in ipairs(state.live) do
-    events[i], state.live[i] = event, nil
-  end
+  local events = state.live
+  state.live = {}
   -- json_line replaces invalid UTF-8, which would make the browser close the WebSocket.
   dozor.cast(state.connection, json_line(dashboard.rows(events)))
 end

@@ -48,8 +48,11 @@ local function describe_nodes(replies, silent)
   local list, by_id = {}, {}
   local function add(id, entry)
     if by_id[id] then return end
-    entry.id, entry.name, entry.children = id, text.short(id), 0
-    list[#list + 1], by_id[id] = entry, entry
+    entry.id = id
+    entry.name = text.short(id)
+    entry.children = 0
+    list[#list + 1] = entry
+    by_id[id] = entry
   end
   local why = {}
   for _, node in ipairs(silent) do
@@ -93,8 +96,11 @@ local function describe_supervisors(replies, entries)
   end
   for _, tree in ipairs(list) do
     local entry = notable[tree.path] or {}
-    tree.left, tree.most, tree.within_ms = entry.left, entry.most, entry.within_ms
-    tree.pid, tree.unhealthy = tree.pid or table.concat(tree.local_supervisors, " "), {}
+    tree.left = entry.left
+    tree.most = entry.most
+    tree.within_ms = entry.within_ms
+    tree.pid = tree.pid or table.concat(tree.local_supervisors, " ")
+    tree.unhealthy = {}
     for _, state in ipairs { "pending", "restarting", "stopped" } do
       for _, child in ipairs(entry[state] and entry[state].children or {}) do
         local cause = child.failure or child.exit
@@ -121,8 +127,11 @@ function M.now()
     summaries[i] = { node = reply.node, value = reply.value.summary }
   end
   local sum, notable = status.summarize(summaries, silent, {})
-  sum.node, sum.time, sum.nodes_known = core.node(), core.wall_ms(), sum.nodes
-  sum.nodes, sum.supervisors = describe_nodes(summaries, silent), describe_supervisors(replies, notable)
+  sum.node = core.node()
+  sum.time = core.wall_ms()
+  sum.nodes_known = sum.nodes
+  sum.nodes = describe_nodes(summaries, silent)
+  sum.supervisors = describe_supervisors(replies, notable)
   sum.counts = tables.concat_replies(replies, "counts")
   return sum
 end
@@ -163,7 +172,9 @@ local function page_of(of, from, limit, state)
     local stats = supervisor.stats(sup)
     local children = supervisor.children(sup, { from = from, limit = limit - #page, status = state })
     tables.append(page, children)
-    from = math.max(1, from - (state and (stats.children_by_status[state] or 0) or stats.child_count))
+    local count = stats.child_count
+    if state then count = stats.children_by_status[state] or 0 end
+    from = math.max(1, from - count)
   end
   return page
 end
@@ -200,7 +211,8 @@ function queries.pulse(_, server)
   local slots = {}
   for _, reply in ipairs((nodes.query("pulse", server or core.system(), nil, true))) do
     for _, slot in ipairs(reply.value) do
-      slots[#slots + 1], slot.node = slot, text.short(reply.node)
+      slots[#slots + 1] = slot
+      slot.node = text.short(reply.node)
     end
   end
   return { slots = slots }
@@ -209,22 +221,24 @@ end
 --- Returns the metrics of each node, in the format of runtime/metrics.lua.
 function queries.metrics() return { time = core.now(), nodes = (nodes.query("metrics", nil, nil, true)) } end
 
+--- Returns the saved state of a target of `dozor why` as text, or nil.
+local function saved_text(found)
+  local node = found.child and found.child.node
+  if found.unit then node = process.node_of(found.sup) end
+  local reply = node and nodes.query("saved_text", found.path, node, true)[1]
+  local saved = reply and reply.value
+  if not saved or #saved <= SAVED_BYTES then return saved end
+  local hint = "\n... truncated; for the full state: dozor state show " .. text.quoted(found.path)
+  return saved:sub(1, SAVED_BYTES) .. hint
+end
+
 function queries.why(params)
   if not params.of then return end
   local reply = run("why", { params.of }, { json = true })
   local found = reply.values[1]
-  local pid = found and found.pid
-  local known = pid and nodes.at_once({ pid }, process.info, INFO_MS)[1]
-  local node = found and (found.unit and process.node_of(found.sup) or found.child and found.child.node)
-  local saved = node and nodes.query("saved_text", found.path, node, true)[1]
-  saved = saved and saved.value
-  if saved and #saved > SAVED_BYTES then
-    saved = saved:sub(1, SAVED_BYTES)
-      .. "\n... truncated; for the full state: dozor state show "
-      .. text.quoted(found.path)
-  end
-  local info = known and known.ok and known.value or nil
-  return { found = found, info = info, saved = saved, text = reply.text }
+  if not found then return { text = reply.text } end
+  local info = found.pid and nodes.try(process.info, found.pid, INFO_MS)
+  return { found = found, info = info, saved = saved_text(found), text = reply.text }
 end
 
 function queries.processes(params)
@@ -285,10 +299,8 @@ local function serve_at(address, behavior, key)
   local log = require "dozor.log"
   local ok, result = pcall(M.listen, address, behavior, { { key = key, server = core.self() } })
   if not ok then
-    log.error(
-      behavior == "metrics" and "cannot start the metrics endpoint" or "cannot start the dashboard",
-      { address = address, cause = tostring(result) }
-    )
+    local what = behavior == "metrics" and "metrics endpoint" or "dashboard"
+    log.error("cannot start the " .. what, { address = address, cause = tostring(result) })
   elseif behavior == "dashboard" and not key then
     log.warn(
       "the dashboard has no key and refuses all requests; set DOZOR_DASHBOARD_KEY or use `dozor dashboard`",

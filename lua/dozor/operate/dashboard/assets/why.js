@@ -82,11 +82,17 @@ async function perform(action, render) {
   refresh()
 }
 
+function availableActions(found) {
+  const status = found.child?.status
+  if (found.parts) return ['restart'] // a shared supervisor
+  if (status === 'sleeping' || status === 'absent') return ['stop']
+  if (found.inner || status === 'running') return ['restart', 'stop', 'kill']
+  if (found.child) return status === 'stopped' ? ['start'] : ['start', 'stop']
+  return found.pid ? ['stop', 'kill'] : ['start']
+}
+
 function actions(found, render) {
-  const running = found.inner || found.child?.status === 'running'
-  const waits = found.child && found.child.status !== 'stopped'
-  const sleeps = ['sleeping', 'absent'].includes(found.child?.status)
-  const names = found.parts ? ['restart'] : sleeps ? ['stop'] : running ? ['restart', 'stop', 'kill'] : waits ? ['start', 'stop'] : found.pid && !found.child ? ['stop', 'kill'] : ['start']
+  const names = availableActions(found)
   const buttons = view.sure
     ? [h('span', {}, DOES[view.sure]), h('button', { key: 'yes', class: 'yes', onclick: () => perform(view.sure, render) }, `Yes, ${view.sure}`),
         h('button', { key: 'no', onclick: () => { view.sure = null; render() } }, 'No')]

@@ -17,7 +17,7 @@ local START_MS = 5000 -- how long the host of a standalone shell may take to sta
 ---@class dozor.cli.Request
 ---@field command dozor.operate.Command
 ---@field node? string the value of --node; nil means any node
----@field options table<string, string|true> the options that are sent to the node
+---@field options table<string, any> the options that are sent to the node
 ---@field words string[]
 
 --- Flushes standard output, then writes a line to standard error.

@@ -74,7 +74,7 @@ end
 --- Returns nil if help was requested.
 ---@param command dozor.operate.Command
 ---@param typed string[]
----@return table<string, string|true>? options
+---@return table<string, any>? options
 ---@return string[]? words
 local function parse(command, typed)
   local options, words, at = {}, {}, 1
@@ -89,7 +89,8 @@ local function parse(command, typed)
     elseif word:find "^%-[^%d]" then
       local name, value = word:match "^([^=]*)=(.*)$"
       name = name or word
-      local option = find(command.options, name) or unknown_option(command, name)
+      local option = find(command.options, name)
+      if not option then return unknown_option(command, name) end
       if value and not option.value then refuse("%s takes no value", name) end
       if option.value and not value then
         value = typed[at] or refuse("%s requires a value", name)
@@ -141,11 +142,11 @@ end
 
 local function run(command, typed, folder)
   local options, words = parse(command, typed)
-  if not options then
+  if not options or not words then
     show_help(command)
     return 0
   end
-  if command.run then return command.run(unpack(words)) or 0 end
+  if command.run then return command.run(unpack(words)) end
   if command.name == "state" and words[1] == "restore" then
     if words[3] then refuse("unexpected argument '%s'; use --store to specify the store", words[3]) end
     return require "dozor.cli.restore"(words[2], options.store)
@@ -182,7 +183,7 @@ function M.main(folder, others, name, ...)
     ok, result = xpcall(unknown_command, trace, name, others)
   end
   uv.run "nowait" -- finish closing handles, so that luv can free them
-  if ok then return result end
+  if ok then return result or 0 end
   client.print_error("%s", type(result) == "table" and result.misuse or result)
   if type(result) ~= "table" then return FAILED end
   return command and client.misuse_code(command) or MISUSE

@@ -68,7 +68,7 @@ end
 local function write(path, text)
   local file, why = io.open(path, "w")
   if not file or not file:write(text) or not file:close() then
-    refuse("%s", why or "cannot write " .. path)
+    refuse("%s", why or ("cannot write " .. path))
   end
 end
 

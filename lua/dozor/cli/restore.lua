@@ -27,7 +27,7 @@ return function(backup, where)
   if not backup then refuse "missing backup file; usage: dozor state restore FILE [--store WHERE]" end
   local path = file_of(where or "dozor-state")
   uv.fs_mkdir(path:match "^(.*)/" or ".", 448) -- rwx for the owner
-  local ok, aside = pcall(files.restore, backup, path)
+  local ok, aside = pcall(files.restore, backup, path) ---@type boolean, any
   if not ok and type(aside) ~= "table" then error(aside, 0) end
   if not ok then refuse("nothing was restored: %s", aside.message) end
   print(("restored %s from %s"):format(path, backup))

@@ -27,9 +27,8 @@ local STATES = {
 }
 
 --- Runs luv's loop until done() is true or `ms` have passed (nil: no timeout). Returns the result of done().
----@param done fun(): boolean
+---@param done fun(): any
 ---@param ms? integer
----@return boolean
 function M.wait(done, ms)
   local late, timer = false, ms and uv.new_timer()
   if timer then
@@ -51,7 +50,10 @@ end
 ---@field knows? string[] the ids of the nodes in its cluster, its own first; nil until the node has sent them
 ---@field stopping? boolean the node has reported that it is stopping
 ---@field full? boolean the socket's backlog is full
----@field ended? boolean
+---@field absent? boolean nothing listens on the socket
+---@field ended? boolean the node has closed the connection, or has sent a malformed frame
+---@field pipe any a luv pipe
+---@field text string the bytes that have been received and not yet parsed
 local Node = {}
 Node.__index = Node
 
@@ -107,7 +109,7 @@ local function has_greeted(node)
   if not node.knows and not node.absent then
     local kind, ids, rest = frames.first(node.text, FRAME_BYTES)
     node.stopping = kind == "b"
-    if kind == "n" then
+    if ids and kind == "n" then
       node.knows = {}
       node.text = rest
       for id in ids:gmatch "%S+" do

@@ -35,7 +35,9 @@ local FAILED, INTERRUPTED, SIGHUP, SIGPIPE, STDOUT, STDERR = 1, 130, 1, 13, 1, 2
 ---@field restarts boolean
 ---@field boot string the path of the file that contains the node's boot message
 ---@field words string[] the node's command-line arguments
----@field process? userdata set while the node is running
+---@field process? any a luv process handle, while the node is running
+---@field timer any a luv timer for the restart delay or the stop timeout
+---@field streams? table[] the node's stdout and stderr
 ---@field delay_ms? integer
 
 local nodes, program, stop_ms ---@type dozor.Launched[], string, integer
@@ -55,7 +57,7 @@ local function lose_reader(sink)
   sink.gone = true
   sink.waiting:reset()
   if sink.fd == STDOUT and not stopping then
-    exit_code = exit_code or 128 + SIGPIPE
+    exit_code = exit_code or (128 + SIGPIPE)
     stop_all()
   end
 end

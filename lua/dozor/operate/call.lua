@@ -17,7 +17,7 @@ local KEYWORDS = { ["nil"] = true, ["true"] = true, ["false"] = true }
 ---@return { value: any, error: string? }
 function M.evaluate(source)
   local chunk, err = loadstring("return " .. source, "=message")
-  if not chunk then return { error = (err:gsub("^message:%d+: ", "")) } end
+  if not chunk then return { error = (tostring(err):gsub("^message:%d+: ", "")) } end
   local function refuse(_, name) error(name .. " is not defined; put strings in quotes", 0) end
   setfenv(chunk, setmetatable({}, { __index = refuse }))
   local ok, value = pcall(function()

@@ -23,12 +23,10 @@ local POLL_MS = 5
 --- not responding or `terminate` is still running.
 local function patiently(client, path, work, hint)
   local done = false
+  hint = hint or ("dozor why " .. text.quoted(path))
   spawn.hidden(function()
     process.sleep(PATIENCE_MS)
-    if not done then
-      hint = hint or "dozor why " .. text.quoted(path)
-      client.out("%s  still in progress; for details: %s\n", path, hint)
-    end
+    if not done then client.out("%s  still in progress; for details: %s\n", path, hint) end
   end)
   local ok, result = pcall(work)
   done = true
@@ -255,19 +253,19 @@ end
 
 --- Kills a child while a manual restart is stopping it, so that its supervisor does not count a crash.
 local function kill_child(client, target)
-  local sup, id, done = target.sup, target.child.id, false
-  spawn.hidden(function() done = restart_child(client, target) and 0 or 1 end)
-  while not done do
-    local child = supervisor.child(sup, id)
+  local exit_code
+  spawn.hidden(function() exit_code = restart_child(client, target) and 0 or 1 end)
+  while not exit_code do
+    local child = supervisor.child(target.sup, target.child.id)
     if child and child.status == "stopping" and child.pid == target.pid then process.kill(child.pid) end
     process.sleep(POLL_MS)
   end
-  if done ~= 0 and target.unit and process.info(target.pid) then
+  if exit_code ~= 0 and target.unit and process.info(target.pid) then
     process.kill(target.pid)
     client.out("%s  killed (treated as a crash)\n", target.path)
     return 0
   end
-  return done
+  return exit_code
 end
 
 --- Kills a process immediately, without calling `terminate`. A supervised child is then restarted.

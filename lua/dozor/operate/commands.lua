@@ -10,7 +10,7 @@
 ---@class dozor.operate.Command
 ---@field name string
 ---@field usage string
----@field summary string one line, for the list of all commands
+---@field summary? string one line for the list of all commands; nil hides the command from that list
 ---@field help string
 ---@field options dozor.operate.Option[]
 ---@field least? integer the minimum number of positional arguments (default 0)
@@ -20,7 +20,8 @@
 ---@field acts? boolean the command changes something or keeps running, so the client sets no timeout
 ---@field steps? boolean the command prints only text, which serve.lua wraps in an object for --json
 ---@field prepare? fun(words: string[], options: table) runs in the client, and may add options
----@field file string the module in this folder that implements the command
+---@field file? string the module in this folder that implements the command
+---@field run? fun(...: string): integer? runs the command in the client instead (see cli/main.lua)
 
 local JSON = { "--json", "print the result as JSON" }
 local NODE = { "--node", "limit the command to NODE; `a` is short for a@HOST:PORT", value = "NODE" }

@@ -168,9 +168,10 @@ end
 ---@param word string
 ---@param node? string if several targets match, prefer the one on this node
 ---@return dozor.operate.Target?
+---@return { node: string }[] silent
 function M.maybe(word, node)
   local target = descend(word)
-  if target then return target end
+  if target then return target, {} end
   local replies, silent = nodes.query("find", { word = word })
   local targets = merge(replies)
   if node and #targets > 1 then targets = prefer(targets, node) end
@@ -183,7 +184,7 @@ function M.maybe(word, node)
     lines[i] = "\n  " .. one.path
   end
   local choices = table.concat(tables.first(lines, 10))
-  serve.refuse("%d processes are named '%s'; choose one:%s", #targets, word, choices)
+  return serve.refuse("%d processes are named '%s'; choose one:%s", #targets, word, choices)
 end
 
 --- Returns a hint on escaping the slashes in an id, to append to a "not found" message, or "".
@@ -239,7 +240,7 @@ function M.one(word, node)
   end
   local missing = #silent > 0 and "; no reply from " .. table.concat(silent_nodes, ", ") or ""
   local form = "there is no child, supervisor or process '%s'%s; see dozor tree%s"
-  serve.refuse(form, word, missing, M.escape_hint(word))
+  return serve.refuse(form, word, missing, M.escape_hint(word))
 end
 
 return M

@@ -31,8 +31,8 @@ local function since(client, default)
     serve.refuse("--since: expected a time like 90s, 15m, 2h, 1d or 02:58, got '%s'", given)
   end
   local at = os.date("*t", now)
-  at.hour = tonumber(hour)
-  at.min = tonumber(minute)
+  at.hour = tonumber(hour, 10)
+  at.min = tonumber(minute, 10)
   at.sec = tonumber(second) or 0
   local time = os.time(at)
   return (time > now and time - 86400 or time) * 1000

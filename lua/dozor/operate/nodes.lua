@@ -112,7 +112,7 @@ function M.query(query, args, only, again)
       local code = type(err) == "table" and err.code or nil
       silent[#silent + 1] = {
         node = node,
-        why = WHY[code] or "replied with an error: " .. tostring(err),
+        why = WHY[code] or ("replied with an error: " .. tostring(err)),
         stopping = code == "no_available_node",
       }
     end

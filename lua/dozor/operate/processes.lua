@@ -111,7 +111,7 @@ function M.top(client)
     if client.options.json then
       client.json(require("dozor.json").list(found.list))
     elseif columns then
-      client.screen((screen:gsub("[^\n]+", function(line) return text.cut(line, tonumber(columns)) end)))
+      client.screen((screen:gsub("[^\n]+", function(line) return text.cut(line, tonumber(columns, 10)) end)))
     else
       client.out(screen)
     end

@@ -49,12 +49,12 @@ end
 ---@param first dozor.Pid
 function M.run(first)
   local ring, servers = {}, { [first] = process.monitor(first) }
-  local prober = spawn.hidden(function()
+  local prober = assert(spawn.hidden(function()
     while true do
       probe(ring)
       process.sleep(EVERY_MS)
     end
-  end)
+  end))
   while next(servers) do
     local msg = process.receive "infinity"
     if msg.type == "call" then
@@ -73,8 +73,8 @@ end
 function M.keep(server)
   if not process.whereis(NAME) then
     -- A remote query runs on a temporary worker, which is released soon, so "@pulse" needs its own.
-    local own_worker = process.node_of(server) ~= core.node()
-    local ok, err = pcall(spawn.hidden, "@pulse", { server }, { name = NAME, own_worker = own_worker })
+    local options = { name = NAME, own_worker = process.node_of(server) ~= core.node() }
+    local ok, err = pcall(spawn.hidden, "@pulse", { server }, options) ---@type boolean, any
     if not ok and err.code ~= "name_taken" then error(err, 0) end
   end
   return process.call(NAME, server)

@@ -176,7 +176,7 @@ end
 local function each_supervisor(deadline, visit)
   for _, pid in ipairs(supervisor.list()) do
     if core.now() > deadline then return false end
-    local ok, err = pcall(function() visit(supervisor.stats(pid), pid) end)
+    local ok, err = pcall(function() visit(supervisor.stats(pid), pid) end) ---@type boolean, any
     if not ok and not find.GONE[err.code] then error(err, 0) end
   end
   return true
@@ -484,7 +484,7 @@ function M.check_behavior(name)
       error = ("there is no behaviour '%s'; use the file name without its directory and .lua"):format(name),
     }
   end
-  local readable, source, path = pcall(behaviors.changed_file, name)
+  local readable, source, path = pcall(behaviors.changed_file, name) ---@type boolean, any
   if not readable then return { error = source.message } end
   if not source then return { changed = false } end
   local chunk, err = loadstring(source, "@" .. tostring(path))

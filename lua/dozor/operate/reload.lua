@@ -67,7 +67,7 @@ local function children_with(name)
   end
   local replies, silent = nodes.query "supervisors"
   for _, sup in ipairs(tables.concat_replies(replies)) do
-    local ok, err = pcall(add_those_of, sup)
+    local ok, err = pcall(add_those_of, sup) ---@type boolean, any
     if not ok and not find.GONE[err.code] then error(err, 0) end
   end
   return children, silent
@@ -100,7 +100,7 @@ local function restart_all(client, name, children, before)
     return 1
   end
   for i, child in ipairs(children) do
-    local ok, pid = pcall(supervisor.restart_child, child.name or child.sup, child.id)
+    local ok, pid = pcall(supervisor.restart_child, child.name or child.sup, child.id) ---@type boolean, any
     local has_left = not ok and (pid.code == "child_not_found" or find.GONE[pid.code])
     if not ok and not has_left then return stop_at(child.path, text.reason(pid.cause or pid), i - 1) end
     if ok then

@@ -26,9 +26,10 @@ local function connect(fd)
     if not waiting then return end
     local kind, bytes, rest = frames.first(text, FRAME_BYTES)
     if kind == false then core.exit "normal" end
-    if not kind then return end
+    if not rest then return end
     local done = waiting
-    text, waiting = rest, nil
+    text = rest
+    waiting = nil
     done(kind, bytes)
   end
 
@@ -72,7 +73,7 @@ end
 ---@class dozor.operate.Client
 ---@field command string
 ---@field words string[] the positional arguments
----@field options table<string, string|true>
+---@field options table<string, any> a string for an option with a value, and true for a flag
 ---@field silent string[] the unresponsive nodes on the client's machine, each as "NAME PROCESS STATE"
 ---@field out fun(template: string, ...: any) prints to standard output; see text.format
 ---@field err fun(template: string, ...: any) prints to standard error
@@ -81,7 +82,7 @@ end
 ---@field audit fun(command: string, target: string) records the operator's action as an event
 ---@field prompt fun(text: string) prompts the user for a line
 ---@field complete fun(text: string) replies to a completion request (frame `c`)
----@field read fun(timeout_ms?: number): string, string waits for the client's next frame
+---@field read fun(timeout_ms?: number|"infinity"): string, string waits for the client's next frame
 
 --- Parses a request such as "status\0--json\0--\0...".
 local function parse(bytes)
@@ -177,6 +178,7 @@ local function execute(client)
 end
 
 --- Raises a usage error, which is printed without a traceback.
+---@return any ... it never returns, so `return refuse(...)` may end any function
 function M.refuse(template, ...) error({ code = "usage", message = format(template, ...) }, 0) end
 
 ---@param fd integer

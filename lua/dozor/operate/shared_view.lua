@@ -367,6 +367,10 @@ end
 
 -- ----------------------------------------------------------------------------------------------- changing --
 
+--- Returns the name of the target's supervisor if that is shared, and otherwise its pid.
+---@return dozor.Dest
+local function supervisor_of(target) return target.unit and target.unit.name or target.sup end
+
 --- Restarts a child, on `node` if one is given. A unit is restarted through the name of its shared
 --- supervisor, so that its record is updated too.
 ---@param target dozor.operate.Target
@@ -374,9 +378,7 @@ end
 function M.restart_child(target, node)
   local unit = target.unit
   if unit and not unit.id then return failover.restart_child(unit, false, node) end
-  if unit or not node then
-    return supervisor.restart_child(unit and unit.name or target.sup, target.child.id, node)
-  end
+  if unit or not node then return supervisor.restart_child(supervisor_of(target), target.child.id, node) end
   local ok, pid =
     handover.around(target.pid, target.path, supervisor.restart_child, target.sup, target.child.id, node)
   if not ok then error(pid, 0) end
@@ -388,7 +390,7 @@ end
 function M.stop_child(target)
   local unit = target.unit
   if unit and not unit.id then return failover.change_child(unit, false, "stop") end
-  supervisor.stop_child(unit and unit.name or target.sup, target.child.id)
+  supervisor.stop_child(supervisor_of(target), target.child.id)
 end
 
 M.merge_stats = failover.merge_stats

@@ -32,7 +32,7 @@ local function compile(source)
   local err
   chunk, err = loadstring(source, "=shell")
   if chunk then return chunk end
-  return nil, err:find "<eof>.?$" ~= nil, err
+  return nil, tostring(err):find "<eof>.?$" ~= nil, err
 end
 
 --- Returns the sorted keys of a table that begin with `start`, including inherited keys.
@@ -109,6 +109,7 @@ end
 --- Starts the evaluator. It is killed when the shell exits, even in the middle of a loop.
 local function start(me)
   local worker = spawn.hidden("@evaluate", { me }, { own_worker = true })
+  if not worker then error("the shell's process did not start in time", 0) end
   spawn.hidden(function()
     process.monitor(me)
     local function is_down(message) return type(message) == "table" and message.type == "down" end

@@ -60,6 +60,7 @@ local function record_of(client, path, target)
   return found
 end
 
+---@return dozor.operate.Record
 local function must_exist(record, path)
   return record or serve.refuse("%s has no saved state; see dozor state ls%s", path, find.escape_hint(path))
 end
@@ -162,7 +163,7 @@ function actions.show(client, word)
   if not record and not target and not path:find "/" then
     serve.refuse("%s is not running, so its full path is required; see dozor state ls", path)
   end
-  must_exist(record, path)
+  record = must_exist(record, path)
   if client.options.json then return client.json(record) end
   if record.behavior then
     client.out("%s, version %s: %s\n", record.behavior, record.version, show(record.state, ""))
@@ -209,7 +210,7 @@ end
 function M.prepare_set_aside(client, target)
   local path = target.path
   local record = path:find "/" and record_of(client, path, target)
-  if not record or record.bytes == 0 then serve.refuse("--fresh: %s has no saved state", path) end
+  if not record or record.bytes == 0 then return serve.refuse("--fresh: %s has no saved state", path) end
   return function()
     local n = 0
     local aside

@@ -95,6 +95,8 @@ local numbers = setmetatable({}, { __mode = "k" }) -- proxy table -> the index o
 local import
 
 --- Calls a function in the test's Lua state. Returns the results of the pcall there.
+---@return boolean ok
+---@return any ...
 local function call(node, fn, timeout_ms, ...)
   local args, objects = pack(...), {}
   for i = 1, args.n do
@@ -216,7 +218,7 @@ local file = core.simulated and sim_file.open("stubs", function(entry) unread[#u
 
 --- Applies what the simulated nodes have published since the last call.
 function M.catch_up()
-  file:catch_up()
+  assert(file):catch_up()
   while unread[1] do
     M.apply(table.remove(unread, 1))
   end
@@ -234,7 +236,7 @@ function M.refresh(all)
 end
 
 local function refresh_node(id)
-  local ref = process.monitor(spawn.hidden("@stubs", { true }, { node = id }))
+  local ref = process.monitor(assert(spawn.hidden("@stubs", { true }, { node = id })))
   process.receive(nil, function(msg) return type(msg) == "table" and msg.ref == ref end)
 end
 

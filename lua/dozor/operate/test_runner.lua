@@ -41,7 +41,8 @@ local function ensure_remotely(node, entry)
       .. "on the node that runs the test"
     return log.warn(text, { supervisor = entry.name })
   end
-  local err = process.call(spawn.hidden("@ensure_for_test", {}, { node = node }), entry, "infinity")
+  local pid = assert(spawn.hidden("@ensure_for_test", {}, { node = node }), "the node is not responding")
+  local err = process.call(pid, entry, "infinity")
   if err then error(err, 0) end
 end
 
@@ -144,7 +145,7 @@ local function load_tests(path)
   expected_by[path] = {}
   take_crashes() -- discard crashes from the clean-up after the previous file
   local chunk, why = loadfile(path)
-  local ok, problem = chunk ~= nil, { text = why }
+  local ok, problem = chunk ~= nil, { text = why } ---@type boolean, table?
   if chunk then
     ok, problem = xpcall(chunk, describe_load_error)
   end

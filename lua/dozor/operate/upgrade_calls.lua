@@ -6,7 +6,7 @@ local address = require "dozor.failover.address"
 local path = require "dozor.runtime.path"
 local sim = require "dozor.sim"
 
-local M = setmetatable({}, { __index = address })
+local M = {}
 
 --- The errors that mean that the caller's code and the child's code do not match.
 local MISMATCH = { behavior_not_found = true, child_not_found = true, unhandled_call = true }
@@ -36,7 +36,7 @@ local function observe(dest, ok, result)
   if path.is_address(dest) then
     name, id = path.parse_address(dest)
   end
-  if name and is_caused_by_deployment(result) then
+  if name and id and is_caused_by_deployment(result) then
     local child = path.join(path.escape(name), id)
     core.sim_failed(core.sim_check "a call fails", ("%s: %s"):format(child, tostring(result)))
   end
@@ -47,4 +47,4 @@ function M.call(dest, ...) return observe(dest, pcall(address.call, dest, ...)) 
 
 function M.finish(dest, ...) return observe(dest, pcall(address.finish, dest, ...)) end
 
-return M
+return setmetatable(M, { __index = address })

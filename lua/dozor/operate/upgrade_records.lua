@@ -44,7 +44,7 @@ end
 
 --- Checks that the record's child can start. A record that no old spec lists fails only if it has an alarm.
 local function check_record(row)
-  local ok, result = pcall(start, row.key)
+  local ok, result = pcall(start, row.key) ---@type boolean, any
   if ok then
     if row.alarm_at then check_alarm(row, result) end
   elseif UNLISTED[result.code] then

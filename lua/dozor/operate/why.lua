@@ -165,7 +165,9 @@ end
 ---@param target dozor.operate.Target
 ---@return string?
 local function explain_unit(target)
-  local unit, status = target.unit, target.child.status
+  local unit = target.unit
+  if not unit then return nil end
+  local status = target.child.status
   if status == "sleeping" then
     local saved = unit.has_record and "" or "it has no saved state; "
     return saved .. (unit.alarms and "the next message or alarm" or "the next message") .. " will wake it"
@@ -320,19 +322,22 @@ end
 
 ---@param client dozor.operate.Client
 function M.why(client)
-  local target = find.maybe(client.words[1], client.options.node)
-  if not target and print_departed(client, client.words[1]) then return 0 end
-  target = target or find.one(client.words[1]) -- raises the "not found" error
+  local found = find.maybe(client.words[1], client.options.node)
+  if not found and print_departed(client, client.words[1]) then return 0 end
+  -- A copy of the target, to which the results are added. find.one raises the "not found" error.
+  local target = tables.assign({}, found or find.one(client.words[1]))
   local known = target.child and describe_child(target)
   target.restarted = target.inner and last_restarts(target)
   target.shared = target.local_supervisors and describe_shared(target)
-  target.explanation = target.unit and explain_unit(target)
+  target.explanation = explain_unit(target)
   target.activity = activity_of(target)
   if client.options.json then
-    target.past = known and known.runs
-    target.stats = known and known.stats
-    for _, run in ipairs(target.past or {}) do
-      run.crash = known.crashes[run.event.ended]
+    if known then
+      target.past = known.runs
+      target.stats = known.stats
+      for _, run in ipairs(known.runs) do
+        run.crash = known.crashes[run.event.ended]
+      end
     end
     target.nodes = nil
     target.parts = target.local_supervisors -- --json uses the keys `parts` and `trouble`

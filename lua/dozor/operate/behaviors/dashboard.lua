@@ -14,7 +14,7 @@ local dozor = require "dozor"
 local core = require "dozor.core"
 local dashboard = require "dozor.operate.dashboard.server"
 local json_line = require("dozor.operate.text").json
-local metrics = dozor.behaviors.get "metrics"
+local metrics = assert(dozor.behaviors.get "metrics")
 
 local M = { version = 1 }
 
@@ -106,9 +106,8 @@ local api = dozor.http.routes {
 ---@param options? { key?: string, server?: dozor.Pid } the nodes record probe results (pulse.lua) until the
 ---   process `server` exits or, by default, until this node stops
 function M.init(options, connection)
-  if not connection then
-    options, connection = {}, options
-  end
+  if not connection then return M.init({}, options) end
+  options = options or {}
   if options.key ~= nil then dozor.check.text("key", options.key) end
   return {
     key = options.key,

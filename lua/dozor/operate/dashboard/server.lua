@@ -26,7 +26,7 @@ local INFO_MS = 1000 -- the timeout of process.info, which does not reply during
 --- Runs a command. Returns the values that it printed as JSON, its text output and whether it succeeded.
 ---@param command string
 ---@param words string[]
----@param options? table<string, string>
+---@param options? table<string, any>
 ---@return { values: any[], text: string, ok: boolean }
 local function run(command, words, options)
   local values, output = {}, {}
@@ -285,7 +285,7 @@ function M.listen(address, behavior, args)
   local host, port = address:match "^%[?(.-)%]?:(%d+)$"
   local listener = require("dozor.listener").start({
     host = host,
-    port = tonumber(port),
+    port = tonumber(port, 10),
     behavior = behavior,
     args = args,
     max_connections = 1000,

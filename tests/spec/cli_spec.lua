@@ -30,6 +30,6 @@ describe("cli", function()
   it("reports each loss of a node once, however many nodes saw it", function()
     local function event(type, reason) return { type = type, reason = reason, node_id = "c@h:1", incarnation = 7 } end
     local lost, echo, back = event("node_down", "timeout"), event("node_down", "reported"), event("node_up", "healed")
-    equal(require("dozor.operate.timeline").without_echoes { lost, echo, back, back, lost }, { lost, back, lost })
+    equal(require("dozor.operate.timeline").without_duplicates { lost, echo, back, back, lost }, { lost, back, lost })
   end)
 end)

@@ -195,7 +195,7 @@ local function send_to_all(request, nodes)
 end
 
 --- Adds the user's name, which is recorded in events, and the terminal's size.
-local function add_surroundings(options)
+local function add_user_and_terminal(options)
   local known, user = pcall(uv.os_get_passwd)
   -- In a container, the user may have no name.
   local name = known and user and user.username
@@ -214,7 +214,7 @@ end
 ---@return integer
 function M.run(request, folder)
   local nodes = running.find(folder, request.node)
-  add_surroundings(request.options)
+  add_user_and_terminal(request.options)
   if not request.node and request.command.name == "status" then return send_to_all(request, nodes) end
   local node, code
   if request.node then

@@ -57,7 +57,7 @@ end
 local Node = {}
 Node.__index = Node
 
-local function process_behind(pipe)
+local function peer_process(pipe)
   local credentials, size = ffi.new "int[3]", ffi.new("unsigned[1]", 12)
   if ffi.C.getsockopt(pipe:fileno(), SOL_SOCKET, SO_PEERCRED, credentials, size) ~= 0 then return nil end
   return credentials[0]
@@ -75,7 +75,7 @@ local function connect(path)
       node.absent = not node.full
       return
     end
-    node.process = process_behind(node.pipe)
+    node.process = peer_process(node.pipe)
     node.pipe:read_start(function(_, part)
       node.text = node.text .. (part or "")
       node.ended = not part

@@ -239,13 +239,13 @@ local function close_all()
     handle:close()
   end
   if not signalled then return end -- only a signal limits the wait for our output to be read
-  local patience = uv.new_timer()
-  patience:start(READER_MS, 0, function()
+  local deadline = uv.new_timer()
+  deadline:start(READER_MS, 0, function()
     lose_reader(sinks[STDOUT])
     lose_reader(sinks[STDERR])
     resume_reading()
   end)
-  patience:unref()
+  deadline:unref()
 end
 
 --- Stops the nodes one after another. Called again each time a node has exited.

@@ -3,7 +3,7 @@
 local core = require "dozor.core"
 local escape = require("dozor.runtime.path").escape
 local find = require "dozor.operate.find"
-local holds_one = require("dozor.operate.queries").holds_one
+local contains_any = require("dozor.operate.queries").contains_any
 local nodes = require "dozor.operate.nodes"
 local process = require "dozor.process"
 local request = require "dozor.runtime.request"
@@ -14,7 +14,7 @@ local timeline = require "dozor.operate.timeline"
 local M = {}
 
 local FOLLOW_MS = 200
-local LONG_AGO_MS = 3600 * 1000 -- the default of `events --since`
+local DEFAULT_AGE_MS = 3600 * 1000 -- the default of `events --since`
 
 -- -------------------------------------------------------------------------------------------------- since --
 
@@ -100,7 +100,7 @@ function M.logs(client)
     lines = merge(replies, since_ms)
     local wanted = {}
     for _, entry in ipairs(lines) do
-      if holds_one(entry.line, words) then wanted[#wanted + 1] = entry end
+      if contains_any(entry.line, words) then wanted[#wanted + 1] = entry end
     end
     show_lines(client, wanted, several)
   end
@@ -135,7 +135,7 @@ local function show_events(client, events)
       client.json(event)
     end
   else
-    client.out(text.columns(timeline.rows(timeline.without_echoes(events))))
+    client.out(text.columns(timeline.rows(timeline.without_duplicates(events))))
   end
 end
 
@@ -173,7 +173,8 @@ end
 --- Prints the events since --since (default: one hour ago). With -f, continues with new events.
 ---@param client dozor.operate.Client
 function M.events(client)
-  local replies, silent = nodes.query("history", { since = since(client, LONG_AGO_MS) }, client.options.node)
+  local replies, silent =
+    nodes.query("history", { since = since(client, DEFAULT_AGE_MS) }, client.options.node)
   nodes.print_silent(client.err, silent)
   local events = M.collect(replies)
   show_events(client, events)
@@ -182,7 +183,7 @@ function M.events(client)
   end
   if client.options.follow then return follow(client) end
   if #events == 0 and not client.options.json then
-    client.out("no events since %s\n", text.clock(since(client, LONG_AGO_MS)))
+    client.out("no events since %s\n", text.clock(since(client, DEFAULT_AGE_MS)))
   end
   return 0
 end

@@ -12,7 +12,7 @@ local M = {}
 M.LIMIT_MS = 1700
 
 --- Idle "@query" processes by node. They are reused, because starting one takes 20 ms.
-local waiting = {}
+local idle_runners = {}
 
 local function start_runner(node, timeout_ms)
   local pid = spawn.hidden("@query", {}, { node = node, own_worker = true, timeout_ms = timeout_ms })
@@ -23,8 +23,8 @@ end
 --- Runs a query in a "@query" process on `node`, and returns its result.
 local function call_runner(node, query, args, timeout_ms, again)
   local deadline = core.now() + timeout_ms
-  local idle = waiting[node] or {}
-  waiting[node] = idle
+  local idle = idle_runners[node] or {}
+  idle_runners[node] = idle
   local pid = again and table.remove(idle)
   if not pid or not process.alive(pid) then pid = start_runner(node, timeout_ms) end
   local request = { query = query, args = args, again = again }
@@ -136,12 +136,12 @@ function M.query_one(query, args, node) return run_query(node, query, args, M.LI
 --- Runs a query on a dedicated worker of this node, so that an endless loop only causes a timeout.
 function M.query_isolated(query, args) return call_runner(core.node(), query, args, M.LIMIT_MS) end
 
-local PATIENCE_MS = 5000 -- a "@query" process exits after being idle for this long
+local IDLE_MS = 5000 -- a "@query" process exits after being idle for this long
 
 --- The body of the process "@query".
 function M.run_queries()
   repeat
-    local call = process.receive(PATIENCE_MS)
+    local call = process.receive(IDLE_MS)
     if type(call) ~= "table" or not call.from then return end
     local request = call.message
     local ok, value = pcall(function() return ports.queries[request.query](request.args) end)

@@ -16,7 +16,7 @@ local timeline = require "dozor.operate.timeline"
 
 local M = {}
 
-local LOOK_MS = 1400 -- the time budget of one query
+local QUERY_MS = 1400 -- the time budget of one query
 local EXAMPLES = 3 -- how many children are named for each status
 
 local function history(types, since)
@@ -57,9 +57,9 @@ local function scan_threads(by, limit, marks)
   local threads = request.call(core.system(), request.STATS_HOST).workers
   local function scan(thread)
     local args = { thread = thread.index, by = by, limit = limit, marks = marks and marks[thread.index] }
-    return request.call(core.system(), request.PROCESSES, args, LOOK_MS / 2)
+    return request.call(core.system(), request.PROCESSES, args, QUERY_MS / 2)
   end
-  return threads, nodes.at_once(threads, scan, LOOK_MS / 2 + 50)
+  return threads, nodes.at_once(threads, scan, QUERY_MS / 2 + 50)
 end
 
 --- Collects the top processes of each thread. A thread that is stuck in a turn is counted in `silent`.
@@ -97,21 +97,21 @@ end
 
 --- Samples the running processes for BUSY_MS. Returns the hits by pid, and the number of samples.
 local function sample()
-  local looks, seen = 0, {}
+  local samples, seen = 0, {}
   local until_ms = core.now() + BUSY_MS
   while core.now() < until_ms do
     for _, pid in ipairs(request.call(core.system(), request.RUNNING)) do
       seen[pid] = (seen[pid] or 0) + 1
     end
-    looks = looks + 1
+    samples = samples + 1
     process.sleep(1)
   end
-  return seen, looks
+  return seen, samples
 end
 
 --- Lists the processes that are using the CPU. The score is a percentage of one core.
 local function busiest()
-  local seen, looks = sample()
+  local seen, samples = sample()
   local found = { count = #process.processes(), list = {}, silent = 0 }
   local pids = {}
   for pid in pairs(seen) do
@@ -123,7 +123,7 @@ local function busiest()
     local result = infos[i] or {}
     local info = result.ok and result.value or { status = LONG_TURN }
     info.pid = pid
-    info.score = math.floor(seen[pid] * 100 / looks + 0.5)
+    info.score = math.floor(seen[pid] * 100 / samples + 0.5)
     found.list[#found.list + 1] = info
   end
   return found
@@ -289,7 +289,7 @@ end
 --- Returns this node's totals and problems for `dozor status`. `notable` lists the supervisors that have
 --- recent restarts or children that are not running.
 function M.summary()
-  local deadline = core.now() + LOOK_MS
+  local deadline = core.now() + QUERY_MS
   local host = request.call(core.system(), request.STATS_HOST)
   local found = {
     processes = host.processes,
@@ -357,7 +357,7 @@ end
 
 --- Lists the supervisors of this node, each with at most `args.fold` of its children.
 local function trees_of(args)
-  local deadline, trees = core.now() + LOOK_MS, {}
+  local deadline, trees = core.now() + QUERY_MS, {}
   each_supervisor(deadline, function(stats, pid)
     local tree = {
       path = stats.path,
@@ -415,7 +415,7 @@ function M.pulse(server) return require("dozor.operate.pulse").keep(server) end
 ---@param node string
 function M.supervisors_of(node)
   local list = {}
-  each_supervisor(core.now() + LOOK_MS, function(stats, pid)
+  each_supervisor(core.now() + QUERY_MS, function(stats, pid)
     if stats.children_by_node[node] and not stats.part then
       list[#list + 1] = { pid = pid, path = stats.path }
     end
@@ -429,7 +429,7 @@ end
 --- those descendants too. Shared supervisors are omitted, because they restart on another node.
 function M.roots_reaching_out()
   local roots, reaches_out = {}, {}
-  each_supervisor(core.now() + LOOK_MS, function(stats)
+  each_supervisor(core.now() + QUERY_MS, function(stats)
     local root = stats.path:match "^[^/]*"
     if root == stats.path then roots[#roots + 1] = root end
     for node in pairs(stats.children_by_node) do
@@ -535,7 +535,7 @@ function M.find(args)
   end
   local ok, named = pcall(core.whereis_dest, word)
   if ok and named and core.alive_local(named) then pid = named end
-  each_supervisor(core.now() + LOOK_MS, function(stats, sup)
+  each_supervisor(core.now() + QUERY_MS, function(stats, sup)
     if stats.path == word or stats.id == word or sup == pid then
       known[sup] = true
       found[#found + 1] =
@@ -642,11 +642,11 @@ end
 ---@param args { supervisor: string, child: string, limit: integer }
 function M.past(args)
   local sup, child = args.supervisor, args.child
-  local function is_its(event) return event.supervisor_id == sup and event.child_id == child end
-  return cached(args.limit .. " " .. child_path(sup, child), PAST_TYPES, is_its, function()
+  local function is_about_child(event) return event.supervisor_id == sup and event.child_id == child end
+  return cached(args.limit .. " " .. child_path(sup, child), PAST_TYPES, is_about_child, function()
     local events = {}
     for _, event in ipairs(history(PAST_TYPES)) do
-      if is_its(event) then events[#events + 1] = event end
+      if is_about_child(event) then events[#events + 1] = event end
     end
     return tables.last(events, args.limit)
   end)
@@ -681,7 +681,7 @@ function M.crashes(pids)
 end
 
 --- True if the line contains `word` as a whole word: "c-1" does not match "c-17".
-local function holds(line, word)
+local function contains_word(line, word)
   local from, to = line:find(word, 1, true)
   while from do
     if not line:sub(from - 1, from - 1):find "[%w_-]" and not line:sub(to + 1, to + 1):find "[%w_-]" then
@@ -692,9 +692,9 @@ local function holds(line, word)
   return false
 end
 
-function M.holds_one(line, words)
+function M.contains_any(line, words)
   for _, word in ipairs(words) do
-    if holds(line, word) then return true end
+    if contains_word(line, word) then return true end
   end
   return #words == 0
 end
@@ -734,7 +734,7 @@ function M.log(args)
     all[#all + 1] = line
   end
   for i, at in ipairs(M.times_of(all, core.wall_ms())) do
-    if M.holds_one(all[i], args.words) then
+    if M.contains_any(all[i], args.words) then
       lines[#lines + 1] = all[i]
       times[#times + 1] = at
     end

@@ -19,10 +19,10 @@ local M = {}
 local function connect(fd)
   local uv, await = require "dozor.uv", require("dozor.process").await
   local pipe, text, waiting = uv.new_pipe(false), "", nil
-  local line = {}
+  local connection = {}
   pipe:open(fd)
 
-  local function look()
+  local function deliver_frame()
     if not waiting then return end
     local kind, bytes, rest = frames.first(text, FRAME_BYTES)
     if kind == false then core.exit "normal" end
@@ -36,29 +36,29 @@ local function connect(fd)
   pipe:read_start(function(err, part)
     if err or not part or #text > 2 * FRAME_BYTES then core.exit "normal" end -- disconnected, or flooding
     text = text .. part
-    look()
+    deliver_frame()
   end)
 
   --- Waits for the client's next frame.
-  function line.read(timeout_ms)
+  function connection.read(timeout_ms)
     return await(function(done)
       waiting = done
-      look()
+      deliver_frame()
     end, timeout_ms)
   end
 
-  function line.write(kind, bytes)
+  function connection.write(kind, bytes)
     for from = 1, math.max(#bytes, 1), CHUNK_BYTES do
       local part = bytes:sub(from, from + CHUNK_BYTES - 1)
       local err = await(function(done) pipe:write(frames.pack(kind, part), done) end, WRITE_MS)
       if err then core.exit "normal" end
     end
   end
-  return line
+  return connection
 end
 
 --- Returns the ids of the cluster's nodes, this node first, each followed by a space.
-local function who_we_are()
+local function cluster_ids()
   local cluster = require "dozor.cluster"
   if cluster.status() ~= "running" then return ("local-%d "):format(require("dozor.uv").os_getpid()) end
   local ids = {}
@@ -86,14 +86,14 @@ end
 
 --- Parses a request such as "status\0--json\0--\0...".
 local function parse(bytes)
-  local client, behind = { words = {}, options = {}, silent = {} }, false
+  local client, is_after_options = { words = {}, options = {}, silent = {} }, false
   for word in bytes:gmatch "(%Z*)%z" do
     if not client.command then
       client.command = word
-    elseif behind then
+    elseif is_after_options then
       client.words[#client.words + 1] = word
     elseif word == "--" then
-      behind = true
+      is_after_options = true
     else
       local name, value = word:match "^%-%-([%w-]+)=(.*)$"
       if name == "silent" then
@@ -183,20 +183,20 @@ function M.refuse(template, ...) error({ code = "usage", message = format(templa
 
 ---@param fd integer
 function M.serve(fd)
-  local line = connect(fd)
-  line.write("n", who_we_are())
-  local kind, bytes = line.read(REQUEST_MS)
+  local connection = connect(fd)
+  connection.write("n", cluster_ids())
+  local kind, bytes = connection.read(REQUEST_MS)
   if kind ~= "q" then return end
   local client = parse(bytes)
-  client.read = line.read
-  function client.out(...) line.write("o", printable(format(...))) end
-  function client.err(...) line.write("e", printable(format(...))) end
-  function client.screen(text) line.write("o", CLEAR .. printable(text)) end
-  function client.prompt(text) line.write("p", text) end
-  function client.complete(text) line.write("c", text) end
+  client.read = connection.read
+  function client.out(...) connection.write("o", printable(format(...))) end
+  function client.err(...) connection.write("e", printable(format(...))) end
+  function client.screen(text) connection.write("o", CLEAR .. printable(text)) end
+  function client.prompt(text) connection.write("p", text) end
+  function client.complete(text) connection.write("c", text) end
   function client.json(value) client.out(json_line(value)) end
   function client.audit(command, target) M.audit(client.options.user or "somebody", command, target) end
-  line.write("x", tostring(execute(client)))
+  connection.write("x", tostring(execute(client)))
 end
 
 return M

@@ -12,7 +12,7 @@ local store = require "dozor.store.client"
 local stubs = require "dozor.operate.stubs"
 local supervisor = require "dozor.supervisor"
 
-local LOOK_MS = 60000
+local CHECK_MS = 60000
 local WEEK_MS = 7 * 24 * 3600 * 1000
 local REAL_MS = 60000
 local LOG_LINES = 12
@@ -173,7 +173,7 @@ local function describe(err)
 end
 
 --- Returns the set of processes and supervisors that exist before a test. The clean-up skips them.
-local function standing()
+local function list_existing()
   local known = {}
   for _, pid in ipairs(process.processes()) do
     known[pid] = true
@@ -184,7 +184,7 @@ local function standing()
   return known
 end
 
-local function end_what_is_new(known)
+local function clean_up(known)
   for number = 2, 8 do
     core.sim_power(number - 1, false)
   end
@@ -229,7 +229,7 @@ local function run(test)
   end, {}, { monitor = true })
   local began, cpu = core.now(), cpu_ms()
   while true do
-    local msg = process.receive(LOOK_MS)
+    local msg = process.receive(CHECK_MS)
     if type(msg) == "table" and msg.problem then problem = msg.problem end
     if type(msg) == "table" and msg.ref == ref then
       if msg.reason ~= "normal" and not problem then
@@ -291,11 +291,11 @@ function M.run(filter, ...)
       for _, text in ipairs(expected_by[file]) do
         core.expect_crash(text)
       end
-      local known = standing()
+      local known = list_existing()
       local problem = test.problem or run(test) or take_crashes()
       print((problem and "  FAIL " or "  ok   ") .. test.name)
       if problem then print_failure(problem, core.sim_logged()) end
-      end_what_is_new(known)
+      clean_up(known)
       stubs.clear()
       if problem then
         failed = failed + 1

@@ -182,7 +182,7 @@ end
 --- node joining or leaving.
 ---@param events table[] oldest first
 ---@return table[]
-function M.without_echoes(events)
+function M.without_duplicates(events)
   local reported, seen, kept = {}, {}, {}
   for _, event in ipairs(events) do
     if event.ended then reported[event.ended] = true end

@@ -17,7 +17,7 @@ local function new_key()
 end
 
 --- Stops the server when this process exits. A link would not, because this process exits normally.
-local function end_with_me(server)
+local function stop_on_exit(server)
   local me = process.self()
   spawn.hidden(function()
     process.monitor(me)
@@ -34,7 +34,7 @@ function M.dashboard(client)
   end
   local address, server =
     dashboard.listen("127.0.0.1:" .. port, "dashboard", { { key = key, server = process.self() } })
-  end_with_me(server)
+  stop_on_exit(server)
   local warning = "Anyone with this URL can view and control the cluster until you press Ctrl-C."
   client.out("http://%s/?key=%s\n%s\n", address, key, warning)
   require("dozor.operate.nodes").query("pulse", process.self())

@@ -136,7 +136,7 @@ function M.now()
   return sum
 end
 
--- ---------------------------------------------------------------------------------------------- questions --
+-- ------------------------------------------------------------------------------------------------ queries --
 
 local function count_of(value, default, most)
   return math.max(1, math.min(most, math.floor(tonumber(value) or default)))
@@ -146,7 +146,7 @@ end
 ---@param events table[] oldest first; each has the `node` that recorded it
 function M.rows(events)
   local rows = {}
-  for i, row in ipairs(timeline.rows(timeline.without_echoes(events))) do
+  for i, row in ipairs(timeline.rows(timeline.without_duplicates(events))) do
     rows[i] = {
       at = row.at,
       node = row[2],

@@ -7,7 +7,7 @@ const SOON_MS = 700      // the interval after an event
 const HIDDEN_MS = 15000  // the interval while the page is hidden
 const PULSE_MS = 10000   // the interval between polls of the probe results
 const CALM_MS = 15000    // the interval between reloads of children whose supervisor looks unchanged
-const PATIENCE_MS = 6000 // the timeout of a query
+const TIMEOUT_MS = 6000  // the timeout of a query
 const MOST_EVENTS = 1000
 const PAGE = 100         // the number of children per query
 
@@ -41,7 +41,7 @@ const key = takeKey()
 async function call(path, options) {
   let response
   try {
-    response = await fetch(path, { signal: AbortSignal.timeout(PATIENCE_MS), headers: { authorization: `Bearer ${key}` }, ...options })
+    response = await fetch(path, { signal: AbortSignal.timeout(TIMEOUT_MS), headers: { authorization: `Bearer ${key}` }, ...options })
   } catch (error) {
     throw new Error(error.name === 'TimeoutError' ? 'the node is not responding' : 'the node cannot be reached')
   }

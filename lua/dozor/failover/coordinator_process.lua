@@ -227,6 +227,7 @@ function waiting.drain(is_on)
 end
 
 waiting.rebalance, waiting.missing = mover.rebalance, scan.missing
+waiting.drain_children = mover.drain_children
 waiting.failing = scan.failing
 immediate.retry_starts = record_edits.retry_starts
 

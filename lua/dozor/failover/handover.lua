@@ -88,17 +88,21 @@ function M.report_interruption(fields)
   log.warn("a child is still busy, and shutdown_timeout_ms is running out; its calls may fail", fields)
 end
 
---- Prepares a running child that is not a unit, and then calls `restart(...)`, which moves it. Returns what
---- pcall returns.
----@param pid dozor.Pid?
+--- Prepares a child that is not a unit, and then has its supervisor restart it, which moves the child.
+--- Returns true and the new pid, or false and the error.
+---@param sup dozor.Pid
+---@param id string
+---@param pid dozor.Pid? the child's process
 ---@param path string
----@param restart function
-function M.around(pid, path, restart, ...)
-  if not pid then return pcall(restart, ...) end
-  local handover, is_ready = M.prepare(pid, core.now() + core.shutdown_timeout_ms)
+---@param node? string default: the node that the child's selector picks
+function M.restart_child(sup, id, pid, path, node)
+  local handover, is_ready = nil, true
+  if pid then
+    handover, is_ready = M.prepare(pid, core.now() + core.shutdown_timeout_ms)
+  end
   if not is_ready then M.report_interruption { child = path } end
-  local ok, result = pcall(restart, ...)
-  if not ok then M.cancel(handover) end
+  local ok, result = pcall(request.call, sup, request.RESTART_CHILD, { id = id, node = node })
+  if handover and not ok then M.cancel(handover) end
   return ok, result
 end
 

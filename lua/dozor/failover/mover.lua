@@ -1,111 +1,50 @@
---- mover.lua - moves units to other nodes, for a shutdown, `drain`, `move` and `rebalance`. The new node is
---- chosen first, and the unit stops when it is ready (handover.lua). The messages that it has not handled go
---- back to their senders, which send them again.
+--- mover.lua - moves children to other nodes, for a shutdown and for `drain`, `move` and `rebalance`.
+---
+--- A unit moves in the job "move" or "restart" (lifecycle.lua), so a unit that is still starting moves only
+--- after its start is over. The new node is chosen first. The unit then gets ready (handover.lua) and stops,
+--- and the new node claims its record. Messages that the unit has not handled return to their senders'
+--- routers, which send them again.
 
 local core = require "dozor.core"
 local claims = require "dozor.failover.claims"
+local core_request = require "dozor.runtime.request"
 local directory = require "dozor.failover.directory"
 local handover = require "dozor.failover.handover"
 local log = require "dozor.log"
+local path = require "dozor.runtime.path"
 local peers = require "dozor.failover.peers"
+local process = require "dozor.process"
 local tasks = require "dozor.failover.tasks"
 local units = require "dozor.failover.units"
 
 local M = {}
 
-local AT_ONCE = 1000
-local SLOT_MS = 250 -- a move that takes longer no longer counts towards AT_ONCE
+local UNITS_AT_ONCE = 1000
+local SLOT_MS = 250 -- a move that takes longer no longer counts towards UNITS_AT_ONCE
+local PROGRESS_MS = 1000
 local STABLE_MS = 10000
 local REBALANCE_PATIENCE_MS = 3000
-local RECHECK_AFTER_MS = 100 -- the chosen node is asked again if the unit took this long to get ready
+local RECHECK_AFTER_MS = 100 -- the chosen node is consulted again if the unit took this long to get ready
 local me = peers.me
 
---- The reason for which a moving tree stops. It tells the other nodes that the tree has not finished.
+--- The exit reason of a tree that is moving. It shows the other nodes that the tree has not finished.
 local MOVED = { code = "shutdown", cause = "moved" }
 
---- Returns true if the peer would start the unit, or false and the cause.
-local function accepts(peer, request)
-  local reply = peer and peers.call(peer, "refusal", request)
-  if not reply then return false end
-  return reply.cause == nil, reply.cause
-end
-
---- The node that the unit's selector picks among those that would start it; nil and the cause if there is
---- none.
-local function destination(unit, request, excluded)
-  if unit.mode == "temporary" then
-    return nil, { code = "no_available_node", message = "a temporary child is never restarted" }
-  end
-  local cause
-  while units.is_registered(unit) do
-    local node, why = directory.choose(request, excluded)
-    local peer = node and peers.get(node)
-    if not peer then
-      cause = cause or why
-      break
-    end
-    if peer == me then return node end
-    local is_accepted, refusal = accepts(peer, request)
-    if is_accepted then return node end
-    excluded[node] = true
-    cause = refusal or cause
-  end
-  return nil, cause or { code = "no_available_node", message = "no other node can accept the child" }
-end
-
---- Waits until a locked unit is ready to stop. It is unlocked meanwhile, so that calls can still find it,
---- and is locked again only if it is ready. "changed" means that the unit has restarted or ended, or that the
---- node no longer accepts it.
----@param how dozor.failover.MoveOptions
----@return "ready"|"busy"|"changed"
-local function await_ready(unit, request, node, how)
-  local pid, began = unit.pid, core.now()
-  if not pid then return "ready" end
-  units.end_job(unit)
-  local deadline = how.deadline or began + REBALANCE_PATIENCE_MS
-  local prepared, is_ready = handover.prepare(pid, deadline)
-  local state = "changed"
-  if not is_ready and not how.deadline then
-    state = "busy"
-  elseif core.now() - began < RECHECK_AFTER_MS or accepts(peers.get(node), request) then
-    local is_locked = units.begin_job(unit, "move")
-    if is_locked and (unit.pid == pid or core.now() >= deadline) then
-      if not is_ready then handover.report_interruption { child = unit.key } end
-      return "ready"
-    end
-    if is_locked then units.end_job(unit) end
-  end
-  handover.cancel(prepared)
-  return state
-end
-
---- Stops a locked unit, and lets the other node claim its record with the present token. The record is never
---- free in between, so no third node starts the unit.
-local function hand_over(unit, request, node)
-  request.token = units.stop(unit, not unit.id and MOVED or nil)
-  local peer = peers.get(node)
-  local ok, outcome = pcall(function() return peer and peers.call(peer, "start", request) end)
-  claims.release(unit)
-  if ok and outcome and outcome.kind == "running" then return outcome end
-  request.to = nil
-  return directory.locate_until("start", request, directory.ROUND_MS)
-end
-
-local function request_for(unit, cause, to)
-  local request =
-    { name = unit.registration.name, id = unit.id, with = unit.spec, is_dynamic = unit.spec ~= nil }
-  request.from_node, request.cause, request.to = core.node(), cause, to
-  return request
-end
+---@alias dozor.failover.MoveKind
+---| "moved" the child runs on the node `to`; in a dry run, it would
+---| "pinned" the child can run only on its current node
+---| "no_node" no other node accepts the child, for the reason `cause`
+---| "busy" the child did not get ready in time
+---| "failed" the unit was stopped, and has not started again yet because of `cause`
+---| "stopped" like "failed", for a child that is not a unit, which stays stopped
 
 ---@class dozor.failover.Move
+---@field kind dozor.failover.MoveKind
 ---@field path string
+---@field supervisor string the path of the child's supervisor; for a whole tree, the same as `path`
 ---@field from string
----@field to? string nil: it has stayed, or its start has failed
----@field cause? dozor.Error why
----@field is_pinned? boolean it has stayed because its selector names this node
----@field is_busy? boolean it has stayed because it did not get ready
----@field has_failed? boolean it was stopped and does not run again yet
+---@field to? string
+---@field cause? dozor.Error
 
 ---@class dozor.failover.MoveOptions
 ---@field cause string for the event `child_migrated`
@@ -116,73 +55,264 @@ end
 ---@field must_stop? boolean a unit that no other node accepts is stopped
 ---@field dry_run? boolean
 
---- Moves one unit if its selector picks another node. Returns nil if the unit has ended or stays by choice.
----@param how dozor.failover.MoveOptions
----@return dozor.failover.Move?
-local function move(unit, how)
-  if not units.begin_job(unit, "move") then return end
-  local request, result = request_for(unit, how.cause), { path = unit.key, from = core.node() }
-  local ok, node, cause = pcall(destination, unit, request, { [core.node()] = how.leaves })
-  if not ok then
-    node, cause = nil, node
-  end
-  if not node and how.must_stop then
-    units.stop(unit, not unit.id and MOVED or nil)
-    return claims.release(unit)
-  end
-  result.to, result.cause, result.is_pinned = node, cause, not node and units.is_pinned(unit) or nil
-  if not node or node == core.node() or how.dry_run then
-    units.end_job(unit)
-    return (how.leaves or node and node ~= core.node()) and result or nil
-  end
-  local state = await_ready(unit, request, node, how)
-  if state == "changed" then return move(unit, how) end
-  if state == "busy" then return { path = unit.key, from = core.node(), is_busy = true } end
-  local is_started, outcome = pcall(hand_over, unit, request, node)
-  if is_started then
-    result.to = core.node_of(outcome.pid)
-  else
-    result.to, result.cause, result.has_failed = nil, outcome, true
-  end
-  return result
+-- ----------------------------------------------------------------------------------------------- one unit --
+
+--- Returns true if the peer would start the unit, or false and the cause.
+local function accepts(peer, request)
+  local reply = peer and peers.call(peer, "refusal", request)
+  if not reply then return false end
+  return reply.cause == nil, reply.cause
 end
 
-local function move_all(list, how)
-  local moves, left, all_done = {}, #list, {}
-  local function run(unit, done)
-    local ok, result = pcall(move, unit, how)
-    if ok then moves[#moves + 1] = result end
+local function no_node(message) return nil, { code = "no_available_node", message = message } end
+
+--- Returns the node that the unit's selector picks among those that would start the unit, or nil and the
+--- cause.
+local function destination(unit, request, excluded)
+  if unit.mode == "temporary" then return no_node "a temporary child is never restarted" end
+  local cause
+  while units.is_registered(unit) do
+    local ok, node, selector_error = pcall(directory.choose, request, excluded)
+    if not ok then return nil, node end
+    local peer = node and peers.get(node)
+    if not peer then
+      cause = cause or selector_error
+      break
+    end
+    if peer == me then return node end
+    local is_accepted, refusal = accepts(peer, request)
+    if is_accepted then return node end
+    excluded[peer.node] = true
+    cause = refusal or cause
+  end
+  if cause then return nil, cause end
+  return no_node "no other node can accept the child"
+end
+
+--- Begins the job again after a handover. Returns false if the process that got ready is no longer the unit's
+--- process, unless the deadline leaves no time for another attempt.
+local function resume_job(unit, job, pid, deadline)
+  if not units.begin_job(unit, job) then return false end
+  if unit.pid == pid or core.now() >= deadline then return true end
+  units.end_job(unit)
+  return false
+end
+
+--- Waits until the unit is ready to stop. The job is suspended meanwhile, so that calls can still find the
+--- unit, and continues only if the result is "ready". "changed" means that the unit has restarted or exited,
+--- or that the node no longer accepts it.
+---@param interrupt_at? number see `deadline` in dozor.failover.MoveOptions
+---@return "ready"|"busy"|"changed"
+local function await_ready(unit, request, node, interrupt_at)
+  local pid, job, began = unit.pid, unit.job, core.now()
+  if not pid then return "ready" end
+  units.end_job(unit)
+  local deadline = interrupt_at or began + REBALANCE_PATIENCE_MS
+  local prepared, is_ready = handover.prepare(pid, deadline)
+  if not is_ready and not interrupt_at then
+    handover.cancel(prepared)
+    return "busy"
+  end
+  local is_accepted = core.now() - began < RECHECK_AFTER_MS or accepts(peers.get(node), request)
+  if not is_accepted or not resume_job(unit, job, pid, deadline) then
+    handover.cancel(prepared)
+    return "changed"
+  end
+  if not is_ready then handover.report_interruption { child = unit.key } end
+  return "ready"
+end
+
+local function stop_for_move(unit) return units.stop(unit, not unit.id and MOVED or nil) end
+
+--- Stops the unit, and lets the other node claim the record with its current token. The record is never free
+--- in between, so no third node starts the unit. Ends the job. Raises if the unit does not run afterwards.
+---@return dozor.failover.Outcome
+local function transfer(unit, request, node)
+  request.token = stop_for_move(unit)
+  local peer = peers.get(node)
+  local ok, outcome
+  if peer then
+    ok, outcome = pcall(peers.call, peer, "start", request)
+  end
+  claims.release(unit)
+  if ok and outcome and outcome.kind == "running" then return outcome end
+  request.to = nil
+  return directory.locate_until("start", request, directory.ROUND_MS)
+end
+
+---@return dozor.failover.Request
+local function request_for(unit, cause, to)
+  return {
+    name = unit.registration.name,
+    id = unit.id,
+    with = unit.spec,
+    is_dynamic = unit.spec ~= nil,
+    from_node = core.node(),
+    cause = cause,
+    to = to,
+  }
+end
+
+--- Moves a unit if its selector picks another node. Returns the kind of the move, its `to` and its `cause`.
+--- Returns nothing if the unit is gone, or stays on a node that it does not have to leave.
+---@param options dozor.failover.MoveOptions
+---@return dozor.failover.MoveKind?, string?, dozor.Error?
+local function move_unit(unit, options)
+  if not units.begin_job(unit, "move") then return end
+  local request = request_for(unit, options.cause)
+  local node, cause = destination(unit, request, { [core.node()] = options.leaves })
+  if not node and options.must_stop then
+    stop_for_move(unit)
+    return claims.release(unit)
+  end
+  if not node or node == core.node() then
+    units.end_job(unit)
+    if not options.leaves then return end
+    return units.is_pinned(unit) and "pinned" or "no_node", nil, cause
+  end
+  if options.dry_run then
+    units.end_job(unit)
+    return "moved", node
+  end
+  local readiness = await_ready(unit, request, node, options.deadline)
+  if readiness == "changed" then return move_unit(unit, options) end
+  if readiness == "busy" then return "busy" end
+  local ok, outcome = pcall(transfer, unit, request, node)
+  if not ok then return "failed", nil, outcome end
+  local to = core.node_of(outcome.pid)
+  if to == core.node() then return "no_node", nil, { cause = "placed on the same node again" } end
+  return "moved", to
+end
+
+--- Runs `restart_child` on the node that owns the unit.
+---@param request dozor.failover.Request
+---@return dozor.failover.Outcome
+function M.restart(request)
+  local unit = units.find(request)
+  if not unit then return units.start(request) end
+  if not units.begin_job(unit, "restart") then return { kind = "retry_now" } end
+  local moving = request_for(unit, "restart_child", request.to)
+  local node, cause = destination(unit, moving, {})
+  if node and node ~= core.node() then
+    local readiness = await_ready(unit, moving, node, core.now() + core.shutdown_timeout_ms)
+    if readiness == "changed" then return { kind = "retry_now" } end
+    return transfer(unit, moving, node)
+  end
+  local ok, result = false, cause
+  if node or not (request.to or me.is_draining or cause.code == "invalid_spec") then
+    ok, result = pcall(units.restart, unit)
+  end
+  units.end_job(unit)
+  if not ok then error(result, 0) end
+  return { kind = "running", pid = result }
+end
+
+directory.at_holder.restart = M.restart
+
+-- ----------------------------------------------------------------------------- a child that is not a unit --
+
+local function pid_of(sup, id)
+  local ok, child = pcall(core_request.call, sup, core_request.CHILD, id)
+  if ok and child then return child.pid end
+end
+
+--- Has a supervisor start its child on another node. Returns the kind of the move, its `to` and its `cause`.
+---@return dozor.failover.MoveKind?, string?, dozor.Error?
+local function move_child(sup, id, child_path)
+  local ok, result = handover.restart_child(sup, id, pid_of(sup, id), child_path)
+  if ok then return "moved", core.node_of(result) end
+  if result.code == "child_not_found" then return "moved" end -- it has exited, so it has left this node too
+  if result.pinned then return "pinned" end
+  if result.code == "no_available_node" and pid_of(sup, id) then return "no_node", nil, result end
+  return "stopped", nil, result
+end
+
+-- ------------------------------------------------------------------------------------------ many children --
+
+--- Calls `move(item)` for each item, and returns the moves, sorted by path. At most `at_once` calls run at a
+--- time, not counting those that have taken longer than `slot_ms`.
+---@param move fun(item: any): dozor.failover.Move
+---@param slot_ms? number default infinity
+---@return dozor.failover.Move[]
+local function move_all(items, move, at_once, slot_ms)
+  local moves, left, all_done = {}, #items, {}
+  local function run(item, done)
+    local ok, result = pcall(move, item)
+    if ok and result.kind then table.insert(moves, result) end
     left = left - 1
     tasks.wake(done)
     if left == 0 then tasks.wake(all_done) end
     if not ok then error(result, 0) end
   end
-  tasks.each(list, function(unit)
+  tasks.each(items, function(item)
     local done = {}
-    tasks.start(run, unit, done)
-    tasks.wait(done, SLOT_MS)
-  end, AT_ONCE)
+    tasks.start(run, item, done)
+    tasks.wait(done, slot_ms)
+  end, at_once)
   if left > 0 then tasks.wait(all_done) end
   table.sort(moves, function(a, b) return a.path < b.path end)
   return moves
 end
 
---- Moves every unit that can run elsewhere off this node. The others keep running.
+local function new_move(supervisor, child_path, kind, to, cause)
+  return {
+    kind = kind,
+    supervisor = supervisor,
+    path = child_path,
+    from = core.node(),
+    to = to,
+    cause = cause,
+  }
+end
+
+local function move_units(list, options)
+  local function move(unit)
+    local supervisor = path.escape(unit.registration.name)
+    return new_move(supervisor, unit.key, move_unit(unit, options))
+  end
+  return move_all(list, move, UNITS_AT_ONCE, SLOT_MS)
+end
+
+--- Moves every unit that can run elsewhere off this node. The other units keep running.
 ---@return dozor.failover.Move[]
 function M.drain()
   local deadline = core.now() + core.shutdown_timeout_ms
-  return move_all(units.list(), { cause = "drain", deadline = deadline, leaves = true })
+  return move_units(units.list(), { cause = "drain", deadline = deadline, leaves = true })
 end
 
---- Ends every unit of this node, and starts it on another one where possible.
+--- Moves children that are not units off this node, one at a time, as their supervisor restarts them. If one
+--- fails to start on its new node, the next might too, so the rest stay and are left out of the result.
+--- `observer` is sent the number of finished moves about once a second.
+---@param job { sup: dozor.Pid, path: string, ids: string[], observer: dozor.Pid }
+---@return dozor.failover.Move[]
+function M.drain_children(job)
+  local finished, reported_at, has_failed = 0, core.now(), false
+  return move_all(job.ids, function(id)
+    if has_failed then return {} end
+    local child_path = path.join(job.path, id)
+    local move = new_move(job.path, child_path, move_child(job.sup, id, child_path))
+    has_failed = move.kind == "stopped"
+    finished = finished + 1
+    if core.now() - reported_at > PROGRESS_MS then
+      reported_at = core.now()
+      process.send(job.observer, finished)
+    end
+    return move
+  end, 1)
+end
+
+--- Stops every unit of this node, and starts it on another node where possible.
 ---@param deadline number when the units that are still busy are interrupted, on the clock of `core.now`
 ---@return dozor.failover.Move[]
 function M.evacuate(deadline)
-  return move_all(units.list(), { cause = "shutdown", deadline = deadline, leaves = true, must_stop = true })
+  return move_units(
+    units.list(),
+    { cause = "shutdown", deadline = deadline, leaves = true, must_stop = true }
+  )
 end
 
---- Asks the selector of each unit again, and moves those for which it picks another node.
---- `except` has the paths of units that have just been moved here.
+--- Runs the selector of each unit again, and moves the units for which it picks another node. `except` is the
+--- set of the paths of units that have just been moved here.
 ---@param options { name: string?, dry_run: boolean?, except: table<string, boolean>? }
 ---@return dozor.failover.Move[]
 function M.rebalance(options)
@@ -190,59 +320,36 @@ function M.rebalance(options)
   for _, unit in ipairs(units.list(options.name)) do
     if not except[unit.key] then list[#list + 1] = unit end
   end
-  return move_all(list, { cause = "rebalance", dry_run = options.dry_run })
+  return move_units(list, { cause = "rebalance", dry_run = options.dry_run })
 end
 
---- `restart_child` on the node that holds the unit.
----@param request dozor.failover.Request|{ to: string? }
----@return dozor.failover.Outcome
-function directory.at_holder.restart(request)
-  local unit = units.find(request)
-  if not unit then return units.start(request) end
-  if not units.begin_job(unit, "restart") then return { kind = "retry_now" } end
-  local moving = request_for(unit, "restart_child", request.to)
-  local ok, node, cause = pcall(destination, unit, moving, {})
-  if ok and node and node ~= core.node() then
-    local how = { cause = "restart_child", deadline = core.now() + core.shutdown_timeout_ms }
-    if await_ready(unit, moving, node, how) == "changed" then return { kind = "retry_now" } end
-    return hand_over(unit, moving, node)
+local function rebalance_and_log(name)
+  local moves, counts = M.rebalance { name = name }, { moved = 0, busy = 0 }
+  if #moves == 0 then return end
+  for _, move in ipairs(moves) do
+    counts[move.kind] = (counts[move.kind] or 0) + 1
   end
-  local is_restarted, pid = false, ok and cause or node
-  if ok and (node or not request.to and not me.is_draining) then
-    is_restarted, pid = pcall(units.restart, unit)
-  end
-  units.end_job(unit)
-  if not is_restarted then error(pid, 0) end
-  return { kind = "running", pid = pid }
+  log.info("rebalanced children", { supervisor = name, moved = counts.moved, too_busy = counts.busy })
 end
 
-M.restart = directory.at_holder.restart
-
-local function log_rebalanced(registration, moves)
-  local busy = 0
-  for _, one in ipairs(moves) do
-    if one.is_busy then busy = busy + 1 end
-  end
-  log.info("rebalanced children", { supervisor = registration.name, moved = #moves - busy, too_busy = busy })
-end
-
---- For `rebalance = true`: rebalances whenever the nodes that share the supervisor have changed, and have
---- then stayed the same for STABLE_MS.
+--- Implements `rebalance = true`: rebalances whenever the set of nodes that share the supervisor has changed,
+--- and has then stayed the same for STABLE_MS. Returns when the registration is withdrawn.
 ---@param registration dozor.failover.Registration
 function M.keep_balanced(registration)
-  local function is_open(node) return node.is_ready and not (node.is_draining or node.is_stopping) end
-  local seen, since, is_balanced = core.node(), core.now(), true
-  while me.registrations[registration.name] == registration do
-    local nodes = table.concat(peers.nodes_with(registration.name, is_open), " ")
-    if nodes ~= seen then
-      seen, since, is_balanced = nodes, core.now(), false
+  local name = registration.name
+  local known_nodes = core.node()
+  local due_at -- nil while the children are balanced
+  while me.registrations[name] == registration do
+    local nodes = table.concat(peers.nodes_with(name, peers.is_open), " ")
+    if nodes ~= known_nodes then
+      known_nodes = nodes
+      due_at = core.now() + STABLE_MS
     end
-    if not is_balanced and core.now() - since >= STABLE_MS then
-      is_balanced = true
-      local moves = is_open(me) and M.rebalance { name = registration.name } or {}
-      if #moves > 0 then log_rebalanced(registration, moves) end
+    if due_at and core.now() >= due_at then
+      due_at = nil
+      if peers.is_open(me) then rebalance_and_log(name) end
     else
-      tasks.wait(peers.changed, not is_balanced and since + STABLE_MS - core.now() or nil)
+      tasks.wait(peers.changed, due_at and due_at - core.now())
     end
   end
 end

@@ -151,6 +151,11 @@ end
 ---@return boolean
 function M.is_connected(profile) return profile == M.me or core.is_connected(profile.pid) end
 
+--- Whether the node takes new children without any restriction.
+---@param profile dozor.failover.Profile
+---@return boolean?
+function M.is_open(profile) return profile.is_ready and not (profile.is_draining or profile.is_stopping) end
+
 --- The profile of this node or of a peer.
 ---@param node string
 ---@return dozor.failover.Profile?

@@ -3,21 +3,18 @@
 
 local core = require "dozor.core"
 local change = require "dozor.operate.change"
-local child_path = require("dozor.runtime.path").join
+local coordinator = require "dozor.failover.coordinator"
 local find = require "dozor.operate.find"
-local handover = require "dozor.failover.handover"
 local nodes = require "dozor.operate.nodes"
 local process = require "dozor.process"
 local serve = require "dozor.operate.serve"
 local shared_view = require "dozor.operate.shared_view"
-local supervisor = require "dozor.supervisor"
+local spawn = require "dozor.runtime.spawn"
 local text = require "dozor.operate.text"
 
 local M = {}
 
-local PROGRESS_MS = 1000
-
---- The record of a node that is up.
+--- Returns the record of the node with this id or name, or refuses the command if that node is not up.
 local function node_named(word)
   local known = {}
   for _, node in ipairs(require("dozor.cluster").nodes()) do
@@ -28,77 +25,23 @@ local function node_named(word)
   serve.refuse("node '%s' is unknown or not up; available nodes: %s", word, table.concat(known, ", "))
 end
 
---- The ids of one supervisor's children that run on the node.
-local function children_on(sup, node)
-  local ids = {}
-  find.each_child(sup.pid, function(child)
-    if child.node_id == node and child.pid then ids[#ids + 1] = child.id end
-  end)
-  return ids
-end
-
 local function count_children(count) return text.plural(count, "child", "children") end
 
-local function pid_of(sup, id)
-  local ok, child = pcall(supervisor.child, sup.pid, id)
-  return ok and child and child.pid or nil
+--- Runs an operation in a node's coordinator, and waits however long it takes.
+local function call_coordinator(pid, operation, argument)
+  return process.call(pid, { operation, argument }, "infinity")
 end
 
-local function report_stopped(client, path, node, err)
-  client.err(("dozor: %s is now stopped: %s\n"):format(path, text.line(text.reason(err))))
-  client.err(
-    ("  to start it again: dozor undrain %s; dozor start %s\n"):format(text.short(node), text.quoted(path))
-  )
-end
-
---- Moves them one after another. A child without another node keeps running. If one fails to start on its
---- new node, the next might too, so the rest stay. Returns how many are pinned, and how many others stay.
-local function move_all(client, sup, ids, node)
-  local began, reported_at, moved, pinned, homeless, why = core.now(), core.now(), 0, 0, 0, nil
-  for i, id in ipairs(ids) do
-    local path = child_path(sup.path, id)
-    local ok, err = handover.around(pid_of(sup, id), path, supervisor.restart_child, sup.pid, id)
-    if ok or err.code == "child_not_found" then
-      moved = moved + 1
-    elseif err.pinned then
-      pinned = pinned + 1
-    elseif err.code == "no_available_node" and pid_of(sup, id) then
-      homeless, why = homeless + 1, why or change.why_no_node(err)
-    else
-      report_stopped(client, path, node, err)
-      break
-    end
-    if core.now() - reported_at > PROGRESS_MS then
-      reported_at = core.now()
-      client.out(("  %s  %s of %s\n"):format(sup.path, text.number(i), text.number(#ids)))
-    end
-  end
-  if moved > 0 then
-    local took = text.duration(core.now() - began)
-    client.out(
-      ("  %s  %s moved off %s in %s\n"):format(sup.path, count_children(moved), text.short(node), took)
-    )
-  end
-  if pinned > 0 then
-    client.out(("  %s  %s can run only on that node\n"):format(sup.path, count_children(pinned)))
-  end
-  if why then client.out(("  %s  %s left running: %s\n"):format(sup.path, count_children(homeless), why)) end
-  return pinned, #ids - moved - pinned
-end
-
---- Runs an operation in a node's coordinator, however long it takes.
-local function call_coordinator(coordinator, operation, argument)
-  return process.call(coordinator, { operation, argument }, "infinity")
-end
-
---- Groups a coordinator's moves by supervisor and `key_of(move)`, in their order. Each group is a list.
-local function group(moves, key_of)
+--- Groups the moves that have the same supervisor, kind and `field`, in the order of their first moves.
+---@param moves dozor.failover.Move[]
+---@param field string
+---@return dozor.failover.Move[][]
+local function group(moves, field)
   local groups, by_key = {}, {}
   for _, move in ipairs(moves) do
-    local sup = move.path:match "^[^/]*"
-    local key = sup .. "/" .. key_of(move)
+    local key = ("%s %s %s"):format(move.supervisor, move.kind, move[field])
     if not by_key[key] then
-      by_key[key] = { supervisor = sup }
+      by_key[key] = {}
       groups[#groups + 1] = by_key[key]
     end
     table.insert(by_key[key], move)
@@ -107,114 +50,122 @@ local function group(moves, key_of)
 end
 
 local function subject_of(moves)
-  return moves[1].path == moves.supervisor and "the whole tree" or count_children(#moves)
+  if moves[1].path == moves[1].supervisor then return "the whole tree" end
+  return count_children(#moves)
 end
 
-local function report_failed_moves(client, moves)
+local function print_failed(client, moves)
   local first = moves[1]
   local cause = text.line(text.cause(first.cause), 160)
   client.err(
-    ("dozor: %s: %s stopped and did not start again: %s\n"):format(moves.supervisor, subject_of(moves), cause)
+    "dozor: %s: %s stopped and did not start again: %s\n",
+    first.supervisor,
+    subject_of(moves),
+    cause
   )
-  client.err(("  for details: dozor why %s\n"):format(text.quoted(first.path)))
+  client.err("  for details: dozor why %s\n", text.quoted(first.path))
 end
 
-local function outcome_of(move)
-  return move.has_failed and "failed"
-    or move.is_pinned and "pinned"
-    or move.to ~= move.from and move.to and "moved"
-    or "left"
+local function print_stopped(client, move)
+  client.err("dozor: %s is now stopped: %s\n", move.path, text.line(text.reason(move.cause)))
+  local node, path = text.short(move.from), text.quoted(move.path)
+  client.err("  to start it again: dozor undrain %s; dozor start %s\n", node, path)
 end
 
---- Has the node's coordinator move its units. Returns how many are pinned, and how many others stay or fail.
-local function drain_units(client, coordinator, node)
-  local began, pinned, stays = core.now(), 0, 0
-  local all = change.patiently(
-    client,
-    node.name,
-    function() return call_coordinator(coordinator, "drain", true) end,
-    "dozor status"
-  )
-  for _, moves in ipairs(group(all, outcome_of)) do
-    local outcome, start = outcome_of(moves[1]), ("  %s  %s"):format(moves.supervisor, subject_of(moves))
-    if outcome == "moved" then
-      client.out(("%s moved off %s in %s\n"):format(start, node.name, text.duration(core.now() - began)))
-    elseif outcome == "pinned" then
-      pinned = pinned + #moves
-      client.out(start .. " can run only on that node\n")
-    elseif outcome == "left" then
-      stays = stays + #moves
+--- Prints the result of draining some children, and counts them in `totals` as "moved", "pinned" or "left".
+local function print_drained(client, all, began, totals)
+  for _, moves in ipairs(group(all, "from")) do
+    local first = moves[1]
+    local subject = ("  %s  %s"):format(first.supervisor, subject_of(moves))
+    if first.kind == "moved" then
       client.out(
-        ("%s left running: %s\n"):format(
-          start,
-          change.why_no_node(moves[1].cause or { cause = "placed on the same node again" })
-        )
+        "%s moved off %s in %s\n",
+        subject,
+        text.short(first.from),
+        text.duration(core.now() - began)
       )
+    elseif first.kind == "pinned" then
+      client.out("%s can run only on that node\n", subject)
+    elseif first.kind == "no_node" then
+      client.out("%s left running: %s\n", subject, change.why_no_node(first.cause))
+    elseif first.kind == "stopped" then
+      print_stopped(client, first)
     else
-      stays = stays + #moves
-      report_failed_moves(client, moves)
+      print_failed(client, moves)
     end
+    local total = totals[first.kind] and first.kind or "left"
+    totals[total] = totals[total] + #moves
   end
-  return pinned, stays
 end
 
---- Exits with 0 if stopping the node would end nothing but children that are pinned to it.
+local function drain_units(client, pid, node, totals)
+  local began = core.now()
+  local function drain() return call_coordinator(pid, "drain", true) end
+  print_drained(client, change.patiently(client, node.name, drain, "dozor status"), began, totals)
+end
+
+--- Moves the children of one supervisor that is not shared, and prints the progress.
+local function drain_children(client, sup, node, totals)
+  local began, ids = core.now(), {}
+  pcall(find.each_child, sup.pid, function(child) -- the supervisor may have moved with its parent
+    if child.node_id == node.id and child.pid then ids[#ids + 1] = child.id end
+  end)
+  if #ids == 0 then return end
+  local observer = spawn.hidden(function()
+    while true do
+      client.out("  %s  %s of %s\n", sup.path, text.number(process.receive()), text.number(#ids))
+    end
+  end)
+  process.link(observer)
+  local job = { sup = sup.pid, path = sup.path, ids = ids, observer = observer }
+  local moves = call_coordinator(coordinator.pid(node.id), "drain_children", job)
+  process.unlink(observer)
+  process.kill(observer)
+  print_drained(client, moves, began, totals)
+end
+
+--- Exits with 0 if stopping the node would stop only children that are pinned to it.
 ---@param client dozor.operate.Client
 function M.drain(client)
-  local node, pinned, stays = node_named(client.words[1]), 0, 0
-  local coordinator = nodes.query_one("drain", true, node.id)
+  local node = node_named(client.words[1])
+  local totals = { moved = 0, pinned = 0, left = 0 }
+  local pid = nodes.query_one("drain", true, node.id)
   client.audit("drain", node.id)
-  client.out(("%s  no longer accepting new children\n"):format(node.name))
-  if coordinator then
-    pinned, stays = drain_units(client, coordinator, node)
-  end
+  client.out("%s  no longer accepting new children\n", node.name)
+  if pid then drain_units(client, pid, node, totals) end
   local replies, silent = nodes.query("supervisors_of", node.id)
   for _, reply in ipairs(replies) do
     for _, sup in ipairs(reply.value) do
-      local ok, ids = pcall(children_on, sup, node.id) -- it may have moved with its parent
-      if ok then
-        local tied, others = move_all(client, sup, ids, node.id)
-        pinned, stays = pinned + tied, stays + others
-      end
+      drain_children(client, sup, node, totals)
     end
   end
   for _, path in ipairs(nodes.query_one("roots_reaching_out", nil, node.id)) do
-    stays = stays + 1
-    client.out(("  %s  not moved: this supervisor was started by a script on %s\n"):format(path, node.name))
+    totals.left = totals.left + 1
+    client.out("  %s  not moved: this supervisor was started by a script on %s\n", path, node.name)
   end
   if #silent > 0 then
     nodes.print_silent(client.err, silent)
-    client.out(
-      (
-        "%s  may still be running children whose supervisors are on the nodes that did not respond; "
-        .. "retry: dozor drain %s\n"
-      ):format(node.name, node.name)
-    )
+    local form = "%s  may still be running children whose supervisors are on the nodes that did not respond; "
+    client.out(form .. "retry: dozor drain %s\n", node.name, node.name)
     return 1
   end
-  if stays > 0 then
-    client.out(
-      ("%s  is not empty (see dozor tree); to cancel the drain: dozor undrain %s\n"):format(
-        node.name,
-        node.name
-      )
-    )
+  if totals.left > 0 then
+    local form = "%s  is not empty (see dozor tree); to cancel the drain: dozor undrain %s\n"
+    client.out(form, node.name, node.name)
     return 1
   end
-  local state = pinned > 0 and "is running only pinned children" or "is empty"
-  client.out(("%s  %s and can be stopped\n"):format(node.name, state))
+  local state = totals.pinned > 0 and "is running only pinned children" or "is empty"
+  client.out("%s  %s and can be stopped\n", node.name, state)
   return 0
 end
 
 ---@param client dozor.operate.Client
 function M.undrain(client)
   local node = node_named(client.words[1])
-  local coordinator = nodes.query_one("drain", false, node.id)
-  if coordinator then call_coordinator(coordinator, "drain", false) end
+  local pid = nodes.query_one("drain", false, node.id)
+  if pid then call_coordinator(pid, "drain", false) end
   client.audit("undrain", node.id)
-  client.out(
-    ("%s  accepting new children again; children that were moved will not move back\n"):format(node.name)
-  )
+  client.out("%s  accepting new children again; children that were moved will not move back\n", node.name)
   return 0
 end
 
@@ -222,10 +173,8 @@ end
 function M.move(client)
   local target, node = find.one(client.words[1], client.options.node), node_named(client.words[2])
   if target.local_supervisors then
-    serve.refuse(
-      "%s is a shared supervisor; move its children individually, or run dozor rebalance",
-      target.path
-    )
+    local form = "%s is a shared supervisor; move its children individually, or run dozor rebalance"
+    serve.refuse(form, target.path)
   end
   if not target.child then
     serve.refuse("%s is not a child of a supervisor; only children can be moved", target.path)
@@ -238,15 +187,12 @@ function M.move(client)
   end
   if node.status ~= "up" then serve.refuse("%s is %s and cannot accept children", node.name, node.status) end
   if target.child.node == node.id and target.pid then
-    client.out(("%s  running on %s (no move needed)\n"):format(target.path, node.name))
+    client.out("%s  running on %s (no move needed)\n", target.path, node.name)
     return 0
   end
   client.audit("move", target.path .. " to " .. node.name)
-  return change.patiently(
-    client,
-    target.path,
-    function() return change.restart_child(client, target, node.id) and 0 or 1 end
-  )
+  local function move() return change.restart_child(client, target, node.id) end
+  return change.patiently(client, target.path, move) and 0 or 1
 end
 
 --- Refuses a name that no node has ensured.
@@ -256,40 +202,37 @@ local function must_be_shared(name)
     if all.name == name then return end
     names[i] = all.name
   end
-  local known = #names > 0 and "shared supervisors: " .. table.concat(names, ", ")
-    or "start one with supervisor.ensure"
-  serve.refuse("there is no shared supervisor '%s'; %s", name, known)
+  local hint = "start one with supervisor.ensure"
+  if #names > 0 then hint = "shared supervisors: " .. table.concat(names, ", ") end
+  serve.refuse("there is no shared supervisor '%s'; %s", name, hint)
 end
 
---- Prints one node's moves. Returns how many units have moved, and how many have failed.
-local function report_rebalanced(client, all, verb)
-  local moved, failed = 0, 0
-  for _, moves in ipairs(group(all, function(move) return move.to or move.is_busy and "busy" or "" end)) do
+--- Prints one node's moves, and counts them in `totals` by kind.
+local function print_rebalanced(client, all, verb, totals)
+  for _, moves in ipairs(group(all, "to")) do
     local first = moves[1]
-    if first.has_failed then
-      failed = failed + #moves
-      report_failed_moves(client, moves)
-    elseif first.is_busy then
-      local from = text.short(first.from)
-      client.out(("%s  %s left on %s: too busy to move\n"):format(moves.supervisor, subject_of(moves), from))
-    elseif first.to ~= first.from then
-      moved = moved + #moves
-      local from, to = text.short(first.from), text.short(first.to)
-      client.out(("%s  %s %s from %s to %s\n"):format(moves.supervisor, subject_of(moves), verb, from, to))
+    local subject, from = ("%s  %s"):format(first.supervisor, subject_of(moves)), text.short(first.from)
+    if first.kind == "moved" then
+      client.out("%s %s from %s to %s\n", subject, verb, from, text.short(first.to))
+    elseif first.kind == "busy" then
+      client.out("%s left on %s: too busy to move\n", subject, from)
+    elseif first.kind == "failed" then
+      print_failed(client, moves)
     end
+    totals[first.kind] = (totals[first.kind] or 0) + #moves
   end
-  return moved, failed
 end
 
---- The nodes take turns, and each leaves alone what the earlier ones have sent it. So no unit moves twice,
---- even under a selector that answers differently each time.
+--- The nodes take turns, and each skips the units that earlier nodes have just moved to it. No unit therefore
+--- moves twice, even if its selector picks another node each time.
 ---@param client dozor.operate.Client
 function M.rebalance(client)
   local name, dry_run = client.words[1], client.options["dry-run"]
   if name then must_be_shared(name) end
   local replies, silent = nodes.query "coordinator"
   if not dry_run then client.audit("rebalance", name) end
-  local verb, arrived, moved, failed = dry_run and "would move" or "moved", {}, 0, 0
+  local verb = dry_run and "would move" or "moved"
+  local arrived, totals = {}, {}
   for _, reply in ipairs(replies) do
     local options = { name = name, dry_run = dry_run, except = arrived[reply.node] }
     local moves = reply.value and call_coordinator(reply.value, "rebalance", options) or {}
@@ -299,14 +242,16 @@ function M.rebalance(client)
         arrived[move.to][move.path] = true
       end
     end
-    local more_moved, more_failed = report_rebalanced(client, moves, verb)
-    moved, failed = moved + more_moved, failed + more_failed
+    print_rebalanced(client, moves, verb, totals)
   end
   nodes.print_silent(client.err, silent)
-  client.out(
-    moved > 0 and ("%s %s in total\n"):format(count_children(moved), verb) or "nothing " .. verb .. "\n"
-  )
-  return failed + #silent > 0 and 1 or 0
+  if totals.moved then
+    client.out("%s %s in total\n", count_children(totals.moved), verb)
+  else
+    client.out("nothing %s\n", verb)
+  end
+  if totals.failed or #silent > 0 then return 1 end
+  return 0
 end
 
 return M

@@ -379,8 +379,7 @@ function M.restart_child(target, node)
   local unit = target.unit
   if unit and not unit.id then return failover.restart_child(unit, false, node) end
   if unit or not node then return supervisor.restart_child(supervisor_of(target), target.child.id, node) end
-  local ok, pid =
-    handover.around(target.pid, target.path, supervisor.restart_child, target.sup, target.child.id, node)
+  local ok, pid = handover.restart_child(target.sup, target.child.id, target.pid, target.path, node)
   if not ok then error(pid, 0) end
   return pid
 end

@@ -231,7 +231,7 @@ test("a rebalance skips a child that stays busy", function()
   local id = id_on(dozor.node())
   S.restart_child("rooms", id, b)
   local long = begin_call(room(id), { sleep = 8000 })
-  test.equal(call_coordinator(b, "rebalance", {})[1].is_busy, true)
+  test.equal(call_coordinator(b, "rebalance", {})[1].kind, "busy")
   test.equal({ long().node, where(id) }, { b, b })
 end)
 
@@ -308,7 +308,7 @@ test("a drain moves unpinned children and leaves a pinned child running", functi
   local pid = S.restart_child("rooms", "pinned")
   S.restart_child("rooms", "free", b)
   local moves = call_coordinator(b, "drain", true)
-  test.equal({ moves[1].to, moves[2].cause.code, dozor.whereis(room "pinned") }, { dozor.node(), "no_available_node", pid })
+  test.equal({ moves[1].to, moves[2].kind, dozor.whereis(room "pinned") }, { dozor.node(), "pinned", pid })
 end)
 
 test("with rebalance, a node that joins gets its share after 10 s, and other children stay", function()

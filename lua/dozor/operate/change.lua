@@ -213,9 +213,7 @@ end
 function M.stop(client)
   local target = find.one(client.words[1], client.options.node)
   client.audit("stop", target.path)
-  if target.local_supervisors or target.unit and target.unit.kind == "named_tree" then
-    return stop_everywhere(client, target)
-  end
+  if target.local_supervisors then return stop_everywhere(client, target) end
   patiently(client, target.path, function()
     if target.child then
       shared_view.stop_child(target)

@@ -82,12 +82,9 @@ end
 --- Adds data from the store to the registrations, and returns false if a read failed. Only the first of the
 --- nodes that share a supervisor counts its records.
 local function read_store(registrations)
-  local jobs = {}
+  local jobs = { function() read_missing(registrations) end }
   for name, registration in pairs(registrations) do
-    if registration.kind ~= "named_tree" then
-      jobs[1] = function() read_missing(registrations) end
-      if registration.is_first then jobs[#jobs + 1] = function() read_records(name, registration) end end
-    end
+    if registration.is_first then jobs[#jobs + 1] = function() read_records(name, registration) end end
   end
   local results = nodes.at_once(jobs, function(job) return job() end, STORE_MS)
   for i = 1, #jobs do
@@ -179,7 +176,6 @@ function M.find(word, id)
     candidate.entry = { path = path, sup = candidate.supervisor, unit = unit }
     candidate.entry.child = request.call(candidate.supervisor, request.CHILD, candidate.id or candidate.name)
     unit.holders = nil
-    if unit.kind == "named_tree" then return end
     unit.store_error = "the store is not responding"
     local ok, err = pcall(read_unit, unit, path, holders)
     if not ok then unit.store_error = text.reason(err) end

@@ -15,7 +15,7 @@ for i = 1, left do
     repeat token = store.call("claim", key, 1, store.call("look_up", key).token) until token
     local first = store.call("read", key).version + 1
     for n = first, first + tonumber(arg[1]) - 1 do
-      assert(store.call("save", key, 1, token, n, "value", false, false, false, false))
+      assert(store.run { "save", key = key, lease = 1, token = token, version = n, value = "value" })
       print(key .. " " .. n)
       dozor.sleep(2)
     end

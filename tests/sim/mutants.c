@@ -146,8 +146,8 @@ static const struct replacement {
      "   answer(host, sizes, early)"
      "   host = { write = function() return true end, pause = host.pause }"
      " end"},
-    {"old_record", "dozor.store.memory", "record.version, record.value = version, value or false",
-     "record.version, record.value, record.late = version, record.late or value, value"},
+    {"old_record", "dozor.store.memory", "record.value = save.value or false",
+     "record.value, record.late = record.late or save.value, save.value"},
     /* A lease is valid from the reply to its renewal, however late that is. */
     {"valid_from_reply", "dozor.failover.lease", "sent.at + M.VALID_MS", "now + M.VALID_MS"},
     /* A lease is ended while its holder still trusts it. */
@@ -157,7 +157,7 @@ static const struct replacement {
      "if false then"},
     /* A save compares neither lease, token nor version. */
     {"blind_save", "dozor.store.memory",
-     "if not record or record.version ~= version - 1 and record.version ~= version then",
+     "if not record or version ~= record.version + 1 and version ~= record.version then",
      "record = self.records[key] if not record then"},
     /* Owners take turns while the lease has lapsed. */
     {"no_guard", "dozor.failover.lease_driver", "\"infinity\" or state.valid_until)",

@@ -579,7 +579,8 @@ describe("an alarm", function()
     with({ child_template = { behavior = "older" } }, function(name)
       local key = name .. "/a"
       local token = store.run("claim", key, 1, 0)
-      store.run("save", key, 1, token, 1, false, require("dozor.core").pack { expire = { at = 0 } }, 0)
+      local alarms = require("dozor.core").pack { expire = { at = 0 } }
+      store.memory:commit { { "save", key = key, lease = 1, token = token, version = 1, alarms = alarms, alarm_at = 0 } }
       wait_until(function() return store.run("read", key).alarm_at ~= 0 end)
       dozor.cast(dozor.address(name, "a"), "a turn after the alarm's")
       raises("unhandled_call", dozor.call, dozor.address(name, "a"), 1)

@@ -45,7 +45,8 @@ end
 function store.put(key, saved)
   local token = store.run("claim", key, 1, store.run("look_up", key).token)
   local value = type(saved) == "string" and saved or durable.encode(saved)
-  assert(store.run("save", key, 1, token, store.run("read", key).version + 1, value, false, false, false, false))
+  local version = store.run("read", key).version + 1
+  assert(store.memory:commit({ { "save", key = key, lease = 1, token = token, version = version, value = value } })[1])
 end
 
 return store

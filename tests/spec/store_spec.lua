@@ -39,7 +39,13 @@ local function claimed(holder, key)
 end
 
 local function save(key, holder, token, version, value, id, reply)
-  return call("save", key, holder, token, version, value, false, false, id or false, reply or false)
+  local request = id and { id = id, reply = reply, at = core.wall_ms() }
+  return store.run { "save", key = key, lease = holder, token = token, version = version, value = value, request = request }
+end
+
+--- The first save of a record, with alarms.
+local function save_alarms(key, holder, token, value, alarms, alarm_at)
+  return store.run { "save", key = key, lease = holder, token = token, version = 1, value = value, alarms = alarms, alarm_at = alarm_at }
 end
 
 --- Runs fn(1) to fn(count) in processes of their own, and returns their results.
@@ -128,7 +134,7 @@ describe("a save", function()
   it("stores bytes, empty strings and absent fields as they are", function()
     local holder = new_lease()
     local key, token = claimed(holder)
-    equal(call("save", key, holder, token, 1, "\0\255", "", 2 ^ 52 + 1, false, false), true)
+    equal(save_alarms(key, holder, token, "\0\255", "", 2 ^ 52 + 1), true)
     local record = call("read", key)
     equal({ record.version, record.value, record.alarms, record.alarm_at }, { 1, "\0\255", "", 2 ^ 52 + 1 })
     equal(save(key, holder, token, 2, false), true)
@@ -198,7 +204,7 @@ describe("a mark", function()
   it("leaves version and value alone, and clears the alarms if asked to", function()
     local holder = new_lease()
     local key, token = claimed(holder)
-    call("save", key, holder, token, 1, "v", "alarms", 5, false, false)
+    save_alarms(key, holder, token, "v", "alarms", 5)
     equal(call("mark", key, holder, token + 1, "always", false, true), false)
     equal(call("mark", key, holder - 1, token, "always", false, true), false)
     equal(call("mark", key, holder, token, "always", "args", false), true)
@@ -225,14 +231,14 @@ describe("a release", function()
   it("keeps a record with a value, alarms, a mark or a request id", function()
     local holder = new_lease()
     local fills = {
-      { "save", 1, "v", false, false, false, false },
-      { "save", 1, false, "alarms", 2 ^ 50, false, false },
-      { "save", 1, false, false, false, "id", "reply" },
-      { "mark", "stopped", false, false },
+      function(key, token) return save(key, holder, token, 1, "v") end,
+      function(key, token) return save_alarms(key, holder, token, false, "alarms", 2 ^ 50) end,
+      function(key, token) return save(key, holder, token, 1, false, "id", "reply") end,
+      function(key, token) return call("mark", key, holder, token, "stopped", false, false) end,
     }
     at_once(#fills, function(i)
       local key, token = claimed(holder)
-      equal(call(fills[i][1], key, holder, token, unpack(fills[i], 2)), true)
+      equal(fills[i](key, token), true)
       call("release", key, holder, token)
       local record = call("read", key)
       equal({ record.lease, record.token }, { false, token })
@@ -260,7 +266,7 @@ describe("due and list", function()
     local folder, after = new_folder()
     local function add(name, holder, mark, alarm_at)
       local key, token = claimed(holder, folder .. name)
-      call("save", key, holder, token, 1, name, alarm_at and "alarms", alarm_at, false, false)
+      save_alarms(key, holder, token, name, alarm_at and "alarms", alarm_at)
       call("mark", key, holder, token, mark, "args", false)
     end
     add("a", ended, false, 100)

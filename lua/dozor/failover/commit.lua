@@ -43,30 +43,26 @@ local function earliest_time(alarms)
   return earliest
 end
 
+--- Every save of this worker uses this table, because a new one would add a fifth to the cost of a turn.
+---@type dozor.store.Save
+local operation = { "save", key = "", lease = 0, token = 0, version = 0 }
+
 --- Waits until the record is committed. Ends the process if another one has claimed the record.
 local function save(owner, value, id, receipt)
   local alarm_at = owner.alarms and earliest_time(owner.alarms)
-  local alarms = alarm_at and core.pack(owner.alarms) or false
-  local version = owner.version + 1
   -- A request id alone does not give a record a value, so the record is deleted when its ids have expired.
   local stays_blank = owner.is_blank and value == owner.value and not owner.has_new_alarms
-  local saved = not stays_blank and value
+  local version = owner.version + 1
+  operation.key = owner.key
+  operation.lease = owner.lease
+  operation.token = owner.token
+  operation.version = version
+  operation.value = not stays_blank and value
+  operation.alarms = alarm_at and core.pack(owner.alarms)
+  operation.alarm_at = alarm_at
+  operation.request = id and { id = id, reply = receipt, at = core.wall_ms() }
   retain_outgoing(true)
-  local key, lease, token = owner.key, owner.lease, owner.token
-  if
-    not client.call(
-      "save",
-      key,
-      lease,
-      token,
-      version,
-      saved,
-      alarms,
-      alarm_at or false,
-      id or false,
-      receipt or false
-    )
-  then
+  if not client.run(operation) then
     log.warn("a save was rejected: another node or program has changed the record", { record = owner.key })
     core.exit_as "superseded"
   end

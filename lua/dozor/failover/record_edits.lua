@@ -16,12 +16,12 @@ local function fail(code, text, ...) error({ code = code, message = text:format(
 local function edit(key, fn)
   return process_claims.edit(key, function(_, record)
     return fn(record, function(new)
-      local value, alarms, alarm_at = new.value or false, new.alarms or false, new.alarm_at or false
-      if
-        not client.call("save", key, record.lease, record.token, record.version + 1, value, alarms, alarm_at)
-      then
-        fail("fenced", "this node has lost its lease; %s was not changed", key)
-      end
+      local save =
+        { "save", key = key, lease = record.lease, token = record.token, version = record.version + 1 }
+      save.value = new.value
+      save.alarms = new.alarms
+      save.alarm_at = new.alarm_at
+      if not client.run(save) then fail("fenced", "this node has lost its lease; %s was not changed", key) end
     end)
   end)
 end

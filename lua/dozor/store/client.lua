@@ -4,6 +4,7 @@
 local core = require "dozor.core"
 local buffer = require "string.buffer"
 local connection = require "dozor.store.connection"
+local frame = require "dozor.store.frame"
 local location = require "dozor.store.location"
 local log = require "dozor.log"
 local operations = require "dozor.store.operations"
@@ -172,7 +173,7 @@ end
 --- moment. Carriers are processes that send the batches. `try` has a queue of its own, because the carriers
 --- of `call` wait while the store does not work.
 local function new_queue(gives_up)
-  return { waiting = {}, sent = {}, idle = {}, bytes = buffer.new(), late = 0, gives_up = gives_up }
+  return { waiting = {}, sent = {}, idle = {}, bytes = frame.new_buffer(), late = 0, gives_up = gives_up }
 end
 
 local patient, impatient = new_queue(false), new_queue(true)
@@ -298,8 +299,6 @@ local function start_carriers()
   if not ok then error(err, 0) end
 end
 
-local scratch = {} -- saves are the hot path: they allocate nothing here
-
 --- Adds an operation to the open batch, which wakes `pid` when it is answered. Returns the batch and the
 --- operation's place in it.
 local function enqueue(queue, operation, pid, token)
@@ -313,64 +312,70 @@ local function enqueue(queue, operation, pid, token)
   return batch, place
 end
 
---- Queues the operation, and waits for its result or an error.
-local function submit(queue, name, a, b, c, d, e, f, g, request_id, reply)
-  if not has_carriers then start_carriers() end
-  local o = scratch
-  o[1], o[2], o[3], o[4], o[5], o[6], o[7], o[8] = name, a, b, c, d, e, f, g
-  o[9], o[10], o[11] = request_id or nil, reply or nil, request_id and core.wall_ms() or nil
+--- Queues the operation and waits. Returns its batch, which then has results or an error, and its place.
+local function submit(queue, operation)
+  if not has_carriers then
+    operation = buffer.decode(encode(operation)) -- the caller may reuse its table during the wait
+    start_carriers()
+  end
   local token = await_token()
-  local batch, place = enqueue(queue, o, self(), token)
-  while not batch.results do
-    if batch.err then return nil, batch.err end
+  local batch, place = enqueue(queue, operation, self(), token)
+  while not batch.results and not batch.err do
     if queue.late > 0 then core.set_interruptible(true) end -- a stop need not wait for the store
     describe_wait "store"
     await_park(token, "infinity")
     result()
     core.set_interruptible(false)
   end
-  return batch.results[place]
+  return batch, place
 end
 
 local LOCKED = "a record is locked by another database session"
 
 local function is_locked(name, value) return value == operations.LOCKED and operations.WRITES[name] end
 
---- Repeats an operation until nobody else has its record locked.
-local function outwait_lock(name, key, ...)
-  log.warn(LOCKED .. "; the process that owns it is waiting", { record = key })
+--- Repeats an operation until no other session has its record locked, and returns its result.
+local function outwait_lock(operation)
+  log.warn(LOCKED .. "; the process that owns it is waiting", { record = operations.key_of(operation) })
   while true do
     core.set_interruptible(true)
     describe_wait "store"
     core.sleep(LOCKED_PAUSE_MS)
     result()
-    local value, err = submit(patient, name, key, ...)
-    if not is_locked(name, value) then return value, err end
+    local batch, place = submit(patient, operation)
+    if batch.err then error(batch.err, 0) end
+    if not is_locked(operation[1], batch.results[place]) then return batch.results[place] end
   end
 end
 
---- Runs an operation on records, given its name and arguments (operations.lua). Waits until it is committed,
---- however long that takes; once it is late (LATE_AGE), the process can be stopped meanwhile. Raises only
---- if the store cannot be opened.
----@param name string
+--- Runs an operation on records (operations.lua), and waits until it is committed, however long that takes.
+--- Once the operation is late (LATE_AGE), the process can be stopped while it waits. Raises only if the store
+--- cannot be opened. The operation is encoded before the first wait, so other processes may reuse its table.
+---@param operation any[]|dozor.store.Save
 ---@return any
-function M.call(name, a, b, c, d, e, f, g, h, i)
-  local value, err = submit(patient, name, a, b, c, d, e, f, g, h, i)
-  if is_locked(name, value) then
-    value, err = outwait_lock(name, a, b, c, d, e, f, g, h, i)
-  end
-  if err then error(err, 0) end
+function M.run(operation)
+  local name = operation[1]
+  local batch, place = submit(patient, operation)
+  if batch.err then error(batch.err, 0) end
+  local value = batch.results[place]
+  if is_locked(name, value) then return outwait_lock(frame.values(batch.bytes)[place]) end
   return value
 end
 
---- Like `call` for a list of operations, which share their round trips. Their results are ignored.
+--- Like `run`, given the operation's name and arguments.
+---@param name string
+---@param ... any
+---@return any
+function M.call(name, ...) return M.run { name, ... } end
+
+--- Like `run` for a list of operations, which share their round trips. Their results are ignored.
 ---@param list any[][] at least one operation
 function M.call_all(list)
   if not has_carriers then start_carriers() end
   for i = 1, #list - 1 do
     enqueue(patient, list[i], false, 0)
   end
-  M.call(unpack(list[#list])) -- batches are committed in order
+  M.run(list[#list]) -- batches are committed in order
 end
 
 --- Like `call`, but returns nil and the error `store_unavailable` while the store is known not to work. The
@@ -380,10 +385,13 @@ end
 ---@return any
 ---@return { code: string, message: string }?
 function M.try(name, ...)
-  local value, err = submit(impatient, name, ...)
-  if is_locked(name, value) then return nil, { code = "store_unavailable", message = LOCKED } end
+  local batch, place = submit(impatient, { name, ... })
+  local err = batch.err
   if err and err.code ~= "store_unavailable" then error(err, 0) end
-  return value, err
+  if err then return nil, err end
+  local value = batch.results[place]
+  if is_locked(name, value) then return nil, { code = "store_unavailable", message = LOCKED } end
+  return value
 end
 
 --- The store's random id. Waits like `call`.

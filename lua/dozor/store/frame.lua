@@ -26,11 +26,20 @@ function M.next(input)
   return input:skip(4):get(bytes)
 end
 
---- The values in them.
+--- The field names of dozor.store.Save. Each is encoded as its index in this list.
+local SAVE_FIELDS =
+  { "key", "lease", "token", "version", "value", "alarms", "alarm_at", "request", "id", "reply", "at" }
+local OPTIONS = { dict = SAVE_FIELDS }
+
+--- Returns a buffer in which to encode operations for `values`.
+---@return string.buffer
+function M.new_buffer() return buffer.new(OPTIONS) end
+
+--- Decodes all values in a frame's bytes.
 ---@param bytes string
 ---@return any[]
 function M.values(bytes)
-  local input, list, n = buffer.new():set(bytes), {}, 0
+  local input, list, n = M.new_buffer():set(bytes), {}, 0
   while #input > 0 do
     n = n + 1
     list[n] = input:decode()

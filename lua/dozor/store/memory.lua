@@ -81,16 +81,20 @@ function operations.read(self, key)
   return copy
 end
 
-function operations.save(self, key, lease, token, version, value, alarms, alarm_at, id, reply, at)
-  local record = held(self, key, lease, token)
-  if not record or record.version ~= version - 1 and record.version ~= version then return false end
-  record.version, record.value = version, value or false
-  record.alarms, record.alarm_at = alarms or false, alarm_at or false
+---@param save dozor.store.Save
+local function run_save(self, save)
+  local key, version, request = save.key, save.version, save.request
+  local record = held(self, key, save.lease, save.token)
+  if not record or version ~= record.version + 1 and version ~= record.version then return false end
+  record.version = version
+  record.value = save.value or false
+  record.alarms = save.alarms or false
+  record.alarm_at = save.alarm_at or false
   index(self, key, record)
-  if id then
-    local requests = self.requests[key] or {}
-    self.requests[key], requests[id] = requests, requests[id] or { reply = reply or "", at = at }
-  end
+  if not request then return true end
+  local requests = self.requests[key] or {}
+  self.requests[key] = requests
+  requests[request.id] = requests[request.id] or { reply = request.reply or "", at = request.at }
   return true
 end
 
@@ -215,8 +219,12 @@ end
 ---@return any[] results
 function M:commit(batch)
   local results = {}
-  for i, o in ipairs(batch) do
-    results[i] = operations[o[1]](self, o[2], o[3], o[4], o[5], o[6], o[7], o[8], o[9], o[10], o[11])
+  for i, operation in ipairs(batch) do
+    if operation[1] == "save" then
+      results[i] = run_save(self, operation)
+    else
+      results[i] = operations[operation[1]](self, unpack(operation, 2))
+    end
   end
   return results
 end

@@ -1,5 +1,6 @@
 --- operations.lua - the operations that every engine implements: memory.lua, sqlite.lua and postgres.lua.
---- An operation is a list of its name and its arguments. Absent arguments and fields are `false`.
+--- An operation is a list of its name and its arguments, except that a save has named fields. Absent
+--- arguments, and absent fields of a result, are `false`.
 ---
 --- A record has a `key`, the `lease` that holds it, a fencing `token`, a `version` (0 when new), `value`,
 --- `alarms` and `args` (bytes), a `mark` ("always" or "stopped") and `alarm_at` (Unix ms). Tokens grow across
@@ -12,9 +13,8 @@
 ---   claim(key, lease, token_seen)     the new token, or false. Compares only the token; 0 inserts the record
 ---   read(key)                         { lease, token, version, value, alarms, alarm_at, mark, args }, or
 ---                                     false
----   save(key, lease, token, version, value, alarms, alarm_at, request_id, reply)
----                                     true if lease and token match and the stored version is `version` or
----                                     the one before. client.lua appends the caller's time
+---   save { ... }                      see dozor.store.Save. True if lease and token match and the stored
+---                                     version is `version` or the one before
 ---   set_reply(key, id, reply)         true. Replaces the reply of a saved request id
 ---   mark(key, lease, token, mark, args, clear_alarms)
 ---                                     true if lease and token match
@@ -58,6 +58,17 @@ local M = {}
 ---@field mark dozor.store.Mark
 ---@field args string|false
 
+---@class dozor.store.Save replaces a record's value and alarms
+---@field [1] "save"
+---@field key string
+---@field lease integer
+---@field token integer
+---@field version integer the record's version after the save
+---@field value? string|false
+---@field alarms? string|false
+---@field alarm_at? integer|false
+---@field request? { id: string, reply: string?, at: number } a request id to add, and the caller's time
+
 --- The format of the tables. An engine refuses a store with another number.
 M.FORMAT = 1
 
@@ -78,6 +89,11 @@ M.WRITES = {
   prune = true,
 }
 M.LEASES = { enter = true, renew = true, expire = true, leave = true }
+
+--- Returns the key of an operation on one record.
+---@param operation any[]|dozor.store.Save
+---@return string
+function M.key_of(operation) return operation.key or operation[2] end
 
 --- True if no operation of the batch changes anything.
 ---@param batch any[][]

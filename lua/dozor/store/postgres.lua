@@ -34,16 +34,18 @@ end
 
 --- The subqueries hide the arrays' lengths from the planner, which would scan the table for long ones.
 local function compile_keyed(statement, prefix)
-  local names, kinds, arrays = {}, {}, {}
-  for name, kind in statement.columns:gmatch "(%S+):(%S+)" do
+  local names, columns, arrays = {}, {}, {}
+  for source, name, kind in statement.columns:gmatch "(%S-)([%w_]+):(%S+)" do
     local n = #names + 1
-    names[n], kinds[n], arrays[n] = name, kind, ("(SELECT $%d::%s[])"):format(n, TYPES[kind])
+    names[n] = name
+    arrays[n] = ("(SELECT $%d::%s[])"):format(n, TYPES[kind])
+    columns[n] = { kind = kind, field = source == "" and n + 1 or name, of_request = source == "request." }
   end
   local arguments = ("unnest(%s) WITH ORDINALITY AS n (%s, position)"):format(
     table.concat(arrays, ", "),
     table.concat(names, ", ")
   )
-  return { sql = expand(statement.sql, prefix, arguments), kinds = kinds }
+  return { sql = expand(statement.sql, prefix, arguments), columns = columns }
 end
 
 local function compile_all(statements, compile, prefix)
@@ -66,8 +68,8 @@ local function transact(self, transaction) return rows_or_raise(self.session:run
 -- ------------------------------------------------------------------------------------------ many keys --
 
 local function by_key(a, b)
-  if a[2] == b[2] then return a.place < b.place end
-  return a[2] < b[2]
+  if a.key == b.key then return a.place < b.place end
+  return a.key < b.key
 end
 
 --- Splits operations of one kind into pages with sorted keys. One statement changes a row only once, so a
@@ -77,20 +79,31 @@ local function add_pages(jobs, name, list)
   local writes_records = not common.READS[name] and name ~= "set_reply"
   local page
   for i, operation in ipairs(list) do
-    if not page or #page == common.PAGE or writes_records and operation[2] == list[i - 1][2] then
+    if not page or #page == common.PAGE or writes_records and operation.key == list[i - 1].key then
       page = { name = name }
       jobs[#jobs + 1] = page
     end
     page[#page + 1] = operation
-    page.has_ids = page.has_ids or operation[9]
+    page.has_ids = page.has_ids or operation.request
   end
+end
+
+local NO_REQUEST = {}
+
+local function requests_of(saves)
+  local requests = {}
+  for i, save in ipairs(saves) do
+    requests[i] = save.request or NO_REQUEST
+  end
+  return requests
 end
 
 local function keyed_transaction(self, name, page)
   local compiled = self.keyed[name == "save" and page.has_ids and "save_with_ids" or name]
   local statement = { compiled.sql }
-  for i, kind in ipairs(compiled.kinds) do
-    statement[i + 1] = session.array(kind, page, i + 1)
+  for i, column in ipairs(compiled.columns) do
+    local rows = column.of_request and requests_of(page) or page
+    statement[i + 1] = session.array(column.kind, rows, column.field)
   end
   if common.READS[name] then return { statement } end
   -- A lost claim would give a record two owners. Only saves may be as lazy as the server is configured.
@@ -165,7 +178,6 @@ local function jobs_of(self, batch, results)
   local lists, jobs = {}, {}
   for place, operation in ipairs(batch) do
     local name = operation[1]
-    operation.place = place
     if name == "store_id" then
       results[place] = self.id
     elseif results[place] == nil and SINGLE[name] then
@@ -187,8 +199,7 @@ end
 local function skip_locked(self, batch, results)
   local suspects, pages = {}, {}
   for place, operation in ipairs(batch) do
-    operation.place = place
-    if results[place] == nil and common.WRITES[operation[1]] and self.suspects[operation[2]] then
+    if results[place] == nil and common.WRITES[operation[1]] and self.suspects[operation.key] then
       suspects[#suspects + 1] = operation
     end
   end
@@ -196,10 +207,10 @@ local function skip_locked(self, batch, results)
   for _, page in ipairs(pages) do
     local rows = transact(self, keyed_transaction(self, "locked", page))
     for _, operation in ipairs(page) do
-      self.suspects[operation[2]] = nil
+      self.suspects[operation.key] = nil
     end
     each_position(page, rows[1].positions, function(operation)
-      self.suspects[operation[2]], results[operation.place] = true, common.LOCKED
+      self.suspects[operation.key], results[operation.place] = true, common.LOCKED
     end)
   end
 end
@@ -222,7 +233,7 @@ local function attempt(self, batch, results)
     if CONFLICTS[outcome.sqlstate] then
       conflict = outcome
       for _, operation in ipairs(SINGLE[job.name] and {} or job) do
-        self.suspects[operation[2]] = true
+        self.suspects[operation.key] = true
       end
     elseif SINGLE[job.name] then
       results[job[1].place] = SINGLE[job.name][2](rows_or_raise(outcome))
@@ -323,6 +334,10 @@ function M:close() self.session:close() end
 ---@return any[] results
 function M:commit(batch)
   local results = {}
+  for place, operation in ipairs(batch) do
+    operation.key = common.key_of(operation)
+    operation.place = place
+  end
   if batch[1][1] == "renew" then self.min_timeline = math.max(self.min_timeline, batch[1][4] or 0) end
   local is_current = self.is_ready and self.timeline >= self.min_timeline
   if is_current and pcall(apply, self, batch, results) then return results end

@@ -62,8 +62,8 @@ local ELEMENTS = { bytes = BYTEA, integer = INT8, text = TEXT, boolean = BOOL }
 
 --- An array parameter of one column of the rows; false is NULL.
 ---@param kind "bytes"|"integer"|"text"|"boolean"
----@param rows any[][]
----@param column integer
+---@param rows table[]
+---@param column integer|string
 ---@return string
 function M.array(kind, rows, column)
   put_word(1) -- dimensions

@@ -63,12 +63,13 @@ M.FRAGMENTS = {
   TIMELINE_NUMBER = "('x' || $TIMELINE)::bit(32)::bigint",
 }
 
-local SAVE_COLUMNS =
-  "key:bytes lease:integer token:integer version:integer value:bytes alarms:bytes alarm_at:integer"
+local SAVE_COLUMNS = ".key:bytes .lease:integer .token:integer .version:integer .value:bytes .alarms:bytes "
+  .. ".alarm_at:integer"
 
---- Statements for many keys. `columns` names the operation's arguments in order; $ARGUMENTS is the table `n`
---- of them, with their `position`. A statement that reads returns a row with the position for each key that
---- it finds; one that writes returns the positions that it has changed.
+--- Statements for many keys. `columns` names the operation's arguments in order. A name after a dot is a
+--- field instead, of the operation or of its `request`. $ARGUMENTS is the table `n` of these columns, with
+--- each operation's `position`. A statement that reads returns a row with the position for each key that it
+--- finds. A statement that writes returns the positions that it has changed.
 M.KEYED = {
   look_up = {
     columns = "key:bytes",
@@ -108,7 +109,7 @@ M.KEYED = {
     sql = "WITH saved AS ($SAVE RETURNING position) SELECT $POSITIONS FROM saved",
   },
   save_with_ids = {
-    columns = SAVE_COLUMNS .. " id:bytes reply:bytes",
+    columns = SAVE_COLUMNS .. " request.id:bytes request.reply:bytes",
     sql = [[WITH saved AS ($SAVE RETURNING position, n.key, n.id, n.reply),
       noted AS (INSERT INTO dozor_request SELECT key, id, $NOW_MS, coalesce(reply, '') FROM saved
         WHERE id IS NOT NULL ON CONFLICT DO NOTHING)
@@ -144,7 +145,7 @@ M.KEYED = {
   },
   --- The records that another session has locked.
   locked = {
-    columns = "key:bytes",
+    columns = ".key:bytes",
     sql = [[SELECT $POSITIONS FROM $ARGUMENTS
       WHERE EXISTS (SELECT FROM dozor_record r WHERE r.key = n.key OFFSET 0)
         AND NOT EXISTS (SELECT FROM dozor_record r WHERE r.key = n.key FOR UPDATE SKIP LOCKED)]],

@@ -226,82 +226,83 @@ local operations = {}
 
 function operations.store_id(self) return self.id end
 
-function operations.look_up(self, o)
-  return query(self, "look_up", o[2])[1] or { token = 0, lease = false, mark = false }
+function operations.look_up(self, key)
+  return query(self, "look_up", key)[1] or { token = 0, lease = false, mark = false }
 end
 
---- The claims of a transaction share a token, unless a key comes twice.
-function operations.claim(self, o)
-  local key, lease, token_seen = o[2], o[3], o[4]
+--- The claims of a transaction share one token, unless a key is claimed twice.
+function operations.claim(self, key, lease, token_seen)
   if not self.claimed or self.claimed[key] then
-    self.token, self.claimed = query(self, "next_token")[1].token, {}
+    self.token = query(self, "next_token")[1].token
+    self.claimed = {}
   end
   self.claimed[key] = true
   if token_seen == 0 then return change(self, "insert", key, lease, self.token) == 1 and self.token end
   return change(self, "claim", key, lease, self.token, token_seen) == 1 and self.token
 end
 
-function operations.read(self, o) return query(self, "read", o[2])[1] or false end
+function operations.read(self, key) return query(self, "read", key)[1] or false end
 
---- The hot path. It binds its own parameters, so that it compiles to one trace.
-function operations.save(self, o)
+--- Saves are the hot path. This function binds its own parameters, so that it compiles to one trace.
+---@param save dozor.store.Save
+local function run_save(self, save)
   local statement = self.statements.save or prepare(self, "save")
-  lib.sqlite3_bind_blob(statement, 1, o[2], #o[2], STATIC)
-  lib.sqlite3_bind_int64(statement, 2, o[3])
-  lib.sqlite3_bind_int64(statement, 3, o[4])
-  lib.sqlite3_bind_int64(statement, 4, o[5])
-  if o[6] then lib.sqlite3_bind_blob(statement, 5, o[6], #o[6], STATIC) end
-  if o[7] then lib.sqlite3_bind_blob(statement, 6, o[7], #o[7], STATIC) end
-  if o[8] then lib.sqlite3_bind_int64(statement, 7, o[8]) end
+  local key, value, alarms, request = save.key, save.value, save.alarms, save.request
+  lib.sqlite3_bind_blob(statement, 1, key, #key, STATIC)
+  lib.sqlite3_bind_int64(statement, 2, save.lease)
+  lib.sqlite3_bind_int64(statement, 3, save.token)
+  lib.sqlite3_bind_int64(statement, 4, save.version)
+  if value then lib.sqlite3_bind_blob(statement, 5, value, #value, STATIC) end
+  if alarms then lib.sqlite3_bind_blob(statement, 6, alarms, #alarms, STATIC) end
+  if save.alarm_at then lib.sqlite3_bind_int64(statement, 7, save.alarm_at) end
   finish(self, statement, lib.sqlite3_step(statement))
   if lib.sqlite3_changes(self.db) == 0 then return false end
-  if o[9] then change(self, "add_request", o[2], o[9], o[11], o[10] or "") end
+  if request then change(self, "add_request", key, request.id, request.at, request.reply or "") end
   return true
 end
 
-function operations.set_reply(self, o)
-  change(self, "set_reply", o[2], o[3], o[4])
+function operations.set_reply(self, key, id, reply)
+  change(self, "set_reply", key, id, reply)
   return true
 end
 
-function operations.mark(self, o)
-  local clears_alarms = o[7] and 1
-  return change(self, "mark", o[2], o[3], o[4], o[5], o[6], clears_alarms) == 1
+function operations.mark(self, key, lease, token, mark, args, clears_alarms)
+  return change(self, "mark", key, lease, token, mark, args, clears_alarms and 1) == 1
 end
 
-function operations.release(self, o)
-  if change(self, "delete_empty", o[2], o[3], o[4]) == 0 then change(self, "release", o[2], o[3], o[4]) end
+function operations.release(self, key, lease, token)
+  if change(self, "delete_empty", key, lease, token) == 0 then change(self, "release", key, lease, token) end
   return true
 end
 
-function operations.erase(self, o)
-  if change(self, "erase", o[2], o[3], o[4]) == 0 then return #query(self, "look_up", o[2]) == 0 end
-  change(self, "erase_requests", o[2])
+function operations.erase(self, key, lease, token)
+  if change(self, "erase", key, lease, token) == 0 then return #query(self, "look_up", key) == 0 end
+  change(self, "erase_requests", key)
   return true
 end
 
-function operations.find_request(self, o)
-  local row = query(self, "find_request", o[2], o[3])[1]
+function operations.find_request(self, key, id)
+  local row = query(self, "find_request", key, id)[1]
   return row and row.reply or false
 end
 
-function operations.due(self, o) return query(self, "due", o[2], o[3]) end
+function operations.due(self, now_ms, after) return query(self, "due", now_ms, after) end
 
-function operations.list(self, o) return query(self, "list", o[2], o[3]) end
+function operations.list(self, after, before) return query(self, "list", after, before) end
 
-function operations.prune(self, o)
-  local requests = change(self, "prune_requests", o[3] - o[2])
+function operations.prune(self, age_ms, now_ms)
+  local requests = change(self, "prune_requests", now_ms - age_ms)
   return requests + change(self, "prune_records")
 end
 
-function operations.enter(self, o)
-  if o[4] then change(self, "end_others", o[2]) end
-  change(self, "enter", o[2], o[3])
+function operations.enter(self, id, holder, is_alone)
+  if is_alone then change(self, "end_others", id) end
+  change(self, "enter", id, holder)
   return true
 end
 
-function operations.renew(self, o)
-  local renewed = o[2] and change(self, "renew", o[2], common.join_ids(o[3])) == 1 or false
+function operations.renew(self, id, cut)
+  local renewed = id and change(self, "renew", id, common.join_ids(cut)) == 1
   local leases = query(self, "leases")
   for _, lease in ipairs(leases) do
     lease.cut = common.split_ids(lease.cut)
@@ -309,10 +310,10 @@ function operations.renew(self, o)
   return { renewed = renewed, leases = leases }
 end
 
-function operations.expire(self, o) return change(self, "expire", o[2], o[3]) == 1 end
+function operations.expire(self, id, beat) return change(self, "expire", id, beat) == 1 end
 
-function operations.leave(self, o)
-  change(self, "leave", o[2])
+function operations.leave(self, id)
+  change(self, "leave", id)
   return true
 end
 
@@ -420,8 +421,12 @@ local function transact(self, batch, results)
   change(self, "begin")
   if writes and not common.WRITES[batch[1][1]] then change(self, "lock") end
   if leases then change(self, "lock_leases") end
-  for i = 1, #batch do
-    results[i] = operations[batch[i][1]](self, batch[i])
+  for i, operation in ipairs(batch) do
+    if operation[1] == "save" then
+      results[i] = run_save(self, operation)
+    else
+      results[i] = operations[operation[1]](self, unpack(operation, 2))
+    end
   end
   change(self, "commit")
 end

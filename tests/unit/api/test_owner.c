@@ -180,7 +180,8 @@ static void old_record_is_upgraded_and_newer_record_is_rejected(void **state)
                       "  local saved = { behavior = 'second', version = version, known = { 'tens' } }\n"
                       "  saved.fields = { tens = 4 }\n"
                       "  local value = durable.encode(saved)\n"
-                      "  assert(store.call('save', key, 7, token, 1, value, false, false, false, false))\n"
+                      "  assert(store.run { 'save', key = key, lease = 7, token = token, version = 1, "
+                      "value = value })\n"
                       "end\n"
                       "require('dozor').cast('recorder', 'written')");
     seen_await(&f->heard, 1);

@@ -136,6 +136,23 @@ LUA
   run 0 "$dozor" test nodes_test.lua
 }
 
+a_node_gets_its_lease_whenever_the_test_starts_it() {
+  write behaviors/lamp.lua <<<'return { init = function() return {} end }'
+  for ms in 0 7 130 499 900; do
+    write joins_test.lua <<LUA
+local dozor = require "dozor"
+local test = require "dozor.test"
+test("a child moves to the new node", function()
+  dozor.supervisor.ensure { name = "site", children = { { id = "a", behavior = "lamp" } } }
+  dozor.sleep($ms)
+  local node = test.start_node()
+  test.equal(dozor.node_of(dozor.supervisor.restart_child("site", "a", node)), node)
+end)
+LUA
+    run 0 "$dozor" test joins_test.lua
+  done
+}
+
 tests_skipped_by_a_host_shutdown_are_reported() {
   for last in "os.exit(0)" "require('dozor').shutdown(0)"; do
     write early_test.lua <<LUA
@@ -301,6 +318,7 @@ run_tests \
   new_project_runs_on_three_nodes \
   a_failing_test_shows_the_line_and_both_values \
   test_can_start_and_crash_other_nodes \
+  a_node_gets_its_lease_whenever_the_test_starts_it \
   every_worker_finds_modules_of_luarocks_and_of_the_scripts_own_path \
   tests_skipped_by_a_host_shutdown_are_reported \
   saved_state_is_cleared_between_tests

@@ -34,7 +34,7 @@ local id = tonumber(arg[1])
 while not store.lease("enter", id, "holder", false) do dozor.sleep(20) end
 while true do
   local began = dozor.now()
-  local result, cause = store.lease("renew", id, {})
+  local result, cause = store.lease("renew", id, "holder", {})
   local ids = {}
   for i, lease in ipairs(result and result.leases or {}) do ids[i] = lease.id end
   print(result and ("renewed=%s leases=%s."):format(result.renewed, table.concat(ids, ",")) or "failed: " .. cause)

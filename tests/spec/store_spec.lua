@@ -71,7 +71,7 @@ local function prune_all(age_ms, now_ms)
 end
 
 local function lease_row(id)
-  for _, row in ipairs(lease("renew", false, {}).leases) do
+  for _, row in ipairs(lease("renew", false, "holder", {}).leases) do
     if row.id == id then return row end
   end
 end
@@ -330,23 +330,23 @@ describe("prune", function()
 end)
 
 describe("a lease", function()
-  it("counts its renewals, and keeps its holder and cut", function()
+  it("counts its renewals, each of which writes its holder and cut", function()
     local id = new_lease()
     local holder = "holder\0" .. counter
     equal(lease("enter", id, holder, false), true)
     equal(lease_row(id), { id = id, holder = holder, beat = 0, cut = {} })
-    equal(lease("renew", id, { 2 ^ 53 - 1, 7 }).renewed, true)
-    equal(lease_row(id), { id = id, holder = holder, beat = 1, cut = { 2 ^ 53 - 1, 7 } })
-    equal(lease("renew", false, {}).renewed, false)
+    equal(lease("renew", id, "renamed", { 2 ^ 53 - 1, 7 }).renewed, true)
+    equal(lease_row(id), { id = id, holder = "renamed", beat = 1, cut = { 2 ^ 53 - 1, 7 } })
+    equal(lease("renew", false, "holder", {}).renewed, false)
   end)
 
   it("expires only with the counter that was seen, and is not renewed afterwards", function()
     local id = new_lease()
-    lease("renew", id, {})
+    lease("renew", id, "holder", {})
     equal(lease("expire", id, 0), false)
     equal(lease("expire", id, 1), true)
     equal(lease("expire", id, 1), false)
-    equal(lease("renew", id, {}).renewed, false)
+    equal(lease("renew", id, "holder", {}).renewed, false)
     equal(lease_row(id), nil)
     equal(lease("leave", id), true)
   end)
@@ -354,9 +354,9 @@ describe("a lease", function()
   it("that is acquired exclusively ends all other leases", function()
     new_lease()
     lease("enter", 5, "alone", true)
-    equal(lease("renew", false, {}).leases, { { id = 5, holder = "alone", beat = 0, cut = {} } })
+    equal(lease("renew", false, "holder", {}).leases, { { id = 5, holder = "alone", beat = 0, cut = {} } })
     lease("leave", 5)
-    local reply = lease("renew", 5, {})
+    local reply = lease("renew", 5, "holder", {})
     equal({ reply.renewed, reply.leases }, { false, {} })
   end)
 end)

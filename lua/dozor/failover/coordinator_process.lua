@@ -97,7 +97,7 @@ function immediate.profile(profile)
   peers.learn(profile)
   if profile.lease then directory.note_holder(profile.lease, profile.node) end
   registrations.compare_kinds()
-  lease_driver.retry()
+  lease_driver.on_peer_changed()
   local has_news = not before or before.is_ready ~= profile.is_ready or before.is_closed ~= profile.is_closed
   for name in pairs(profile.registrations) do
     has_news = has_news or not before.registrations[name]
@@ -108,7 +108,7 @@ end
 
 function immediate.greet(profile)
   immediate.profile(profile)
-  return me
+  return peers.own_profile()
 end
 
 immediate.lease_ended = lease_driver.on_ended
@@ -370,7 +370,7 @@ local function on_event(event)
   if event.type == "store_unavailable" then return lease_driver.on_store_unavailable() end
   if event.type == "node_up" then return tasks.start(peers.greet, event.node_id) end
   notify_routers { type = "node_down", node = event.node_id }
-  lease_driver.watch()
+  lease_driver.on_node_down()
 end
 
 local function serve(operation, argument, from)

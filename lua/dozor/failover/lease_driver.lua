@@ -1,6 +1,8 @@
---- lease_driver.lua - takes, renews and gives up this node's lease, by the rules of lease.lua. The lease's id
---- is `peers.me.lease`. With a store that is not shared, the lock on its file is the lease, and it is always
---- valid.
+--- lease_driver.lua - acquires, renews and gives up this node's lease, by the rules of lease.lua. The lease's
+--- id is `peers.me.lease`.
+---
+--- While no other node can use the store, as with a host's own SQLite file, the lease is *exclusive*: it
+--- needs no renewals and never expires.
 
 local core = require "dozor.core"
 local client = require "dozor.store.client"
@@ -13,40 +15,41 @@ local tasks = require "dozor.failover.tasks"
 
 local M = {}
 
-local WATCH_EVERY_MS, WATCH_FOR_MS = 20, 1000 -- after a node is lost, whose agent is about to end its lease
+--- After a node is lost, its agent is about to end its lease, so the leases are read more often for a while.
+local WATCH_EVERY_MS, WATCH_FOR_MS = 20, 1000
 local COMPLAIN_AFTER_MS = 1000
 local GREETING_MS = 1000
 --- How long a node keeps its lease while only its connection for records fails. The time doubles whenever it
 --- has run out within the last hour, so that a very slow statement does not make every node give up in turn.
 local OUTAGE_TOLERANCE_MS, TOLERANCE_KEPT_MS = 10000, 3600000
---- While the lease has lapsed, until its peers may revoke it. A node that becomes suspect causes no event.
+--- No event reports that a node has become suspect, so a node whose lease has lapsed checks its connections
+--- periodically, until the time at which its peers may revoke the lease.
 local ISOLATION_CHECK_MS = 100
 local ISOLATION_CHECKS = (lease.EXPIRE_MS - lease.VALID_MS) / ISOLATION_CHECK_MS
+local NO_RECORDS = "this node cannot reach the records in the store, although other nodes can"
 local me = peers.me
 
+---@type "unused"|"exclusive"|"renewing"|"retiring"|"retired"
+local phase = "unused"
 local state = lease.new()
-local due = {} -- a condition: renew now
+local due = {} -- a condition that makes the driver act now
+local renewed = {} -- a condition that is signalled when the store has replied to a renewal
+local retired = {} -- a condition that is signalled when the driver has ended
+local last_read_at = -math.huge -- when the last renewal with a reply was sent
 local watch_until = 0
-local renewed = {} -- a condition: the store has replied to a renewal
-local last_read_at = -math.huge -- when that renewal was sent
-local is_started, is_retired = false, false
-local foreign_node -- one that has used the cluster's store, if that is not this node's
+local former_holder -- this node's holder before its node id changed
+local foreign_node -- a node that has used the cluster's store, if this node uses another store
 local obstacle -- { text, since, is_logged }: why this node has no lease
-local outage -- { since, has_cost_the_lease }, from the store's failure until it answers a read of the records
+local outage -- { since, has_cost_the_lease }, while the connection for records does not work
 local tolerance = { ms = OUTAGE_TOLERANCE_MS, at = -math.huge }
 
---- Set by coordinator_process.lua. `fence()` begins to stop all owners. `ended(id, node)` reports another
---- node's lease.
+--- Set by coordinator_process.lua. `fence()` begins to stop all owners. `ended(id, node)` reports that
+--- another node's lease has ended.
 M.hooks = {}
 
---- Under `dozor test`, a node without peers has the store to itself and need not renew its lease.
-local IS_TEST = core.simulated and not core.sim_phase()
-
---- Whether no other node can be using the store.
+--- Whether this node's lease is exclusive, so that no other node can be using the store.
 ---@return boolean
-function M.is_alone()
-  return not client.shared() or IS_TEST and not next(peers.others) and not next(state.others)
-end
+function M.is_exclusive() return phase == "exclusive" end
 
 local function connected_peer(holder)
   for _, peer in pairs(peers.others) do
@@ -56,22 +59,25 @@ end
 
 local function is_connected(holder) return connected_peer(holder) ~= nil end
 
+--- Whether this node is connected to every other node that holds a lease.
+local function sees_all_holders() return #lease.cut(state, is_connected) == 0 end
+
+--- Passes the lease's validity to the core, which pauses the owners after that time, and to the other nodes.
 local function publish()
   lease.check(state)
-  local is_ready = state.valid_until > core.boot_ms()
-  core.set_lease(is_ready and M.is_alone() and "infinity" or state.valid_until)
+  local is_ready = M.is_exclusive() or state.valid_until > core.boot_ms()
+  core.set_lease(M.is_exclusive() and "infinity" or state.valid_until)
   if me.lease == state.id and me.is_ready == is_ready then return end
-  me.lease, me.is_ready = state.id, is_ready
+  me.lease = state.id
+  me.is_ready = is_ready
   peers.announce()
 end
 
---- Stops all owners. They can never run again, so the renewal loop ends the lease and takes a new one without
+--- Stops all owners. They can never run again, so the driver ends the lease and acquires a new one without
 --- waiting for them.
 local function give_up(reason)
-  log.warn(
-    "this node has lost its lease; stopping its durable processes and shared children",
-    { cause = reason }
-  )
+  local message = "this node has lost its lease; stopping its durable processes and shared children"
+  log.warn(message, { cause = reason })
   core.fence()
   lease.dropped(state)
   M.hooks.fence()
@@ -85,13 +91,13 @@ local function report_ended(row)
   peers.notify()
 end
 
---- Takes the news that a lease has ended: this node's, or another's.
+--- Handles the news that a lease has ended, whether it is this node's or another's.
 ---@param id integer
 function M.on_ended(id)
   if id == state.id then return give_up "another node revoked the lease" end
   local row = lease.forget(state, id)
   if row then report_ended(row) end
-  M.retry()
+  M.on_peer_changed()
 end
 
 local function expire(row)
@@ -103,40 +109,52 @@ local function expire(row)
   peers.broadcast("lease_ended", row.id)
 end
 
---- How many connected nodes hold a lease in the store, and since when the earliest of them has used it.
+-- ------------------------------------------------------------------------------- reasons to hold no lease --
+
+local function holds_lease_in(profile, store)
+  return profile.store == store and profile.lease and peers.is_connected(profile)
+end
+
+--- Returns how many connected nodes hold a lease in a store, and when the first of them opened that store.
 local function support_of(store)
-  local count, since, profiles = 0, math.huge, peers.list()
-  profiles[#profiles + 1] = me
-  for _, profile in ipairs(profiles) do
-    if profile.store == store and profile.lease and peers.is_connected(profile) then
-      count, since = count + 1, math.min(since, profile.store_since)
+  local count, since = 0, math.huge
+  for _, profile in ipairs(peers.list_with_me()) do
+    if holds_lease_in(profile, store) then
+      count = count + 1
+      since = math.min(since, profile.store_since)
     end
   end
   return count, since
 end
 
---- Why this node must not hold a lease, if the cluster uses another store. The cluster's store is the one in
---- which most nodes hold leases, or else the one that was in use first. The verdict stands when those nodes
---- are gone, or their children would start here without their records. A peer's lease in this store lifts it.
+--- The cluster's store is the one in which most nodes hold leases, or else the one that was in use first.
+local function takes_precedence(store, other)
+  local count, since = support_of(store)
+  local other_count, other_since = support_of(other)
+  if count ~= other_count then return count > other_count end
+  if since ~= other_since then return since < other_since end
+  return store < other
+end
+
+--- Returns why this node must not hold a lease, if the cluster uses another store. The verdict stands after
+--- the nodes of that store have gone, because their children would start here without their records. Only a
+--- peer's lease in this node's store lifts it.
 local function check_store()
   if support_of(me.store) > 0 then foreign_node = nil end
   for _, peer in ipairs(peers.list()) do
-    if peer.store and peer.store ~= me.store and peer.lease and peers.is_connected(peer) then
-      local ours, our_since = support_of(me.store)
-      local theirs, their_since = support_of(peer.store)
-      local is_older = their_since < our_since or their_since == our_since and peer.store < me.store
-      if theirs > ours or theirs == ours and is_older then
-        foreign_node = peer.node
-        break
-      end
+    local has_other_store = peer.store and peer.store ~= me.store
+    if has_other_store and holds_lease_in(peer, peer.store) and takes_precedence(peer.store, me.store) then
+      foreign_node = peer.node
+      break
     end
   end
   local text = "this node and %s use different stores; restart this node with the other node's store"
   return foreign_node and text:format(foreign_node)
 end
 
---- After a failover, the old primary may still accept writes. A node that learns of a later timeline, from a
---- peer or from one of its two connections, must not use the old primary any more.
+--- After a failover of the database, the old primary may still accept writes. A node that learns of a later
+--- timeline, from a peer or from one of its two connections, must stop using the old primary. Returns the
+--- latest known timeline.
 local function follow_timeline()
   local latest = math.max(client.timeline(), me.timeline or 0)
   for _, peer in pairs(peers.others) do
@@ -149,17 +167,14 @@ local function follow_timeline()
   return latest
 end
 
-local NO_RECORDS = "this node cannot reach the records in the store, although other nodes can"
-
 local function has_healthy_peer()
   for _, peer in pairs(peers.others) do
-    local is_open = peer.is_ready and not (peer.is_draining or peer.is_stopping or peer.has_store_outage)
-    if is_open and peers.is_connected(peer) then return true end
+    if peers.is_open(peer) and not peer.has_store_outage and peers.is_connected(peer) then return true end
   end
   return false
 end
 
---- Why this node must give up a lease that it can still renew: its children cannot save anything.
+--- Returns why this node must give up a lease that it can still renew, if its children cannot save anything.
 local function check_records()
   if not outage then return end
   if core.now() - tolerance.at > TOLERANCE_KEPT_MS then tolerance.ms = OUTAGE_TOLERANCE_MS end
@@ -169,9 +184,9 @@ local function check_records()
   return NO_RECORDS
 end
 
---- Takes the event `store_unavailable`, and watches for the end of the outage. Does not wait.
+--- Handles the event `store_unavailable`, and watches for the end of the outage. Does not wait.
 function M.on_store_unavailable()
-  if outage or not is_started or not client.shared() then return end
+  if outage or phase ~= "renewing" then return end
   outage = { since = core.now() }
   me.has_store_outage = true
   peers.announce()
@@ -180,18 +195,43 @@ function M.on_store_unavailable()
     outage = nil
     me.has_store_outage = nil
     peers.announce()
-    M.retry()
+    M.on_peer_changed()
   end)
 end
 
-local function wait_for(text)
+--- A lapsed lease only pauses the owners, while their helper processes keep running. A node that can reach
+--- neither the store nor some peer would never learn that the peer has taken over its children, so it assumes
+--- the worst. Checks are counted instead of time, because this node may have been frozen along with its
+--- peers.
+local function watch_for_isolation()
+  local checks = 0
+  while phase == "renewing" or phase == "exclusive" do
+    local left_ms = state.valid_until - core.boot_ms()
+    local has_lapsed = state.valid_until > 0 and left_ms <= 0
+    checks = has_lapsed and not sees_all_holders() and checks + 1 or 0
+    if not state.id or M.is_exclusive() then
+      tasks.wait(peers.changed)
+    elseif checks > ISOLATION_CHECKS then
+      give_up "this node can reach neither the store nor all other nodes"
+    else
+      tasks.wait({}, math.max(math.ceil(left_ms), ISOLATION_CHECK_MS))
+    end
+  end
+end
+
+-- ----------------------------------------------------------------------------------- acquiring and renewing
+-- --
+
+--- Records why this node has no lease, and logs the reason once it has lasted for a while.
+local function note_obstacle(text)
   if not obstacle or obstacle.text ~= text then obstacle = { text = text, since = core.now() } end
   if obstacle.is_logged or core.now() - obstacle.since < COMPLAIN_AFTER_MS then return end
   obstacle.is_logged = true
   log.warn("this node cannot acquire a lease yet", { cause = text })
 end
 
---- A host outside any cluster has the incarnation 0, and cannot be dialled.
+--- Connects to the holder of a lease. A host outside any cluster has the incarnation 0, and cannot be
+--- dialled.
 local function dial(holder)
   local id, incarnation = holder:match "^(%S+) (%d+)"
   if id and tonumber(incarnation) > 0 then
@@ -214,18 +254,24 @@ local function greet_holders()
   end
 end
 
---- Returns true if this node has a new lease, which must be renewed at once.
-local function try_to_enter(unreachable)
-  local problem = check_store() or outage and outage.has_cost_the_lease and NO_RECORDS
+--- Returns why this node may not acquire a lease now, or nil.
+local function find_obstacle(unreachable)
+  local store_conflict = check_store()
+  if store_conflict then return store_conflict end
+  if outage and outage.has_cost_the_lease then return NO_RECORDS end
   for _, row in ipairs(unreachable) do
     if row.holder ~= me.holder and state.others[row.id] then -- it may have expired since it was read
-      local node = lease.node_of(row.holder)
-      problem = problem or ("not connected to %s, which holds a lease in the same store"):format(node)
+      return ("not connected to %s, which holds a lease in the same store"):format(lease.node_of(row.holder))
     end
   end
-  if problem then return wait_for(problem) end
   local silent = greet_holders()
-  if silent then return wait_for(silent .. " holds a lease in the same store, but does not reply") end
+  if silent then return silent .. " holds a lease in the same store, but does not reply" end
+end
+
+--- Returns true if this node has a new lease, which must be renewed at once.
+local function try_to_acquire(unreachable)
+  local text = find_obstacle(unreachable)
+  if text then return note_obstacle(text) end
   local id = core.random_id()
   if not client.lease("enter", id, me.holder, false) then return end
   if obstacle and obstacle.is_logged then log.info "this node has acquired a lease" end
@@ -234,43 +280,35 @@ local function try_to_enter(unreachable)
   return true
 end
 
---- The holder names this life of the host, and the incarnation under which other nodes can dial it. The
---- node of a test keeps its lease, and so its processes, when `test.start_node` makes it join a cluster.
+--- The holder identifies this run of the host, and gives the incarnation under which other nodes can dial it.
 local function refresh_holder()
   local node = core.node()
-  if IS_TEST and state.id and me.node ~= node then peers.announce() end
-  if IS_TEST and state.id then return end
   if me.holder and lease.node_of(me.holder) == node then return end
-  if state.id then give_up "the node id has changed" end
-  me.former_holder = me.holder
+  if me.holder and state.id then give_up "the node id has changed" end
+  former_holder = me.holder
   local incarnation = (cluster.node(node) or {}).incarnation or 0
   me.holder = ("%s %.0f %.0f"):format(node, incarnation, core.random_id())
   peers.announce()
 end
 
---- One renewal, and what follows from it. Returns true if the next one is due at once.
-local function renew()
-  refresh_holder()
-  local timeline = follow_timeline()
-  local cut = lease.cut(state, is_connected)
-  local sent = { id = state.id or false, holder = me.holder, cut = cut, at = core.boot_ms() }
-  local reply, cause = client.lease("renew", sent.id, cut, timeline)
-  if reply and reply.timeline and reply.timeline ~= me.timeline then
+--- Returns the store's reply to a renewal, or nil and the cause.
+local function send_renewal(sent, timeline)
+  local reply, cause = client.lease("renew", sent.id, sent.holder, sent.cut, timeline)
+  if not reply or not reply.timeline then return reply, cause end
+  if reply.timeline ~= me.timeline then
     me.timeline = reply.timeline
     peers.announce()
   end
-  if reply and reply.timeline and reply.timeline < follow_timeline() then
-    reply = nil
-    cause = "the server is on an earlier timeline than the cluster"
+  if reply.timeline < follow_timeline() then
+    return nil, "the server is on an earlier timeline than the cluster"
   end
-  if not reply then
-    lease.failed(state)
-    if outage then outage.since = core.now() end -- the whole database is down
-    if not state.id then wait_for("the store is unavailable: " .. cause) end
-    return publish()
-  end
-  local decision = lease.step(state, sent, reply, core.boot_ms(), is_connected)
-  local reason = decision.give_up or state.id and (check_store() or check_records())
+  return reply
+end
+
+---@param decision dozor.failover.LeaseDecision
+local function apply(decision)
+  local reason = decision.give_up
+  if state.id and not reason then reason = check_store() or check_records() end
   if reason then give_up(reason) end
   publish()
   for _, row in ipairs(decision.ended) do
@@ -280,13 +318,32 @@ local function renew()
     if row.holder ~= me.holder then expire(row) end
   end
   for _, row in ipairs(decision.unreachable) do
-    local is_own = row.holder == me.holder or row.holder == me.former_holder
-    if not is_own and row.still_ms == 0 then dial(row.holder) end
-    if is_own then expire(row) end
+    if row.holder == me.holder or row.holder == former_holder then
+      expire(row) -- a lease that this node has given up
+    elseif row.still_ms == 0 then
+      dial(row.holder)
+    end
   end
+end
+
+--- Renews the lease, or tries to acquire one. Returns true if the next renewal is due at once.
+local function renew()
+  refresh_holder()
+  local timeline = follow_timeline()
+  local cut = lease.cut(state, is_connected)
+  local sent = { id = state.id or false, holder = me.holder, cut = cut, at = core.boot_ms() }
+  local reply, cause = send_renewal(sent, timeline)
+  if not reply then
+    lease.failed(state)
+    if outage then outage.since = core.now() end -- the whole database is down
+    if not state.id then note_obstacle("the store is unavailable: " .. cause) end
+    return publish()
+  end
+  local decision = lease.step(state, sent, reply, core.boot_ms(), is_connected)
+  apply(decision)
   last_read_at = sent.at
   tasks.wake(renewed)
-  return not state.id and not is_retired and try_to_enter(decision.unreachable)
+  if not state.id and phase == "renewing" then return try_to_acquire(decision.unreachable) end
 end
 
 local function pause_ms(began)
@@ -294,102 +351,96 @@ local function pause_ms(began)
   return math.min(began + lease.RENEW_MS - core.now(), math.ceil(state.decide_at - core.boot_ms()))
 end
 
---- A lapsed lease only pauses the owners, and their helpers go on. A node that cannot hear from the store or
---- from some peer would never learn that the peer has taken its children over, so it assumes the worst.
---- Checks are counted instead of time, because this node may have been frozen together with its peers.
-local function watch_for_isolation()
-  local checks = 0
-  while not is_retired do
-    local left_ms = state.valid_until - core.boot_ms()
-    local is_isolated = state.valid_until > 0 and left_ms <= 0 and #lease.cut(state, is_connected) > 0
-    checks = is_isolated and checks + 1 or 0
-    if not state.id or M.is_alone() then
-      tasks.wait(peers.changed)
-    elseif checks > ISOLATION_CHECKS then
-      give_up "this node can reach neither the store nor all other nodes"
+local function hold_renewed_lease()
+  if not me.store then
+    core.set_lease(0)
+    me.store_since = core.wall_ms()
+    me.store = client.store_id()
+    tasks.start(watch_for_isolation)
+  end
+  local began = core.now()
+  if not renew() then tasks.wait(due, pause_ms(began)) end
+end
+
+--- Entering an exclusive lease also ends the leases of earlier hosts.
+local function hold_exclusive_lease()
+  if not state.id then
+    local id = core.random_id()
+    if not client.lease("enter", id, core.node(), true) then return tasks.wait(due, lease.RENEW_MS) end
+    lease.entered(state, id)
+  end
+  publish()
+  tasks.wake(renewed)
+  if client.is_exclusive() then tasks.wait(due) end
+end
+
+local function choose_phase()
+  phase = client.is_exclusive() and not next(state.others) and "exclusive" or "renewing"
+end
+
+local function run()
+  while phase == "exclusive" or phase == "renewing" do
+    choose_phase()
+    if M.is_exclusive() then
+      hold_exclusive_lease()
     else
-      tasks.wait({}, math.max(math.ceil(left_ms), ISOLATION_CHECK_MS))
+      hold_renewed_lease()
     end
   end
+  local id = state.id
+  if not id then return end
+  lease.dropped(state)
+  publish()
+  if client.lease("leave", id) then peers.broadcast("lease_ended", id) end
 end
 
-local function hold_shared_lease()
-  core.set_lease(0)
-  me.store, me.store_since = client.store_id(), core.wall_ms()
-  tasks.start(watch_for_isolation)
-  while not is_retired do
-    local began = core.now()
-    if not renew() then
-      if me.is_ready and M.is_alone() then
-        tasks.wait(peers.changed)
-      else
-        tasks.wait(due, pause_ms(began))
-      end
-    end
-  end
-  if state.id then
-    local id = state.id
-    lease.dropped(state)
-    publish()
-    if client.lease("leave", id) then peers.broadcast("lease_ended", id) end
-  end
-end
+-- ---------------------------------------------------------------------------------- for the rest of failover
+-- --
 
-local function hold_private_lease()
-  local id = core.random_id()
-  while not client.lease("enter", id, core.node(), true) do
-    tasks.wait(due, lease.RENEW_MS)
-    id = core.random_id()
-  end
-  me.lease, me.is_ready = id, true
-  peers.announce()
-end
-
-local stopped = {}
-
---- Begins to hold a lease, unless that has begun. Does not wait.
+--- Begins to hold a lease. Later calls have no effect. Does not wait.
 function M.start()
-  if is_started then return end
-  is_started = true
+  if phase ~= "unused" then return end
+  choose_phase()
   tasks.start(function()
-    local ok, err = pcall(client.shared() and hold_shared_lease or hold_private_lease)
+    local ok, err = pcall(run)
     if not ok and not core.is_stopping() then
       log.error("this node cannot hold a lease", { cause = tostring(err) })
       core.shutdown(1)
     end
-    tasks.wake(stopped)
-    stopped = nil
+    phase = "retired"
+    tasks.wake(retired)
   end)
 end
 
---- Ends the lease for good, and waits a moment for the store. All owners have ended.
+--- Ends the lease for good, so that other nodes need not wait for it to expire, and waits briefly for the
+--- store. All owners must have exited.
 function M.stop()
-  if not is_started or not stopped then return end
-  is_retired = true
+  if phase ~= "renewing" then return end
+  phase = "retiring"
   tasks.wake(due)
   peers.notify()
-  tasks.wait(stopped, lease.RENEW_MS)
+  tasks.wait(retired, lease.RENEW_MS)
 end
 
 --- Waits until the store shows that every other node with a lease is connected. A node that was lost before
 --- this call can then no longer run guarded processes.
 function M.await_lost_leases()
-  if not is_started then return end
+  if phase == "unused" then return end
   local began = core.boot_ms()
   tasks.wake(due)
-  while not M.is_alone() and (last_read_at < began or #lease.cut(state, is_connected) > 0) do
+  while not M.is_exclusive() and (last_read_at < began or not sees_all_holders()) do
     tasks.wait(renewed)
   end
 end
 
---- Waits until this node has exchanged profiles with every other node that holds a lease. Returns at once
---- without a lease, because the exchange then comes before the next lease.
+--- Waits until this node has exchanged profiles with every other node that holds a lease. Returns at once if
+--- this node has no lease, because the exchange then precedes its next lease.
 ---@param timeout_ms number
 function M.await_holders(timeout_ms)
   local deadline = core.now() + timeout_ms
-  while state.id and not M.is_alone() and core.now() < deadline do
-    local sees_all = state.valid_until > core.boot_ms() and #lease.cut(state, is_connected) == 0
-    if sees_all and not greet_holders() then return end
+  while state.id and not M.is_exclusive() and core.now() < deadline do
+    local is_valid = state.valid_until > core.boot_ms()
+    if is_valid and sees_all_holders() and not greet_holders() then return end
     tasks.wait(renewed, deadline - core.now())
   end
 end
@@ -399,28 +450,31 @@ end
 ---@return boolean
 function M.exists(id) return state.others[id] ~= nil end
 
---- Reads the leases often for a while, because a node has come or gone.
-function M.watch()
+--- Reads the leases often for a while, because a node has been lost.
+function M.on_node_down()
   watch_until = core.now() + WATCH_FOR_MS
   tasks.wake(due)
 end
 
---- Takes the news that a peer or a lease has changed. Reads the leases now, if this node is waiting for one.
-function M.retry()
+--- Handles a change of a peer's profile or lease. A node that is waiting for a lease tries again now.
+function M.on_peer_changed()
   if me.timeline then follow_timeline() end
-  if not state.id then tasks.wake(due) end
+  if not state.id or M.is_exclusive() then tasks.wake(due) end
 end
 
---- The state of the lease, for operators.
+local function validity()
+  if phase == "unused" then return "none" end
+  if not me.lease then return "waiting" end
+  local has_time_left = M.is_exclusive() or state.valid_until > core.boot_ms()
+  return me.is_ready and has_time_left and "valid" or "lapsed"
+end
+
+--- Returns the state of the lease, for operators.
 ---@return { state: "none"|"waiting"|"valid"|"lapsed", id: integer?, cause: string?, is_shared: boolean }
 function M.status()
-  local is_valid = me.is_ready and (M.is_alone() or state.valid_until > core.boot_ms())
-  return {
-    state = is_valid and "valid" or me.lease and "lapsed" or is_started and "waiting" or "none",
-    id = me.lease,
-    cause = not me.lease and obstacle and obstacle.text or nil,
-    is_shared = client.shared(),
-  }
+  local status = { state = validity(), id = me.lease, is_shared = client.shared() }
+  if obstacle and not me.lease then status.cause = obstacle.text end
+  return status
 end
 
 return M

@@ -85,6 +85,14 @@ function M.list()
   return list
 end
 
+--- Like `list`, followed by this node's own profile.
+---@return dozor.failover.Profile[]
+function M.list_with_me()
+  local list = M.list()
+  list[#list + 1] = M.me
+  return list
+end
+
 --- Sends an operation to all other coordinators, and does not wait.
 function M.broadcast(operation, argument)
   for _, peer in ipairs(M.list()) do
@@ -97,6 +105,13 @@ function M.announce()
   M.me.node, M.me.pid, M.me.serial = core.node(), coordinator.pid(), M.me.serial + 1
   note(M.me)
   M.broadcast("profile", M.me)
+end
+
+--- Returns this node's profile for a greeting. The node id changes when a host joins a cluster.
+---@return dozor.failover.Profile
+function M.own_profile()
+  if M.me.node ~= core.node() then M.announce() end
+  return M.me
 end
 
 --- Stores a peer's profile. It runs in the coordinator's own process, which monitors the peer.
@@ -131,7 +146,7 @@ function M.greet(node)
   local ok, profile = pcall(
     process.call,
     { name = coordinator.NAME, node = node },
-    { "greet", M.me },
+    { "greet", M.own_profile() },
     "infinity"
   )
   if ok then coordinator.call("profile", profile) end

@@ -67,9 +67,7 @@ function M.stop_everywhere(name)
     if profile == me then return M.stop(name) end
     peers.call(profile, "stop_registration", name)
   end
-  local profiles = peers.list()
-  profiles[#profiles + 1] = me
-  tasks.each(profiles, stop_on)
+  tasks.each(peers.list_with_me(), stop_on)
   peers.kinds[name] = me.registrations[name] and peers.kinds[name]
   peers.broadcast("forget_registration", name)
 end

@@ -120,7 +120,7 @@ end
 --- Without other nodes, a record can become due only after this node has released it.
 local function pause()
   local removed = claims.removed
-  local is_idle = lease_driver.is_alone() and #client.call("due", core.wall_ms() + HORIZON_MS, "") == 0
+  local is_idle = lease_driver.is_exclusive() and #client.call("due", core.wall_ms() + HORIZON_MS, "") == 0
   if is_idle and not is_due and removed == claims.removed then
     tasks.wait(claims.on_remove, HORIZON_MS - EVERY_MS)
   end

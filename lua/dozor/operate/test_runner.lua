@@ -191,6 +191,7 @@ local function clean_up(known)
   while core.simulated and #cluster.nodes() > 1 do
     process.sleep(10)
   end
+  store.set_exclusive(core.simulated == true)
   stop_shared()
   local supervisors = supervisor.list()
   for i = #supervisors, 1, -1 do
@@ -275,6 +276,7 @@ end
 ---@param ... string the test files
 function M.run(filter, ...)
   supervisor.ensure = ensure_everywhere
+  store.set_exclusive(core.simulated == true)
   for _, path in ipairs { ... } do
     load_tests(path)
   end

@@ -400,6 +400,15 @@ function M.store_id() return M.call "store_id" end
 
 -- ------------------------------------------------------------------------------------------------- leases --
 
+--- Whether no other node can use this host's store at the moment.
+---@return boolean
+function M.is_exclusive() return not M.shared() or runtime_settings.get "is_store_exclusive" == true end
+
+--- Declares whether this host is the only one that can use its shared store. Only the simulator's caller can
+--- know that. An exclusive store needs no renewals and no scans, so simulated time passes at no cost.
+---@param is_exclusive boolean
+function M.set_exclusive(is_exclusive) runtime_settings.set("is_store_exclusive", is_exclusive) end
+
 --- The latest PostgreSQL timeline that this host knows of, or 0. A promotion begins a new timeline.
 ---@return integer
 function M.timeline()

@@ -194,9 +194,9 @@ function operations.enter(self, id, holder, alone)
   return true
 end
 
-function operations.renew(self, id, cut)
+function operations.renew(self, id, holder, cut)
   local mine, leases = id and self.leases[id], {}
-  if mine then self.leases[id] = { id = id, holder = mine.holder, beat = mine.beat + 1, cut = cut or {} } end
+  if mine then self.leases[id] = { id = id, holder = holder, beat = mine.beat + 1, cut = cut or {} } end
   for _, lease in pairs(self.leases) do
     leases[#leases + 1] = lease
   end

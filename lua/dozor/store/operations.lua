@@ -38,7 +38,7 @@
 --- A lease has an `id`, an opaque `holder`, a counter `beat`, and `cut`, a list of lease ids.
 ---
 ---   enter(id, holder, alone)          true. `alone` first deletes all other leases
----   renew(id, cut, timeline)          { renewed, leases = { { id, holder, beat, cut }, ... } }, by id. With
+---   renew(id, holder, cut, timeline)  { renewed, leases = { { id, holder, beat, cut }, ... } }, by id. With
 ---                                     id false it only reads. The renewed lease may show its old values.
 ---                                     PostgreSQL adds `timeline`, and leaves a server on an earlier one
 ---   expire(id, beat)                  deletes the lease if its counter is still `beat`; true if it did

@@ -141,8 +141,6 @@ local integer = session.integer
 
 local function yes() return true end
 
-local function same(rows) return rows end
-
 --- Without any lease there is one row, whose id is NULL.
 local function leases_of(rows)
   local reply = { renewed = rows[1].renewed, timeline = rows[1].timeline, leases = {} }
@@ -152,22 +150,32 @@ local function leases_of(rows)
   return reply
 end
 
---- For each: the parameters of its statement, and its result given the rows.
+--- For each operation, `parameters` converts its arguments to those of its statement, and `result` converts
+--- the statement's rows. The default result is the rows themselves.
 local SINGLE = {
-  due = { function(o) return integer(o[2]), o[3] end, same },
-  list = { function(o) return o[2], o[3] end, same },
-  prune = { function(o) return integer(o[2]) end, function(rows) return rows[1].count end },
-  enter = { function(o) return integer(o[2]), o[3], boolean(o[4]) end, yes },
-  renew = { function(o) return integer(o[2]), common.join_ids(o[3]) end, leases_of },
-  expire = { function(o) return integer(o[2]), integer(o[3]) end, function(rows) return #rows == 1 end },
-  leave = { function(o) return integer(o[2]) end, yes },
+  due = { parameters = function(now_ms, after) return integer(now_ms), after end },
+  list = { parameters = function(after, before) return after, before end },
+  prune = { parameters = integer, result = function(rows) return rows[1].count end },
+  enter = {
+    parameters = function(id, holder, is_alone) return integer(id), holder, boolean(is_alone) end,
+    result = yes,
+  },
+  renew = {
+    parameters = function(id, holder, cut) return integer(id), holder, common.join_ids(cut) end,
+    result = leases_of,
+  },
+  expire = {
+    parameters = function(id, beat) return integer(id), integer(beat) end,
+    result = function(rows) return #rows == 1 end,
+  },
+  leave = { parameters = integer, result = yes },
 }
 
 local function single_transaction(self, name, operation)
-  local settings = common.LEASES[name] and { self.settings.lease }
-    or common.READS[name] and { self.settings.scan }
-    or { self.settings.write, boolean(false) }
-  return { settings, { self.single[name], SINGLE[name][1](operation) } }
+  local statement = { self.single[name], SINGLE[name].parameters(unpack(operation, 2)) }
+  if common.LEASES[name] then return { { self.settings.lease }, statement } end
+  if common.READS[name] then return { { self.settings.scan }, statement } end
+  return { { self.settings.write, boolean(false) }, statement }
 end
 
 -- ------------------------------------------------------------------------------------------------ batches --
@@ -236,7 +244,9 @@ local function attempt(self, batch, results)
         self.suspects[operation.key] = true
       end
     elseif SINGLE[job.name] then
-      results[job[1].place] = SINGLE[job.name][2](rows_or_raise(outcome))
+      local rows, convert = rows_or_raise(outcome), SINGLE[job.name].result
+      results[job[1].place] = rows
+      if convert then results[job[1].place] = convert(rows) end
       if job.name == "renew" then self.timeline = outcome[1].timeline end -- a pooler may change servers
     else
       take_keyed(job, rows_or_raise(outcome), results)
@@ -338,7 +348,8 @@ function M:commit(batch)
     operation.key = common.key_of(operation)
     operation.place = place
   end
-  if batch[1][1] == "renew" then self.min_timeline = math.max(self.min_timeline, batch[1][4] or 0) end
+  local name, _, _, _, timeline = unpack(batch[1])
+  if name == "renew" and timeline then self.min_timeline = math.max(self.min_timeline, timeline) end
   local is_current = self.is_ready and self.timeline >= self.min_timeline
   if is_current and pcall(apply, self, batch, results) then return results end
   self.is_ready = false

@@ -175,7 +175,7 @@ M.SINGLE = {
     SELECT (SELECT count(*) FROM ids) + (SELECT count(*) FROM records) AS count]],
   enter = [[WITH others AS (DELETE FROM dozor_lease WHERE $3::boolean AND id <> $1::bigint)
     INSERT INTO dozor_lease (id, holder, timeline) VALUES ($1, $2::bytea, $TIMELINE) ON CONFLICT DO NOTHING]],
-  renew = [[WITH mine AS (UPDATE dozor_lease SET beat = beat + 1, cut = $2::text
+  renew = [[WITH mine AS (UPDATE dozor_lease SET beat = beat + 1, holder = $2::bytea, cut = $3::text
       WHERE id = $1::bigint AND timeline = $TIMELINE RETURNING id)
     SELECT id, holder, beat, cut, EXISTS (SELECT FROM mine) AS renewed, server.timeline
       FROM (SELECT $TIMELINE_NUMBER AS timeline) server LEFT JOIN dozor_lease ON true ORDER BY id]],

@@ -118,7 +118,7 @@ local STATEMENTS = {
       WHERE $IS_BLANK AND $LEASE IS NULL AND $NO_REQUESTS LIMIT $PAGE)]],
   end_others = "DELETE FROM dozor_lease WHERE id <> ?1",
   enter = "INSERT INTO dozor_lease (id, holder) VALUES (?1, ?2) ON CONFLICT DO NOTHING",
-  renew = "UPDATE dozor_lease SET beat = beat + 1, cut = ?2 WHERE id = ?1",
+  renew = "UPDATE dozor_lease SET beat = beat + 1, holder = ?2, cut = ?3 WHERE id = ?1",
   leases = "SELECT id, holder, beat, cut FROM dozor_lease ORDER BY id",
   expire = "DELETE FROM dozor_lease WHERE id = ?1 AND beat = ?2",
   leave = "DELETE FROM dozor_lease WHERE id = ?1",
@@ -301,8 +301,8 @@ function operations.enter(self, id, holder, is_alone)
   return true
 end
 
-function operations.renew(self, id, cut)
-  local renewed = id and change(self, "renew", id, common.join_ids(cut)) == 1
+function operations.renew(self, id, holder, cut)
+  local renewed = id and change(self, "renew", id, holder, common.join_ids(cut)) == 1
   local leases = query(self, "leases")
   for _, lease in ipairs(leases) do
     lease.cut = common.split_ids(lease.cut)

@@ -349,7 +349,7 @@ the_agent_leaves_sigchld_alone_and_ends_with_its_host_despite_a_forked_child() {
   for how in kill orderly; do
     local code=0
     timeout 30 "$work/parent" "$work/prefix/bin/dozor" "$work/forks/main.lua" "$how" >"$work/out.log" 2>"$work/err.log" || code=$?
-    children+=($(sed -n 's/^helper //p' "$work/out.log"))
+    mapfile -t -O "${#children[@]}" children < <(sed -n 's/^helper //p' "$work/out.log")
     expect out "handler while it runs: 1"
   done
   [ "$code" -eq 0 ] || fail "a later host does not get the store"
@@ -361,7 +361,7 @@ require "fork_helper"()
 dozor.shutdown()
 LUA
   METRICS="127.0.0.1:$(free_port)" timeout 20 "$work/parent" "$work/prefix/bin/dozor" "$work/forks/serves.lua" orderly >"$work/out.log" 2>"$work/err.log" || code=$?
-  children+=($(sed -n 's/^helper //p' "$work/out.log"))
+  mapfile -t -O "${#children[@]}" children < <(sed -n 's/^helper //p' "$work/out.log")
   [ "$code" -eq 0 ] || fail "a later host does not get the port"
   run 1 "$work/parent" "$work/no_such_agent" "$work/forks/main.lua" orderly
   expect err "cannot start '$work/no_such_agent agent': ENOENT"

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # state_postgres.sh DOZOR - what only a store in PostgreSQL can get wrong; $POSTGRES is its address.
+# shellcheck disable=SC2046 # agents_of prints several pids
 dozor="$1"
 source "$(dirname "${BASH_SOURCE[0]}")/store_lib.sh"
 root="$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)"

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # store.sh DOZOR - the files of an SQLite store and its agents, while they are copied, replaced and killed.
+# shellcheck disable=SC2046 # agents_of prints several pids
 dozor="$1"
 source "$(dirname "${BASH_SOURCE[0]}")/store_lib.sh"
 
@@ -179,7 +180,7 @@ only_its_host_can_stop_an_agent() {
 }
 
 no_password_is_printed() {
-  cd "$work"
+  cd "$work" || fail "cannot enter $work"
   for store in "postgresql://app:s3c%ret@127.0.0.1:1/shop" "postgres://app:a@s3cret@127.0.0.1:1/shop" \
     "postgres://app:s3c/ret@127.0.0.1:1/shop" "postgres://127.0.0.1:1/shop?password=a&s3cret" \
     "mysql://app:s3cret@127.0.0.1/shop" "host=127.0.0.1 password=s3cret" "postgresql:/app:s3cret@127.0.0.1"; do
@@ -187,7 +188,7 @@ no_password_is_printed() {
     expect out "store"
     says out s3c && fail "the password is printed"
   done
-  ! ls -R | grep s3c || fail "a file is named after the password"
+  ! find . -name '*s3c*' | grep . || fail "a file is named after the password"
 }
 
 run_tests \

@@ -4,9 +4,7 @@
 
 local base = tonumber(os.getenv("DOZOR_PORT_BASE") or "") or 14369
 
-local function id(name, offset)
-  return ("%s@127.0.0.1:%d"):format(name, base + offset)
-end
+local function id(name, offset) return ("%s@127.0.0.1:%d"):format(name, base + offset) end
 
 return {
   cluster = { seeds = { id("supervisor", 0) } },

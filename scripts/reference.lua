@@ -59,7 +59,9 @@ end
 --- describes the next field or value if a class or an alias has begun, and otherwise the item.
 local function add_line(item, line)
   local tag, rest = line:match "^@(%l+) ?(.*)"
-  if line:find "^| " then tag, rest = "value", line:sub(3) end
+  if line:find "^| " then
+    tag, rest = "value", line:sub(3)
+  end
   if tag == "class" or tag == "alias" or tag == "meta" then
     item.kind = tag
     item.name, item.rest = rest:match "^(%S*) ?(.*)"
@@ -278,9 +280,10 @@ end
 
 function SECTIONS.behaviors(out)
   for _, name in ipairs(lua_files "behaviors") do
-    local source = read("behaviors/" .. name .. ".lua")
+    local path = "behaviors/" .. name .. ".lua"
+    local source = read(path)
     local comment = ("\n" .. source:match "^(.-)\n\n"):gsub("\n%-%-%- ", "\n    "):gsub("\n%-%-%-", "\n")
-    out[#out + 1] = ("### %s\n\n[behaviors/%s.lua](../behaviors/%s.lua)\n%s"):format(name, name, name, comment)
+    out[#out + 1] = ("### %s\n\n[%s](../%s)\n%s"):format(name, path, path, comment)
     for _, item in ipairs(parse(source)) do
       if item.kind == "function" and #item.tags > 0 then add_function(out, name, item) end
     end

@@ -55,13 +55,14 @@ static size_t add_process(lua_State *L, struct log_field *fields, size_t count, 
     return add_field(fields, count, "process", text);
 }
 
-/* log(level, text [, names, values [, json]]) -> true if this level is enabled. Levels range from 0 (debug)
- * to 3 (error). `names` and `values` are lists of strings. If `text` is nil, nothing is logged. */
+/* log(level, text [, names, values [, json]]) -> true if this level is enabled. `names` and `values` are
+ * lists of strings. If `text` is nil, nothing is logged. */
 static int log_line(lua_State *L)
 {
+    static const char *const levels[] = {"debug", "info", "warn", "error", NULL}; /* enum log_level */
     const struct log *log = vm_rt(L)->log;
-    int level = (int)luaL_checkinteger(L, 1);
-    bool wanted = level >= LOG_DEBUG && level < LOG_OFF && level >= (int)log->level;
+    int level = luaL_checkoption(L, 1, NULL, levels);
+    bool wanted = level >= (int)log->level;
     if (wanted && !lua_isnoneornil(L, 2)) {
         struct log_field fields[MAX_FIELDS + 2];
         char pid[PID_TEXT_MAX];

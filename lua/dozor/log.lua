@@ -48,18 +48,18 @@ end
 
 ---@param text string
 ---@param fields? table<string, any>
-function M.debug(text, fields) write_line(0, text, fields) end
+function M.debug(text, fields) write_line("debug", text, fields) end
 
 ---@param text string
 ---@param fields? table<string, any>
-function M.info(text, fields) write_line(1, text, fields) end
+function M.info(text, fields) write_line("info", text, fields) end
 
 ---@param text string
 ---@param fields? table<string, any>
-function M.warn(text, fields) write_line(2, text, fields) end
+function M.warn(text, fields) write_line("warn", text, fields) end
 
 ---@param text string
 ---@param fields? table<string, any>
-function M.error(text, fields) write_line(3, text, fields) end
+function M.error(text, fields) write_line("error", text, fields) end
 
 return M

@@ -20,7 +20,6 @@ local M = {}
 local ASK_MS = 60000
 local IN_TRANSIT_MS = 250 -- the pause before a call that was on its way is looked for again
 local NAMED_MEMBERS = 20 -- the message names no more
-local WARN = 2 -- enum log_level
 
 ---@class dozor.runtime.Activity the reply to REQ_ACTIVITY
 ---@field pid dozor.Pid
@@ -150,7 +149,7 @@ local function refuse(cycle, i)
   local holder = victim.waits_for == "route" and victim or after(cycle, i)
   local ok, is_refused = pcall(request.call, holder.pid, request.REFUSE_CALL, refusal, ASK_MS)
   if ok and is_refused then
-    core.log(WARN, "a call was refused to break a deadlock", { "child", "cycle" }, { names[1], text })
+    core.log("warn", "a call was refused to break a deadlock", { "child", "cycle" }, { names[1], text })
   end
 end
 

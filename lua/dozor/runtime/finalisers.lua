@@ -6,7 +6,6 @@ local core = require "dozor.core"
 local ffi = require "ffi"
 
 local EVERY_MS = 1000 -- between two lines
-local ERROR = 3
 
 local next_ms, left_out = 0, 0
 
@@ -17,7 +16,7 @@ local function report(err)
     return
   end
   core.log(
-    ERROR,
+    "error",
     "a finaliser raised an error",
     { "error", "left_out" },
     { tostring(err), tostring(left_out) }

@@ -13,7 +13,6 @@ local DEFAULT_SERIES, MAX_SERIES = 1000, 10000
 local MAX_LABELS, MAX_BUCKETS, LABEL_BYTES = 16, 64, 256
 local SECONDS = { 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10 }
 local NAME = "^[%a_][%w_]*$"
-local WARN = 2
 
 -- ------------------------------------------------------------------------------------------------- series --
 
@@ -59,7 +58,7 @@ local function series_of(metric, labels)
   metric.series[key] = series
   if refusals == 1 then
     local text = "a metric has reached max_series; values for new label combinations will be dropped"
-    core.log(WARN, text, { "metric" }, { metric.name })
+    core.log("warn", text, { "metric" }, { metric.name })
   end
   return series
 end

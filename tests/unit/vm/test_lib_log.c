@@ -20,8 +20,8 @@ static void lines_below_the_hosts_level_are_not_written(void **state)
     struct machine *m = machine_new();
     m->log.level = LOG_WARN;
     machine_run(m, "dozor.log.debug('quiet') dozor.log.info('quiet', { a = 1 }) dozor.log.warn('loud')\n"
-                   "eq(core.log(1), false) eq(core.log(2), true) eq(core.log(1, 'quiet'), false)\n"
-                   "eq(core.log(-1, 'quiet'), false) eq(core.log(9, 'quiet'), false)");
+                   "eq(core.log('info'), false) eq(core.log('warn'), true)\n"
+                   "eq(core.log('info', 'quiet'), false) assert(not pcall(core.log, 'off', 'quiet'))");
     assert_null(strstr(m->logged, "quiet"));
     assert_non_null(strstr(m->logged, "warn loud\n"));
     machine_delete(m);
@@ -60,7 +60,7 @@ static void only_the_first_32_fields_are_written(void **state)
     struct machine *m = machine_new();
     machine_run(m, "local names, values = {}, {}\n"
                    "for i = 1, 40 do names[i] = 'f' .. i values[i] = 'v' .. i end\n"
-                   "eq(core.log(3, 'many', names, values), true)");
+                   "eq(core.log('error', 'many', names, values), true)");
     assert_non_null(strstr(m->logged, " f1=v1 f2=v2 "));
     assert_non_null(strstr(m->logged, " f32=v32\n"));
     assert_null(strstr(m->logged, "f33"));
@@ -70,11 +70,11 @@ static void only_the_first_32_fields_are_written(void **state)
 static void invalid_log_arguments_are_rejected(void **state)
 {
     (void)state;
-    machine_test("assert(not pcall(core.log)) assert(not pcall(core.log, 'info', 'x')) assert(not "
-                 "pcall(core.log, 3, {}))\n"
-                 "assert(not pcall(core.log, 3, 'x', { {} }, { 'v' }))\n"
+    machine_test("assert(not pcall(core.log)) assert(not pcall(core.log, 'loud', 'x')) assert(not "
+                 "pcall(core.log, 'error', {}))\n"
+                 "assert(not pcall(core.log, 'error', 'x', { {} }, { 'v' }))\n"
                  "wrong('fields', 'a table', '5', function() dozor.log.info('x', 5) end)\n"
-                 "eq(core.log(3, 'x', { 'a' }), true)\n");
+                 "eq(core.log('error', 'x', { 'a' }), true)\n");
 }
 
 int main(void)

@@ -1,12 +1,12 @@
 --- spawn.lua - starts processes from a table of options. Only this file knows the order of core.spawn's
---- optional arguments and the flags of core/proc/spawn.h. The options are trusted: `dozor.spawn` validates
---- those of users.
+--- optional arguments. It does not validate the options; `dozor.spawn` validates those that come from users.
 
 local core = require "dozor.core"
 
 local M = {}
 
-local LINK, MONITOR, HIDDEN, OWN_WORKER = 1, 2, 4, 16
+local FLAGS = core.spawn_flags()
+local LINK, MONITOR, HIDDEN, OWN_WORKER = FLAGS.LINK, FLAGS.MONITOR, FLAGS.HIDDEN, FLAGS.OWN_WORKER
 local core_spawn, type = core.spawn, type
 local NO_OPTIONS = {}
 

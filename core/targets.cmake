@@ -83,7 +83,8 @@ install(TARGETS dozor-bin RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR})
 install(FILES ${PROJECT_SOURCE_DIR}/core/include/dozor.h DESTINATION ${CMAKE_INSTALL_INCLUDEDIR})
 install(FILES ${exports}/luaconf.h ${lua_headers}/lua.h ${lua_headers}/lauxlib.h ${lua_headers}/lualib.h ${lua_headers}/luajit.h
   DESTINATION ${CMAKE_INSTALL_INCLUDEDIR}/dozor)
-install(DIRECTORY ${PROJECT_SOURCE_DIR}/lua/dozor/_meta DESTINATION ${CMAKE_INSTALL_DATADIR}/dozor/lua/dozor)
+install(DIRECTORY ${PROJECT_SOURCE_DIR}/lua/dozor/_meta DESTINATION ${CMAKE_INSTALL_DATADIR}/dozor/lua/dozor
+  PATTERN core.lua EXCLUDE) # dozor.core is internal
 install(DIRECTORY ${PROJECT_SOURCE_DIR}/behaviors DESTINATION ${CMAKE_INSTALL_DATADIR}/dozor)
 install(EXPORT dozor-targets NAMESPACE dozor:: DESTINATION ${package})
 # From the folder of dozor.pc, so that the whole may be moved.

@@ -103,7 +103,8 @@ end
 --- Classes with a name in lower case are modules. `types` has the other classes and the aliases, also by name.
 local modules, types = {}, {}
 for _, file in ipairs(lua_files "lua/dozor/_meta") do
-  local items = parse(read("lua/dozor/_meta/" .. file .. ".lua"))
+  local is_public = file ~= "core"
+  local items = is_public and parse(read("lua/dozor/_meta/" .. file .. ".lua")) or {}
   for _, item in ipairs(items) do
     if item.kind == "class" and not item.name:find "%u" then
       if item.name == items[1].name then item.text = { unpack(items[1].text) } end

@@ -34,6 +34,7 @@ inside bash -ec 'source /usr/share/bash-completion/completions/dozor
   COMP_WORDS=(dozor test --fi) COMP_CWORD=2 && _dozor && [ "${COMPREPLY[*]}" = --filter ]'
 inside sh -ec 'cd /tmp && dozor new shop && cd shop && dozor check main.lua cluster.lua behaviors/*.lua && dozor test'
 inside sh -ec 'grep -q /usr/share/dozor/lua/dozor/_meta /tmp/shop/.luarc.json && test -e /usr/share/dozor/lua/dozor/_meta/dozor.lua'
+inside test ! -e /usr/share/dozor/lua/dozor/_meta/core.lua
 
 step "the service, under a systemd of its own"
 inside sh -ec 'mkdir -p /etc/dozor && cp -r /tmp/shop /etc/dozor/shop && cp -r /tmp/shop /opt/shop && cp /tmp/shop/shop.service /etc/systemd/system

@@ -1,5 +1,6 @@
 /* lib.h - the C functions of `require "dozor.core"`. Each file exports a list, and open.c merges the lists.
- * All functions run on the thread of the Lua state and report errors by raising.
+ * All functions run on the thread of the Lua state and report errors by raising. lua/dozor/_meta/core.lua
+ * declares them for Lua code.
  *
  * A C function that waits must return the result of wait_park or of a function in lib_wait.h. The function's
  * Lua wrapper then calls core.result(). That call returns the decoded reply, or raises an error if the reply

@@ -1,0 +1,1050 @@
+---@meta dozor.core
+--- INTERNAL: the C functions and host settings that dozor's own Lua modules use. Programs must not require
+--- this module, and this file is not installed. The test `lint/core` compares these names with the real ones.
+--- File names are relative to core/vm/. Unless it is stated otherwise, a function reports failure by raising
+--- a `dozor.Error`, and needs a running process if it acts on "this process".
+---
+--- Two words describe how a function affects scheduling:
+---   - A function that *parks* suspends the process and returns nothing when the wait is over. The caller
+---     must then call `core.result()`, or the function that is named instead, to end the wait and get its
+---     outcome. It raises `cannot_wait` where Lua cannot yield.
+---   - A function that *may yield* sometimes lets other processes run first. No other call has to follow it.
+
+---@class dozor.core
+---@field WAIT lightuserdata what a process's own coroutine yields to its resumer when it parks (open.c)
+---@field NOREPLY lightuserdata `dozor.NOREPLY` (open.c)
+---@field json_null lightuserdata `dozor.json.null` (open.c)
+---@field json_list table the metatable that marks a table as a JSON list (vm.c, like the remaining fields)
+---@field simulated boolean true under `dozor sim`, and under `dozor test` without `--real-time`
+---@field script_dir? string the directory of the script
+---@field store? string the option `--store`
+---@field store_prefix? string the option `--store-prefix`
+---@field store_flush boolean whether a commit to a local store is flushed to the disk
+---@field shutdown_timeout_ms integer the time limit of the host's shutdown
+---@field ensure? string the `ensure` list of the cluster config, serialized as by `pack`
+---@field agent? string the program that provides the `agent` command; if nil, `dozor` on the PATH
+local core = {}
+
+-- ------------------------------------------------------------------------------- processes: lib_process.c --
+
+---Starts a process. If its `init` returns within the caller's turn, the pid is returned directly. Otherwise
+---the function returns nothing, possibly after parking, and `spawn_result` must follow. The arguments are
+---not validated; use runtime/spawn.lua.
+---@param what string|table|function a behaviour's name, "@name" for an entry point, a table or a function
+---@param args? any[]
+---@param name? string a local name
+---@param global? string a cluster-wide name
+---@param flags? integer a sum of `spawn_flags()`
+---@param timeout_ms? dozor.Time default 5000
+---@param max_messages? integer the mailbox limit
+---@param max_bytes? integer the mailbox limit in bytes
+---@param place? string|integer the id of another node, or the number of a worker on this node
+---@return dozor.Pid? pid
+---@return dozor.Ref? monitor with the flag MONITOR
+function core.spawn(what, args, name, global, flags, timeout_ms, max_messages, max_bytes, place) end
+
+---Ends the wait of `spawn`. After a timeout, the start is cancelled and the result is nil and the pid of the
+---late process, if that is known. Any other failure of the start is raised.
+---@param flags integer the flags that were passed to `spawn`
+---@return dozor.Pid? pid
+---@return dozor.Ref|dozor.Pid|nil monitor_or_late_pid
+function core.spawn_result(flags) end
+
+---The values of `enum spawn_flag` that Lua code may pass to `spawn`.
+---@return { LINK: integer, MONITOR: integer, HIDDEN: integer, OWN_WORKER: integer }
+function core.spawn_flags() end
+
+---Ends this process. Never returns.
+---@param reason any
+function core.exit(reason) end
+
+---Ends this process with a reason that supervisors treat specially. The same string is an ordinary reason
+---when it is passed to `exit`. Never returns.
+---@param reason "superseded"|"fenced"|"idle"
+function core.exit_as(reason) end
+
+---Returns only if this process may continue. Call it after an operation that may have ended the caller, such
+---as `link` or `kill`.
+function core.check_exiting() end
+
+---The running process. Raises if there is none.
+---@return dozor.Pid
+function core.self() end
+
+---The running process, or nil if there is none.
+---@return dozor.Pid?
+function core.current() end
+
+---The number of this worker.
+---@return integer
+function core.thread() end
+
+---True if the value is a pid, even of a process that has ended.
+---@param value any
+---@return boolean
+function core.is_pid(value) end
+
+---The id of the node that a pid belongs to.
+---@param pid dozor.Pid
+---@return string
+function core.node_of(pid) end
+
+---Resolves a pid, a local name or a cluster-wide name without sending a message.
+---@param dest dozor.Dest
+---@return dozor.Pid? pid nil if the name is not registered
+function core.whereis_dest(dest) end
+
+---Whether a process of this node is alive. An unregistered name gives false.
+---@param dest dozor.Dest
+---@return boolean? is_alive nil if the process is on another node
+function core.alive_local(dest) end
+
+---The processes of this node, except for hidden ones.
+---@return dozor.Pid[]
+function core.processes() end
+
+---The `dozor.info` table of this process, with an additional `pid`. Its `global` is only a flag.
+---@return table
+function core.own_info() end
+
+---The state of a started behaviour on this worker, not a copy. Returns nothing for any other process.
+---@param pid dozor.Pid
+---@return true? is_found
+---@return any state
+function core.state_of(pid) end
+
+---True while a caller is waiting for this process to reply to the call.
+---@param from dozor.From
+---@return boolean
+function core.awaits(from) end
+
+---From now on, this process receives `{ type = "abandoned", from = }` when a caller stops waiting for it.
+---The message also arrives if another process has replied to the call.
+function core.watch_callers() end
+
+---True if the caller is on another node.
+---@param from dozor.From
+---@return boolean
+function core.is_remote_call(from) end
+
+---True if the running `handle_info` got its message from the core, rather than from `dozor.send`.
+---@return boolean
+function core.handles_notice() end
+
+---The `from` of the call that is being handled; nothing outside `handle_call`.
+---@return dozor.From?
+function core.handled_from() end
+
+-- ------------------------------------------------------------- a process's first turn: start.c and turn.c --
+
+---Passes a handler's results to the core, and returns the next handler with its arguments. Only the loop in
+---runtime/boot.lua calls it, and boot.lua removes it from this table.
+---@param ... any
+---@return function? handler
+---@return any, any, any
+function core.next(...) end
+
+---Returns the next step of a process's start, with its arguments: a function of `steps` in runtime/boot.lua,
+---or finally `init` or the process's function. boot.lua removes it from this table.
+---@return function step
+---@return any ...
+function core.prepare() end
+
+---Turns this starting process into a launcher: the pid that its first turn returns becomes the result of the
+---spawn.
+---@param with_args? boolean whether to return the arguments of the spawn
+---@return any ...
+function core.start_args(with_args) end
+
+---Forwards the spawn of this starting process to a worker. Parks; the result is the new pid.
+---@param worker integer 0 for this worker
+---@param spec? table start a supervisor with this spec, instead of the original behaviour
+function core.start_other(worker, spec) end
+
+---True if the process is waiting for this one to start, directly or through other starts on this worker.
+---@param pid dozor.Pid?
+---@return boolean
+function core.awaits_start(pid) end
+
+-- -------------------------------------------------------------------------------- messages: lib_message.c --
+
+---`dozor.send`. May yield.
+---@param dest dozor.Dest|dozor.Address
+---@param msg any
+function core.send(dest, msg) end
+
+---`dozor.cast`. May yield.
+---@param dest dozor.Dest|dozor.Address
+---@param msg any
+function core.cast(dest, msg) end
+
+---Sends a call, and may park. The second result tells what has happened:
+---  - true: the first result is the reply;
+---  - nil: the call was sent, and `result` must follow;
+---  - false: nothing was sent, because `timeout_ms` is a table or the address has no usable route.
+---@param dest dozor.Dest|dozor.Address
+---@param msg any
+---@param timeout_ms? dozor.Time|table default 5000, or 15000 for an address
+---@return any reply
+---@return boolean? has_reply
+function core.call(dest, msg, timeout_ms) end
+
+---Like `call`, with the flags that failover needs.
+---@param dest dozor.Dest|dozor.Address
+---@param msg any
+---@param timeout_ms? dozor.Time default 5000
+---@param has_request_id? boolean `msg` is `{ id =, message = }`, for the wrapper in failover/owner.lua
+---@param is_addressed? boolean `dest` is an address, or the pid that an address has led to
+---@return any reply
+---@return boolean? has_reply
+function core.call_with(dest, msg, timeout_ms, has_request_id, is_addressed) end
+
+---Replies to a call. May yield.
+---@param from dozor.From
+---@param value any
+function core.reply(from, value) end
+
+---Makes a call raise `err` in the caller. May yield.
+---@param from dozor.From
+---@param err table
+function core.reply_error(from, err) end
+
+---Sends a control message, which the core handles. Parks; the result of "info" is the `dozor.info` table, and
+---"stop" ends when the process has exited. If the name is not registered, returns false without parking.
+---@param kind "stop"|"info"
+---@param dest dozor.Dest
+---@param reason any the exit reason, for "stop"
+---@param timeout_ms? dozor.Time default 5000
+---@return false?
+function core.send_control(kind, dest, reason, timeout_ms) end
+
+---Sends a request of core/proc/request.h. Parks; the result is the reply. Use runtime/request.lua.
+---@param dest dozor.Dest
+---@param code integer one of `request_codes()`
+---@param value any
+---@param timeout_ms? dozor.Time default infinity
+---@param with_functions? boolean `value` may contain functions, if the receiver is on this node
+function core.request(dest, code, value, timeout_ms, with_functions) end
+
+---A new table of the request codes, by their names without `REQ_`.
+---@return table<string, integer>
+function core.request_codes() end
+
+---Holds back this process's outgoing messages and new timers until `flush_outgoing`. A wait releases all of
+---them except replies.
+function core.hold_outgoing() end
+
+---While this setting is on, a wait releases none of the messages that `hold_outgoing` holds back.
+---@param is_on boolean?
+---@return boolean? previous nil if messages are not being held back; the call then has no effect
+function core.retain_outgoing(is_on) end
+
+---Sends the held messages, starts the held timers, and stops holding them back. If the link to a node is
+---full, it waits for room and returns nothing; call it again then.
+---@return true? is_done
+function core.flush_outgoing() end
+
+-- ------------------------------------------------------------------------- waiting: lib_wait.c and wait.c --
+
+---Ends the wait of a function that has parked, and returns the reply, if it was a wait for one. Raises the
+---error that was replied, or `timeout`. The arguments only add details to those errors.
+---@param dest? dozor.Dest|dozor.Address
+---@param timeout_ms? dozor.Time
+---@return any
+function core.result(dest, timeout_ms) end
+
+---Like `result`, but returns the process that replied.
+---@return dozor.Pid? pid nil if the reply was nil
+function core.result_sender() end
+
+---True if the callee sent this error with `reply_error`, and false if the core produced it. The answer is
+---valid only until the next wait.
+---@param err any
+---@return boolean
+function core.is_refusal(err) end
+
+---Removes the oldest message from the mailbox, and parks if there is none. The second result is true if there
+---is a message, and false if there is none and the timeout is 0. If it is nil, `received` must follow, and
+---then `take`.
+---@param timeout_ms? dozor.Time default infinity
+---@return any msg
+---@return boolean? is_found
+function core.receive(timeout_ms) end
+
+---Parks until a new message arrives. `received` must follow.
+---@param timeout_ms? dozor.Time default infinity
+function core.wait_message(timeout_ms) end
+
+---Ends the wait of `receive` or `wait_message`.
+---@return boolean? has_message false after a timeout
+function core.received() end
+
+---Removes the oldest message from the mailbox. Never parks.
+---@return any msg
+---@return boolean is_found
+function core.take() end
+
+---Returns the next message and leaves it in the mailbox. `at` and `number` together identify a message. Pass
+---those of the previous message to continue after it. If they are nil, or that message is gone, the search
+---starts at the oldest message.
+---@param at? lightuserdata
+---@param number? number
+---@return boolean is_found
+---@return any msg
+---@return lightuserdata at
+---@return number number
+function core.look(at, number) end
+
+---Removes a message that `look` has returned from the mailbox.
+---@param at lightuserdata
+---@param number number
+---@return boolean is_taken false if the message is no longer there
+function core.take_seen(at, number) end
+
+---Parks for the given time.
+---@param ms dozor.Time
+function core.sleep(ms) end
+
+---A new token for `await_park`. Raises `cannot_wait` where Lua cannot yield.
+---@return number
+function core.await_token() end
+
+---Parks until `await_wake` is called with the token. `result` raises `timeout` if the time runs out first.
+---@param token number
+---@param timeout_ms? dozor.Time default infinity
+function core.await_park(token, timeout_ms) end
+
+---Wakes a process of this worker. Does nothing unless the process is parked with this token.
+---@param pid dozor.Pid
+---@param token number
+function core.await_wake(pid, token) end
+
+---Cancels a wait whose `WAIT` has reached a `coroutine.resume` that cannot yield. `result` then raises
+---`cannot_wait`.
+---@return dozor.Error? err the error of a `send` or `cast` that was waiting for room on a link
+function core.refuse_wait() end
+
+---Records that Lua code has obtained the running coroutine, and so may yield and resume it.
+---@return boolean is_process true if it is the process's main coroutine, rather than one that it has created
+function core.note_coroutine() end
+
+---Resumes this process's main coroutine from a luv callback. Its `coroutine.yield` returns the values in the
+---process's next turn.
+---@param co thread
+---@param ... any
+---@return boolean ok
+---@return string? reason
+function core.resume_process(co, ...) end
+
+-- ------------------------------------------------------------------------- deadlock detection: activity.c --
+
+---Describes this process's next wait, for `dozor why` and the deadlock detector.
+---@param about "socket"|"network"|"store"|"route"|"name"|"call_all"
+---@param target? any the address for "route"; the pids of the helper processes for "call_all"
+function core.describe_wait(about, target) end
+
+---The local name that a child has while its `init` is stalled in a call.
+---@param path string the child's path
+---@return string
+function core.starting_name(path) end
+
+-- ------------------------------------------------------------------------- links and monitors: lib_link.c --
+
+---Links this process to another one. This may end the caller, so `check_exiting` must follow.
+---@param pid dozor.Pid
+function core.link(pid) end
+
+---`dozor.unlink`. Also removes that process's exit message from the mailbox.
+---@param pid dozor.Pid
+function core.unlink(pid) end
+
+---Monitors a process. If it does not exist, the `down` message is sent immediately.
+---@param dest dozor.Dest
+---@param reason? string the process is known to be gone: send `down` with this reason
+---@return dozor.Ref
+function core.monitor(dest, reason) end
+
+---`dozor.demonitor`.
+---@param ref dozor.Ref
+---@return boolean was_active
+function core.demonitor(ref) end
+
+---`dozor.trap_exit`.
+---@param is_on boolean
+---@return boolean previous
+function core.trap_exit(is_on) end
+
+---Sends a kill signal, and does not wait for the exit. Does nothing if the process does not exist.
+---@param dest dozor.Dest
+function core.kill(dest) end
+
+-- -------------------------------------------------------------------------------- local names: lib_name.c --
+
+---`dozor.register`. Raises `name_taken` or `noproc`.
+---@param name string
+---@param pid? dozor.Pid default: this process
+function core.register(name, pid) end
+
+---`dozor.unregister`.
+---@param name string
+---@return boolean was_registered
+function core.unregister(name) end
+
+---The process with this local name.
+---@param name string
+---@return dozor.Pid?
+function core.whereis(name) end
+
+---The local names, except for dozor's own, which begin with "$".
+---@return string[]
+function core.registered() end
+
+---Raises `bad_argument` unless the value is a valid process name.
+---@param name any
+---@param argument string what the error calls the value
+function core.check_name(name, argument) end
+
+-- -------------------------------------------------------------------------------------- time: lib_timer.c --
+
+---The host's monotonic clock, in whole milliseconds.
+---@return integer
+function core.now() end
+
+---Milliseconds since 1970.
+---@return integer
+function core.wall_ms() end
+
+---`dozor.send_after`. A name is resolved when the timer fires.
+---@param ms dozor.Time
+---@param dest dozor.Dest|dozor.Address
+---@param msg any
+---@return dozor.Ref timer
+function core.send_after(ms, dest, msg) end
+
+---Cancels a timer that was started on this worker.
+---@param timer dozor.Ref
+---@return boolean was_pending
+function core.cancel_timer(timer) end
+
+---Sends a cast that the wrapper in failover/owner.lua handles. `hold_outgoing` does not hold it back.
+---@param pid dozor.Pid
+---@param code integer an `enum owner_code` of core/proc/message.h
+---@param delay_ms? dozor.Time
+---@return dozor.Ref? timer if there is a delay
+function core.notify_owner(pid, code, delay_ms) end
+
+-- ----------------------------------------------------------------------------- behaviours: lib_behavior.c --
+
+---Looks up a Lua behaviour. Returns nothing if there is none. The results are either "file", the source and
+---the path; or "table", the worker that has registered it, and whether this Lua state has the table.
+---@param name string
+---@return "file"|"table"|nil kind
+---@return any source_or_worker
+---@return any path_or_is_here
+function core.behavior_find(name) end
+
+---The places in which `behavior_find` searches for the name, for an error message.
+---@param name string
+---@return string
+function core.behavior_places(name) end
+
+---The names of the behaviours that are registered, built in or have been used, in no particular order.
+---@return string[]
+function core.behavior_names() end
+
+---Registers a file as a behaviour for all workers.
+---@param name string
+---@param path string
+---@return true? ok
+---@return string code after a failure; "exists" if the name has another definition
+function core.behavior_register_file(name, path) end
+
+---Registers the name of a behaviour that only this Lua state has.
+---@param name string
+---@return true? ok
+---@return string code after a failure
+function core.behavior_register_table(name) end
+
+---Gives the core the callbacks that new processes of a behaviour use on this worker.
+---@param name string? nil for a behaviour that was passed as a table
+---@param number integer identifies the table if there is no name
+---@param callbacks table
+---@param takes_from boolean `handle_call` uses its third parameter
+---@param is_local boolean the behaviour cannot be spawned on another worker
+---@param counts_args boolean `init` can tell a nil argument from a missing one
+---@param is_unit boolean these callbacks are for units of a shared supervisor, which have a separate binding
+---@param routes? boolean `handle_call` was created by `dozor.http.routes`
+function core.behavior_bind(name, number, callbacks, takes_from, is_local, counts_args, is_unit, routes) end
+
+---Undoes `behavior_bind` on this worker. Running processes keep their callbacks.
+---@param name string
+function core.behavior_forget(name) end
+
+---Reads a behaviour's file again. Returns nothing if it is the same as the source in use.
+---@param name string
+---@return string? source
+---@return string path
+function core.behavior_changed(name) end
+
+---Replaces the source that `behavior_find` returns, on all workers.
+---@param name string
+---@param source string
+function core.behavior_replace(name, source) end
+
+---True if a behaviour written in C has this name.
+---@param name string
+---@return boolean
+function core.c_behavior(name) end
+
+---`dozor.load_native`.
+---@param path string
+function core.load_native(path) end
+
+---Publishes a setting to all Lua states of this host, including future ones. See runtime/settings.lua.
+---@param name string
+---@param value any plain data
+function core.set_everywhere(name, value) end
+
+---Records that this Lua state has applied the settings up to `last`, and returns the next setting, if any.
+---@param last integer 0 at first
+---@return integer? number
+---@return string name
+---@return any value
+function core.next_setting(last) end
+
+-- -------------------------------------------------------------------------- supervisors: lib_supervisor.c --
+
+---Starts a supervisor. Parks until its children have started; the result is its pid.
+---@param spec table prepared by runtime/spec.lua
+function core.spawn_supervisor(spec) end
+
+---Like `spawn_supervisor`, for the local supervisor of a shared supervisor (core/sup/units.h).
+---@param spec table
+---@param coordinator dozor.Pid
+---@param mode "units"|"tree" whether each child or the whole tree is a unit
+function core.spawn_local_supervisor(spec, coordinator, mode) end
+
+---Wraps a behaviour table in a function, so that a spec can refer to it. The function cannot be called.
+---@param behavior table
+---@return function
+function core.behavior_reference(behavior) end
+
+---Registers a node selector on this host.
+---@param name string
+---@param fn function
+---@return boolean ok false if another function has this name
+function core.register_selector(name, fn) end
+
+---The node that the selector "hash" chooses for a key.
+---@param key string
+---@param node_ids string[]
+---@return string? node_id nil if the list is empty
+function core.rendezvous(key, node_ids) end
+
+-- ------------------------------------------------------------------------- system processes: lib_events.c --
+
+---The process that handles the requests to the host.
+---@return dozor.Pid
+function core.system() end
+
+---The event hub.
+---@return dozor.Pid
+function core.events() end
+
+---The event types that can be subscribed to.
+---@return string[]
+function core.event_types() end
+
+---Starts a hidden process on this worker, without a timeout. Parks; the result is its pid. A hidden process
+---is not listed by `processes`, and does not keep the host running.
+---@param what function|table
+function core.spawn_hidden(what) end
+
+-- --------------------------------------------------------------------------------- cluster: lib_cluster.c --
+
+---The id of this node.
+---@return string
+function core.node() end
+
+---True once this host has joined a cluster, and therefore has its own node id.
+---@return boolean
+function core.is_clustered() end
+
+---Checks the syntax of a node id.
+---@param value any
+---@return boolean is_valid
+---@return string? reason
+function core.is_node_id(value) end
+
+---The owner of a cluster-wide name, according to this node's copy of the registry.
+---@param name string
+---@return dozor.Pid?
+function core.global_whereis(name) end
+
+---Marks a process of this host, so that its exit releases its cluster-wide names. Call it before registering
+---such a name.
+---@param pid dozor.Pid
+function core.mark_global(pid) end
+
+-- ------------------------------------------------------------------------------- addresses: lib_address.c --
+
+---Starts the entry point "@name" as a hidden process on this worker, and does not wait for it.
+---@param name string including the "@"
+function core.launch(name) end
+
+---This worker's router, which is launched if it is not running.
+---@return dozor.Pid
+function core.router() end
+
+---Creates this worker's route table. `send`, `cast` and `call` read it while the router's mailbox is empty.
+---@return table<dozor.Address, dozor.Pid>
+function core.routes() end
+
+---Delivers a message for an address to a pid. If the process exits without handling the message, the router
+---gets it back as `{ type = "returned" }`. A full local mailbox drops the message. Never yields.
+---@param pid dozor.Pid
+---@param is_cast boolean
+---@param bytes string the serialized message
+---@return boolean is_sent false if the node is not connected or its link is full
+function core.post(pid, is_cast, bytes) end
+
+---Posts a marker to a process that has exited. The marker returns to the router, with the number 0, after all
+---the messages that return from that process.
+---@param pid dozor.Pid
+---@param worker integer the worker on which the process ran
+---@return boolean is_sent
+function core.post_marker(pid, worker) end
+
+---True if the pid belongs to this node, or to a node that is connected and not suspect.
+---@param pid dozor.Pid
+---@return boolean
+function core.is_connected(pid) end
+
+---Fails this worker's pending calls by address to the node of `pid`, with `noconnection`.
+---@param pid dozor.Pid
+function core.abandon_calls(pid) end
+
+---The worker that runs a process of this host.
+---@param pid dozor.Pid
+---@return integer? worker nil if the process has ended
+function core.worker_of(pid) end
+
+---The time, on the clock of `now`, at which `call` last sent a call by address for this process.
+---@return integer
+function core.called_at() end
+
+-- ---------------------------------------------------------------- durable state and leases: lib_durable.c --
+
+---Serializes a value as a message. Raises `bad_message` if the value cannot be sent.
+---@param value any
+---@param what? string the beginning of the path in that error; default "value"
+---@param head? string bytes to put first, which open the list or map that the value is an item of
+---@return string
+function core.pack(value, what, head) end
+
+---The inverse of `pack`. Raises if the bytes are malformed.
+---@param bytes string
+---@return any
+function core.unpack(bytes) end
+
+---A hash of a value, below 2^53 (core/term/digest.h).
+---@param value any
+---@return integer
+function core.digest(value) end
+
+---A random integer from 2 to 2^53 - 1. It does not depend on `math.randomseed`.
+---@return integer
+function core.random_id() end
+
+---Describes the child that this process is starting as. Returns nothing if the process has no path.
+---@return string? path such as "root/child"
+---@return boolean has_generated_id the supervisor has generated the child's id
+---@return boolean is_dynamic the spawn has the flag SPAWN_DYNAMIC (core/proc/spawn.h)
+function core.start_path() end
+
+---While this setting is on, a stop request ends this process during a wait, before its handler has returned.
+---@param is_on boolean
+function core.set_interruptible(is_on) end
+
+---While this setting is on, a crash of this process does not count towards the restart intensity, and its
+---supervisor waits before restarting it.
+---@param is_on boolean
+function core.pause_after_crash(is_on) end
+
+---Marks this process as durable, which by default gives it a restart limit of its own.
+function core.mark_durable() end
+
+---The clock that leases use, in milliseconds. It includes the time for which the machine was suspended.
+---@return number
+function core.boot_ms() end
+
+---Sets the time until which this node's lease is valid. Guarded processes are paused after that time.
+---@param until_ms dozor.Time on the clock of `boot_ms`; 0 if there is no lease
+function core.set_lease(until_ms) end
+
+---The generation of the current lease, which `fence` increments.
+---@return integer
+function core.lease_generation() end
+
+---From now on, this process runs only while the lease of this generation is valid.
+---@param generation integer
+function core.guard(generation) end
+
+---Declares the current lease lost, so that the processes that it guards never handle a message again. Guests
+---exit by themselves; the caller must stop the other processes.
+function core.fence() end
+
+---True if this process has no unread message, no unanswered call and no link.
+---@return boolean
+function core.is_quiet() end
+
+---True once the host has begun to shut down.
+---@return boolean
+function core.is_stopping() end
+
+-- ------------------------------------------------------------------- the embedding program: lib_program.c --
+
+---A searcher for `package.loaders` that finds the modules registered from C.
+---@param name string
+---@return function|string loader_or_reason
+function core.find_module(name) end
+
+---Describes a behaviour written in C; nothing if there is none. The result also maps each
+---`enum vm_native_step` (shared.h) to whether the behaviour implements that callback.
+---@param name string
+---@return { version: integer, durable: boolean, [integer]: boolean }?
+function core.describe_native(name) end
+
+---Runs one callback of a C behaviour as this process. After a failure, returns nil and the error message.
+---@param step integer an `enum vm_native_step`
+---@param argument? any the message or the saved state; for NATIVE_INIT, the list of arguments
+---@param fencing_token? number
+---@param detail? any NATIVE_INIT: the behaviour's name; NATIVE_CALL: `from`; NATIVE_UPGRADE: the version
+---@return integer? result the callback's return code
+---@return any value the value that the callback has built
+---@return any alarm_changes
+function core.run_native(step, argument, fencing_token, detail) end
+
+---The process that uses addresses on behalf of C code (failover/gateway.lua), if there is one.
+---@return dozor.Pid?
+function core.gateway() end
+
+-- ------------------------------------------------------------------------------------ errors: lib_error.c --
+
+---Creates an error table like those of the core, with the line of the user's code in `where`. A code that is
+---not in core/base/err.h becomes `bad_argument`, unless `fields.code` overrides it.
+---@param code string
+---@param message string
+---@param fields? table copied into the error
+---@return dozor.Error
+function core.make_error(code, message, fields) end
+
+---Raises a string as Lua's standard functions do, prefixed with the line of the user's code.
+---@param text string
+function core.raise(text) end
+
+---The contents of a file that is compiled into the program, by its name in embed.lua.
+---@param name string such as "new/main.lua"
+---@return string?
+function core.embedded(name) end
+
+-- ------------------------------------------------------------------------- JSON: lib_json.c and lib_log.c --
+
+---`dozor.json.encode`.
+---@param value any
+---@return string
+function core.json_encode(value) end
+
+---Like `json_encode`, but replaces invalid UTF-8 with U+FFFD instead of raising an error.
+---@param value any
+---@return string
+function core.json_encode_lossy(value) end
+
+---`dozor.json.decode`. Raises `bad_argument`, with the line and column, for invalid JSON.
+---@param text string
+---@return any
+function core.json_decode(text) end
+
+---Creates a new instance of the lua-cjson module.
+---@return table
+function core.open_cjson() end
+
+-- --------------------------------------------------------------------- output: lib_log.c and lib_output.c --
+
+---Writes a line to the host's log, with at most 32 fields. Without `text`, it only tests the level.
+---@param level "debug"|"info"|"warn"|"error"
+---@param text? string
+---@param names? string[]
+---@param values? string[]
+---@param is_json? boolean[] which of the values are JSON
+---@return boolean is_enabled whether lines of this level are written
+function core.log(level, text, names, values, is_json) end
+
+---Writes as much of a line to stdout as the reader accepts. Other processes cannot print until the line is
+---complete.
+---@param text string
+---@param written integer the number of bytes that earlier calls have written
+---@param can_wait boolean if false, blocks for up to a second and then drops the rest
+---@return integer? written the new total; nil if the reader has closed stdout
+function core.print(text, written, can_wait) end
+
+---True if stdout is a pipe or a socket whose reader has closed it.
+---@return boolean
+function core.reader_is_gone() end
+
+---The address of the C library's `ferror`, for the FFI.
+---@return lightuserdata
+function core.ferror_address() end
+
+---Begins a graceful shutdown of the host, and does not wait for it.
+---@param exit_code integer
+---@param reason? string
+---@return boolean has_begun false if the host was already stopping
+function core.shutdown(exit_code, reason) end
+
+-- --------------------------------------------------------------------------------- metrics: lib_metrics.c --
+
+---Defines a metric, or finds the existing one that has this name or whose series names would clash with it.
+---Returns nothing if the host has reached its limit on metrics.
+---@param name string
+---@param about string a description, which the core only stores
+---@param cells integer the number of values in each series
+---@param max_series integer
+---@param type? "gauge"|"counter"|"histogram" default "gauge"
+---@return lightuserdata? metric valid as long as the host
+---@return string about of the first definition
+---@return string name of the first definition
+function core.metric_define(name, about, cells, max_series, type) end
+
+---Finds or creates the series for a combination of label values.
+---@param metric lightuserdata
+---@param key string
+---@return lightuserdata? series nil if the metric has reached `max_series`
+---@return integer? refusals in that case, how often a series has been refused
+function core.metric_series(metric, key) end
+
+---Adds to one cell of a series.
+---@param series lightuserdata
+---@param cell integer counted from 0
+---@param amount number
+---@param is_settable? boolean must be true if `series_set` is used on the series too
+function core.series_add(series, cell, amount, is_settable) end
+
+---Sets the first cell of a series.
+---@param series lightuserdata
+---@param value number
+function core.series_set(series, value) end
+
+---The current values of all metrics, by name. `series` maps each key to its cells.
+---@return table<string, { about: string, dropped: integer, series: table<string, number[]> }>
+function core.metrics_read() end
+
+---The time for which this node's lease stays valid: 0 if there is none, `math.huge` if it never expires.
+---@return number
+function core.lease_left_ms() end
+
+---Sets the route label under which the HTTP request that is being handled is counted. Does nothing unless the
+---request comes from a connection on this worker.
+---@param route string
+function core.name_route(route) end
+
+---The process that made a call. Returns nothing if the value is not the `from` of a call.
+---@param from dozor.From
+---@return dozor.Pid
+function core.caller_of(from) end
+
+-- -------------------------------------------------------------------- descriptors and transfers: lib_io.c --
+
+---Calls `await_wake` for this process once, when the descriptor has one of the events.
+---@param token number from `await_token`
+---@param fd integer
+---@param events integer as for poll(2)
+function core.io_watch(token, fd, events) end
+
+---Resolves a host name on another thread, and then calls `await_wake` for this process.
+---@param token number from `await_token`
+---@param host string
+---@param with_name? boolean also find the canonical name
+---@return lightuserdata job
+function core.lookup_start(token, host, with_name) end
+
+---The result of a finished lookup.
+---@param job lightuserdata
+---@return string[]? addresses
+---@return string? name_or_reason the canonical name; without addresses, the system's error message
+function core.lookup_result(job) end
+
+---Performs one HTTP request on another thread, and then calls `await_wake` for this process. Redirects are
+---not followed.
+---@param token number from `await_token`
+---@param url string
+---@param method string
+---@param headers string one header per line
+---@param body string?
+---@param ca_file string?
+---@param cert_file string?
+---@param key_file string?
+---@param max_body_bytes integer
+---@param public_only boolean? refuse to connect to an IP address that is not public
+---@return lightuserdata job
+function core.http_start(
+  token,
+  url,
+  method,
+  headers,
+  body,
+  ca_file,
+  cert_file,
+  key_file,
+  max_body_bytes,
+  public_only
+)
+end
+
+---The result of a finished HTTP request. After a failure, the results are nil, an error code and a message.
+---@param job lightuserdata
+---@return integer? status
+---@return string head
+---@return string body
+---@return string? location the absolute URL of a redirect
+function core.http_result(job) end
+
+---Frees a job, and cancels it if it is still running. It must be called exactly once for each job.
+---@param job lightuserdata
+function core.job_delete(job) end
+
+---Calls `fn(pid)` when this process ends, even if it is killed. `fn` cannot wait, and its errors are ignored.
+---@param fn fun(pid: dozor.Pid)
+function core.at_end(fn) end
+
+-- -------------------------------------------------------------------- luv and the store's agent: lib_uv.c --
+
+---Opens luv on this worker's event loop. Only runtime/handles.lua calls it, once for each Lua state.
+---@param run fun(callback: function, ...): ... runs a callback, as the process that owns it
+---@param on_orphan fun(callback: function) called instead of `run` if that process has ended
+---@param threads table<userdata, true> the threads of `uv.new_thread` that have not been joined
+---@return table luv
+---@return true? has_loop without a loop, only the synchronous file functions may be called
+function core.open_uv(run, on_orphan, threads) end
+
+---Returns its arguments, with each function replaced by a luv callback that this process owns.
+---@param ... any
+---@return any ...
+function core.uv_own(...) end
+
+---The number of libuv requests in progress on this worker.
+---@return integer
+function core.uv_requests() end
+
+---Starts `PROGRAM agent` as an OS process. Both descriptors stay open in the host.
+---@param program string
+---@param socket_fd integer becomes the agent's descriptor 3
+---@param output_fd integer becomes the agent's stderr
+---@return integer? os_pid
+---@return string? reason
+function core.agent_spawn(program, socket_fd, output_fd) end
+
+---Sends SIGTERM to an agent, and blocks the worker for up to 200 ms to reap it.
+---@param os_pid integer
+---@param use_sigkill? boolean
+---@return boolean has_exited
+function core.agent_stop(os_pid, use_sigkill) end
+
+-- ----------------------------------------------------- collecting an ended process's resources: release.c --
+
+---Runs one step of the garbage collector. May yield.
+function core.release_step() end
+
+---The number of collection cycles that `release_step` has completed.
+---@return integer
+function core.collections() end
+
+---The address of a byte that Lua code sets to 1 when it creates cdata with a finaliser.
+---@return lightuserdata
+function core.cdata_flag() end
+
+-- ------------------------------------------------------------------------ simulation and tests: lib_sim.c --
+
+-- Outside a simulation, the sim_* functions do nothing and return nothing.
+
+---@alias dozor.core.SimFile "store"|"leases"|"deaths"|"will"|"notes"|"stubs"
+
+---`dozor.sim.phase`.
+---@return "storm"|"calm"|"settled"|nil
+function core.sim_phase() end
+
+---The seed of this run.
+---@return integer?
+function core.sim_seed() end
+
+---The kinds of fault that this run injects, each followed by a space.
+---@return string?
+function core.sim_faults() end
+
+---Whether the rolling upgrade has begun.
+---@return boolean? has_begun nil without `dozor sim --upgrade`
+function core.sim_is_deploying() end
+
+---Registers a check.
+---@param name string
+---@return integer check
+function core.sim_check(name) end
+
+---Reports that a check has passed once.
+---@param check integer
+function core.sim_held(check) end
+
+---Reports that a check has failed, which fails the run.
+---@param check integer
+---@param reason string
+function core.sim_failed(check, reason) end
+
+---Adds a line to the trace.
+---@param text string
+function core.sim_note(text) end
+
+---Starts or crashes another node when this process next yields. Only under `dozor test`.
+---@param host integer counted from 0
+---@param is_on boolean
+function core.sim_power(host, is_on) end
+
+---The log output since the previous call. Only under `dozor test`.
+---@return string?
+function core.sim_logged() end
+
+---Reads a simulated file from an offset to its end. These files survive the restart of a simulated host.
+---@param file dozor.core.SimFile
+---@param offset integer
+---@return string
+function core.sim_read(file, offset) end
+
+---Truncates a simulated file at an offset, and appends the bytes.
+---@param file dozor.core.SimFile
+---@param offset integer
+---@param bytes string
+---@param flush? boolean
+---@return boolean ok false if the write has failed or its outcome is unknown
+function core.sim_write(file, offset, bytes, flush) end
+
+---How often this host's connection for records has hung. A connection that was opened before the number
+---changed never responds again.
+---@return integer count
+---@return boolean is_hanging true while new connections hang too
+function core.sim_hangs() end
+
+---Allows the crashes whose error contains the text.
+---@param text string
+---@return boolean ok false outside `dozor test` and `dozor sim`
+function core.expect_crash(text) end
+
+---Under `dozor test` and `dozor sim`, counts an error as a crash even though it ends no process.
+---@param err any
+---@param text string what the report shows
+function core.count_crash(err, text) end
+
+---The unexpected crashes since the previous call. Returns nothing outside `dozor test` and `dozor sim`.
+---@return integer count
+---@return string report of the first crash
+function core.take_crashes() end
+
+return core

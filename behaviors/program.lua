@@ -314,11 +314,11 @@ local function try_port(host, port, request, done)
   end
   socket:connect(host, port, function(err)
     if err or not request then return over(not err) end
-    local answer = ""
+    local response = ""
     socket:write(request)
     socket:read_start(function(_, data)
-      answer = answer .. (data or "")
-      local status = answer:match "^HTTP/%d%.%d (%d%d%d)"
+      response = response .. (data or "")
+      local status = response:match "^HTTP/%d%.%d (%d%d%d)"
       if status or not data then over(status ~= nil and tonumber(status) < 400) end
     end)
   end)

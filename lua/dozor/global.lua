@@ -12,7 +12,7 @@ local M = {}
 
 local REMOTE_MS = 10000
 
-local function ask(code, value) return request.call(core.system(), code, value, "infinity") end
+local function call_host(code, value) return request.call(core.system(), code, value, "infinity") end
 
 --- A name is given by the host its process lives on: a process there asks for it.
 local function register_there(name, pid, node)
@@ -35,7 +35,7 @@ function M.register(name, pid)
   local node = process.node_of(pid)
   if node ~= core.node() then return register_there(name, pid, node) end
   core.mark_global(pid)
-  ask(request.GLOBAL_REGISTER, { name = name, pid = pid })
+  call_host(request.GLOBAL_REGISTER, { name = name, pid = pid })
 end
 
 --- Frees the name, whoever has it.
@@ -43,7 +43,7 @@ end
 ---@return boolean had_owner
 function M.unregister(name)
   core.check_name(name, "name")
-  return ask(request.GLOBAL_UNREGISTER, name)
+  return call_host(request.GLOBAL_UNREGISTER, name)
 end
 
 --- The owner of the name, as far as this node knows. Does not wait.
@@ -56,6 +56,6 @@ end
 
 --- All names, with their owners.
 ---@return table<string, dozor.Pid>
-function M.names() return ask(request.GLOBAL_NAMES) end
+function M.names() return call_host(request.GLOBAL_NAMES) end
 
 return M

@@ -19,36 +19,36 @@ local function start_service(node)
 end
 
 --- Asks the service of the process's node, which is started on first use.
-local function ask_service(op, group, pid)
+local function send_and_wait(op, group, pid)
   check.text("group", group)
   if pid == nil and op ~= "members" then pid = process.self() end
   local home = pid and process.node_of(pid) or core.node()
   local remote = home ~= core.node() and home or nil
-  local service, question =
+  local service, msg =
     remote and { name = NAME, node = remote } or NAME, { op = op, group = group, pid = pid }
-  local ok, answer = pcall(process.call, service, question)
-  if ok then return answer end
-  if answer.code ~= "noproc" then error(answer, 0) end
+  local ok, reply = pcall(process.call, service, msg)
+  if ok then return reply end
+  if reply.code ~= "noproc" then error(reply, 0) end
   start_service(remote)
-  return process.call(service, question)
+  return process.call(service, msg)
 end
 
-local function ask(op, group, pid) return request.without_flush(ask_service, op, group, pid) end
+local function call_service(op, group, pid) return request.without_flush(send_and_wait, op, group, pid) end
 
 --- Puts a process into a group. Joining twice is joining once.
 ---@param group string
 ---@param pid? dozor.Pid default: the calling process
-function M.join(group, pid) ask("join", group, pid) end
+function M.join(group, pid) call_service("join", group, pid) end
 
 ---@param group string
 ---@param pid? dozor.Pid default: the calling process
 ---@return boolean was_member
-function M.leave(group, pid) return ask("leave", group, pid) end
+function M.leave(group, pid) return call_service("leave", group, pid) end
 
 --- The members on all nodes that are connected, in no certain order.
 ---@param group string
 ---@return dozor.Pid[]
-function M.members(group) return ask("members", group) end
+function M.members(group) return call_service("members", group) end
 
 --- Sends a message to each member, the caller too if it is one.
 ---@param group string

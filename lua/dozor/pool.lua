@@ -84,7 +84,7 @@ local function forget(state, job)
   end
 end
 
-local function answer(job)
+local function send_reply(job)
   local reply = job.ok and process.reply or process.reply_error
   local ok, err = pcall(reply, job.from, job.result)
   if not ok then process.reply_error(job.from, err) end
@@ -166,7 +166,7 @@ local function end_job(state, slot)
   if not job then return end
   slot.job = nil
   forget(state, job)
-  if not job.lease then answer(job) end
+  if not job.lease then send_reply(job) end
 end
 
 --- The most recently used members are used first, so that a light load needs few connections. The member that
@@ -323,7 +323,7 @@ function M.terminate(_, state)
   for _, slot in ipairs(state.slots) do
     if slot.member then process.stop(slot.member) end
     process.kill(slot.keeper)
-    if slot.job and slot.job.ok then answer(slot.job) end
+    if slot.job and slot.job.ok then send_reply(slot.job) end
   end
 end
 

@@ -313,19 +313,19 @@ function M.call_all(dests, msg, timeout_ms, extra)
   if timeout_ms == nil then timeout_ms = is_address(dests[1]) and 15000 or 5000 end
   check.time("timeout_ms", timeout_ms)
   local replies, errors, deadline = {}, {}, deadline_after(timeout_ms)
-  local left, asked, finish, me = table.maxn(dests), {}, nil, M.self()
+  local left, is_called, finish, me = table.maxn(dests), {}, nil, M.self()
   for i = 1, left do
     if dests[i] == nil then check.fail(("dests[%d]"):format(i), "a pid or a name", nil) end
     if dests[i] == me then -- could not answer while it waits
-      asked[me], errors[me] = true, select(2, pcall(check.fail, "dest", "another process", me))
+      is_called[me], errors[me] = true, select(2, pcall(check.fail, "dest", "another process", me))
     end
   end
-  local function ask(dest)
-    local ok, answer = pcall(M.call, dest, msg, remaining(deadline))
+  local function call_one(dest)
+    local ok, reply = pcall(M.call, dest, msg, remaining(deadline))
     if ok then
-      replies[dest] = answer
+      replies[dest] = reply
     else
-      errors[dest] = answer
+      errors[dest] = reply
     end
     left = left - 1
     if left == 0 then finish() end
@@ -335,11 +335,11 @@ function M.call_all(dests, msg, timeout_ms, extra)
     local helpers = {}
     finish = done
     for _, dest in ipairs(dests) do
-      if asked[dest] then
+      if is_called[dest] then
         left = left - 1
       else
-        asked[dest] = true
-        helpers[#helpers + 1] = spawn.hidden(function() ask(dest) end)
+        is_called[dest] = true
+        helpers[#helpers + 1] = spawn.hidden(function() call_one(dest) end)
       end
     end
     if left == 0 then return done() end
@@ -424,7 +424,7 @@ end
 
 -- ---------------------------------------------------------------------------------------------- questions --
 
-local function ask_info(dest)
+local function request_info(dest)
   if core.send_control("info", dest, nil, 5000) == false then return nil end
   return result()
 end
@@ -453,7 +453,7 @@ end
 ---@return dozor.ProcessInfo?
 function M.info(dest)
   if dest == core.self() then return with_global(core.own_info()) end
-  local ok, info = pcall(request.without_flush, ask_info, dest)
+  local ok, info = pcall(request.without_flush, request_info, dest)
   if ok then return with_global(info) end
   if info.code == "noproc" or info.code == "noconnection" then return nil end
   error(info, 0)

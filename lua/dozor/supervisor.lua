@@ -67,7 +67,7 @@ end
 
 local GONE = { noproc = true, unhandled_call = true }
 
-local function question(sup, code, value, functions)
+local function send_request(sup, code, value, functions)
   return request.call(sup, code, value, "infinity", functions)
 end
 
@@ -92,19 +92,19 @@ local function raise(err)
 end
 
 --- The answer of the supervisor; these questions have no deadline of their own.
-local function ask(sup, code, value, functions)
+local function call_supervisor(sup, code, value, functions)
   if sup == nil then check.fail("supervisor", "a pid, a name or { name =, node = }", sup) end
-  local ok, answer = pcall(question, sup, code, value, functions)
-  if ok then return answer end
-  if type(answer) == "table" and GONE[answer.code] then not_found(sup) end
-  raise(answer)
+  local ok, reply = pcall(send_request, sup, code, value, functions)
+  if ok then return reply end
+  if type(reply) == "table" and GONE[reply.code] then not_found(sup) end
+  raise(reply)
 end
 
 --- True if the process lives and is no supervisor. False if it does not answer.
 local function is_plain(dest)
   if type(dest) ~= "table" and core.whereis_dest(dest) == core.self() then return true end
-  local ok, answer = pcall(question, dest, request.IS_SUPERVISOR)
-  return not ok and type(answer) == "table" and answer.code == "unhandled_call"
+  local ok, reply = pcall(send_request, dest, request.IS_SUPERVISOR)
+  return not ok and type(reply) == "table" and reply.code == "unhandled_call"
 end
 
 --- Functions and behaviour tables can be sent only to a supervisor on this host.
@@ -159,9 +159,9 @@ function M.start(spec, args)
     error(core.make_error("name_taken", text, { name = global }), 0)
   end
   core.spawn_supervisor(spec)
-  local ok, answer = pcall(core.result)
-  if ok then return answer end
-  raise(answer)
+  local ok, reply = pcall(core.result)
+  if ok then return reply end
+  raise(reply)
 end
 
 --- Shares a supervisor among all nodes that ensure its name. See `supervisor.ensure` in _meta/dozor.lua.
@@ -217,10 +217,10 @@ function M.start_child(sup, child)
   if is_child_spec(value) then value = specs.prepare_child(value) end
   local shared, found = as_shared(sup)
   if shared then return shared.start_child(found, value) end
-  local ok, answer = pcall(ask, sup, request.START_CHILD, value, here)
-  if ok then return answer[1], answer[2] end
-  if not here and type(answer) == "table" and answer.code == "bad_message" then stays_here(answer) end
-  error(answer, 0)
+  local ok, reply = pcall(call_supervisor, sup, request.START_CHILD, value, here)
+  if ok then return reply[1], reply[2] end
+  if not here and type(reply) == "table" and reply.code == "bad_message" then stays_here(reply) end
+  error(reply, 0)
 end
 
 --- Refuses a pid: it is a string, too, and the first result of start_child.
@@ -236,7 +236,7 @@ function M.terminate_child(sup, id)
   check_id(id)
   local shared, found = as_shared(sup)
   if shared then return shared.change_child(found, id, "terminate") end
-  ask(sup, request.TERMINATE_CHILD, id)
+  call_supervisor(sup, request.TERMINATE_CHILD, id)
 end
 
 --- Ends the child wherever it lives, and leaves it `stopped`: only restart_child starts it again, not even a
@@ -248,7 +248,7 @@ function M.stop_child(sup, id)
   check_id(id)
   local shared, found = as_shared(sup)
   if shared then return shared.change_child(found, id, "stop") end
-  ask(sup, request.STOP_CHILD, id)
+  call_supervisor(sup, request.STOP_CHILD, id)
 end
 
 --- Selects a node again, stops the child if it runs, and starts it there. Does not consume restart intensity.
@@ -264,7 +264,7 @@ function M.restart_child(sup, id, node)
   if node ~= nil then check.text("node", node) end
   local shared, found = as_shared(sup)
   if shared then return shared.restart_child(found, id, node) end
-  return ask(sup, request.RESTART_CHILD, node and { id = id, node = node } or id)
+  return call_supervisor(sup, request.RESTART_CHILD, node and { id = id, node = node } or id)
 end
 
 -- ------------------------------------------------------------------------------------------- ensure_child --
@@ -329,7 +329,8 @@ function M.ensure_child(sup, id, child)
   local shared, found = as_shared(sup)
   if shared then return shared.ensure_child(found, id, with) end
   local here = is_here(sup)
-  local ok, reply = pcall(ask, sup, request.START_CHILD, { ensure = id, with = with or { id } }, here)
+  local ok, reply =
+    pcall(call_supervisor, sup, request.START_CHILD, { ensure = id, with = with or { id } }, here)
   if ok then
     check_record(sup, id, reply[1])
     return reply[1], true
@@ -352,7 +353,7 @@ function M.forget_child(sup, id)
     local text = "name: a child can save state only if its root supervisor has a name"
     error(core.make_error("invalid_spec", text, { field = "name", supervisor_id = stats.id }), 0)
   end
-  local ok, err = pcall(ask, sup, request.TERMINATE_CHILD, id)
+  local ok, err = pcall(call_supervisor, sup, request.TERMINATE_CHILD, id)
   if not ok and err.code ~= "child_not_found" then error(err, 0) end
   local node = child and child.node_id or (process.info(sup) or not_found(sup)).node_id
   require("dozor.failover.shared_supervisor").erase(path.join(stats.path, id), node)
@@ -403,12 +404,12 @@ function M.children(sup, opts)
     return all
   end
   repeat
-    local asked = math.min(left, PAGE)
-    local page = ask(sup, request.CHILDREN, { from = from, limit = asked, status = opts.status })
+    local limit = math.min(left, PAGE)
+    local page = call_supervisor(sup, request.CHILDREN, { from = from, limit = limit, status = opts.status })
     for i = 1, #page do
       all[#all + 1] = page[i]
     end
-    from, left = from + asked, left - asked
+    from, left = from + limit, left - limit
   until #page < PAGE or left == 0
   return all
 end
@@ -421,7 +422,7 @@ function M.child(sup, id)
   check_id(id)
   local shared, found = as_shared(sup)
   if shared then return shared.child(found, id) end
-  return ask(sup, request.CHILD, id)
+  return call_supervisor(sup, request.CHILD, id)
 end
 
 --- How many children there are: records, those with a process, supervisors and others.
@@ -430,7 +431,7 @@ end
 function M.count_children(sup)
   local shared, found = as_shared(sup)
   if shared then return shared.count_children(found) or not_found(sup) end
-  return ask(sup, request.COUNT_CHILDREN)
+  return call_supervisor(sup, request.COUNT_CHILDREN)
 end
 
 --- The supervisor's figures.
@@ -439,7 +440,7 @@ end
 function M.stats(sup)
   local shared, found = as_shared(sup)
   if shared then return shared.stats(found) or not_found(sup) end
-  return ask(sup, request.STATS)
+  return call_supervisor(sup, request.STATS)
 end
 
 local NOT_RUNNING = { supervisor_not_found = true, noconnection = true, call_failed = true }
@@ -449,10 +450,10 @@ local NOT_RUNNING = { supervisor_not_found = true, noconnection = true, call_fai
 ---@return boolean
 function M.is_running(sup)
   if as_shared(sup) then return true end
-  local ok, answer = pcall(ask, sup, request.IS_SUPERVISOR)
-  if ok then return answer == true end
-  if type(answer) == "table" and NOT_RUNNING[answer.code] then return false end
-  error(answer, 0)
+  local ok, reply = pcall(call_supervisor, sup, request.IS_SUPERVISOR)
+  if ok then return reply == true end
+  if type(reply) == "table" and NOT_RUNNING[reply.code] then return false end
+  error(reply, 0)
 end
 
 --- The pids of this node's supervisors, in the order they were started.

@@ -17,7 +17,7 @@ local spawn = require "dozor.runtime.spawn"
 
 local M = {}
 
-local ASK_MS = 60000
+local REQUEST_TIMEOUT_MS = 60000
 local IN_TRANSIT_MS = 250 -- the pause before a call that was on its way is looked for again
 local NAMED_MEMBERS = 20 -- the message names no more
 
@@ -41,7 +41,8 @@ local NAMED_MEMBERS = 20 -- the message names no more
 ---@param timeout_ms? number
 ---@return dozor.runtime.Activity?
 function M.activity(dest, call, timeout_ms)
-  local ok, activity = pcall(request.call, dest, request.ACTIVITY, { call = call }, timeout_ms or ASK_MS)
+  local ok, activity =
+    pcall(request.call, dest, request.ACTIVITY, { call = call }, timeout_ms or REQUEST_TIMEOUT_MS)
   return ok and activity or nil
 end
 
@@ -147,7 +148,7 @@ local function refuse(cycle, i)
   local message = "the call was not handled, because it is part of a cycle of calls: " .. text
   local refusal = { call = victim.call, error = { code = "deadlock", message = message, cycle = names } }
   local holder = victim.waits_for == "route" and victim or after(cycle, i)
-  local ok, is_refused = pcall(request.call, holder.pid, request.REFUSE_CALL, refusal, ASK_MS)
+  local ok, is_refused = pcall(request.call, holder.pid, request.REFUSE_CALL, refusal, REQUEST_TIMEOUT_MS)
   if ok and is_refused then
     core.log("warn", "a call was refused to break a deadlock", { "child", "cycle" }, { names[1], text })
   end

@@ -157,16 +157,14 @@ return function(internals)
   --- Answers one call with the state of a process of the same worker, for `dozor state show`.
   function internals.inspect()
     local process = require "dozor.process"
-    local question = process.receive(10000)
-    if not question then return end
-    local found, state = core.state_of(question.message.pid)
+    local call = process.receive(10000)
+    if not call then return end
+    local found, state = core.state_of(call.message.pid)
     if found then
       found, state = require("dozor.failover.owner").unwrap(state)
     end
-    if state ~= nil then
-      state = require("dozor.runtime.excerpt").of(state, "state", question.message.bytes)
-    end
-    process.reply(question.from, found and { state = state })
+    if state ~= nil then state = require("dozor.runtime.excerpt").of(state, "state", call.message.bytes) end
+    process.reply(call.from, found and { state = state })
   end
 
   --- Answers the questions of commands that run on other nodes.
@@ -186,9 +184,9 @@ return function(internals)
   --- Gives a process of this host a cluster-wide name, at another node's request; answers nil or the error.
   function internals.register_name()
     local process = require "dozor.process"
-    local question = process.receive(10000)
-    if not question then return end
-    local ok, err = pcall(require("dozor.global").register, question.message.name, question.message.pid)
-    process.reply(question.from, not ok and err or nil)
+    local call = process.receive(10000)
+    if not call then return end
+    local ok, err = pcall(require("dozor.global").register, call.message.name, call.message.pid)
+    process.reply(call.from, not ok and err or nil)
   end
 end

@@ -301,7 +301,7 @@ local function fail_unanswered(request, why)
   fail(request, "not_in_simulation", ("%s; %s"):format(why, how))
 end
 
-local function ask_handler(request)
+local function call_stub(request)
   local delivered, ok, reply = pcall(M.handler, request.timeout_ms, {
     method = request.method,
     url = request.url,
@@ -328,7 +328,7 @@ end
 function M.request(options)
   local request = read_request(options)
   settings.catch_up()
-  if M.handler then return ask_handler(request) end
+  if M.handler then return call_stub(request) end
   if core.simulated then fail_unanswered(request, "tests and simulations have no network") end
   return send(request)
 end

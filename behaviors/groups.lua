@@ -8,7 +8,7 @@
 ---     call { op = "ping" }                        -> true
 ---
 --- Nodes send each other two kinds of cast. { op = "changed", group = g, pid = p, joined = bool, node = id }
---- reports one change. { op = "all", groups = { [g] = pids }, node = id, ask = bool } replaces all
+--- reports one change. { op = "all", groups = { [g] = pids }, node = id, needs_reply = bool } replaces all
 --- memberships of that node.
 
 local dozor = require "dozor"
@@ -18,7 +18,7 @@ local M = { version = 1 }
 
 local NAME = "dozor.groups"
 local EVENT = true -- the key of a forwarded event, which decoded JSON never has
-local FIRST_ANSWERS_MS = 1000 -- how long a new process waits for the members of other nodes
+local FIRST_SYNC_MS = 1000 -- how long a new process waits for the members of other nodes
 
 local function add(state, group, pid, node)
   local members = state.groups[group]
@@ -38,19 +38,19 @@ local function remove(state, group, pid)
 end
 
 --- A failed send is harmless: the node gets the whole list when it is up again.
-local function tell(node, msg)
+local function notify(node, msg)
   msg.node = dozor.node()
   pcall(dozor.cast, { name = NAME, node = node }, msg)
 end
 
-local function tell_others(msg)
+local function notify_others(msg)
   for _, node in ipairs(dozor.cluster.nodes()) do
-    if node.id ~= dozor.node() then tell(node.id, msg) end
+    if node.id ~= dozor.node() then notify(node.id, msg) end
   end
 end
 
---- Sends this node's members to another node. `ask`: that node is to send its own.
-local function introduce(state, node, ask)
+--- Sends this node's members to another node. `needs_reply`: that node is to send its own.
+local function send_members(state, node, needs_reply)
   local groups = {}
   for pid, member in pairs(state.here) do
     for group in pairs(member.groups) do
@@ -58,7 +58,7 @@ local function introduce(state, node, ask)
       table.insert(groups[group], pid)
     end
   end
-  tell(node, { op = "all", groups = groups, ask = ask })
+  notify(node, { op = "all", groups = groups, needs_reply = needs_reply })
 end
 
 local function forget_node(state, node)
@@ -75,7 +75,7 @@ local function leave(state, pid, group)
   if not member or not member.groups[group] then return false end
   member.groups[group] = nil
   remove(state, group, pid)
-  tell_others { op = "changed", group = group, pid = pid, joined = false }
+  notify_others { op = "changed", group = group, pid = pid, joined = false }
   if next(member.groups) == nil then
     dozor.demonitor(member.watch)
     state.here[pid] = nil
@@ -96,7 +96,7 @@ function ops.join(state, msg)
   if member.groups[msg.group] then return true end
   member.groups[msg.group] = true
   add(state, msg.group, msg.pid, "here")
-  tell_others { op = "changed", group = msg.group, pid = msg.pid, joined = true }
+  notify_others { op = "changed", group = msg.group, pid = msg.pid, joined = true }
   return true
 end
 
@@ -105,8 +105,8 @@ function ops.leave(state, msg) return leave(state, msg.pid, msg.group) end
 function ops.ping() return true end
 
 function ops.members(state, msg, from)
-  if state.early then
-    table.insert(state.early, { group = msg.group, from = from })
+  if state.deferred then
+    table.insert(state.deferred, { group = msg.group, from = from })
     return dozor.NOREPLY
   end
   local list = {}
@@ -116,9 +116,9 @@ function ops.members(state, msg, from)
   return list
 end
 
-local news = {}
+local casts = {}
 
-function news.changed(state, msg)
+function casts.changed(state, msg)
   check.key("group", msg.group)
   check.text("pid", msg.pid)
   if msg.joined then
@@ -128,7 +128,7 @@ function news.changed(state, msg)
   end
 end
 
-function news.all(state, msg)
+function casts.all(state, msg)
   check.text("node", msg.node)
   if type(msg.groups) ~= "table" then check.fail("groups", "a table of lists", msg.groups) end
   forget_node(state, msg.node)
@@ -138,33 +138,33 @@ function news.all(state, msg)
       add(state, group, pid, msg.node)
     end
   end
-  if msg.ask then introduce(state, msg.node, false) end
+  if msg.needs_reply then send_members(state, msg.node, false) end
 end
 
-function news.informed(state)
-  local early = state.early or {}
-  state.early = nil
-  for _, question in ipairs(early) do
-    dozor.reply(question.from, ops.members(state, question))
+function casts.synced(state)
+  local deferred = state.deferred or {}
+  state.deferred = nil
+  for _, call in ipairs(deferred) do
+    dozor.reply(call.from, ops.members(state, call))
   end
 end
 
---- Asks the other nodes for their members; questions about members wait in `state.early` meanwhile. A node
+--- Asks the other nodes for their members; questions about members wait in `state.deferred` meanwhile. A node
 --- answers the ping after it has sent its list. Another process waits for that, because two nodes may ask
 --- each other.
-local function ask_others(state)
+local function request_members(state)
   local me, others = dozor.self(), {}
   for _, node in ipairs(dozor.cluster.nodes()) do
     if node.id ~= dozor.node() then
-      introduce(state, node.id, true)
+      send_members(state, node.id, true)
       others[#others + 1] = { name = NAME, node = node.id }
     end
   end
   if #others == 0 then return end
-  state.early = {}
+  state.deferred = {}
   dozor.spawn(function()
-    dozor.call_all(others, { op = "ping" }, FIRST_ANSWERS_MS)
-    dozor.cast(me, { op = "informed" })
+    dozor.call_all(others, { op = "ping" }, FIRST_SYNC_MS)
+    dozor.cast(me, { op = "synced" })
   end)
 end
 
@@ -173,7 +173,7 @@ function M.init()
   local function forward(event) dozor.send(me, { [EVENT] = event.type, node_id = event.node_id }) end
   dozor.on_event(forward, { types = { "node_up", "node_down" } })
   local state = { groups = {}, here = {} } -- here: pid -> { groups, watch }
-  ask_others(state)
+  request_members(state)
   return state
 end
 
@@ -186,7 +186,7 @@ function M.handle_call(msg, state, from)
 end
 
 function M.handle_cast(msg, state)
-  local op = type(msg) == "table" and news[msg.op]
+  local op = type(msg) == "table" and casts[msg.op]
   if not op then return end
   local ok, err = pcall(op, state, msg)
   if not ok then return dozor.reject(err) end
@@ -195,7 +195,7 @@ end
 function M.handle_info(msg, state)
   if type(msg) ~= "table" then return end
   if msg[EVENT] == "node_up" then
-    introduce(state, msg.node_id, true)
+    send_members(state, msg.node_id, true)
   elseif msg[EVENT] == "node_down" then
     forget_node(state, msg.node_id)
   elseif msg.type == "down" and state.here[msg.pid] and state.here[msg.pid].watch == msg.ref then

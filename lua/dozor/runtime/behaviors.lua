@@ -53,14 +53,14 @@ local function meant(field, behavior)
   if field:find("^handle_") or distance <= 2 and behavior[best] == nil then return best end
 end
 
---- Calls `tell` with an error for each thing that is wrong with a behaviour's table.
+--- Calls `report` with an error for each thing that is wrong with a behaviour's table.
 ---@param what string whose the table is: the errors begin with it
 ---@param behavior table
----@param tell fun(err: dozor.Error)
-function M.check_behavior(what, behavior, tell)
+---@param report fun(err: dozor.Error)
+function M.check_behavior(what, behavior, report)
   local function try(fn, ...)
     local ok, err = pcall(fn, what, ...)
-    if not ok then tell(err) end
+    if not ok then report(err) end
   end
   for field, value in pairs(behavior) do
     if is_callback[field] then

@@ -40,7 +40,7 @@ local function load_script(script)
 end
 
 --- Explains how to use a file that was run, but only describes something.
-local function tell_of_unused(value)
+local function warn_if_only_a_definition(value)
   if type(value) ~= "table" then return end
   if type(value.nodes) == "table" then
     require("dozor.log").warn "the script returned a cluster config; run it with `dozor up`"
@@ -85,7 +85,7 @@ return function(internals)
     open_store()
     check_upgrade()
     if not ensure_configured() then return end
-    tell_of_unused(chunk(...))
+    warn_if_only_a_definition(chunk(...))
     wait_for_handles()
   end
 

@@ -1,11 +1,11 @@
 --- pool.lua - `require "dozor.pool"`: the callbacks and client functions of the behaviour `pool`, for
 --- behaviours that are pools of their own kind, as `postgres` is. behaviors/pool.lua documents them.
 ---
---- Each member of the pool has a keeper: a process that is linked to both, starts the member and waits for
---- its replies. So the pool itself never waits, and its members end with it. Keepers run in the pool's Lua
+--- Each member of the pool has a proxy: a process that is linked to both, starts the member and waits for
+--- its replies. So the pool itself never waits, and its members end with it. Proxies run in the pool's Lua
 --- state.
 ---
---- A member's slot is "starting", "free", "calling" (its keeper waits for a reply), "lent" (by `with`),
+--- A member's slot is "starting", "free", "calling" (its proxy waits for a reply), "lent" (by `with`),
 --- "retiring" (killed, but not gone yet) or "waiting" (for the next attempt to start a member).
 
 local core = require "dozor.core"
@@ -27,14 +27,14 @@ local function op_of(msg)
   if type(msg) == "table" then return msg[OP] end
 end
 
--- ------------------------------------------------------------------------------------------------ keepers --
+-- ------------------------------------------------------------------------------------------------ proxies --
 
 local function start_member(options)
   return process.spawn(options.behavior, options.args, { link = true, own_worker = options.own_worker })
 end
 
 --- Ends when its member does.
-local function keep(pool, options, slot)
+local function run_proxy(pool, options, slot)
   local ok, member = pcall(start_member, options)
   if not ok then process.exit(member) end
   slot.member = member
@@ -54,12 +54,12 @@ local function keep(pool, options, slot)
   end
 end
 
-local function start_keeper(state, slot)
+local function start_proxy(state, slot)
   local pool = process.self()
   slot.status = "starting"
   slot.started_ms = process.now()
-  slot.keeper = process.spawn(function() keep(pool, state.options, slot) end, {}, { link = true })
-  state.slot_of[slot.keeper] = slot
+  slot.proxy = process.spawn(function() run_proxy(pool, state.options, slot) end, {}, { link = true })
+  state.slot_of[slot.proxy] = slot
 end
 
 -- --------------------------------------------------------------------------------------------------- jobs --
@@ -127,7 +127,7 @@ local function dispatch(state)
       process.reply(job.from, slot.member)
     else
       slot.status = "calling"
-      process.send(slot.keeper, "job")
+      process.send(slot.proxy, "job")
     end
   end
 end
@@ -146,13 +146,13 @@ local function enqueue(state, job)
   job.position, state.queue[state.last] = state.last, job
   remember(state, job)
   if not state.free[1] and state.options.queue_timeout_ms then
-    local late = { [OP] = "pool.late", position = job.position }
-    job.timer = process.send_after(state.options.queue_timeout_ms, process.self(), late)
+    local notice = { [OP] = "pool.queue_timeout", position = job.position }
+    job.timer = process.send_after(state.options.queue_timeout_ms, process.self(), notice)
   end
   dispatch(state)
 end
 
-local function on_late(state, job)
+local function on_queue_timeout(state, job)
   if not job then return end
   drop(state, job)
   local message = ("no pool member became available within %g ms"):format(state.options.queue_timeout_ms)
@@ -221,13 +221,13 @@ local function on_exit(state, slot, reason)
   for i, free in ipairs(state.free) do
     if free == slot then table.remove(state.free, i) end
   end
-  state.slot_of[slot.keeper], state.restarts = nil, state.restarts + 1
+  state.slot_of[slot.proxy], state.restarts = nil, state.restarts + 1
   local member = slot.member
   slot.member = nil
   if not member then log.warn("a pool member failed to start", { reason = errors.reason_text(reason) }) end
   if member and (job or not is_young) then
     slot.delay_ms = nil
-    return start_keeper(state, slot)
+    return start_proxy(state, slot)
   end
   slot.status = "waiting"
   slot.delay_ms = math.min(LAST_DELAY_MS, slot.delay_ms and 2 * slot.delay_ms or FIRST_DELAY_MS)
@@ -268,14 +268,14 @@ function M.init(options)
   core.watch_callers()
   for index = 1, count("size", options.size, 1, SIZE) do
     state.slots[index] = { index = index }
-    start_keeper(state, state.slots[index])
+    start_proxy(state, state.slots[index])
   end
-  local function is_from_keeper(msg)
+  local function is_from_proxy(msg)
     if type(msg) ~= "table" then return false end
     return msg[OP] == "pool.ready" or msg.type == "exit" and state.slot_of[msg.pid]
   end
   while #state.free < #state.slots do
-    local msg = process.receive(nil, is_from_keeper)
+    local msg = process.receive(nil, is_from_proxy)
     if msg.type == "exit" then error(msg.reason, 0) end
     set_free(state, state.slots[msg.index])
   end
@@ -307,10 +307,10 @@ function M.handle_info(msg, state)
   if op == "pool.ready" then
     local slot = state.slots[msg.index]
     if slot.status ~= "retiring" then set_free(state, slot) end
-  elseif op == "pool.late" then
-    on_late(state, state.queue[msg.position])
+  elseif op == "pool.queue_timeout" then
+    on_queue_timeout(state, state.queue[msg.position])
   elseif op == "pool.restart" then
-    start_keeper(state, state.slots[msg.index])
+    start_proxy(state, state.slots[msg.index])
   elseif core.handles_notice() then
     on_notice(state, msg)
   else
@@ -322,7 +322,7 @@ end
 function M.terminate(_, state)
   for _, slot in ipairs(state.slots) do
     if slot.member then process.stop(slot.member) end
-    process.kill(slot.keeper)
+    process.kill(slot.proxy)
     if slot.job and slot.job.ok then send_reply(slot.job) end
   end
 end

@@ -40,7 +40,7 @@ local M = { version = 1 }
 local KNOWN =
   { "command", "cwd", "env", "ready", "ready_timeout_ms", "stop_signal", "stop_timeout_ms", "log_level" }
 local LEVELS = { debug = true, info = true, warn = true, error = true }
-local LONGEST_LINE = 8192
+local MAX_LINE_BYTES = 8192
 local READ_BYTES = 65536 -- as libuv reads
 local LAST_READS = 8 -- more than a pipe holds
 local RETRY_MS = 50
@@ -185,12 +185,12 @@ local function read_lines(program, pipe, stream)
     end
     local from, stop = 1, data:find("\n", 1, true)
     while stop do
-      take((rest .. data:sub(from, stop - 1)):sub(1, LONGEST_LINE))
+      take((rest .. data:sub(from, stop - 1)):sub(1, MAX_LINE_BYTES))
       rest, from, stop = "", stop + 1, data:find("\n", stop + 1, true)
     end
     rest = rest .. data:sub(from)
-    if #rest > LONGEST_LINE then
-      take(rest:sub(1, LONGEST_LINE))
+    if #rest > MAX_LINE_BYTES then
+      take(rest:sub(1, MAX_LINE_BYTES))
       rest = ""
     end
   end
@@ -233,8 +233,8 @@ local function start(options)
   local program =
     { name = command[1]:match "[^/]+$", started = dozor.now(), stop_timeout_ms = options.stop_timeout_ms }
   if options.log_level ~= false then program.log = dozor.log[options.log_level] end
-  local out, its_out = output_pipe()
-  local err, its_err = output_pipe()
+  local out, child_out = output_pipe()
+  local err, child_err = output_pipe()
   local guard = uv.new_pipe(false)
   local args = { "-c", GUARD, tostring(math.ceil(options.stop_timeout_ms / 1000)) }
   for _, word in ipairs(env_prefix(options.env)) do
@@ -247,7 +247,7 @@ local function start(options)
     args = args,
     cwd = options.cwd,
     env = environment_of(options.env),
-    stdio = { nil, its_out, its_err, guard },
+    stdio = { nil, child_out, child_err, guard },
     detached = true,
   }, function(code, signal)
     for _, drain in ipairs(program.drains) do
@@ -260,8 +260,8 @@ local function start(options)
       dozor.send(program.owner, "program_ended")
     end
   end)
-  its_out:close()
-  its_err:close()
+  child_out:close()
+  child_err:close()
   if not handle then error(("cannot start %s: %s"):format(program.name, pid), 0) end
   program.owner, program.pid, program.handle, program.guard = dozor.self(), pid, handle, guard
   dozor.uv.kill_at_end(handle) -- its replacement starts at once, and needs its ports and files
@@ -308,18 +308,18 @@ end
 --- Calls done(true) when a connection to that port has been made, and answers as it should.
 local function try_port(host, port, request, done)
   local socket = dozor.uv.new_tcp()
-  local function over(fine)
+  local function finish(is_ready)
     if not socket:is_closing() then socket:close() end
-    done(fine)
+    done(is_ready)
   end
   socket:connect(host, port, function(err)
-    if err or not request then return over(not err) end
+    if err or not request then return finish(not err) end
     local response = ""
     socket:write(request)
     socket:read_start(function(_, data)
       response = response .. (data or "")
       local status = response:match "^HTTP/%d%.%d (%d%d%d)"
-      if status or not data then over(status ~= nil and tonumber(status) < 400) end
+      if status or not data then finish(status ~= nil and tonumber(status) < 400) end
     end)
   end)
 end

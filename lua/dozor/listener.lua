@@ -29,9 +29,9 @@ for name in pairs(LIMITS) do
   KNOWN[#KNOWN + 1] = name
 end
 
-local function check_count(name, value, most)
-  if type(value) ~= "number" or value % 1 ~= 0 or value < 1 or value > most then
-    check.fail(name, ("an integer from 1 to %d"):format(most), value)
+local function check_count(name, value, limit)
+  if type(value) ~= "number" or value % 1 ~= 0 or value < 1 or value > limit then
+    check.fail(name, ("an integer from 1 to %d"):format(limit), value)
   end
   return value
 end

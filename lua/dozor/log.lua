@@ -9,7 +9,7 @@ local M = {}
 
 local write = core.log
 
-local LONGEST = 8192 -- bytes of a table's text, about
+local MAX_TABLE_BYTES = 8192 -- bytes of a table's text, about
 
 --- The value as text, and whether that is JSON. Tables are shown as JSON; a cycle is shown by the table's
 --- name.
@@ -24,7 +24,7 @@ local function shown(name, value)
   if kind ~= "table" or rawget(debug.getmetatable(value) or {}, "__tostring") then
     return excerpt.as_text(value), false
   end
-  return core.json_encode_lossy(excerpt.of(value, name, LONGEST)), true
+  return core.json_encode_lossy(excerpt.of(value, name, MAX_TABLE_BYTES)), true
 end
 
 local function write_line(level, text, fields)

@@ -69,10 +69,14 @@ end
 
 --- A start that ran out of time is broken off before that is said: its name is free again then. Code that
 --- goes on all the same is not waited for.
-local LATE_MS = 100
+local CANCEL_TIMEOUT_MS = 100
 
-local function raise_late(pid, timeout_ms)
-  if pid and core.alive_local(pid) and core.send_control("stop", pid, "killed", LATE_MS) ~= false then
+local function fail_start_timeout(pid, timeout_ms)
+  if
+    pid
+    and core.alive_local(pid)
+    and core.send_control("stop", pid, "killed", CANCEL_TIMEOUT_MS) ~= false
+  then
     pcall(result)
   end
   error(
@@ -87,7 +91,7 @@ end
 
 --- The result of a start that was waited for.
 local function started(timeout_ms, pid, ref)
-  if not pid then raise_late(ref, timeout_ms) end
+  if not pid then fail_start_timeout(ref, timeout_ms) end
   if ref then return pid, ref end
   return pid
 end
@@ -245,11 +249,11 @@ local function receive_matching(timeout_ms, match)
   local deadline = deadline_after(timeout_ms or "infinity")
   local last, number
   while true do
-    local found, msg, at, its = look(last, number)
+    local found, msg, at, its_number = look(last, number)
     while found do
-      if match(msg) and take_seen(at, its) then return msg end
-      last, number = at, its
-      found, msg, at, its = look(last, number)
+      if match(msg) and take_seen(at, its_number) then return msg end
+      last, number = at, its_number
+      found, msg, at, its_number = look(last, number)
     end
     if deadline and core.now() >= deadline then return nil, "timeout" end
     wait_message(remaining(deadline))

@@ -9,7 +9,7 @@ local process = require "dozor.process"
 
 local M = {}
 
-local EVERY_MS = 500
+local CHECK_INTERVAL_MS = 500
 local OPTIONS = { always = "boolean" }
 
 --- Where a run is: "storm" (faults come), "calm" (all have healed), "settled" (long enough ago for everything
@@ -63,20 +63,20 @@ function M.remembered()
   return remembered
 end
 
-local function look(number, fn)
-  local ok, held, why = pcall(fn)
-  if ok and held ~= false then
+local function run_check(number, fn)
+  local ok, result, why = pcall(fn)
+  if ok and result ~= false then
     core.sim_held(number)
     return
   end
-  if not ok then why = held end
+  if not ok then why = result end
   core.sim_failed(number, why == nil and "the check returned false" or tostring(why))
 end
 
 local function watch(number, fn, always)
   while true do
-    process.sleep(EVERY_MS)
-    if always or core.sim_phase() == "settled" then look(number, fn) end
+    process.sleep(CHECK_INTERVAL_MS)
+    if always or core.sim_phase() == "settled" then run_check(number, fn) end
   end
 end
 

@@ -101,7 +101,7 @@ local function call_supervisor(sup, code, value, functions)
 end
 
 --- True if the process lives and is no supervisor. False if it does not answer.
-local function is_plain(dest)
+local function is_other_process(dest)
   if type(dest) ~= "table" and core.whereis_dest(dest) == core.self() then return true end
   local ok, reply = pcall(send_request, dest, request.IS_SUPERVISOR)
   return not ok and type(reply) == "table" and reply.code == "unhandled_call"
@@ -113,7 +113,7 @@ local function is_here(sup)
   return core.alive_local(sup) ~= nil
 end
 
-local function stays_here(err)
+local function fail_not_sendable(err)
   local field = tostring(err.path):gsub("^argument%.?", "")
   error(
     core.make_error(
@@ -194,7 +194,7 @@ end
 function M.stop(sup, reason)
   if sup == nil then check.fail("supervisor", "a pid, a name or { name =, node = }", sup) end
   if reason == nil then reason = "normal" end
-  if is_plain(sup) then not_found(sup) end
+  if is_other_process(sup) then not_found(sup) end
   if type(sup) == "string" and not core.is_pid(sup) then
     local info = process.info(sup)
     local found = (not info or info.supervisor) and require("dozor.failover.shared_supervisor").find(sup)
@@ -213,13 +213,13 @@ function M.start_child(sup, child)
   if child ~= nil and type(child) ~= "table" then
     check.fail("child", "a child spec or a list of args", child)
   end
-  local value, here = specs.whole(child or {}), is_here(sup)
+  local value, here = specs.flatten(child or {}), is_here(sup)
   if is_child_spec(value) then value = specs.prepare_child(value) end
   local shared, found = as_shared(sup)
   if shared then return shared.start_child(found, value) end
   local ok, reply = pcall(call_supervisor, sup, request.START_CHILD, value, here)
   if ok then return reply[1], reply[2] end
-  if not here and type(reply) == "table" and reply.code == "bad_message" then stays_here(reply) end
+  if not here and type(reply) == "table" and reply.code == "bad_message" then fail_not_sendable(reply) end
   error(reply, 0)
 end
 
@@ -269,7 +269,7 @@ end
 
 -- ------------------------------------------------------------------------------------------- ensure_child --
 
-local function refuse(id, cause)
+local function fail_not_running(id, cause)
   local text = ("the child %s is not running: %s"):format(
     id,
     require("dozor.runtime.errors").reason_text(cause)
@@ -280,9 +280,9 @@ end
 --- Returns the pid of a child that has a record, or raises why it has none.
 local function pid_of(sup, id)
   local child = M.child(sup, id)
-  if not child then refuse(id, "it has just exited") end
+  if not child then fail_not_running(id, "it has just exited") end
   local cause = child.held and "stopped manually" or child.last_failure or child.last_exit or child.status
-  return child.pid or refuse(id, cause)
+  return child.pid or fail_not_running(id, cause)
 end
 
 --- A durable child reads its record after its start. This raises if the child cannot use that record.
@@ -293,12 +293,12 @@ local function check_record(sup, id, pid)
   if type(behavior) ~= "table" or not behavior.durable then return end
   local key = path.join(M.stats(sup).path, id)
   local ok, refusal = pcall(require("dozor.failover.owner").refusal_of, pid, key, name, behavior)
-  if ok and refusal then refuse(id, refusal) end
+  if ok and refusal then fail_not_running(id, refusal) end
 end
 
 local function child_with_id(id, child)
   local with = {}
-  for key, value in pairs(specs.whole(child)) do
+  for key, value in pairs(specs.flatten(child)) do
     with[key] = value
   end
   if not is_child_spec(with) then return with end
@@ -335,7 +335,7 @@ function M.ensure_child(sup, id, child)
     check_record(sup, id, reply[1])
     return reply[1], true
   end
-  if not here and type(reply) == "table" and reply.code == "bad_message" then stays_here(reply) end
+  if not here and type(reply) == "table" and reply.code == "bad_message" then fail_not_sendable(reply) end
   if type(reply) ~= "table" or reply.code ~= "duplicate_child" then error(reply, 0) end
   return reply.pid or pid_of(sup, id), false
 end
@@ -359,7 +359,7 @@ function M.forget_child(sup, id)
   require("dozor.failover.shared_supervisor").erase(path.join(stats.path, id), node)
 end
 
-local function is_whole(value, least)
+local function is_integer(value, least)
   return type(value) == "number" and value >= least and value == math.floor(value)
 end
 
@@ -384,10 +384,10 @@ local PAGE = 5000
 ---@return dozor.ChildRecord[]
 function M.children(sup, opts)
   opts = check.options("options", opts, { "from", "limit", "status" })
-  if opts.from ~= nil and not (is_whole(opts.from, 1) and opts.from < 2 ^ 53) then
+  if opts.from ~= nil and not (is_integer(opts.from, 1) and opts.from < 2 ^ 53) then
     check.fail("from", "an integer >= 1", opts.from)
   end
-  if opts.limit ~= nil and not is_whole(opts.limit, 0) then
+  if opts.limit ~= nil and not is_integer(opts.limit, 0) then
     check.fail("limit", "an integer >= 0", opts.limit)
   end
   if opts.status ~= nil then check_status(opts.status) end
@@ -396,7 +396,7 @@ function M.children(sup, opts)
   if shared then
     local children = shared.children(
       found,
-      function(part) return M.children(part, { status = opts.status }) end
+      function(local_supervisor) return M.children(local_supervisor, { status = opts.status }) end
     )
     for i = from, math.min(#children, from + left - 1) do
       all[#all + 1] = children[i]

@@ -17,8 +17,8 @@
 ---@field json_list table the metatable that marks a table as a JSON list (vm.c, like the remaining fields)
 ---@field simulated boolean true under `dozor sim`, and under `dozor test` without `--real-time`
 ---@field script_dir? string the directory of the script
----@field store? string the option `--store`
----@field store_prefix? string the option `--store-prefix`
+---@field store? string the host option `store`
+---@field store_prefix? string the host option `store_prefix`
 ---@field store_flush boolean whether a commit to a local store is flushed to the disk
 ---@field shutdown_timeout_ms integer the time limit of the host's shutdown
 ---@field ensure? string the `ensure` list of the cluster config, serialized as by `pack`

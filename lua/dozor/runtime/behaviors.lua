@@ -19,14 +19,14 @@ for _, name in ipairs(CALLBACKS) do
   is_callback[name] = true
 end
 
-local own = {} -- name -> table or function registered in this state
+local registered = {} -- name -> table or function registered in this state
 local compiled = {} -- name -> what the file returned
 local wait, load = loading.once(compiled)
 local names = setmetatable({}, { __mode = "k" }) -- table of a module -> its name, or false
 
 -- --------------------------------------------------------------------------------------------- behaviours --
 
-local function invalid(what, message, field, expected, got)
+local function fail_invalid(what, message, field, expected, got)
   error(
     core.make_error(
       "bad_argument",
@@ -39,7 +39,7 @@ end
 
 local function wrong_type(what, field, expected, value)
   local got = value == nil and "no value" or "a " .. type(value)
-  invalid(what, ("%s must be %s, got %s"):format(field, expected, got), field, expected, got)
+  fail_invalid(what, ("%s must be %s, got %s"):format(field, expected, got), field, expected, got)
 end
 
 local function is_spec(value)
@@ -48,7 +48,7 @@ end
 M.is_spec = is_spec
 
 --- The missing callback that a field probably misspells. `emit` beside an `init` is no misspelling.
-local function meant(field, behavior)
+local function misspelled_callback(field, behavior)
   local best, distance = check.nearest(field, CALLBACKS)
   if field:find("^handle_") or distance <= 2 and behavior[best] == nil then return best end
 end
@@ -66,14 +66,20 @@ function M.check_behavior(what, behavior, report)
     if is_callback[field] then
       if type(value) ~= "function" then try(wrong_type, field, "a function", value) end
     elseif type(field) == "string" and type(value) == "function" then
-      local near = meant(field, behavior)
+      local near = misspelled_callback(field, behavior)
       if near then
-        try(invalid, ("unknown callback '%s'; did you mean '%s'?"):format(field, near), field, near, field)
+        try(
+          fail_invalid,
+          ("unknown callback '%s'; did you mean '%s'?"):format(field, near),
+          field,
+          near,
+          field
+        )
       end
     elseif type(field) == "string" and behavior.durable == nil then
       local near, distance = check.nearest(field, { "durable" })
       if distance <= 2 and field:find "^du" then
-        try(invalid, ("unknown field '%s'; did you mean '%s'?"):format(field, near), field, near, field)
+        try(fail_invalid, ("unknown field '%s'; did you mean '%s'?"):format(field, near), field, near, field)
       end
     end
   end
@@ -110,7 +116,7 @@ end
 --- The reason of a raised error, as a process would have it that ends by it.
 local function reason_of(err) return (errors.reason(err, debug.traceback(nil, 2), false)) end
 
-local NOTHING = "%s did not return a value; the file must end by returning the behaviour table"
+local NO_RETURN_VALUE = "%s did not return a value; the file must end by returning the behaviour table"
 
 local function load_failed(name, path, err)
   local reason = type(err) == "table" and err or { message = err }
@@ -154,7 +160,7 @@ local function file_value(name, source, path)
   if value ~= nil then return value end
   settings.catch_up()
   value = load(name, function() return compile(name, source, path) end)
-  if value == nil then load_failed(name, path, NOTHING:format(path)) end
+  if value == nil then load_failed(name, path, NO_RETURN_VALUE:format(path)) end
   compiled[name] = value
   return value
 end
@@ -187,7 +193,7 @@ function M.reload(name)
   local source, path = M.changed_file(name)
   if not source then return false end
   local value = compile(name, source, path)
-  if value == nil then load_failed(name, path, NOTHING:format(path)) end
+  if value == nil then load_failed(name, path, NO_RETURN_VALUE:format(path)) end
   if type(value) ~= "function" and not is_spec(value) then
     check_behavior(("behaviour '%s'"):format(name), value)
   end
@@ -201,7 +207,7 @@ end
 ---@param name string
 function M.get(name)
   local kind, a, b = core.behavior_find(name)
-  if kind == "table" then return b and own[name] or nil end
+  if kind == "table" then return b and registered[name] or nil end
   if kind == "file" then return file_value(name, a, b) end
 end
 
@@ -210,7 +216,7 @@ end
 ---@param name string
 ---@return table?
 function M.known_spec(name)
-  local value = own[name]
+  local value = registered[name]
   if value == nil then value = compiled[name] end
   return is_spec(value) and value or nil
 end
@@ -265,7 +271,7 @@ local function check_name(name)
   end
 end
 
-local function taken(name)
+local function fail_name_taken(name)
   error(
     core.make_error(
       "name_taken",
@@ -279,15 +285,15 @@ end
 local function register_file(name, path)
   local ok, code = core.behavior_register_file(name, path)
   if ok then return end
-  if code == "exists" then taken(name) end
+  if code == "exists" then fail_name_taken(name) end
   error(core.make_error(code, ("cannot read %s"):format(path), { name = name, path = path }), 0)
 end
 
-local function register_own(name, value)
-  if own[name] ~= nil and own[name] ~= value then taken(name) end
-  if own[name] == value then return end
-  if not core.behavior_register_table(name) then taken(name) end
-  own[name] = value
+local function register_local(name, value)
+  if registered[name] ~= nil and registered[name] ~= value then fail_name_taken(name) end
+  if registered[name] == value then return end
+  if not core.behavior_register_table(name) then fail_name_taken(name) end
+  registered[name] = value
 end
 
 local function path_of(module)
@@ -312,7 +318,7 @@ end
 function M.public.register(name, what)
   local value = what
   check_name(name)
-  if core.c_behavior(name) then taken(name) end
+  if core.c_behavior(name) then fail_name_taken(name) end
   local kind = type(value)
   if kind ~= "string" and kind ~= "table" and kind ~= "function" then
     check.fail("behavior", "a module name, a table of callbacks, a supervisor spec or a function", value)
@@ -332,7 +338,7 @@ function M.public.register(name, what)
     register_file(name, path)
     names[value] = name
   else
-    register_own(name, value)
+    register_local(name, value)
   end
 end
 

@@ -8,7 +8,7 @@ local ports = require "dozor.runtime.ports"
 
 local M = {}
 
-local function wants_from(behavior)
+local function takes_from(behavior)
   if not behavior.handle_call then return false end
   local info = debug.getinfo(behavior.handle_call, "u")
   return info.isvararg or info.nparams == nil or info.nparams >= 3
@@ -70,7 +70,7 @@ local function bind_value(name, value, is_local, is_unit)
   behaviors.assert_behavior(("behaviour '%s'"):format(name), value)
   local run = (is_unit or value.durable ~= nil) and ports.owner.wrap(name, value, is_unit) or value
   local routes = http_json.routers[value.handle_call]
-  core.behavior_bind(name, 0, run, wants_from(value), is_local, counts_args(value.init), is_unit, routes)
+  core.behavior_bind(name, 0, run, takes_from(value), is_local, counts_args(value.init), is_unit, routes)
 end
 
 --- Makes the named behaviour known to the core; or returns what the first turn has to do instead.
@@ -106,7 +106,7 @@ function M.bind_table(behavior, number, is_unit)
   end
   if behavior.jit == false then interpret_table(behavior) end
   local run = is_unit and ports.owner.wrap("(table)", behavior, true) or behavior
-  core.behavior_bind(nil, number, run, wants_from(behavior), true, counts_args(behavior.init), is_unit)
+  core.behavior_bind(nil, number, run, takes_from(behavior), true, counts_args(behavior.init), is_unit)
 end
 
 return M

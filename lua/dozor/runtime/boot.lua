@@ -41,10 +41,9 @@ jit.off(M.body)
 
 local function enter(step, ...) return step(...) end
 
---- The first turn of a process: steps until the last one is its init. `news`: the script has set something
---- for every worker.
-function M.start(news)
-  if news then require("dozor.runtime.settings").catch_up() end
+--- Runs the first turn of a process. `prepare` returns each step in turn, and the last step is `init`.
+function M.start(has_new_settings)
+  if has_new_settings then require("dozor.runtime.settings").catch_up() end
   return enter(prepare())
 end
 
@@ -93,7 +92,7 @@ end
 
 -- ----------------------------------------------------------------------------- a process's own coroutines --
 
-local DEPTH = 1000 -- coroutines resumed inside each other: each takes some of the thread's own stack
+local MAX_DEPTH = 1000 -- coroutines resumed inside each other: each takes some of the thread's own stack
 local depth = 0
 
 local function leave(...)
@@ -103,30 +102,30 @@ end
 
 local raw_resume = resume
 function resume(co, ...)
-  if depth >= DEPTH then return false, "stack overflow (too many nested coroutines)" end
+  if depth >= MAX_DEPTH then return false, "stack overflow (too many nested coroutines)" end
   depth = depth + 1
   return leave(raw_resume(co, ...))
 end
 
 local PROCESS, WAITS = 1, 2
-local held = setmetatable({}, { __mode = "k" }) -- coroutines that are not simply resumed: PROCESS or WAITS
+local roles = setmetatable({}, { __mode = "k" }) -- coroutines that are not simply resumed: PROCESS or WAITS
 
-local function go_on(co, ...)
-  held[co] = nil
+local function resume_after_wait(co, ...)
+  roles[co] = nil
   return resume(co, ...)
 end
 
 --- A wait inside a coroutine of the process is a wait of the process: the token goes on outwards, and back in
 --- when it is over.
-local function pass(co, ok, ...)
+local function forward_wait(co, ok, ...)
   if ok and (...) == WAIT then
     if isyieldable() then
-      held[co] = WAITS
-      return pass(co, go_on(co, yield(WAIT)))
+      roles[co] = WAITS
+      return forward_wait(co, resume_after_wait(co, yield(WAIT)))
     end
-    local lost = core.refuse_wait()
-    if lost then return false, lost end
-    return pass(co, resume(co))
+    local err = core.refuse_wait()
+    if err then return false, err end
+    return forward_wait(co, resume(co))
   end
   return ok, ...
 end
@@ -134,9 +133,9 @@ end
 --- A callback of luv may resume the process it belongs to: the process's yield returns the values in its next
 --- turn.
 local function resume_any(co, ...)
-  local how = held[co]
-  if how == nil then return pass(co, resume(co, ...)) end
-  if how == PROCESS then return core.resume_process(co, ...) end
+  local role = roles[co]
+  if role == nil then return forward_wait(co, resume(co, ...)) end
+  if role == PROCESS then return core.resume_process(co, ...) end
   return false, "cannot resume non-suspended coroutine"
 end
 
@@ -175,7 +174,7 @@ end
 ---@diagnostic disable-next-line: duplicate-set-field
 function coroutine.running()
   local co, is_main = running()
-  if core.note_coroutine() then held[co] = PROCESS end
+  if core.note_coroutine() then roles[co] = PROCESS end
   return co, is_main
 end
 

@@ -2,14 +2,14 @@
 
 local core = require "dozor.core"
 
-local LOOK_MS, WARN_MS = 20, 10000 -- of @boot
+local POLL_MS, WARN_MS = 20, 10000 -- of @boot
 
 --- The script's process stays while luv has work for it, as uv.run() would: an active handle that is
 --- referenced, or a request.
 local function wait_for_handles()
-  local mine = package.loaded["dozor.runtime.handles"]
-  if not mine then return end
-  local handles, uv = mine.mine()
+  local module = package.loaded["dozor.runtime.handles"]
+  if not module then return end
+  local handles, uv = module.of_process()
   local me, token = core.self(), core.await_token()
   local function is_busy()
     if core.uv_requests() > 0 then return true end
@@ -21,14 +21,14 @@ local function wait_for_handles()
     return false
   end
   if not is_busy() then return end
-  local function look()
+  local function wake_if_idle()
     if is_busy() then
-      mine.watch(look)
+      module.watch(wake_if_idle)
     else
       core.await_wake(me, token)
     end
   end
-  mine.watch(look)
+  module.watch(wake_if_idle)
   core.await_park(token, "infinity")
   core.result()
 end
@@ -79,7 +79,7 @@ end
 return function(internals)
   function internals.main(script, ...)
     arg = { [0] = type(script) == "table" and script[1] or script, ... }
-    require("dozor.runtime.settings").lead()
+    require("dozor.runtime.settings").publish_script_settings()
     local chunk, err = load_script(script)
     if not chunk then error(err, 0) end
     open_store()
@@ -132,7 +132,7 @@ return function(internals)
         )
         warned = true
       end
-      process.sleep(LOOK_MS)
+      process.sleep(POLL_MS)
     end
     for _, spec in ipairs(supervisors) do
       local ok, err = pcall(require("dozor.supervisor").start, spec)

@@ -45,8 +45,8 @@ local BRIEF_BYTES = 4096
 
 --- The own text of an error object without a `message`; nil when it has none, or making it raises.
 local function own_text(err)
-  local its = metatable_of(err)
-  local to_text = type(its) == "table" and rawget(its, "__tostring")
+  local metatable = metatable_of(err)
+  local to_text = type(metatable) == "table" and rawget(metatable, "__tostring")
   if not to_text then return nil end
   local ok, text = pcall(to_text, err)
   return ok and type(text) == "string" and text or nil

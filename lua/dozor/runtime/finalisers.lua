@@ -5,7 +5,7 @@
 local core = require "dozor.core"
 local ffi = require "ffi"
 
-local EVERY_MS = 1000 -- between two lines
+local REPORT_INTERVAL_MS = 1000 -- between two lines
 
 local next_ms, left_out = 0, 0
 
@@ -21,21 +21,21 @@ local function report(err)
     { "error", "left_out" },
     { tostring(err), tostring(left_out) }
   )
-  next_ms, left_out = now + EVERY_MS, 0
+  next_ms, left_out = now + REPORT_INTERVAL_MS, 0
 end
 
 debug.getregistry()._ERRFIN = report -- deps/luajit/finaliser-errors.patch
 jit.attach(function(err) pcall(report, err) end, "errfin") -- later versions of LuaJIT, which need no patch
 
-local made = ffi.cast("uint8_t *", core.cdata_flag())
+local has_finalisers = ffi.cast("uint8_t *", core.cdata_flag())
 local gc, metatype = ffi.gc, ffi.metatype
 
 function ffi.gc(cdata, finaliser)
-  made[0] = 1
+  has_finalisers[0] = 1
   return gc(cdata, finaliser)
 end
 
 function ffi.metatype(ct, metatable)
-  if type(metatable) == "table" and metatable.__gc then made[0] = 1 end
+  if type(metatable) == "table" and metatable.__gc then has_finalisers[0] = 1 end
   return metatype(ct, metatable)
 end

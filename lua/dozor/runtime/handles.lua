@@ -22,7 +22,7 @@ local watcher
 --- The handles of the running process, which are the keys, and luv's functions to ask them.
 ---@return table<userdata, boolean> handles
 ---@return table luv
-function M.mine() return owned[self()] or {}, luv end
+function M.of_process() return owned[self()] or {}, luv end
 
 --- A detached program that still runs when its process ends is killed, with its process group.
 ---@param handle userdata
@@ -51,7 +51,7 @@ local function process_ended(pid)
   end
 end
 
-local function note(handle, detached)
+local function adopt(handle, detached)
   local pid = self()
   local handles = owned[pid]
   if not handles then
@@ -68,7 +68,7 @@ end
 ---@param fn fun()
 function M.watch(fn) watcher = fn end
 
-local function leave(...)
+local function notify_watcher(...)
   local fn = watcher
   if fn then
     watcher = nil
@@ -78,10 +78,10 @@ local function leave(...)
 end
 
 --- The core runs each callback by this, as the process that passed it,
-local function run(fn, ...) return leave(fn(...)) end
+local function run(fn, ...) return notify_watcher(fn(...)) end
 
 --- or tells that this process is gone. A program that has ended later than it still has its handle.
-local function lose(fn)
+local function on_orphan(fn)
   local program = exits[fn]
   exits[fn] = nil
   if program then luv.close(program) end
@@ -99,23 +99,23 @@ local function spawn(path, options, on_exit)
   local program, pid, name = luv.spawn(path, options, own(ended))
   if program then
     exits[ended] = program
-    note(program, options and options.detached)
+    adopt(program, options and options.detached)
   end
-  return leave(program, pid, name)
+  return notify_watcher(program, pid, name)
 end
 
-local function hold(thread, ...)
+local function track_thread(thread, ...)
   if thread then threads[thread] = true end
-  return leave(thread, ...)
+  return notify_watcher(thread, ...)
 end
 
-local function keep(handle, ...)
-  if type(handle) == "userdata" then note(handle) end
-  return leave(handle, ...)
+local function track_handle(handle, ...)
+  if type(handle) == "userdata" then adopt(handle) end
+  return notify_watcher(handle, ...)
 end
 
 --- The C library does not look whether a thread was joined before.
-local function release(thread)
+local function mark_joined(thread)
   if type(thread) ~= "userdata" then return end -- luv raises
   if not threads[thread] then
     error(
@@ -158,18 +158,18 @@ end
 local function wrap(name, fn)
   if name == "spawn" then return spawn end
   if name == "new_thread" then
-    return function(...) return hold(fn(...)) end
+    return function(...) return track_thread(fn(...)) end
   end -- its functions run elsewhere
   if name == "new_work" then
-    return function(there, ...) return keep(fn(there, own(...))) end
+    return function(work, ...) return track_handle(fn(work, own(...))) end
   end
   if name:find "^new_" then
-    return function(...) return keep(fn(own(...))) end
+    return function(...) return track_handle(fn(own(...))) end
   end
   if name == "thread_join" or name == "join" then
     return function(thread, ...)
-      release(thread)
-      return leave(fn(thread, ...))
+      mark_joined(thread)
+      return notify_watcher(fn(thread, ...))
     end
   end
   local verb = name:match "[^_]*$"
@@ -177,10 +177,10 @@ local function wrap(name, fn)
   if name:find "start" or name:find "again" then
     return function(...)
       luv.update_time() -- the loop's time stands still during turns
-      return leave(fn(own(...)))
+      return notify_watcher(fn(own(...)))
     end
   end
-  return function(...) return leave(fn(own(...))) end
+  return function(...) return notify_watcher(fn(own(...))) end
 end
 
 local function wrap_all(functions, into)
@@ -224,7 +224,7 @@ local function without_loop(name, fn)
 end
 
 local has_loop
-luv, has_loop = core.open_uv(run, lose, threads)
+luv, has_loop = core.open_uv(run, on_orphan, threads)
 if not has_loop then
   M.uv = { kill_at_end = kill_at_end }
   for name, value in pairs(luv) do

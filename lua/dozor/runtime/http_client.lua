@@ -152,7 +152,7 @@ local function fail(request, code, message)
   )
 end
 
-local function fail_late(request)
+local function fail_timeout(request)
   fail(request, "timeout", ("no complete response within %g ms"):format(request.timeout_ms))
 end
 
@@ -229,7 +229,7 @@ local function transfer(request, deadline)
     request.max_body_bytes,
     request.public_only
   )
-  if outcome == "timeout" then fail_late(request) end
+  if outcome == "timeout" then fail_timeout(request) end
   if outcome == "cannot_wait" then
     fail(
       request,
@@ -309,7 +309,7 @@ local function call_stub(request)
     body = request.body or "",
     json = json_of(request.headers, request.body),
   })
-  if not delivered and ok.code == "timeout" then fail_late(request) end
+  if not delivered and ok.code == "timeout" then fail_timeout(request) end
   if not delivered then
     fail(request, "connect_failed", "the test.http handler has exited: " .. ok.message)
   end

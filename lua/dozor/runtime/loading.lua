@@ -9,7 +9,7 @@ local M = {}
 local getinfo, running = debug.getinfo, coroutine.running
 
 --- Is the function still on the stack of the coroutine that called it?
-local function is_called(fn, co)
+local function is_on_stack(fn, co)
   local level = 0
   while true do
     local info
@@ -25,7 +25,7 @@ local function is_called(fn, co)
 end
 
 local function is_loading(load)
-  return (load.process == nil or core.alive_local(load.process)) and is_called(load.fn, load.coroutine)
+  return (load.process == nil or core.alive_local(load.process)) and is_on_stack(load.fn, load.coroutine)
 end
 
 --- Makes sure that each name of `loaded` is loaded once. wait(name) returns the value, or nil when the caller

@@ -118,9 +118,9 @@ end
 
 -- ----------------------------------------------------------------------------------------------- defining --
 
-local function check_list(argument, list, most)
-  if type(list) ~= "table" or #list > most or #list == 0 and next(list) then
-    check.fail(argument, ("a list of at most %d entries"):format(most), list)
+local function check_list(argument, list, limit)
+  if type(list) ~= "table" or #list > limit or #list == 0 and next(list) then
+    check.fail(argument, ("a list of at most %d entries"):format(limit), list)
   end
 end
 
@@ -175,18 +175,18 @@ function M.define(kind, name, options)
     options,
     { "help", "labels", "max_series", kind == "histogram" and "buckets" or nil }
   )
-  local labels, most = options.labels or {}, options.max_series or DEFAULT_SERIES
+  local labels, limit = options.labels or {}, options.max_series or DEFAULT_SERIES
   local buckets = kind == "histogram" and (options.buckets or SECONDS) or {}
   local is_label = label_set(labels)
   check_buckets(buckets)
   if options.help ~= nil then check.text("help", options.help) end
-  if type(most) ~= "number" or most % 1 ~= 0 or most < 1 or most > MAX_SERIES then
-    check.fail("max_series", "an integer from 1 to " .. MAX_SERIES, most)
+  if type(limit) ~= "number" or limit % 1 ~= 0 or limit < 1 or limit > MAX_SERIES then
+    check.fail("max_series", "an integer from 1 to " .. MAX_SERIES, limit)
   end
   if kind == "counter" then name = name:gsub("(.)_total$", "%1") end
   local about = { type = kind, help = options.help, labels = labels, buckets = buckets }
   local cells = kind == "histogram" and #buckets + 2 or 1
-  local handle, first, first_name = core.metric_define(name, core.json_encode(about), cells, most, kind)
+  local handle, first, first_name = core.metric_define(name, core.json_encode(about), cells, limit, kind)
   if not handle then
     check.fail("name", "the name of an existing metric (the limit of 1000 metrics has been reached)", name)
   end

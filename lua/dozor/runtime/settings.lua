@@ -8,8 +8,8 @@ local ports = require "dozor.runtime.ports"
 
 local M = {}
 
-local seen = 0 -- number of the last setting taken over
-local mine = {} -- names of settings made in this Lua state
+local last_applied = 0 -- number of the last setting taken over
+local is_set_here = {} -- names of settings made in this Lua state
 local base = {} -- package.path and package.cpath as they were last taken over
 
 -- -------------------------------------------------------------------------------------------------- paths --
@@ -26,7 +26,7 @@ end
 
 --- Modules are looked for beside the script, in the trees of LuaRocks (the project's, the user's), then where
 --- LuaJIT does.
-local function add_places()
+local function add_search_paths()
   local path, cpath = {}, {}
   local function tree(root)
     path[#path + 1] = root .. "/share/lua/5.1/?.lua;" .. root .. "/share/lua/5.1/?/init.lua"
@@ -45,7 +45,7 @@ local function add_places()
 end
 
 --- Entries that this worker's own modules have added stay, after the script's.
-local function take_path(key, value)
+local function apply_path(key, value)
   package[key] = package[key] == base[key] and value or joined(value, package[key])
   base[key] = value
 end
@@ -86,7 +86,7 @@ local function unpacked(packed)
 end
 
 --- A loader for a module that only the script's worker has: it says why.
-local function absent(name, why)
+local function missing_preload(name, why)
   return function(wanted)
     if wanted ~= name then return nil end
     return ("\n\tpackage.preload['%s'] exists only on the script's worker: cannot copy %s"):format(name, why)
@@ -95,22 +95,22 @@ end
 
 -- ------------------------------------------------------------------------------------------------ workers --
 
-local take = {}
+local apply = {}
 
-take.path = function(_, value) take_path("path", value) end
-take.cpath = function(_, value) take_path("cpath", value) end
-take.arg = function(_, value) arg = value end
+apply.path = function(_, value) apply_path("path", value) end
+apply.cpath = function(_, value) apply_path("cpath", value) end
+apply.arg = function(_, value) arg = value end
 
-function take.preload(name, packed)
+function apply.preload(name, packed)
   if package.preload[name] ~= nil then return end
   if packed.why then
-    table.insert(package.loaders, absent(name, packed.why))
+    table.insert(package.loaders, missing_preload(name, packed.why))
   else
     package.preload[name] = function(...) return unpacked(packed)(...) end
   end
 end
 
-function take.run(_, packed)
+function apply.run(_, packed)
   if packed.module then
     require(packed.module)
   else
@@ -120,11 +120,11 @@ end
 
 local fixed = {}
 
-function take.fixed(name, value) fixed[name] = value end
+function apply.fixed(name, value) fixed[name] = value end
 
 local variables = {}
 
-function take.variable(name, value) variables[name] = value end
+function apply.variable(name, value) variables[name] = value end
 
 local forget_behavior -- nil while this Lua state has loaded no behaviour
 
@@ -132,15 +132,15 @@ local forget_behavior -- nil while this Lua state has loaded no behaviour
 ---@param forget fun(name: string)
 function M.on_renew(forget) forget_behavior = forget end
 
-function take.behavior(name)
+function apply.behavior(name)
   if forget_behavior then forget_behavior(name) end
 end
 
-function take.stub(_, entry) ports.stubs.apply(entry) end
+function apply.stub(_, entry) ports.stubs.apply(entry) end
 
 local outdated = {}
 
-function take.outdated(name, value) outdated[name] = value end
+function apply.outdated(name, value) outdated[name] = value end
 
 --- The earlier source of a behaviour while children may still run it: from M.renew until M.settle.
 ---@param name string
@@ -166,7 +166,7 @@ end
 local CHECKSUM_PRIME = 2 ^ 45 - 55 -- small enough that a double holds each step exactly
 local versions = {} -- "CHECKSUM PATH" of each module file that some worker of this node has loaded
 
-function take.module(version) versions[version] = true end
+function apply.module(version) versions[version] = true end
 
 --- Identifies the present contents of a file; nil if it cannot be read.
 local function version_of(path)
@@ -206,7 +206,7 @@ function M.changed_modules()
 end
 
 local wait, load = loading.once {}
-local taker -- the process that is taking something over
+local applier -- the process that is taking something over
 
 local stub_bytes = 0
 
@@ -216,13 +216,13 @@ local function new_stubs()
   return bytes ~= "" and bytes
 end
 
-local function take_all()
+local function apply_all()
   while true do
-    local number, name, value = core.next_setting(seen)
+    local number, name, value = core.next_setting(last_applied)
     if not number then break end
     local kind, rest = name:match "^(%a+):?(.*)$"
-    if not mine[name] then take[kind](rest, value) end
-    seen = number
+    if not is_set_here[name] then apply[kind](rest, value) end
+    last_applied = number
   end
   local bytes = new_stubs()
   if not bytes then return end
@@ -234,16 +234,16 @@ end
 --- to its first process.
 function M.catch_up()
   local me = core.current()
-  if not me or taker == me or not (core.next_setting(seen) or new_stubs()) then return end
+  if not me or applier == me or not (core.next_setting(last_applied) or new_stubs()) then return end
   wait "settings"
-  taker = me
-  local ok, err = pcall(load, "settings", take_all)
-  taker = nil
+  applier = me
+  local ok, err = pcall(load, "settings", apply_all)
+  applier = nil
   if not ok then error(err, 0) end
 end
 
 local function set_everywhere(name, value)
-  mine[name] = true
+  is_set_here[name] = true
   core.set_everywhere(name, value)
 end
 
@@ -276,7 +276,7 @@ end
 -- --------------------------------------------------------------------------------------------- the script --
 
 --- Called in the script's Lua state before it runs: from now on its settings are copied to all workers.
-function M.lead()
+function M.publish_script_settings()
   set_everywhere("arg", arg)
   local paths = { path = package.path, cpath = package.cpath }
   package.path, package.cpath = nil, nil
@@ -327,6 +327,6 @@ function M.every_worker(what)
   end
 end
 
-add_places()
+add_search_paths()
 
 return M

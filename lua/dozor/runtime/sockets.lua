@@ -115,7 +115,7 @@ local calls = 0 -- since a process last waited here
 
 --- Gives other processes a turn now and then, when the peer is so fast that no operation has to wait. Between
 --- operations the socket stays free, so that processes can share one that never blocks.
-local function be_fair(sock, state)
+local function yield_if_due(sock, state)
   if calls < CALLS_PER_TURN then return end
   calls = 0
   if state then return occupy(sock, state, io.sleep, 0) end
@@ -125,7 +125,7 @@ end
 --- Begins an operation. Returns the socket's state, and the time if it has a timeout.
 local function begin(sock)
   calls = calls + OPERATION_COST
-  be_fair()
+  yield_if_due()
   local state = use(sock)
   return state, (state.block >= 0 or state.total >= 0) and now() or 0
 end
@@ -143,7 +143,7 @@ local function wait(sock, state, events, began)
   return occupy(sock, state, wait_for, state, fd, events, timeout_ms)
 end
 
-local function wanted(err, events) return err == "timeout" and events or WANTS[err] end
+local function events_to_await(err, events) return err == "timeout" and events or WANTS[err] end
 
 local function retry(method, events, sock, ...)
   local state, began = begin(sock)
@@ -152,7 +152,7 @@ local function retry(method, events, sock, ...)
     local result, err, more = method(sock, ...)
     if result and err == nil then return result end
     if result then return result, err, more end -- receivefrom
-    local want = wanted(err, events)
+    local want = events_to_await(err, events)
     if not (want and wait(sock, state, want, began)) then return result, err end
   end
 end
@@ -176,9 +176,9 @@ local function sending(send)
       local sent, err, partial = send(sock, data, first, math.max(min(last, first + CHUNK_BYTES - 1), 0))
       if sent and sent >= last then return sent, nil, nil end
       first = (sent or partial) + 1
-      local want = wanted(err, WRITE)
+      local want = events_to_await(err, WRITE)
       if err and not (want and wait(sock, state, want, began)) then return nil, err, partial end
-      be_fair(sock, state)
+      yield_if_due(sock, state)
     end
   end
 end
@@ -187,11 +187,11 @@ end
 --- from a fast peer without end.
 local function fill(receive, sock, state, began, is_first)
   if not is_first and state.block ~= 0 and time_left(state, began) <= 0 then return "timeout" end
-  if not is_first then be_fair(sock, state) end
+  if not is_first then yield_if_due(sock, state) end
   calls = calls + 1
   while not state.failure do
     local data, err, partial = receive(sock, CHUNK_BYTES)
-    local want = wanted(err, READ)
+    local want = events_to_await(err, READ)
     data, state.failure = data or partial, not want and err or nil
     if data ~= "" then
       state.input, state.at = data, 1

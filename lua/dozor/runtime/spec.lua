@@ -14,7 +14,7 @@ local FUNCTIONS = { start = true, node_selector = true }
 local NESTED = { "restart_intensity", "backoff", "mailbox_limit", "node_selector" }
 
 --- Copies fields inherited by `__index` into the table: messages carry no metatables.
-local function own(fields)
+local function with_inherited(fields)
   local meta = getmetatable(fields)
   local inherited = type(meta) == "table" and meta.__index
   if not inherited then return fields end
@@ -29,7 +29,7 @@ local function own(fields)
     )
   end
   local copy = {}
-  for key, value in pairs(own(inherited)) do
+  for key, value in pairs(with_inherited(inherited)) do
     if key ~= "__index" and (type(value) ~= "function" or FUNCTIONS[key]) then copy[key] = value end
   end
   for key, value in pairs(fields) do
@@ -41,8 +41,8 @@ end
 --- The spec of a supervisor or a child with all of its fields in its own table.
 ---@param spec table
 ---@return table
-function M.whole(spec)
-  local copy = own(spec)
+function M.flatten(spec)
+  local copy = with_inherited(spec)
   for i = 1, #NESTED do
     local nested = copy[NESTED[i]]
     if type(nested) == "table" and getmetatable(nested) then
@@ -52,13 +52,13 @@ function M.whole(spec)
           copy[key] = value
         end
       end
-      copy[NESTED[i]] = own(nested)
+      copy[NESTED[i]] = with_inherited(nested)
     end
   end
   return copy
 end
 
-local whole = M.whole
+local flatten = M.flatten
 
 --- The name under which every worker and node finds the behaviour, when the table is a module's; else a
 --- reference to the table.
@@ -82,15 +82,15 @@ end
 local walk
 
 --- `seen` has the names on the way down (true) and those that are done (false).
-local function visit(name, where, way, seen)
+local function visit(name, where, chain, seen)
   local spec = type(name) == "string" and behaviors.known_spec(name)
   if not spec or seen[name] == false then return end
   if seen[name] then
     local first = 1
-    while way[first] ~= name do
+    while chain[first] ~= name do
       first = first + 1
     end
-    local cycle = table.concat(way, " > ", first) .. " > " .. name
+    local cycle = table.concat(chain, " > ", first) .. " > " .. name
     error(
       core.make_error(
         "invalid_spec",
@@ -100,41 +100,41 @@ local function visit(name, where, way, seen)
       0
     )
   end
-  seen[name], way[#way + 1] = true, name
-  walk(spec, "", where, way, seen)
-  seen[name], way[#way] = false, nil
+  seen[name], chain[#chain + 1] = true, name
+  walk(spec, "", where, chain, seen)
+  seen[name], chain[#chain] = false, nil
 end
 
 --- Can the child lead to another spec? Most cannot, and there may be very many of them.
-local function leads_on(child)
+local function refers_to_spec(child)
   if type(child) ~= "table" then return false end
   return child.supervisor ~= nil
     or type(child.behavior) == "string" and behaviors.known_spec(child.behavior) ~= nil
 end
 
 --- An error names the child's own field, not a field of a nested spec.
-local function walk_child(child, field, where, way, seen)
+local function walk_child(child, field, where, chain, seen)
   local function at(name)
     return where or { field = (field == "" and "" or field .. ".") .. name, child_id = child.id }
   end
   if type(child.supervisor) == "table" then
-    walk(child.supervisor, field .. ".supervisor", where, way, seen)
+    walk(child.supervisor, field .. ".supervisor", where, chain, seen)
   end
-  visit(child.supervisor, at "supervisor", way, seen)
-  visit(child.behavior, at "behavior", way, seen)
+  visit(child.supervisor, at "supervisor", chain, seen)
+  visit(child.behavior, at "behavior", chain, seen)
 end
 
-function walk(spec, field, where, way, seen)
+function walk(spec, field, where, chain, seen)
   local prefix = field == "" and "" or field .. "."
   if type(spec.children) == "table" then
     for i, child in pairs(spec.children) do
-      if leads_on(child) then
-        walk_child(child, ("%schildren[%s]"):format(prefix, tostring(i)), where, way, seen)
+      if refers_to_spec(child) then
+        walk_child(child, ("%schildren[%s]"):format(prefix, tostring(i)), where, chain, seen)
       end
     end
   end
-  if leads_on(spec.child_template) then
-    walk_child(spec.child_template, prefix .. "child_template", where, way, seen)
+  if refers_to_spec(spec.child_template) then
+    walk_child(spec.child_template, prefix .. "child_template", where, chain, seen)
   end
 end
 
@@ -146,7 +146,7 @@ local function check_cycles(spec, name) walk(spec, "", nil, { name }, name and {
 
 local function child_to_send(child, level)
   if type(child) ~= "table" then return child end
-  child = whole(child)
+  child = flatten(child)
   local behavior, inner = child.behavior, child.supervisor
   if type(behavior) ~= "table" and type(inner) ~= "table" then return child end
   local copy = {}
@@ -162,9 +162,9 @@ end
 ---@param child any
 ---@return any
 function M.prepare_child(child)
-  if type(child) == "table" then child = whole(child) end
+  if type(child) == "table" then child = flatten(child) end
   local copy = child_to_send(child)
-  if leads_on(child) then walk_child(child, "", nil, {}, {}) end
+  if refers_to_spec(child) then walk_child(child, "", nil, {}, {}) end
   return copy
 end
 
@@ -176,7 +176,7 @@ end
 function M.prepare(spec, name, level)
   level = (level or 0) + 1
   if level > MAX_LEVELS then too_deep() end
-  spec = whole(spec)
+  spec = flatten(spec)
   local copy = {}
   for key, value in pairs(spec) do
     copy[key] = value

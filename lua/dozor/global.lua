@@ -4,6 +4,7 @@
 
 local core = require "dozor.core"
 local check = require "dozor.check"
+local errors = require "dozor.runtime.errors"
 local process = require "dozor.process"
 local request = require "dozor.runtime.request"
 local spawn = require "dozor.runtime.spawn"
@@ -17,11 +18,9 @@ local function call_host(code, value) return request.call(core.system(), code, v
 --- A name is given by the host its process lives on: a process there asks for it.
 local function register_there(name, pid, node)
   local helper = spawn.hidden("@register_name", {}, { node = node, timeout_ms = REMOTE_MS })
-  if not helper then
-    error(core.make_error("timeout", ("%s did not respond within %d ms"):format(node, REMOTE_MS)), 0)
-  end
+  if not helper then errors.raise("timeout", ("%s did not respond within %d ms"):format(node, REMOTE_MS)) end
   local err = process.call(helper, { name = name, pid = pid }, REMOTE_MS)
-  if err then error(core.make_error(err.code, err.message, err), 0) end
+  if err then errors.raise(err.code, err.message, err) end
 end
 
 --- Gives a process the name; it is free again when the process ends. Waits. Raises `name_taken` (name,

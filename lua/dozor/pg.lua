@@ -6,6 +6,7 @@
 
 local core = require "dozor.core"
 local check = require "dozor.check"
+local errors = require "dozor.runtime.errors"
 local ffi = require "ffi"
 local io = require "dozor.runtime.io"
 local json = require "dozor.json"
@@ -460,7 +461,7 @@ function M.new(url)
   end
   if core.simulated then return setmetatable({}, Connection) end
   local loaded, why = libpq.load()
-  lib = loaded or error(core.make_error("io", why), 0)
+  lib = loaded or errors.raise("io", why)
   return setmetatable({ settings = parse(url) }, Connection)
 end
 

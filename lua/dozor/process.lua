@@ -5,6 +5,7 @@
 local core = require "dozor.core"
 local check = require "dozor.check"
 local behaviors = require "dozor.runtime.behaviors"
+local errors = require "dozor.runtime.errors"
 local log = require "dozor.log"
 local path = require "dozor.runtime.path"
 local ports = require "dozor.runtime.ports"
@@ -54,17 +55,9 @@ end
 local function check_node(node)
   if node == nil or node == core.node() then return nil end
   local is_valid, why = core.is_node_id(node)
-  if not is_valid then
-    error(
-      core.make_error(
-        "invalid_node_id",
-        ("opts.node must be a node id (name@host:port), got %s: %s"):format(tostring(node), why),
-        { argument = "opts.node", got = tostring(node) }
-      ),
-      0
-    )
-  end
-  return node
+  if is_valid then return node end
+  local text = ("opts.node must be a node id (name@host:port), got %s: %s"):format(tostring(node), why)
+  errors.raise("invalid_node_id", text, { argument = "opts.node", got = tostring(node) })
 end
 
 --- A start that ran out of time is broken off before that is said: its name is free again then. Code that
@@ -72,21 +65,10 @@ end
 local CANCEL_TIMEOUT_MS = 100
 
 local function fail_start_timeout(pid, timeout_ms)
-  if
-    pid
-    and core.alive_local(pid)
-    and core.send_control("stop", pid, "killed", CANCEL_TIMEOUT_MS) ~= false
-  then
-    pcall(result)
-  end
-  error(
-    core.make_error(
-      "timeout",
-      ("the process did not start within %s ms"):format(timeout_ms),
-      { timeout_ms = timeout_ms }
-    ),
-    0
-  )
+  local is_alive = pid and core.alive_local(pid)
+  if is_alive and core.send_control("stop", pid, "killed", CANCEL_TIMEOUT_MS) ~= false then pcall(result) end
+  local text = ("the process did not start within %s ms"):format(timeout_ms)
+  errors.raise("timeout", text, { timeout_ms = timeout_ms })
 end
 
 --- The result of a start that was waited for.
@@ -316,12 +298,12 @@ function M.call_all(dests, msg, timeout_ms, extra)
   if type(dests) ~= "table" then check.fail("dests", "a list of pids or names", dests) end
   if timeout_ms == nil then timeout_ms = is_address(dests[1]) and 15000 or 5000 end
   check.time("timeout_ms", timeout_ms)
-  local replies, errors, deadline = {}, {}, deadline_after(timeout_ms)
+  local replies, failures, deadline = {}, {}, deadline_after(timeout_ms)
   local left, is_called, finish, me = table.maxn(dests), {}, nil, M.self()
   for i = 1, left do
     if dests[i] == nil then check.fail(("dests[%d]"):format(i), "a pid or a name", nil) end
     if dests[i] == me then -- could not answer while it waits
-      is_called[me], errors[me] = true, select(2, pcall(check.fail, "dest", "another process", me))
+      is_called[me], failures[me] = true, select(2, pcall(check.fail, "dest", "another process", me))
     end
   end
   local function call_one(dest)
@@ -329,12 +311,12 @@ function M.call_all(dests, msg, timeout_ms, extra)
     if ok then
       replies[dest] = reply
     else
-      errors[dest] = reply
+      failures[dest] = reply
     end
     left = left - 1
     if left == 0 then finish() end
   end
-  if left == 0 then return replies, errors end
+  if left == 0 then return replies, failures end
   M.await(function(done)
     local helpers = {}
     finish = done
@@ -349,9 +331,9 @@ function M.call_all(dests, msg, timeout_ms, extra)
     if left == 0 then return done() end
     core.describe_wait("call_all", helpers)
   end)
-  local _, err = next(errors)
+  local _, err = next(failures)
   if err and err.code == "bad_message" then error(err, 0) end
-  return replies, errors
+  return replies, failures
 end
 
 -- --------------------------------------------------------------------------------------------------- ends --

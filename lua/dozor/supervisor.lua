@@ -7,6 +7,7 @@ local check = require "dozor.check"
 local path = require "dozor.runtime.path"
 local process = require "dozor.process"
 local behaviors = require "dozor.runtime.behaviors"
+local errors = require "dozor.runtime.errors"
 local request = require "dozor.runtime.request"
 local specs = require "dozor.runtime.spec"
 
@@ -43,20 +44,10 @@ local function named_spec(name, args)
   if type(found) == "function" then
     spec = behaviors.evaluate(name, found, unpack(args, 1, last_index(args)))
   end
-  if not behaviors.is_spec(spec) then
-    error(
-      core.make_error(
-        "invalid_spec",
-        (
-          "'%s' is not a supervisor spec: a spec is a table with children or child_template, "
-          .. "or a function that returns one"
-        ):format(name),
-        { field = "", name = name }
-      ),
-      0
-    )
-  end
-  return spec
+  if behaviors.is_spec(spec) then return spec end
+  local text = "'%s' is not a supervisor spec: a spec is a table with children or child_template, "
+    .. "or a function that returns one"
+  errors.raise("invalid_spec", text:format(name), { field = "", name = name })
 end
 
 -- -------------------------------------------------------------------------------------------------------
@@ -73,10 +64,7 @@ end
 
 local function not_found(sup)
   local shown = type(sup) == "table" and tostring(sup.name) or tostring(sup)
-  error(
-    core.make_error("supervisor_not_found", "no such supervisor: " .. tostring(shown), { supervisor = sup }),
-    0
-  )
+  errors.raise("supervisor_not_found", "no such supervisor: " .. tostring(shown), { supervisor = sup })
 end
 
 --- That a durable child cannot have a record shows when it starts, and is a mistake of the spec all the same.
@@ -115,14 +103,8 @@ end
 
 local function fail_not_sendable(err)
   local field = tostring(err.path):gsub("^argument%.?", "")
-  error(
-    core.make_error(
-      "invalid_spec",
-      field .. ": functions and behaviour tables cannot be sent to another node; use a behaviour name",
-      { field = field }
-    ),
-    0
-  )
+  local text = ": functions and behaviour tables cannot be sent to another node; use a behaviour name"
+  errors.raise("invalid_spec", field .. text, { field = field })
 end
 
 --- The module for shared supervisors, and the one that `sup` names, if its children are units. Such a
@@ -156,7 +138,7 @@ function M.start(spec, args)
   local global = spec.name or spec.global
   if type(global) == "string" and core.whereis_dest "$coordinator" and as_shared(global) then
     local text = ("the name %s is already in use by a shared supervisor (supervisor.ensure)"):format(global)
-    error(core.make_error("name_taken", text, { name = global }), 0)
+    errors.raise("name_taken", text, { name = global })
   end
   core.spawn_supervisor(spec)
   local ok, reply = pcall(core.result)
@@ -270,11 +252,8 @@ end
 -- ------------------------------------------------------------------------------------------- ensure_child --
 
 local function fail_not_running(id, cause)
-  local text = ("the child %s is not running: %s"):format(
-    id,
-    require("dozor.runtime.errors").reason_text(cause)
-  )
-  error(core.make_error("child_start_failed", text, { child_id = id, cause = cause }), 0)
+  local text = ("the child %s is not running: %s"):format(id, errors.reason_text(cause))
+  errors.raise("child_start_failed", text, { child_id = id, cause = cause })
 end
 
 --- Returns the pid of a child that has a record, or raises why it has none.
@@ -351,7 +330,7 @@ function M.forget_child(sup, id)
   local stats, child = M.stats(sup), M.child(sup, id)
   if not path.is_named(stats.path) then
     local text = "name: a child can save state only if its root supervisor has a name"
-    error(core.make_error("invalid_spec", text, { field = "name", supervisor_id = stats.id }), 0)
+    errors.raise("invalid_spec", text, { field = "name", supervisor_id = stats.id })
   end
   local ok, err = pcall(call_supervisor, sup, request.TERMINATE_CHILD, id)
   if not ok and err.code ~= "child_not_found" then error(err, 0) end

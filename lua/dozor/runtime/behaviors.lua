@@ -27,14 +27,7 @@ local names = setmetatable({}, { __mode = "k" }) -- table of a module -> its nam
 -- --------------------------------------------------------------------------------------------- behaviours --
 
 local function fail_invalid(what, message, field, expected, got)
-  error(
-    core.make_error(
-      "bad_argument",
-      what .. ": " .. message,
-      { argument = field, expected = expected, got = got }
-    ),
-    0
-  )
+  errors.raise("bad_argument", what .. ": " .. message, { argument = field, expected = expected, got = got })
 end
 
 local function wrong_type(what, field, expected, value)
@@ -145,14 +138,8 @@ end
 ---@param name string
 function M.not_found(name)
   local node, places = core.node(), core.behavior_places(name)
-  error(
-    core.make_error(
-      "behavior_not_found",
-      ("there is no behaviour '%s' on %s; searched %s"):format(name, node, places),
-      { behavior = name, node = node, places = places }
-    ),
-    0
-  )
+  local text = ("there is no behaviour '%s' on %s; searched %s"):format(name, node, places)
+  errors.raise("behavior_not_found", text, { behavior = name, node = node, places = places })
 end
 
 local function file_value(name, source, path)
@@ -178,7 +165,7 @@ end)
 ---@return string? path
 function M.changed_file(name)
   if core.c_behavior(name) then
-    error(core.make_error("bad_argument", name .. " is written in C and cannot be reloaded"), 0)
+    errors.raise("bad_argument", name .. " is written in C and cannot be reloaded")
   end
   if core.behavior_find(name) == nil then M.not_found(name) end
   return core.behavior_changed(name)
@@ -253,14 +240,8 @@ end
 function M.evaluate(name, fn, ...)
   local ok, value = xpcall(fn, reason_of, ...)
   if ok then return value end
-  error(
-    core.make_error(
-      "init_failed",
-      ("the function '%s' raised an error: %s"):format(name, tostring(value.message or value.code)),
-      { behavior = name, reason = value }
-    ),
-    0
-  )
+  local text = ("the function '%s' raised an error: %s"):format(name, tostring(value.message or value.code))
+  errors.raise("init_failed", text, { behavior = name, reason = value })
 end
 
 -- ------------------------------------------------------------------------------------------------- public --
@@ -272,21 +253,15 @@ local function check_name(name)
 end
 
 local function fail_name_taken(name)
-  error(
-    core.make_error(
-      "name_taken",
-      ("the behaviour '%s' is already registered with a different definition"):format(name),
-      { name = name }
-    ),
-    0
-  )
+  local text = ("the behaviour '%s' is already registered with a different definition"):format(name)
+  errors.raise("name_taken", text, { name = name })
 end
 
 local function register_file(name, path)
   local ok, code = core.behavior_register_file(name, path)
   if ok then return end
   if code == "exists" then fail_name_taken(name) end
-  error(core.make_error(code, ("cannot read %s"):format(path), { name = name, path = path }), 0)
+  errors.raise(code, ("cannot read %s"):format(path), { name = name, path = path })
 end
 
 local function register_local(name, value)
@@ -298,17 +273,9 @@ end
 
 local function path_of(module)
   local path, tried = package.searchpath(module, package.path)
-  if not path then
-    error(
-      core.make_error(
-        "behavior_not_found",
-        ("there is no module '%s':%s"):format(module, tried),
-        { behavior = module, node = core.node() }
-      ),
-      0
-    )
-  end
-  return path
+  if path then return path end
+  local text = ("there is no module '%s':%s"):format(module, tried)
+  errors.raise("behavior_not_found", text, { behavior = module, node = core.node() })
 end
 
 --- Registers a behaviour, a supervisor spec or a function that returns one.

@@ -3,6 +3,7 @@
 
 local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
+local errors = require "dozor.runtime.errors"
 local http_json = require "dozor.runtime.http_json"
 local ports = require "dozor.runtime.ports"
 
@@ -45,16 +46,8 @@ local function spawn_spec(name, value)
     core.start_args()
   end
   if not behaviors.is_spec(value) then
-    error(
-      core.make_error(
-        "invalid_spec",
-        ("'%s' is not a behaviour or a supervisor spec: a spec must have children or child_template"):format(
-          name
-        ),
-        { field = "", name = name }
-      ),
-      0
-    )
+    local text = "'%s' is not a behaviour or a supervisor spec: a spec must have children or child_template"
+    errors.raise("invalid_spec", text:format(name), { field = "", name = name })
   end
   core.start_other(0, require("dozor.runtime.spec").prepare(value, name))
   return core.result()
@@ -102,7 +95,7 @@ function M.bind_table(behavior, number, is_unit)
   if behavior.durable ~= nil then
     local text = "behaviour table: a durable behaviour must have a name; use dozor.behaviors.register"
     local fields = { argument = "durable", expected = "a behaviour with a name", got = "a table" }
-    error(core.make_error("bad_argument", text, fields), 0)
+    errors.raise("bad_argument", text, fields)
   end
   if behavior.jit == false then interpret_table(behavior) end
   local run = is_unit and ports.owner.wrap("(table)", behavior, true) or behavior

@@ -237,9 +237,7 @@ end
 
 if core.simulated then
   local function refuse(what)
-    return function()
-      error(core.make_error("not_in_simulation", what .. " is not available under the simulator"), 0)
-    end
+    return function() errors.raise("not_in_simulation", what .. " is not available under the simulator") end
   end
   os.time = function(t)
     if t ~= nil then refuse("os.time of a table")() end

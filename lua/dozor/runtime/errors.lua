@@ -1,8 +1,16 @@
 --- errors.lua - how error tables read: the metatable of every error dozor raises.
 
+local core = require "dozor.core"
+
 local meta = debug.getregistry()["dozor.error"]
 
 local M = {}
+
+--- Raises an error table like those of the core. See `core.make_error`.
+---@param code string
+---@param message string
+---@param fields? table
+function M.raise(code, message, fields) error(core.make_error(code, message, fields), 0) end
 
 --- The text of a reason, with its causes: a child's supervisor names its own child's failure.
 local function reason_text(reason)

@@ -2,6 +2,7 @@
 --- with it. Loaded on first use.
 
 local core = require "dozor.core"
+local errors = require "dozor.runtime.errors"
 
 local M = {}
 
@@ -118,10 +119,7 @@ end
 local function mark_joined(thread)
   if type(thread) ~= "userdata" then return end -- luv raises
   if not threads[thread] then
-    error(
-      core.make_error("bad_argument", "only a thread returned by new_thread can be joined, and only once"),
-      0
-    )
+    errors.raise("bad_argument", "only a thread returned by new_thread can be joined, and only once")
   end
   threads[thread] = nil
 end
@@ -192,19 +190,10 @@ local function wrap_all(functions, into)
 end
 
 local function refuse(name)
-  return function()
-    error(
-      core.make_error(
-        "bad_argument",
-        (
-          "uv.%s: remove this call; dozor runs the event loop. "
-          .. "A script keeps running while it has active handles. "
-          .. "To wait for a callback, use dozor.sleep or dozor.await"
-        ):format(name)
-      ),
-      0
-    )
-  end
+  local text = "uv.%s: remove this call; dozor runs the event loop. "
+    .. "A script keeps running while it has active handles. "
+    .. "To wait for a callback, use dozor.sleep or dozor.await"
+  return function() errors.raise("bad_argument", text:format(name)) end
 end
 
 --- No event loop runs in a simulation or under `dozor check`. A file may still require the module at its top,
@@ -219,7 +208,7 @@ local function without_loop(name, fn)
     if is_file_function and not has_callback then return fn(...) end
     local message = ("uv.%s needs an event loop"):format(name)
     if not core.simulated then error(message .. ", so it cannot be called without a host", 2) end
-    error(core.make_error("not_in_simulation", message .. "; use dozor test --real-time"), 0)
+    errors.raise("not_in_simulation", message .. "; use dozor test --real-time")
   end
 end
 

@@ -3,6 +3,7 @@
 
 local core = require "dozor.core"
 local check = require "dozor.check"
+local errors = require "dozor.runtime.errors"
 local io = require "dozor.runtime.io"
 local settings = require "dozor.runtime.settings"
 
@@ -146,10 +147,7 @@ end
 
 --- Messages name only the origin: the path and the query of a webhook's URL are often secrets.
 local function fail(request, code, message)
-  error(
-    core.make_error(code, ("%s %s: %s"):format(request.method, request.origin, message), { code = code }),
-    0
-  )
+  errors.raise(code, ("%s %s: %s"):format(request.method, request.origin, message), { code = code })
 end
 
 local function fail_timeout(request)

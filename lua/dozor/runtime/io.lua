@@ -2,6 +2,7 @@
 --- holds when it ends. The HTTP client, LuaSocket and libpq are built on it. Loaded on first use.
 
 local core = require "dozor.core"
+local errors = require "dozor.runtime.errors"
 local ffi = require "ffi"
 
 ffi.cdef [[
@@ -123,7 +124,7 @@ function M.poll(wanted, timeout_ms)
   end
   local deadline = core.now() + timeout_ms
   while C.dozor_poll(fds, count, timeout_ms < 2 ^ 31 and math.ceil(timeout_ms) or -1) < 0 do
-    if ffi.errno() ~= EINTR then error(core.make_error("io", "poll failed with errno " .. ffi.errno()), 0) end
+    if ffi.errno() ~= EINTR then errors.raise("io", "poll failed with errno " .. ffi.errno()) end
     timeout_ms = math.max(0, deadline - core.now())
   end
   local ready = {}

@@ -6,6 +6,7 @@
 --- libraries.
 
 local core = require "dozor.core"
+local errors = require "dozor.runtime.errors"
 local ffi = require "ffi"
 local io = require "dozor.runtime.io"
 
@@ -62,7 +63,7 @@ local function use(sock)
   if not state.waiter then return state end
   local message = "process %s is already waiting on this socket; give each process its own connection, "
     .. 'or share connections through the "pool" behaviour'
-  error(core.make_error("socket_busy", message:format(state.waiter.pid), { code = "socket_busy" }), 0)
+  errors.raise("socket_busy", message:format(state.waiter.pid), { code = "socket_busy" })
 end
 
 --- A new socket belongs to the running process.
@@ -76,7 +77,7 @@ local function constructor(create)
     if core.simulated then
       local message = "sockets are unavailable in tests and simulations; replace the module that uses them "
         .. "with test.stub, or run dozor test --real-time"
-      error(core.make_error("not_in_simulation", message), 0)
+      errors.raise("not_in_simulation", message)
     end
     return adopt(create(...))
   end

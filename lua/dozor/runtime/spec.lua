@@ -2,6 +2,7 @@
 
 local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
+local errors = require "dozor.runtime.errors"
 
 local M = {}
 
@@ -19,14 +20,9 @@ local function with_inherited(fields)
   local inherited = type(meta) == "table" and meta.__index
   if not inherited then return fields end
   if type(inherited) ~= "table" then
-    error(
-      core.make_error(
-        "invalid_spec",
-        "a supervisor or child spec cannot use an __index function, because its fields must be enumerable",
-        { field = "" }
-      ),
-      0
-    )
+    local text = "a supervisor or child spec cannot use an __index function, "
+      .. "because its fields must be enumerable"
+    errors.raise("invalid_spec", text, { field = "" })
   end
   local copy = {}
   for key, value in pairs(with_inherited(inherited)) do
@@ -66,17 +62,6 @@ local function behavior_value(table_) return behaviors.name_of(table_) or core.b
 
 local MAX_LEVELS = 64
 
-local function too_deep()
-  error(
-    core.make_error(
-      "invalid_spec",
-      ("supervisors are nested more than %d levels deep"):format(MAX_LEVELS),
-      { field = "supervisor" }
-    ),
-    0
-  )
-end
-
 -- ------------------------------------------------------------------------------------------------- cycles --
 
 local walk
@@ -91,14 +76,8 @@ local function visit(name, where, chain, seen)
       first = first + 1
     end
     local cycle = table.concat(chain, " > ", first) .. " > " .. name
-    error(
-      core.make_error(
-        "invalid_spec",
-        ("%s: these specs start each other in a cycle: %s"):format(where.field, cycle),
-        { field = where.field, child_id = where.child_id, cycle = cycle }
-      ),
-      0
-    )
+    local text = ("%s: these specs start each other in a cycle: %s"):format(where.field, cycle)
+    errors.raise("invalid_spec", text, { field = where.field, child_id = where.child_id, cycle = cycle })
   end
   seen[name], chain[#chain + 1] = true, name
   walk(spec, "", where, chain, seen)
@@ -175,7 +154,10 @@ end
 ---@return table
 function M.prepare(spec, name, level)
   level = (level or 0) + 1
-  if level > MAX_LEVELS then too_deep() end
+  if level > MAX_LEVELS then
+    local text = ("supervisors are nested more than %d levels deep"):format(MAX_LEVELS)
+    errors.raise("invalid_spec", text, { field = "supervisor" })
+  end
   spec = flatten(spec)
   local copy = {}
   for key, value in pairs(spec) do

@@ -8,15 +8,14 @@ local log = require "dozor.log"
 local process = require "dozor.process"
 local request = require "dozor.runtime.request"
 local spawn = require "dozor.runtime.spawn"
+local util = require "dozor.runtime.util"
 
 local M = {}
 
 local type = type
 
-local TYPES, KNOWN = core.event_types(), {}
-for _, name in ipairs(TYPES) do
-  KNOWN[name] = true
-end
+local TYPES = core.event_types()
+local KNOWN = util.set_of(TYPES)
 
 local function check_types(list)
   if type(list) ~= "table" then check.fail("options.types", "a list of event types", list) end

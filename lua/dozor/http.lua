@@ -4,6 +4,7 @@
 local core = require "dozor.core"
 local check = require "dozor.check"
 local http_json = require "dozor.runtime.http_json"
+local util = require "dozor.runtime.util"
 
 local M = {}
 
@@ -12,15 +13,11 @@ local M = {}
 local KIND = true
 local REASON_BYTES = 123 -- RFC 6455, section 5.5
 
-local name_route = core.name_route
+local name_route, is_integer, unescaped = core.name_route, util.is_integer, util.percent_decode
 
 -- ---------------------------------------------------------------------------------------------- responses --
 
 local RESPONSE_FIELDS = { "status", "headers", "body", "stream" }
-
-local function is_integer(value, from, to)
-  return type(value) == "number" and value % 1 == 0 and value >= from and value <= to
-end
 
 local function check_header_value(name, value)
   if type(value) ~= "number" and (type(value) ~= "string" or value:find "[%z\r\n]") then
@@ -179,9 +176,6 @@ local function add(root, route, handler)
   end
   node.methods[method] = { handler = handler, names = names, pattern = route }
 end
-
-local function char_of(hex) return string.char(tonumber(hex, 16)) end
-local function unescaped(text) return (text:gsub("%%(%x%x)", char_of)) end
 
 --- The node's route for the method. If it has only routes for other methods, adds those to `found.allowed`.
 local function route_of(node, method, found)

@@ -5,12 +5,9 @@ local check = require "dozor.check"
 local cluster = require "dozor.cluster"
 local events = require "dozor.events"
 local process = require "dozor.process"
+local util = require "dozor.runtime.util"
 
-local M = {}
-
-for name, value in pairs(process) do
-  M[name] = value
-end
+local M = util.merge({}, process)
 
 M.behaviors = require "dozor.runtime.behaviors".public
 M.supervisor = require "dozor.supervisor"
@@ -35,9 +32,7 @@ function M.node() return core.node() end
 ---@param code? integer exit code of the program, 0 to 255; default 0
 function M.shutdown(code)
   if code == nil then code = 0 end
-  if type(code) ~= "number" or code % 1 ~= 0 or code < 0 or code > 255 then
-    check.fail("code", "an integer from 0 to 255", code)
-  end
+  if not util.is_integer(code, 0, 255) then check.fail("code", "an integer from 0 to 255", code) end
   core.shutdown(code)
 end
 

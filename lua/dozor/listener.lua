@@ -6,11 +6,11 @@ local check = require "dozor.check"
 local process = require "dozor.process"
 local behaviors = require "dozor.runtime.behaviors"
 local spawn = require "dozor.runtime.spawn"
+local util = require "dozor.runtime.util"
 
 local M = {}
 
 local FRAMINGS = { lines = true, json = true, length = true, raw = true, http = true }
-local MAX_MESSAGE = 15 * 2 ^ 20 -- a message between processes may have 16 MiB
 
 --- The limits, with their defaults; `false` stands for none.
 local LIMITS = {
@@ -29,20 +29,19 @@ for name in pairs(LIMITS) do
   KNOWN[#KNOWN + 1] = name
 end
 
-local function check_count(name, value, limit)
-  if type(value) ~= "number" or value % 1 ~= 0 or value < 1 or value > limit then
-    check.fail(name, ("an integer from 1 to %d"):format(limit), value)
-  end
-  return value
-end
+local MAXIMUMS = {
+  max_message_bytes = 15 * 2 ^ 20, -- a message between processes may have 16 MiB
+  max_input_total_bytes = 2 ^ 50,
+  max_unsent_total_bytes = 2 ^ 50,
+}
 
 local function check_limit(name, value)
   if not name:find "_ms$" then
-    return check_count(
-      name,
-      value,
-      name == "max_message_bytes" and MAX_MESSAGE or name:find "total" and 2 ^ 50 or 2 ^ 31
-    )
+    local max = MAXIMUMS[name] or 2 ^ 31
+    if not util.is_integer(value, 1, max) then
+      check.fail(name, ("an integer from 1 to %d"):format(max), value)
+    end
+    return value
   end
   check.time(name, value)
   if value ~= "infinity" and value < 2 ^ 40 then return math.ceil(value) end
@@ -88,21 +87,14 @@ function simulated.handle_call(_, stats) return stats end
 ---@return dozor.Pid
 function M.start(options, defaults)
   check.options("options", options, KNOWN)
-  local o = { host = "127.0.0.1", framing = "lines", args = {} }
-  for name, value in pairs(LIMITS) do
-    o[name] = value
-  end
-  for name, value in pairs(defaults or {}) do
-    o[name] = value
-  end
-  for name, value in pairs(options or {}) do
-    o[name] = value
-  end
+  local o = util.merge({ host = "127.0.0.1", framing = "lines", args = {} }, LIMITS)
+  util.merge(o, defaults)
+  util.merge(o, options)
   if o.host == "localhost" then o.host = "127.0.0.1" end
   if type(o.host) ~= "string" or not o.host:find "^[%x.:]+$" then
     check.fail("host", "an IP address of this machine", o.host)
   end
-  if type(o.port) ~= "number" or o.port % 1 ~= 0 or o.port < 0 or o.port > 65535 then
+  if not util.is_integer(o.port, 0, 65535) then
     check.fail("port", "an integer from 0 (any free port) to 65535", o.port)
   end
   if not FRAMINGS[o.framing] then check.fail("framing", '"lines", "json", "length" or "raw"', o.framing) end

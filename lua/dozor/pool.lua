@@ -13,6 +13,7 @@ local check = require "dozor.check"
 local errors = require "dozor.runtime.errors"
 local log = require "dozor.log"
 local process = require "dozor.process"
+local util = require "dozor.runtime.util"
 
 local M = {}
 
@@ -251,9 +252,7 @@ end
 
 local function count(name, value, least, default)
   if value == nil then return default end
-  if type(value) ~= "number" or value % 1 ~= 0 or value < least then
-    check.fail(name, "an integer >= " .. least, value)
-  end
+  if not util.is_integer(value, least) then check.fail(name, "an integer >= " .. least, value) end
   return value
 end
 

@@ -11,6 +11,7 @@ local path = require "dozor.runtime.path"
 local ports = require "dozor.runtime.ports"
 local request = require "dozor.runtime.request"
 local spawn = require "dozor.runtime.spawn"
+local util = require "dozor.runtime.util"
 
 local M = {}
 
@@ -26,10 +27,7 @@ M.NOREPLY = core.NOREPLY
 -- -------------------------------------------------------------------------------------------------- spawn --
 
 local OPTIONS = { "name", "global", "link", "monitor", "node", "timeout_ms", "mailbox_limit", "own_worker" }
-local IS_OPTION = {}
-for _, name in ipairs(OPTIONS) do
-  IS_OPTION[name] = true
-end
+local IS_OPTION = util.set_of(OPTIONS)
 local WHAT = "a behaviour name, a behaviour table or a function"
 
 local function check_flag(opts, name)

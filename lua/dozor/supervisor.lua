@@ -10,6 +10,7 @@ local behaviors = require "dozor.runtime.behaviors"
 local errors = require "dozor.runtime.errors"
 local request = require "dozor.runtime.request"
 local specs = require "dozor.runtime.spec"
+local util = require "dozor.runtime.util"
 
 local M = {}
 
@@ -25,14 +26,6 @@ local function is_child_spec(value)
   return false
 end
 
-local function last_index(list)
-  local last = 0
-  for key in pairs(list) do
-    if type(key) == "number" and key > last then last = key end
-  end
-  return last
-end
-
 --- The spec a registered name stands for; nil when only another Lua state has it.
 local function named_spec(name, args)
   local found = behaviors.get(name)
@@ -42,7 +35,7 @@ local function named_spec(name, args)
   end
   local spec = found
   if type(found) == "function" then
-    spec = behaviors.evaluate(name, found, unpack(args, 1, last_index(args)))
+    spec = behaviors.evaluate(name, found, unpack(args, 1, table.maxn(args)))
   end
   if behaviors.is_spec(spec) then return spec end
   local text = "'%s' is not a supervisor spec: a spec is a table with children or child_template, "
@@ -276,10 +269,7 @@ local function check_record(sup, id, pid)
 end
 
 local function child_with_id(id, child)
-  local with = {}
-  for key, value in pairs(specs.flatten(child)) do
-    with[key] = value
-  end
+  local with = util.merge({}, specs.flatten(child))
   if not is_child_spec(with) then return with end
   if with.id ~= nil and with.id ~= id then check.fail("child.id", ("%q, or absent"):format(id), with.id) end
   with.id = id
@@ -338,18 +328,8 @@ function M.forget_child(sup, id)
   require("dozor.failover.shared_supervisor").erase(path.join(stats.path, id), node)
 end
 
-local function is_integer(value, least)
-  return type(value) == "number" and value >= least and value == math.floor(value)
-end
-
 local STATUSES = { "running", "starting", "restarting", "stopping", "stopped", "pending" }
-
-local function check_status(status)
-  for _, name in ipairs(STATUSES) do
-    if status == name then return end
-  end
-  check.fail("status", "one of " .. table.concat(STATUSES, ", "), status)
-end
+local IS_STATUS = util.set_of(STATUSES)
 
 --- Children in one answer. All supervisors of a host share a thread, and a longer list would hold up the
 --- others.
@@ -363,13 +343,15 @@ local PAGE = 5000
 ---@return dozor.ChildRecord[]
 function M.children(sup, opts)
   opts = check.options("options", opts, { "from", "limit", "status" })
-  if opts.from ~= nil and not (is_integer(opts.from, 1) and opts.from < 2 ^ 53) then
+  if opts.from ~= nil and not util.is_integer(opts.from, 1, 2 ^ 53 - 1) then
     check.fail("from", "an integer >= 1", opts.from)
   end
-  if opts.limit ~= nil and not is_integer(opts.limit, 0) then
+  if opts.limit ~= nil and opts.limit ~= math.huge and not util.is_integer(opts.limit, 0) then
     check.fail("limit", "an integer >= 0", opts.limit)
   end
-  if opts.status ~= nil then check_status(opts.status) end
+  if opts.status ~= nil and not IS_STATUS[opts.status] then
+    check.fail("status", "one of " .. table.concat(STATUSES, ", "), opts.status)
+  end
   local from, left, all = opts.from or 1, opts.limit or math.huge, {}
   local shared, found = as_shared(sup)
   if shared then

@@ -8,6 +8,7 @@ local json = require "dozor.json"
 local ports = require "dozor.runtime.ports"
 local process = require "dozor.process"
 local store = require "dozor.store.client"
+local util = require "dozor.runtime.util"
 
 local M = {}
 
@@ -203,8 +204,7 @@ end
 
 local RESPONSE_FIELDS = { status = true, headers = true, body = true, json = true }
 
-local function char_of(hex) return string.char(tonumber(hex, 16)) end
-local function unescaped(text) return (text:gsub("%%(%x%x)", char_of)) end
+local unescaped = util.percent_decode
 
 --- Adds the fields that a request to `http_server` has, so that `dozor.http.routes` can be a handler.
 local function parse_url(request)

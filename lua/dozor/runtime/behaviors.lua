@@ -8,16 +8,14 @@ local errors = require "dozor.runtime.errors"
 local loading = require "dozor.runtime.loading"
 local ports = require "dozor.runtime.ports"
 local settings = require "dozor.runtime.settings"
+local util = require "dozor.runtime.util"
 
 local M = { public = {} }
 
 local CALLBACKS = { "init", "handle_call", "handle_cast", "handle_info", "terminate" }
 M.CALLBACKS = CALLBACKS
 local SETTINGS = { version = "number", jit = "boolean" }
-local is_callback = {}
-for _, name in ipairs(CALLBACKS) do
-  is_callback[name] = true
-end
+local is_callback = util.set_of(CALLBACKS)
 
 local registered = {} -- name -> table or function registered in this state
 local compiled = {} -- name -> what the file returned
@@ -212,19 +210,13 @@ end
 ---@return boolean
 function M.has(name) return core.behavior_find(name) ~= nil or core.c_behavior(name) end
 
-local function module_name(value)
-  for name, module in pairs(package.loaded) do
-    if module == value and type(name) == "string" then return name end
-  end
-end
-
 --- The name under which every worker and node finds this table, when it is a module's.
 ---@param value table
 ---@return string?
 function M.name_of(value)
   local known = names[value]
   if known ~= nil then return known or nil end
-  local module = module_name(value)
+  local module = loading.module_name(value)
   local path = module and package.searchpath(module, package.path)
   local name = path and core.behavior_register_file(module, path) and module or false
   names[value] = name
@@ -299,7 +291,7 @@ function M.public.register(name, what)
     end
     return
   end
-  local module = kind == "table" and module_name(value)
+  local module = kind == "table" and loading.module_name(value)
   local path = module and package.searchpath(module, package.path)
   if path then
     register_file(name, path)

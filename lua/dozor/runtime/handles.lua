@@ -3,6 +3,7 @@
 
 local core = require "dozor.core"
 local errors = require "dozor.runtime.errors"
+local util = require "dozor.runtime.util"
 
 local M = {}
 
@@ -130,16 +131,7 @@ local function is_closed(handle)
   return is_handle and closing
 end
 
-local NEEDS_OPEN = {
-  start = true,
-  stop = true,
-  oneshot = true,
-  connect = true,
-  accept = true,
-  open = true,
-  bind = true,
-  send = true,
-}
+local NEEDS_OPEN = util.set_of { "start", "stop", "oneshot", "connect", "accept", "open", "bind", "send" }
 
 --- Handles close with their process, while others may still have them. libuv refuses a closed timer; for most
 --- other kinds it ends the program.

@@ -6,6 +6,7 @@ local check = require "dozor.check"
 local errors = require "dozor.runtime.errors"
 local io = require "dozor.runtime.io"
 local settings = require "dozor.runtime.settings"
+local util = require "dozor.runtime.util"
 
 local M = {}
 
@@ -89,9 +90,7 @@ end
 local function read_count(options, name, default)
   local value = options[name]
   if value == nil then return default end
-  if type(value) ~= "number" or not (value >= 0 and value < 2 ^ 53) or value % 1 ~= 0 then
-    check.fail(name, "an integer >= 0", value)
-  end
+  if not util.is_integer(value, 0, 2 ^ 53 - 1) then check.fail(name, "an integer >= 0", value) end
   return value
 end
 

@@ -62,4 +62,13 @@ function M.once(loaded)
   return wait, load
 end
 
+--- The name under which a table is in `package.loaded`, if it is there.
+---@param value table
+---@return string?
+function M.module_name(value)
+  for name, module in pairs(package.loaded) do
+    if module == value and type(name) == "string" then return name end
+  end
+end
+
 return M

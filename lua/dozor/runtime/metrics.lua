@@ -4,6 +4,7 @@
 
 local core = require "dozor.core"
 local check = require "dozor.check"
+local util = require "dozor.runtime.util"
 
 local M = {}
 
@@ -180,7 +181,7 @@ function M.define(kind, name, options)
   local is_label = label_set(labels)
   check_buckets(buckets)
   if options.help ~= nil then check.text("help", options.help) end
-  if type(limit) ~= "number" or limit % 1 ~= 0 or limit < 1 or limit > MAX_SERIES then
+  if not util.is_integer(limit, 1, MAX_SERIES) then
     check.fail("max_series", "an integer from 1 to " .. MAX_SERIES, limit)
   end
   if kind == "counter" then name = name:gsub("(.)_total$", "%1") end

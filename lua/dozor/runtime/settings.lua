@@ -52,12 +52,6 @@ end
 
 -- ---------------------------------------------------------------------------------------------- functions --
 
-local function module_name(value)
-  for name, module in pairs(package.loaded) do
-    if module == value and type(name) == "string" then return name end
-  end
-end
-
 --- The function as plain data, for another Lua state. Its upvalues must be modules or plain values; else
 --- returns nil and the upvalue's name.
 local function pack(fn)
@@ -68,7 +62,7 @@ local function pack(fn)
     local name, value = debug.getupvalue(fn, i)
     if not name then break end
     local kind = type(value)
-    local module = kind == "table" and module_name(value)
+    local module = kind == "table" and loading.module_name(value)
     if not module and kind ~= "nil" and kind ~= "boolean" and kind ~= "number" and kind ~= "string" then
       return nil, ("the upvalue '%s'"):format(name)
     end

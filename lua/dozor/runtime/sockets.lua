@@ -9,6 +9,7 @@ local core = require "dozor.core"
 local errors = require "dozor.runtime.errors"
 local ffi = require "ffi"
 local io = require "dozor.runtime.io"
+local util = require "dozor.runtime.util"
 
 ffi.cdef [[
 int dozor_shutdown(int, int) __asm__("shutdown");
@@ -435,10 +436,8 @@ local function adapt_classes(names, adapt)
   for _, name in ipairs(names) do
     local meta = debug.getregistry()[name]
     if meta and not originals[meta] then
-      local methods, own = meta.__index, {}
-      for key, method in pairs(methods) do
-        own[key] = method
-      end
+      local methods = meta.__index
+      local own = util.merge({}, methods)
       originals[meta] = own
       methods.settimeout, methods.gettimeout = settimeout, own.gettimeout and gettimeout
       methods.close = closing(own.close)

@@ -3,6 +3,7 @@
 local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
 local errors = require "dozor.runtime.errors"
+local util = require "dozor.runtime.util"
 
 local M = {}
 
@@ -28,10 +29,7 @@ local function with_inherited(fields)
   for key, value in pairs(with_inherited(inherited)) do
     if key ~= "__index" and (type(value) ~= "function" or FUNCTIONS[key]) then copy[key] = value end
   end
-  for key, value in pairs(fields) do
-    copy[key] = value
-  end
-  return copy
+  return util.merge(copy, fields)
 end
 
 --- The spec of a supervisor or a child with all of its fields in its own table.
@@ -42,12 +40,7 @@ function M.flatten(spec)
   for i = 1, #NESTED do
     local nested = copy[NESTED[i]]
     if type(nested) == "table" and getmetatable(nested) then
-      if copy == spec then
-        copy = {}
-        for key, value in pairs(spec) do
-          copy[key] = value
-        end
-      end
+      if copy == spec then copy = util.merge({}, spec) end
       copy[NESTED[i]] = with_inherited(nested)
     end
   end
@@ -128,10 +121,7 @@ local function child_to_send(child, level)
   child = flatten(child)
   local behavior, inner = child.behavior, child.supervisor
   if type(behavior) ~= "table" and type(inner) ~= "table" then return child end
-  local copy = {}
-  for key, value in pairs(child) do
-    copy[key] = value
-  end
+  local copy = util.merge({}, child)
   if type(behavior) == "table" then copy.behavior = behavior_value(behavior) end
   if type(inner) == "table" then copy.supervisor = M.prepare(inner, nil, level or 1) end
   return copy
@@ -159,10 +149,7 @@ function M.prepare(spec, name, level)
     errors.raise("invalid_spec", text, { field = "supervisor" })
   end
   spec = flatten(spec)
-  local copy = {}
-  for key, value in pairs(spec) do
-    copy[key] = value
-  end
+  local copy = util.merge({}, spec)
   if type(copy.children) == "table" then
     local children = {}
     for i, child in pairs(copy.children) do

@@ -30,12 +30,15 @@ local SWEEP = { [true] = "sweep" } -- decoded JSON never has this key
 -- oldest.
 
 local function unlink(entry)
-  entry.prev.next, entry.next.prev = entry.next, entry.prev
+  entry.prev.next = entry.next
+  entry.next.prev = entry.prev
 end
 
 local function link_first(head, entry)
-  entry.prev, entry.next = head, head.next
-  head.next.prev, head.next = entry, entry
+  entry.prev = head
+  entry.next = head.next
+  head.next.prev = entry
+  head.next = entry
 end
 
 local function remove(state, entry)
@@ -98,8 +101,10 @@ end
 
 function ops.clear(state)
   local count = state.entries
-  state.by_key, state.entries = {}, 0
-  state.head.next, state.head.prev = state.head, state.head
+  state.by_key = {}
+  state.entries = 0
+  state.head.next = state.head
+  state.head.prev = state.head
   return count
 end
 
@@ -113,7 +118,8 @@ function M.init(options)
   options = check.options("options", options, { "max_entries", "ttl_ms", "sweep_ms" })
   if options.max_entries ~= nil then check.positive("max_entries", options.max_entries) end
   local head = {}
-  head.next, head.prev = head, head
+  head.next = head
+  head.prev = head
   local state = {
     head = head,
     by_key = {},

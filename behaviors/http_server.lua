@@ -44,7 +44,9 @@ function M.init(options)
   return { listener = listener.start(options, { framing = "http", idle_timeout_ms = 60000 }) }
 end
 
-M.handle_call, M.terminate = tcp_server.handle_call, tcp_server.terminate
-M.stats, M.port = tcp_server.stats, tcp_server.port
+M.handle_call = tcp_server.handle_call
+M.terminate = tcp_server.terminate
+M.stats = tcp_server.stats
+M.port = tcp_server.port
 
 return M

@@ -218,10 +218,8 @@ end
 --- Returns the end to read, and the program's end. libuv would make a socket, which cannot be opened as
 --- /dev/stdout.
 local function output_pipe()
-  local ends, reader, writer =
-    assert(dozor.uv.pipe({ nonblock = true }, { nonblock = false })),
-    dozor.uv.new_pipe(false),
-    dozor.uv.new_pipe(false)
+  local ends = assert(dozor.uv.pipe({ nonblock = true }, { nonblock = false }))
+  local reader, writer = dozor.uv.new_pipe(false), dozor.uv.new_pipe(false)
   reader:open(ends.read)
   writer:open(ends.write)
   return reader, writer
@@ -263,7 +261,10 @@ local function start(options)
   child_out:close()
   child_err:close()
   if not handle then error(("cannot start %s: %s"):format(program.name, pid), 0) end
-  program.owner, program.pid, program.handle, program.guard = dozor.self(), pid, handle, guard
+  program.owner = dozor.self()
+  program.pid = pid
+  program.handle = handle
+  program.guard = guard
   dozor.uv.kill_at_end(handle) -- its replacement starts at once, and needs its ports and files
   program.drains = { read_lines(program, out, "stdout"), read_lines(program, err, "stderr") }
   return program
@@ -334,9 +335,9 @@ end
 
 --- Waits; raises when the program ends before it is ready, or takes too long.
 local function wait_until_ready(program, options)
-  local ready, deadline =
-    options.ready,
-    dozor.now() + (options.ready_timeout_ms == "infinity" and math.huge or options.ready_timeout_ms)
+  local ready = options.ready
+  local deadline = math.huge
+  if options.ready_timeout_ms ~= "infinity" then deadline = dozor.now() + options.ready_timeout_ms end
   local host, port, request
   if not ready.line then
     host, port, request = address_of(ready)
@@ -360,7 +361,8 @@ local function wait_until_ready(program, options)
     is_ready = ok and found
     if not is_ready and not ready.line and not program.ended then dozor.sleep(RETRY_MS) end
   end
-  program.on_end, program.on_line = nil, nil
+  program.on_end = nil
+  program.on_line = nil
   if program.ended then
     local reason = reason_of(program)
     error(("the program did not become ready: %s"):format(reason.message or program.name .. " exited"), 0)

@@ -86,7 +86,8 @@ local function distance(a, b)
     for j = 1, #b do
       local cost = a:byte(i) == b:byte(j) and 0 or 1
       local best = math.min(row[j] + 1, row[j - 1] + 1, corner + cost)
-      corner, row[j] = row[j], best
+      corner = row[j]
+      row[j] = best
     end
   end
   return row[#b]

@@ -22,10 +22,10 @@ end
 local function send_and_wait(op, group, pid)
   check.text("group", group)
   if pid == nil and op ~= "members" then pid = process.self() end
-  local home = pid and process.node_of(pid) or core.node()
-  local remote = home ~= core.node() and home or nil
-  local service, msg =
-    remote and { name = NAME, node = remote } or NAME, { op = op, group = group, pid = pid }
+  local remote = pid and process.node_of(pid) or nil
+  if remote == core.node() then remote = nil end
+  local service = remote and { name = NAME, node = remote } or NAME
+  local msg = { op = op, group = group, pid = pid }
   local ok, reply = pcall(process.call, service, msg)
   if ok then return reply end
   if reply.code ~= "noproc" then error(reply, 0) end

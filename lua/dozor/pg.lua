@@ -67,7 +67,9 @@ Connection.__index = Connection
 function Connection:close()
   if self.result then lib.PQclear(self.result) end
   if self.handle then lib.PQfinish(self.handle) end
-  self.handle, self.result, self.is_demoted = nil, nil, nil
+  self.handle = nil
+  self.result = nil
+  self.is_demoted = nil
 end
 
 local function last_error(self) return one_line(ffi.string(lib.PQerrorMessage(self.handle))) end
@@ -89,7 +91,8 @@ end
 local function try_address(self, target, deadline)
   local names, texts = {}, {}
   for name, value in pairs(self.settings) do
-    names[#names + 1], texts[#texts + 1] = name, target[name] or value
+    names[#names + 1] = name
+    texts[#texts + 1] = target[name] or value
   end
   self.handle = lib.PQconnectStartParams(libpq.strings(names), libpq.strings(texts), 0)
   local state = lib.PQsocket(self.handle) < 0 and POLLING_FAILED
@@ -238,14 +241,17 @@ local function take_result(outcome, result, types)
   local status = lib.PQresultStatus(result)
   if status == FATAL_ERROR then return take_error(outcome, result) end
   if outcome.command then -- the rows so far were those of an earlier statement
-    outcome.rows, outcome.undecoded, outcome.bytes, outcome.command = json.list(), {}, 0, nil
+    outcome.rows = json.list()
+    outcome.undecoded = {}
+    outcome.bytes = 0
+    outcome.command = nil
   end
   if status == SINGLE_TUPLE then return add_row(outcome, result, types) end
   if status ~= libpq.COMMAND_OK and status ~= libpq.TUPLES_OK and status ~= EMPTY_QUERY then
     error(failure("bad_argument", "COPY to or from the client is not supported"), 0)
   end
-  outcome.command, outcome.count =
-    text_of(lib.PQcmdStatus(result)), tonumber(text_of(lib.PQcmdTuples(result)))
+  outcome.command = text_of(lib.PQcmdStatus(result))
+  outcome.count = tonumber(text_of(lib.PQcmdTuples(result)))
 end
 
 --- Raises an error only if the connection cannot be used any more.
@@ -439,7 +445,8 @@ local function parse(url)
   end
   local settings, i = {}, 0
   while options[i].keyword ~= nil do
-    settings[text_of(options[i].keyword)], i = text_of(options[i].val), i + 1
+    settings[text_of(options[i].keyword)] = text_of(options[i].val)
+    i = i + 1
   end
   lib.PQconninfoFree(options)
   for name, value in pairs(DEFAULTS) do

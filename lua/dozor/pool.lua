@@ -143,8 +143,10 @@ local function enqueue(state, job)
     )
     return
   end
-  state.last, state.queued = state.last + 1, state.queued + 1
-  job.position, state.queue[state.last] = state.last, job
+  state.last = state.last + 1
+  state.queued = state.queued + 1
+  job.position = state.last
+  state.queue[state.last] = job
   remember(state, job)
   if not state.free[1] and state.options.queue_timeout_ms then
     local notice = { [OP] = "pool.queue_timeout", position = job.position }
@@ -222,7 +224,8 @@ local function on_exit(state, slot, reason)
   for i, free in ipairs(state.free) do
     if free == slot then table.remove(state.free, i) end
   end
-  state.slot_of[slot.proxy], state.restarts = nil, state.restarts + 1
+  state.slot_of[slot.proxy] = nil
+  state.restarts = state.restarts + 1
   local member = slot.member
   slot.member = nil
   if not member then log.warn("a pool member failed to start", { reason = errors.reason_text(reason) }) end
@@ -260,9 +263,19 @@ function M.init(options)
   options = check.options("options", options, OPTIONS)
   if type(options.behavior) ~= "table" then check.text("behavior", options.behavior) end
   if options.queue_timeout_ms ~= nil then check.positive("queue_timeout_ms", options.queue_timeout_ms) end
-  local state = { options = options, slots = {}, slot_of = {}, free = {}, jobs = {}, restarts = 0 }
-  state.queue, state.first, state.last, state.queued = {}, 1, 0, 0
-  state.max_queue = count("max_queue", options.max_queue, 0, MAX_QUEUE)
+  local state = {
+    options = options,
+    slots = {},
+    slot_of = {}, -- by the pid of the slot's proxy
+    free = {},
+    jobs = {},
+    restarts = 0,
+    queue = {}, -- the jobs at the positions `first` to `last`; a dropped job leaves a hole
+    first = 1,
+    last = 0,
+    queued = 0,
+    max_queue = count("max_queue", options.max_queue, 0, MAX_QUEUE),
+  }
   process.trap_exit(true)
   core.watch_callers()
   for index = 1, count("size", options.size, 1, SIZE) do

@@ -301,7 +301,8 @@ function M.call_all(dests, msg, timeout_ms, extra)
   for i = 1, left do
     if dests[i] == nil then check.fail(("dests[%d]"):format(i), "a pid or a name", nil) end
     if dests[i] == me then -- could not answer while it waits
-      is_called[me], failures[me] = true, select(2, pcall(check.fail, "dest", "another process", me))
+      is_called[me] = true
+      failures[me] = select(2, pcall(check.fail, "dest", "another process", me))
     end
   end
   local function call_one(dest)
@@ -428,7 +429,8 @@ local function with_global(info)
     local ok, name = pcall(global_name, info.pid)
     info.global = ok and name
   end
-  info.global, info.pid = info.global or nil, nil
+  info.global = info.global or nil
+  info.pid = nil
   return info
 end
 

@@ -29,9 +29,8 @@ local function place()
 end
 
 local function fail(message)
-  local err, runner =
-    core.make_error("call_failed", message, { code = "test_failed", at = place() }),
-    package.loaded["dozor.operate.test_runner"]
+  local err = core.make_error("call_failed", message, { code = "test_failed", at = place() })
+  local runner = package.loaded["dozor.operate.test_runner"]
   if runner then runner.note_failure(err) end
   error(err, 0)
 end
@@ -210,7 +209,8 @@ local unescaped = util.percent_decode
 local function parse_url(request)
   local authority, path, query = request.url:match "^%a+://([^/?#]*)([^?#]*)%??([^#]*)"
   request.host = authority:match "[^@]*$"
-  request.path, request.raw_path = path == "" and "/" or unescaped(path), path:find "%%" and path or nil
+  request.path = path == "" and "/" or unescaped(path)
+  request.raw_path = path:find "%%" and path or nil
   request.query = {}
   for name, value in query:gsub("+", " "):gmatch "([^&=]+)=?([^&]*)" do
     request.query[unescaped(name)] = unescaped(value)

@@ -16,7 +16,8 @@ local MAX_DIMENSIONS = 6 -- PostgreSQL's limit
 local TO_HEX, FROM_HEX = {}, {}
 for byte = 0, 255 do
   local char, hex = string.char(byte), ("%02x"):format(byte)
-  TO_HEX[char], FROM_HEX[hex] = hex, char
+  TO_HEX[char] = hex
+  FROM_HEX[hex] = char
 end
 
 -- ------------------------------------------------------------------------------------------------ results --

@@ -112,7 +112,8 @@ local NO_RETURN_VALUE = "%s did not return a value; the file must end by returni
 local function load_failed(name, path, err)
   local reason = type(err) == "table" and err or { message = err }
   local text = ("behaviour '%s' failed to load: %s"):format(name, tostring(reason.message or reason.code))
-  reason.behavior, reason.path = reason.behavior or name, reason.path or path
+  reason.behavior = reason.behavior or name
+  reason.path = reason.path or path
   reason.is_load_error = true
   reason.declined = true -- another node may have a good copy of the file, or a module that is missing here
   local failure = core.make_error("init_failed", text, { behavior = name, path = path, reason = reason })

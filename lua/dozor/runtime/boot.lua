@@ -19,7 +19,8 @@ ports.provide("queries", "dozor.operate.queries")
 
 local WAIT = core.WAIT
 local next_turn, prepare = core.next, core.prepare
-core.next, core.prepare = nil, nil -- private to this file
+core.next = nil -- private to this file
+core.prepare = nil
 local resume, yield, create = coroutine.resume, coroutine.yield, coroutine.create
 local isyieldable, running = coroutine.isyieldable, coroutine.running
 

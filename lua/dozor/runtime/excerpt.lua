@@ -31,7 +31,8 @@ local function copy_of(value, name, ancestors, depth, budget)
     local inside = type(key) == "string" and name .. "." .. key or ("%s[%s]"):format(name, as_text(key))
     if type(key) ~= "string" and type(key) ~= "number" then key = as_text(key) end
     if type(key) == "string" then
-      budget.left, key = budget.left - #key, key:sub(1, budget.size)
+      budget.left = budget.left - #key
+      key = key:sub(1, budget.size)
     end
     copy[key] = copy_of(element, inside, ancestors, depth + 1, budget)
   end

@@ -265,10 +265,14 @@ local function redirect(request, status, location)
     fail(request, "tls_failed", "refused a redirect from HTTPS to " .. origin)
   end
   if status == 303 and request.method ~= "HEAD" or status < 303 and request.method == "POST" then
-    request.method, request.body, headers["content-type"], headers["content-encoding"] = "GET", nil, nil, nil
+    request.method = "GET"
+    request.body = nil
+    headers["content-type"] = nil
+    headers["content-encoding"] = nil
   end
   if origin ~= request.origin then drop_credentials(request) end
-  request.url, request.origin = location, origin
+  request.url = location
+  request.origin = origin
 end
 
 local function send(request)

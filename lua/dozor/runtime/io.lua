@@ -18,7 +18,8 @@ int dozor_inet_pton(int, const char *, void *) __asm__("inet_pton");
 local M = {}
 
 --- The events of poll(2).
-M.READ, M.WRITE = 1, 4
+M.READ = 1
+M.WRITE = 4
 
 local AF_INET, AF_INET6 = 2, 10
 local EINTR = 4
@@ -120,7 +121,9 @@ function M.poll(wanted, timeout_ms)
   end
   local fds, i = ffi.new("dozor_pollfd[?]", count), 0
   for fd, events in pairs(wanted) do
-    fds[i].fd, fds[i].events, i = fd, events, i + 1
+    fds[i].fd = fd
+    fds[i].events = events
+    i = i + 1
   end
   local deadline = core.now() + timeout_ms
   while C.dozor_poll(fds, count, timeout_ms < 2 ^ 31 and math.ceil(timeout_ms) or -1) < 0 do

@@ -228,7 +228,9 @@ function M.read()
   local list = {}
   for name, found in pairs(core.metrics_read()) do
     local metric, keys = core.json_decode(found.about), {}
-    metric.name, metric.dropped, metric.series = name, found.dropped, {}
+    metric.name = name
+    metric.dropped = found.dropped
+    metric.series = {}
     for key in pairs(found.series) do
       keys[#keys + 1] = key
     end

@@ -41,7 +41,8 @@ local function add_search_paths()
   if home then tree(home .. "/.luarocks") end
   package.path = joined(table.concat(path, ";"), package.path)
   package.cpath = joined(table.concat(cpath, ";"), package.cpath)
-  base.path, base.cpath = package.path, package.cpath
+  base.path = package.path
+  base.cpath = package.cpath
 end
 
 --- Entries that this worker's own modules have added stay, after the script's.
@@ -192,7 +193,8 @@ function M.changed_modules()
   for version in pairs(versions) do
     local path = version:match " (.*)"
     if not seen_paths[path] and (version_of(path) or version) ~= version then
-      paths[#paths + 1], seen_paths[path] = path, true
+      paths[#paths + 1] = path
+      seen_paths[path] = true
     end
   end
   table.sort(paths)
@@ -273,7 +275,8 @@ end
 function M.publish_script_settings()
   set_everywhere("arg", arg)
   local paths = { path = package.path, cpath = package.cpath }
-  package.path, package.cpath = nil, nil
+  package.path = nil
+  package.cpath = nil
   setmetatable(package, {
     __index = paths,
     __newindex = function(self, key, value)

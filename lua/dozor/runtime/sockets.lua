@@ -194,9 +194,11 @@ local function fill(receive, sock, state, began, is_first)
   while not state.failure do
     local data, err, partial = receive(sock, CHUNK_BYTES)
     local want = events_to_await(err, READ)
-    data, state.failure = data or partial, not want and err or nil
+    data = data or partial
+    state.failure = not want and err or nil
     if data ~= "" then
-      state.input, state.at = data, 1
+      state.input = data
+      state.at = 1
       return nil
     end
     if want and not wait(sock, state, want, began) then return err end
@@ -214,7 +216,8 @@ local function take(state, bytes, to_newline)
   local last = newline or min(#input, at + bytes - 1)
   state.at = last + 1
   if last == #input then
-    state.input, state.at = "", 1
+    state.input = ""
+    state.at = 1
   end
   local piece = sub(input, at, newline and last - 1 or last)
   if to_newline and find(piece, "\r", 1, true) then piece = piece:gsub("\r", "") end
@@ -372,7 +375,8 @@ end
 local function connect_by_trial(sock, state, address, port, began)
   local trial = adopt(new_tcp())
   local trial_state = use(trial)
-  trial_state.block, trial_state.total = state.block, state.total
+  trial_state.block = state.block
+  trial_state.total = state.total
   local ok, err = occupy(sock, state, connect_to, trial, trial_state, address, port, began)
   local methods = original(sock)
   if ok then
@@ -424,7 +428,9 @@ local function closing(method)
     local state = states[sock]
     if state then
       local waiter = state.waiter
-      state.input, state.at, state.waiter = "", 1, nil
+      state.input = ""
+      state.at = 1
+      state.waiter = nil
       if waiter and waiter.token then core.await_wake(waiter.pid, waiter.token) end
     end
     return method(sock)
@@ -439,7 +445,8 @@ local function adapt_classes(names, adapt)
       local methods = meta.__index
       local own = util.merge({}, methods)
       originals[meta] = own
-      methods.settimeout, methods.gettimeout = settimeout, own.gettimeout and gettimeout
+      methods.settimeout = settimeout
+      methods.gettimeout = own.gettimeout and gettimeout
       methods.close = closing(own.close)
       adapt(methods, own, meta)
     end
@@ -447,7 +454,8 @@ local function adapt_classes(names, adapt)
 end
 
 local function adapt_stream(methods, own)
-  methods.send, methods.receive = sending(own.send), receiving(own.receive)
+  methods.send = sending(own.send)
+  methods.receive = receiving(own.receive)
   function methods.dirty(sock) return unread_bytes(sock) > 0 or own.dirty(sock) end
   function methods.getstats(sock)
     local received, sent, age = own.getstats(sock)
@@ -459,8 +467,10 @@ local function adapt_stream(methods, own)
 end
 
 local function adapt_datagram(methods, own)
-  methods.send, methods.sendto = retrying(own.send, WRITE), retrying(own.sendto, WRITE)
-  methods.receive, methods.receivefrom = retrying(own.receive, READ), retrying(own.receivefrom, READ)
+  methods.send = retrying(own.send, WRITE)
+  methods.sendto = retrying(own.sendto, WRITE)
+  methods.receive = retrying(own.receive, READ)
+  methods.receivefrom = retrying(own.receivefrom, READ)
 end
 
 -- ------------------------------------------------------------------------------------------------- select --
@@ -485,11 +495,13 @@ local function wait_any(sockets, wanted_events, timeout_ms)
   local resources, owned = waiter.pid and io.resources() or {}, {}
   for sock, state in pairs(sockets) do
     state.waiter = waiter
-    owned[sock], resources[sock] = resources[sock], close
+    owned[sock] = resources[sock]
+    resources[sock] = close
   end
   local ok, err = pcall(io.wait_any, wanted_events, timeout_ms, waiter)
   for sock, state in pairs(sockets) do
-    state.waiter, resources[sock] = nil, owned[sock]
+    state.waiter = nil
+    resources[sock] = owned[sock]
   end
   if not ok then error(err, 0) end
 end
@@ -509,8 +521,8 @@ local function select_sockets(readers, writers, seconds)
       end
     end
     local ready = io.poll(wanted_events, 0)
-    local readable, writable =
-      add_ready({}, lists[READ], READ, ready), add_ready({}, lists[WRITE], WRITE, ready)
+    local readable = add_ready({}, lists[READ], READ, ready)
+    local writable = add_ready({}, lists[WRITE], WRITE, ready)
     if readable[1] or writable[1] then return readable, writable end
     if now() >= deadline then return readable, writable, "timeout" end
     wait_any(sockets, wanted_events, math.max(0, deadline - now()))
@@ -548,18 +560,23 @@ M["socket.core"] = function(socket)
   new_tcp = new_tcp or socket.tcp
   adapt_classes({ "tcp{master}", "tcp{client}", "tcp{server}" }, function(methods, own)
     adapt_stream(methods, own)
-    methods.connect, methods.bind = connect, resolving(own.bind)
-    methods.setpeername, methods.setsockname = methods.connect, methods.bind
+    methods.connect = connect
+    methods.bind = resolving(own.bind)
+    methods.setpeername = methods.connect
+    methods.setsockname = methods.bind
   end)
   adapt_classes({ "udp{connected}", "udp{unconnected}" }, function(methods, own)
     adapt_datagram(methods, own)
-    methods.setpeername, methods.setsockname = resolving(own.setpeername), resolving(own.setsockname)
+    methods.setpeername = resolving(own.setpeername)
+    methods.setsockname = resolving(own.setsockname)
   end)
   for _, name in ipairs { "tcp", "tcp4", "tcp6", "udp", "udp4", "udp6" } do
     socket[name] = constructor(socket[name])
   end
   adapt_dns(socket.dns)
-  socket.select, socket.newtry, socket.protect = select_sockets, newtry, protect
+  socket.select = select_sockets
+  socket.newtry = newtry
+  socket.protect = protect
 
   local sleep = socket.sleep
   function socket.sleep(seconds)

@@ -72,9 +72,11 @@ local function visit(name, where, chain, seen)
     local text = ("%s: these specs start each other in a cycle: %s"):format(where.field, cycle)
     errors.raise("invalid_spec", text, { field = where.field, child_id = where.child_id, cycle = cycle })
   end
-  seen[name], chain[#chain + 1] = true, name
+  seen[name] = true
+  chain[#chain + 1] = name
   walk(spec, "", where, chain, seen)
-  seen[name], chain[#chain] = false, nil
+  seen[name] = false
+  chain[#chain] = nil
 end
 
 --- Can the child lead to another spec? Most cannot, and there may be very many of them.

@@ -116,7 +116,8 @@ local open = setmetatable({}, { __mode = "v" })
 
 local function is_same_dest(a, b)
   if type(a) ~= "table" or type(b) ~= "table" then return a == b end
-  return a == b or a.name ~= nil and a.name == b.name and a.node == b.node
+  if a.name == nil then return a == b end
+  return a.name == b.name and a.node == b.node
 end
 
 --- The transaction that `db` stands for: itself, or the one that this process has open on that pool. A pool

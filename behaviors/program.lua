@@ -89,11 +89,14 @@ local function check_ready(ready)
   end
 end
 
+local function is_directory(path)
+  local stat = type(path) == "string" and dozor.uv.fs_stat(path)
+  return stat and stat.type == "directory"
+end
+
 --- Checks the options before anything is started.
 local function check_all(o)
-  if o.cwd ~= nil and (type(o.cwd) ~= "string" or (dozor.uv.fs_stat(o.cwd) or {}).type ~= "directory") then
-    check.fail("cwd", "an existing directory", o.cwd)
-  end
+  if o.cwd ~= nil and not is_directory(o.cwd) then check.fail("cwd", "an existing directory", o.cwd) end
   if o.env ~= nil and type(o.env) ~= "table" then
     check.fail("env", "a table of environment variables", o.env)
   end
@@ -111,15 +114,15 @@ local function check_all(o)
   if o.ready ~= nil then check_ready(o.ready) end
 end
 
-local function is_executable(path)
-  return dozor.uv.fs_access(path, "X") and dozor.uv.fs_stat(path).type ~= "directory"
-end
+local function is_executable(path) return dozor.uv.fs_access(path, "X") and not is_directory(path) end
 
 --- Raises when there is no such program: later only an exit code would tell.
 local function check_program(name, cwd, path)
   local found
-  if name:find "/" then
-    found = is_executable(name:sub(1, 1) == "/" and name or (cwd or ".") .. "/" .. name)
+  if name:sub(1, 1) == "/" then
+    found = is_executable(name)
+  elseif name:find "/" then
+    found = is_executable((cwd or ".") .. "/" .. name)
   else
     for dir in (path or os.getenv "PATH" or "/usr/bin:/bin"):gmatch "[^:]+" do
       found = found or is_executable(dir .. "/" .. name)
@@ -130,7 +133,8 @@ end
 
 --- tostring would round a long integer.
 local function text_of(value)
-  return type(value) == "number" and value % 1 == 0 and ("%.0f"):format(value) or tostring(value)
+  if type(value) == "number" and value % 1 == 0 then return ("%.0f"):format(value) end
+  return tostring(value)
 end
 
 --- Begins the command with env(1) for variables such as "discovery.type", which the guard's shell drops.
@@ -330,7 +334,8 @@ local function address_of(ready)
   local host, port, path = tostring(ready.http):match "^http://([%d%.]+):?(%d*)(.*)$"
   if not host then check.fail("ready.http", "a URL such as http://127.0.0.1:8080/healthz", ready.http) end
   local request = "GET %s HTTP/1.1\r\nHost: %s\r\nConnection: close\r\n\r\n"
-  return host, tonumber(port) or 80, request:format(path == "" and "/" or path, host)
+  if path == "" then path = "/" end
+  return host, tonumber(port) or 80, request:format(path, host)
 end
 
 --- Waits; raises when the program ends before it is ready, or takes too long.

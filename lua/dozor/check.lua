@@ -13,15 +13,9 @@ local function shown(value)
   return "a " .. kind
 end
 
-local function raise(argument, expected, text)
-  error(
-    core.make_error("bad_argument", ("%s must be %s, got %s"):format(argument, expected, text), {
-      argument = argument,
-      expected = expected,
-      got = text,
-    }),
-    0
-  )
+local function raise(argument, expected, got)
+  local text = ("%s must be %s, got %s"):format(argument, expected, got)
+  error(core.make_error("bad_argument", text, { argument = argument, expected = expected, got = got }), 0)
 end
 
 --- Raises `bad_argument`.
@@ -63,7 +57,8 @@ end
 ---@param value any
 function M.key(argument, value)
   local kind = type(value)
-  if kind ~= "string" and kind ~= "number" and kind ~= "boolean" or value ~= value then
+  local is_scalar = kind == "string" or kind == "number" or kind == "boolean"
+  if not is_scalar or value ~= value then
     M.fail(argument, "a string, a number, a boolean or a pid", value)
   end
 end

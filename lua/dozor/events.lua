@@ -21,9 +21,9 @@ local function check_types(list)
   if type(list) ~= "table" then check.fail("options.types", "a list of event types", list) end
   for _, name in ipairs(list) do
     if not KNOWN[name] then
-      local expected = type(name) == "string"
-        and ("known event types; did you mean '%s'?"):format(check.nearest(name, TYPES))
-      check.fail("options.types", expected or "a list of event types", name)
+      if type(name) ~= "string" then check.fail("options.types", "a list of event types", name) end
+      local expected = ("known event types; did you mean '%s'?"):format(check.nearest(name, TYPES))
+      check.fail("options.types", expected, name)
     end
   end
 end

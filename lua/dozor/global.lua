@@ -30,7 +30,6 @@ end
 function M.register(name, pid)
   core.check_name(name, "name")
   pid = pid or process.self()
-  if process.node_of(pid) == nil then check.fail("pid", "a pid", pid) end
   local node = process.node_of(pid)
   if node ~= core.node() then return register_there(name, pid, node) end
   core.mark_global(pid)

@@ -137,13 +137,14 @@ function M.files(folder) return require("dozor.http.files").route(M, folder) end
 --- The branch of the tree for one segment of a route: its text, or `:name` for any text, or `*` for all the
 --- rest.
 local function branch(node, segment)
-  local kind = segment == "*" and "rest" or segment:sub(1, 1) == ":" and "any"
-  if not kind then
-    node.texts[segment] = node.texts[segment] or { texts = {} }
-    return node.texts[segment]
+  local parent, key = node.texts, segment
+  if segment == "*" then
+    parent, key = node, "rest"
+  elseif segment:sub(1, 1) == ":" then
+    parent, key = node, "any"
   end
-  node[kind] = node[kind] or { texts = {} }
-  return node[kind]
+  parent[key] = parent[key] or { texts = {} }
+  return parent[key]
 end
 
 --- The name of the parameter that a segment of a route stands for; nil for literal text.

@@ -163,8 +163,12 @@ local function send(self, sql, texts, count, deadline)
   for position, text in pairs(texts) do
     pointers[position - 1] = text
   end
-  local sent = count == 0 and lib.PQsendQuery(handle, sql)
-    or lib.PQsendQueryParams(handle, sql, count, nil, pointers, nil, nil, 0)
+  local sent
+  if count == 0 then
+    sent = lib.PQsendQuery(handle, sql)
+  else
+    sent = lib.PQsendQueryParams(handle, sql, count, nil, pointers, nil, nil, 0)
+  end
   if sent == 0 then fail_lost(self) end
   lib.PQsetSingleRowMode(handle) -- libpq would otherwise collect a result of any size
   flush(self, deadline)
@@ -425,7 +429,8 @@ function Connection:query(sql, parameters, timeout_ms)
       'replace the queries with test.stub("postgres", { query = ... }), or run dozor test --real-time'
     error(failure("not_in_simulation", "tests and simulations have no network; " .. how), 0)
   end
-  local count = parameters and (parameters.n or #parameters) or 0
+  parameters = parameters or {}
+  local count = parameters.n or #parameters
   if count > 65535 then check.fail("parameters", "at most 65535 values", count) end
   local deadline = core.now() + (timeout_ms or 30000)
   local texts = encode_parameters(self, sql, parameters, count, deadline)

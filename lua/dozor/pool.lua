@@ -137,10 +137,8 @@ local function enqueue(state, job)
   first_in_queue(state)
   if not state.free[1] and state.queued >= state.max_queue then
     local message = "all %d members of the pool are busy, and %d calls are queued (max_queue)"
-    process.reply_error(
-      job.from,
-      { code = "overloaded", message = message:format(#state.slots, state.queued) }
-    )
+    local err = { code = "overloaded", message = message:format(#state.slots, state.queued) }
+    process.reply_error(job.from, err)
     return
   end
   state.last = state.last + 1

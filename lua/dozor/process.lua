@@ -274,12 +274,11 @@ function M.await(fn, timeout_ms)
   end)
   if not results then
     core.await_park(token, timeout_ms)
-    local ok, err = pcall(result)
+    local _, err = pcall(result)
     if not results then
       results = {} -- a late done changes nothing
       error(err, 0)
     end
-    local _ = ok
   end
   return unpack(results, 1, count)
 end

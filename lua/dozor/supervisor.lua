@@ -253,8 +253,9 @@ end
 local function pid_of(sup, id)
   local child = M.child(sup, id)
   if not child then fail_not_running(id, "it has just exited") end
-  local cause = child.held and "stopped manually" or child.last_failure or child.last_exit or child.status
-  return child.pid or fail_not_running(id, cause)
+  if child.pid then return child.pid end
+  if child.held then fail_not_running(id, "stopped manually") end
+  fail_not_running(id, child.last_failure or child.last_exit or child.status)
 end
 
 --- A durable child reads its record after its start. This raises if the child cannot use that record.
@@ -324,7 +325,12 @@ function M.forget_child(sup, id)
   end
   local ok, err = pcall(call_supervisor, sup, request.TERMINATE_CHILD, id)
   if not ok and err.code ~= "child_not_found" then error(err, 0) end
-  local node = child and child.node_id or (process.info(sup) or not_found(sup)).node_id
+  local node = child and child.node_id
+  if not node then
+    local info = process.info(sup)
+    if not info then not_found(sup) end
+    node = info.node_id
+  end
   require("dozor.failover.shared_supervisor").erase(path.join(stats.path, id), node)
 end
 

@@ -80,11 +80,8 @@ local function difference(a, b, path)
     if a[key] == nil then keys[#keys + 1] = key end
   end
   for _, key in ipairs(keys) do
-    local found = difference(
-      a[key],
-      b[key],
-      path .. (type(key) == "string" and "." .. key or "[" .. tostring(key) .. "]")
-    )
+    local step = type(key) == "string" and "." .. key or ("[%s]"):format(tostring(key))
+    local found = difference(a[key], b[key], path .. step)
     if found then return found end
   end
 end
@@ -97,7 +94,7 @@ end
 function M.equal(got, expected)
   local at = difference(got, expected, "")
   if not at then return end
-  local where = at ~= "" and type(got) == "table" and ("\nfirst difference at %s"):format(at) or ""
+  local where = at == "" and "" or "\nfirst difference at " .. at
   fail(("expected  %s\ngot       %s%s"):format(show(expected, 1), show(got, 1), where))
 end
 
@@ -237,8 +234,12 @@ local function response_of(reply)
     headers[name:lower()] = type(value) == "number" and tostring(value) or value
   end
   if body == nil and type(reply.body) == "table" then body = reply.body end
-  if body ~= nil then headers["content-type"] = headers["content-type"] or "application/json" end
-  body = body ~= nil and json.encode(body) or tostring(reply.body or "")
+  if body ~= nil then
+    headers["content-type"] = headers["content-type"] or "application/json"
+    body = json.encode(body)
+  else
+    body = tostring(reply.body or "")
+  end
   return { status = reply.status or 200, headers = headers, body = body }
 end
 

@@ -128,10 +128,14 @@ function M.route(http, folder)
     if is_index then name = name .. "index.html" end
     local file = open(root, root .. name)
     if not file then return nil end
-    local response = file.stat.type == "file" and send(http, file, name, request, from)
-      or file.stat.type == "directory" and not is_index and redirect(http, request)
+    local response
+    if file.stat.type == "file" then
+      response = send(http, file, name, request, from)
+    elseif file.stat.type == "directory" and not is_index then
+      response = redirect(http, request)
+    end
     close(file)
-    return response or nil
+    return response
   end
 end
 

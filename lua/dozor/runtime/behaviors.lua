@@ -219,9 +219,9 @@ function M.name_of(value)
   if known ~= nil then return known or nil end
   local module = loading.module_name(value)
   local path = module and package.searchpath(module, package.path)
-  local name = path and core.behavior_register_file(module, path) and module or false
-  names[value] = name
-  return name or nil
+  local is_registered = path and core.behavior_register_file(module, path)
+  names[value] = is_registered and module or false
+  return names[value] or nil
 end
 
 -- ---------------------------------------------------------------------------------------------- functions --
@@ -240,7 +240,7 @@ end
 -- ------------------------------------------------------------------------------------------------- public --
 
 local function check_name(name)
-  if type(name) ~= "string" or name == "" or #name > 255 or name:find("^[<@]") or name:find("[%z\n]") then
+  if type(name) ~= "string" or #name > 255 or not name:find "^[^<@%z\n][^%z\n]*$" then
     check.fail("name", "1 to 255 bytes, not starting with '<' or '@'", name)
   end
 end
@@ -258,9 +258,8 @@ local function register_file(name, path)
 end
 
 local function register_local(name, value)
-  if registered[name] ~= nil and registered[name] ~= value then fail_name_taken(name) end
   if registered[name] == value then return end
-  if not core.behavior_register_table(name) then fail_name_taken(name) end
+  if registered[name] ~= nil or not core.behavior_register_table(name) then fail_name_taken(name) end
   registered[name] = value
 end
 

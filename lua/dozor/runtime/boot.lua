@@ -141,15 +141,9 @@ local function resume_any(co, ...)
 end
 
 local function check(value, wanted, name)
-  if type(value) ~= wanted then
-    core.raise(
-      ("bad argument #1 to '%s' (%s expected, got %s)"):format(
-        name,
-        wanted,
-        value == nil and "no value" or type(value)
-      )
-    )
-  end
+  if type(value) == wanted then return end
+  local got = value == nil and "no value" or type(value)
+  core.raise(("bad argument #1 to '%s' (%s expected, got %s)"):format(name, wanted, got))
 end
 
 ---@diagnostic disable-next-line: duplicate-set-field

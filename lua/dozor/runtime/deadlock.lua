@@ -116,7 +116,8 @@ local function check_wait(waiter, other)
   if not now or now.waits_for ~= other.waits_for or now.call ~= other.call then return "over" end
   if waiter.waits_for == "call_all" then return "held" end
   if waiter.waits_for == "route" then
-    return now.is_starting and now.path == path.of_address(waiter.target) and "queued" or "over"
+    local is_same_start = now.is_starting and now.path == path.of_address(waiter.target)
+    return is_same_start and "queued" or "over"
   end
   if now.progress == "queued" then return "queued" end
   if now.progress == "handling" then return "held" end

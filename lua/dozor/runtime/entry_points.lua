@@ -15,8 +15,9 @@ local function wait_for_handles()
     if core.uv_requests() > 0 then return true end
     for handle in pairs(handles) do
       -- luv takes no handle that was closed and collected, but it is a key until the collector's next round.
-      local known, closing = pcall(uv.is_closing, handle)
-      if known and not closing and uv.is_active(handle) and uv.has_ref(handle) then return true end
+      local is_valid, is_closing = pcall(uv.is_closing, handle)
+      local is_open = is_valid and not is_closing
+      if is_open and uv.is_active(handle) and uv.has_ref(handle) then return true end
     end
     return false
   end

@@ -57,7 +57,7 @@ local function own_text(err)
   local to_text = type(metatable) == "table" and rawget(metatable, "__tostring")
   if not to_text then return nil end
   local ok, text = pcall(to_text, err)
-  return ok and type(text) == "string" and text or nil
+  if ok and type(text) == "string" then return text end
 end
 
 local SHOWN_FIELDS, SHOWN_BYTES = 8, 60
@@ -80,8 +80,9 @@ local function source_of(value, depth)
     if key == #items + 1 then
       items[key] = source_of(field, depth - 1)
     else
-      local name = type(key) == "string" and #key <= SHOWN_BYTES and key:match "^[%a_][%w_]*$"
-      fields[#fields + 1] = (name or "[" .. source_of(key, 0) .. "]") .. " = " .. source_of(field, depth - 1)
+      local is_name = type(key) == "string" and #key <= SHOWN_BYTES and key:find "^[%a_][%w_]*$"
+      local name = is_name and key or ("[%s]"):format(source_of(key, 0))
+      fields[#fields + 1] = name .. " = " .. source_of(field, depth - 1)
     end
   end
   table.sort(fields)

@@ -15,12 +15,8 @@ local function report(err)
     left_out = left_out + 1
     return
   end
-  core.log(
-    "error",
-    "a finaliser raised an error",
-    { "error", "left_out" },
-    { tostring(err), tostring(left_out) }
-  )
+  local values = { tostring(err), tostring(left_out) }
+  core.log("error", "a finaliser raised an error", { "error", "left_out" }, values)
   next_ms, left_out = now + REPORT_INTERVAL_MS, 0
 end
 

@@ -175,8 +175,9 @@ end
 
 local function wrap_all(functions, into)
   for name, fn in pairs(functions) do
-    into[name] = type(name) == "string" and type(fn) == "function" and name:find "^[^_]" and wrap(name, fn)
-      or fn
+    local is_public = type(name) == "string" and name:find "^[^_]"
+    if is_public and type(fn) == "function" then fn = wrap(name, fn) end
+    into[name] = fn
   end
   return into
 end

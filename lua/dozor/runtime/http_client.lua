@@ -115,7 +115,8 @@ local function read_body(request, options)
   end
   request.method = method:upper()
   if body and request.method == "HEAD" then check.fail_secret("body", "omitted in a HEAD request", body) end
-  request.body = body or HAS_BODY[request.method] and "" or nil
+  if not body and HAS_BODY[request.method] then body = "" end
+  request.body = body
 end
 
 local function read_request(options)
@@ -125,6 +126,7 @@ local function read_request(options)
   local origin = type(options.url) == "string" and origin_of(options.url)
   if not origin then check.fail_secret("url", "an http:// or https:// URL without spaces", options.url) end
   if options.timeout_ms ~= nil then check.time("timeout_ms", options.timeout_ms) end
+  local timeout_ms = options.timeout_ms or TIMEOUT_MS
   if options.public_only ~= nil and type(options.public_only) ~= "boolean" then
     check.fail("public_only", "true or false", options.public_only)
   end
@@ -132,7 +134,7 @@ local function read_request(options)
     url = options.url,
     origin = origin,
     headers = read_headers(options.headers),
-    timeout_ms = options.timeout_ms == "infinity" and math.huge or options.timeout_ms or TIMEOUT_MS,
+    timeout_ms = timeout_ms == "infinity" and math.huge or timeout_ms,
     max_body_bytes = read_count(options, "max_body_bytes", MAX_BODY_BYTES),
     max_redirects = read_count(options, "max_redirects", MAX_REDIRECTS),
     public_only = options.public_only,
@@ -264,7 +266,9 @@ local function redirect(request, status, location)
   if is_https(request.origin) and not is_https(origin) then
     fail(request, "tls_failed", "refused a redirect from HTTPS to " .. origin)
   end
-  if status == 303 and request.method ~= "HEAD" or status < 303 and request.method == "POST" then
+  local is_see_other = status == 303 and request.method ~= "HEAD"
+  local is_moved_post = status < 303 and request.method == "POST"
+  if is_see_other or is_moved_post then
     request.method = "GET"
     request.body = nil
     headers["content-type"] = nil
@@ -281,7 +285,8 @@ local function send(request)
     local status, head, body, location = transfer(request, deadline)
     if not status then
       local code, message = head, body
-      fail(request, code == "bad_argument" and redirects > 0 and "connect_failed" or code, message)
+      if code == "bad_argument" and redirects > 0 then code = "connect_failed" end -- the server's URL
+      fail(request, code, message)
     end
     if not (location and REDIRECTS[status] and request.max_redirects > 0) then
       return response_of(request, status, decoded_headers(request, status, head, body), body)

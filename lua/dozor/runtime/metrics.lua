@@ -13,6 +13,7 @@ local series_add, series_set = core.series_add, core.series_set
 local DEFAULT_SERIES, MAX_SERIES = 1000, 10000
 local MAX_LABELS, MAX_BUCKETS, LABEL_BYTES = 16, 64, 256
 local SECONDS = { 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10 }
+local RESERVED_LABELS = { node = true, le = true }
 local NAME = "^[%a_][%w_]*$"
 
 -- ------------------------------------------------------------------------------------------------- series --
@@ -38,11 +39,8 @@ local function check_labels(metric, labels)
   for name in pairs(labels) do
     if not metric.is_label[name] then
       local known = table.concat(metric.labels, ", ")
-      check.fail(
-        "a label of " .. metric.name,
-        known == "" and "declared in its `labels`" or "one of " .. known,
-        name
-      )
+      local expected = known == "" and "declared in its `labels`" or "one of " .. known
+      check.fail("a label of " .. metric.name, expected, name)
     end
   end
 end
@@ -129,14 +127,8 @@ local function label_set(labels)
   local set = {}
   check_list("labels", labels, MAX_LABELS)
   for _, name in ipairs(labels) do
-    if
-      type(name) ~= "string"
-      or not name:find(NAME)
-      or name:find "^__"
-      or name == "node"
-      or name == "le"
-      or set[name]
-    then
+    local is_valid = type(name) == "string" and name:find(NAME) and not name:find "^__"
+    if not is_valid or RESERVED_LABELS[name] or set[name] then
       check.fail("a label", 'a unique name of letters, digits and _, other than "node" and "le"', name)
     end
     set[name] = true
@@ -156,11 +148,8 @@ end
 
 local function signature(about)
   local labels, buckets = table.concat(about.labels, ", "), table.concat(about.buckets, ", ")
-  return ("a %s with the labels { %s }%s"):format(
-    about.type,
-    labels,
-    buckets == "" and "" or " and the buckets { " .. buckets .. " }"
-  )
+  if buckets ~= "" then buckets = (" and the buckets { %s }"):format(buckets) end
+  return ("a %s with the labels { %s }%s"):format(about.type, labels, buckets)
 end
 
 --- Defines a metric, or finds the one that any worker has defined under this name.
@@ -171,13 +160,11 @@ function M.define(kind, name, options)
   if type(name) ~= "string" or not name:find(NAME) then
     check.fail("name", "a string of letters, digits and _", name)
   end
-  options = check.options(
-    "options",
-    options,
-    { "help", "labels", "max_series", kind == "histogram" and "buckets" or nil }
-  )
+  local known = { "help", "labels", "max_series", kind == "histogram" and "buckets" or nil }
+  options = check.options("options", options, known)
   local labels, limit = options.labels or {}, options.max_series or DEFAULT_SERIES
-  local buckets = kind == "histogram" and (options.buckets or SECONDS) or {}
+  local buckets = {}
+  if kind == "histogram" then buckets = options.buckets or SECONDS end
   local is_label = label_set(labels)
   check_buckets(buckets)
   if options.help ~= nil then check.text("help", options.help) end

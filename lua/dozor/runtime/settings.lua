@@ -230,7 +230,8 @@ end
 --- to its first process.
 function M.catch_up()
   local me = core.current()
-  if not me or applier == me or not (core.next_setting(last_applied) or new_stubs()) then return end
+  if not me or applier == me then return end
+  if not core.next_setting(last_applied) and not new_stubs() then return end
   wait "settings"
   applier = me
   local ok, err = pcall(load, "settings", apply_all)

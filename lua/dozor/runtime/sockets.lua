@@ -129,7 +129,8 @@ local function begin(sock)
   calls = calls + OPERATION_COST
   yield_if_due()
   local state = use(sock)
-  return state, (state.block >= 0 or state.total >= 0) and now() or 0
+  local has_timeout = state.block >= 0 or state.total >= 0
+  return state, has_timeout and now() or 0
 end
 
 local function wait_for(state, fd, events, ms) return io.wait(fd, events, ms, state.waiter) end
@@ -240,12 +241,13 @@ local function receiving(receive)
   return function(sock, pattern, prefix)
     local state, began = begin(sock)
     local size, is_line = read_pattern(pattern)
+    local reads_to_end = size == huge and not is_line
     local got, is_first = prefix and #tostring(prefix) or 0, true
     local pieces = got > 0 and { prefix } or nil -- most results are a single piece, and need no table
     -- As in LuaSocket, receive(0) waits for input without consuming it, and so detects a closed connection.
     while got < size or got == 0 do
       local err = state.input == "" and fill(receive, sock, state, began, is_first)
-      if err == "closed" and size == huge and not is_line and not is_first then break end
+      if err == "closed" and reads_to_end and not is_first then break end
       if err then return nil, err, concat(pieces or {}) end
       local piece, is_complete = take(state, size - got, is_line)
       got, is_first = got + #piece, false
@@ -297,8 +299,9 @@ end
 local function resolving(method)
   return function(sock, host, port)
     local addresses, err = resolve_for(sock, use(sock), host, now())
+    if not addresses then return nil, err end
     local ok
-    for i = 1, addresses and math.max(#addresses, 1) or 0 do
+    for i = 1, math.max(#addresses, 1) do
       ok, err = method(sock, addresses[i], port)
       if ok then return ok end
     end
@@ -395,7 +398,9 @@ end
 local function connect(sock, host, port)
   local state, began = begin(sock)
   local addresses, err = resolve_for(sock, state, host, began)
-  local count, ok = addresses and math.max(#addresses, 1) or 0
+  if not addresses then return nil, err end
+  local count = math.max(#addresses, 1)
+  local ok
   for i = 1, count do
     local is_trial = i < count and state.block ~= 0 and sock:getfd() < 0
     ok, err = (is_trial and connect_by_trial or connect_to)(sock, state, addresses[i], port, began)
@@ -409,11 +414,13 @@ end
 -- ------------------------------------------------------------------------------------------------ classes --
 
 local function settimeout(sock, seconds, mode)
-  local state, kind = states[sock] or new_state(sock), mode == nil and "b" or sub(mode, 1, 1)
+  local state = states[sock] or new_state(sock)
+  local kind = mode == nil and "b" or sub(mode, 1, 1)
   if seconds ~= nil and not tonumber(seconds) or not find(kind, "^[brt]") then
     return original(sock).settimeout(sock, seconds, mode) -- which raises
   end
-  state[kind == "b" and "block" or "total"] = tonumber(seconds) or -1
+  local field = kind == "b" and "block" or "total"
+  state[field] = tonumber(seconds) or -1
   return 1
 end
 
@@ -477,11 +484,19 @@ end
 
 local function descriptor_of(object) return object.getfd and tonumber(object:getfd()) or -1 end
 
-local function add_ready(list, objects, events, ready)
+local function is_ready(object, events, ready)
+  local fd = descriptor_of(object)
+  if fd < 0 then return false end
+  if events == READ and object.dirty and object:dirty() then return true end
+  local opposite = READ + WRITE - events
+  return bit.band(ready[fd] or 0, bit.bnot(opposite)) ~= 0 -- errors and hang-ups count as ready
+end
+
+--- A result of socket.select: a list of the ready objects, which also maps each of them to its index.
+local function ready_list(objects, events, ready)
+  local list = {}
   for _, object in ipairs(objects) do
-    local fd = descriptor_of(object)
-    local is_dirty = events == READ and fd >= 0 and object.dirty and object:dirty()
-    if (is_dirty or bit.band(ready[fd] or 0, bit.bnot(READ + WRITE - events)) ~= 0) and not list[object] then
+    if is_ready(object, events, ready) and not list[object] then
       list[#list + 1] = object
       list[object] = #list
     end
@@ -509,7 +524,8 @@ end
 --- socket.select, without its limit of 1024 on descriptors.
 local function select_sockets(readers, writers, seconds)
   local lists = { [READ] = readers or {}, [WRITE] = writers or {} }
-  local deadline = seconds and seconds >= 0 and now() + seconds * 1000 or huge
+  local deadline = huge
+  if seconds and seconds >= 0 then deadline = now() + seconds * 1000 end
   io.sleep(0)
   while true do
     local wanted_events, sockets = {}, {}
@@ -521,8 +537,8 @@ local function select_sockets(readers, writers, seconds)
       end
     end
     local ready = io.poll(wanted_events, 0)
-    local readable = add_ready({}, lists[READ], READ, ready)
-    local writable = add_ready({}, lists[WRITE], WRITE, ready)
+    local readable = ready_list(lists[READ], READ, ready)
+    local writable = ready_list(lists[WRITE], WRITE, ready)
     if readable[1] or writable[1] then return readable, writable end
     if now() >= deadline then return readable, writable, "timeout" end
     wait_any(sockets, wanted_events, math.max(0, deadline - now()))

@@ -88,9 +88,8 @@ end
 
 --- An error names the child's own field, not a field of a nested spec.
 local function walk_child(child, field, where, chain, seen)
-  local function at(name)
-    return where or { field = (field == "" and "" or field .. ".") .. name, child_id = child.id }
-  end
+  local prefix = field == "" and "" or field .. "."
+  local function at(name) return where or { field = prefix .. name, child_id = child.id } end
   if type(child.supervisor) == "table" then
     walk(child.supervisor, field .. ".supervisor", where, chain, seen)
   end

@@ -138,6 +138,12 @@ describe("what the script sets up", function()
     contains(raises("bad_argument", dozor.every_worker, function() return shared end).message, "the upvalue 'shared'")
     raises("bad_argument", dozor.every_worker, 5)
   end)
+
+  it("gets false, not nil, for an upvalue of dozor.every_worker's function that is false", function()
+    local is_strict = false
+    dozor.every_worker(function() rawset(_G, "SPEC_STRICT", tostring(is_strict)) end)
+    equal(elsewhere "return SPEC_STRICT", "false")
+  end)
 end)
 
 describe("a worker", function()

@@ -53,6 +53,8 @@ end
 
 -- ---------------------------------------------------------------------------------------------- functions --
 
+local IS_PLAIN = { ["nil"] = true, boolean = true, number = true, string = true }
+
 --- The function as plain data, for another Lua state. Its upvalues must be modules or plain values; else
 --- returns nil and the upvalue's name.
 local function pack(fn)
@@ -64,10 +66,13 @@ local function pack(fn)
     if not name then break end
     local kind = type(value)
     local module = kind == "table" and loading.module_name(value)
-    if not module and kind ~= "nil" and kind ~= "boolean" and kind ~= "number" and kind ~= "string" then
+    if module then
+      packed.locals[i] = { module = module }
+    elseif IS_PLAIN[kind] then
+      packed.locals[i] = { value = value }
+    else
       return nil, ("the upvalue '%s'"):format(name)
     end
-    packed.locals[i] = { module = module or nil, value = not module and value or nil }
   end
   return packed
 end

@@ -36,7 +36,7 @@
 
 local dozor = require "dozor"
 local listener = dozor.listener
-local tcp_server = dozor.behaviors.get "tcp_server"
+local tcp_server = assert(dozor.behaviors.get "tcp_server")
 
 local M = { version = 1 }
 

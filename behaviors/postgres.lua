@@ -76,6 +76,7 @@ local function reply(from, ok, result)
   if not ok and type(result) ~= "table" then error(result, 0) end
   local is_sent, err = pcall(ok and dozor.reply or dozor.reply_error, from, result)
   if is_sent then return end
+  ---@cast err dozor.Error
   local message = "PostgreSQL: the result does not fit into a message; use LIMIT or a cursor: " .. err.message
   dozor.reply_error(from, { code = "too_large", message = message })
 end

@@ -60,6 +60,6 @@ function M.stats(server) return dozor.call(server, "stats") end
 --- Returns the port that the server is listening on. This is useful if the server was started with port 0.
 ---@param server dozor.Dest
 ---@return integer
-function M.port(server) return tonumber(M.stats(server).address:match ":(%d+)$") end
+function M.port(server) return tonumber(M.stats(server).address:match ":(%d+)$", 10) end
 
 return M

@@ -93,7 +93,7 @@ end
 ---@param known string[]
 ---@return string nearest, integer distance
 function M.nearest(word, known)
-  local best, least = nil, math.huge
+  local best, least = known[1], math.huge
   for _, name in ipairs(known) do
     local d = distance(word, name)
     if d < least then

@@ -77,7 +77,7 @@ function M.on_event(handler, opts)
   local me = process.self()
   local sub = { active = true, subscriber = me, is_main = process.whereis("main") == me }
   local filter = { types = opts.types, cluster = opts.cluster == true }
-  local pid = spawn.hidden(function() run(sub, handler, filter) end)
+  local pid = assert(spawn.hidden(function() run(sub, handler, filter) end))
   process.call(pid, "ready", "infinity")
   return function()
     if not sub.active then return end
@@ -99,7 +99,7 @@ function M.on_shutdown(fn)
     process.receive("infinity", function(msg) return type(msg) == "table" and msg.type == "shutdown" end)
     fn()
   end)
-  process.call(hook, "ready", "infinity")
+  process.call(assert(hook), "ready", "infinity")
 end
 
 return M

@@ -14,22 +14,23 @@ local M = {}
 local NAME = "dozor.groups"
 
 local function start_service(node)
-  local ok, err = pcall(spawn.hidden, "groups", {}, { name = NAME, node = node })
-  if not ok and err.code ~= "name_taken" then error(err, 0) end
+  local ok, result = pcall(spawn.hidden, "groups", {}, { name = NAME, node = node })
+  if ok then return end
+  local err = result --[[@as dozor.Error]]
+  if err.code ~= "name_taken" then error(err, 0) end
 end
 
 --- Asks the service of the process's node, which is started on first use.
 local function send_and_wait(op, group, pid)
   check.text("group", group)
   if pid == nil and op ~= "members" then pid = process.self() end
-  local remote = pid and process.node_of(pid) or nil
-  if remote == core.node() then remote = nil end
-  local service = remote and { name = NAME, node = remote } or NAME
+  local node = pid and process.node_of(pid) or core.node()
+  local service = node == core.node() and NAME or { name = NAME, node = node }
   local msg = { op = op, group = group, pid = pid }
   local ok, reply = pcall(process.call, service, msg)
   if ok then return reply end
   if reply.code ~= "noproc" then error(reply, 0) end
-  start_service(remote)
+  start_service(node)
   return process.call(service, msg)
 end
 

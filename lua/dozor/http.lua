@@ -93,6 +93,7 @@ end
 ---@return dozor.Response
 function M.event_stream(headers)
   -- The last header keeps nginx from buffering the events.
+  ---@type table<string, any>
   local all =
     { ["content-type"] = "text/event-stream", ["cache-control"] = "no-cache", ["x-accel-buffering"] = "no" }
   if headers ~= nil then check_headers(headers) end
@@ -244,7 +245,7 @@ end
 --- request.params.rest. HEAD uses the route of GET. Their escapes are resolved, so they may hold any byte, a
 --- slash too.
 --- `message` gets the messages of a WebSocket, with their type as its fourth argument.
----@param routes table<string, fun(request: dozor.Request, state: any, from: dozor.From): any, any>
+---@param routes table<string, fun(request: dozor.Request, state: any, from: dozor.From, ...): any, any>
 ---@return fun(request: dozor.Request, state: any, from: dozor.From): any, any
 function M.routes(routes)
   if type(routes) ~= "table" then check.fail("routes", "a table of functions", routes) end

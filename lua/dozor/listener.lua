@@ -37,7 +37,7 @@ local MAXIMUMS = {
 
 local function check_limit(name, value)
   if not name:find "_ms$" then
-    local max = MAXIMUMS[name] or 2 ^ 31
+    local max = MAXIMUMS[name] or (2 ^ 31)
     if not util.is_integer(value, 1, max) then
       check.fail(name, ("an integer from 1 to %d"):format(max), value)
     end
@@ -104,8 +104,8 @@ function M.start(options, defaults)
   end
   local thread = thread_of(o.behavior)
   o.thread = defaults and defaults.thread or thread
-  if core.simulated then return spawn.hidden(simulated, { o.host, o.port }, { link = true }) end
-  return spawn.hidden("@listener", { o }, { link = true })
+  if core.simulated then return assert(spawn.hidden(simulated, { o.host, o.port }, { link = true })) end
+  return assert(spawn.hidden("@listener", { o }, { link = true }), "the listener did not start in time")
 end
 
 --- Stops accepting, and returns when the requests under way are answered. If the caller is killed meanwhile,

@@ -53,7 +53,7 @@ local function one_line(text) return (text:gsub("%s+", " "):gsub(" $", "")) end
 
 -- --------------------------------------------------------------------------------------------- connecting --
 
----@class dozor.pg.Connection
+---@class dozor.pg.ConnectionImpl : dozor.pg.Connection
 ---@field private settings table<string, string>
 ---@field private handle? ffi.cdata* while it is open
 ---@field private result? ffi.cdata* the PGresult that is being read
@@ -120,10 +120,11 @@ local function connect(self, deadline)
     if connect_timeout_ms > 0 then share_ms = math.min(share_ms, connect_timeout_ms) end
     local ends = core.now() + share_ms
     if addresses[1] == "" and host:find "^[^/@]" then -- not a Unix socket
-      addresses, why = io.resolve(host, share_ms)
-      why = not addresses and ("cannot resolve '%s': %s"):format(host, why)
+      local found, reason = io.resolve(host, share_ms)
+      addresses = found or {}
+      if not found then why = ("cannot resolve '%s': %s"):format(host, reason) end
     end
-    for _, address in ipairs(addresses or {}) do
+    for _, address in ipairs(addresses) do
       why = try_address(self, { host = host, hostaddr = address, port = ports[i] or ports[1] }, ends)
       if not why then return end
     end
@@ -177,12 +178,13 @@ end
 --- Waits until the next result has arrived. Returns false if the connection is lost. libpq would buffer a row
 --- of any size, so the input is measured when one read was not enough.
 local function await_result(self, deadline)
-  local handle, reads, received = self.handle, 0, nil
+  local handle, reads = self.handle, 0
+  local received
   while lib.PQstatus(handle) == libpq.CONNECTION_OK do
     if lib.PQisBusy(handle) == 0 then return true end
     if reads == 1 then
       received = io.input_meter(lib.PQsocket(handle))
-    elseif reads > 1 and received() > MAX_RESULT_BYTES then
+    elseif received and received() > MAX_RESULT_BYTES then
       fail_too_large()
     end
     if not exchange(self, io.READ, deadline) then return false end
@@ -356,6 +358,7 @@ local function open(self, deadline)
   io.resources()[self] = self.close
   connect(self, deadline)
   local ok, err = pcall(set_up, self, deadline)
+  ---@cast err dozor.Error
   if not ok then error(failure("connect_failed", "cannot set up the new connection: " .. err.code), 0) end
 end
 
@@ -417,7 +420,7 @@ end
 --- `sqlstate`, `detail`, `hint` and `constraint`; or `connection_lost`, `timeout` or `too_large`, after which
 --- the connection is closed and the statement may have been executed.
 ---@param sql string with $1, $2, ... for the parameters
----@param parameters? any[] with the field `n` if it ends in nil
+---@param parameters? table a list, with the field `n` if it ends in nil
 ---@param timeout_ms? number for connecting and the result together; default 30000
 ---@return table[] rows
 ---@return integer count of rows that were returned or changed
@@ -473,7 +476,8 @@ function M.new(url)
   end
   if core.simulated then return setmetatable({}, Connection) end
   local loaded, why = libpq.load()
-  lib = loaded or errors.raise("io", why)
+  if not loaded then errors.raise("io", assert(why)) end
+  lib = loaded
   return setmetatable({ settings = parse(url) }, Connection)
 end
 

@@ -88,7 +88,9 @@ end
 local function send_reply(job)
   local reply = job.ok and process.reply or process.reply_error
   local ok, err = pcall(reply, job.from, job.result)
-  if not ok then process.reply_error(job.from, err) end
+  if not ok then
+    process.reply_error(job.from, err --[[@as dozor.Error]])
+  end
 end
 
 -- -------------------------------------------------------------------------------------------------- queue --

@@ -161,10 +161,6 @@ function M.reject(err)
   log.warn("an invalid message was dropped", { reason = err.message })
 end
 
---- True while the caller still waits for the answer: false after a timeout, an answer, or its end. Only the
---- process that was called can ask.
----@param from dozor.From
----@return boolean
 M.awaits = core.awaits
 
 local is_address = path.is_address
@@ -296,7 +292,8 @@ function M.call_all(dests, msg, timeout_ms, extra)
   if timeout_ms == nil then timeout_ms = is_address(dests[1]) and 15000 or 5000 end
   check.time("timeout_ms", timeout_ms)
   local replies, failures, deadline = {}, {}, deadline_after(timeout_ms)
-  local left, is_called, finish, me = table.maxn(dests), {}, nil, M.self()
+  local left, is_called, me = table.maxn(dests), {}, M.self()
+  local finish ---@type function
   for i = 1, left do
     if dests[i] == nil then check.fail(("dests[%d]"):format(i), "a pid or a name", nil) end
     if dests[i] == me then -- could not answer while it waits
@@ -401,6 +398,7 @@ end
 function M.kill(dest)
   local pid = resolve_reachable(dest)
   if pid == nil and dest ~= nil then return end
+  pid = pid or dest -- core.kill raises an error for an invalid `dest`
   core.kill(pid)
   core.check_exiting()
   if core.alive_local(pid) then pcall(request.without_flush, wait_for_stop, pid, "killed", 1000) end
@@ -481,7 +479,7 @@ M.trap_exit = core.trap_exit
 function M.monitor(dest)
   local target, why = resolve_reachable(dest)
   if target == nil and dest ~= nil then return core.monitor(dest.name, why or "noproc") end
-  return core.monitor(target)
+  return core.monitor(target or dest)
 end
 
 --- Takes a monitor back; a notice that is waiting is not seen either.

@@ -135,8 +135,8 @@ function M.start(spec, args)
   end
   core.spawn_supervisor(spec)
   local ok, reply = pcall(core.result)
-  if ok then return reply end
-  raise(reply)
+  if not ok then raise(reply) end
+  return reply
 end
 
 --- Shares a supervisor among all nodes that ensure its name. See `supervisor.ensure` in _meta/dozor.lua.
@@ -147,17 +147,18 @@ function M.ensure(spec, args)
   local name
   if args ~= nil and type(args) ~= "table" then check.fail("args", "a list", args) end
   if type(spec) == "string" then
-    spec, name = named_spec(spec, args or {}), spec
-    if not spec then
-      check.fail("spec", "the name of a spec that is defined in a file or registered on this worker", name)
+    local found = named_spec(spec, args or {})
+    if not found then
+      check.fail("spec", "the name of a spec that is defined in a file or registered on this worker", spec)
     end
+    spec, name = found, spec
   end
   if type(spec) ~= "table" then
     check.fail("spec", "a supervisor spec or the name of a registered one", spec)
   end
   local ok, result = pcall(require("dozor.failover.shared_supervisor").ensure, specs.prepare(spec, name))
-  if ok then return result end
-  raise(result)
+  if not ok then raise(result) end
+  return result
 end
 
 --- Stops the children in reverse order of their start, then the supervisor. When this returns none of its
@@ -244,18 +245,18 @@ end
 
 -- ------------------------------------------------------------------------------------------- ensure_child --
 
-local function fail_not_running(id, cause)
+local function not_running(id, cause)
   local text = ("the child %s is not running: %s"):format(id, errors.reason_text(cause))
-  errors.raise("child_start_failed", text, { child_id = id, cause = cause })
+  return core.make_error("child_start_failed", text, { child_id = id, cause = cause })
 end
 
 --- Returns the pid of a child that has a record, or raises why it has none.
 local function pid_of(sup, id)
   local child = M.child(sup, id)
-  if not child then fail_not_running(id, "it has just exited") end
+  if not child then error(not_running(id, "it has just exited"), 0) end
   if child.pid then return child.pid end
-  if child.held then fail_not_running(id, "stopped manually") end
-  fail_not_running(id, child.last_failure or child.last_exit or child.status)
+  if child.held then error(not_running(id, "stopped manually"), 0) end
+  error(not_running(id, child.last_failure or child.last_exit or child.status), 0)
 end
 
 --- A durable child reads its record after its start. This raises if the child cannot use that record.
@@ -266,7 +267,7 @@ local function check_record(sup, id, pid)
   if type(behavior) ~= "table" or not behavior.durable then return end
   local key = path.join(M.stats(sup).path, id)
   local ok, refusal = pcall(require("dozor.failover.owner").refusal_of, pid, key, name, behavior)
-  if ok and refusal then fail_not_running(id, refusal) end
+  if ok and refusal then error(not_running(id, refusal), 0) end
 end
 
 local function child_with_id(id, child)
@@ -328,7 +329,7 @@ function M.forget_child(sup, id)
   local node = child and child.node_id
   if not node then
     local info = process.info(sup)
-    if not info then not_found(sup) end
+    if not info then return not_found(sup) end
     node = info.node_id
   end
   require("dozor.failover.shared_supervisor").erase(path.join(stats.path, id), node)

@@ -249,7 +249,7 @@ function core.flush_outgoing() end
 ---Ends the wait of a function that has parked, and returns the reply, if it was a wait for one. Raises the
 ---error that was replied, or `timeout`. The arguments only add details to those errors.
 ---@param dest? dozor.Dest|dozor.Address
----@param timeout_ms? dozor.Time
+---@param timeout_ms? any what was passed to `call`
 ---@return any
 function core.result(dest, timeout_ms) end
 
@@ -882,24 +882,12 @@ function core.lookup_result(job) end
 ---@param headers string one header per line
 ---@param body string?
 ---@param ca_file string?
----@param cert_file string?
----@param key_file string?
----@param max_body_bytes integer
+---@param cert string? the file of the client certificate
+---@param key string? the file of its private key
+---@param max_bytes integer the limit on the body of the response
 ---@param public_only boolean? refuse to connect to an IP address that is not public
 ---@return lightuserdata job
-function core.http_start(
-  token,
-  url,
-  method,
-  headers,
-  body,
-  ca_file,
-  cert_file,
-  key_file,
-  max_body_bytes,
-  public_only
-)
-end
+function core.http_start(token, url, method, headers, body, ca_file, cert, key, max_bytes, public_only) end
 
 ---The result of a finished HTTP request. After a failure, the results are nil, an error code and a message.
 ---@param job lightuserdata

@@ -187,7 +187,7 @@ function dozor.reply_error(from, err) end
 ---`return dozor.reject(err)`. In `handle_call`, the call raises `err`, as with `reply_error`. In
 ---`handle_cast` and `handle_info`, the error is logged as a warning. An `err` that is not a table is raised
 ---again, so a Lua error that `pcall` has caught still crashes the process. Does not wait.
----@param err { code: string, message: string } such as an error of `dozor.check`
+---@param err { code: string, message: string }|any such as an error of `dozor.check`
 ---@return any NOREPLY in `handle_call`, otherwise nothing
 function dozor.reject(err) end
 

@@ -24,7 +24,7 @@ end
 
 --- A number if a double holds all of its digits, otherwise the string.
 local function exact_number(text)
-  local value = tonumber(text)
+  local value = tonumber(text) --[[@as number]]
   if not text:find(".", 1, true) then return math.abs(value) < 2 ^ 53 and value or text end
   return #text:gsub("0+$", ""):gsub("%D", ""):gsub("^0+", "") <= 15 and value or text
 end

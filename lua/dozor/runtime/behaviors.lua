@@ -123,7 +123,7 @@ end
 
 local function compile(name, source, path)
   local chunk, err = loadstring(source, path:sub(1, 1) == "=" and path or "@" .. path)
-  if not chunk then load_failed(name, path, err) end
+  if not chunk then return load_failed(name, path, err) end
   setfenv(chunk, environment())
   local ok, value = xpcall(chunk, reason_of, name)
   if not ok then load_failed(name, path, value) end
@@ -219,7 +219,7 @@ function M.name_of(value)
   if known ~= nil then return known or nil end
   local module = loading.module_name(value)
   local path = module and package.searchpath(module, package.path)
-  local is_registered = path and core.behavior_register_file(module, path)
+  local is_registered = module and path and core.behavior_register_file(module, path)
   names[value] = is_registered and module or false
   return names[value] or nil
 end

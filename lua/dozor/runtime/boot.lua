@@ -22,6 +22,7 @@ local next_turn, prepare = core.next, core.prepare
 core.next = nil -- private to this file
 core.prepare = nil
 local resume, yield, create = coroutine.resume, coroutine.yield, coroutine.create
+---@diagnostic disable-next-line: deprecated (LuaJIT has isyieldable)
 local isyieldable, running = coroutine.isyieldable, coroutine.running
 
 local M = { steps = {}, internals = {}, reason = errors.reason }
@@ -234,13 +235,15 @@ if core.simulated then
   local function refuse(what)
     return function() errors.raise("not_in_simulation", what .. " is not available under the simulator") end
   end
-  os.time = function(t)
+  local date = os.date
+  ---@diagnostic disable: duplicate-set-field
+  function os.time(t)
     if t ~= nil then refuse("os.time of a table")() end
     return math.floor(core.wall_ms() / 1000)
   end
-  local date = os.date
-  os.date = function(format, t) return date(format, t or os.time()) end
-  os.clock = function() return core.now() / 1000 end
+  function os.date(format, t) return date(format, t or os.time()) end
+  function os.clock() return core.now() / 1000 end
+  ---@diagnostic enable: duplicate-set-field
   print = function(...)
     local words = { ... }
     for i = 1, select("#", ...) do

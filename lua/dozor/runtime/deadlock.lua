@@ -34,6 +34,7 @@ local NAMED_MEMBERS = 20 -- the message names no more
 ---@field call? string identifies the call in which it waits
 ---@field calls_address boolean
 ---@field progress? "queued"|"handling"|"deferred" of the call that the request named
+---@field edges? string[] added by `explore`; not part of the reply
 
 --- What a process is doing; nil if it has ended, cannot be reached, or is not a Lua process.
 ---@param dest dozor.Dest

@@ -21,6 +21,7 @@ local function report(err)
 end
 
 debug.getregistry()._ERRFIN = report -- deps/luajit/finaliser-errors.patch
+---@diagnostic disable-next-line: undefined-field
 jit.attach(function(err) pcall(report, err) end, "errfin") -- later versions of LuaJIT, which need no patch
 
 local has_finalisers = ffi.cast("uint8_t *", core.cdata_flag())

@@ -299,7 +299,7 @@ end
 -- -------------------------------------------------------------------------------------------------- tests --
 
 --- The function that calls the handler of `test.http`, while there is one. runtime/stubs.lua sets it.
----@type fun(timeout_ms: number, request: table): boolean, any
+---@type fun(timeout_ms: number, request: table): any, any
 M.handler = nil
 
 local function fail_unanswered(request, why)

@@ -96,7 +96,8 @@ end
 local function try_token()
   local ok, token = pcall(await_token)
   if ok then return token end
-  if token.code ~= "cannot_wait" then error(token, 0) end
+  local err = token --[[@as dozor.Error]]
+  if err.code ~= "cannot_wait" then error(err, 0) end
 end
 
 --- True if the process was woken, false after the timeout. Nil if it turned out that it cannot wait, because

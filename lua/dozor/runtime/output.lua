@@ -4,6 +4,7 @@
 local core = require "dozor.core"
 
 local concat, select = table.concat, select
+---@diagnostic disable-next-line: deprecated (LuaJIT has isyieldable)
 local isyieldable = coroutine.isyieldable
 local write_out = core.print
 

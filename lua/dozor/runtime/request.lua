@@ -3,6 +3,8 @@
 
 local core = require "dozor.core"
 
+---@class dozor.runtime.request
+---@field [string] integer
 local M = core.request_codes()
 
 --- The unanswered calls with a request id, by the call's `from`. `dozor.reply` and `dozor.reply_error` pass

@@ -286,9 +286,9 @@ function M.publish_script_settings()
   setmetatable(package, {
     __index = paths,
     __newindex = function(self, key, value)
-      if paths[key] == nil then return rawset(self, key, value) end
-      paths[key] = value
-      if type(value) == "string" then set_everywhere(key, value) end
+      local is_path = paths[key] ~= nil
+      rawset(is_path and paths or self, key, value)
+      if is_path and type(value) == "string" then set_everywhere(key, value) end
     end,
   })
   setmetatable(package.preload, {

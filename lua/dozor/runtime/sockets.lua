@@ -604,7 +604,8 @@ M["socket.core"] = function(socket)
 
   local by_family = { unspec = socket.tcp, inet = socket.tcp4, inet6 = socket.tcp6 }
   function socket.connect(host, port, local_host, local_port, family)
-    local create = by_family[family or "unspec"] or core.raise "bad argument #5 to 'connect' (invalid option)"
+    local create = by_family[family or "unspec"]
+    if not create then core.raise "bad argument #5 to 'connect' (invalid option)" end
     local sock, err = create()
     local ok = sock
     if ok and local_host then

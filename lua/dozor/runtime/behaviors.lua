@@ -1,6 +1,7 @@
---- behaviors.lua - behaviours and supervisor specs by name, as this Lua state has them.
---- A name stands for a file, which every worker compiles for itself from the same bytes, or for a table or
---- function that a script has registered, which belongs to the state it was made in.
+--- behaviors.lua - finds, loads and registers behaviours and supervisor specs by name.
+---
+--- A name refers either to a file, which each worker compiles from the same source, or to a table or function
+--- that a script has registered. A registered table or function exists only in the Lua state that created it.
 
 local core = require "dozor.core"
 local check = require "dozor.check"
@@ -20,7 +21,7 @@ local is_callback = util.set_of(CALLBACKS)
 local registered = {} -- name -> table or function registered in this state
 local compiled = {} -- name -> what the file returned
 local wait, load = loading.once(compiled)
-local names = setmetatable({}, { __mode = "k" }) -- table of a module -> its name, or false
+local names = setmetatable({}, { __mode = "k" }) -- module table -> behaviour name, or false if it has none
 
 -- --------------------------------------------------------------------------------------------- behaviours --
 
@@ -38,14 +39,15 @@ local function is_spec(value)
 end
 M.is_spec = is_spec
 
---- The missing callback that a field probably misspells. `emit` beside an `init` is no misspelling.
+--- Returns the callback that `field` is probably a misspelling of. A field that resembles a defined callback,
+--- such as `emit` next to `init`, is not a misspelling.
 local function misspelled_callback(field, behavior)
   local best, distance = check.nearest(field, CALLBACKS)
   if field:find("^handle_") or distance <= 2 and behavior[best] == nil then return best end
 end
 
---- Calls `report` with an error for each thing that is wrong with a behaviour's table.
----@param what string whose the table is: the errors begin with it
+--- Calls `report` with an error for each problem in a behaviour table.
+---@param what string describes the table; each error message begins with it
 ---@param behavior table
 ---@param report fun(err: dozor.Error)
 function M.check_behavior(what, behavior, report)
@@ -89,8 +91,8 @@ local function check_behavior(what, behavior)
 end
 M.assert_behavior = check_behavior
 
---- A module must declare the variables it writes to: a forgotten `local` would be shared by all processes of
---- the worker.
+--- The environment of a behaviour's file, which forbids new globals. A variable whose `local` was forgotten
+--- would be shared by all processes of the worker.
 local function environment()
   return setmetatable({}, {
     __index = _G,
@@ -104,7 +106,7 @@ local function environment()
   })
 end
 
---- The reason of a raised error, as a process would have it that ends by it.
+--- A message handler for xpcall that converts the error to an exit reason.
 local function reason_of(err) return (errors.reason(err, debug.traceback(nil, 2), false)) end
 
 local NO_RETURN_VALUE = "%s did not return a value; the file must end by returning the behaviour table"
@@ -133,7 +135,7 @@ end
 
 -- -------------------------------------------------------------------------------------------------- names --
 
---- Raises `behavior_not_found`, naming the node and the places looked at.
+--- Raises `behavior_not_found`. The error names this node and the places that were searched.
 ---@param name string
 function M.not_found(name)
   local node, places = core.node(), core.behavior_places(name)
@@ -151,7 +153,7 @@ local function file_value(name, source, path)
   return value
 end
 
--- Some worker has reloaded the file: the next process here gets the new code.
+-- When any worker reloads a file, drop the compiled copy, so that the next process gets the new code.
 settings.on_renew(function(name)
   compiled[name] = nil
   core.behavior_forget(name)
@@ -170,9 +172,9 @@ function M.changed_file(name)
   return core.behavior_changed(name)
 end
 
---- Loads the behaviour's file again if it has changed. Processes that run keep the code they have; those that
---- start from now on, on any worker of this node, get the new one. When the new code does not load that is
---- raised, and the old stays in use.
+--- Reloads the behaviour's file if it has changed. Running processes keep their code. Processes that start
+--- later, on any worker of this node, get the new code. If the new code fails to load, the error is raised
+--- and the old code stays in use.
 ---@param name string
 ---@return boolean changed
 function M.reload(name)
@@ -189,7 +191,8 @@ function M.reload(name)
   return true
 end
 
---- The behaviour, spec or function of that name; nil when there is none, or only another Lua state has it.
+--- Returns the behaviour, spec or function with this name. Returns nil if the name is unknown, or refers to a
+--- table of another Lua state.
 ---@param name string
 function M.get(name)
   local kind, a, b = core.behavior_find(name)
@@ -197,8 +200,8 @@ function M.get(name)
   if kind == "file" then return file_value(name, a, b) end
 end
 
---- The supervisor spec of that name if this state knows one without running anybody's code for it: registered
---- here, or of a file that has been loaded.
+--- Returns the supervisor spec with this name, if it is registered in this Lua state or its file is already
+--- loaded. Never runs user code.
 ---@param name string
 ---@return table?
 function M.known_spec(name)
@@ -211,7 +214,8 @@ end
 ---@return boolean
 function M.has(name) return core.behavior_find(name) ~= nil or core.c_behavior(name) end
 
---- The name under which every worker and node finds this table, when it is a module's.
+--- If the table is a loaded module, registers the module's file as a behaviour and returns its name. Any
+--- worker or node can load the behaviour by that name.
 ---@param value table
 ---@return string?
 function M.name_of(value)
@@ -226,7 +230,7 @@ end
 
 -- ---------------------------------------------------------------------------------------------- functions --
 
---- Calls a registered function with its args. An error is reported like that of an init.
+--- Calls a registered spec function with the remaining arguments. If it fails, raises `init_failed`.
 ---@param name string
 ---@param fn function
 ---@return any
@@ -272,8 +276,8 @@ end
 
 --- Registers a behaviour, a supervisor spec or a function that returns one.
 ---@param name string
----@param what string|table|function the name of a module, a module's table (both: any worker runs it), or
----   a table or function of this script (its processes run on this worker)
+---@param what string|table|function a module's name or table, which any worker can run; or another table or
+---   function, whose processes run on this worker
 function M.public.register(name, what)
   local value = what
   check_name(name)
@@ -301,7 +305,7 @@ function M.public.register(name, what)
   end
 end
 
---- The behaviour's table (or the spec, or the function that returns one); nil when there is none here.
+--- Returns the behaviour table, spec or spec function with this name; nil if this Lua state has none.
 ---@param name string
 function M.public.get(name)
   check_name(name)
@@ -315,9 +319,8 @@ function M.public.has(name)
   return M.has(name)
 end
 
---- Loads a behaviour's file again if it has changed, as restart_child does. Running processes keep their code
---- until they are restarted. Raises init_failed when the new code does not load; the old code then stays in
---- use. Modules that the file requires are not loaded again.
+--- Reloads a behaviour's file if it has changed; see M.reload. Modules that the file requires are not
+--- reloaded.
 ---@param name string
 ---@return boolean changed
 function M.public.reload(name)
@@ -325,8 +328,8 @@ function M.public.reload(name)
   return M.reload(name)
 end
 
---- The names that are registered, built in or used so far, sorted. Unused files in the behaviour path are not
---- among them.
+--- The sorted names of the behaviours that are registered, built in or have been used. Unused files in the
+--- behaviour directories are not listed.
 ---@return string[]
 function M.public.names()
   local list = core.behavior_names()

@@ -1,5 +1,5 @@
---- binding.lua - hands a behaviour's callbacks to the core, in the first turn of the first process that runs
---- it on this worker. A name that stands for a supervisor spec starts a supervisor instead.
+--- binding.lua - passes a behaviour's callbacks to the core, when the first process that runs the behaviour
+--- starts on this worker. If the name refers to a supervisor spec, a supervisor is started instead.
 
 local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
@@ -20,7 +20,7 @@ local function counts_args(init)
   return info.isvararg or info.nparams == nil
 end
 
---- Turns the compiler off for the callbacks of a table and the functions that they refer to.
+--- Turns off the JIT compiler for a function and, recursively, for the functions in its upvalues.
 local function interpret(fn, seen)
   if seen[fn] then return end
   seen[fn] = true
@@ -67,9 +67,10 @@ local function bind_value(name, value, is_local, is_unit)
   core.behavior_bind(name, 0, run, takes_from(value), is_local, counts_args(value.init), is_unit, routes)
 end
 
---- Makes the named behaviour known to the core; or returns what the first turn has to do instead.
+--- Passes the named behaviour's callbacks to the core. If the name refers to a spec or to another worker's
+--- table, returns a function that forwards the spawn instead.
 ---@param name string
----@param is_unit boolean it runs as a unit of a shared supervisor
+---@param is_unit boolean the process is a unit of a shared supervisor
 ---@return function?
 function M.bind(name, is_unit)
   if core.c_behavior(name) then
@@ -90,7 +91,7 @@ function M.bind(name, is_unit)
   bind_value(name, value, kind == "table", is_unit)
 end
 
---- The same for a table that is referred to by number.
+--- Passes the callbacks of an unnamed behaviour table to the core, which identifies the table by `number`.
 function M.bind_table(behavior, number, is_unit)
   behaviors.assert_behavior("behaviour table", behavior)
   if behavior.durable ~= nil then

@@ -1,11 +1,13 @@
---- boot.lua - runs first in every Lua state: the loop of its coroutines, the first turn of a process, and the
---- standard functions that must allow waiting (coroutine.resume, require, dofile).
+--- boot.lua - the first module of every Lua state. It provides the main loop of the process coroutines and
+--- the first turn of a process. It also replaces the standard functions that must allow a process to wait
+--- (coroutine.resume, require, dofile).
 
 local core = require "dozor.core"
 local errors = require "dozor.runtime.errors"
 require "dozor.runtime.finalisers"
 require "dozor.runtime.output"
--- before coroutine.running is replaced: a load is no reason to keep a coroutine
+-- loading.lua must capture the original coroutine.running, because our replacement prevents the reuse of a
+-- coroutine.
 local loading = require "dozor.runtime.loading"
 local ports = require "dozor.runtime.ports"
 local request = require "dozor.runtime.request"
@@ -29,8 +31,9 @@ local M = { steps = {}, internals = {}, reason = errors.reason }
 
 -- -------------------------------------------------------------------------------------------------- turns --
 
---- The life of a pooled coroutine: the handler's results go to the core, which gives the next handler and its
---- arguments. It may give nothing to a coroutine that begins or has been idle: then it is asked again.
+--- The main loop of a pooled coroutine. `next_turn` passes a handler's results to the core, and returns the
+--- next handler with its arguments. It may return nothing when the coroutine is new or has been idle, and is
+--- then called again.
 function M.body(handler, a, b, c)
   while true do
     while handler do
@@ -49,9 +52,9 @@ function M.start(has_new_settings)
   return enter(prepare())
 end
 
---- Waits until the collector has released the previous process's userdata. That takes a cycle that begins
---- after its end: the second one that ends from now on. All waiting processes share the cycles, for after the
---- loss of a node they are thousands.
+--- Waits until the garbage collector has freed the userdata of the process that this one replaces. The
+--- current cycle may have begun before that process ended, so two cycles must complete. All waiting processes
+--- share the cycles, because there can be thousands of them after the loss of a node.
 function M.steps.release()
   local due = core.collections() + 2
   while core.collections() < due do
@@ -81,7 +84,8 @@ function M.steps.table(behavior, number, is_unit)
   return enter(prepare())
 end
 
---- Waits for the end of the process that still has this one's name. The start timeout limits the wait.
+--- Stops the process that still owns the new process's name, and waits for its exit. The start timeout limits
+--- the wait.
 function M.steps.wait(owner)
   require("dozor.process").stop(owner, "normal", "infinity")
   return enter(prepare())
@@ -94,7 +98,7 @@ end
 
 -- ----------------------------------------------------------------------------- a process's own coroutines --
 
-local MAX_DEPTH = 1000 -- coroutines resumed inside each other: each takes some of the thread's own stack
+local MAX_DEPTH = 1000 -- limits nested resumes, each of which uses some of the C stack
 local depth = 0
 
 local function leave(...)
@@ -110,15 +114,16 @@ function resume(co, ...)
 end
 
 local PROCESS, WAITS = 1, 2
-local roles = setmetatable({}, { __mode = "k" }) -- coroutines that are not simply resumed: PROCESS or WAITS
+-- Marks a process's main coroutine (PROCESS), and a nested coroutine whose process is waiting (WAITS).
+local roles = setmetatable({}, { __mode = "k" })
 
 local function resume_after_wait(co, ...)
   roles[co] = nil
   return resume(co, ...)
 end
 
---- A wait inside a coroutine of the process is a wait of the process: the token goes on outwards, and back in
---- when it is over.
+--- Handles the results of a resume. If the coroutine has yielded WAIT, the whole process must wait. WAIT is
+--- then yielded to the next outer coroutine, and `co` is resumed when the wait is over.
 local function forward_wait(co, ok, ...)
   if ok and (...) == WAIT then
     if isyieldable() then
@@ -132,8 +137,8 @@ local function forward_wait(co, ok, ...)
   return ok, ...
 end
 
---- A callback of luv may resume the process it belongs to: the process's yield returns the values in its next
---- turn.
+--- A luv callback may resume the main coroutine of its process. That coroutine's `yield` then returns the
+--- values in the process's next turn.
 local function resume_any(co, ...)
   local role = roles[co]
   if role == nil then return forward_wait(co, resume(co, ...)) end
@@ -165,8 +170,8 @@ function coroutine.wrap(fn)
   return function(...) return unwrap(resume_any(co, ...)) end
 end
 
---- Libraries keep data by coroutine, so a coroutine that this function has returned is not reused for another
---- process.
+--- Libraries use coroutines as table keys, so a coroutine that this function has returned is never reused for
+--- another process.
 ---@diagnostic disable-next-line: duplicate-set-field
 function coroutine.running()
   local co, is_main = running()
@@ -179,9 +184,9 @@ end
 local loaded = package.loaded
 local settings = require "dozor.runtime.settings"
 package.preload.cjson = core.open_cjson
--- another copy of luv would have a loop that never runs
+-- A separate copy of luv would have an event loop that never runs.
 package.preload.luv = function() return require "dozor.uv" end
-table.insert(package.loaders, 2, core.find_module) -- modules registered from C: after our own, before files
+table.insert(package.loaders, 2, core.find_module) -- modules registered from C take precedence over files
 local wait, load = loading.once(loaded)
 
 local BLOCKING = { ["socket.core"] = true, ["socket.unix"] = true, ["ssl.core"] = true }
@@ -205,7 +210,8 @@ local function search(name)
   core.raise(("module '%s' not found:%s"):format(name, table.concat(tried)))
 end
 
---- Lua's own, but a module may wait while it loads; another process that wants it meanwhile waits for it.
+--- Like the standard `require`, but a module may wait while it loads. Other processes that require the same
+--- module wait until it has loaded.
 function require(name)
   if type(name) == "number" then name = tostring(name) end
   if type(name) ~= "string" then
@@ -222,7 +228,7 @@ function require(name)
   return loaded[name]
 end
 
---- Lua's own, but the file's code may wait.
+--- Like the standard `dofile`, but the file's code may wait.
 function dofile(path)
   local chunk, err = loadfile(path)
   if not chunk then error(err, 0) end

@@ -1,14 +1,14 @@
---- deadlock.lua - finds and breaks cycles of calls. The core starts it for calls that have waited for 250 to
---- 500 ms inside a callback (core/vm/activity.h). Each call is examined once. That is enough, because the
---- call that closes a cycle is younger than all the others in it.
+--- deadlock.lua - finds and breaks cycles of calls. The core starts the detector for calls that have
+--- waited for 250 to 500 ms inside a callback (core/vm/activity.h). Examining each call once is enough,
+--- because the call that closes a cycle is the newest call in that cycle.
 ---
---- The first pass follows the waits from process to process, on any node, and builds a wait-for graph. Its
---- answers are from different moments, so a cycle in it is only a suspicion. The second pass asks every
---- member again. If each is still in the same call, they were all blocked between the two passes. One call
---- that no handler has seen is then refused. All detectors choose the same one, so only one call fails.
+--- The first pass follows the waits from process to process, on any node, and builds a wait-for graph. The
+--- processes reply at different times, so a cycle in the graph may not be real. The second pass queries every
+--- member again. If each member is still in the same call, they were all blocked between the two passes. One
+--- call that no handler has seen is then refused. All detectors choose the same call, so only one call fails.
 ---
---- Every process is asked by a helper of its own, so a busy worker or a silent node delays only the cycles
---- that lead through it.
+--- Each process is queried by a separate helper process, so a busy worker or an unresponsive node delays only
+--- the cycles that lead through it.
 
 local core = require "dozor.core"
 local path = require "dozor.runtime.path"
@@ -18,27 +18,27 @@ local spawn = require "dozor.runtime.spawn"
 local M = {}
 
 local REQUEST_TIMEOUT_MS = 60000
-local IN_TRANSIT_MS = 250 -- the pause before a call that was on its way is looked for again
-local NAMED_MEMBERS = 20 -- the message names no more
+local IN_TRANSIT_MS = 250 -- the delay before a call that was in transit is checked again
+local NAMED_MEMBERS = 20 -- the error message lists at most this many processes
 
 ---@class dozor.runtime.Activity the reply to REQ_ACTIVITY
 ---@field pid dozor.Pid
 ---@field path? string
----@field callback? string nil: the process is idle, or runs a plain function
----@field callback_ms? integer for how long the callback has run
+---@field callback? string nil if the process is idle or runs a plain function
+---@field callback_ms? integer how long the callback has been running
 ---@field is_starting boolean
----@field is_helper boolean it makes one of the calls of a callback's `call_all`
+---@field is_helper boolean the process makes one of the calls of a `call_all` in another process's callback
 ---@field waits_for? "call"|"name"|"route"|"call_all"|"request"|"receive"|"sleep"|"await"|"link"|"socket"
 ---   |"network"|"store"
 ---@field target? any a pid; for "name" the name and node, for "route" the address, for "call_all" the helpers
----@field call? string identifies the call in which it waits
+---@field call? string identifies the call that the process is waiting on
 ---@field calls_address boolean
----@field progress? "queued"|"handling"|"deferred" of the call that the request named
+---@field progress? "queued"|"handling"|"deferred" the state of the call that was named in the request
 ---@field edges? string[] added by `explore`; not part of the reply
 
---- What a process is doing; nil if it has ended, cannot be reached, or is not a Lua process.
+--- Returns what a process is doing; nil if it has ended, is unreachable, or is not a Lua process.
 ---@param dest dozor.Dest
----@param call? string a call to the process, whose progress is wanted
+---@param call? string a call to the process; the result reports its progress
 ---@param timeout_ms? number
 ---@return dozor.runtime.Activity?
 function M.activity(dest, call, timeout_ms)
@@ -49,8 +49,8 @@ end
 
 -- ---------------------------------------------------------------------------------------------- the graph --
 
--- A graph is a table of vertices by the key of their dest. A vertex is an Activity with the list `edges`,
--- the keys of the processes that it waits for; or false, if the process has not answered.
+-- A graph maps key_of(dest) to a vertex, or to false while the process has not replied. A vertex is an
+-- Activity whose `edges` are the keys of the processes that it is waiting for.
 
 local function key_of(dest) return type(dest) == "table" and dest.node .. " " .. dest.name or dest end
 
@@ -108,9 +108,10 @@ local function has_address(cycle)
   return false
 end
 
---- The second pass over one wait. "queued": no handler has seen the call. "held": the waiter is blocked in
---- another way. "in_transit": the call or its reply is on the way. "over": the waiter does not depend on the
---- wait in which the first pass saw the other process.
+--- Checks again, in the second pass, whether `waiter` is blocked by `other`. Returns "queued" if no handler
+--- has seen the call yet, and "held" if the waiter is blocked in any other way. Returns "in_transit" if the
+--- call or its reply is on the way. Returns "over" if `other` has left the wait that the first pass saw, or
+--- has deferred its reply.
 local function check_wait(waiter, other)
   local is_sent = waiter.waits_for == "call" or waiter.waits_for == "name"
   local now = M.activity(other.pid, is_sent and waiter.call or nil)
@@ -131,7 +132,8 @@ local function is_better_victim(a, b)
   return a.call < b.call
 end
 
---- The names of the members, beginning and ending with the one at `first`. A helper stands for its caller.
+--- The names of the cycle's members, beginning and ending with the member at `first`. A helper of `call_all`
+--- is represented by its caller.
 local function names_of(cycle, first)
   local names = {}
   if cycle[first].is_helper then first = first - 1 end
@@ -156,8 +158,8 @@ local function refuse(cycle, i)
   end
 end
 
---- Breaks the cycle if the second pass confirms it. Returns the index of a member whose wait for the next one
---- no longer counts; nil if the cycle has to be checked again.
+--- Breaks the cycle if the second pass confirms it. Returns the index of the member whose edge to the next
+--- member must be removed from the graph, or nil if the cycle must be checked again.
 local function resolve(cycle)
   if not has_address(cycle) then return 1 end
   local victim
@@ -192,7 +194,8 @@ end
 
 -- ----------------------------------------------------------------------------------------- the first pass --
 
---- Adds a process and all that it waits for to the graph. The last member of a cycle to be added finds it.
+--- Adds a process to the graph, followed by the processes that it is waiting for. A cycle is found when its
+--- last member is added.
 local function explore(graph, dest)
   local key = key_of(dest)
   if graph[key] ~= nil then return end

@@ -1,11 +1,12 @@
---- entry_points.lua - the plain processes of our own: `main` runs the script.
+--- entry_points.lua - the bodies of dozor's internal processes, which are spawned by the name "@NAME". For
+--- example, "@main" runs the script.
 
 local core = require "dozor.core"
 
-local POLL_MS, WARN_MS = 20, 10000 -- of @boot
+local POLL_MS, WARN_MS = 20, 10000 -- used by "@boot" while it waits for nodes
 
---- The script's process stays while luv has work for it, as uv.run() would: an active handle that is
---- referenced, or a request.
+--- Keeps the script's process alive while it has an active, referenced luv handle, or a luv request is in
+--- progress. uv.run() uses the same rule.
 local function wait_for_handles()
   local module = package.loaded["dozor.runtime.handles"]
   if not module then return end
@@ -14,7 +15,8 @@ local function wait_for_handles()
   local function is_busy()
     if core.uv_requests() > 0 then return true end
     for handle in pairs(handles) do
-      -- luv takes no handle that was closed and collected, but it is a key until the collector's next round.
+      -- A finalised handle remains a weak key until the next collection cycle, and luv raises an error for
+      -- it.
       local is_valid, is_closing = pcall(uv.is_closing, handle)
       local is_open = is_valid and not is_closing
       if is_open and uv.is_active(handle) and uv.has_ref(handle) then return true end
@@ -34,13 +36,13 @@ local function wait_for_handles()
   core.result()
 end
 
---- A file's path, or a name and code.
+--- `script` is either the path of a file, or { name, source }.
 local function load_script(script)
   if type(script) == "table" then return loadstring(script[2], "=" .. script[1]) end
   return loadfile(script)
 end
 
---- Explains how to use a file that was run, but only describes something.
+--- Logs a hint if the script has returned a cluster config or a behaviour, which `dozor run` does not start.
 local function warn_if_only_a_definition(value)
   if type(value) ~= "table" then return end
   if type(value.nodes) == "table" then
@@ -50,7 +52,8 @@ local function warn_if_only_a_definition(value)
   end
 end
 
---- A host without a store loads no code for one.
+--- Opens the store if one is configured or its default directory exists. Otherwise the store's modules are
+--- not loaded.
 local function open_store()
   local directory = not core.store and io.open((core.script_dir or ".") .. "/dozor-state")
   if directory then directory:close() end
@@ -63,7 +66,7 @@ local function check_upgrade()
   if core.sim_is_deploying() ~= nil then require("dozor.operate.upgrade_records").check() end
 end
 
---- Ensures the supervisors that a cluster config lists for every node. A wrong spec ends the host.
+--- Ensures the supervisors that the cluster config lists for every node. An invalid spec shuts down the host.
 ---@return boolean ok
 local function ensure_configured()
   for i, spec in ipairs(core.ensure and core.unpack(core.ensure) or {}) do
@@ -76,7 +79,7 @@ local function ensure_configured()
   return true
 end
 
----@param internals table<string, function> name -> what the process "@name" runs
+---@param internals table<string, function> receives the function of each process "@name", by name
 return function(internals)
   function internals.main(script, ...)
     arg = { [0] = type(script) == "table" and script[1] or script, ... }
@@ -106,7 +109,7 @@ return function(internals)
   --- Routes a worker's messages to addresses.
   function internals.router() require("dozor.failover.router").run() end
 
-  --- Breaks the deadlocks that these stalled processes have run into.
+  --- Looks for deadlocks among the given stalled processes, and breaks them.
   function internals.deadlock(pids) require("dozor.runtime.deadlock").examine(pids) end
 
   --- Uses addresses and shared supervisors on behalf of C code.
@@ -141,21 +144,21 @@ return function(internals)
     end
   end
 
-  --- Answers one question of the command line.
+  --- Serves one connection to the control socket.
   function internals.control(fd) pcall(require("dozor.operate.serve").serve, fd) end
 
-  --- Serves monitors and browsers.
+  --- Serves the metrics endpoint and the dashboard.
   function internals.pages(metrics, dashboard, key)
     require("dozor.operate.dashboard.server").serve(metrics, dashboard, key)
   end
 
-  --- Keeps the last day of mailboxes and workers for the dashboard.
+  --- Records the last day's mailbox and worker statistics for the dashboard.
   function internals.pulse(server) require("dozor.operate.pulse").run(server) end
 
   --- Evaluates the input of `dozor shell`.
   function internals.evaluate(front) require("dozor.operate.shell").evaluate(front) end
 
-  --- Answers one call with the state of a process of the same worker, for `dozor state show`.
+  --- Replies to one call with the state of a process on this worker, for `dozor state show`.
   function internals.inspect()
     local process = require "dozor.process"
     local call = process.receive(10000)
@@ -171,10 +174,10 @@ return function(internals)
   --- Answers the questions of commands that run on other nodes.
   function internals.query() require("dozor.operate.nodes").run_queries() end
 
-  --- Applies the stubs of a test on this worker, or on all of this node.
+  --- Applies a test's stubs on this worker, or on all workers of this node.
   function internals.stubs(all) require("dozor.operate.stubs").refresh(all) end
 
-  --- Ensures a supervisor that a test has ensured on its own node; answers false or the error.
+  --- Ensures a supervisor on an extra node of a test. Replies with false, or with the error.
   function internals.ensure_for_test()
     local process = require "dozor.process"
     local call = process.receive()
@@ -182,7 +185,8 @@ return function(internals)
     process.reply(call.from, not ok and err)
   end
 
-  --- Gives a process of this host a cluster-wide name, at another node's request; answers nil or the error.
+  --- Registers a cluster-wide name for a local process, on behalf of another node. Replies with nil, or with
+  --- the error.
   function internals.register_name()
     local process = require "dozor.process"
     local call = process.receive(10000)

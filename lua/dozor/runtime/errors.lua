@@ -1,4 +1,4 @@
---- errors.lua - how error tables read: the metatable of every error dozor raises.
+--- errors.lua - raises error tables, formats them as text, and converts Lua errors to exit reasons.
 
 local core = require "dozor.core"
 
@@ -12,7 +12,8 @@ local M = {}
 ---@param fields? table
 function M.raise(code, message, fields) error(core.make_error(code, message, fields), 0) end
 
---- The text of a reason, with its causes: a child's supervisor names its own child's failure.
+--- Formats an exit reason, followed by its chain of causes. For example, the cause of a supervisor's exit is
+--- the failure of its child.
 local function reason_text(reason)
   if type(reason) ~= "table" then return tostring(reason) end
   if not (reason.message or reason.code) and reason.cause ~= nil then return reason_text(reason.cause) end
@@ -26,7 +27,7 @@ local function dest_text(dest)
   return ("%s on %s"):format(tostring(dest.name), tostring(dest.node))
 end
 
---- One line for people: where, code, message, and the cause or the reason of the process that failed.
+--- Formats an error as one line: its location, code and message, followed by the reason or cause, if any.
 ---@param err dozor.Error
 ---@return string
 function M.text(err)
@@ -47,11 +48,11 @@ function M.text(err)
   return table.concat(parts, ": ")
 end
 
-local type, next, tostring, pcall = type, next, tostring, pcall -- as they are before a script runs
+local type, next, tostring, pcall = type, next, tostring, pcall -- captured, because a script may replace them
 local metatable_of = debug.getmetatable
 local BRIEF_BYTES = 4096
 
---- The own text of an error object without a `message`; nil when it has none, or making it raises.
+--- Calls an error object's `__tostring`. Returns nil if there is no such metamethod, or it fails.
 local function own_text(err)
   local metatable = metatable_of(err)
   local to_text = type(metatable) == "table" and rawget(metatable, "__tostring")
@@ -62,7 +63,7 @@ end
 
 local SHOWN_FIELDS, SHOWN_BYTES = 8, 60
 
---- A value as short Lua source, such as `{ a = 1 }`. It calls no metamethod.
+--- Formats a value as abbreviated Lua source, such as `{ a = 1 }`, without calling any metamethod.
 local function source_of(value, depth)
   local kind = type(value)
   if kind == "string" then
@@ -92,11 +93,12 @@ local function source_of(value, depth)
   return "{ " .. table.concat(items, ", ") .. (more and ", ... }" or " }")
 end
 
---- The exit reason of a process whose code has raised `err`: the fields of an error table, else its text as
---- `message`. A table with neither a message nor a string as its code gets its own contents as the message.
+--- Converts a raised error to an exit reason. A table's fields are copied, and any other value becomes the
+--- `message`. If a table has neither a message nor a string code, its contents become the message.
 ---@param err any
 ---@param traceback string
----@param brief boolean the whole of it was too much for a message: only what one needs to know
+---@param brief boolean return only a truncated code, message and traceback, because the full reason could not
+---   be sent
 ---@return table
 function M.reason(err, traceback, brief)
   local reason = {}

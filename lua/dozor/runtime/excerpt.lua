@@ -1,4 +1,5 @@
---- excerpt.lua - a bounded copy of any value, to be shown to people: it can be sent, and written as JSON.
+--- excerpt.lua - makes a size-limited copy of any value, for display. The copy can be sent in a message and
+--- encoded as JSON.
 
 local core = require "dozor.core"
 
@@ -43,7 +44,7 @@ end
 return {
   as_text = as_text,
   ---@param value any
-  ---@param name string stands for the value where it contains itself
-  ---@param bytes integer about the size of the copy's text; "..." stands for the rest
+  ---@param name string shown in place of the value where the value refers to itself
+  ---@param bytes integer the approximate size limit of the copy as text; "..." replaces the rest
   of = function(value, name, bytes) return copy_of(value, name, {}, 1, { left = bytes, size = bytes }) end,
 }

@@ -1,11 +1,13 @@
---- finalisers.lua - a script's finalisers, which the collector may call in any process. Their errors are
---- logged: they must not end the process that happens to run, and LuaJIT cannot carry them out of compiled
---- code. Cdata with a finaliser is noted, because it may hold a resource that a restarted process needs.
+--- finalisers.lua - handles the finalisers of user code, which the garbage collector may run in any process.
+---
+--- An error in a finaliser is only logged. It must not end the process that happens to be running, and LuaJIT
+--- cannot propagate it out of compiled code. The core is also notified when cdata with a finaliser is
+--- created, because such cdata may hold a resource that a restarted process needs.
 
 local core = require "dozor.core"
 local ffi = require "ffi"
 
-local REPORT_INTERVAL_MS = 1000 -- between two lines
+local REPORT_INTERVAL_MS = 1000 -- the minimum time between two log lines
 
 local next_ms, left_out = 0, 0
 
@@ -22,7 +24,7 @@ end
 
 debug.getregistry()._ERRFIN = report -- deps/luajit/finaliser-errors.patch
 ---@diagnostic disable-next-line: undefined-field
-jit.attach(function(err) pcall(report, err) end, "errfin") -- later versions of LuaJIT, which need no patch
+jit.attach(function(err) pcall(report, err) end, "errfin") -- for newer LuaJIT, which needs no patch
 
 local has_finalisers = ffi.cast("uint8_t *", core.cdata_flag())
 local gc, metatype = ffi.gc, ffi.metatype

@@ -1,5 +1,5 @@
---- handles.lua - makes `dozor.uv`: luv in which each callback and handle belongs to a process, and closes
---- with it. Loaded on first use.
+--- handles.lua - builds `dozor.uv`, a wrapper around luv in which each callback and handle belongs to a
+--- process. A handle is closed when its process ends. Loaded on first use.
 
 local core = require "dozor.core"
 local errors = require "dozor.runtime.errors"
@@ -9,28 +9,30 @@ local M = {}
 
 local self, own = core.self, core.uv_own
 
-local luv ---@type table luv as it is
--- process -> its handles, which are the keys, each with whether it is a detached program. luv holds those
--- that are open
+local luv ---@type table the unwrapped module
+-- pid -> handle -> true if the handle is a detached program. The handles are weak keys; luv itself keeps open
+-- handles alive.
 local owned = {}
 local exits = {} -- exit callback -> the handle of its program
-local threads = {} -- of new_thread, until they are joined: a thread reads its userdata as long as it runs
--- handles of programs whose process group is killed with their process
+-- Keeps the threads of new_thread alive until they are joined, because a running thread reads its userdata.
+local threads = {}
+-- The handles of the programs that were passed to kill_at_end.
 local groups = setmetatable({}, { __mode = "k" })
 local watcher
 
 -- ------------------------------------------------------------------------------------------------ handles --
 
---- The handles of the running process, which are the keys, and luv's functions to ask them.
+--- Returns the running process's handles as the keys of a table, and the unwrapped luv module.
 ---@return table<userdata, boolean> handles
 ---@return table luv
 function M.of_process() return owned[self()] or {}, luv end
 
---- A detached program that still runs when its process ends is killed, with its process group.
+--- Arranges for a detached program's process group to be killed when the process that started it ends.
 ---@param handle userdata
 local function kill_at_end(handle) groups[handle] = true end
 
---- The handle of a program that runs stays open until that has ended, else it would remain a zombie.
+--- Closes a handle of an ended process. A running program's handle stays open until the program exits,
+--- because the program would otherwise become a zombie.
 local function close(handle, detached)
   if luv.is_closing(handle) then return end
   if luv.handle_get_type(handle) ~= "process" or not luv.is_active(handle) then
@@ -44,7 +46,7 @@ local function close(handle, detached)
   end
 end
 
---- The core calls it in the last moment of a process that has handles.
+--- Called by the core when a process that has handles ends.
 local function process_ended(pid)
   local handles = owned[pid]
   owned[pid] = nil
@@ -66,7 +68,7 @@ end
 
 -- ---------------------------------------------------------------------------------------------- callbacks --
 
---- Calls fn once, after the next callback or call of luv: something may have happened to the handles.
+--- Calls `fn` once, after the next luv call or callback, which may have changed the state of a handle.
 ---@param fn fun()
 function M.watch(fn) watcher = fn end
 
@@ -79,10 +81,11 @@ local function notify_watcher(...)
   return ...
 end
 
---- The core runs each callback by this, as the process that passed it,
+--- The core runs each luv callback through this function, as the process that owns the callback.
 local function run(fn, ...) return notify_watcher(fn(...)) end
 
---- or tells that this process is gone. A program that has ended later than it still has its handle.
+--- The core calls this function instead of `run` if the callback's process has ended. If the callback reports
+--- the exit of a program, the program's handle is still open and must be closed here.
 local function on_orphan(fn)
   local program = exits[fn]
   exits[fn] = nil
@@ -92,7 +95,7 @@ end
 -- ----------------------------------------------------------------------------------------------- wrapping --
 
 local function spawn(path, options, on_exit)
-  -- which raises
+  -- Let luv raise the error for an invalid callback.
   if on_exit ~= nil and type(on_exit) ~= "function" then return luv.spawn(path, options, on_exit) end
   local function ended(...)
     exits[ended] = nil
@@ -116,9 +119,9 @@ local function track_handle(handle, ...)
   return notify_watcher(handle, ...)
 end
 
---- The C library does not look whether a thread was joined before.
+--- Raises an error if the thread has already been joined, which pthread_join does not detect.
 local function mark_joined(thread)
-  if type(thread) ~= "userdata" then return end -- luv raises
+  if type(thread) ~= "userdata" then return end -- let luv raise the error
   if not threads[thread] then
     errors.raise("bad_argument", "only a thread returned by new_thread can be joined, and only once")
   end
@@ -133,8 +136,8 @@ end
 
 local NEEDS_OPEN = util.set_of { "start", "stop", "oneshot", "connect", "accept", "open", "bind", "send" }
 
---- Handles close with their process, while others may still have them. libuv refuses a closed timer; for most
---- other kinds it ends the program.
+--- Guards a luv function against closed handles. A handle is closed when its process ends, but other
+--- processes may still refer to it. For most kinds of handle, libuv would abort the program.
 local function unless_closed(verb, fn)
   return function(...)
     local handle, client = ...
@@ -144,12 +147,12 @@ local function unless_closed(verb, fn)
   end
 end
 
---- Wraps a function of luv: its callbacks and the handle that it makes belong to the calling process.
+--- Wraps a luv function, so that its callbacks and the handle that it creates belong to the calling process.
 local function wrap(name, fn)
   if name == "spawn" then return spawn end
   if name == "new_thread" then
-    return function(...) return track_thread(fn(...)) end
-  end -- its functions run elsewhere
+    return function(...) return track_thread(fn(...)) end -- its function runs in another Lua state
+  end
   if name == "new_work" then
     return function(work, ...) return track_handle(fn(work, own(...))) end
   end
@@ -166,7 +169,7 @@ local function wrap(name, fn)
   if NEEDS_OPEN[verb] then fn = unless_closed(verb, fn) end
   if name:find "start" or name:find "again" then
     return function(...)
-      luv.update_time() -- the loop's time stands still during turns
+      luv.update_time() -- libuv's cached time does not advance during a turn
       return notify_watcher(fn(own(...)))
     end
   end
@@ -189,8 +192,8 @@ local function refuse(name)
   return function() errors.raise("bad_argument", text:format(name)) end
 end
 
---- No event loop runs in a simulation or under `dozor check`. A file may still require the module at its top,
---- and use luv's constants and its synchronous file functions.
+--- Wraps a luv function for simulations and `dozor check`, which have no event loop. A file can still require
+--- the module, and use luv's constants and synchronous file functions.
 local function without_loop(name, fn)
   local is_file_function = name:find "^fs_" and not name:find "^fs_event" and not name:find "^fs_poll"
   return function(...)
@@ -219,8 +222,9 @@ M.uv.kill_at_end = kill_at_end
 for _, name in ipairs { "run", "stop", "walk", "loop_close", "loop_configure" } do
   M.uv[name] = refuse(name)
 end
--- A finalised handle can still be reached, as a weak key or from another finaliser. luv 1.48 would follow its
--- null pointer. Without its metatable, luv refuses it like any other userdata.
+-- A finalised handle can still be reached, as a weak key or from another finaliser, and luv 1.48 would
+-- dereference its null pointer. Once the metatable is removed, luv rejects the handle like any other
+-- userdata.
 for metatable in pairs(debug.getregistry().uv_handle) do
   local finalise = metatable.__gc
   function metatable.__gc(handle)
@@ -228,7 +232,7 @@ for metatable in pairs(debug.getregistry().uv_handle) do
     debug.setmetatable(handle, nil)
   end
 end
-local methods = {} -- several kinds of handles may share them
+local methods = {} -- a set, because several kinds of handle may share one method table
 for name, metatable in pairs(debug.getregistry()) do
   local is_luvs = type(name) == "string"
     and (name:find "^uv_" or name:find "^luv_")

@@ -32,8 +32,8 @@ local REDIRECTS = { [301] = true, [302] = true, [303] = true, [307] = true, [308
 local NO_CONTENT = { [204] = true, [304] = true }
 local SYSTEM_CA_FILE = os.getenv "SSL_CERT_FILE"
 
---- libcurl leaves out a header that has no value. It would otherwise label every body as a form, and wait for
---- "100 Continue" before it sends a large one.
+--- libcurl omits a header that has no value. Without these entries, libcurl would label every body as a form,
+--- and wait for "100 Continue" before sending a large body.
 local DEFAULT_HEADERS = { ["content-type"] = "", expect = "", ["user-agent"] = " dozor" }
 
 --- The only headers that follow a redirect to another origin. Any other header may be a credential.
@@ -56,7 +56,7 @@ local CROSS_ORIGIN_HEADERS = {
 
 -- ----------------------------------------------------------------------------------------------- requests --
 
---- "https://host:port", without credentials; nil unless the URL is a valid one of http or https.
+--- Returns "scheme://host:port" without any credentials; nil unless the URL is a valid HTTP or HTTPS URL.
 local function origin_of(url)
   if url:find "[%c ]" then return nil end
   local scheme, authority = url:match "^([hH][tT][tT][pP][sS]?://)([^/?#]+)"
@@ -83,7 +83,7 @@ local function read_headers(given)
     end
     headers[name:lower()] = header_value(name, value)
   end
-  headers["content-length"] = nil -- it follows from the body
+  headers["content-length"] = nil -- libcurl computes it from the body
   return headers
 end
 
@@ -146,7 +146,7 @@ local function read_request(options)
   return request
 end
 
---- Messages name only the origin: the path and the query of a webhook's URL are often secrets.
+--- Raises an error whose message names only the origin, because the path and query of a URL may be secret.
 local function fail(request, code, message)
   errors.raise(code, ("%s %s: %s"):format(request.method, request.origin, message), { code = code })
 end
@@ -157,7 +157,8 @@ end
 
 -- ---------------------------------------------------------------------------------------------- responses --
 
---- The peer chooses the input, so this must take linear time, also for a name that is repeated.
+--- Parses the response headers. The server controls the input, so this must take linear time, even if a name
+--- is repeated many times.
 local function parse_head(head)
   local headers = {}
   if head:find("\n ", 1, true) or head:find("\n\t", 1, true) then
@@ -205,7 +206,8 @@ end
 local function header_lines(headers)
   local lines = ""
   for name, value in pairs(headers) do
-    lines = lines .. name .. (value:find "%S" and ": " .. value or ";") .. "\n" -- ";": an empty value
+    -- Libcurl's syntax for an empty value is "name;".
+    lines = lines .. name .. (value:find "%S" and ": " .. value or ";") .. "\n"
   end
   for name, value in pairs(DEFAULT_HEADERS) do
     if not headers[name] then lines = lines .. name .. ":" .. value .. "\n" end
@@ -285,7 +287,8 @@ local function send(request)
     local status, head, body, location = transfer(request, deadline)
     if not status then
       local code, message = head, body
-      if code == "bad_argument" and redirects > 0 then code = "connect_failed" end -- the server's URL
+      -- The URL came from the server.
+      if code == "bad_argument" and redirects > 0 then code = "connect_failed" end
       fail(request, code, message)
     end
     if not (location and REDIRECTS[status] and request.max_redirects > 0) then
@@ -298,7 +301,7 @@ end
 
 -- -------------------------------------------------------------------------------------------------- tests --
 
---- The function that calls the handler of `test.http`, while there is one. runtime/stubs.lua sets it.
+--- Calls the handler that `test.http` has installed; nil while there is none. Set by operate/stubs.lua.
 ---@type fun(timeout_ms: number, request: table): any, any
 M.handler = nil
 

@@ -1,5 +1,5 @@
---- io.lua - lets a process wait for a descriptor, a name lookup or an HTTP request, and releases what it
---- holds when it ends. The HTTP client, LuaSocket and libpq are built on it. Loaded on first use.
+--- io.lua - lets a process wait for a descriptor, a name lookup or an HTTP request, and releases the
+--- process's resources when it ends. The HTTP client, the LuaSocket adapter and dozor.pg use this module.
 
 local core = require "dozor.core"
 local errors = require "dozor.runtime.errors"
@@ -42,8 +42,9 @@ local function process_ended(pid)
   end
 end
 
---- What the running process owns. When it ends, `release(resource)` is called for each entry that is left; it
---- cannot wait. The keys are weak, so a resource that is no longer referenced can be collected earlier.
+--- Returns the table of the running process's resources. When the process ends, `release(resource)` is called
+--- for each remaining entry, and must not wait. The keys are weak, so an unreferenced resource can be
+--- collected earlier.
 ---@param pid? dozor.Pid the running process, if the caller knows it already
 ---@return table<any, fun(resource: any)> resources
 function M.resources(pid)
@@ -69,10 +70,11 @@ local function socket_option(fd, level, name, ctype)
   if C.dozor_io_getsockopt(fd, level, name, value, size) == 0 then return value end
 end
 
---- Measures the input of a socket that a C library reads. TCP has a counter. A Unix socket has none, but each
---- read lowers its peek offset (socket(7)).
+--- Returns a function that counts the bytes that arrive on a socket which a C library reads. For TCP, the
+--- kernel has a counter. A Unix socket has none, but each read lowers its peek offset (socket(7)).
 ---@param fd integer
----@return fun(): number bytes received from now on, up to 2 GB; 0 if the kernel does not tell
+---@return fun(): number count the bytes received since this call, up to 2 GB; 0 if the kernel does not report
+---   them
 function M.input_meter(fd)
   local function tcp_bytes()
     local info = socket_option(fd, IPPROTO_TCP, TCP_INFO, "dozor_tcp_info[1]")
@@ -92,7 +94,7 @@ end
 
 -- ------------------------------------------------------------------------------------------------ waiting --
 
---- The token for a wait, or nil where Lua cannot wait: in a sort, a finaliser or a callback.
+--- Returns a token for `park`, or nil where Lua cannot wait: in a sort, a finaliser or a luv callback.
 local function try_token()
   local ok, token = pcall(await_token)
   if ok then return token end
@@ -100,8 +102,8 @@ local function try_token()
   if err.code ~= "cannot_wait" then error(err, 0) end
 end
 
---- True if the process was woken, false after the timeout. Nil if it turned out that it cannot wait, because
---- its coroutine was resumed from such a place.
+--- Returns true if the process was woken, and false after the timeout. Returns nil if the process cannot wait
+--- after all, because its coroutine was resumed from a place that cannot yield.
 local function park(token, timeout_ms, about)
   describe_wait(about)
   await_park(token, timeout_ms < huge and timeout_ms or "infinity")
@@ -139,10 +141,11 @@ function M.poll(wanted, timeout_ms)
 end
 
 ---@class dozor.runtime.Waiter
----@field token? number set during a wait: `core.await_wake(pid, token)` ends it early
+---@field token? number set during a wait, so that `core.await_wake(pid, token)` can end the wait early
 
---- Waits until the descriptor may be ready: the caller tries its operation again, and may have to wait again.
---- Only one process at a time may wait for a descriptor. Where Lua cannot wait, the call blocks.
+--- Waits until the descriptor is probably ready. The caller must retry its operation, and may have to wait
+--- again. Only one process at a time may wait for a descriptor. Where Lua cannot wait, the call blocks the
+--- worker.
 ---@param fd integer
 ---@param events integer READ, WRITE or their sum
 ---@param timeout_ms number math.huge for none
@@ -159,7 +162,7 @@ function M.wait(fd, events, timeout_ms, waiter)
   return woken
 end
 
---- The same for any of several descriptors.
+--- Like `wait`, but returns when any of several descriptors is probably ready.
 ---@param wanted table<integer, integer> descriptor -> events
 ---@param timeout_ms number
 ---@param waiter dozor.runtime.Waiter
@@ -177,7 +180,7 @@ function M.wait_any(wanted, timeout_ms, waiter)
   return woken
 end
 
---- Suspends the process; with 0, the worker's other processes get a turn.
+--- Suspends the process. Sleeping for 0 ms lets the worker's other processes run.
 ---@param ms number
 ---@return boolean slept false where Lua cannot wait
 function M.sleep(ms)
@@ -195,8 +198,8 @@ local function finish(resources, job, ...)
   return ...
 end
 
---- Runs a job of lib_io.c and returns "done" and its results; or "timeout"; or "cannot_wait". The job is
---- cancelled when the process ends.
+--- Runs a job of core/vm/lib_io.c and waits for it. Returns "done" followed by the job's results, or
+--- "timeout", or "cannot_wait". The job is cancelled if the process ends.
 ---@param start function core.lookup_start or core.http_start, which gets the remaining arguments
 ---@param read function core.lookup_result or core.http_result
 ---@param timeout_ms number
@@ -220,7 +223,7 @@ function M.is_address(host)
   return C.dozor_inet_pton(host:find(":", 1, true) and AF_INET6 or AF_INET, host, address_bytes) == 1
 end
 
---- Resolves a host name with getaddrinfo(3), on a thread that nothing else has to wait for.
+--- Resolves a host name with getaddrinfo(3), on a separate thread.
 ---@param host string
 ---@param timeout_ms number
 ---@param with_name? boolean also find the canonical name; for an address, by a reverse lookup

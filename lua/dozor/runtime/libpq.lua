@@ -56,12 +56,12 @@ void *dozor_dlopen(const char *, int) __asm__("dlopen");
 
 local M = {
   CONNECTION_OK = 0,
-  -- of PQresultStatus
+  -- results of PQresultStatus
   COMMAND_OK = 1,
   TUPLES_OK = 2,
   PIPELINE_SYNC = 10,
   PIPELINE_ABORTED = 11,
-  -- of PQresultErrorField
+  -- field codes for PQresultErrorField
   DIAG_SQLSTATE = ("C"):byte(),
   DIAG_MESSAGE_PRIMARY = ("M"):byte(),
 }
@@ -77,7 +77,8 @@ function M.load()
   if library then return library end
   local found, loaded = pcall(ffi.load, "libpq.so.5")
   if not found then return nil, "PostgreSQL's client library is missing (Debian: libpq5): " .. loaded end
-  -- A second reference, never released: the library has data in threads that outlive this Lua state.
+  -- Take a second reference that is never released, because libpq has data in threads that outlive this Lua
+  -- state.
   ffi.C.dozor_dlopen("libpq.so.5", RTLD_LAZY)
   library = loaded
   return library

@@ -1,6 +1,6 @@
---- loading.lua - a file is loaded once in each Lua state, though its code may wait: one process loads it,
---- others that want it meanwhile wait for that one. If it raises an error or its process ends, the next one
---- loads the file.
+--- loading.lua - ensures that a file is loaded only once in each Lua state, even if its code waits. One
+--- process loads the file, and other processes that need it wait. If the file raises an error or the loading
+--- process ends, the next process loads the file.
 
 local core = require "dozor.core"
 
@@ -8,7 +8,7 @@ local M = {}
 
 local getinfo, running = debug.getinfo, coroutine.running
 
---- Is the function still on the stack of the coroutine that called it?
+--- True if `fn` is on the stack of the coroutine `co`, or of the running coroutine if `co` is nil.
 local function is_on_stack(fn, co)
   local level = 0
   while true do
@@ -28,8 +28,9 @@ local function is_loading(load)
   return (load.process == nil or core.alive_local(load.process)) and is_on_stack(load.fn, load.coroutine)
 end
 
---- Makes sure that each name of `loaded` is loaded once. wait(name) returns the value, or nil when the caller
---- is to load it; then load(name, fn) calls fn(name) and returns its result.
+--- Returns two functions that fill `loaded` safely. `wait(name)` waits for any load in progress and returns
+--- `loaded[name]`. If that is nil, the caller must call `load(name, fn)`, which returns `fn(name)`, and store
+--- the result.
 ---@param loaded table<string, any>
 ---@return fun(name: string): any wait
 ---@return fun(name: string, fn: function): any load
@@ -51,7 +52,7 @@ function M.once(loaded)
   local function load(name, fn)
     local function call()
       local value = fn(name)
-      return value -- no tail call: `call` stays on the stack
+      return value -- not a tail call, so that is_loading finds `call` on the stack
     end
     loads[name] = { process = core.current(), coroutine = running(), fn = call }
     local value = call()

@@ -1,6 +1,7 @@
---- metrics.lua - counters, gauges and histograms on top of the host's cells (core/base/metrics.h), and their
---- values as data. A counter or gauge has one cell. A histogram has its sum, then a count for each bucket and
---- one for the rest. `dozor.metrics` is the public face; dozor's own metrics are defined here directly.
+--- metrics.lua - implements counters, gauges and histograms with the host's cells (core/base/metrics.h), and
+--- reads their values. A counter or gauge has one cell. A histogram has one cell for its sum, one for each
+--- bucket, and one for larger values. Users go through `dozor.metrics`; dozor's own metrics call M.define
+--- directly.
 
 local core = require "dozor.core"
 local check = require "dozor.check"
@@ -45,7 +46,7 @@ local function check_labels(metric, labels)
   end
 end
 
---- The series for these labels; nil beyond the limit.
+--- Returns the series for these labels, or nil if creating it would exceed `max_series`.
 local function series_of(metric, labels)
   local key = ""
   if labels ~= nil or metric.labels[1] then
@@ -66,7 +67,8 @@ local function check_finite(argument, value)
   if type(value) ~= "number" or value - value ~= 0 then check.fail(argument, "a finite number", value) end
 end
 
---- The amount may be left out, also before the labels.
+--- Normalizes the arguments of `inc` and `dec`. The amount defaults to 1, and may be omitted before the
+--- labels.
 local function amount_and_labels(amount, labels)
   if labels == nil and type(amount) == "table" then return 1, amount end
   if amount == nil then return 1, labels end
@@ -195,7 +197,7 @@ function M.define(kind, name, options)
     buckets = first.buckets,
     series = {},
   }
-  if not labels[1] then series_of(metric) end -- monitors see it from the start
+  if not labels[1] then series_of(metric) end -- export the metric before its first update
   return setmetatable(metric, TYPES[kind])
 end
 

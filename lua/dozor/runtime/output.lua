@@ -1,5 +1,6 @@
---- output.lua - `print`, `io.write` and `os.exit` for many processes. Lines are written whole and at once. A
---- reader that pauses delays only the processes that print. `os.exit` stops the host in order.
+--- output.lua - replaces `print`, `io.write` and `os.exit` with versions that suit concurrent processes.
+--- `print` writes whole lines without buffering, and a slow reader delays only the processes that print.
+--- `os.exit` stops the host gracefully.
 
 local core = require "dozor.core"
 
@@ -9,10 +10,10 @@ local isyieldable = coroutine.isyieldable
 local write_out = core.print
 
 local PAUSE_MS = 5
-local LINES_IN_A_ROW = 200 -- then the worker's other processes have their turn: each line is a system call
+local LINES_IN_A_ROW = 200 -- `print` yields after this many lines, because each is a system call
 local SIGPIPE_EXIT = 141
 
---- Ends the program in order, as dozor.shutdown does, and this process at once.
+--- Shuts down the host gracefully, as dozor.shutdown does, and ends the calling process immediately.
 ---@param code? integer|boolean
 ---@diagnostic disable-next-line: duplicate-set-field
 function os.exit(code)
@@ -33,7 +34,7 @@ local function pause(ms)
   core.result()
 end
 
---- Ends the program when its output's reader has gone. Output during the shutdown is dropped.
+--- Shuts down the host because the reader has closed stdout. Output during the shutdown is dropped.
 local function reader_gone()
   if core.shutdown(SIGPIPE_EXIT) then core.exit "shutdown" end
   if isyieldable() then pause(PAUSE_MS) end
@@ -74,8 +75,8 @@ local stdout = io.stdout
 local files = getmetatable(stdout).__index
 local write, file_write = io.write, files.write
 
---- Checks the file's error flag, not only the result: compiled code repeats a failed write, into an empty
---- buffer, and that succeeds.
+--- Detects a closed stdout after a write. The result of the write is not enough: JIT-compiled code repeats a
+--- failed write, and the repetition succeeds because the buffer is then empty.
 local function check(file, ok, ...)
   if file == stdout and ferror(stdout) ~= 0 and core.reader_is_gone() then reader_gone() end
   return ok, ...

@@ -45,12 +45,13 @@ end
 ---@return string
 function M.last(path) return M.unescape(path:match "^.*/(.*)$" or path) end
 
---- Whether the root of a path has a name. Only then is the path the same after a restart of the host.
+--- True if the path's root supervisor has a name. Only such a path stays the same when the host restarts.
 ---@param path string
 ---@return boolean
 function M.is_named(path) return not path:find "^sup_%d+@" end
 
---- The address of a named supervisor's child: its path between "<@" and ">". No pid or name begins like that.
+--- The address of a named supervisor's child, which is the child's path between "<@" and ">". No pid or name
+--- begins with "<@".
 ---@param name string
 ---@param id string
 ---@return dozor.Address
@@ -65,7 +66,7 @@ function M.is_address(dest) return type(dest) == "string" and dest:byte(1) == 60
 ---@return string
 function M.of_address(address) return address:sub(3, -2) end
 
---- The inverse of `address`; nothing if the string is not exactly what `address` makes.
+--- The inverse of `address`. Returns nothing unless `address` could have produced exactly this string.
 ---@param address string
 ---@return string? name
 ---@return string? id

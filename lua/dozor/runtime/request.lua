@@ -7,8 +7,8 @@ local core = require "dozor.core"
 ---@field [string] integer
 local M = core.request_codes()
 
---- The unanswered calls with a request id, by the call's `from`. `dozor.reply` and `dozor.reply_error` pass
---- their value to the entry's `on_reply`, so that it can be saved with the id.
+--- The unanswered calls that have a request id, keyed by `from`. `dozor.reply` and `dozor.reply_error` pass
+--- their value to the entry's `on_reply`, so that the reply can be saved with the id.
 ---@type table<dozor.From, { on_reply: fun(self: table, ok: boolean, value: any) }>
 M.identified_calls = setmetatable({}, { __mode = "v" })
 
@@ -20,8 +20,8 @@ local function restore(previous, ok, ...)
   return ...
 end
 
---- Runs `fn(...)`, whose waits do not release the messages that a durable handler is holding back. Use it for
---- the waits that users cannot see, such as a query of one of dozor's own processes.
+--- Calls `fn(...)`, and prevents its waits from releasing the messages that a durable handler is holding
+--- back. Use it for waits that users cannot see, such as a query to one of dozor's own processes.
 ---@param fn function
 function M.without_flush(fn, ...)
   local previous = retain_outgoing(true)
@@ -29,7 +29,7 @@ function M.without_flush(fn, ...)
   return restore(previous, pcall(fn, ...))
 end
 
---- The requests that start or stop processes. Earlier messages must arrive first.
+--- These requests start or stop processes, so they release any held messages, which must arrive first.
 local FLUSHES = {
   [M.START_CHILD] = true,
   [M.TERMINATE_CHILD] = true,

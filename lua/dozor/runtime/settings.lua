@@ -8,13 +8,13 @@ local ports = require "dozor.runtime.ports"
 
 local M = {}
 
-local last_applied = 0 -- number of the last setting taken over
-local is_set_here = {} -- names of settings made in this Lua state
-local base = {} -- package.path and package.cpath as they were last taken over
+local last_applied = 0 -- the number of the last setting that this Lua state has applied
+local is_set_here = {} -- the names of the settings that this Lua state has published
+local base = {} -- the last values of package.path and package.cpath that were applied here
 
 -- -------------------------------------------------------------------------------------------------- paths --
 
---- The templates of both, each once.
+--- Joins two search paths, omitting duplicate templates.
 local function joined(first, second)
   local list, known = {}, {}
   for template in (first .. ";" .. second):gmatch "[^;]+" do
@@ -24,8 +24,8 @@ local function joined(first, second)
   return table.concat(list, ";")
 end
 
---- Modules are looked for beside the script, in the trees of LuaRocks (the project's, the user's), then where
---- LuaJIT does.
+--- Makes `require` search the script's directory first, then the LuaRocks trees of the project and the user,
+--- and then LuaJIT's default paths.
 local function add_search_paths()
   local path, cpath = {}, {}
   local function tree(root)
@@ -45,7 +45,7 @@ local function add_search_paths()
   base.cpath = package.cpath
 end
 
---- Entries that this worker's own modules have added stay, after the script's.
+--- Applies the script's search path. Templates that this worker's modules have added are kept, at the end.
 local function apply_path(key, value)
   package[key] = package[key] == base[key] and value or joined(value, package[key])
   base[key] = value
@@ -55,8 +55,8 @@ end
 
 local IS_PLAIN = { ["nil"] = true, boolean = true, number = true, string = true }
 
---- The function as plain data, for another Lua state. Its upvalues must be modules or plain values; else
---- returns nil and the upvalue's name.
+--- Converts a function to plain data that another Lua state can load. Each upvalue must be a module or a
+--- plain value. Otherwise the result is nil and a description of what cannot be copied.
 local function pack(fn)
   local ok, code = pcall(string.dump, fn)
   if not ok then return nil, "a C function" end
@@ -85,7 +85,7 @@ local function unpacked(packed)
   return fn
 end
 
---- A loader for a module that only the script's worker has: it says why.
+--- A searcher for `package.loaders` that explains why a preloaded module could not be copied to this worker.
 local function missing_preload(name, why)
   return function(wanted)
     if wanted ~= name then return nil end
@@ -142,7 +142,8 @@ local outdated = {}
 
 function apply.outdated(name, value) outdated[name] = value end
 
---- The earlier source of a behaviour while children may still run it: from M.renew until M.settle.
+--- Returns a behaviour's previous source between M.renew and M.settle, while children may still be running
+--- it.
 ---@param name string
 ---@return string?
 function M.outdated(name)
@@ -150,13 +151,13 @@ function M.outdated(name)
   return outdated[name] or nil
 end
 
---- Notes that all children have started again since M.renew.
+--- Records that all children have been restarted since M.renew.
 ---@param name string
 function M.settle(name) core.set_everywhere("outdated:" .. name, false) end
 
---- The behaviour of that name is loaded anew by every worker.
+--- Makes every worker reload the named behaviour.
 ---@param name string
----@param earlier string the source to go back to if the new one fails
+---@param earlier string the previous source, for a rollback
 function M.renew(name, earlier)
   core.set_everywhere("behavior:" .. name, true)
   core.set_everywhere("outdated:" .. name, earlier)
@@ -168,7 +169,7 @@ local versions = {} -- "CHECKSUM PATH" of each module file that some worker of t
 
 function apply.module(version) versions[version] = true end
 
---- Identifies the present contents of a file; nil if it cannot be read.
+--- Returns "CHECKSUM PATH" for the current contents of a file; nil if the file cannot be read.
 local function version_of(path)
   local file = io.open(path, "rb")
   if not file then return nil end
@@ -207,11 +208,11 @@ function M.changed_modules()
 end
 
 local wait, load = loading.once {}
-local applier -- the process that is taking something over
+local applier -- the process that is currently applying settings
 
 local stub_bytes = 0
 
---- Simulated nodes share a file of stubs (operate/stubs.lua). This returns the bytes not read yet, if any.
+--- Returns the unread bytes of the stub file that simulated nodes share (operate/stubs.lua), or false.
 local function new_stubs()
   local bytes = core.simulated and core.sim_read("stubs", stub_bytes)
   return bytes ~= "" and bytes
@@ -231,8 +232,8 @@ local function apply_all()
   stub_bytes = stub_bytes + #bytes
 end
 
---- Applies the new settings, in order. Their code may load modules and wait, so a new Lua state leaves this
---- to its first process.
+--- Applies the new settings, in order. A setting may load modules and wait, so nothing is applied unless a
+--- process is running.
 function M.catch_up()
   local me = core.current()
   if not me or applier == me then return end
@@ -249,9 +250,10 @@ local function set_everywhere(name, value)
   core.set_everywhere(name, value)
 end
 
---- A value that is the same on all workers while the host runs: the first result of `make`.
+--- Returns a value that is shared by all workers and never changes. The first call that passes `make` creates
+--- it.
 ---@param name string
----@param make? fun(): any without it, the result is nil until the value has been made
+---@param make? fun(): any if omitted, the result is nil until another call has created the value
 ---@return any
 function M.fixed(name, make)
   M.catch_up()
@@ -277,7 +279,8 @@ end
 
 -- --------------------------------------------------------------------------------------------- the script --
 
---- Called in the script's Lua state before it runs: from now on its settings are copied to all workers.
+--- Called in the script's Lua state before the script runs. From then on, changes to the script's settings
+--- are copied to all workers.
 function M.publish_script_settings()
   set_everywhere("arg", arg)
   local paths = { path = package.path, cpath = package.cpath }
@@ -303,10 +306,8 @@ end
 
 local runs = 0
 
---- Runs a function, or loads a module, once on every worker, now here and elsewhere before that worker loads
---- its next module or behaviour; also on workers made later. For globals and settings that a whole program
---- expects (jit.off(), a strict mode). Other workers get a copy of the function: it may use globals, modules
---- and locals that hold plain values.
+--- Implements `dozor.every_worker`. Runs a function or loads a module on this worker now. Every other worker,
+--- including future ones, does the same before it loads its next module or behaviour.
 ---@param what string|function a module's name or a function
 function M.every_worker(what)
   local check = require "dozor.check"

@@ -1,9 +1,9 @@
 --- sockets.lua - adapts LuaSocket and LuaSec when they are loaded, so that an operation that would block
 --- suspends only the calling process. Libraries that are built on them then work unchanged.
 ---
---- Every socket runs with a real timeout of 0. The user's timeouts are kept here, and an operation that
---- reports "timeout" is repeated when its descriptor is ready. Results and error strings stay those of the
---- libraries.
+--- Every socket has a real timeout of 0. This module stores the user's timeouts, and repeats an operation
+--- that reports "timeout" once its descriptor is ready. Results and error strings are the same as the
+--- libraries'.
 
 local core = require "dozor.core"
 local errors = require "dozor.runtime.errors"
@@ -20,11 +20,11 @@ local M = {}
 
 local READ, WRITE = io.READ, io.WRITE
 local SHUT_WR, F_SETFD, FD_CLOEXEC = 1, 2, ffi.new("int", 1)
-local CHUNK_BYTES = 65536 -- for one call of the library, which does not return while the peer keeps up
-local CALLS_PER_TURN = 16 -- of the library without a wait, before other processes get a turn
-local OPERATION_COST = 1 / 16 -- of a call, so that reading many short lines from `input` counts too
-local MAX_RECEIVE_BYTES = 256 * 1024 * 1024 -- of "*l" and "*a", whose size the peer decides
-local WANTS = { wantread = READ, wantwrite = WRITE } -- LuaSec's timeouts
+local CHUNK_BYTES = 65536 -- limits one library call, which would not return while the peer keeps up
+local CALLS_PER_TURN = 16 -- a process yields after this many library calls without a wait
+local OPERATION_COST = 1 / 16 -- counted as a fraction of a call, so that reads from `input` yield too
+local MAX_RECEIVE_BYTES = 256 * 1024 * 1024 -- limits "*l" and "*a", whose size the peer decides
+local WANTS = { wantread = READ, wantwrite = WRITE } -- LuaSec reports these instead of "timeout"
 
 local huge, min, now, current = math.huge, math.min, core.now, core.current
 local find, sub, concat = string.find, string.sub, table.concat
@@ -32,13 +32,13 @@ local find, sub, concat = string.find, string.sub, table.concat
 -- -------------------------------------------------------------------------------------------------- state --
 
 ---@class dozor.runtime.SocketState
----@field block number the timeouts of settimeout, in seconds; negative for none
+---@field block number the block timeout of `settimeout`, in seconds; negative for none
 ---@field total number
----@field input string received and not yet returned, from position `at`
+---@field input string received data; the part from position `at` has not been returned to the user yet
 ---@field at integer
----@field failure? string the error that came after `input`
+---@field failure? string the error to return once `input` is used up
 ---@field waiter? { pid: dozor.Pid, token?: number } the process that is waiting on the socket
----@field is_watched? boolean a process has waited on it
+---@field is_watched? boolean a process has waited on the socket, so FD_CLOEXEC has been set
 
 ---@type table<userdata, dozor.runtime.SocketState>
 local states = setmetatable({}, { __mode = "k" })
@@ -58,7 +58,7 @@ local function new_state(sock)
   return states[sock]
 end
 
---- The state of a socket on which the running process is about to do I/O.
+--- Returns a socket's state before an operation. Raises `socket_busy` if a process is waiting on the socket.
 local function use(sock)
   local state = states[sock] or new_state(sock)
   if not state.waiter then return state end
@@ -67,7 +67,7 @@ local function use(sock)
   errors.raise("socket_busy", message:format(state.waiter.pid), { code = "socket_busy" })
 end
 
---- A new socket belongs to the running process.
+--- Makes the running process the owner of a new socket, which is then closed when the process ends.
 local function adopt(sock, ...)
   if sock and current() then io.resources()[sock] = close end
   return sock, ...
@@ -86,8 +86,8 @@ end
 
 -- ------------------------------------------------------------------------------------------------ waiting --
 
---- The time that an operation which began at `began` may still wait. As in LuaSocket's timeout.c, a block
---- timeout without a total one limits the whole operation.
+--- The milliseconds that are left for an operation that started at `began`. As in LuaSocket's timeout.c, a
+--- block timeout limits the whole operation unless there is also a total timeout.
 local function time_left(state, began)
   local block, total = state.block, state.total
   if total < 0 then return block < 0 and huge or began + block * 1000 - now() end
@@ -101,8 +101,9 @@ local function leave(state, resources, sock, was_owned, ok, ...)
   return ...
 end
 
---- Calls a function that waits. Meanwhile other processes cannot use the socket, and it is closed if this one
---- ends, because the rest of its reply would go to the next reader.
+--- Calls a function that waits, and reserves the socket for this process meanwhile. If the process ends
+--- during the wait, the socket is closed, because its next user would receive the rest of this process's
+--- response.
 local function occupy(sock, state, fn, ...)
   local pid = current()
   if not pid then return fn(...) end
@@ -113,10 +114,11 @@ local function occupy(sock, state, fn, ...)
   return leave(state, resources, sock, was_owned, pcall(fn, ...))
 end
 
-local calls = 0 -- since a process last waited here
+local calls = 0 -- the library calls since the last wait or yield
 
---- Gives other processes a turn now and then, when the peer is so fast that no operation has to wait. Between
---- operations the socket stays free, so that processes can share one that never blocks.
+--- Yields periodically, in case the peer is so fast that no operation has to wait. The socket is reserved
+--- only if `state` is given, that is, within an operation. Processes can therefore share a socket that never
+--- blocks.
 local function yield_if_due(sock, state)
   if calls < CALLS_PER_TURN then return end
   calls = 0
@@ -124,7 +126,7 @@ local function yield_if_due(sock, state)
   io.sleep(0)
 end
 
---- Begins an operation. Returns the socket's state, and the time if it has a timeout.
+--- Begins an operation. Returns the socket's state and the start time, which is 0 if there is no timeout.
 local function begin(sock)
   calls = calls + OPERATION_COST
   yield_if_due()
@@ -135,11 +137,11 @@ end
 
 local function wait_for(state, fd, events, ms) return io.wait(fd, events, ms, state.waiter) end
 
---- True if the operation should be tried again, false when its time is up.
+--- Waits for the socket. Returns true if the operation should be retried, and false if it has timed out.
 local function wait(sock, state, events, began)
   local timeout_ms, fd = time_left(state, began), sock:getfd()
   if timeout_ms <= 0 then return false end
-  if not state.is_watched then -- else a program that is started later keeps the connection open
+  if not state.is_watched then -- a child program must not inherit the connection and keep it open
     state.is_watched = ffi.C.dozor_fcntl(fd, F_SETFD, FD_CLOEXEC) == 0
   end
   calls = 0
@@ -160,7 +162,7 @@ local function retry(method, events, sock, ...)
   end
 end
 
---- A method that has no partial results.
+--- Wraps a method that has no partial results, so that it waits and retries instead of blocking.
 local function retrying(method, events)
   return function(sock, ...) return retry(method, events, sock, ...) end
 end
@@ -186,8 +188,8 @@ local function sending(send)
   end
 end
 
---- Refills the empty `input`, or returns the error. The library's own patterns are not used: they would read
---- from a fast peer without end.
+--- Refills the empty `input`, or returns an error. It reads fixed-size chunks, because the library's "*l" and
+--- "*a" would never return while a fast peer keeps sending.
 local function fill(receive, sock, state, began, is_first)
   if not is_first and state.block ~= 0 and time_left(state, began) <= 0 then return "timeout" end
   if not is_first then yield_if_due(sock, state) end
@@ -209,8 +211,8 @@ local function fill(receive, sock, state, began, is_first)
   return failure
 end
 
---- Takes up to `bytes` from `input`, and with `to_newline` stops after one. Returns them, and true at a
---- newline.
+--- Removes and returns up to `bytes` bytes of `input`. With `to_newline`, it stops at a newline and strips
+--- the line ending. The second result is truthy if a newline was found.
 local function take(state, bytes, to_newline)
   local input, at = state.input, state.at
   local newline = to_newline and find(input, "\n", at, true)
@@ -225,7 +227,8 @@ local function take(state, bytes, to_newline)
   return piece, newline
 end
 
---- Returns how many bytes are wanted, including the prefix, and whether a newline ends them.
+--- Parses a receive pattern. Returns the number of bytes to read, including the prefix, and whether to stop
+--- at a newline.
 local function read_pattern(pattern)
   if pattern == nil then return huge, true end
   local count = tonumber(pattern)
@@ -274,8 +277,8 @@ local LOOKUP_ERRORS = { ["Name or service not known"] = "host or service not pro
 
 local function family_of(address) return find(address, ":", 1, true) and "inet6" or "inet" end
 
---- The addresses of a host, or nil and LuaSocket's error. Where Lua cannot wait, it is the host itself, which
---- the library then resolves.
+--- Returns the addresses of a host, or nil and LuaSocket's error. Where Lua cannot wait, it returns the name
+--- unresolved, and the library resolves it with a blocking call.
 local function resolve(host, timeout_ms)
   if type(host) ~= "string" or host == "*" then return { host } end
   local addresses, why = io.resolve(host, timeout_ms)
@@ -283,7 +286,8 @@ local function resolve(host, timeout_ms)
   return addresses, why and (LOOKUP_ERRORS[why] or why:lower())
 end
 
---- The addresses that a socket can use. Its timeout applies, unless that is 0: a lookup cannot be resumed.
+--- Resolves a host, and prefers the addresses of the socket's family. The socket's timeout applies unless it
+--- is 0, because a lookup that has timed out cannot be resumed.
 local function resolve_for(sock, state, host, began)
   local timeout_ms = state.block == 0 and huge or math.max(0, time_left(state, began))
   local addresses, err = occupy(sock, state, resolve, host, timeout_ms)
@@ -295,7 +299,7 @@ local function resolve_for(sock, state, host, began)
   return usable[1] and usable or addresses
 end
 
---- A method that takes a host and does not wait for anything else: bind, and UDP's setpeername.
+--- Wraps a method whose only blocking step is a name lookup: bind, and UDP's setpeername.
 local function resolving(method)
   return function(sock, host, port)
     local addresses, err = resolve_for(sock, use(sock), host, now())
@@ -359,7 +363,7 @@ end
 
 local new_tcp ---@type function the library's socket.tcp
 
---- A second connect reports how the first one has ended.
+--- Connects to one address. After the wait, calling connect again returns the result of the first attempt.
 local function connect_to(sock, state, address, port, began)
   local connect = original(sock).connect
   local ok, err = connect(sock, address, port)
@@ -373,8 +377,8 @@ local function connect_to(sock, state, address, port, began)
   return ok, err
 end
 
---- The first connect fixes a socket's family, and "localhost" has addresses of both. So the attempt is made
---- with another socket, whose descriptor is taken over if it succeeds.
+--- Connects through a temporary socket, and moves its descriptor to `sock` on success. The first attempt
+--- fixes a socket's address family, but a name such as "localhost" has addresses of both families.
 local function connect_by_trial(sock, state, address, port, began)
   local trial = adopt(new_tcp())
   local trial_state = use(trial)
@@ -389,7 +393,7 @@ local function connect_by_trial(sock, state, address, port, began)
     methods.close(sock)
     sock:setfd(trial:getfd())
     trial:setfd(-1)
-    methods.connect(sock, address, port) -- "already connected", and it is a client from now on
+    methods.connect(sock, address, port) -- fails with "already connected", but makes it a client object
   end
   trial:close()
   return ok, err
@@ -417,7 +421,7 @@ local function settimeout(sock, seconds, mode)
   local state = states[sock] or new_state(sock)
   local kind = mode == nil and "b" or sub(mode, 1, 1)
   if seconds ~= nil and not tonumber(seconds) or not find(kind, "^[brt]") then
-    return original(sock).settimeout(sock, seconds, mode) -- which raises
+    return original(sock).settimeout(sock, seconds, mode) -- let the library raise the error
   end
   local field = kind == "b" and "block" or "total"
   state[field] = tonumber(seconds) or -1
@@ -429,7 +433,7 @@ local function gettimeout(sock)
   return state.block, state.total
 end
 
---- Closing wakes a process that waits on the socket, which then gets "closed".
+--- Wraps `close`, so that it wakes the process that is waiting on the socket. That process gets "closed".
 local function closing(method)
   return function(sock)
     local state = states[sock]
@@ -444,7 +448,8 @@ local function closing(method)
   end
 end
 
---- Replaces the methods of LuaSocket's classes. `adapt(methods, own)` sets those that depend on the kind.
+--- Replaces the methods of LuaSocket's classes. `adapt(methods, own, meta)` replaces those that depend on the
+--- kind of socket; `own` has the original methods.
 local function adapt_classes(names, adapt)
   for _, name in ipairs(names) do
     local meta = debug.getregistry()[name]
@@ -504,7 +509,7 @@ local function ready_list(objects, events, ready)
   return list
 end
 
---- Waits while it occupies each of the sockets, as `occupy` does for one.
+--- Waits for several sockets, and reserves all of them meanwhile, as `occupy` does for one socket.
 local function wait_any(sockets, wanted_events, timeout_ms)
   local waiter = { pid = current() }
   local resources, owned = waiter.pid and io.resources() or {}, {}
@@ -521,7 +526,7 @@ local function wait_any(sockets, wanted_events, timeout_ms)
   if not ok then error(err, 0) end
 end
 
---- socket.select, without its limit of 1024 on descriptors.
+--- Replaces socket.select, and also supports descriptors above 1023.
 local function select_sockets(readers, writers, seconds)
   local lists = { [READ] = readers or {}, [WRITE] = writers or {} }
   local deadline = huge
@@ -549,7 +554,7 @@ end
 
 local EXCEPTION = {}
 
---- LuaSocket's own `protect` and `newtry` call Lua from C, where it cannot wait.
+--- LuaSocket's own `protect` and `newtry` call Lua from C, where a process cannot wait, so we replace them.
 local function newtry(finalizer)
   return function(...)
     local ok, err = ...
@@ -620,7 +625,7 @@ M["socket.core"] = function(socket)
   end
 end
 
---- The connect of a Unix socket never waits.
+--- `connect` is not adapted, because connecting to a Unix socket never waits.
 M["socket.unix"] = function(unix)
   adapt_classes({ "unixstream{master}", "unixstream{client}", "unixstream{server}" }, adapt_stream)
   adapt_classes({ "unixdgram{connected}", "unixdgram{unconnected}" }, adapt_datagram)
@@ -629,7 +634,8 @@ M["socket.unix"] = function(unix)
   end
 end
 
---- LuaSec makes the socket blocking to send its last alert, and would wait for a peer that does not read.
+--- LuaSec makes the socket blocking to send its closing alert, and would hang if the peer is not reading. So
+--- if the socket is not writable, it is shut down first.
 local function without_blocking(close_tls, getfd)
   return function(sock)
     local fd = getfd(sock)

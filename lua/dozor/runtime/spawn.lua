@@ -11,7 +11,7 @@ local core_spawn, type = core.spawn, type
 local NO_OPTIONS = {}
 
 ---@class dozor.runtime.SpawnOptions : dozor.SpawnOptions
----@field worker? integer the worker of this node that runs the process, as `dozor.info` numbers them
+---@field worker? integer the number of the local worker that should run the process, as in `dozor.info`
 
 --- Starts a process and waits until its `init` has returned. Raises what `dozor.spawn` raises, except
 --- `timeout`.
@@ -21,7 +21,8 @@ local NO_OPTIONS = {}
 ---@param timeout_ms number|"infinity"
 ---@param is_hidden? boolean
 ---@return dozor.Pid? pid nil after the timeout
----@return dozor.Ref|dozor.Pid|nil ref the monitor; after the timeout, the late process if it is known
+---@return dozor.Ref|dozor.Pid|nil ref the monitor; after a timeout, the pid of the cancelled process, if
+---   known
 function M.start(what, args, opts, timeout_ms, is_hidden)
   local flags = is_hidden and HIDDEN or 0
   if opts.link then flags = flags + LINK end
@@ -38,8 +39,8 @@ function M.start(what, args, opts, timeout_ms, is_hidden)
   return core.spawn_result(flags)
 end
 
---- Starts a process of dozor's own, which `dozor.processes` does not list and which does not keep the host
---- running. Waits until its `init` has returned. Raises what `dozor.spawn` raises, except `timeout`.
+--- Starts an internal process, which `dozor.processes` does not list and which does not keep the host
+--- running. Waits until its `init` has returned. Raises the same errors as `dozor.spawn`, except `timeout`.
 ---
 --- A function or a behaviour table runs on this worker; without `args` and `opts` its start has no timeout.
 ---@param what string|table|function a behaviour's name, "@name" for an entry point, a table or a function

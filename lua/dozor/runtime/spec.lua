@@ -1,4 +1,5 @@
---- spec.lua - supervisor specs on their way to the core: behaviour tables become values that can be sent.
+--- spec.lua - prepares supervisor and child specs for the core: copies inherited fields, replaces behaviour
+--- tables with values that can be sent, and detects specs that refer to each other in a cycle.
 
 local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
@@ -11,11 +12,12 @@ local getmetatable, pairs, type = getmetatable, pairs, type
 
 -- ---------------------------------------------------------------------------------------------- inherited --
 
--- fields that may be one; others that are inherited are methods
+-- The spec fields whose value may be a function. Any other inherited function is a method, and is not copied.
 local FUNCTIONS = { start = true, node_selector = true }
 local NESTED = { "restart_intensity", "backoff", "mailbox_limit", "node_selector" }
 
---- Copies fields inherited by `__index` into the table: messages carry no metatables.
+--- Returns the table's fields together with those inherited through `__index`, because messages do not carry
+--- metatables.
 local function with_inherited(fields)
   local meta = getmetatable(fields)
   local inherited = type(meta) == "table" and meta.__index
@@ -32,7 +34,8 @@ local function with_inherited(fields)
   return util.merge(copy, fields)
 end
 
---- The spec of a supervisor or a child with all of its fields in its own table.
+--- Returns a supervisor or child spec in which all inherited fields, including those of option tables, are
+--- stored directly. The argument is not modified.
 ---@param spec table
 ---@return table
 function M.flatten(spec)
@@ -49,8 +52,7 @@ end
 
 local flatten = M.flatten
 
---- The name under which every worker and node finds the behaviour, when the table is a module's; else a
---- reference to the table.
+--- Converts a behaviour table to a value that can be sent: its name if it is a module, or else a reference.
 local function behavior_value(table_) return behaviors.name_of(table_) or core.behavior_reference(table_) end
 
 local MAX_LEVELS = 64
@@ -59,7 +61,8 @@ local MAX_LEVELS = 64
 
 local walk
 
---- `seen` has the names on the way down (true) and those that are done (false).
+--- Follows a reference to a named spec. `chain` lists the names that led here. `seen` maps those names to
+--- true, and the names that are already checked to false. `where` is the field that an error blames.
 local function visit(name, where, chain, seen)
   local spec = type(name) == "string" and behaviors.known_spec(name)
   if not spec or seen[name] == false then return end
@@ -79,14 +82,16 @@ local function visit(name, where, chain, seen)
   chain[#chain] = nil
 end
 
---- Can the child lead to another spec? Most cannot, and there may be very many of them.
+--- True if the child may refer to another supervisor spec. This is a quick filter, because a spec can have
+--- very many children.
 local function refers_to_spec(child)
   if type(child) ~= "table" then return false end
   return child.supervisor ~= nil
     or type(child.behavior) == "string" and behaviors.known_spec(child.behavior) ~= nil
 end
 
---- An error names the child's own field, not a field of a nested spec.
+--- Follows a child's references to other specs. An error names the outermost field, not a field of a spec
+--- that it refers to.
 local function walk_child(child, field, where, chain, seen)
   local prefix = field == "" and "" or field .. "."
   local function at(name) return where or { field = prefix .. name, child_id = child.id } end
@@ -111,11 +116,11 @@ function walk(spec, field, where, chain, seen)
   end
 end
 
---- Raises invalid_spec for supervisor specs that name each other in a circle. Functions are not asked: they
---- may end it; how deep supervisors may be inside each other is limited for all.
+--- Raises `invalid_spec` if supervisor specs refer to each other in a cycle. Spec functions are not
+--- evaluated, because a function may end the recursion. The general limit on nesting depth covers them.
 local function check_cycles(spec, name) walk(spec, "", nil, { name }, name and { [name] = true } or {}) end
 
--- ------------------------------------------------------------------------------------------- on their way --
+-- ---------------------------------------------------------------------------------------------- preparing --
 
 local function child_to_send(child, level)
   if type(child) ~= "table" then return child end
@@ -128,7 +133,7 @@ local function child_to_send(child, level)
   return copy
 end
 
---- One child's spec, ready to be sent. The core checks it.
+--- Prepares a child spec for sending. The core validates it.
 ---@param child any
 ---@return any
 function M.prepare_child(child)
@@ -138,10 +143,10 @@ function M.prepare_child(child)
   return copy
 end
 
---- The same for a whole spec.
+--- Prepares a supervisor spec for sending. The core validates it.
 ---@param spec table
----@param name? string it is registered under
----@param level? integer how many supervisors it is inside of
+---@param name? string the name under which the spec is registered
+---@param level? integer the number of enclosing supervisors
 ---@return table
 function M.prepare(spec, name, level)
   level = (level or 0) + 1

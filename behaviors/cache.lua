@@ -24,10 +24,10 @@ local check = dozor.check
 
 local M = { version = 1 }
 
-local SWEEP = { [true] = "sweep" } -- decoded JSON never has this key
+local SWEEP = { [true] = "sweep" } -- clients cannot forge it, because JSON has no boolean keys
 
--- Entries form a ring through `head` in the order of their last use: head.next is the newest, head.prev the
--- oldest.
+-- The entries form a circular list in the order of their last use. head.next is the most recently used entry,
+-- and head.prev the least.
 
 local function unlink(entry)
   entry.prev.next = entry.next

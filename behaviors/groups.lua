@@ -18,7 +18,7 @@ local M = { version = 1 }
 
 local NAME = "dozor.groups"
 local EVENT = true -- the key of a forwarded event, which decoded JSON never has
-local FIRST_SYNC_MS = 1000 -- how long a new process waits for the members of other nodes
+local FIRST_SYNC_MS = 1000 -- how long to wait at startup for the members of other nodes
 
 local function add(state, group, pid, node)
   local members = state.groups[group]
@@ -37,7 +37,7 @@ local function remove(state, group, pid)
   return true
 end
 
---- A failed send is harmless: the node gets the whole list when it is up again.
+--- A failed send is harmless, because the node gets the complete membership when it reconnects.
 local function notify(node, msg)
   msg.node = dozor.node()
   pcall(dozor.cast, { name = NAME, node = node }, msg)
@@ -49,7 +49,7 @@ local function notify_others(msg)
   end
 end
 
---- Sends this node's members to another node. `needs_reply`: that node is to send its own.
+--- Sends this node's members to another node. With `needs_reply`, that node sends its own members back.
 local function send_members(state, node, needs_reply)
   local groups = {}
   for pid, member in pairs(state.here) do
@@ -149,9 +149,9 @@ function casts.synced(state)
   end
 end
 
---- Asks the other nodes for their members; questions about members wait in `state.deferred` meanwhile. A node
---- answers the ping after it has sent its list. Another process waits for that, because two nodes may ask
---- each other.
+--- Requests the members of the other nodes. Until they have arrived, "members" calls wait in
+--- `state.deferred`. A node sends its members before it replies to the ping, so the replies mark the end of
+--- the exchange. A separate process waits for them, because two nodes may ping each other at the same time.
 local function request_members(state)
   local me, others = dozor.self(), {}
   for _, node in ipairs(dozor.cluster.nodes()) do

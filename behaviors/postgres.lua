@@ -57,8 +57,8 @@ function member.init(url, timeout_ms, owner)
   return { connection = pg.new(url), timeout_ms = timeout_ms, pool = owner }
 end
 
---- `msg.inside` is true for a statement that belongs to a transaction, and `msg.stays` if that goes on after
---- it.
+--- Runs a statement. `msg.inside` is true if a transaction must be open before the statement, and `msg.stays`
+--- is true if one may remain open after it.
 local function execute(msg, state)
   local connection = state.connection
   if msg.inside and not connection:in_transaction() then
@@ -71,7 +71,8 @@ local function execute(msg, state)
   return { rows = rows, count = count, command = command, pool = state.pool }
 end
 
---- Decoded rows can be larger than their text, so they may not fit into a message after all.
+--- Sends a result or an error. Decoded rows can be larger than their text, so even a result that is within
+--- the size limit may not fit into a message.
 local function reply(from, ok, result)
   if not ok and type(result) ~= "table" then error(result, 0) end
   local is_sent, err = pcall(ok and dozor.reply or dozor.reply_error, from, result)
@@ -81,7 +82,7 @@ local function reply(from, ok, result)
   dozor.reply_error(from, { code = "too_large", message = message })
 end
 
---- The reset follows the reply, so that the caller does not wait for it.
+--- The session is reset after the reply has been sent, so that the caller does not wait for the reset.
 function member.handle_call(msg, state, from)
   if type(msg) ~= "table" or msg[OP] ~= "postgres.query" then return end
   reply(from, pcall(execute, msg, state))
@@ -111,8 +112,8 @@ end
 
 local Transaction = {}
 
---- The set of open transactions of each process. Only those transactions refer to the set, so the entry of a
---- killed process is collected.
+--- Maps a pid to the set of its open transactions. Only those transactions refer to the set, so the entry of
+--- a killed process is garbage-collected.
 local open = setmetatable({}, { __mode = "v" })
 
 local function is_same_dest(a, b)
@@ -121,9 +122,10 @@ local function is_same_dest(a, b)
   return a.name == b.name and a.node == b.node
 end
 
---- The transaction that `db` stands for: itself, or the one that this process has open on that pool. A pool
---- can be named in several ways, so it is asked for its pid. If a transaction's pool has ended, `db` may be
---- its replacement, and the statement must fail with the transaction.
+--- Returns `db` if it is a transaction, or else this process's open transaction on the pool `db`, if any. A
+--- pool can have several names, so pools are compared by pid. If a transaction's pool has ended, `db` may be
+--- its replacement. That transaction is then returned, so that the statement fails instead of running outside
+--- it.
 local function transaction_of(db)
   if getmetatable(db) == Transaction then
     if not db.member then check.fail("db", "an open transaction", db) end
@@ -186,7 +188,7 @@ local function end_transaction(tx, ok, ...)
   tx.siblings[tx] = nil
   local ending = { sql = ok and "COMMIT" or "ROLLBACK", inside = true }
   if not ok then
-    pcall(send, connection, ending) -- if it fails, the connection is closed
+    pcall(send, connection, ending) -- a failed rollback closes the connection
     error((...), 0)
   end
   if send(connection, ending).command ~= "COMMIT" then
@@ -225,7 +227,8 @@ function M.transaction(db, fn)
     in_transaction(outer, "SAVEPOINT dozor")
     return end_savepoint(outer, pcall(fn, outer))
   end
-  -- An error is raised outside `with`, which would replace a connection that the rollback has cleaned.
+  -- Raise any error outside `with`. Otherwise the pool would replace a connection that the rollback has
+  -- already cleaned up.
   local function run(connection) return pcall(run_transaction, db, connection, fn) end
   return raise_or_return(pool.with(db, run, "infinity"))
 end

@@ -41,13 +41,14 @@ local KNOWN =
   { "command", "cwd", "env", "ready", "ready_timeout_ms", "stop_signal", "stop_timeout_ms", "log_level" }
 local LEVELS = { debug = true, info = true, warn = true, error = true }
 local MAX_LINE_BYTES = 8192
-local READ_BYTES = 65536 -- as libuv reads
-local LAST_READS = 8 -- more than a pipe holds
+local READ_BYTES = 65536 -- the size of libuv's read buffer
+local LAST_READS = 8 -- enough reads to empty a pipe after the program has exited
 local RETRY_MS = 50
 
---- A shell script that starts a guard and then execs the program. The guard kills the process group when
---- descriptor 3 closes, whose other end this process holds. The program does not inherit the descriptor. The
---- outer parentheses keep the guard from being a child of the program, which may wait for all its children.
+--- A shell script that starts a guard and then execs the program. This process holds the other end of the
+--- guard's descriptor 3, and the guard kills the process group when that end closes. The program does not
+--- inherit the descriptor. The outer parentheses keep the guard from being a child of the program, which
+--- might wait for all of its children.
 local GUARD = [[
 ( (trap '' TERM INT HUP QUIT USR1 USR2; read -r _ <&3
    kill -TERM 0; command -p sleep "$0"; kill -KILL 0) </dev/null >/dev/null 2>&1 & )
@@ -116,7 +117,7 @@ end
 
 local function is_executable(path) return dozor.uv.fs_access(path, "X") and not is_directory(path) end
 
---- Raises when there is no such program: later only an exit code would tell.
+--- Raises an error if the program does not exist. After the start, the only symptom would be an exit code.
 local function check_program(name, cwd, path)
   local found
   if name:sub(1, 1) == "/" then
@@ -131,13 +132,14 @@ local function check_program(name, cwd, path)
   if not found then check.fail("command[1]", "an existing executable", name) end
 end
 
---- tostring would round a long integer.
+--- Like tostring, but does not round large integers.
 local function text_of(value)
   if type(value) == "number" and value % 1 == 0 then return ("%.0f"):format(value) end
   return tostring(value)
 end
 
---- Begins the command with env(1) for variables such as "discovery.type", which the guard's shell drops.
+--- Returns an env(1) prefix for the command, if any variables have names that the shell would drop, such as
+--- "discovery.type".
 local function env_prefix(changes)
   local words = { "/usr/bin/env", "--" }
   for name, value in pairs(changes or {}) do
@@ -173,7 +175,8 @@ end
 
 -- ------------------------------------------------------------------------------------------------- output --
 
---- Logs each line and, during the start, checks it for readiness. Returns a function that flushes the rest.
+--- Logs each line of output and, during the start, checks it for readiness. Returns a function that reads the
+--- remaining output synchronously.
 local function read_lines(program, pipe, stream)
   local rest = ""
   local function take(line)
@@ -198,8 +201,8 @@ local function read_lines(program, pipe, stream)
       rest = ""
     end
   end
-  -- libuv reads up to 2 MiB in a row, which may be a million lines: the worker's other processes come in
-  -- between.
+  -- libuv reads up to 2 MiB at a time, which may be a million lines. Pause after each full buffer, so that
+  -- the worker's other processes can run.
   local pause = dozor.uv.new_timer()
   local function read_and_pause(err, data)
     read(err, data)
@@ -219,8 +222,8 @@ end
 
 -- -------------------------------------------------------------------------------------------------- start --
 
---- Returns the end to read, and the program's end. libuv would make a socket, which cannot be opened as
---- /dev/stdout.
+--- Creates a pipe, and returns our end and the program's end. By default libuv would create a socket, which
+--- the program could not open as /dev/stdout.
 local function output_pipe()
   local ends = assert(dozor.uv.pipe({ nonblock = true }, { nonblock = false }))
   local reader, writer = dozor.uv.new_pipe(false), dozor.uv.new_pipe(false)
@@ -269,7 +272,7 @@ local function start(options)
   program.pid = pid
   program.handle = handle
   program.guard = guard
-  dozor.uv.kill_at_end(handle) -- its replacement starts at once, and needs its ports and files
+  dozor.uv.kill_at_end(handle) -- a replacement may start immediately, and needs the ports and files
   program.drains = { read_lines(program, out, "stdout"), read_lines(program, err, "stderr") }
   return program
 end
@@ -285,7 +288,7 @@ local function runs_in_group(pid, group)
   return state ~= nil and state ~= "Z"
 end
 
---- Does anything but the guard run in the program's process group?
+--- True if the program's process group contains any live process besides the guard.
 local function has_descendants(program)
   local count, entries = 0, dozor.uv.fs_scandir "/proc"
   if not entries then return false end
@@ -310,7 +313,8 @@ end
 
 -- ---------------------------------------------------------------------------------------------- readiness --
 
---- Calls done(true) when a connection to that port has been made, and answers as it should.
+--- Connects to the port, and calls `done(is_ready)`. If there is an HTTP request, the response must also have
+--- a status below 400.
 local function try_port(host, port, request, done)
   local socket = dozor.uv.new_tcp()
   local function finish(is_ready)
@@ -338,7 +342,7 @@ local function address_of(ready)
   return host, tonumber(port) or 80, request:format(path, host)
 end
 
---- Waits; raises when the program ends before it is ready, or takes too long.
+--- Waits until the program is ready. Raises an error if the program exits first or the timeout expires.
 local function wait_until_ready(program, options)
   local ready = options.ready
   local deadline = math.huge
@@ -418,8 +422,8 @@ function M.handle_info(msg, program)
   dozor.exit(reason)
 end
 
---- The whole group has stop_timeout_ms: a shell ends at once, while the command that it runs may still save
---- its data.
+--- Waits up to stop_timeout_ms for the whole process group, not only for the program. A shell exits
+--- immediately, while the command that it runs may still be saving its data.
 function M.terminate(_, program)
   if not program.ended then
     local deadline = dozor.now() + program.stop_timeout_ms

@@ -1,5 +1,5 @@
---- check.lua - `dozor.check`: argument checks for the API and for users' behaviours. Each raises
---- `bad_argument` like the core does, at the caller's line.
+--- check.lua - `dozor.check`: argument checks for the API and for users' behaviours. A failed check raises
+--- `bad_argument` at the caller's line, as the core does.
 
 local core = require "dozor.core"
 
@@ -19,8 +19,8 @@ local function raise(argument, expected, got)
 end
 
 --- Raises `bad_argument`.
----@param argument string its name, as the documentation has it
----@param expected string what would be right
+---@param argument string the argument's name, as in the documentation
+---@param expected string describes a valid value
 ---@param got any
 function M.fail(argument, expected, got) raise(argument, expected, shown(got)) end
 
@@ -52,7 +52,7 @@ function M.time(argument, value)
   end
 end
 
---- A key that is still the same after it was sent in a message.
+--- Requires a value that can be used as a table key even after it has been sent in a message.
 ---@param argument string
 ---@param value any
 function M.key(argument, value)
@@ -69,7 +69,7 @@ function M.positive(argument, value)
   if type(value) ~= "number" or not (value > 0) then M.fail(argument, "a number greater than 0", value) end
 end
 
---- How many single-letter changes lie between two words (Levenshtein), for "did you mean".
+--- The Levenshtein distance between two words.
 local function distance(a, b)
   local row = {}
   for j = 0, #b do
@@ -88,7 +88,7 @@ local function distance(a, b)
   return row[#b]
 end
 
---- The word of the list that is most like this one, and how many letters lie between them.
+--- Returns the known word that is closest to `word`, and the Levenshtein distance between them.
 ---@param word string
 ---@param known string[]
 ---@return string nearest, integer distance
@@ -110,7 +110,7 @@ local function contains(list, value)
   return false
 end
 
---- The rule and the wording are those of core/term/fields.c.
+--- Raises the error for an unknown key, with the same suggestion and wording as core/term/fields.c.
 local function fail_unknown_key(argument, key, known)
   local near, changes = M.nearest(key, known)
   local hint = changes <= #key / 3 + 1 and ("did you mean '%s'?"):format(near)
@@ -119,8 +119,8 @@ local function fail_unknown_key(argument, key, known)
   error(core.make_error("bad_argument", text, { argument = argument, expected = near, got = key }), 0)
 end
 
---- An options table: nil stands for an empty one; unknown keys raise `bad_argument` naming the nearest known
---- one.
+--- Checks an options table and returns it, or an empty table for nil. An unknown key raises `bad_argument`,
+--- which suggests the closest known key.
 ---@param argument string
 ---@param value any
 ---@param known string[]

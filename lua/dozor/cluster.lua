@@ -1,5 +1,5 @@
---- cluster.lua - this host's place in a cluster. The system service of the host does the work; these are its
---- questions.
+--- cluster.lua - `dozor.cluster`: joins and leaves a cluster, and lists its nodes. The host's system process
+--- does the work; these functions only send requests to it.
 
 local core = require "dozor.core"
 local check = require "dozor.check"
@@ -10,10 +10,10 @@ local M = {}
 
 local function call_host(code, value) return request.call(core.system(), code, value, "infinity") end
 
---- Joins the cluster (or begins one). Returns after the first exchange with every seed that answers, at most
---- about 2 s, so that a supervisor started on the next line sees those nodes. Seeds that are not up are
---- dialled again for ever.
---- Raises `invalid_config`, `invalid_node_id`, `address_in_use`, `already_started`.
+--- Joins a cluster, or starts a new one. Returns after the first exchange with every seed that responds,
+--- within about 2 s, so that a supervisor that is started next sees those nodes. Seeds that are down are
+--- dialled again indefinitely. Raises `invalid_config`, `invalid_node_id`, `address_in_use` or
+--- `already_started`.
 ---@param config dozor.ClusterConfig
 ---@return string node_id
 function M.start(config)
@@ -21,14 +21,15 @@ function M.start(config)
   return call_host(request.CLUSTER_START, config)
 end
 
---- Leaves the cluster in order: peers see this node go down at once. Does nothing when none was started.
+--- Leaves the cluster gracefully, so that peers see this node go down immediately. Does nothing if the host
+--- is not in a cluster.
 function M.stop() call_host(request.CLUSTER_STOP) end
 
---- The nodes that are up or suspect, this one first, then by id.
+--- The nodes that are up or suspect. This node comes first, and the others are sorted by id.
 ---@return dozor.NodeRecord[]
 function M.nodes() return call_host(request.CLUSTER_NODES) end
 
---- One node in whatever status, or nil when it was never met.
+--- The record of a node, whatever its status; nil if this node has never seen it.
 ---@param id string
 ---@return dozor.NodeRecord?
 function M.node(id)
@@ -40,12 +41,12 @@ end
 ---@return "starting"|"running"|"stopping"|"stopped"
 function M.status() return call_host(request.CLUSTER_STATUS) end
 
---- Calls `fn(event)` with each `node_up` event. See dozor.on_event for where it runs and when it ends.
+--- Calls `fn(event)` for each `node_up` event. See `dozor.on_event` for the details of the subscription.
 ---@param fn fun(event: dozor.Event)
 ---@return fun() unsubscribe
 function M.on_node_up(fn) return events.on_event(fn, { types = { "node_up" } }) end
 
---- The same for `node_down`.
+--- Calls `fn(event)` for each `node_down` event.
 ---@param fn fun(event: dozor.Event)
 ---@return fun() unsubscribe
 function M.on_node_down(fn) return events.on_event(fn, { types = { "node_down" } }) end

@@ -1,6 +1,6 @@
---- events.lua - subscriptions to the events of this node or the cluster. The handler runs in a hidden process
---- on the subscriber's worker: it sees the subscriber's locals, and its errors end no other process. The
---- event hub sends it each event as a message.
+--- events.lua - subscriptions to the events of this node or the cluster, and shutdown hooks. An event handler
+--- runs in a hidden process on the subscriber's worker, so it can use the subscriber's locals, and its errors
+--- end no other process. The event hub sends each event to that process as a message.
 
 local core = require "dozor.core"
 local check = require "dozor.check"
@@ -33,11 +33,11 @@ local function report(err)
   log.error("an event handler raised an error and was unsubscribed: " .. tostring(err), fields)
 end
 
---- Matches the subscriber's call that waits for readiness. Events may be in the mailbox before it.
+--- Matches the subscriber's "ready" call, which may be preceded by events in the mailbox.
 local function is_call(msg) return type(msg) == "table" and msg.type == "call" end
 
---- The body of the hidden process. Subscriptions of the script outlive its process, which ends when the
---- script returns. `sub` is shared with the unsubscribe function: both live in this Lua state.
+--- The body of the hidden process. It ends with the subscriber, unless the subscriber is the script and
+--- returns normally. The unsubscribe function is in the same Lua state, and shares the table `sub`.
 local function run(sub, handler, filter)
   request.call(core.events(), request.SUBSCRIBE, filter)
   local watch = process.monitor(sub.subscriber)
@@ -59,12 +59,12 @@ local function run(sub, handler, filter)
   sub.active = false
 end
 
---- Calls `handler(event)` for each event, in order, from the moment this returns. The subscription ends by
---- the returned function, when the handler raises, and with the process that made it; but it outlives the
---- script's normal return. Nodes come and go as seen from this node, also with `cluster`.
+--- Calls `handler(event)` for each later event, in order. The subscription ends when the returned function is
+--- called, the handler raises an error, or the subscribing process ends. It outlives the script's normal
+--- return. Even with `cluster`, `node_up` and `node_down` report only this node's view.
 ---@param handler fun(event: dozor.Event)
----@param opts? { cluster?: boolean, types?: string[] } `cluster`: other nodes' events too; `types`: only
----   these
+---@param opts? { cluster?: boolean, types?: string[] } `cluster` includes the events of other nodes; `types`
+---   selects the event types
 ---@return fun() unsubscribe
 function M.on_event(handler, opts)
   check.func("handler", handler)
@@ -86,9 +86,8 @@ function M.on_event(handler, opts)
   end
 end
 
---- Calls `fn()` when the host stops (dozor.shutdown, SIGINT, SIGTERM, the end of a script with nothing left
---- to do), before its supervisors do. Hooks run one after another in the order they were given; one that
---- takes longer than 5 s is killed. They run in a process of their own and may wait.
+--- Calls `fn()` when the host shuts down, before the supervisors are stopped. Hooks run one at a time, in
+--- order of registration. Each hook runs in its own process and may wait, but is killed after 5 s.
 ---@param fn fun()
 function M.on_shutdown(fn)
   check.func("fn", fn)

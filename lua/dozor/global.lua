@@ -1,6 +1,6 @@
---- global.lua - names known in the whole cluster. Registering asks every connected node (at most 1 s); a
---- conflict that a partition made is settled when it heals: one owner wins everywhere, the loser gets { type
---- = "name_conflict", name, winner }.
+--- global.lua - `dozor.global`: cluster-wide names. Registering a name checks with every connected node, for
+--- at most 1 s. If a partition has allowed two owners, one of them wins on all nodes when the partition
+--- heals, and the other receives `{ type = "name_conflict", name =, winner = }`.
 
 local core = require "dozor.core"
 local check = require "dozor.check"
@@ -15,7 +15,7 @@ local REMOTE_MS = 10000
 
 local function call_host(code, value) return request.call(core.system(), code, value, "infinity") end
 
---- A name is given by the host its process lives on: a process there asks for it.
+--- Only a process's own node can register a name for it, so a helper process on that node makes the request.
 local function register_there(name, pid, node)
   local helper = spawn.hidden("@register_name", {}, { node = node, timeout_ms = REMOTE_MS })
   if not helper then errors.raise("timeout", ("%s did not respond within %d ms"):format(node, REMOTE_MS)) end
@@ -23,8 +23,7 @@ local function register_there(name, pid, node)
   if err then errors.raise(err.code, err.message, err) end
 end
 
---- Gives a process the name; it is free again when the process ends. Waits. Raises `name_taken` (name,
---- owner), `noproc`.
+--- Registers a name, which is released when the process ends. Waits. Raises `name_taken` or `noproc`.
 ---@param name string
 ---@param pid? dozor.Pid default: the calling process
 function M.register(name, pid)
@@ -36,7 +35,7 @@ function M.register(name, pid)
   call_host(request.GLOBAL_REGISTER, { name = name, pid = pid })
 end
 
---- Frees the name, whoever has it.
+--- Releases the name, whichever process owns it.
 ---@param name string
 ---@return boolean had_owner
 function M.unregister(name)

@@ -1,7 +1,9 @@
---- groups.lua - process groups across the cluster, like Erlang's pg. A process leaves its groups when it ends
---- or its node is lost. Changes on another node arrive a moment later. behaviors/groups.lua does the work, in
---- one process on each node that uses groups. Every function here waits for that process. Unlike a call, that
---- wait does not release the messages that a durable handler is holding back.
+--- groups.lua - `dozor.groups`: cluster-wide process groups, like Erlang's pg. A process leaves its groups
+--- when it ends or its node is lost. Changes reach other nodes asynchronously.
+---
+--- Each node that uses groups runs one process of behaviors/groups.lua, and every function here calls that
+--- process. Unlike an ordinary call, this does not release the messages that a durable handler is holding
+--- back.
 
 local core = require "dozor.core"
 local check = require "dozor.check"
@@ -20,7 +22,7 @@ local function start_service(node)
   if err.code ~= "name_taken" then error(err, 0) end
 end
 
---- Asks the service of the process's node, which is started on first use.
+--- Calls the groups process on the node of `pid`, and starts that process if it is not running.
 local function send_and_wait(op, group, pid)
   check.text("group", group)
   if pid == nil and op ~= "members" then pid = process.self() end
@@ -36,7 +38,7 @@ end
 
 local function call_service(op, group, pid) return request.without_flush(send_and_wait, op, group, pid) end
 
---- Puts a process into a group. Joining twice is joining once.
+--- Adds a process to a group. Joining again has no effect.
 ---@param group string
 ---@param pid? dozor.Pid default: the calling process
 function M.join(group, pid) call_service("join", group, pid) end
@@ -46,12 +48,12 @@ function M.join(group, pid) call_service("join", group, pid) end
 ---@return boolean was_member
 function M.leave(group, pid) return call_service("leave", group, pid) end
 
---- The members on all nodes that are connected, in no certain order.
+--- The group's members on all connected nodes, in no particular order.
 ---@param group string
 ---@return dozor.Pid[]
 function M.members(group) return call_service("members", group) end
 
---- Sends a message to each member, the caller too if it is one.
+--- Sends a message to each member of the group, including the caller if it is a member.
 ---@param group string
 ---@param msg any
 function M.send(group, msg, extra)

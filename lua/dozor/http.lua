@@ -8,8 +8,8 @@ local util = require "dozor.runtime.util"
 
 local M = {}
 
---- The key that marks the values of this module for core/serve/reply.c. It survives messages, and decoded
---- JSON never has it.
+--- The key by which the core's server recognizes this module's values. A boolean key survives serialization,
+--- and cannot occur in decoded JSON.
 local KIND = true
 local REASON_BYTES = 123 -- RFC 6455, section 5.5
 
@@ -135,8 +135,8 @@ function M.files(folder) return require("dozor.http.files").route(M, folder) end
 
 -- ------------------------------------------------------------------------------------------------- routes --
 
---- The branch of the tree for one segment of a route: its text, or `:name` for any text, or `*` for all the
---- rest.
+--- Returns the child of a route tree's node for one segment, and creates it if necessary. A segment is
+--- literal text, or `:name` for any one segment, or `*` for the rest of the path.
 local function branch(node, segment)
   local parent, key = node.texts, segment
   if segment == "*" then
@@ -191,9 +191,9 @@ local function route_of(node, method, found)
   end
 end
 
---- The route for a method and a path, with the values of `:name` parts in `found`. A literal part wins over
---- `:name`, and that over `*`. A raw path is split before its escapes are resolved: %2F is a slash inside a
---- segment.
+--- Finds the route for a method and the path from position `at`, and appends the parameter values to `found`.
+--- Literal text takes precedence over `:name`, and `:name` over `*`. A raw path is split before its escapes
+--- are decoded, so %2F is a slash inside a segment.
 local function find(node, method, path, at, found, is_raw)
   if at > #path then return route_of(node, method, found) end
   local stop = path:find("/", at + 1, true) or #path + 1
@@ -226,7 +226,8 @@ local function no_route(allowed)
   return M.response { status = 405, headers = headers, body = "Method Not Allowed" }
 end
 
---- Sets `request.json` if the body is JSON and has not been decoded yet. Returns a response if it is invalid.
+--- Sets `request.json` if the body is JSON and has not been decoded yet. Returns a 400 response for invalid
+--- JSON.
 local function decode_body(request)
   local body, headers = request.body, request.headers
   if not body or body == "" or request.json ~= nil then return nil end
@@ -240,11 +241,7 @@ local function decode_body(request)
   return M.response { status = 400, body = ("the request body has %s\n"):format(result.message) }
 end
 
---- Makes a handle_call of routes: { ["GET /meters/:id"] = function(request, state, from) ... end }. `:id` is
---- any text between two slashes, found in request.params.id; `*` at the end is all the rest, in
---- request.params.rest. HEAD uses the route of GET. Their escapes are resolved, so they may hold any byte, a
---- slash too.
---- `message` gets the messages of a WebSocket, with their type as its fourth argument.
+--- Builds a `handle_call` from a table of routes. See `dozor.http.routes` in _meta/dozor.lua.
 ---@param routes table<string, fun(request: dozor.Request, state: any, from: dozor.From, ...): any, any>
 ---@return fun(request: dozor.Request, state: any, from: dozor.From): any, any
 function M.routes(routes)
@@ -265,7 +262,7 @@ function M.routes(routes)
       return on_message(request.body, state, from, "binary")
     end
     local found = {}
-    -- a wrapper may have changed the path
+    -- Ignore `raw_path` if a wrapper around the router has changed `path`.
     local is_raw = request.raw_path and unescaped(request.raw_path) == request.path
     local route = find(root, request.method, is_raw and request.raw_path or request.path, 1, found, is_raw)
     if not route then return no_route(found.allowed) end

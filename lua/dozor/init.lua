@@ -23,12 +23,12 @@ M.on_event = events.on_event
 M.on_shutdown = events.on_shutdown
 M.every_worker = require "dozor.runtime.settings".every_worker
 
---- This node's id, `name@host:port`; without a cluster `local@127.0.0.1:0`.
+--- This node's id, `name@host:port`. Without a cluster, it is `local@127.0.0.1:0`.
 ---@return string
 function M.node() return core.node() end
 
---- Stops the host in order, as SIGTERM does: shutdown hooks, supervisors in reverse order of their start, the
---- cluster. Returns as soon as that has begun.
+--- Begins a graceful shutdown, as SIGTERM does, and returns immediately. The host runs the shutdown hooks,
+--- stops the supervisors in reverse start order, and leaves the cluster.
 ---@param code? integer exit code of the program, 0 to 255; default 0
 function M.shutdown(code)
   if code == nil then code = 0 end
@@ -36,7 +36,7 @@ function M.shutdown(code)
   core.shutdown(code)
 end
 
---- These are loaded on first use: most workers never need them.
+--- These modules are loaded on first use, because most workers never need them.
 local LAZY = {
   http = function() return require "dozor.http" end,
   listener = function() return require "dozor.listener" end,

@@ -1,24 +1,19 @@
---- json.lua - values as JSON text and back. Whole numbers keep all their digits. NaN and infinities become
---- null. Holes in a list become null, unless the list is mostly holes. 64-bit cdata integers become text,
---- because most readers of JSON would round them.
+--- json.lua - `dozor.json`: JSON encoding and decoding. Integers keep all their digits. NaN and infinities
+--- become null. Holes in a list become null, unless the list is mostly holes. 64-bit cdata integers become
+--- strings, because most JSON parsers would round them.
 
 local core = require "dozor.core"
 local check = require "dozor.check"
 
 local M = {}
 
---- JSON's null: a value that tables can hold and messages can carry. It is true in a condition.
 M.null = core.json_null
---- The value as JSON text. Raises bad_argument, with the path, for functions, userdata, coroutines, other
---- cdata, strings that are not UTF-8, cycles and more than 64 levels.
 M.encode = core.json_encode
---- The value of a JSON text. Raises bad_argument, with line and column, when it is none or has more than 60
---- levels.
 M.decode = core.json_decode
 
---- The same table, marked as a list: it is `[]` when it is empty. Lists that decode made are marked; the mark
---- of an empty one survives messages.
----@param list? table default: a new one
+--- Marks a table as a list, so that it is encoded as `[]` when empty, and returns the table. `decode` marks
+--- the lists that it creates. An empty list keeps its mark when it is sent in a message.
+---@param list? table default: a new table
 ---@return table
 function M.list(list)
   if list == nil then list = {} end
@@ -26,5 +21,5 @@ function M.list(list)
   return setmetatable(list, core.json_list)
 end
 
---- json.empty_array is a new list each time.
+--- Each read of `json.empty_array` returns a new list.
 return setmetatable(M, { __index = function(_, key) return key == "empty_array" and M.list() or nil end })

@@ -1,5 +1,5 @@
---- listener.lua - the common part of tcp_server and http_server: their options, and the listener in C
---- (core/serve) that starts a process for each connection.
+--- listener.lua - `dozor.listener`, which tcp_server and http_server share. It validates their options, and
+--- starts the C listener (core/serve), which spawns a process for each connection.
 
 local core = require "dozor.core"
 local check = require "dozor.check"
@@ -12,7 +12,7 @@ local M = {}
 
 local FRAMINGS = { lines = true, json = true, length = true, raw = true, http = true }
 
---- The limits, with their defaults; `false` stands for none.
+--- The limits, with their defaults.
 local LIMITS = {
   max_connections = 10000,
   max_pending = 64,
@@ -47,7 +47,7 @@ local function check_limit(name, value)
   if value ~= "infinity" and value < 2 ^ 40 then return math.ceil(value) end
 end
 
---- Where the behaviour's processes have to run; 0: on any worker.
+--- Validates the behaviour, and returns the worker on which its processes must run, or 0 for any worker.
 local function thread_of(behavior)
   if type(behavior) ~= "string" then check.fail("behavior", "a behaviour name", behavior) end
   local kind, thread = core.behavior_find(behavior)
@@ -80,8 +80,8 @@ end
 
 function simulated.handle_call(_, stats) return stats end
 
---- Starts a listener that is linked to the calling process. Raises address_in_use and its like with the
---- system's reason.
+--- Starts a listener that is linked to the calling process. If the socket cannot be opened, raises the
+--- operating system's error, such as `address_in_use`.
 ---@param options dozor.TcpServerOptions
 ---@param defaults table?
 ---@return dozor.Pid
@@ -108,8 +108,8 @@ function M.start(options, defaults)
   return assert(spawn.hidden("@listener", { o }, { link = true }), "the listener did not start in time")
 end
 
---- Stops accepting, and returns when the requests under way are answered. If the caller is killed meanwhile,
---- as its supervisor does after shutdown_timeout, the remaining connections are cut off.
+--- Stops accepting connections, and waits until the requests in progress have been answered. If the caller is
+--- killed meanwhile, for example after its `shutdown_timeout`, the remaining connections are closed.
 ---@param listener dozor.Pid
 function M.stop(listener) process.stop(listener, "shutdown", "infinity") end
 

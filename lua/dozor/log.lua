@@ -1,5 +1,5 @@
---- log.lua - lines for the host's log, with named values behind the text. Lines below the host's level cost
---- next to nothing.
+--- log.lua - `dozor.log`: writes a message and named fields to the host's log. The fields are not formatted
+--- if the level is disabled.
 
 local core = require "dozor.core"
 local check = require "dozor.check"
@@ -9,10 +9,10 @@ local M = {}
 
 local write = core.log
 
-local MAX_TABLE_BYTES = 8192 -- bytes of a table's text, about
+local MAX_TABLE_BYTES = 8192 -- approximate; a larger table is truncated
 
---- The value as text, and whether that is JSON. Tables are shown as JSON; a cycle is shown by the table's
---- name.
+--- Returns a field's value as text, and whether that text is JSON. A table is shown as JSON, in which a
+--- circular reference is replaced by the name of its target.
 local function shown(name, value)
   local kind = type(value)
   if kind == "string" then return value, false end

@@ -1,5 +1,5 @@
---- metrics.lua - `dozor.metrics`: a program's own counters, gauges and histograms, shown by /metrics and the
---- dashboard. `_meta/dozor.lua` documents them.
+--- metrics.lua - `dozor.metrics`: a program's own counters, gauges and histograms, which /metrics and the
+--- dashboard show. `_meta/dozor.lua` documents the functions.
 
 local check = require "dozor.check"
 local metrics = require "dozor.runtime.metrics"

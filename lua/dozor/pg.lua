@@ -1,8 +1,9 @@
---- pg.lua - `require "dozor.pg"`: one connection to PostgreSQL, on libpq's asynchronous interface. Only the
---- calling process waits. The behaviour `postgres` is a pool of these, and documents parameters and rows.
+--- pg.lua - `require "dozor.pg"`: one connection to PostgreSQL, using libpq's asynchronous interface, so that
+--- only the calling process waits. behaviors/postgres.lua is a pool of these connections, and documents the
+--- conversion of parameters and rows.
 ---
---- A connection is opened by its first query, is opened again after it was lost, and closes with the process
---- that opened it. Only one process may use it.
+--- The first query opens the connection, and a later query reopens it if it was lost. The connection is
+--- closed when the process that opened it ends. Only one process may use a connection.
 
 local core = require "dozor.core"
 local check = require "dozor.check"
@@ -23,13 +24,14 @@ local ERROR_FIELDS = { sqlstate = "C", detail = "D", hint = "H", constraint = "n
 local MAX_RESULT_BYTES = 12 * 1024 * 1024 -- so that the rows fit into a message
 local ROWS_PER_TURN = 256
 
---- Settings that the URL can override. Without keepalives, an idle connection to a lost machine looks fine.
+--- Default settings, which the URL can override. Without keepalives, an idle connection would not notice that
+--- the server's machine is gone.
 local DEFAULTS = { client_encoding = "UTF8", fallback_application_name = "dozor", keepalives_idle = "30" }
 
---- libpq would print notices to stderr.
+--- Configures a session. Notices are turned off, because libpq would print them to stderr.
 local SETUP = "SET client_min_messages = error; SET bytea_output = hex;"
 --- Makes the server cancel a statement whose connection we have closed. Servers before version 14, and those
---- on Windows, refuse it.
+--- on Windows, reject this setting.
 local CANCEL_ON_CLOSE = "SET client_connection_check_interval = 50;"
 
 --- The steps of DISCARD ALL, except for DISCARD PLANS. DISCARD ALL itself cannot share a query with SETUP.
@@ -55,15 +57,15 @@ local function one_line(text) return (text:gsub("%s+", " "):gsub(" $", "")) end
 
 ---@class dozor.pg.ConnectionImpl : dozor.pg.Connection
 ---@field private settings table<string, string>
----@field private handle? ffi.cdata* while it is open
+---@field private handle? ffi.cdata* the PGconn; nil while the connection is closed
 ---@field private result? ffi.cdata* the PGresult that is being read
 ---@field private setup string the statements that configure a new or reset session
----@field private types table<integer, dozor.pg.Type> the server's types that have been needed, by OID
----@field private is_demoted? boolean the server has refused a write, so another one may be the primary now
+---@field private types table<integer, dozor.pg.Type> a cache of the server's types, by OID
+---@field private is_demoted? boolean the server has refused a write, so another server may now be the primary
 local Connection = {}
 Connection.__index = Connection
 
---- Closes it, which rolls back an open transaction. The next query opens it again.
+--- Closes the connection, which rolls back any open transaction. The next query reopens the connection.
 function Connection:close()
   if self.result then lib.PQclear(self.result) end
   if self.handle then lib.PQfinish(self.handle) end
@@ -87,7 +89,7 @@ local function split(list)
   return items
 end
 
---- Connects to one address. Returns nil, or why it has failed.
+--- Connects to one address. Returns nil on success, or else the reason for the failure.
 local function try_address(self, target, deadline)
   local names, texts = {}, {}
   for name, value in pairs(self.settings) do
@@ -107,8 +109,9 @@ local function try_address(self, target, deadline)
   return why
 end
 
---- libpq would resolve names with a blocking call, and has no timeout for each address here. So it gets one
---- address at a time, and each host gets an equal share of the time that is left.
+--- Tries each host in turn, with an equal share of the remaining time. We resolve the names and pass libpq
+--- one address at a time, because its lookups block, and its asynchronous interface has no per-address
+--- timeout.
 local function connect(self, deadline)
   local settings, why = self.settings, nil
   local hosts, ports, given = split(settings.host), split(settings.port), split(settings.hostaddr)
@@ -176,7 +179,7 @@ local function send(self, sql, texts, count, deadline)
 end
 
 --- Waits until the next result has arrived. Returns false if the connection is lost. libpq would buffer a row
---- of any size, so the input is measured when one read was not enough.
+--- of any size, so if one read is not enough, the further input is measured against the size limit.
 local function await_result(self, deadline)
   local handle, reads = self.handle, 0
   local received
@@ -215,7 +218,8 @@ local function error_of(result)
   return message and failure("sql_error", message, fields)
 end
 
---- A value of a type that has not been looked up yet stays a string, and is noted in `outcome.undecoded`.
+--- Appends a row to `outcome.rows`. A value whose type has not been looked up yet stays a string, and is
+--- listed in `outcome.undecoded`.
 local function add_row(outcome, result, types)
   local row = {}
   outcome.bytes = outcome.bytes + 8
@@ -260,7 +264,8 @@ local function take_result(outcome, result, types)
   outcome.count = tonumber(text_of(lib.PQcmdTuples(result)))
 end
 
---- Raises an error only if the connection cannot be used any more.
+--- Executes a statement. An SQL error is returned in `outcome.error`. A raised error means that the
+--- connection is no longer usable.
 local function execute(self, sql, texts, count, deadline)
   local outcome = { rows = json.list(), undecoded = {}, bytes = 0 }
   send(self, sql, texts, count, deadline)
@@ -271,7 +276,8 @@ end
 
 -- -------------------------------------------------------------------------------------------------- types --
 
---- Arrays of enums, domains and the types of extensions have OIDs of their own in each database.
+--- Looks up a type in the server's catalogue. Enums, domains, extension types and their arrays have different
+--- OIDs in each database.
 local function type_of(self, oid, deadline)
   if self.types[oid] then return self.types[oid] end
   local outcome = execute(self, TYPE_QUERY, { ("%.0f"):format(oid) }, 1, deadline)
@@ -326,7 +332,7 @@ end
 
 -- ----------------------------------------------------------------------------------------------- sessions --
 
---- True between BEGIN and the end of the transaction, or of the connection.
+--- True while a transaction is open.
 ---@return boolean
 function Connection:in_transaction()
   return self.handle ~= nil and lib.PQtransactionStatus(self.handle) ~= TRANSACTION_IDLE
@@ -348,8 +354,9 @@ local function set_up(self, deadline)
   configure(self, self.setup, deadline)
 end
 
---- A server that sends something to an idle connection is about to close it. Nothing has been sent yet, so it
---- is safe to connect again, unless a transaction would be lost.
+--- Opens the connection if necessary. If the server has sent data to an idle connection, it is about to close
+--- that connection. The statement has not been sent yet, so reconnecting is safe unless a transaction is
+--- open.
 local function open(self, deadline)
   if self.handle and not self:in_transaction() then
     if self.is_demoted or next(io.poll({ [lib.PQsocket(self.handle)] = io.READ }, 0)) then self:close() end
@@ -374,7 +381,8 @@ local function open_and_execute(self, sql, texts, count, deadline)
   return outcome
 end
 
---- Returns the outcome of `step`, or raises its error. An error that `step` raises closes the connection.
+--- Runs `step` and returns its outcome, or raises the outcome's SQL error. If `step` itself raises an error,
+--- the connection is closed first.
 local function attempt(self, step, ...)
   local ok, outcome = pcall(step, self, ...)
   if not ok then
@@ -403,8 +411,8 @@ local function encode_parameters(self, sql, parameters, count, deadline)
   return texts
 end
 
---- Returns the session to its initial state, and waits for that. Closes the connection if it is in a
---- transaction or cannot be reset, so this never raises an error.
+--- Resets the session to its initial state. Waits. Never raises an error: if the connection is in a
+--- transaction or cannot be reset, it is closed instead.
 ---@param timeout_ms? number default 30000
 function Connection:reset(timeout_ms)
   if self:in_transaction() then self:close() end
@@ -413,15 +421,14 @@ function Connection:reset(timeout_ms)
   if not ok or not is_reset then self:close() end
 end
 
---- Runs a statement once, and waits for its result. SQL without parameters may have several statements; the
---- result is the last one's.
+--- Runs a statement once, and waits for its result. SQL without parameters may contain several statements, in
+--- which case the result of the last one is returned.
 ---
---- Raises `bad_argument`; `connect_failed`, before anything was sent; `sql_error`, with the fields
---- `sqlstate`, `detail`, `hint` and `constraint`; or `connection_lost`, `timeout` or `too_large`, after which
---- the connection is closed and the statement may have been executed.
+--- `_meta/pg.lua` lists the errors. After `connection_lost`, `timeout` or `too_large`, the connection is
+--- closed.
 ---@param sql string with $1, $2, ... for the parameters
----@param parameters? table a list, with the field `n` if it ends in nil
----@param timeout_ms? number for connecting and the result together; default 30000
+---@param parameters? table a list; if the last parameter is nil, the field `n` must be the count
+---@param timeout_ms? number the total time limit for connecting and receiving the result; default 30000
 ---@return table[] rows
 ---@return integer count of rows that were returned or changed
 ---@return string command the server's tag, such as "INSERT 0 1"
@@ -441,8 +448,8 @@ function Connection:query(sql, parameters, timeout_ms)
   return outcome.rows, outcome.count or #outcome.rows, outcome.command
 end
 
---- The URL's settings, with the defaults of those that `connect` needs to see. libpq's message may quote the
---- URL.
+--- Parses a URL into connection settings, and fills in the defaults that `connect` needs. libpq's error
+--- message is cut off at its first quotation, which may contain the password.
 local function parse(url)
   local message = ffi.new "char *[1]"
   local options = ffi.cast("PQconninfoOption *", lib.PQconninfoParse(url, message))
@@ -466,9 +473,9 @@ local function parse(url)
   return settings
 end
 
---- A connection that is not open yet. Does not wait. Raises `bad_argument`, or `io` if libpq is not
+--- Creates a connection without opening it. Does not wait. Raises `bad_argument`, or `io` if libpq is not
 --- installed.
----@param url string a connection URI or a string of keywords and values, as libpq takes them
+---@param url string a connection URI or a keyword/value string, in libpq's syntax
 ---@return dozor.pg.Connection
 function M.new(url)
   if type(url) ~= "string" then

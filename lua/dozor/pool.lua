@@ -1,12 +1,13 @@
---- pool.lua - `require "dozor.pool"`: the callbacks and client functions of the behaviour `pool`, for
---- behaviours that are pools of their own kind, as `postgres` is. behaviors/pool.lua documents them.
+--- pool.lua - `require "dozor.pool"`: the callbacks and client functions of the `pool` behaviour, which
+--- behaviors/pool.lua documents. Specialised pools such as `postgres` reuse them.
 ---
---- Each member of the pool has a proxy: a process that is linked to both, starts the member and waits for
---- its replies. So the pool itself never waits, and its members end with it. Proxies run in the pool's Lua
---- state.
+--- Each member has a proxy: a process in the pool's Lua state that starts the member, forwards calls to it
+--- and waits for the replies. The pool itself therefore never waits. The proxy is linked to both the pool and
+--- the member, so the members end with the pool.
 ---
---- A member's slot is "starting", "free", "calling" (its proxy waits for a reply), "lent" (by `with`),
---- "retiring" (killed, but not gone yet) or "waiting" (for the next attempt to start a member).
+--- A member's slot has the status "starting", "free", "calling" (the proxy is waiting for a reply), "lent"
+--- (reserved by `with`), "retiring" (the member was killed, but has not exited yet) or "waiting" (for the
+--- next attempt to start a member).
 
 local core = require "dozor.core"
 local check = require "dozor.check"
@@ -19,7 +20,7 @@ local M = {}
 
 local OPTIONS = { "behavior", "args", "size", "max_queue", "queue_timeout_ms", "own_worker" }
 local SIZE, MAX_QUEUE = 10, 1000
-local FIRST_DELAY_MS, LAST_DELAY_MS = 100, 5000 -- before the restart of a member that keeps failing
+local FIRST_DELAY_MS, LAST_DELAY_MS = 100, 5000 -- the backoff for a member that keeps failing
 
 --- The key of the pool's own messages. Decoded JSON never has it, so a client's data cannot be a command.
 local OP = true
@@ -34,7 +35,7 @@ local function start_member(options)
   return process.spawn(options.behavior, options.args, { link = true, own_worker = options.own_worker })
 end
 
---- Ends when its member does.
+--- The body of a proxy, which exits when its member does.
 local function run_proxy(pool, options, slot)
   local ok, member = pcall(start_member, options)
   if not ok then process.exit(member) end
@@ -65,11 +66,13 @@ end
 
 -- --------------------------------------------------------------------------------------------------- jobs --
 
---- A job is a call, or a lease of `with`. `state.jobs` finds it by its `from`, its lease and its monitor.
+--- Registers a job, which is either a call or a lease taken by `with`. `state.jobs` maps the job's `from`,
+--- lease and monitor to the job.
 local function remember(state, job)
   state.jobs[job.from] = job
   if job.lease then state.jobs[job.lease] = job end
-  -- The core reports a caller that stops waiting, but not the loss of its node, nor the end of a holder.
+  -- The core reports a caller that stops waiting. It does not report the loss of the caller's node or the
+  -- exit of a lease's holder, so those need a monitor.
   if job.lease or core.is_remote_call(job.from) then
     job.monitor = process.monitor(core.caller_of(job.from))
     state.jobs[job.monitor] = job
@@ -106,8 +109,8 @@ local function drop(state, job)
   forget(state, job)
 end
 
---- The oldest call whose caller is still waiting. Those before it are dropped: their notices may not have
---- been handled yet.
+--- Returns the oldest queued job whose caller is still waiting, and drops the older jobs. The pool may not
+--- have handled their "abandoned" notices yet.
 local function first_in_queue(state)
   while state.queued > 0 do
     local job = state.queue[state.first]
@@ -172,8 +175,8 @@ local function end_job(state, slot)
   if not job.lease then send_reply(job) end
 end
 
---- The most recently used members are used first, so that a light load needs few connections. The member that
---- has just replied goes second, because it may still be cleaning up after the call.
+--- Returns a member to the free list. Recently used members are preferred, so that a light load needs few
+--- connections. The member that has just replied takes second place, because it may still be cleaning up.
 local function set_free(state, slot)
   end_job(state, slot)
   slot.status = "free"
@@ -181,8 +184,8 @@ local function set_free(state, slot)
   dispatch(state)
 end
 
---- Kills a member that was left in an unknown state. It is replaced once it is gone, so a member that is
---- blocked in C code still counts towards `size`.
+--- Kills a member whose state is unknown. The member is replaced only after it has exited, so a member that
+--- is blocked in C code still counts towards `size`.
 local function retire(slot, reason)
   if slot.status == "retiring" then return end
   log.warn("replacing a pool member", { member = slot.member, reason = reason })
@@ -212,8 +215,9 @@ local function on_checkin(state, job, is_dirty)
   end
 end
 
---- A member that has ended in a call is replaced at once: the callers limit how often that happens. One that
---- cannot start, or ends by itself soon after, is tried again after a delay that doubles.
+--- Handles the exit of a proxy and its member. A member that exits during a call is replaced immediately,
+--- because the rate of calls limits such restarts. A member that fails to start, or exits by itself soon
+--- after starting, is restarted with exponential backoff.
 local function on_exit(state, slot, reason)
   local job, is_young = slot.job, process.now() - slot.started_ms < LAST_DELAY_MS
   if job and job.ok == nil then
@@ -241,13 +245,13 @@ end
 local function on_notice(state, notice)
   if notice.type == "abandoned" then
     local job = state.jobs[notice.from]
-    if job and not job.lease then on_caller_gone(state, job) end -- `with` checks in also after a timeout
+    if job and not job.lease then on_caller_gone(state, job) end -- `with` checks in even after a timeout
   elseif notice.type == "down" then
     on_caller_gone(state, state.jobs[notice.ref])
   elseif notice.type == "exit" and state.slot_of[notice.pid] then
     on_exit(state, state.slot_of[notice.pid], notice.reason)
   elseif notice.type == "exit" and notice.reason ~= "normal" then
-    process.exit(notice.reason) -- another link, as if exits were not trapped
+    process.exit(notice.reason) -- any other link ends the pool, as it would without trap_exit
   end
 end
 
@@ -330,7 +334,8 @@ function M.handle_info(msg, state)
   end
 end
 
---- Members finish their current call, whose reply is still delivered, and run their `terminate`.
+--- Stops the members gracefully. Each member finishes its current call and runs its `terminate`, and the
+--- call's reply is still delivered.
 function M.terminate(_, state)
   for _, slot in ipairs(state.slots) do
     if slot.member then process.stop(slot.member) end
@@ -349,25 +354,26 @@ local function check_in(pool, lease, ok, ...)
   return ...
 end
 
---- Calls `fn(member)` in the calling process, which has that member to itself meanwhile, and returns its
---- results. If `fn` raises an error or the caller ends inside `fn`, the member is killed and replaced. Waits.
---- Raises `overloaded`, `timeout` and the errors of `fn`.
+--- Reserves a member, calls `fn(member)` in the calling process, and returns the results of `fn`. If `fn`
+--- raises an error or the caller ends inside `fn`, the member is killed and replaced. Waits. Raises
+--- `overloaded`, `timeout` and the errors of `fn`.
 ---@param pool dozor.Dest
 ---@param fn fun(member: dozor.Pid): ...
----@param timeout_ms? number|"infinity" for a member to be free; default 5000
+---@param timeout_ms? number|"infinity" how long to wait for a free member; default 5000
 function M.with(pool, fn, timeout_ms)
   check.func("fn", fn)
   leases = leases + 1
   local lease = process.self() .. leases
   local ok, result = pcall(process.call, pool, { [OP] = "pool.checkout", lease = lease }, timeout_ms)
   if not ok then
-    process.cast(pool, { [OP] = "pool.checkin", lease = lease }) -- a member may have been lent just too late
+    -- The pool may have lent a member after the timeout.
+    process.cast(pool, { [OP] = "pool.checkin", lease = lease })
     error(result, 0)
   end
   return check_in(pool, lease, pcall(fn, result))
 end
 
---- Waits.
+--- Returns the pool's statistics. Waits.
 ---@param pool dozor.Dest
 ---@return { size: integer, free: integer, queued: integer, restarts: integer }
 function M.stats(pool) return process.call(pool, { [OP] = "pool.stats" }) end

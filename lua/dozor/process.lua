@@ -1,6 +1,5 @@
---- process.lua - processes: making them, talking to them, waiting, links and monitors, names, time.
---- Primitives that wait park the process and return nothing; core.result() after them is what they waited
---- for.
+--- process.lua - the process functions of `dozor`: spawning, messages, links, monitors, timers and names. A
+--- core function that waits only parks the process; the `result()` call after it returns the outcome.
 
 local core = require "dozor.core"
 local check = require "dozor.check"
@@ -21,7 +20,6 @@ local core_call, core_receive, result = core.call, core.receive, core.result
 local take, look, take_seen, wait_message, received =
   core.take, core.look, core.take_seen, core.wait_message, core.received
 
---- Returned by handle_call to reply later.
 M.NOREPLY = core.NOREPLY
 
 -- -------------------------------------------------------------------------------------------------- spawn --
@@ -58,8 +56,8 @@ local function check_node(node)
   errors.raise("invalid_node_id", text, { argument = "opts.node", got = tostring(node) })
 end
 
---- A start that ran out of time is broken off before that is said: its name is free again then. Code that
---- goes on all the same is not waited for.
+--- How long to wait for a process to exit after its start has timed out, so that its name is free when the
+--- caller sees the error.
 local CANCEL_TIMEOUT_MS = 100
 
 local function fail_start_timeout(pid, timeout_ms)
@@ -69,7 +67,7 @@ local function fail_start_timeout(pid, timeout_ms)
   errors.raise("timeout", text, { timeout_ms = timeout_ms })
 end
 
---- The result of a start that was waited for.
+--- Returns the results of `dozor.spawn`, or raises `timeout` if there is no pid.
 local function started(timeout_ms, pid, ref)
   if not pid then fail_start_timeout(ref, timeout_ms) end
   if ref then return pid, ref end
@@ -98,12 +96,12 @@ local function spawn_with(what, args, opts)
   return started(timeout, pid, ref)
 end
 
---- Starts a process; returns when its `init` has.
----@param what string|table|function a behaviour's name, a behaviour table or a function (both of this worker)
----@param args? any[] handed to init or the function, up to the largest integer key
+--- Starts a process, and waits until its `init` has returned.
+---@param what string|table|function a behaviour's name; or a table or function, which runs on this worker
+---@param args? any[] the arguments of `init` or the function, up to the largest integer key
 ---@param opts? dozor.SpawnOptions
 ---@return dozor.Pid pid
----@return dozor.Ref? ref with opts.monitor
+---@return dozor.Ref? ref the monitor, if `opts.monitor` is set
 function M.spawn(what, args, opts)
   local kind = type(what)
   if kind == "table" then
@@ -118,17 +116,14 @@ function M.spawn(what, args, opts)
   return core_spawn(what, args) or started(5000, spawn_result(0))
 end
 
---- This process.
----@return dozor.Pid
 M.self = core.self
 
 -- ----------------------------------------------------------------------------------------------- messages --
 
---- Fire and forget; to a missing process it is a no-op. May hand over the turn.
 M.send = core.send
---- The same to `handle_cast`.
 M.cast = core.cast
---- Answers a call, from any process.
+
+--- Replies to a call. Any process may send the reply.
 function M.reply(from, value, extra)
   if extra ~= nil then check.fail("argument #3", "absent in reply(from, value)", extra) end
   local call = request.identified_calls[from]
@@ -136,10 +131,10 @@ function M.reply(from, value, extra)
   return core.reply(from, value)
 end
 
---- Answers a call with an error, which the call raises.
+--- Replies to a call with an error, which the caller's `call` raises.
 ---@param from dozor.From
 ---@param err { code: string, message: string }
----@return any NOREPLY for handle_call to return
+---@return any NOREPLY so that `handle_call` can return this function's result
 function M.reply_error(from, err, extra)
   if extra ~= nil then check.fail("argument #3", "absent in reply_error(from, err)", extra) end
   if type(err) ~= "table" or type(err.code) ~= "string" or type(err.message) ~= "string" then
@@ -192,7 +187,8 @@ end
 ---@return dozor.Address
 function M.address(name, id)
   check_segment("name", name)
-  if name:byte() == 60 then core.check_name(name, "name") end -- raises: no name starts with "<"
+  -- Raises an error, because no name starts with "<".
+  if name:byte() == 60 then core.check_name(name, "name") end
   check_segment("id", id)
   return path.address(name, id)
 end
@@ -237,8 +233,8 @@ local function receive_matching(timeout_ms, match)
   end
 end
 
---- The oldest message (never a call or cast of a behaviour); with `match` the first for which it is true, the
---- others stay.
+--- Removes and returns the oldest message, or the oldest one that `match` accepts. A behaviour's calls and
+--- casts are never returned.
 ---@param timeout_ms? number|"infinity" default infinity
 ---@param match? fun(msg: any): any
 ---@return any msg
@@ -255,7 +251,8 @@ function M.receive(timeout_ms, match)
   return receive_matching(timeout_ms, match)
 end
 
---- Suspends this process until `done(...)` is called, from a luv callback for example; returns its arguments.
+--- Calls `fn(done)`, and waits until `done(...)` is called, for example by a luv callback. Returns the
+--- arguments of `done`.
 ---@param fn fun(done: fun(...))
 ---@param timeout_ms? number|"infinity" default infinity
 function M.await(fn, timeout_ms)
@@ -272,18 +269,18 @@ function M.await(fn, timeout_ms)
     core.await_park(token, timeout_ms)
     local _, err = pcall(result)
     if not results then
-      results = {} -- a late done changes nothing
+      results = {} -- ignore a `done` that comes after the timeout
       error(err, 0)
     end
   end
   return unpack(results, 1, count)
 end
 
---- Calls many processes at once, and waits until all have answered or the time is over. Both results are
---- keyed by the elements of `dests`; a process that answered nil is in neither.
+--- Calls several processes concurrently, and waits until all have replied or the timeout expires. Both
+--- results are keyed by the elements of `dests`. A process that replied with nil is in neither table.
 ---@param dests dozor.Dest[]
 ---@param msg any
----@param timeout_ms? number|"infinity" default 5000, for all together
+---@param timeout_ms? number|"infinity" the limit for all calls together; default 5000, or 15000 for addresses
 ---@return table<dozor.Dest, any> replies
 ---@return table<dozor.Dest, dozor.Error> errors
 function M.call_all(dests, msg, timeout_ms, extra)
@@ -296,7 +293,7 @@ function M.call_all(dests, msg, timeout_ms, extra)
   local finish ---@type function
   for i = 1, left do
     if dests[i] == nil then check.fail(("dests[%d]"):format(i), "a pid or a name", nil) end
-    if dests[i] == me then -- could not answer while it waits
+    if dests[i] == me then -- the caller cannot reply while it is waiting
       is_called[me] = true
       failures[me] = select(2, pcall(check.fail, "dest", "another process", me))
     end
@@ -331,16 +328,17 @@ function M.call_all(dests, msg, timeout_ms, extra)
   return replies, failures
 end
 
--- --------------------------------------------------------------------------------------------------- ends --
+-- ------------------------------------------------------------------------------------------------ exiting --
 
---- Ends this process; `terminate` runs. Never returns, and no pcall holds it.
+--- Ends this process, and runs its `terminate`. Never returns, and pcall cannot catch it.
 ---@param reason? any default "normal"
 function M.exit(reason)
   if reason == nil then reason = "normal" end
   core.exit(reason)
 end
 
---- The pid of { name =, node = }; nil if the name is not registered there.
+--- Resolves `{ name =, node = }` to a pid, or to nil if the name is not registered on that node. Any other
+--- destination is returned unchanged.
 local function resolve(dest, argument)
   if type(dest) ~= "table" then return dest end
   if type(dest.name) ~= "string" or type(dest.node) ~= "string" then
@@ -350,7 +348,7 @@ local function resolve(dest, argument)
   return core.result_sender()
 end
 
---- The same; and the code of the error when its node cannot be reached.
+--- Like `resolve`, but returns nil and "noconnection" if the node is unreachable.
 local function resolve_reachable(dest)
   local ok, found = pcall(request.without_flush, resolve, dest, "dest")
   if ok then return found end
@@ -366,12 +364,12 @@ local function wait_for_stop(dest, reason, timeout_ms)
   return false
 end
 
---- A supervisor answers at once, also while it stops its children; each of those has its own time, so it has
---- none.
+--- A supervisor replies immediately, even while it is stopping its children. `stop` gives a supervisor no
+--- default timeout, because each child has its own shutdown timeout.
 local function is_supervisor(pid) return (pcall(request.call, pid, request.IS_SUPERVISOR, nil, 500)) end
 
---- Ends a process in order: behind the messages sent before, and its `terminate` runs. Returns when it is
---- gone, at once if it was; after timeout_ms it is killed.
+--- Stops a process gracefully: it handles the messages that were sent earlier, and then runs its `terminate`.
+--- Waits until the process has exited, and kills it after `timeout_ms`.
 ---@param dest dozor.Dest
 ---@param reason? any default "normal"
 ---@param timeout_ms? number|"infinity" default 5000
@@ -393,7 +391,7 @@ function M.stop(dest, reason, timeout_ms)
   wait_for_stop(pid, reason, 5000)
 end
 
---- Ends a process at once; others see the reason "killed", `terminate` does not run.
+--- Kills a process without running its `terminate`. Its exit reason is "killed".
 ---@param dest dozor.Dest
 function M.kill(dest)
   local pid = resolve_reachable(dest)
@@ -404,7 +402,7 @@ function M.kill(dest)
   if core.alive_local(pid) then pcall(request.without_flush, wait_for_stop, pid, "killed", 1000) end
 end
 
--- ---------------------------------------------------------------------------------------------- questions --
+-- -------------------------------------------------------------------------------------------- information --
 
 local function request_info(dest)
   if core.send_control("info", dest, nil, 5000) == false then return nil end
@@ -419,7 +417,7 @@ local function global_name(pid)
   return first
 end
 
---- The process knows that it has a cluster-wide name, the registry which.
+--- Replaces the flag `info.global` with the process's cluster-wide name, which only the registry knows.
 local function with_global(info)
   if not info then return nil end
   if info.global then
@@ -431,7 +429,7 @@ local function with_global(info)
   return info
 end
 
---- A process's status and figures, or nil.
+--- Returns a process's status and statistics, or nil if it does not exist.
 ---@param dest dozor.Dest
 ---@return dozor.ProcessInfo?
 function M.info(dest)
@@ -442,7 +440,7 @@ function M.info(dest)
   error(info, 0)
 end
 
---- Does the process live? False for one of a lost node.
+--- True if the process is alive. A process on a lost node is not.
 ---@param dest dozor.Dest
 ---@return boolean
 function M.alive(dest)
@@ -453,15 +451,12 @@ function M.alive(dest)
   return M.info(dest) ~= nil
 end
 
---- The pids of this node.
----@return dozor.Pid[]
 M.processes = core.processes
---- The node id of a process.
 M.node_of = core.node_of
 
 -- ------------------------------------------------------------------------------------- links and monitors --
 
---- Links this process and another: an abnormal end of one ends the other.
+--- Links this process to another one. If either exits abnormally, the other exits too.
 ---@param pid dozor.Pid
 function M.link(pid)
   core.link(pid)
@@ -469,11 +464,10 @@ function M.link(pid)
 end
 
 M.unlink = core.unlink
---- With true, exits of linked processes arrive as messages { type = "exit", pid =, reason = }. Returns the
---- setting before.
 M.trap_exit = core.trap_exit
 
---- One message { type = "down", ref =, pid =, reason = } when the process ends, or at once when it is gone.
+--- Monitors a process. The caller receives `{ type = "down", ref =, pid =, reason = }` when the process ends,
+--- or immediately if it does not exist.
 ---@param dest dozor.Dest
 ---@return dozor.Ref
 function M.monitor(dest)
@@ -482,7 +476,6 @@ function M.monitor(dest)
   return core.monitor(target or dest)
 end
 
---- Takes a monitor back; a notice that is waiting is not seen either.
 M.demonitor = core.demonitor
 
 -- --------------------------------------------------------------------------------------------------- time --
@@ -494,10 +487,8 @@ function M.sleep(ms)
   result()
 end
 
---- Sends a message later. Returns a timer for cancel_timer.
 M.send_after = core.send_after
 M.cancel_timer = core.cancel_timer
---- Milliseconds on the host's monotonic clock.
 M.now = core.now
 
 -- -------------------------------------------------------------------------------------------------- names --
@@ -505,7 +496,7 @@ M.now = core.now
 M.register = core.register
 M.unregister = core.unregister
 
---- The pid with this local name, or the pid that an address leads to now; nil if there is none.
+--- Returns the pid that has this local name, or that an address currently leads to; nil if there is none.
 ---@param name string|dozor.Address
 ---@return dozor.Pid?
 function M.whereis(name)
@@ -515,7 +506,6 @@ end
 
 M.registered = core.registered
 
---- Loads a native extension (a shared library with `int dozor_plugin(dz_host *)`).
 M.load_native = core.load_native
 
 return M

@@ -1,14 +1,14 @@
---- selectors.lua - functions that choose a node, known by a name that specs can carry: { selector = "name" }.
+--- selectors.lua - `dozor.selectors`: named functions that choose a node for a child. A spec refers to one as
+--- `{ selector = "name" }`.
 
 local core = require "dozor.core"
 local check = require "dozor.check"
 
 local M = {}
 
---- Registers a selector. It runs as a small process on this worker and has one second to answer with the id
---- of one of the nodes it is given; a raised error, nil or another answer is `no_available_node` for the
---- child concerned. The name is known on this node only; registering the same function again is fine, another
---- one is `bad_argument`.
+--- Registers a selector on this node. The selector runs as a process on this worker, and has one second to
+--- return the id of one of the given nodes. An error or any other result means `no_available_node` for the
+--- child. Registering a different function under the same name raises `bad_argument`.
 ---@param name string
 ---@param fn fun(nodes: dozor.NodeRecord[], child_id: string): string?
 function M.register(name, fn)

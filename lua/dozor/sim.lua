@@ -1,7 +1,6 @@
---- sim.lua - the checks that a script and its behaviours give to `dozor sim`.
+--- sim.lua - `dozor.sim`: the checks that a script and its behaviours register for `dozor sim`.
 ---
---- Under `dozor run` and `dozor up` a check is never looked at, so that it may stand where the program
---- starts.
+--- Outside a simulation, checks are never run, so they can stay in the program's startup code.
 
 local core = require "dozor.core"
 local check = require "dozor.check"
@@ -12,8 +11,8 @@ local M = {}
 local CHECK_INTERVAL_MS = 500
 local OPTIONS = { always = "boolean" }
 
---- Where a run is: "storm" (faults come), "calm" (all have healed), "settled" (long enough ago for everything
---- to have recovered); nil outside of a simulator.
+--- The phase of the run: "storm" (faults are being injected), "calm" (all faults have healed) or "settled"
+--- (the cluster has had time to recover). Returns nil outside a simulation.
 ---@return "storm"|"calm"|"settled"|nil
 function M.phase() return core.sim_phase() end
 
@@ -31,7 +30,7 @@ function M.faults()
   return faults
 end
 
---- A line in the trace (`dozor sim --trace`); nothing outside of a simulator.
+--- Adds a line to the trace of `dozor sim --trace`. Does nothing outside a simulation.
 ---@param text string
 function M.note(text) core.sim_note(tostring(text)) end
 
@@ -43,8 +42,8 @@ local function open_notes()
   return notes
 end
 
---- Keeps a value under a key, such as an acknowledged sum, for the checks of all nodes. It survives any fault
---- of this node. Does nothing outside the simulator.
+--- Stores a value, such as an acknowledged total, where the checks of all nodes can read it. The value
+--- survives any fault of this node. Does nothing outside a simulation.
 ---@param key string
 ---@param value string|number|boolean
 function M.remember(key, value)
@@ -56,7 +55,7 @@ function M.remember(key, value)
   if core.simulated then open_notes():add({ key, value }, true) end
 end
 
---- All that was remembered on any node, by key.
+--- The values that `remember` has stored on any node, by key.
 ---@return table<string, string|number|boolean>
 function M.remembered()
   if core.simulated then open_notes():catch_up() end
@@ -80,12 +79,12 @@ local function watch(number, fn, always)
   end
 end
 
---- Something that must be true whenever all has healed and settled, as seen from this node. `fn` runs again
---- and again in a process of its own, and may call others. The run has failed when it raises an error or
---- returns false (and why).
----@param name string what is printed when it is not true
+--- Registers a condition that must hold on this node once the run has settled. `fn` is called repeatedly in
+--- its own process, and may call other processes. The run fails if `fn` raises an error, or returns false and
+--- an optional reason.
+---@param name string printed if the check fails
 ---@param fn fun(): boolean?, string?
----@param options? { always: boolean } always: it must be true in the storm, too
+---@param options? { always: boolean } `always` runs the check in every phase
 function M.check(name, fn, options)
   if type(name) ~= "string" then check.fail("name", "a string", name) end
   if type(fn) ~= "function" then check.fail("fn", "a function", fn) end

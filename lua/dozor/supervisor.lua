@@ -1,6 +1,5 @@
---- supervisor.lua - supervisors: started from a spec, asked and changed by requests to their pid, from any
---- node.
---- A supervisor is a process of the core; nothing here runs inside it.
+--- supervisor.lua - `dozor.supervisor`: starts supervisors, and sends requests to them from any node. A
+--- supervisor is a C process, so this code runs only in the callers.
 
 local core = require "dozor.core"
 local check = require "dozor.check"
@@ -16,8 +15,7 @@ local M = {}
 
 local pairs, type = pairs, type
 
--- ----------------------------------------------------------------------------------------------------------
--- specs --
+-- -------------------------------------------------------------------------------------------------- specs --
 
 local function is_child_spec(value)
   for key in pairs(value) do
@@ -26,7 +24,7 @@ local function is_child_spec(value)
   return false
 end
 
---- The spec a registered name stands for; nil when only another Lua state has it.
+--- Returns the spec that is registered under this name; nil if it exists only in another Lua state.
 local function named_spec(name, args)
   local found = behaviors.get(name)
   if found == nil then
@@ -43,11 +41,11 @@ local function named_spec(name, args)
   errors.raise("invalid_spec", text:format(name), { field = "", name = name })
 end
 
--- -------------------------------------------------------------------------------------------------------
--- requests --
---
--- A supervisor does one thing after the other. A process that it waits for (to start, or to end) cannot wait
--- for it: start_child, terminate_child and restart_child raise `cannot_wait` there, and stop returns at once.
+-- ----------------------------------------------------------------------------------------------- requests --
+
+-- A supervisor handles one request at a time. So while it is waiting for a child to start or exit, that child
+-- cannot wait for the supervisor: start_child, terminate_child and restart_child raise `cannot_wait` in the
+-- child, and stop returns immediately.
 
 local GONE = { noproc = true, unhandled_call = true }
 
@@ -60,7 +58,8 @@ local function not_found(sup)
   errors.raise("supervisor_not_found", "no such supervisor: " .. tostring(shown), { supervisor = sup })
 end
 
---- That a durable child cannot have a record shows when it starts, and is a mistake of the spec all the same.
+--- Raises a supervisor's error. If a durable child has failed to start because its spec does not allow it a
+--- record, the error is reported as `invalid_spec`.
 local function raise(err)
   local cause, id = err, nil
   while type(cause) == "table" and cause.code == "child_start_failed" do
@@ -72,7 +71,7 @@ local function raise(err)
   error(err, 0)
 end
 
---- The answer of the supervisor; these questions have no deadline of their own.
+--- Sends a request to a supervisor, and waits for the reply without a timeout.
 local function call_supervisor(sup, code, value, functions)
   if sup == nil then check.fail("supervisor", "a pid, a name or { name =, node = }", sup) end
   local ok, reply = pcall(send_request, sup, code, value, functions)
@@ -81,14 +80,14 @@ local function call_supervisor(sup, code, value, functions)
   raise(reply)
 end
 
---- True if the process lives and is no supervisor. False if it does not answer.
+--- True if the process is alive and is not a supervisor.
 local function is_other_process(dest)
   if type(dest) ~= "table" and core.whereis_dest(dest) == core.self() then return true end
   local ok, reply = pcall(send_request, dest, request.IS_SUPERVISOR)
   return not ok and type(reply) == "table" and reply.code == "unhandled_call"
 end
 
---- Functions and behaviour tables can be sent only to a supervisor on this host.
+--- True if the supervisor is on this host. Only such a supervisor can receive functions and behaviour tables.
 local function is_here(sup)
   if type(sup) == "table" then return sup.node == core.node() end
   return core.alive_local(sup) ~= nil
@@ -100,8 +99,9 @@ local function fail_not_sendable(err)
   errors.raise("invalid_spec", field .. text, { field = field })
 end
 
---- The module for shared supervisors, and the one that `sup` names, if its children are units. Such a
---- supervisor is not a process, so a name that a process has needs no further look.
+--- If `sup` names a shared supervisor whose children are units, returns failover/shared_supervisor.lua and
+--- the result of its `find`. Such a supervisor is not a process, so pids and process names are ruled out
+--- first.
 local function as_shared(sup)
   if type(sup) ~= "string" or core.is_pid(sup) or core.whereis_dest(sup) then return end
   local module = require "dozor.failover.shared_supervisor"
@@ -109,10 +109,8 @@ local function as_shared(sup)
   if found and found.kind == "units" then return module, found end
 end
 
---- Starts a supervisor and its children, in order, and waits until all have started. The supervisor is not
---- linked to the caller: it lives until it is stopped, gives up, or the host ends. Processes and supervisors
---- that a child's `start` function spawns end with that child; so make a process that several children use a
---- child of its own, before them.
+--- Starts a supervisor, and waits until all of its children have started. The supervisor is not linked to the
+--- caller: it runs until it is stopped, it gives up, or the host shuts down.
 ---@param spec dozor.SupervisorSpec|string the spec, or the name of a registered one
 ---@param args? any[] for a registered spec that is a function
 ---@return dozor.Pid
@@ -161,10 +159,10 @@ function M.ensure(spec, args)
   return result
 end
 
---- Stops the children in reverse order of their start, then the supervisor. When this returns none of its
---- processes lives on any reachable node. Does nothing if the supervisor is gone. Raises
---- `supervisor_not_found` for any other process, which lives on. A shared supervisor stops on all nodes, and
---- its always-on children start again at the next `ensure`.
+--- Stops the children in reverse start order, and then the supervisor. Waits until they have exited on all
+--- reachable nodes. Does nothing if the supervisor does not exist, and raises `supervisor_not_found` for a
+--- process that is not a supervisor. A shared supervisor stops on all nodes, and its always-on children start
+--- again at the next `ensure`.
 ---@param sup dozor.Dest
 ---@param reason? any default "normal"
 function M.stop(sup, reason)
@@ -179,12 +177,12 @@ function M.stop(sup, reason)
   process.stop(sup, reason, "infinity")
 end
 
---- Starts one more child, after all others. The error `duplicate_child` carries the `pid` of the child that
---- has this id.
+--- Adds a child after the existing ones, and starts it. The error `duplicate_child` contains the `pid` of the
+--- child that already has this id.
 ---@param sup dozor.Dest
----@param child dozor.ChildSpec|any[] under simple_one_for_one: args that follow the template's
+---@param child dozor.ChildSpec|any[] under simple_one_for_one, the arguments to append to the template's
 ---@return dozor.Pid pid
----@return string id the child's id, under simple_one_for_one a generated one
+---@return string id generated under simple_one_for_one
 function M.start_child(sup, child)
   if child ~= nil and type(child) ~= "table" then
     check.fail("child", "a child spec or a list of args", child)
@@ -199,13 +197,14 @@ function M.start_child(sup, child)
   error(reply, 0)
 end
 
---- Refuses a pid: it is a string, too, and the first result of start_child.
+--- Validates a child id. A pid is also a string, and is easily passed by mistake, so it is rejected
+--- explicitly.
 local function check_id(id)
   check.text("id", id)
   if core.is_pid(id) then check.fail("id", "a child's id, not its pid", id) end
 end
 
---- Ends the child wherever it lives, removes its record and never restarts it. Its saved state stays.
+--- Stops the child on whichever node it runs, and removes it from the supervisor. Its saved state is kept.
 ---@param sup dozor.Dest
 ---@param id string
 function M.terminate_child(sup, id)
@@ -215,9 +214,9 @@ function M.terminate_child(sup, id)
   call_supervisor(sup, request.TERMINATE_CHILD, id)
 end
 
---- Ends the child wherever it lives, and leaves it `stopped`: only restart_child starts it again, not even a
---- restart of all its siblings. Does not consume restart intensity. A shared supervisor saves this in the
---- store, so the child stays stopped when nodes restart.
+--- Stops the child on whichever node it runs, and leaves it `stopped`. Only `restart_child` starts it again;
+--- a restart of all its siblings does not. Does not count towards the restart intensity. A shared supervisor
+--- saves this status in the store, so the child stays stopped when nodes restart.
 ---@param sup dozor.Dest
 ---@param id string
 function M.stop_child(sup, id)
@@ -227,13 +226,15 @@ function M.stop_child(sup, id)
   call_supervisor(sup, request.STOP_CHILD, id)
 end
 
---- Selects a node again, stops the child if it runs, and starts it there. Does not consume restart intensity.
---- Raises `no_available_node`, and leaves the child as it is, if no node fits: one that is unknown, draining,
---- lacks the behaviour or the saved state, or cannot run a spec with functions does not. That error has
---- `pinned = true` if the child may run only where it is.
+--- Selects a node again, stops the child if it is running, and starts it on that node. Does not count towards
+--- the restart intensity.
+---
+--- If no node is suitable, raises `no_available_node` and leaves the child as it is. A node is unsuitable if
+--- it is unknown or draining, lacks the behaviour or the saved state, or cannot receive the spec's functions.
+--- The error has `pinned = true` if the child may run only on its current node.
 ---@param sup dozor.Dest
 ---@param id string
----@param node? string the node it is to start on, whatever its selector says
+---@param node? string the node to start the child on, overriding its selector
 ---@return dozor.Pid
 function M.restart_child(sup, id, node)
   check_id(id)
@@ -250,7 +251,8 @@ local function not_running(id, cause)
   return core.make_error("child_start_failed", text, { child_id = id, cause = cause })
 end
 
---- Returns the pid of a child that has a record, or raises why it has none.
+--- Returns the pid of an existing child, or raises `child_start_failed` with the reason why it is not
+--- running.
 local function pid_of(sup, id)
   local child = M.child(sup, id)
   if not child then error(not_running(id, "it has just exited"), 0) end
@@ -259,7 +261,8 @@ local function pid_of(sup, id)
   error(not_running(id, child.last_failure or child.last_exit or child.status), 0)
 end
 
---- A durable child reads its record after its start. This raises if the child cannot use that record.
+--- Raises an error if a durable child cannot use its saved record. The child loads that record only after its
+--- start has been reported.
 local function check_record(sup, id, pid)
   local child = M.child(sup, id)
   local name = child and child.spec.behavior
@@ -278,14 +281,14 @@ local function child_with_id(id, child)
   return specs.prepare_child(with)
 end
 
---- Returns the running child of this id, and starts it if need be, also after it has ended by itself.
---- Concurrent callers on all nodes get the same process. Under `supervisor.ensure` the child is always on
---- from then on: it starts again after the loss of its node and after a restart of the cluster. Under
---- `supervisor.start` it ends with its supervisor.
+--- Returns the child with this id, and starts it if it is absent or has exited by itself. Concurrent callers
+--- on all nodes get the same process. Under `supervisor.ensure`, the child becomes always on: it starts again
+--- after the loss of its node or a restart of the cluster. Under `supervisor.start`, the child ends with its
+--- supervisor.
 ---@param sup dozor.Dest
 ---@param id string
----@param child? dozor.ChildSpec|any[] the args that follow a template's, default { id }; else the child's
----  spec
+---@param child? dozor.ChildSpec|any[] the child's spec; or, with a template, the arguments to append to the
+---   template's, by default { id }
 ---@return dozor.Pid pid
 ---@return boolean created
 function M.ensure_child(sup, id, child)
@@ -311,8 +314,8 @@ function M.ensure_child(sup, id, child)
   return reply.pid or pid_of(sup, id), false
 end
 
---- Ends the child if it runs, and deletes its saved state, alarms and request ids, and those of its subtree.
---- Waits for the store.
+--- Stops the child if it is running. Then deletes the saved state, alarms and request ids of the child and
+--- its descendants. Waits for the store.
 ---@param sup dozor.Dest
 ---@param id string
 function M.forget_child(sup, id)
@@ -338,15 +341,14 @@ end
 local STATUSES = { "running", "starting", "restarting", "stopping", "stopped", "pending" }
 local IS_STATUS = util.set_of(STATUSES)
 
---- Children in one answer. All supervisors of a host share a thread, and a longer list would hold up the
---- others.
+--- The maximum number of children in one reply. All supervisors of a host share one thread, so a longer reply
+--- would delay the other supervisors.
 local PAGE = 5000
 
 --- The children's records in start order.
 ---@param sup dozor.Dest
----@param opts? { from?: integer, limit?: integer, status?: string } those of one status; a page: from the
----  position `from` (1),
----at most `limit` of them
+---@param opts? { from?: integer, limit?: integer, status?: string } `status` filters the children; `from`
+---   (default 1) and `limit` select a page
 ---@return dozor.ChildRecord[]
 function M.children(sup, opts)
   opts = check.options("options", opts, { "from", "limit", "status" })
@@ -382,7 +384,7 @@ function M.children(sup, opts)
   return all
 end
 
---- One child's record, with how it ended last; or nil.
+--- Returns a child's record, including its last exit; nil if there is no such child.
 ---@param sup dozor.Dest
 ---@param id string
 ---@return dozor.ChildRecord?
@@ -393,7 +395,7 @@ function M.child(sup, id)
   return call_supervisor(sup, request.CHILD, id)
 end
 
---- How many children there are: records, those with a process, supervisors and others.
+--- Counts the children: all of them, the running ones, the supervisors and the workers.
 ---@param sup dozor.Dest
 ---@return { specs: integer, active: integer, supervisors: integer, workers: integer }
 function M.count_children(sup)
@@ -402,7 +404,7 @@ function M.count_children(sup)
   return call_supervisor(sup, request.COUNT_CHILDREN)
 end
 
---- The supervisor's figures.
+--- Returns the supervisor's statistics.
 ---@param sup dozor.Dest
 ---@return dozor.SupervisorStats
 function M.stats(sup)
@@ -413,7 +415,7 @@ end
 
 local NOT_RUNNING = { supervisor_not_found = true, noconnection = true, call_failed = true }
 
---- Does this supervisor run, as far as this node can tell?
+--- True if the supervisor is running and reachable from this node.
 ---@param sup dozor.Dest
 ---@return boolean
 function M.is_running(sup)

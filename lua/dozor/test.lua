@@ -1,5 +1,5 @@
---- test.lua - `require "dozor.test"`: the functions for a project's tests. `dozor test` runs them
---- (test_runner.lua).
+--- test.lua - `require "dozor.test"`: the functions for a project's tests, which `dozor test` runs with
+--- operate/test_runner.lua.
 
 local core = require "dozor.core"
 local check = require "dozor.check"
@@ -17,7 +17,7 @@ local SHOWN_LEVELS = 6
 
 -- ----------------------------------------------------------------------------------------------- failures --
 
---- The innermost line that is the user's, "tests/meter_test.lua:12".
+--- The location of the innermost stack frame in the user's code, such as "tests/meter_test.lua:12".
 local function place()
   for level = 3, 50 do
     local info = debug.getinfo(level, "Sl")
@@ -52,7 +52,7 @@ local function sorted_keys(value)
   return keys
 end
 
---- A value as Lua code would write it.
+--- Formats a value as Lua source.
 local function show(value, level)
   if type(value) == "string" then return (("%q"):format(value):gsub("\\\n", "\\n")) end
   if type(value) ~= "table" then return tostring(value) end
@@ -71,7 +71,8 @@ local function show(value, level)
   return #parts == 0 and "{}" or "{ " .. table.concat(parts, ", ") .. " }"
 end
 
---- Where two values first differ, as a path such as ".items[2]"; nil when they are alike. NaN is like NaN.
+--- Returns the path of the first difference between two values, such as ".items[2]"; nil if they are equal.
+--- NaN is considered equal to NaN.
 local function difference(a, b, path)
   if a == b or (a ~= a and b ~= b) then return nil end
   if type(a) ~= "table" or type(b) ~= "table" then return path end
@@ -88,7 +89,7 @@ end
 
 -- --------------------------------------------------------------------------------------------- for a test --
 
---- Tables are compared by content.
+--- Fails the test unless the values are equal. Tables are compared by their contents.
 ---@param got any
 ---@param expected any
 function M.equal(got, expected)
@@ -98,7 +99,7 @@ function M.equal(got, expected)
   fail(("expected  %s\ngot       %s%s"):format(show(expected, 1), show(got, 1), where))
 end
 
---- fn() must raise an error whose text, or whose code, holds this one; gives the error.
+--- Fails the test unless `fn(...)` raises an error whose text contains `expected`. Returns the error.
 ---@param expected string
 ---@param fn function
 ---@return any err
@@ -113,7 +114,7 @@ function M.raises(expected, fn, ...)
   return err
 end
 
---- Waits until fn() gives something true, and gives that.
+--- Calls `fn` repeatedly until it returns a truthy value, and returns that value.
 ---@param fn function
 ---@param timeout_ms? number default 60000
 ---@return any
@@ -149,8 +150,8 @@ local function record(number)
   end
 end
 
---- The node of the tests joins a cluster only when another is to come: alone it has nothing to do while time
---- passes.
+--- Makes the test's node start a cluster. This is delayed until a second node is needed, because heartbeats
+--- would give a single node work to do whenever the simulated clock advances.
 local function join()
   local id = "node-1@127.0.0.1:4001"
   if cluster.status() ~= "running" then
@@ -166,8 +167,8 @@ local function need_simulator()
   end
 end
 
---- Starts another node, and waits until it is in the cluster. It has the same behaviours, and ensures the
---- supervisors that the test ensures, earlier or later. It ends with the test.
+--- Starts another node, and waits until it has joined the cluster. The new node has the same behaviours, and
+--- ensures every supervisor that the test ensures, earlier or later. It is stopped when the test ends.
 ---@return string node_id
 function M.start_node()
   need_simulator()
@@ -185,7 +186,7 @@ function M.start_node()
   error("a test can have at most 8 nodes", 2)
 end
 
---- Crashes it: from one moment to the next nothing of it is there. Returns when this node has given it up.
+--- Crashes a node without any cleanup, and waits until this node has declared it down.
 ---@param node_id string
 function M.crash_node(node_id)
   need_simulator()
@@ -223,7 +224,7 @@ local function is_response(reply)
   return next(reply) ~= nil and (reply.status == nil or type(reply.status) == "number")
 end
 
---- { status =, headers =, body = } for what a handler has returned.
+--- Converts the result of a `test.http` handler to `{ status =, headers =, body = }`.
 local function response_of(reply)
   if reply == nil then return nil end
   if type(reply) == "string" then reply = { body = reply } end
@@ -250,7 +251,7 @@ local function replace(name, value)
   if runner then runner.note_stub(name, value) end
 end
 
---- Answers `dozor.http.request` on all nodes until the test ends. Waits.
+--- Makes `handler` respond to `dozor.http.request` on all nodes, until the test ends. Waits.
 ---@param handler fun(request: dozor.TestRequest): any
 function M.http(handler)
   check.func("handler", handler)

@@ -1,4 +1,4 @@
---- files.lua - the route behind `dozor.http.files`: the files of a folder as responses.
+--- files.lua - implements `dozor.http.files`, a route handler that serves the files of a folder.
 
 local core = require "dozor.core"
 local check = require "dozor.check"
@@ -48,20 +48,21 @@ local function is_public(path)
   return not path:find "%z"
 end
 
---- True if the path, with all symbolic links resolved, is a public one inside the root.
+--- True if the path, with all symbolic links resolved, is inside the root and passes `is_public`.
 local function is_inside(root, path)
   local real = uv.fs_realpath(path)
   return real ~= nil and (real .. "/"):sub(1, #root) == root and is_public(real:sub(#root + 1))
 end
 
---- Not `uv.fs_close`, which needs a running process: this is also called when the process has ended.
+--- Closes the file. This also runs after the process has ended, so it cannot use `uv.fs_close`, which needs a
+--- running process.
 local function close(file)
   if file.fd then io.close(file.fd) end
   file.fd = nil
 end
 
---- A link may change between the check and the open, so the open file is checked again. If the process is
---- killed while it streams the file, the file is closed with it.
+--- Opens a file inside the root, or returns nil. A symbolic link may change between the check and the open,
+--- so the open file is checked again. The file is closed automatically if the process is killed.
 local function open(root, path)
   local fd = is_inside(root, path) and uv.fs_open(path, uv.constants.O_RDONLY + uv.constants.O_NONBLOCK, 0)
   if not fd then return nil end
@@ -71,8 +72,9 @@ local function open(root, path)
   close(file)
 end
 
---- Each call returns when the socket has taken the chunk, so a slow client costs one chunk of memory. The
---- connection ends with the last byte; if the file has shrunk, the client sees that bytes are missing.
+--- Sends the file in chunks. Each call returns once the socket has accepted the chunk, so a slow client costs
+--- one chunk of memory. If the file has shrunk, the connection is closed early, and the client sees an
+--- incomplete response.
 local function stream(http, file, connection)
   local at, size = 0, file.stat.size
   while at < size do
@@ -104,7 +106,7 @@ local function send(http, file, name, request, from)
   return process.NOREPLY
 end
 
---- Relative links in a folder's index.html work only below a path that ends with a slash.
+--- Redirects a folder's path to the same path with a trailing slash, which relative links in index.html need.
 local function redirect(http, request)
   local name = request.path
     :match("[^/]*$")
@@ -121,7 +123,7 @@ function M.route(http, folder)
   if not stat or stat.type ~= "directory" then check.fail("folder", "an existing directory", folder) end
   return function(request, _, from)
     local name = request.params and request.params.rest or request.path
-    local root = uv.fs_realpath(folder) -- each time: a deployment may have pointed a link elsewhere
+    local root = uv.fs_realpath(folder) -- resolved for each request, because a deployment may change a link
     if not root or not is_public(name) then return nil end
     root = root:gsub("/?$", "/", 1)
     local is_index = name == "" or name:sub(-1) == "/"

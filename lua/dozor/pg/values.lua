@@ -9,7 +9,7 @@ local M = {}
 local MAX_DIMENSIONS = 6 -- PostgreSQL's limit
 
 ---@class dozor.pg.Type
----@field decode? fun(text: string): any without it, the text is the value
+---@field decode? fun(text: string): any if absent, the value stays a string
 ---@field element? dozor.pg.Type for an array
 ---@field delimiter? string for an array
 
@@ -22,7 +22,7 @@ end
 
 -- ------------------------------------------------------------------------------------------------ results --
 
---- A number if a double holds all of its digits, otherwise the string.
+--- Converts the text to a number if a double can represent all of its digits. Otherwise returns the text.
 local function exact_number(text)
   local value = tonumber(text) --[[@as number]]
   if not text:find(".", 1, true) then return math.abs(value) < 2 ^ 53 and value or text end
@@ -132,7 +132,8 @@ end
 
 -- --------------------------------------------------------------------------------------------- parameters --
 
---- The parameter for a column of type bytea. A plain string is read as text, with backslash escapes.
+--- Encodes a string as a bytea parameter. Without this, the server would interpret backslashes in the string
+--- as escapes.
 ---@param bytes string
 ---@return string
 function M.bytes(bytes)
@@ -177,7 +178,8 @@ local function array_text(argument, list, array, dimension)
   return "{" .. table.concat(items, array.delimiter) .. "}"
 end
 
---- True if the parameter is written as an array or as JSON, depending on the type that the statement expects.
+--- True if the value is a list. A list is encoded as an array or as JSON, depending on the type that the
+--- statement expects.
 ---@param value any
 function M.is_list(value)
   if type(value) ~= "table" then return false end

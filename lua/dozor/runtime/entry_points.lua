@@ -171,7 +171,7 @@ return function(internals)
     process.reply(call.from, found and { state = state })
   end
 
-  --- Answers the questions of commands that run on other nodes.
+  --- Runs the queries of a command that another node has received.
   function internals.query() require("dozor.operate.nodes").run_queries() end
 
   --- Applies a test's stubs on this worker, or on all workers of this node.

@@ -22,10 +22,7 @@ M.sim = require "dozor.sim"
 M.on_event = events.on_event
 M.on_shutdown = events.on_shutdown
 M.every_worker = require "dozor.runtime.settings".every_worker
-
---- This node's id, `name@host:port`. Without a cluster, it is `local@127.0.0.1:0`.
----@return string
-function M.node() return core.node() end
+M.node = core.node
 
 --- Begins a graceful shutdown, as SIGTERM does, and returns immediately. The host runs the shutdown hooks,
 --- stops the supervisors in reverse start order, and leaves the cluster.
@@ -44,13 +41,10 @@ local LAZY = {
   uv = function() return require "dozor.uv" end,
 }
 
-setmetatable(M, {
+return setmetatable(M, {
   __index = function(self, key)
     if not LAZY[key] then return nil end
-    local module = LAZY[key]()
-    rawset(self, key, module)
-    return module
+    rawset(self, key, LAZY[key]())
+    return self[key]
   end,
 })
-
-return M

@@ -312,10 +312,8 @@ end
 
 function M.handle_cast(msg, state)
   if op_of(msg) == "pool.checkin" then return on_checkin(state, state.jobs[msg.lease], msg.is_dirty) end
-  log.warn(
-    "a pool dropped a cast; use a call instead, so that the pool can tell when a member has finished the "
-      .. "request"
-  )
+  local why = "so that the pool can tell when a member has finished the request"
+  log.warn("a pool dropped a cast; use a call instead, " .. why)
 end
 
 function M.handle_info(msg, state)

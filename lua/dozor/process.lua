@@ -300,11 +300,8 @@ function M.call_all(dests, msg, timeout_ms, extra)
   end
   local function call_one(dest)
     local ok, reply = pcall(M.call, dest, msg, remaining(deadline))
-    if ok then
-      replies[dest] = reply
-    else
-      failures[dest] = reply
-    end
+    local results = ok and replies or failures
+    results[dest] = reply
     left = left - 1
     if left == 0 then finish() end
   end

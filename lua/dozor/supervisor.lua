@@ -54,7 +54,7 @@ local function send_request(sup, code, value, functions)
 end
 
 local function not_found(sup)
-  local shown = type(sup) == "table" and tostring(sup.name) or tostring(sup)
+  local shown = type(sup) == "table" and tostring(sup.name) or sup
   errors.raise("supervisor_not_found", "no such supervisor: " .. tostring(shown), { supervisor = sup })
 end
 
@@ -177,6 +177,12 @@ function M.stop(sup, reason)
   process.stop(sup, reason, "infinity")
 end
 
+local function check_child(child)
+  if child ~= nil and type(child) ~= "table" then
+    check.fail("child", "a child spec or a list of args", child)
+  end
+end
+
 --- Adds a child after the existing ones, and starts it. The error `duplicate_child` contains the `pid` of the
 --- child that already has this id.
 ---@param sup dozor.Dest
@@ -184,9 +190,7 @@ end
 ---@return dozor.Pid pid
 ---@return string id generated under simple_one_for_one
 function M.start_child(sup, child)
-  if child ~= nil and type(child) ~= "table" then
-    check.fail("child", "a child spec or a list of args", child)
-  end
+  check_child(child)
   local value, here = specs.flatten(child or {}), is_here(sup)
   if is_child_spec(value) then value = specs.prepare_child(value) end
   local shared, found = as_shared(sup)
@@ -296,9 +300,7 @@ function M.ensure_child(sup, id, child)
   if #id > 255 or id:find "%z" then
     check.fail("id", "a string of at most 255 bytes with no NUL bytes", id)
   end
-  if child ~= nil and type(child) ~= "table" then
-    check.fail("child", "a child spec or a list of args", child)
-  end
+  check_child(child)
   local with = child and child_with_id(id, child)
   local shared, found = as_shared(sup)
   if shared then return shared.ensure_child(found, id, with) end

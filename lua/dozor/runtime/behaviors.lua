@@ -91,6 +91,12 @@ local function check_behavior(what, behavior)
 end
 M.assert_behavior = check_behavior
 
+--- Raises an error unless the value is a valid behaviour, a supervisor spec or a function.
+local function check_definition(name, value)
+  if type(value) == "function" or is_spec(value) then return end
+  check_behavior(("behaviour '%s'"):format(name), value)
+end
+
 --- The environment of a behaviour's file, which forbids new globals. A variable whose `local` was forgotten
 --- would be shared by all processes of the worker.
 local function environment()
@@ -182,9 +188,7 @@ function M.reload(name)
   if not source then return false end
   local value = compile(name, source, path)
   if value == nil then load_failed(name, path, NO_RETURN_VALUE:format(path)) end
-  if type(value) ~= "function" and not is_spec(value) then
-    check_behavior(("behaviour '%s'"):format(name), value)
-  end
+  check_definition(name, value)
   local _, earlier = core.behavior_find(name)
   core.behavior_replace(name, source)
   settings.renew(name, earlier)
@@ -286,15 +290,11 @@ function M.public.register(name, what)
   if kind ~= "string" and kind ~= "table" and kind ~= "function" then
     check.fail("behavior", "a module name, a table of callbacks, a supervisor spec or a function", value)
   end
-  if kind == "table" and not is_spec(value) then check_behavior(("behaviour '%s'"):format(name), value) end
   if kind == "string" then
     register_file(name, path_of(value))
-    local loaded = M.get(name)
-    if type(loaded) ~= "function" and not is_spec(loaded) then
-      check_behavior(("behaviour '%s'"):format(name), loaded)
-    end
-    return
+    return check_definition(name, M.get(name))
   end
+  check_definition(name, value)
   local module = kind == "table" and loading.module_name(value)
   local path = module and package.searchpath(module, package.path)
   if path then

@@ -130,10 +130,8 @@ return function(internals)
     end
     for id in missing do
       if not warned and core.now() - began >= WARN_MS then
-        require("dozor.log").warn(
-          "waiting for a node to come up before starting the supervisors",
-          { node = id }
-        )
+        local text = "waiting for a node to come up before starting the supervisors"
+        require("dozor.log").warn(text, { node = id })
         warned = true
       end
       process.sleep(POLL_MS)

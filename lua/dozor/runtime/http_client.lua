@@ -12,19 +12,10 @@ local M = {}
 
 local TIMEOUT_MS, MAX_BODY_BYTES, MAX_REDIRECTS = 30000, 16 * 1024 * 1024, 10
 
+-- stylua: ignore
 local OPTIONS = {
-  "url",
-  "method",
-  "headers",
-  "body",
-  "json",
-  "timeout_ms",
-  "max_body_bytes",
-  "max_redirects",
-  "public_only",
-  "ca_file",
-  "cert_file",
-  "key_file",
+  "url", "method", "headers", "body", "json", "timeout_ms", "max_body_bytes", "max_redirects", "public_only",
+  "ca_file", "cert_file", "key_file",
 }
 local TOKEN = "^[%w!#$%%&'*+.^_`|~-]+$" -- RFC 9110, 5.6.2
 local HAS_BODY = { POST = true, PUT = true, PATCH = true }
@@ -37,21 +28,11 @@ local SYSTEM_CA_FILE = os.getenv "SSL_CERT_FILE"
 local DEFAULT_HEADERS = { ["content-type"] = "", expect = "", ["user-agent"] = " dozor" }
 
 --- The only headers that follow a redirect to another origin. Any other header may be a credential.
+-- stylua: ignore
 local CROSS_ORIGIN_HEADERS = {
-  "accept",
-  "accept-encoding",
-  "accept-language",
-  "cache-control",
-  "content-encoding",
-  "content-language",
-  "content-type",
-  "if-match",
-  "if-modified-since",
-  "if-none-match",
-  "if-range",
-  "if-unmodified-since",
-  "range",
-  "user-agent",
+  "accept", "accept-encoding", "accept-language", "cache-control", "content-encoding", "content-language",
+  "content-type", "if-match", "if-modified-since", "if-none-match", "if-range", "if-unmodified-since",
+  "range", "user-agent",
 }
 
 -- ----------------------------------------------------------------------------------------------- requests --
@@ -232,11 +213,8 @@ local function transfer(request, deadline)
   )
   if outcome == "timeout" then fail_timeout(request) end
   if outcome == "cannot_wait" then
-    fail(
-      request,
-      outcome,
-      "cannot wait for a response inside table.sort, string.gsub, a finaliser or a callback"
-    )
+    local why = "cannot wait for a response inside table.sort, string.gsub, a finaliser or a callback"
+    fail(request, outcome, why)
   end
   return status, head, body, location
 end

@@ -17,7 +17,7 @@ local check = dozor.check
 local M = { version = 1 }
 
 local NAME = "dozor.groups"
-local EVENT = true -- the key of a forwarded event, which decoded JSON never has
+local EVENT = true -- marks a forwarded event; JSON has no boolean keys, so clients cannot forge one
 local FIRST_SYNC_MS = 1000 -- how long to wait at startup for the members of other nodes
 
 local function add(state, group, pid, node)

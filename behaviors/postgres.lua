@@ -37,7 +37,8 @@ local pg = require "dozor.pg"
 local pool = require "dozor.pool"
 local check = dozor.check
 
---- The key of the behaviour's messages. Decoded JSON never has it, so a client's data cannot be a statement.
+--- The key that marks this behaviour's messages. JSON has no boolean keys, so clients cannot forge a
+--- statement.
 local OP = true
 
 local M = {

@@ -11,9 +11,7 @@ local M = {}
 local function call_host(code, value) return request.call(core.system(), code, value, "infinity") end
 
 --- Joins a cluster, or starts a new one. Returns after the first exchange with every seed that responds,
---- within about 2 s, so that a supervisor that is started next sees those nodes. Seeds that are down are
---- dialled again indefinitely. Raises `invalid_config`, `invalid_node_id`, `address_in_use` or
---- `already_started`.
+--- within about 2 s, so that a supervisor that is started next sees those nodes.
 ---@param config dozor.ClusterConfig
 ---@return string node_id
 function M.start(config)

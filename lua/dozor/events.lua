@@ -59,9 +59,7 @@ local function run(sub, handler, filter)
   sub.active = false
 end
 
---- Calls `handler(event)` for each later event, in order. The subscription ends when the returned function is
---- called, the handler raises an error, or the subscribing process ends. It outlives the script's normal
---- return. Even with `cluster`, `node_up` and `node_down` report only this node's view.
+--- Calls `handler(event)` for each later event, in order. See `dozor.on_event` in _meta/dozor.lua.
 ---@param handler fun(event: dozor.Event)
 ---@param opts? { cluster?: boolean, types?: string[] } `cluster` includes the events of other nodes; `types`
 ---   selects the event types

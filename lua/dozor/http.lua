@@ -179,7 +179,7 @@ local function add(root, route, handler)
   node.methods[method] = { handler = handler, names = names, pattern = route }
 end
 
---- The node's route for the method. If it has only routes for other methods, adds those to `found.allowed`.
+--- Returns the tree node's route for the method. If there is none, adds its other methods to `found.allowed`.
 local function route_of(node, method, found)
   local methods = node.methods
   if not methods then return nil end

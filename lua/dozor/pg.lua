@@ -296,7 +296,7 @@ end
 local function decode_rest(self, outcome, deadline)
   for i, field in ipairs(outcome.undecoded) do
     local decode = type_of(self, field.oid, deadline).decode
-    local is_replaced = field.row[field.name] ~= field.text -- by a later column of the same name
+    local is_replaced = field.row[field.name] ~= field.text -- a later column may have the same name
     if decode and not is_replaced then field.row[field.name] = decode(field.text) end
     if i % ROWS_PER_TURN == 0 then io.sleep(0) end
   end

@@ -22,7 +22,7 @@ local OPTIONS = { "behavior", "args", "size", "max_queue", "queue_timeout_ms", "
 local SIZE, MAX_QUEUE = 10, 1000
 local FIRST_DELAY_MS, LAST_DELAY_MS = 100, 5000 -- the backoff for a member that keeps failing
 
---- The key of the pool's own messages. Decoded JSON never has it, so a client's data cannot be a command.
+--- The key that marks the pool's internal messages. JSON has no boolean keys, so clients cannot forge them.
 local OP = true
 
 local function op_of(msg)
@@ -352,9 +352,7 @@ local function check_in(pool, lease, ok, ...)
   return ...
 end
 
---- Reserves a member, calls `fn(member)` in the calling process, and returns the results of `fn`. If `fn`
---- raises an error or the caller ends inside `fn`, the member is killed and replaced. Waits. Raises
---- `overloaded`, `timeout` and the errors of `fn`.
+--- Reserves a member, and calls `fn(member)` in the calling process. See _meta/pool.lua.
 ---@param pool dozor.Dest
 ---@param fn fun(member: dozor.Pid): ...
 ---@param timeout_ms? number|"infinity" how long to wait for a free member; default 5000

@@ -6,9 +6,7 @@ local check = require "dozor.check"
 
 local M = {}
 
---- Registers a selector on this node. The selector runs as a process on this worker, and has one second to
---- return the id of one of the given nodes. An error or any other result means `no_available_node` for the
---- child. Registering a different function under the same name raises `bad_argument`.
+--- Registers a selector on this node. It runs as a process on this worker. See _meta/dozor.lua.
 ---@param name string
 ---@param fn fun(nodes: dozor.NodeRecord[], child_id: string): string?
 function M.register(name, fn)

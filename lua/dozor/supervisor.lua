@@ -1,5 +1,5 @@
 --- supervisor.lua - `dozor.supervisor`: starts supervisors, and sends requests to them from any node. A
---- supervisor is a C process, so this code runs only in the callers.
+--- supervisor is a C process, so this code runs only in the callers. _meta/dozor.lua documents the functions.
 
 local core = require "dozor.core"
 local check = require "dozor.check"
@@ -109,8 +109,7 @@ local function as_shared(sup)
   if found and found.kind == "units" then return module, found end
 end
 
---- Starts a supervisor, and waits until all of its children have started. The supervisor is not linked to the
---- caller: it runs until it is stopped, it gives up, or the host shuts down.
+--- Starts a supervisor that is not linked to the caller, and waits until all of its children have started.
 ---@param spec dozor.SupervisorSpec|string the spec, or the name of a registered one
 ---@param args? any[] for a registered spec that is a function
 ---@return dozor.Pid
@@ -159,10 +158,8 @@ function M.ensure(spec, args)
   return result
 end
 
---- Stops the children in reverse start order, and then the supervisor. Waits until they have exited on all
---- reachable nodes. Does nothing if the supervisor does not exist, and raises `supervisor_not_found` for a
---- process that is not a supervisor. A shared supervisor stops on all nodes, and its always-on children start
---- again at the next `ensure`.
+--- Stops a supervisor and its children. A shared supervisor stops on all nodes, and its always-on children
+--- start again at the next `ensure`.
 ---@param sup dozor.Dest
 ---@param reason? any default "normal"
 function M.stop(sup, reason)
@@ -218,9 +215,7 @@ function M.terminate_child(sup, id)
   call_supervisor(sup, request.TERMINATE_CHILD, id)
 end
 
---- Stops the child on whichever node it runs, and leaves it `stopped`. Only `restart_child` starts it again;
---- a restart of all its siblings does not. Does not count towards the restart intensity. A shared supervisor
---- saves this status in the store, so the child stays stopped when nodes restart.
+--- Stops the child until `restart_child` is called. A shared supervisor saves this status in the store.
 ---@param sup dozor.Dest
 ---@param id string
 function M.stop_child(sup, id)
@@ -230,12 +225,10 @@ function M.stop_child(sup, id)
   call_supervisor(sup, request.STOP_CHILD, id)
 end
 
---- Selects a node again, stops the child if it is running, and starts it on that node. Does not count towards
---- the restart intensity.
+--- Selects a node again, stops the child if it is running, and starts it on that node.
 ---
---- If no node is suitable, raises `no_available_node` and leaves the child as it is. A node is unsuitable if
---- it is unknown or draining, lacks the behaviour or the saved state, or cannot receive the spec's functions.
---- The error has `pinned = true` if the child may run only on its current node.
+--- If no node is suitable, raises `no_available_node` and leaves the child as it is. The error has `pinned =
+--- true` if the child may run only on its current node.
 ---@param sup dozor.Dest
 ---@param id string
 ---@param node? string the node to start the child on, overriding its selector
@@ -285,10 +278,7 @@ local function child_with_id(id, child)
   return specs.prepare_child(with)
 end
 
---- Returns the child with this id, and starts it if it is absent or has exited by itself. Concurrent callers
---- on all nodes get the same process. Under `supervisor.ensure`, the child becomes always on: it starts again
---- after the loss of its node or a restart of the cluster. Under `supervisor.start`, the child ends with its
---- supervisor.
+--- Returns the child with this id, and starts it if it is absent or has exited by itself.
 ---@param sup dozor.Dest
 ---@param id string
 ---@param child? dozor.ChildSpec|any[] the child's spec; or, with a template, the arguments to append to the

@@ -62,7 +62,8 @@ local function quote_big_integers(text)
   return table.concat(parts) .. text:sub(copied + 1)
 end
 
---- The server allows deeper nesting than dozor.json does. Such a value stays a string, as a long number does.
+--- Decodes a JSON value. The server allows deeper nesting than dozor.json does, so such a value stays a
+--- string.
 local function decode_json(text)
   local ok, result = pcall(json.decode, quote_big_integers(text))
   if ok then return result end
@@ -124,7 +125,7 @@ function M.array_of(element, delimiter)
   local array = { element = element, delimiter = delimiter }
   array.unquoted = "^[^}" .. delimiter:gsub("%p", "%%%0") .. "]+"
   function array.decode(text)
-    local start = text:find("{", 1, true) -- after any bounds, such as [0:2]=
+    local start = text:find("{", 1, true) -- skip any bounds, such as [0:2]=
     return (read_element(array, text, start))
   end
   return array

@@ -1,4 +1,5 @@
---- http_json.lua - which request bodies are JSON, and which handlers decode the JSON of their own requests.
+--- http_json.lua - decides which request bodies are JSON, and tracks the handlers that decode them
+--- themselves.
 
 local M = {}
 

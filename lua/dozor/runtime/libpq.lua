@@ -70,7 +70,7 @@ local RTLD_LAZY = 1
 
 local library
 
---- Loads the library.
+--- Returns the library, and loads it on the first call.
 ---@return ffi.namespace*? lib
 ---@return string? failure
 function M.load()

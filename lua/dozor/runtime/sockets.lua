@@ -156,7 +156,7 @@ local function retry(method, events, sock, ...)
   while true do
     local result, err, more = method(sock, ...)
     if result and err == nil then return result end
-    if result then return result, err, more end -- receivefrom
+    if result then return result, err, more end -- receivefrom also returns the sender's address and port
     local want = events_to_await(err, events)
     if not (want and wait(sock, state, want, began)) then return result, err end
   end

@@ -21,12 +21,8 @@ local EVENT = true -- marks a forwarded event; JSON has no boolean keys, so clie
 local FIRST_SYNC_MS = 1000 -- how long to wait at startup for the members of other nodes
 
 local function add(state, group, pid, node)
-  local members = state.groups[group]
-  if not members then
-    members = {}
-    state.groups[group] = members
-  end
-  members[pid] = node
+  state.groups[group] = state.groups[group] or {}
+  state.groups[group][pid] = node
 end
 
 local function remove(state, group, pid)
@@ -199,11 +195,7 @@ function M.handle_info(msg, state)
   elseif msg[EVENT] == "node_down" then
     forget_node(state, msg.node_id)
   elseif msg.type == "down" and state.here[msg.pid] and state.here[msg.pid].watch == msg.ref then
-    local groups = {}
     for group in pairs(state.here[msg.pid].groups) do
-      groups[#groups + 1] = group
-    end
-    for _, group in ipairs(groups) do
       leave(state, msg.pid, group)
     end
   end

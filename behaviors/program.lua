@@ -242,11 +242,8 @@ local function start(options)
   local err, child_err = output_pipe()
   local guard = uv.new_pipe(false)
   local args = { "-c", GUARD, tostring(math.ceil(options.stop_timeout_ms / 1000)) }
-  for _, word in ipairs(env_prefix(options.env)) do
-    args[#args + 1] = word
-  end
-  for _, word in ipairs(command) do
-    args[#args + 1] = word
+  for _, words in ipairs { env_prefix(options.env), command } do
+    table.move(words, 1, #words, #args + 1, args)
   end
   local handle, pid = uv.spawn("/bin/sh", {
     args = args,

@@ -64,10 +64,7 @@ end
 
 local function run_check(number, fn)
   local ok, result, why = pcall(fn)
-  if ok and result ~= false then
-    core.sim_held(number)
-    return
-  end
+  if ok and result ~= false then return core.sim_held(number) end
   if not ok then why = result end
   core.sim_failed(number, why == nil and "the check returned false" or tostring(why))
 end

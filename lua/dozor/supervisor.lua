@@ -368,9 +368,7 @@ function M.children(sup, opts)
   repeat
     local limit = math.min(left, PAGE)
     local page = call_supervisor(sup, request.CHILDREN, { from = from, limit = limit, status = opts.status })
-    for i = 1, #page do
-      all[#all + 1] = page[i]
-    end
+    table.move(page, 1, #page, #all + 1, all)
     from, left = from + limit, left - limit
   until #page < PAGE or left == 0
   return all

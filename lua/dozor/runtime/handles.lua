@@ -122,9 +122,8 @@ end
 --- Raises an error if the thread has already been joined, which pthread_join does not detect.
 local function mark_joined(thread)
   if type(thread) ~= "userdata" then return end -- let luv raise the error
-  if not threads[thread] then
-    errors.raise("bad_argument", "only a thread returned by new_thread can be joined, and only once")
-  end
+  local text = "only a thread returned by new_thread can be joined, and only once"
+  if not threads[thread] then errors.raise("bad_argument", text) end
   threads[thread] = nil
 end
 

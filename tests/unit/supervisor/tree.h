@@ -21,8 +21,8 @@
 #include "supervisor/driver.h"
 
 #define TREE_CHILDREN 32768
-#define TREE_REMOTE 64
-#define TREE_IDS    32
+#define TREE_REMOTE   64
+#define TREE_IDS      32
 
 enum tree_function {
     TREE_ANSWERS,
@@ -57,7 +57,7 @@ struct tree {
     struct stepped_runtime runtime; /* must be the first member, because it is the ports' ctx */
     struct driver driver;
     struct pid client; /* the process that sends requests, receives events and acts as the system service */
-    struct pid sup;  /* the most recently started supervisor */
+    struct pid sup;    /* the most recently started supervisor */
     struct tree_child *children; /* every child created so far */
     uint32_t child_count;
     uint32_t live;

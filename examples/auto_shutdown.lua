@@ -1,5 +1,5 @@
---- auto_shutdown.lua - supervisors that end with their work: `any_significant` when the first significant child ends,
---- `all_significant` when the last one does. A significant child is temporary unless its spec says otherwise.
+--- auto_shutdown.lua - supervisors that stop when their work is done: with `any_significant` when the first significant child
+--- exits, and with `all_significant` when the last one exits. A significant child is temporary by default.
 --- Run: dozor run examples/auto_shutdown.lua
 
 local dozor = require "dozor"
@@ -24,7 +24,7 @@ local function child(id, significant)
   return { id = id, behavior = part(id), name = id, significant = significant }
 end
 
---- Waits for the supervisor's end and prints why.
+--- Waits for the supervisor to exit, and prints the reason.
 local function await_end(sup, name)
   local ref = dozor.monitor(sup)
   local down = dozor.receive(5000, function(msg) return msg.ref == ref end)

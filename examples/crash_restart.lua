@@ -7,7 +7,7 @@ local main = dozor.self()
 local counter = {
   init = function() return 0 end,
   handle_call = function(_, count) return count end,
-  handle_cast = function(msg, count) return count + msg.by end, -- a message without `by` is a crash
+  handle_cast = function(msg, count) return count + msg.by end, -- a message without `by` crashes the process
 }
 
 dozor.on_event(function(event) dozor.send(main, event) end, { types = { "child_restarted" } })

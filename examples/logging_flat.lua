@@ -1,5 +1,5 @@
---- logging_flat.lua - the logging system of logging_system.lua under a single supervisor (rest_for_one): simpler, but the
---- LogWriter's crash restarts everything behind it, too.
+--- logging_flat.lua - the logging system of logging_system.lua under a single supervisor (rest_for_one). This is simpler, but a
+--- crash of the LogWriter also restarts all children after it.
 --- Run: dozor run examples/logging_flat.lua
 
 local dozor = require "dozor"
@@ -31,7 +31,7 @@ local sup = dozor.supervisor.start {
 local main = dozor.self()
 dozor.on_event(function(event) dozor.send(main, event) end, { types = { "child_restarted" } })
 
---- Crashes a part and prints which parts were restarted because of it.
+--- Crashes a component, and prints which components were restarted as a result.
 local function crash(name, restarts)
   print(("\n%s crashes"):format(name))
   dozor.cast(name, "crash")

@@ -1,7 +1,7 @@
---- logging_system.lua - two kinds of dependence in one system, by a supervisor inside a supervisor:
----   LogWriter stands alone: its crash restarts only itself (one_for_one);
----   LogAggregator -> AlertManager: the aggregator's crash restarts both, the manager's only itself
---- (rest_for_one).
+--- logging_system.lua - nested supervisors express two kinds of dependency in one system:
+---   - The LogWriter is independent, so its crash restarts no other child (one_for_one).
+---   - The AlertManager depends on the LogAggregator. A crash of the aggregator restarts both, and a crash of the manager restarts
+---     only the manager (rest_for_one).
 --- Run: dozor run examples/logging_system.lua
 
 local dozor = require "dozor"
@@ -70,7 +70,7 @@ local sup = dozor.supervisor.start {
 local main = dozor.self()
 dozor.on_event(function(event) dozor.send(main, event) end, { types = { "child_restarted" } })
 
---- Crashes a part and prints which parts were restarted because of it.
+--- Crashes a component, and prints which components were restarted as a result.
 local function crash(name, restarts)
   print(("\n%s crashes"):format(name))
   dozor.cast(name, "crash")

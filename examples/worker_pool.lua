@@ -1,5 +1,5 @@
---- worker_pool.lua - workers made from one template (simple_one_for_one), one for each task: a worker that is done
---- ends normally and stays ended, one that crashes is started again with the same task (transient).
+--- worker_pool.lua - one worker for each task, created from a template (simple_one_for_one). The workers are transient: a worker
+--- that finishes exits normally and is not restarted, and a worker that crashes is restarted with the same task.
 --- Run: dozor run examples/worker_pool.lua
 
 local dozor = require "dozor"
@@ -28,7 +28,7 @@ local pool = dozor.supervisor.start {
   child_template = { behavior = worker, args = { "squares" }, restart = "transient" },
 }
 
---- The results are awaited by their tasks' numbers: workers finish in any order.
+--- Waits for the result of the task with this id. Workers may finish in any order.
 local function await(id)
   local answer = dozor.receive(5000, function(msg) return msg.done == id end)
   print(("task %d: %d (%s)"):format(id, answer.result, answer.pool))

@@ -1,5 +1,5 @@
---- main.lua - the first node of cluster.lua: the three restart strategies, each with its children spread over three nodes by
---- round_robin. What happens, and in which order, is as on one node; each child starts again where it ran.
+--- main.lua - the first node of cluster.lua. It shows the three restart strategies, with children that round_robin spreads over
+--- three nodes. Children stop and start in the same order as on a single node, and each child restarts on its previous node.
 
 local dozor = require "dozor"
 
@@ -21,7 +21,7 @@ local function child(id, title)
   return { id = id, behavior = "stage", args = { title } }
 end
 
---- Starts the children, crashes one, waits until `restarted` have a new process, stops them.
+--- Starts the children, crashes `victim`, waits until the children in `restarted` have new processes, and stops the supervisor.
 local function show(strategy, children, victim, restarted)
   say("\n" .. strategy)
   local sup = dozor.supervisor.start { strategy = strategy, node_selector = "round_robin", children = children }

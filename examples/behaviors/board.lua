@@ -1,5 +1,5 @@
---- board.lua - one place for what processes of many nodes print: call it with a line; it is printed when the call returns, so lines
---- stand in the order in which things happened, on whichever node that was.
+--- board.lua - prints lines for the processes of all nodes. Call it with a line of text. The line is printed before the call
+--- returns, so the output follows the order of events across nodes.
 
 local M = {}
 

@@ -1,5 +1,5 @@
---- stage.lua - a child that tells the process with the cluster-wide name `board` where it starts and that it stops. The cast "crash"
---- makes it crash; the call "where" is answered with its node's name.
+--- stage.lua - a child that reports its start, its node and its stop to the process with the cluster-wide name `board`. The cast
+--- "crash" crashes the child, and the call "where" returns the name of its node.
 
 local dozor = require "dozor"
 

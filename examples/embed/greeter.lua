@@ -1,4 +1,4 @@
---- greeter.lua - the Lua child of examples/embed: answers with the length of what it is told, measured by main.c.
+--- greeter.lua - the Lua child of examples/embed. Its reply contains the length of the message, which main.c computes.
 
 local measure = require "embed.measure"
 

@@ -2,13 +2,13 @@
  *
  *     cc main.c $(pkg-config --cflags --libs dozor) -o embed && ./embed DIRECTORY_OF_THIS_FILE
  *
- * It crashes the C child, sees it restarted, asks both, and stops. */
+ * The program crashes the C child, waits for its restart, calls both children, and stops. */
 #include <dozor.h>
 
 #include <stdio.h>
 #include <stdlib.h>
 
-/* --- a behaviour in C: adds up what it is told --- */
+/* --- a behaviour in C that adds up the numbers it receives --- */
 
 static int adder_init(dz_context *context, dz_reader *args, void **state)
 {
@@ -60,7 +60,7 @@ static int measure(void *ctx, dz_reader *args, dz_builder *result)
     return 0;
 }
 
-/* --- questions, asked from this thread --- */
+/* --- calls from the main thread --- */
 
 static void die(const char *what, int err)
 {
@@ -108,7 +108,7 @@ static dz_process start_supervisor(dz_host *host)
     return supervisor;
 }
 
-/* The name is free from the crash until the supervisor has started the next one: until then calls end with noproc. */
+/* The name is unregistered from the crash until the supervisor has restarted the child. Meanwhile, calls fail with noproc. */
 static void crash_and_wait(dz_host *host, dz_builder *message)
 {
     int64_t sum = 0;

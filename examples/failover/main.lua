@@ -1,11 +1,11 @@
---- main.lua - the first node of scripts/failover.lua: spreads workers over three nodes, kills one node,
---- watches its workers come up elsewhere while the others never notice, and ends the whole cluster.
+--- main.lua - the first node of scripts/failover.lua. It spreads workers over three nodes, kills one node, checks that the node's
+--- workers restart elsewhere and that the other workers are unaffected, and then stops the cluster.
 
 local dozor = require "dozor"
 
 local DEADLINE_MS = 15000
 
---- Waits until cond() gives something true, and returns it.
+--- Waits until cond() returns a true value, and returns that value.
 local function wait_until(what, cond)
   local deadline = dozor.now() + DEADLINE_MS
   while true do
@@ -38,7 +38,7 @@ local function counts(children)
   return table.concat(list, " ")
 end
 
---- The operating system's process of a node, from a process on that node.
+--- Returns the OS pid of a node, by calling a process on that node.
 local function os_pid_of(node_id)
   local pid = dozor.spawn("os_process", {}, { node = node_id })
   local os_pid = dozor.call(pid, "pid")
@@ -46,7 +46,7 @@ local function os_pid_of(node_id)
   return os_pid
 end
 
--- 1. The cluster.
+-- 1. Wait for the cluster to form.
 
 wait_until("all three nodes are up", function()
   local up = 0
@@ -56,13 +56,13 @@ end)
 print("nodes:")
 for _, node in ipairs(dozor.cluster.nodes()) do print("  " .. node.id) end
 
--- 2. Events, as they come.
+-- 2. Print each event as it arrives.
 
 dozor.on_event(function(event)
   print(("[%s] %s"):format(event.type, dozor.json.encode(event)))
 end)
 
--- 3. A supervisor that spreads its children.
+-- 3. Start a supervisor that spreads its children over the nodes.
 
 local sup = dozor.supervisor.start {
   strategy = "one_for_one",
@@ -87,7 +87,7 @@ print("children:")
 for i = 1, 4 do print(("  worker-%d on %s"):format(i, before["worker-" .. i].node_id)) end
 check(distinct == 3, "worker-1, worker-2 and worker-3 are on three different nodes")
 
--- 4. Work: n pieces for worker-n.
+-- 4. Send n pieces of work to worker-n.
 
 for i = 1, 4 do
   for _ = 1, i do dozor.cast(before["worker-" .. i].pid, "work") end
@@ -95,7 +95,7 @@ end
 print("counts: " .. counts(before))
 check(counts(before) == "worker-1=1 worker-2=2 worker-3=3 worker-4=4", "every worker counted its own work")
 
--- 5. One node is killed, as hard as it gets.
+-- 5. Kill one node with SIGKILL.
 
 local victim = before["worker-2"].node_id
 check(victim ~= dozor.node(), "the victim is another node than this one")
@@ -113,7 +113,7 @@ local after = wait_until("the victim's children run elsewhere", function()
 end)
 local took = dozor.now() - killed_at
 
--- 6. What is left of it.
+-- 6. Check the workers after the failover.
 
 for i = 1, 4 do
   local id = "worker-" .. i
@@ -134,7 +134,7 @@ print("stats: " .. dozor.json.encode(stats))
 check(stats.child_count == 4, "no child is missing")
 check(stats.total_restarts == stats.node_failure_restarts, "only the node's loss restarted anything")
 
--- 7. The end, in order.
+-- 7. Shut down gracefully.
 
 dozor.supervisor.stop(sup)
 dozor.cluster.stop()

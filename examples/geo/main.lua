@@ -1,5 +1,5 @@
---- main.lua - the first node of cluster.lua: a selector of one's own. The child's id begins with a region ("us-worker-1"), each node
---- has a region among its attributes; a child runs where they meet, and on this node when no node has its region.
+--- main.lua - the first node of cluster.lua, with a custom node selector. Each child's id begins with a region ("us-worker-1"). A
+--- child runs on a node whose region attribute matches, or on this node if there is no match.
 
 local dozor = require "dozor"
 

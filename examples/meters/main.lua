@@ -1,6 +1,6 @@
 --- main.lua - the shop of cluster.lua. It pays into random meters all the time, crashes a meter, unplugs each box
 --- in turn, and checks that no payment failed, was lost or was counted twice.
---- PAUSE_MS is how long a reader gets for each step (default 2000).
+--- PAUSE_MS is the pause between steps, for reading the output (default 2000).
 
 local dozor = require "dozor"
 local boxes = require "boxes"
@@ -24,7 +24,7 @@ local function wait_until(what, condition)
   end
 end
 
---- How many meters each box runs, by its node id, and their sum.
+--- Returns the number of meters on each box, by node id, and the total number of running meters.
 local function census()
   if not dozor.supervisor.is_running "meters" then return {}, 0 end
   local stats = dozor.supervisor.stats "meters"
@@ -37,7 +37,7 @@ local function show_boxes()
   print(line)
 end
 
---- Does what an operator would. The boxes would also do it by themselves, 10 s after the last one has joined.
+--- Runs `dozor rebalance`. The boxes would also rebalance automatically, 10 s after the last box has joined.
 local function rebalance()
   local args = { "rebalance", "--node", dozor.node() }
   dozor.await(function(done)
@@ -52,14 +52,14 @@ local function wait_for_all_boxes()
     local by_node, running = census()
     return running == METERS and by_node[boxes[1].id] and by_node[boxes[2].id] and by_node[boxes[3].id]
   end)
-  rebalance() -- a box may have become ready halfway through the last one
+  rebalance() -- a box may have become ready during the previous rebalance
   wait_until("all meters run", function() return select(2, census()) == METERS end)
 end
 
 local paid = { count = 0, cents = 0, failed = 0, slowest_ms = 0 }
 local is_open, paying = true, CUSTOMERS
 
---- There is no retry loop here: with an id, dozor sends the call again if a box dies under it.
+--- No retry loop is needed: because the call has an id, dozor sends it again if the meter's box dies.
 local function customer()
   while is_open do
     local meter, cents, began = dozor.address("meters", "c-" .. math.random(METERS)), math.random(500), dozor.now()
@@ -76,7 +76,7 @@ end
 
 say("\nThree boxes run %d prepaid electricity meters. Each meter is a separate process.", METERS)
 wait_for_all_boxes()
-local paid_before = totals.add_up(METERS).paid -- in earlier runs
+local paid_before = totals.add_up(METERS).paid -- payments from earlier runs
 show_boxes()
 say "Customers now start making continuous payments to random meters."
 for _ = 1, CUSTOMERS do dozor.spawn(customer) end

@@ -25,7 +25,7 @@ print("anywhere has moved to " .. where(supervisor.restart_child(sup, "anywhere"
 supervisor.terminate_child(sup, "anywhere")
 print(("anywhere is removed, and %d children remain"):format(supervisor.count_children(sup).specs))
 
--- Restarts by hand do not count towards the restart intensity, but crashes do.
+-- Manual restarts do not count towards the restart intensity, but crashes do.
 local main = dozor.self()
 dozor.on_event(function(event) dozor.send(main, event) end, { types = { "child_restarted", "supervisor_stopped" } })
 for _ = 1, 3 do

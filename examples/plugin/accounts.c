@@ -17,7 +17,7 @@ static int account_init(dz_context *context, dz_reader *args, void **state)
     return *state ? 0 : dz_context_fail(context, -1, "out of memory");
 }
 
-/* A call is the amount to deposit. The reply, the new balance, is sent only after it is committed. */
+/* The message is the amount to deposit. The reply is the new balance, and is sent only after it is committed. */
 static int account_call(dz_context *context, void *state, dz_reader *message, dz_from from, dz_builder *reply)
 {
     struct account *account = state;

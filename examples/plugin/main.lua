@@ -1,4 +1,4 @@
--- main.lua - supervises the behaviour in C of words.c: it counts, crashes, and counts again from nothing.
+-- main.lua - supervises the C behaviour in words.c. The child counts words, crashes, and restarts with a count of zero.
 
 local dozor = require "dozor"
 local main = dozor.self()

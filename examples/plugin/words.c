@@ -17,7 +17,7 @@ static int words_init(dz_context *context, dz_reader *args, void **state)
     return *state ? 0 : dz_context_fail(context, -1, "out of memory");
 }
 
-/* A string is counted; anything else is a crash, as a mistake in Lua would be. */
+/* Counts the words in a string. Any other message crashes the process, as an error in Lua code would. */
 static int words_cast(dz_context *context, void *state, dz_reader *message)
 {
     struct words *words = state;

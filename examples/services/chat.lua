@@ -1,4 +1,4 @@
---- chat.lua - everybody who connects reads what the others write: `dozor run examples/services/chat.lua`, then `nc localhost 7000`.
+--- chat.lua - relays each line to all clients. Run: dozor run examples/services/chat.lua, then nc localhost 7000
 
 local dozor = require "dozor"
 

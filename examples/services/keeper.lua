@@ -1,4 +1,4 @@
---- keeper.lua - a program that is started again when it fails, and whatever depends on it: `dozor run examples/services/keeper.lua`
+--- keeper.lua - restarts a failed external program and its dependents. Run: dozor run examples/services/keeper.lua
 
 local dozor = require "dozor"
 

@@ -1,4 +1,4 @@
---- live.lua - a page on which everybody sees what the others type: `dozor run examples/services/live.lua`, then http://localhost:8080/
+--- live.lua - a web page that shows what all visitors type. Run: dozor run examples/services/live.lua, open http://localhost:8080/
 
 local dozor = require "dozor"
 

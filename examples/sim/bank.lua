@@ -1,4 +1,4 @@
---- Tellers that move money between accounts, with a mistake in behaviors/teller.lua that `dozor sim` finds:
+--- Tellers that move money between accounts, with a bug in behaviors/teller.lua that `dozor sim` finds:
 ---
 ---     dozor sim --seeds 20 examples/sim/bank.lua
 ---

@@ -1,3 +1,3 @@
---- bank.lua without its mistake: `dozor sim` finds nothing.
+--- The same as bank.lua, but without the bug, so `dozor sim` finds no failure.
 
 return require "banks" "careful"

@@ -1,6 +1,6 @@
---- cache_cluster.lua - a primary cache and two replicas that must hold the same (one_for_all): a replica that crashes
---- takes all three down, in reverse order, and all start again in order, so that none of them serves what the others
---- no longer know.
+--- cache_cluster.lua - a primary cache and two replicas that must contain the same data (one_for_all). When a replica crashes, all
+--- three are stopped in reverse order and then restarted in their original order. As a result, no cache serves an entry that the
+--- others have lost.
 --- Run: dozor run examples/strategies/cache_cluster.lua
 
 local dozor = require "dozor"

@@ -1,5 +1,5 @@
---- shop.lua - the services of a shop: each domain stands alone (one_for_one). Products crash and start again with
---- what they had been given as args; users, orders and payments never notice.
+--- shop.lua - the independent services of a shop (one_for_one). The products service crashes, and restarts with its original args.
+--- The services for users, orders and payments are unaffected.
 --- Run: dozor run examples/strategies/shop.lua
 
 local dozor = require "dozor"

@@ -1,5 +1,5 @@
---- web_stack.lua - the layers of a web application, each on those before it (rest_for_one): the cache's crash restarts
---- cache, session and API; the database keeps its connections. The session's crash leaves the cache warm.
+--- web_stack.lua - the layers of a web application, each depending on the layers before it (rest_for_one). A cache crash restarts
+--- the cache, session and API layers, while the database keeps its connections. A session crash leaves the cache warm.
 --- Run: dozor run examples/strategies/web_stack.lua
 
 local dozor = require "dozor"
@@ -45,7 +45,7 @@ dozor.on_event(function(event)
   if event.child_id == "api" then dozor.send(main, event) end
 end, { types = { "child_restarted" } })
 
---- Crashes a layer; the API is the last one to start again.
+--- Crashes a layer, and waits for the API, which is the last layer to restart.
 local function crash(name)
   print(("\n%s crashes"):format(name))
   dozor.cast(name, "crash")

@@ -41,7 +41,7 @@ end
 
 dozor.spawn(function()
   repeat
-    -- A call that fails acknowledges nothing. Some customers get many events. Most get only one, so nothing
+    -- A failed call does not count as acknowledged. Some customers get many events. Most get only one, so nothing
     -- but their alarm wakes them after a fault.
     pcall(post, "customer-" .. math.random(math.random(2) == 1 and 3 or 1000))
     dozor.sleep(300)

@@ -1,4 +1,4 @@
---- os_process.lua - tells the number of the operating system's process it lives in: call "pid" -> integer.
+--- os_process.lua - replies with the pid of the OS process in which it runs: call "pid" -> integer.
 
 local dozor = require "dozor"
 

@@ -13,7 +13,7 @@ local M = { durable = { "kwh", "paid" } } -- these fields survive the process an
 local READ_EVERY_MS = 1000
 
 function M.init(id)
-  dozor.send_after(math.random(READ_EVERY_MS), dozor.self(), "poll") -- not all meters at once
+  dozor.send_after(math.random(READ_EVERY_MS), dozor.self(), "poll") -- a random delay spreads out the meters' readings
   return { id = id, kwh = 0, paid = 0 }
 end
 
@@ -29,7 +29,7 @@ function M.handle_call(msg, meter)
 end
 
 function M.handle_cast(msg, meter)
-  meter.kwh = meter.kwh + msg.telegram:match "^kwh=(%d+%.?%d*)$" -- anything else crashes it, which is fine
+  meter.kwh = meter.kwh + msg.telegram:match "^kwh=(%d+%.?%d*)$" -- a malformed telegram crashes the meter, which is fine
 end
 
 return M

@@ -1,4 +1,4 @@
---- An account. "balance" replies with its money. { add = n } replies whether it was done: the balance never goes below 0.
+--- An account. "balance" returns the balance. { add = n } returns whether n was added, because the balance may not go below 0.
 
 local M = { durable = { "balance" } }
 

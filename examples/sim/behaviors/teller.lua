@@ -1,7 +1,7 @@
---- Moves a little money from one account to the others. A transfer is saved in one turn and carried out in the next. If that turn
---- fails or its node is lost, the alarm comes again, so there is no retry loop.
---- A careful teller gives its calls request ids. A careless one does not, and that is the mistake: a call without a reply may have
---- been handled, and is then handled a second time.
+--- Moves small amounts from one account to the others. A transfer is saved in one turn and carried out in the next. If that turn
+--- fails or its node is lost, the alarm fires again, so no retry loop is needed.
+--- A careful teller gives its calls request ids. A careless teller does not, which is the bug: a call that got no reply may have
+--- been handled, and its retry is then handled a second time.
 
 local dozor = require "dozor"
 

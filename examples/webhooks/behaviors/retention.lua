@@ -1,5 +1,5 @@
 --- retention.lua - the daily job: deletes audit rows after 30 days. Its alarm survives restarts and moves,
---- and comes again if the statement fails.
+--- and fires again if the statement fails.
 
 local dozor = require "dozor"
 local postgres = dozor.behaviors.get "postgres"

@@ -19,7 +19,7 @@ end
 
 local function pending() return api("GET", "/customers/ann").body.pending end
 
---- Starts the service with the customer "ann". Returns the outside world, which a test can read and change.
+--- Starts the service with the customer "ann". Returns the state of the stubs, which a test can read and change.
 local function start()
   local world = { status = 204, requests = {}, received = {}, audited = {} }
   test.http(function(request)

@@ -10,7 +10,7 @@ local dozor = require "dozor"
 local ROOT = arg[0]:gsub("[^/]*$", "") .. "../"
 local PAGE = "docs/reference.md"
 
---- The tables of fields in C, and the classes that must describe all of them.
+--- The C files that contain field tables, and the classes that must document all of their fields.
 local FIELD_TABLES = {
   ["core/sup/spec.c"] = { "SupervisorSpec", "ChildSpec", "RestartIntensity", "Backoff", "Selector" },
   ["core/host/config.c"] = { "ClusterConfig", "TlsFiles" },
@@ -157,12 +157,12 @@ local function anchor(heading) return "#" .. heading:lower():gsub("[^%w _-]", ""
 
 local function link(text, heading) return ("[`%s`](%s)"):format(text, anchor(heading or text)) end
 
---- Escapes what Markdown would take for HTML, outside code spans.
+--- Escapes the characters outside code spans that Markdown would interpret as HTML.
 local function prose(text)
   return (text:gsub("([^`]*)(`?[^`]*`?)", function(plain, code) return plain:gsub("<", "&lt;") .. code end))
 end
 
---- A type as code, in which dozor's own types are links.
+--- Formats a type as code, with a link for each of dozor's own types.
 local function type_text(text)
   local linked = text:gsub("<", "&lt;"):gsub("%[%]", "&#91;]"):gsub("dozor%.([%w.]*%w)", function(short)
     local target = types[short] and short or "dozor." .. short
@@ -230,7 +230,7 @@ local function add_type(out, item)
   item.is_shown = true
 end
 
---- Each `@@NAME ARGUMENT...` line of reference.md.in is replaced with what the function of that name adds.
+--- Each `@@NAME ARGUMENT...` line of reference.md.in is replaced with the output of the function with that name.
 local SECTIONS = {}
 
 function SECTIONS.index(out)

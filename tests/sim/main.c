@@ -3,8 +3,8 @@
  *
  *   dozor-sim --seed S [--time MS] [--hosts N] [--no-faults] [--no-load] [--trace]   one run
  *   dozor-sim --seeds N [--first S] [--stop | --caught] [--jobs N]
- *       the runs S .. S + N - 1, several at once; with --stop up to the first that fails, with --caught one has to
- *   dozor-sim --seed S --replay                                                      one run twice: the same hash?
+ *       runs seeds S .. S + N - 1 in parallel; --stop stops at the first failure, and --caught requires a failure
+ *   dozor-sim --seed S --replay                                                      two runs, whose hashes must match
  *   dozor-sim --regressions FILE                                                     the command lines in a file
  * With --scarce N an allocation fails about every N steps of the storm. */
 #include <inttypes.h>
@@ -24,7 +24,7 @@ struct settings {
     uint64_t seeds;
     bool replay;
     bool stop;
-    bool caught; /* a failure is what is wanted */
+    bool caught; /* the command succeeds only if a seed fails */
     unsigned jobs;
     const char *regressions;
 };
@@ -38,7 +38,7 @@ static int usage(void)
     return 2;
 }
 
-/* The words from `i` on; false when one is not understood. */
+/* Parses the command-line arguments. Returns false if an argument is invalid. */
 static bool read_words(struct settings *s, int argc, char **argv)
 {
     for (int i = 0; i < argc; i++) {
@@ -95,7 +95,7 @@ static void tell_how_to_replay(const struct sim_options *o)
     printf(" --trace\n");
 }
 
-/* In a process of its own: a run that aborts fails alone. */
+/* Starts a run in a child process, so that an abort affects only that run. */
 static pid_t begin_apart(const struct sim_options *o)
 {
     fflush(stdout);
@@ -117,26 +117,26 @@ static int run_apart(const struct sim_options *o)
     return 1;
 }
 
-/* --- many seeds, several at once --- */
+/* --- running many seeds in parallel --- */
 
-/* So many seeds one after another make a process: to make one for each costs more than a tenth of the time. */
+/* The number of seeds that one child process runs. Forking for each seed would take more than a tenth of the total time. */
 #define BATCH 50u
 
-/* What a process of the crowd says of itself, in memory it shares with the first one. */
+/* The progress of a job, in memory that its child process shares with the parent. */
 struct progress {
-    volatile uint64_t seed; /* the one it is at */
-    volatile uint64_t good; /* so many were, of all its processes */
+    volatile uint64_t seed; /* the seed that is running */
+    volatile uint64_t good; /* the number of seeds that passed, over all processes of this job */
 };
 
 struct job {
-    pid_t pid;    /* 0: nobody */
-    uint64_t end; /* behind its last seed */
+    pid_t pid;    /* 0: the job is idle */
+    uint64_t end; /* one past the last seed of the batch */
 };
 
 struct crowd {
     struct settings *settings;
     struct job jobs[JOBS_MAX];
-    struct progress *progress; /* of each job */
+    struct progress *progress; /* one entry for each job */
     uint64_t begun, failures, first_failure;
 };
 
@@ -147,7 +147,7 @@ static uint64_t real_ms(void)
     return (uint64_t)t.tv_sec * 1000 + (uint64_t)t.tv_nsec / 1000000;
 }
 
-/* One that fails ends the process: the seeds behind it are another one's. */
+/* Runs a batch of seeds. The process exits at the first failure, and leaves the remaining seeds to a new process. */
 static void run_batch(const struct sim_options *first, uint64_t end, struct progress *progress)
 {
     struct sim_options o = *first;
@@ -176,7 +176,7 @@ static void begin_job(struct crowd *c, unsigned i, uint64_t seed, uint64_t end)
     }
 }
 
-/* Towards the end, or when the first failure is waited for, everybody takes few at a time. */
+/* Batches are smaller near the end, to balance the jobs, and with --stop, so that the run ends soon after a failure. */
 static uint64_t batch_size(const struct crowd *c)
 {
     uint64_t share = (c->settings->seeds - c->begun) / c->settings->jobs / 4 + 1;
@@ -264,7 +264,7 @@ static int run_many(struct settings *s)
     return s->caught ? !c.failures : c.failures > 0;
 }
 
-/* Each line: options, then what it was about behind a '#'. */
+/* Each line of the file contains options, followed by '#' and a description of the bug. */
 static int run_regressions(const char *path)
 {
     char line[512];

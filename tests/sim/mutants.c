@@ -1,6 +1,6 @@
-/* mutants.c - one deliberate mistake, put in the place of a function of the core by the linker (--wrap), to see that the
- * simulator notices. MUTANT says which; an executable is built for each, and the core's own code stays as it is. In the
- * modules in Lua a text is replaced when they are loaded. */
+/* mutants.c - deliberate bugs that the simulator must detect. The linker (--wrap) replaces a core function with a faulty version,
+ * so the core's source is unchanged. MUTANT selects the bug, and one executable is built for each value. A Lua module is mutated by
+ * replacing a string in its source when the module is loaded. */
 #include <stddef.h>
 #include <stdint.h>
 #include "cluster/globals.h"
@@ -15,13 +15,13 @@
 #include "sup/children.h"
 #include "sup/machine.h"
 
-/* The type and the name with its arguments, then the body. */
+/* Begins the definition of a replacement function. The function's body follows the macro. */
 #define MISTAKE(type, name, ...)                                                                             \
     type __real_##name(__VA_ARGS__);                                                                         \
     type __wrap_##name(__VA_ARGS__);                                                                         \
     type __wrap_##name(__VA_ARGS__)
 
-#if MUTANT == 1 /* epochs are ignored: an older copy does not end for a newer one */
+#if MUTANT == 1 /* epochs are ignored, so a newer copy does not stop an older copy */
 MISTAKE(int, placement_supersede, struct placement *p, const struct place_key *key, bool lose_ties,
         uint32_t *olds)
 {
@@ -29,23 +29,23 @@ MISTAKE(int, placement_supersede, struct placement *p, const struct place_key *k
     *olds = 0;
     return 0;
 }
-#elif MUTANT == 2  /* demonitor forgets its record but lets the monitor fire */
+#elif MUTANT == 2  /* demonitor reports success, but the monitor still fires */
 MISTAKE(bool, process_demonitor, struct thread *t, struct proc *p, uint64_t ref)
 {
     (void)t, (void)p, (void)ref;
     return true;
 }
-#elif MUTANT == 3  /* children of a supervisor whose node is lost go on */
+#elif MUTANT == 3  /* children keep running after their supervisor's node is lost */
 MISTAKE(void, loss_of_links, struct thread *t, uint32_t node, bool given_up)
 {
     (void)t, (void)node, (void)given_up;
 }
-#elif MUTANT == 4  /* a start that is not wanted any more is not given up on the other node */
+#elif MUTANT == 4  /* a cancelled start is not cancelled on the remote node */
 MISTAKE(int, start_receive_cancel, struct start_server *s, uint32_t node, const uint8_t *data, size_t len)
 {
     return data[len - 1] == START_CONFIRMED ? __real_start_receive_cancel(s, node, data, len) : 0;
 }
-#elif MUTANT == 5  /* restarts are never too many */
+#elif MUTANT == 5  /* the restart intensity is never exceeded */
 MISTAKE(bool, intensity_add, struct intensity *in, uint64_t now_ms)
 {
     (void)in, (void)now_ms;
@@ -56,7 +56,7 @@ MISTAKE(struct sup_child *, children_last, const struct sup *s)
 {
     return children_first(s);
 }
-#elif MUTANT == 7  /* a lost node is handled twice: each child there is a crash as well */
+#elif MUTANT == 7  /* a lost node is handled twice: it also counts as a child's crash */
 MISTAKE(void, sup_node_lost, struct sup *s, uint64_t now_ms, uint32_t node)
 {
     const struct sup_child *info;
@@ -80,40 +80,40 @@ MISTAKE(void, proc_send_must, struct thread *t, struct msg *msg)
     else
         __real_proc_send_must(t, msg);
 }
-#elif MUTANT == 9  /* who calls a process that is gone is told nothing */
+#elif MUTANT == 9  /* a call to a process that has exited gets no error reply */
 MISTAKE(void, process_bounce_with, struct thread *t, struct msg *msg, int err)
 {
     (void)t, (void)err;
     msg_free(msg);
 }
-#elif MUTANT == 10 /* names are not free when their process ends */
+#elif MUTANT == 10 /* cluster-wide names are not released when their process exits */
 MISTAKE(void, globals_end, struct globals *g, struct pid pid)
 {
     (void)g, (void)pid;
 }
-#elif MUTANT == 11 /* starts on a node that is lost are waited for */
+#elif MUTANT == 11 /* pending starts on a lost node never fail */
 MISTAKE(void, remote_starts_node_lost, struct remote_starts *r, uint32_t node)
 {
     (void)r, (void)node;
 }
-#elif MUTANT == 12 /* a killed supervisor's children have all the time they want for terminate */
+#elif MUTANT == 12 /* the children of a killed supervisor have no time limit for terminate */
 MISTAKE(void, process_end_orphan, struct thread *t, struct proc *p, struct blob *reason)
 {
     process_begin_exit(t, p, reason, 0);
     process_ready(t, p);
 }
-#elif MUTANT == 13 /* a root's first number takes no notice of what others gave out */
+#elif MUTANT == 13 /* a root's first epoch ignores the epochs that other nodes assigned */
 MISTAKE(uint64_t, placement_next_root, struct placement *p, const char *path, size_t len, uint32_t node)
 {
     (void)p, (void)path, (void)len, (void)node;
     return 1;
 }
-#elif MUTANT == 14 /* a supervisor that ends without stopping its children leaves them alone */
+#elif MUTANT == 14 /* a supervisor that exits without stopping its children leaves them running */
 MISTAKE(void, starts_abandon, struct thread *t, struct supervisor *s, struct blob *reason)
 {
     (void)t, (void)s, (void)reason;
 }
-#elif MUTANT == 15 /* an end is told to supervisors and links, not to those who monitor */
+#elif MUTANT == 15 /* an exit is reported to supervisors and links, but one monitor is skipped */
 MISTAKE(void, links_break_all, struct thread *t, struct proc *p, struct blob *reason, unsigned how)
 {
     struct proc_link *b = NULL;
@@ -124,12 +124,12 @@ MISTAKE(void, links_break_all, struct thread *t, struct proc *p, struct blob *re
         links_drop(p, b);
     __real_links_break_all(t, p, reason, how);
 }
-#elif MUTANT == 16 /* what a supervisor stops late is not stopped at all */
+#elif MUTANT == 16 /* a child that exceeds its shutdown timeout is never killed */
 MISTAKE(void, children_kill, struct sup *s, struct sup_child *c)
 {
     (void)s, (void)c;
 }
-#elif MUTANT == 17 /* a Lua module has the mistake that the environment names */
+#elif MUTANT == 17 /* a Lua module has the bug that an environment variable selects */
 #include <stdlib.h>
 #include <string.h>
 #include <lauxlib.h>
@@ -148,9 +148,9 @@ static const struct replacement {
      " end"},
     {"old_record", "dozor.store.memory", "record.value = save.value or false",
      "record.value, record.late = record.late or save.value, save.value"},
-    /* A lease is valid from the reply to its renewal, however late that is. */
+    /* A lease's validity is measured from the reply to its renewal, however late that reply is. */
     {"valid_from_reply", "dozor.failover.lease", "sent.at + M.VALID_MS", "now + M.VALID_MS"},
-    /* A lease is ended while its holder still trusts it. */
+    /* A lease is expired while its holder still considers it valid. */
     {"early_expiry", "dozor.failover.lease", "or M.EXPIRE_MS", "or 1500"},
     /* A claim does not compare the token. */
     {"blind_claim", "dozor.store.memory", "if (record and record.token or 0) ~= token_seen then",
@@ -159,7 +159,7 @@ static const struct replacement {
     {"blind_save", "dozor.store.memory",
      "if not record or version ~= record.version + 1 and version ~= record.version then",
      "record = self.records[key] if not record then"},
-    /* Owners take turns while the lease has lapsed. */
+    /* Owners keep running after the lease has lapsed. */
     {"no_guard", "dozor.failover.lease_driver", "\"infinity\" or state.valid_until)",
      "\"infinity\" or state.id and \"infinity\" or 0)"},
     /* Request ids do not outlive the process that saved them. */
@@ -184,7 +184,7 @@ MISTAKE(int, luaL_loadbuffer, lua_State *L, const char *data, size_t len, const 
         return __real_luaL_loadbuffer(L, data, len, name);
     size_t right = strlen(r->right), wrong = strlen(r->wrong);
     const char *at = memmem(e->data, e->len, r->right, right);
-    ASSERT(at); /* else the module has changed, and the replacement must follow */
+    ASSERT(at); /* if this fails, the module has changed and the replacement must be updated */
     size_t before = (size_t)(at - (const char *)e->data), after = e->len - before - right;
     char *text = malloc(before + wrong + after);
     memcpy(text, e->data, before);

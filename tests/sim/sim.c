@@ -12,10 +12,10 @@
 #include "sim_dump.h"
 #include "sim_life.h"
 
-/* Detection, redials up to 30 s apart, backoffs, what is superseded stops. */
+/* Long enough for failure detection, redials up to 30 s apart, backoffs, and stopping superseded processes. */
 #define CALM_MS      90000u
 #define END_MS       30000u
-#define ROOTS_MAX    256u /* of one host */
+#define ROOTS_MAX    256u /* per host */
 #define FAILS_WITHIN 12u
 
 void sim_fail(struct sim *sim, const char *format, ...)
@@ -38,7 +38,7 @@ struct turn {
     uint64_t at_ns;
 };
 
-/* Who comes next; of those at the same time, whom chance takes. */
+/* Returns the thread or network event that is due first. Ties between hosts are broken randomly. */
 static struct turn next_turn(struct sim *sim)
 {
     struct turn best = {NULL, 0, sim_net_next(sim->net)};
@@ -54,7 +54,7 @@ static struct turn next_turn(struct sim *sim)
     return best;
 }
 
-/* Somewhere among the step's first allocations, if it has so many. */
+/* Occasionally schedules a failure for one of the next step's first allocations. A step with fewer allocations is unaffected. */
 static void order_failure(struct sim *sim)
 {
     const struct sim_options *o = &sim->options;
@@ -110,7 +110,7 @@ static void crash(void *ctx, int host, bool power_cut)
 {
     struct sim *sim = ctx;
     struct sim_life *l = sim->lives[host];
-    (void)power_cut; /* nothing is saved here */
+    (void)power_cut; /* these hosts have no disks */
     sim->lives[host] = NULL;
     sim_life_crash(l);
 }

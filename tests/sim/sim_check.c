@@ -14,7 +14,7 @@
 
 #define CHECK_EVERY_NS   (100u * SIM_MS)
 #define ORPHANS_EVERY_NS (1000u * SIM_MS)
-/* Until a lost node is noticed: 3 s of silence, 10 s when others reach it; then terminate, at most 5 s. */
+/* Detecting a lost node takes 3 s of silence, or 10 s if other nodes can reach it. Then terminate takes at most 5 s. */
 #define ORPHAN_MS 25000u
 
 void sim_check_init(struct sim_check *c, struct sim *sim)
@@ -46,7 +46,7 @@ static bool is_quiet(const struct sim_check *c, uint64_t ms)
     return c->sim->now_ns - c->troubled_ns >= ms * SIM_MS;
 }
 
-/* --- births and deaths --- */
+/* --- process starts and exits --- */
 
 struct sim_path *sim_check_path(struct sim_check *c, const char *text, size_t len)
 {
@@ -74,7 +74,7 @@ static void note(struct sim_check *c, const struct sim_kid_record *kid, const ch
              (unsigned long long)kid->uid);
 }
 
-/* On one host, the older copy is gone before the newer one begins; and nobody starts what is older than what lives. */
+/* A host never runs two copies of a child. Long after the last fault, copies on different hosts must have different epochs. */
 static void check_birth(struct sim_check *c, struct sim_kid_record *kid)
 {
     list_each(&kid->path->live, it)
@@ -90,7 +90,7 @@ static void check_birth(struct sim_check *c, struct sim_kid_record *kid)
     }
 }
 
-/* Of two roots of one name it must always be clear which is the newer, also when neither host has heard of the other. */
+/* Two roots with the same name must have different epochs, even if their hosts have never been in contact. */
 static void check_root(struct sim_check *c, const struct sim_kid_record *kid)
 {
     struct sim_life *at;
@@ -143,8 +143,8 @@ struct sim_kid_record *sim_check_born(struct sim_check *c, struct sim_life *life
     return kid;
 }
 
-/* A supervisor that shuts down stops its children one after another from the end. The victim of a terminate_child that was under
- * way may stand anywhere, so one is let pass. */
+/* A supervisor that shuts down stops its children one at a time, in reverse order. A pending terminate_child may stop a child at
+ * any position, so one exception is allowed. */
 static void check_stop_order(struct sim_check *c, const struct sim_kid_record *kid)
 {
     struct sim_life *at;
@@ -189,7 +189,7 @@ void sim_check_life_lost(struct sim_check *c, struct sim_life *life)
             sim_check_gone(c, c->live[i]);
 }
 
-/* --- at any moment --- */
+/* --- invariants that always hold --- */
 
 struct supervisor *sim_check_supervisor(struct sim_check *c, const struct sim_kid_record *kid,
                                         struct sim_life **at)
@@ -226,7 +226,7 @@ static void check_copies(struct sim_check *c)
                      (unsigned)((c->sim->now_ns - c->troubled_ns) / 1000000000u));
 }
 
-/* A stopping child may outlive a killed supervisor for its own shutdown timeout; these are at most a second. */
+/* A stopping child may outlive a killed supervisor for its own shutdown timeout; these timeouts are at most one second. */
 static void check_orphans(struct sim_check *c)
 {
     for (size_t i = 0; i < c->live_count; i++)
@@ -236,7 +236,7 @@ static void check_orphans(struct sim_check *c)
                      (unsigned)((c->sim->now_ns - c->troubled_ns) / 1000000000u));
 }
 
-/* Even in the storm nobody is without a supervisor for long: either its node is told of the loss, or it finds out by itself. */
+/* Even during faults, a child must not outlive its supervisor for long. Its node is either notified of the loss, or detects it. */
 static void check_orphan(struct sim_check *c, struct sim_kid_record *kid, uint64_t passed_ns)
 {
     if (kid->life->own.frozen_until_ns > c->sim->now_ns)
@@ -257,7 +257,7 @@ static void look_for_orphans(struct sim_check *c)
         check_orphan(c, c->live[i], passed_ns);
 }
 
-/* Who asked a node to start something hears of its loss at once. */
+/* A remote start must fail as soon as its target node is lost. */
 static void check_asked(struct sim_check *c)
 {
     for (unsigned i = 0; i < c->sim->options.hosts; i++) {
@@ -283,7 +283,7 @@ void sim_check_now(struct sim_check *c)
     check_names(c);
 }
 
-/* --- when all is quiet --- */
+/* --- invariants of a settled cluster --- */
 
 static void check_members(struct sim_check *c)
 {
@@ -299,7 +299,7 @@ static void check_members(struct sim_check *c)
     }
 }
 
-/* Every host has the same names for the same processes. Returns the length. */
+/* Lists the host's cluster-wide names and their processes in `out`, for comparison with other hosts. Returns the length. */
 static size_t names_of(struct sim_life *l, char *out, size_t cap)
 {
     static const char *const names[] = {"root0", "root1", "root2", "root3"};

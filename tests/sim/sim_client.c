@@ -27,16 +27,16 @@ struct monitor {
 };
 
 struct sim_client {
-    struct proc proc; /* first */
+    struct proc proc; /* must be the first member */
     struct sim_life *life;
     struct list all;
     uint64_t uid;
-    uint64_t number; /* of its messages, the only ones with that number */
+    uint64_t number; /* the sequence number of the client's last message */
     struct wait wait;
     enum doing doing;
-    struct sim_kid_record *kid; /* CALLING: who */
-    uint64_t asked;             /* the number sent with the question */
-    uint64_t since_ns;          /* when it began to wait */
+    struct sim_kid_record *kid; /* while CALLING, the callee */
+    uint64_t asked;             /* the sequence number of the pending call */
+    uint64_t since_ns;          /* when the client began to wait */
     uint64_t timeout_ns;
     char what[160];
     struct monitor monitors[MONITORS];
@@ -217,7 +217,7 @@ static bool any_supervisor(struct sim_client *c, bool roots, struct pid *pid, co
     return true;
 }
 
-/* Whom this host knows by one of the names. */
+/* Looks up a random root name on this host. */
 static bool any_name(struct sim_client *c, struct pid *pid)
 {
     char name[16];
@@ -304,7 +304,7 @@ static void stop_supervisor(struct thread *t, struct sim_client *c)
 
 /* --- turns --- */
 
-/* A call ends with its server; on one host nothing is between the two but other processes' turns. */
+/* A local call must fail promptly when the callee exits, because only other processes' turns can delay the error. */
 static void check_timeout(struct sim_client *c)
 {
     struct sim *sim = c->life->sim;
@@ -388,11 +388,11 @@ static void live(struct thread *t, struct sim_client *c)
         do_something(t, c);
 }
 
-/* What a client does always finds memory: it is the core that may not. */
+/* Allocation failures are injected only into the core, never into the client's own code. */
 static void run(struct thread *t, struct proc *p)
 {
     struct sim_client *c = client_of(p);
-    if (p->flags & PROC_EXITING) { /* with its host: nobody waits for the answer any more */
+    if (p->flags & PROC_EXITING) { /* the host is stopping, so the pending reply is no longer expected */
         c->life->sim->check.answered += p->wait && c->doing != SLEEPING;
         process_finish(t, p);
         return;

@@ -6,7 +6,7 @@
 #include "supervisor/supervisor.h"
 
 #define TIMES 16u
-/* For clocks and long turns. */
+/* Allows for clock drift and long turns. */
 #define SLACK_MS 400u
 
 struct watched_supervisor {
@@ -15,7 +15,7 @@ struct watched_supervisor {
     struct pid pid;
     uint32_t max_restarts;
     uint64_t within_ms;
-    uint64_t times_ns[TIMES]; /* of the last crashes that were followed by a start, a ring */
+    uint64_t times_ns[TIMES]; /* a ring of the times of the latest crashes that were followed by a restart */
     uint64_t count;
 };
 
@@ -43,7 +43,8 @@ static struct watched_supervisor *find(struct sim_intensity *in, uint32_t life_n
     return NULL;
 }
 
-/* NULL too when the supervisor will not restart this child: a temporary one, or one that is being stopped. */
+/* Returns the supervisor's spec, or NULL. It is also NULL if the child will not be restarted, because it is temporary or
+ * stopping. */
 static const struct sup_spec *spec_of(struct sim_life *l, struct pid pid, struct pid child)
 {
     const struct sup_child *info;
@@ -71,14 +72,14 @@ void sim_intensity_crashed(struct sim_intensity *in, struct sim_kid_record *kid)
     list_push_back(&in->supervisors, &s->all);
 }
 
-/* A restart counts when the supervisor gets to it, between the crash and the new start: from the first crash to the last start
- * all of them lie within. The window is narrowed by what the clocks may differ. */
+/* A supervisor counts a restart at some time between the crash and the new start. All restarts therefore lie between the first
+ * crash and the last start. The window is narrowed to allow for clock differences. */
 void sim_intensity_restarted(struct sim_intensity *in, const struct sim_kid_record *before)
 {
     struct watched_supervisor *s = before->crashed_ns ? find(in, before->life_number, before->parent) : NULL;
     if (!s || s->max_restarts >= TIMES)
         return;
-    /* One that was asked for before the crash and had to wait is what starts it now. */
+    /* This start may result from a restart request that was queued before the crash. Such a restart is not counted. */
     if (before->path->asked > 0) {
         before->path->asked--;
         return;

@@ -15,7 +15,7 @@ const char *const sim_kid_behaviors[] = {"steady", "crashy", "fleeting", "slow",
                                          "bad",    "stuck",  "lazy",     "stubborn"};
 
 struct kid {
-    struct proc proc; /* first */
+    struct proc proc; /* must be the first member */
     struct sim_life *life;
     struct sim_kid_record *record;
     enum behavior behavior;
@@ -54,7 +54,7 @@ static void sleep_for(struct thread *t, struct kid *k, uint64_t ns)
     process_wait(t, &k->proc, &k->wait, ns);
 }
 
-/* --- a crash out of the blue --- */
+/* --- spontaneous crashes --- */
 
 static void due(struct thread *t, struct timer *timer)
 {
@@ -166,7 +166,7 @@ static void note_failed_start(const struct kid *k)
              k->record->path->text, text);
 }
 
-/* Either it has run terminate and that is over, or it must not run. */
+/* Runs terminate, unless it must be skipped. The process exits when terminate has finished. */
 static void end(struct thread *t, struct kid *k)
 {
     struct proc *p = &k->proc;
@@ -185,9 +185,9 @@ static void end(struct thread *t, struct kid *k)
     }
     if (!(p->flags & PROC_STARTED) && sim_trace_records_notes(&k->life->sim->trace))
         note_failed_start(k);
-    /* The loss of the supervisor's node comes as a stop as well. */
+    /* The loss of the supervisor's node also arrives as a stop. */
     k->record->stopped = was_stopped(p, true) && ends_with(k, REASON_SHUTDOWN);
-    /* One that was ended while its terminate ran is no crash for its supervisor any more. */
+    /* If the process was stopped or killed while terminate ran, its supervisor does not count the exit as a crash. */
     if (was_stopped(p, false) ||
         (p->flags & (PROC_TERMINATING | PROC_NO_TERMINATE)) == (PROC_TERMINATING | PROC_NO_TERMINATE))
         k->record->crashed_ns = 0;
@@ -212,7 +212,7 @@ static void live(struct thread *t, struct kid *k)
         take(t, k, m);
 }
 
-/* What a behaviour does always finds memory: it is the core that may not. */
+/* Allocation failures are injected only into the core, never into the behaviour's own code. */
 static void run(struct thread *t, struct proc *p)
 {
     struct kid *k = kid_of(p);
@@ -272,7 +272,7 @@ void sim_kid_spawn(struct sim_life *l, struct thread *t, struct slot *slot, stru
     k->record = sim_check_born(&l->sim->check, l, pid, s);
     fault_alloc_resume();
     struct spawn copy = *s;
-    process_init(t, &k->proc, &kid_kind, slot, pid, msg); /* owed: its bytes stay */
+    process_init(t, &k->proc, &kid_kind, slot, pid, msg); /* the process keeps msg, so `copy` stays valid */
     int err = spawn_apply(t, &k->proc, &copy, from, &owner);
     if (err)
         begin_exit(t, k, err_name(err));

@@ -6,8 +6,8 @@
  *   bad        init sometimes fails              stuck      init sometimes never returns
  *   lazy       terminate takes some time         stubborn   terminate never returns
  *
- * Once the faults have ended, all processes behave like `steady`. The reply to a call with the number n is n
- * + 1. Occasionally a process crashes instead of replying, or replies late.
+ * Once the faults have ended, all processes behave like `steady`. The reply to a call with the number n is
+ * n + 1. Occasionally a process crashes instead of replying, or replies late.
  * Owns:    its processes.
  * Threads: a process belongs to the thread that created it. */
 #ifndef TESTS_SIM_KID_H

@@ -13,7 +13,7 @@
 #define CLIENTS     3
 #define MOST_ROUNDS 5000
 
-/* --- making --- */
+/* --- setup --- */
 
 static void set_up_core(struct sim_life *l)
 {
@@ -89,7 +89,7 @@ struct sim_life *sim_life_new(struct sim *sim, int index)
     return l;
 }
 
-/* --- the end --- */
+/* --- teardown --- */
 
 static bool kill_all(struct sim_life *l)
 {
@@ -121,7 +121,7 @@ static bool step_all(struct sim_life *l)
     return any;
 }
 
-/* The memory of a host that is dead for everybody: what an exit would give back to the system. */
+/* Frees a host that the other hosts already consider dead. For a real host, the OS would reclaim this memory. */
 static void take_apart(struct sim_life *l)
 {
     cluster_stop(l->cluster, stopped, l);

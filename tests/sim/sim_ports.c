@@ -57,7 +57,7 @@ void sim_ports_fill_rt(struct sim_life *l)
     p->overflow = overflow;
 }
 
-/* --- what the cluster tells --- */
+/* --- notifications from the cluster --- */
 
 static uint32_t thread_count(void *ctx)
 {

@@ -1,6 +1,6 @@
 /* sim_services.c - the processes every simulated host has: the service on the system thread, which registers cluster-wide
- * names, and a system process in the place of the event hub, which writes down what it hears.
- * Owns:    both.
+ * names, and a replacement for the event hub, which writes each event to the trace.
+ * Owns:    both processes.
  * Threads: the system thread. */
 #include <stdio.h>
 #include <string.h>

@@ -16,7 +16,7 @@ static uint32_t client_count(const struct sim_life *l)
     return n;
 }
 
-/* --- one child, as its supervisor has it --- */
+/* --- checking one child against its supervisor's state --- */
 
 struct wanted {
     struct sim *sim;
@@ -57,7 +57,7 @@ static void check_worker(struct wanted *w, const struct sup_child *info, const c
                  info->restart_count, p->starts);
 }
 
-/* One that ended normally, or that could not be started again when somebody asked for it. */
+/* A child may stay stopped if it exited normally, or if a manual restart failed. */
 static bool may_be_stopped(struct wanted *w, const struct sup_child *info, const char *path)
 {
     const struct sim_path *p = sim_check_path(&w->sim->check, path, strlen(path));
@@ -90,7 +90,7 @@ static void check_child(struct wanted *w, const struct sup_child *info)
         sim_fail(w->sim, "%s is said to be a supervisor on h%d, and is none", path, at->index);
 }
 
-/* --- figures --- */
+/* --- statistics --- */
 
 static void check_figures(struct wanted *w)
 {
@@ -132,7 +132,7 @@ static void check_supervisor(struct sim_life *l, struct supervisor *s)
         check_figures(&w);
 }
 
-/* --- the other way round --- */
+/* --- every running process must belong to a supervisor --- */
 
 static void check_unwanted(struct sim *sim)
 {
@@ -175,7 +175,7 @@ void sim_settled_check(struct sim *sim)
                  (unsigned long long)sim->check.answered);
 }
 
-/* --- nothing left --- */
+/* --- leaks --- */
 
 static void check_name_free(struct sim_life *l, const char *name)
 {

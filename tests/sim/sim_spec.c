@@ -48,7 +48,7 @@ static void backoff(struct sim *sim, struct build *b)
     build_kint(b, "max_ms", (int64_t)sim_rand_between(&sim->rand, 300, 2000));
 }
 
-/* No two children have the same one, so that a name that is taken was not given back. */
+/* Gives each child a unique name, so a name conflict means that a name was not released. */
 static void own_name(struct sim *sim, struct build *b, const char *key)
 {
     char name[32];
@@ -56,7 +56,7 @@ static void own_name(struct sim *sim, struct build *b, const char *key)
     build_kstring(b, key, name);
 }
 
-/* Without an id: a template. */
+/* Builds a worker's spec, or a child template if `id` is NULL. */
 static void worker(struct sim *sim, struct build *b, const char *id, bool significant)
 {
     static const char *const restarts[] = {"permanent", "permanent", "transient", "temporary"};

@@ -1,4 +1,4 @@
---- On one node a check does not hold.
+--- A simulation with a check that fails on one node.
 
 local dozor = require "dozor"
 

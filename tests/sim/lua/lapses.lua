@@ -1,5 +1,5 @@
---- A light load, so that one run can go through hundreds of lapsed leases: the narrow windows of the lease rules need that many.
---- Run it with --nodes 2 and a long --time.
+--- A light load, so that one run can include hundreds of lapsed leases. The races in the lease rules are too rare to occur with
+--- fewer. Run it with --nodes 2 and a long --time.
 
 local dozor = require "dozor"
 

@@ -1,4 +1,4 @@
---- What Lua code may not do under the simulator, and what it gets in place of the machine's own.
+--- Checks the operations that the simulator forbids in Lua code, and the functions that it replaces with simulated ones.
 
 local dozor = require "dozor"
 

@@ -1,5 +1,5 @@
---- Rooms that are opened with ensure_child, stopped and forgotten: whatever was acknowledged is still true after every fault.
---- Each node manages rooms of its own, which run on any node. Run it with --nodes 2 or more.
+--- Opens rooms with ensure_child, then stops and forgets them. Every acknowledged change must survive every fault. Each node
+--- manages its own rooms, which may run on any node. Run it with --nodes 2 or more.
 
 local dozor = require "dozor"
 local S = dozor.supervisor

@@ -79,7 +79,7 @@ local function check_node()
   for stream, number in pairs(clients.sent) do expect(remembered()["done " .. stream] == number, "a cast is lost", stream) end
   clients.check_invariants()
   for _, pid in ipairs(dozor.processes()) do
-    if (dozor.info(pid) or {}).behavior == "witness" then -- a second process of an owner would notice that in its turn
+    if (dozor.info(pid) or {}).behavior == "witness" then -- a duplicate owner would detect the conflict in its turn
       expect(pcall(dozor.call, pid, {}) or not dozor.alive(pid), "a child lives and does not reply", pid)
     end
   end

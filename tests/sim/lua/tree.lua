@@ -1,4 +1,4 @@
---- A tree of supervisors over three nodes, all faults: when all has settled every child runs, once, and everybody agrees.
+--- A supervision tree on three nodes, under all faults. After the cluster settles, each child runs once and all nodes agree.
 
 local function child(id, selector, restart)
   return { id = id, behavior = "counter", node_selector = selector, restart = restart, global = "tree_" .. id }

@@ -1,4 +1,4 @@
---- One node of tree.lua: disturbs the children, and says what must be true.
+--- One node of tree.lua. It disrupts the children and defines the checks.
 
 local dozor = require "dozor"
 
@@ -42,7 +42,7 @@ dozor.sim.check("every child is running and registered", function()
   return all_running(sup, "tree")
 end)
 
---- Of each name there is one process, however many nodes are asked.
+--- Every counter on this node must be the process that its cluster-wide name refers to.
 dozor.sim.check("exactly one copy of each child is running", function()
   local count = 0
   for _, pid in ipairs(dozor.processes()) do

@@ -9,7 +9,7 @@ local M = {}
 ---@param format string
 function M.fail(guarantee, format, ...) core.sim_failed(core.sim_check(guarantee), format:format(...)) end
 
--- The coordinator logs the errors of its own code and goes on. In a simulation it shares a worker with the code that loads this.
+-- The coordinator logs its internal errors and continues. In a simulation it shares this worker, so the hook sees those errors.
 local log_error = log.error
 function log.error(text, fields)
   if text:find "^a failover" then M.fail(text, "%s", fields.cause) end

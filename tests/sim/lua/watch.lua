@@ -1,4 +1,4 @@
---- Short-lived processes that are watched and asked, on every node: all that was begun ends, and nothing comes that was given up.
+--- Monitors and calls short-lived processes on every node. Every operation must finish, and no cancelled monitor may fire.
 
 local dozor = require "dozor"
 
@@ -26,7 +26,7 @@ local function watch_and_give_up()
   if dozor.receive(200) ~= nil then unwanted = unwanted + 1 end
 end
 
---- Nobody is there any more: that is said at once, not when the time is over.
+--- A call to a process that has exited must fail immediately, without waiting for the timeout.
 local function ask_the_dead()
   local pid = short_lived()
   dozor.sleep(100)

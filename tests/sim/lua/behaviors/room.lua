@@ -1,4 +1,4 @@
---- Counts who enters: a number answers how many there were.
+--- Counts the visitors of a room. A call adds a number to the count, and returns the new count.
 
 local M = { durable = { "count" } }
 

@@ -1,5 +1,5 @@
 --- A child that saves nothing and keeps itself busy with a timer, and optionally with a linked helper. It checks that no older
---- instance is still at work.
+--- instance is still running.
 
 local dozor = require "dozor"
 local verdict = require "verdict"

@@ -1,5 +1,5 @@
---- The durable child of the failover simulations. Each message says what its handler does. At the start of each turn, the child
---- checks the guarantees that an owner can see, against the notes of the whole run.
+--- The durable child of the failover simulations. Each message specifies its handler's actions. At the start of each turn, the
+--- child checks the guarantees that an owner can see, against the notes of the whole run.
 
 local dozor = require "dozor"
 local verdict = require "verdict"

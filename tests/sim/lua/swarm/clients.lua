@@ -12,14 +12,14 @@ local S, random = dozor.supervisor, math.random
 local remember, remembered = dozor.sim.remember, dozor.sim.remembered
 
 local M = {
-  running = 0, -- the clients that have not finished
-  sent = {}, -- the number of the last cast of each stream in which none may be lost
+  running = 0, -- the number of clients that have not finished
+  sent = {}, -- for each stream that must not lose casts, the number of its last cast
 }
 
 local is_stopping = false
 local observer
 
-dozor.on_shutdown(function() is_stopping = true end) -- before the supervisors start, which may take long
+dozor.on_shutdown(function() is_stopping = true end) -- registered before the supervisors start, which may be slow
 
 local function pick(list) return list[random(#list)] end
 local function is_storm() return dozor.sim.phase() == "storm" and not is_stopping end
@@ -42,7 +42,7 @@ local function is_explained(err, key, message, options)
   if err.code == "timeout" then return options.timeout_ms ~= nil end
   if err.code == "child_start_failed" then return is_planned(err) or key == "jobs/new" end
   if err.code ~= "call_failed" then return false end
-  if err.reason == "shutdown" then return mix.max_children and supervisor_of(key) == "rooms" end -- no node had room for it
+  if err.reason == "shutdown" then return mix.max_children and supervisor_of(key) == "rooms" end -- no node had capacity
   return message.ending and is_planned(err)
 end
 
@@ -104,7 +104,7 @@ end
 
 function basic.add(key, client) count(key, { add = true, once = next_name(client) }) end
 
---- Repeats a call with an id until it is answered, and sometimes once more.
+--- Repeats a call with an id until it gets a reply, and sometimes once more.
 function basic.add_once(key, client)
   local options = { id = next_name(client), timeout_ms = short_timeout() }
   local message = { add = true, client = client.name, number = client.number }
@@ -154,7 +154,7 @@ end
 
 function features.deferred_reply(key) count(key, { ending = "deferred_reply" }, { retry = random(2) == 1 }) end
 
---- The handler changes the state and returns nothing, so the call fails, but it has used up its id.
+--- The handler changes the state and returns nothing, so the call fails, but its request id is still recorded.
 function features.no_reply(key, client)
   local options = { id = next_name(client), expected = "unhandled_call" }
   for _ = 1, 2 do call(key, { add = true, client = client.name, number = client.number, ending = "no_reply" }, options) end
@@ -193,7 +193,7 @@ function features.backlog(key, client)
   count(key, {})
 end
 
---- The mailbox is full when the alarm is due.
+--- Fills the mailbox, so that it is full when the alarm is due.
 function features.small_mailbox(key, client)
   basic.alarm(key, client, 300)
   cast(key, client, { work_ms = 600 })
@@ -208,7 +208,7 @@ function features.old_code(_, client)
   pcall(S.restart_child, "orders", id, pick(dozor.cluster.nodes()).id)
 end
 
---- Each client prefers a few children, so that its routes are warm when a fault comes.
+--- Each client prefers a few children, so that it has cached routes when a fault occurs.
 local function be_client(name)
   local client = { name = name, number = 0, casts = {} }
   local mine = { pick(specs.witnesses), pick(specs.witnesses) }
@@ -248,7 +248,7 @@ end
 
 function operations.rebalance() coordinator.call("rebalance", {}) end
 
---- Inside a tree, or if the child is on that node already, this is a restart as in OTP, which may interrupt a busy child.
+--- Inside a tree, or if the child is on that node already, a move is a restart as in OTP, which may interrupt a busy child.
 function operations.move()
   local name, id = pick(specs.witnesses):match "^(.-)/(.*)$"
   local may_be_busy = name == "tree" or mix.long_handler or mix.backlog or mix.deferred_reply
@@ -283,7 +283,7 @@ local function be_operator()
   end
 end
 
---- Even the errors that faults can cause must not end a client or the operator.
+--- Spawns a client or the operator. Any uncaught error fails the run, even an error that a fault has caused.
 local function spawn(fn, ...)
   return dozor.spawn(function(...)
     local ok, err = pcall(fn, ...)

@@ -16,9 +16,9 @@ local FEATURES = {
   "spread_tree", "rival_supervisors",
   "new_child", "changed_strategy", "old_code",
 }
-local PERCENT = 35 -- of the seeds have each feature
+local PERCENT = 35 -- the percentage of seeds that enable a given feature
 
---- A number from 0 to 2^31 that depends on the seed and the name.
+--- Returns a number from 0 to 2^31 that depends on the seed and the name.
 local function hash(name)
   local value = dozor.sim.seed() % 2 ^ 31
   for _, byte in ipairs { (name .. "...."):byte(1, -1) } do

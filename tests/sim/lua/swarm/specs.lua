@@ -64,7 +64,7 @@ local function ensure_spread_tickers()
   S.ensure { name = "spread", strategy = "rest_for_one", children = children, node_selector = "round_robin", restart_intensity = TOLERANT }
 end
 
---- A node may be refused while another one runs the supervisor with the other strategy.
+--- `ensure` may fail while another node runs the supervisor with the other strategy.
 local function ensure_changed_strategy()
   local spec = { name = "changed", strategy = is_newest and "rest_for_one" or "one_for_one", children = { ticker("changed", "a") } }
   dozor.spawn(function()
@@ -72,7 +72,7 @@ local function ensure_changed_strategy()
   end)
 end
 
---- Every node competes for this supervisor, so that in a partition two copies want the same records.
+--- Every node competes for this supervisor, so that in a partition two copies claim the same records.
 local function compete()
   local children = { witness("plain", "a"), witness("plain", "b") }
   local spec = { name = "plain", children = children, node_selector = "random", restart_intensity = TOLERANT }

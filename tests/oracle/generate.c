@@ -14,7 +14,7 @@ struct generator {
     bool simple_auto_shutdown;
     struct script *script;
     uint64_t random;
-    char targets[TARGETS][SCRIPT_PATH]; /* workers that may live at some time */
+    char targets[TARGETS][SCRIPT_PATH]; /* the paths of the workers that may run at some time */
     unsigned target_count;
     unsigned next_dynamic;
 };
@@ -55,7 +55,7 @@ static enum restart any_restart(struct generator *g)
     return n < 5 ? PERMANENT : n < 8 ? TRANSIENT : TEMPORARY;
 }
 
-/* Significant only where it is valid, but for a few that are refused. */
+/* Chooses whether a child is significant. With `may_be_wrong`, the choice is occasionally invalid, so that the spec is rejected. */
 static bool any_significant(struct generator *g, const struct decl *parent, enum restart restart,
                             bool may_be_wrong)
 {
@@ -97,7 +97,7 @@ static void fill_flags(struct generator *g, struct decl *d, bool simple_allowed)
 
 static void add_children(struct generator *g, unsigned at, unsigned depth)
 {
-    /* decls do not move: the array is the script's own */
+    /* The pointer stays valid, because decls is a fixed array inside the script. */
     const struct decl *sup = &g->script->decls[at];
     if (sup->strategy == SIMPLE_ONE_FOR_ONE) {
         add_worker(g, sup, "*");
@@ -148,7 +148,7 @@ static const struct decl *any_supervisor(struct generator *g)
     return found;
 }
 
-/* Any child, inner supervisors too. */
+/* Returns the path of a random child, which may be an inner supervisor. */
 static const char *any_path(struct generator *g)
 {
     if (chance(g, 75) || g->script->decl_count < 2)
@@ -228,7 +228,7 @@ static const char *any_sibling(struct generator *g, const char *of)
     return other;
 }
 
-/* Several things in one moment, mostly of one supervisor. */
+/* Adds several simultaneous steps, most of which concern the same supervisor. */
 static void add_group(struct generator *g)
 {
     const char *first = any_target(g);
@@ -246,7 +246,7 @@ static void add_group(struct generator *g)
     }
 }
 
-/* A script that holds something goes on with what the hold makes interesting, and lets go some time. */
+/* Adds a step that completes the most recent held start or slow stop. If the script has neither, adds an exit. */
 static void add_let_go(struct generator *g)
 {
     for (unsigned i = g->script->step_count; i-- > 0;) {
@@ -268,7 +268,7 @@ static void add_let_go(struct generator *g)
     add_exit(g, any_target(g), false);
 }
 
-/* Something is held, or fails, while more happens to the same supervisor. */
+/* Delays a child's start or stop, and adds more events for the same supervisor in the meantime. */
 static void add_siege(struct generator *g)
 {
     const char *held = any_target(g);

@@ -3,8 +3,8 @@
  *   oracle [--from S] --seeds N     compares the scripts of N seeds; a difference is shrunk and printed
  *   oracle --seed S                 one seed: prints the script and both traces
  *   oracle --script FILE            the same for a script in a file
- *   oracle --differences            the differences we want, with their reasons
- * and --no-shrink, --beams DIR. Ends with 0 when nothing differs, 77 when there is no Erlang, else 1. */
+ *   oracle --differences            lists the intended differences, with their reasons
+ * Other options: --no-shrink, --beams DIR. The exit code is 0 if nothing differs, 77 if Erlang is missing, and otherwise 1. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -18,7 +18,7 @@
 
 #define EXIT_SKIPPED      77
 #define DIFFERENCES_SHOWN 5u
-/* An Erlang node that ends this often will not get better. */
+/* The test gives up after the Erlang node has failed this many times. */
 #define FAILURES_MAX        3u
 #define SCRIPT_FILE_MAX     65536
 #define ONE(name, how, why) +1
@@ -36,8 +36,8 @@ struct options {
 struct oracle {
     struct peer peer;
     const char *beams;
-    unsigned cuts[CUTS]; /* by the difference's place in the table */
-    unsigned failures;   /* of the peer */
+    unsigned cuts[CUTS]; /* indexed by position in the table of differences */
+    unsigned failures;   /* how often the Erlang node has failed */
     unsigned long steps;
     unsigned long lines;
 };
@@ -45,7 +45,7 @@ struct oracle {
 struct comparison {
     struct trace ours;
     struct trace theirs;
-    long differs_at; /* -1: nowhere */
+    long differs_at; /* -1: the traces are equal */
     bool was_cut;
     char cut[TRACE_CUT];
 };
@@ -56,7 +56,7 @@ static void comparison_fini(struct comparison *c)
     trace_fini(&c->theirs);
 }
 
-/* A peer that fell silent or died is a difference too; the next script gets a new one. */
+/* If the peer hangs or dies, that counts as a difference, and the next script gets a new peer. */
 static void compare(struct oracle *o, const struct script *script, struct comparison *out)
 {
     memset(out, 0, sizeof *out);

@@ -24,7 +24,7 @@ bool peer_available(void)
     return false;
 }
 
-/* One scheduler: see oracle_peer.erl. */
+/* Executes erl with a single scheduler; oracle_peer.erl explains why. */
 static void become_erl(const char *beams, int in, int out)
 {
     dup2(in, STDIN_FILENO);
@@ -104,7 +104,7 @@ static int read_some(struct peer *p)
     return 0;
 }
 
-/* One line without its end; NULL when the peer is gone. Good until the next call. */
+/* Returns the next line without its newline, or NULL if the peer is gone. The string is valid until the next call. */
 static char *read_line(struct peer *p, size_t *used)
 {
     buf_consume(&p->buf, *used);

@@ -260,7 +260,7 @@ void script_write(const struct script *script, struct buf *out)
     buf_printf(out, "end\n");
 }
 
-/* --- what both sides can do --- */
+/* --- restricting a script to steps that both sides support --- */
 
 static bool ever_temporary(const struct script *script, const char *of)
 {
@@ -315,7 +315,7 @@ void script_normalise(struct script *script)
         /* difference restart_running: OTP forgets a temporary child that is stopped to be restarted. */
         if (s->kind == STEP_RESTART && ever_temporary(script, s->path))
             *s = (struct step){.kind = STEP_SKIP};
-        /* difference simple_ids: the script's names of such children are given once. */
+        /* difference simple_ids: a script may start each such child name only once. */
         if (s->kind == STEP_START_CHILD && script_is_simple(script, parent) && started_before(script, i))
             *s = (struct step){.kind = STEP_SKIP};
         s->joined = s->joined && before != NULL && may_group(before->kind) && may_group(s->kind) &&

@@ -10,7 +10,7 @@ struct shrinker {
     bool progress;
 };
 
-/* Keeps the candidate if it still differs. */
+/* Keeps the candidate if it still shows the difference. */
 static bool keep(struct shrinker *k, struct script *candidate)
 {
     if (k->tries == 0)
@@ -62,7 +62,7 @@ static void fewer_children(struct shrinker *k)
 {
     for (unsigned i = 1; i < k->best->decl_count;) {
         struct script s = *k->best;
-        /* simple_one_for_one keeps its template. */
+        /* The template of a simple_one_for_one supervisor cannot be removed. */
         if (strchr(s.decls[i].path, '*') == NULL) {
             char path[SCRIPT_PATH];
             memcpy(path, s.decls[i].path, sizeof path);

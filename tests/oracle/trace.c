@@ -58,7 +58,7 @@ void trace_print(const struct trace *t, struct buf *out)
         buf_printf(out, "%u %s\n", t->lines[i].step, t->lines[i].text);
 }
 
-/* --- the form that is compared --- */
+/* --- normalisation --- */
 
 static bool begins(const struct trace_line *l, const char *verb)
 {
@@ -78,7 +78,7 @@ static bool is_refusal(const struct trace_line *l)
     return begins(l, "reply ") && (strstr(l->text, " gone") != NULL || strstr(l->text, " invalid") != NULL);
 }
 
-/* Lines of this step and behind it go, and refusals: one side may know of them sooner than the other. */
+/* Removes the lines from this step on. Also removes all refusals, because one side may report a refusal earlier than the other. */
 static void cut_at(struct trace *t, unsigned step)
 {
     size_t kept = 0;
@@ -92,7 +92,7 @@ static void cut_at(struct trace *t, unsigned step)
     t->count = kept;
 }
 
-/* The supervisor that does it; its own end is its own. */
+/* Finds the supervisor that a line belongs to. A `down` line belongs to the supervisor that exited. */
 static void owner_of(const struct trace_line *l, char out[SCRIPT_PATH])
 {
     char path[SCRIPT_PATH] = "";
@@ -121,7 +121,7 @@ static bool same_simple_stop(const struct script *script, const struct trace_lin
     return script_is_simple(script, owner);
 }
 
-/* Insertion sort: stable, and traces are short. */
+/* One step of an insertion sort, which is stable and is fast enough for short traces. */
 static void swap_back(struct trace *t, size_t i)
 {
     struct trace_line l = t->lines[i];
@@ -129,7 +129,7 @@ static void swap_back(struct trace *t, size_t i)
     t->lines[i - 1] = l;
 }
 
-/* Its children are stopped all at once, so their order says nothing. */
+/* A simple_one_for_one supervisor stops its children concurrently, so the order of those stops is not compared. */
 static void sort_simple_stops(struct trace *t, const struct script *script)
 {
     for (size_t i = 1; i < t->count; i++)
@@ -152,9 +152,8 @@ static bool after(const struct trace_line *a, const struct trace_line *b)
     return x && request_of(a) > request_of(b);
 }
 
-/* Behind everything else, by request: when an answer reaches the one who asked is between the two of them. Of
- * what is refused it also does not matter in which step: OTP refuses only when it comes to it, we know
- * sooner. */
+/* Moves the replies to the end, sorted by request, because the time at which a reply reaches its caller is unspecified. The step of
+ * a refusal is also ignored: OTP refuses a request only when it handles it, and dozor refuses it earlier. */
 static void sort_replies(struct trace *t)
 {
     for (size_t i = 1; i < t->count; i++)
@@ -167,7 +166,7 @@ static void sort_replies(struct trace *t)
     }
 }
 
-/* Of what several supervisors do in one step only each one's own order is compared. */
+/* When several supervisors act in one step, only the order of each supervisor's own actions is compared. */
 static void sort_owners(struct trace *t, const bool loose[TRACE_STEPS])
 {
     for (size_t i = 1; i < t->count; i++)
@@ -179,7 +178,7 @@ static void sort_owners(struct trace *t, const bool loose[TRACE_STEPS])
         }
 }
 
-/* A root with an invalid spec reports that and ends. OTP 25 does it in this order, OTP 27 in the other. */
+/* A root with an invalid spec reports the error and exits. OTP 25 reports first, and OTP 27 exits first. */
 static void sort_invalid_boot(struct trace *t)
 {
     for (size_t i = 1; i < t->count; i++)

@@ -1,7 +1,6 @@
-/* Flow: a step injects events into machines; what a machine asks for becomes tasks (answers to starts, ends
- * of stopped children, supervisors that boot or end), worked off in order when the step's events are all in.
- * So everything injected in one step is there before the world answers, as in OTP, where the supervisors are
- * suspended meanwhile. */
+/* A step injects events into the state machines. The actions that a machine requests become tasks: results of starts, exits of
+ * stopped children, and starts and exits of supervisors. The tasks run in order after all of the step's events have been injected.
+ * This matches the OTP side, where the supervisors are suspended while a step is injected. */
 #include "world.h"
 
 #include <stdio.h>
@@ -22,41 +21,41 @@ _Static_assert(SCRIPT_STEPS + LET_GO_MAX + 8 < TRACE_STEPS, "every step has a pl
 
 enum actor_state {
     ACTOR_NONE,
-    ACTOR_STARTING, /* its answer is among the tasks */
-    ACTOR_HELD,     /* its answer waits for `release` */
+    ACTOR_STARTING, /* the result of its start is queued as a task */
+    ACTOR_HELD,     /* its start waits for a `release` step */
     ACTOR_LIVE,
-    ACTOR_ENDING,   /* its end is among the tasks */
-    ACTOR_STOPPING, /* its end waits for `finish` */
-    ACTOR_DEAD,     /* its end is about to be reported */
+    ACTOR_ENDING,   /* its exit is queued as a task */
+    ACTOR_STOPPING, /* its exit waits for a `finish` step */
+    ACTOR_DEAD,     /* its exit is about to be reported */
 };
 
-/* Whoever has a path. */
+/* A simulated worker or supervisor, identified by its path. */
 struct actor {
     char path[SCRIPT_PATH];
     char child_id[SCRIPT_PATH + 32];
     enum actor_state state;
-    struct actor *parent; /* the supervisor it was started by, NULL: the root */
+    struct actor *parent; /* the supervisor that started this actor; NULL for the root */
     struct pid pid;
     uint64_t token;
-    bool restarting; /* the start under way is a round's or a restart's */
+    bool restarting; /* the pending start is a restart */
     bool slow;
     enum verdict plan[SCRIPT_VERDICTS];
     unsigned plan_count;
     unsigned plan_at;
-    struct sup *machine; /* of a supervisor that lives */
+    struct sup *machine; /* set only for a running supervisor */
     bool ready;
-    bool asked_to_stop; /* by its parent, which it will hear of when its task's turn comes */
+    bool asked_to_stop; /* the parent has requested a stop, which a task will deliver */
     bool told_to_stop;
-    char end[32]; /* a supervisor's: why */
+    char end[32]; /* a supervisor's exit reason */
 };
 
 enum task_kind {
     TASK_STARTED,
     TASK_FAILED,
-    TASK_ENDED, /* a worker, `reason` */
-    TASK_BOOT,  /* a supervisor begins */
+    TASK_ENDED, /* a worker exits with `reason` */
+    TASK_BOOT,  /* a supervisor starts */
     TASK_TELL_TO_STOP,
-    TASK_REPORT_END, /* a supervisor's end, to its parent */
+    TASK_REPORT_END, /* a supervisor's exit is reported to its parent */
 };
 
 struct task {
@@ -74,8 +73,8 @@ struct request {
 struct world {
     const struct script *script;
     struct trace *trace;
-    unsigned step;   /* the last one of the group that is under way */
-    unsigned asking; /* the step that makes a request */
+    unsigned step;   /* the last step of the current group */
+    unsigned asking; /* the step that is making a request */
     uint64_t now_ms;
     uint32_t next_slot;
     struct actor actors[ACTORS];
@@ -83,7 +82,7 @@ struct world {
     struct task tasks[TASKS];
     unsigned task_first;
     unsigned task_count;
-    struct request requests[REQUESTS]; /* by the step that made them */
+    struct request requests[REQUESTS]; /* indexed by the step that made the request */
 };
 
 #define note(w, ...) trace_add((w)->trace, (w)->step, __VA_ARGS__)
@@ -149,7 +148,7 @@ static void push(struct world *w, enum task_kind kind, struct actor *a, enum end
     w->tasks[(w->task_first + w->task_count++) % TASKS] = (struct task){kind, a, reason};
 }
 
-/* --- what a machine asks for --- */
+/* --- actions that a state machine requests --- */
 
 static bool asked_about(const struct world *w, const char *path)
 {
@@ -161,8 +160,8 @@ static bool asked_about(const struct world *w, const char *path)
     return false;
 }
 
-/* A round stops at this child's failure, and a request about it stands before the retry: difference
- * round_goes_on. */
+/* difference round_goes_on: this child's failure interrupts a restart round, and a request for the child is queued before the
+ * retry. */
 static void check_round_goes_on(struct world *w, const struct actor *a)
 {
     enum strategy strategy = a->parent->machine->spec->strategy;
@@ -171,7 +170,7 @@ static void check_round_goes_on(struct world *w, const struct actor *a)
         note(w, "cut round_goes_on");
 }
 
-/* It starts or ends, or its end has not been reported yet. */
+/* True if the actor is starting or stopping, or if its exit has not been reported yet. */
 static bool busy(const struct actor *a)
 {
     if (a->machine != NULL)
@@ -179,7 +178,7 @@ static bool busy(const struct actor *a)
     return a->state != ACTOR_NONE && a->state != ACTOR_LIVE;
 }
 
-/* An inner supervisor is told to stop while it starts or stops somebody: difference inner_broken_off. */
+/* difference inner_broken_off: an inner supervisor is asked to stop while it is starting or stopping a child. */
 static void check_inner_broken_off(struct world *w, const struct actor *sup)
 {
     size_t len = strlen(sup->path);
@@ -270,7 +269,7 @@ static void perform_stop(struct world *w, const struct sup_stop_action *stop)
         return;
     }
     if (a->state == ACTOR_DEAD)
-        return; /* its end is on the way */
+        return; /* its exit is about to be reported */
     if (a->machine != NULL) {
         a->asked_to_stop = true;
         push(w, TASK_TELL_TO_STOP, a, ENDING_SHUTDOWN);
@@ -390,7 +389,7 @@ static void report_ended(struct world *w, struct actor *a, enum ending reason)
     buf_fini(&buf);
 }
 
-/* The reason as OTP would give it: difference excess_reason. */
+/* Returns the exit reason that OTP would report (difference excess_reason). */
 static enum ending end_of_supervisor(const struct actor *sup)
 {
     for (int e = ENDING_NORMAL; e <= ENDING_KILLED; e++)
@@ -506,7 +505,7 @@ static bool applies(struct world *w, const struct step *s)
     return false;
 }
 
-/* Beside the rules above, in a group: terminate_child comes first, nobody ends twice. */
+/* Additional rules for a group: terminate_child must be the first step, and no actor may exit twice. */
 static bool may_join(struct world *w, const struct step *group, unsigned at)
 {
     char parent[SCRIPT_PATH];
@@ -531,7 +530,7 @@ static void ask(struct world *w, const struct step *s)
     *r = (struct request){.open = true, .kind = s->kind};
     snprintf(r->path, sizeof r->path, "%s", s->path);
     if (sup == NULL) {
-        /* An event of the same group ended it: OTP's callers hear the same. */
+        /* An earlier event in this group ended the supervisor. OTP's callers get the same reply. */
         note(w, "reply %u gone", w->asking);
         return;
     }
@@ -650,7 +649,7 @@ static void run_group(struct world *w, const struct step *group, unsigned count,
     for (unsigned i = 0; i < count; i++)
         if (!apply[i])
             trace_add(w->trace, first_number + i, "skip");
-    /* All that end in this moment are gone before anybody is told. */
+    /* Mark all actors that exit in this group as dead before any supervisor is notified. */
     for (unsigned i = 0; i < count; i++)
         if (apply[i] && group[i].kind == STEP_EXIT)
             find(w, group[i].path)->state = ACTOR_DEAD;
@@ -664,7 +663,7 @@ static void run_group(struct world *w, const struct step *group, unsigned count,
     settle(w);
 }
 
-/* --- a script --- */
+/* --- running a script --- */
 
 static void boot(struct world *w)
 {
@@ -709,7 +708,7 @@ static struct actor *first_in(struct world *w, enum actor_state state)
     return NULL;
 }
 
-/* Whatever waits is let go, then looked at, then stopped. */
+/* Completes every held start and slow stop, so that the final state can be inspected. */
 static void let_go(struct world *w)
 {
     for (unsigned i = 0; i < LET_GO_MAX; i++) {

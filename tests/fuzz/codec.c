@@ -1,4 +1,4 @@
-/* codec.c - terms that passed the check become Lua values, and Lua values terms. One Lua state for all inputs. */
+/* codec.c - fuzzes the conversion of validated terms to Lua values and back. All inputs share one Lua state. */
 #include "../unit/vm/machine.h"
 #include "fuzz.h"
 #include "vm/vm.h"
@@ -52,7 +52,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     lua_State *L = vm_main(machine_vm(m, 1));
     go_round(L, data, len, &first);
     go_round(L, first.data, first.len, &second);
-    FUZZ_CHECK(first.len == second.len); /* a table's keys may come in another order */
+    FUZZ_CHECK(first.len == second.len); /* the order of a table's keys may differ */
     buf_fini(&first);
     buf_fini(&second);
     return 0;

@@ -1,4 +1,4 @@
-/* frame.c - a stream of frames, each encoded back to the bytes it came from. */
+/* frame.c - fuzzes the frame decoder. Encoding a decoded frame must reproduce its original bytes. */
 #include <string.h>
 #include "base/err.h"
 #include "fuzz.h"

@@ -1,4 +1,4 @@
-/* hello.c - the body of a HELLO or HELLO_ACK, and node ids. */
+/* hello.c - fuzzes the decoders for node ids and for the body of a HELLO or HELLO_ACK. */
 #include <string.h>
 #include "base/err.h"
 #include "fuzz.h"

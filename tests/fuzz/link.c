@@ -1,6 +1,6 @@
-/* link.c - what arrives on a node's sockets: the hub with everything it stands on, above sockets that are only buffers.
- * Input: one byte says what sort of connection it is, one how the bytes are cut, the rest are the bytes. On an established one
- * they are frames behind a good greeting. */
+/* link.c - fuzzes whole connections. The target runs the hub and the layers below it on fake sockets, which are memory buffers.
+ * The first input byte selects the kind of connection, the second sets the chunk size, and the rest is the received data. On an
+ * established connection, the data arrives after a valid handshake. */
 #include <string.h>
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -18,7 +18,7 @@ enum sort {
     ACCEPTED_TLS,
     DIALLED,
     DIALLED_TLS,
-    ESTABLISHED, /* the most there is to say */
+    ESTABLISHED, /* the handshake is complete, so all frame types are allowed */
 };
 
 struct fake {
@@ -122,7 +122,7 @@ static void port_write(struct conn *conn)
     struct buf bytes;
     if (conn->writing || !conn_take_output(conn, &bytes))
         return;
-    conn->writing = true; /* settle() says when it is written */
+    conn->writing = true; /* settle() completes the write */
     FUZZ_CHECK(buf_append(&fake_of(conn)->out, bytes.data, bytes.len) == 0);
     buf_fini(&bytes);
 }
@@ -205,7 +205,7 @@ static void bench_open(struct bench *b, bool secured)
 
 static void bench_close(struct bench *b)
 {
-    for (int i = 0; i < 3; i++) { /* deadlines run out; what is dialled meanwhile as well */
+    for (int i = 0; i < 3; i++) { /* lets all deadlines expire, including those of new dials */
         b->now_ms += 10000;
         hub_tick(&b->hub);
         settle(b);
@@ -244,7 +244,7 @@ static void feed(struct bench *b, struct fake *f, const uint8_t *data, size_t le
     settle(b);
 }
 
-/* The peer's side of a greeting, up to READY. */
+/* Returns a connection on which the peer's side of the handshake has been played, up to READY. */
 static struct fake *established(struct bench *b)
 {
     struct fake *f = accepted(b);
@@ -290,7 +290,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     struct fake *f = connection(&b, sort);
     settle(&b);
     if (sort >= ESTABLISHED)
-        for (int i = 0; i < 5; i++) /* something there is to acknowledge */
+        for (int i = 0; i < 5; i++) /* give the peer messages to acknowledge */
             FUZZ_CHECK(b.hub.base.ops->send(&b.hub.base, b.peer, 1, "message", 7, 0) == 0);
     chunk = chunk == 0 ? len + 1 : chunk;
     for (size_t at = 0; at < in.left; at += chunk)

@@ -1,4 +1,4 @@
-/* membership.c - what comes beside a session: lists of nodes, questions about a suspect and their answers. */
+/* membership.c - fuzzes the messages outside a session: node lists, and queries and replies about a suspect node. */
 #include "fuzz_world.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)

@@ -1,11 +1,11 @@
-/* pid.c - the text of pids, refs and node ids. */
+/* pid.c - fuzzes the parsers for the string forms of pids, refs and node ids. */
 #include <stdlib.h>
 #include <string.h>
 #include "base/err.h"
 #include "fuzz.h"
 #include "proc/pid.h"
 
-/* The fixed form allows the slot 0, which is nobody's: such a text is no pid. */
+/* The syntax allows slot 0, but no process has that slot, so such a string is not a valid pid. */
 static bool is_nobodys(const char *text, size_t len)
 {
     const char *slash = memchr(text, '/', len);
@@ -13,7 +13,7 @@ static bool is_nobodys(const char *text, size_t len)
     return dot && dot[1] == '0';
 }
 
-/* The host that a well-formed text names, from its node id on. */
+/* Adds the host of a well-formed pid or ref to `nodes`. `text` points to the node id. */
 static void meet(struct nodes *nodes, const char *text)
 {
     const char *slash = strchr(text, '/');

@@ -1,4 +1,4 @@
-/* placement.c - paths and epochs of other nodes, in any order of arrival. */
+/* placement.c - fuzzes the placement table with paths and epochs from other nodes, which arrive in any order. */
 #include <string.h>
 #include "base/err.h"
 #include "cluster/placement.h"
@@ -54,7 +54,7 @@ static void act(struct placement *p, struct fuzz_input *in, uint64_t *dead)
         if (!err)
             FUZZ_CHECK(placement_of(p, pid, &found, &text) && found.path_len == key.path_len);
     }
-    if ((what & 8) && !memchr(key.path, '@', key.path_len)) { /* a named root: what it had is remembered */
+    if ((what & 8) && !memchr(key.path, '@', key.path_len)) { /* a named root, whose epochs are remembered */
         placement_record_remote(p, &key);
         uint64_t first = placement_next_root(p, key.path, key.path_len, 5);
         uint64_t second = placement_next_root(p, key.path, key.path_len, 5);

@@ -1,21 +1,21 @@
-/* replay.c - the main() of a target built without libFuzzer: replay DIR... runs the target on every file of the directories, on
- * the beginnings of each, and on each with single bytes changed. A first directory that has no files is a failure, others may be
- * missing.
+/* replay.c - the main() of a target that is built without libFuzzer. `replay DIR...` runs the target on every file in the
+ * directories, on prefixes of each file, and on copies with single bytes changed. The first directory must contain files; the
+ * others may be missing.
  * Owns:    nothing.
  * Threads: one.
- * Fails:   the target does, by ending the program; the file is named first. */
+ * Fails:   a failing target aborts the program. The name of the input file is printed first. */
 #include <dirent.h>
 #include <string.h>
 #include <sys/stat.h>
 #include "fuzz.h"
 
 #define MAX_BYTES (1024u * 1024u)
-/* So many beginnings of each file, spread over it, and so many changes. */
+/* The number of evenly spaced prefixes that are tried for each file, and also the number of mutated copies. */
 #ifndef FUZZ_VARIANTS
 #define FUZZ_VARIANTS 200u
 #endif
 
-/* In memory of exactly that size, so that a read beyond it is seen. */
+/* Runs the target on a copy of exactly the input's size, so that ASan detects a read past the end. */
 static void run(const uint8_t *data, size_t len)
 {
     uint8_t *copy = calloc(1, len ? len : 1);

@@ -1,5 +1,5 @@
-/* seeds.c - fuzz-seeds DIR: a small corpus for every target, made by the very encoders, so that it follows the formats.
- * Owns:    DIR/<target>/<number>, written anew.
+/* seeds.c - `fuzz-seeds DIR` writes a small corpus for every target. It uses the real encoders, so the corpus matches the formats.
+ * Owns:    the files DIR/<target>/<number>, which it overwrites.
  * Threads: one.
  * Fails:   by ending the program. */
 #include <setjmp.h>
@@ -171,7 +171,7 @@ static void build_child(struct build *b)
     build_kstring(b, "shutdown_timeout", "infinity");
 }
 
-/* --- frames and greetings --- */
+/* --- frames and handshakes --- */
 
 static void append(struct buf *out, const struct frame *frame)
 {
@@ -209,7 +209,7 @@ static void append_traffic(struct buf *out)
     append(out, &(struct frame){.type = FRAME_GOODBYE});
 }
 
-/* On a connection of that sort, cut into pieces of `chunk` bytes. */
+/* Writes a seed for the `link` target: `bytes` arrive on this kind of connection, in pieces of `chunk` bytes. */
 static void seed_link(uint8_t sort, uint8_t chunk, const struct buf *bytes)
 {
     struct buf all;
@@ -291,10 +291,10 @@ static void seed_placements(void)
     buf_fini(&buf);
 }
 
-/* --- the cluster: what two nodes really say --- */
+/* --- the cluster: recorded traffic between real nodes --- */
 
 struct record {
-    struct buf all[2]; /* of the session, and beside it, in a row */
+    struct buf all[2]; /* the concatenated messages inside the session, and those outside it */
 };
 
 static void append_piece(struct buf *out, bool aside, const void *data, size_t len)
@@ -354,11 +354,11 @@ static void seed_cluster(void)
     w->net.tap_ctx = &r;
     world_mesh(w);
     let_it_live(w);
-    mem_net_mute(&w->net, 0, 1, true); /* a suspect: the third is asked, and answers */
+    mem_net_mute(&w->net, 0, 1, true); /* a node becomes suspect, and the third node is queried */
     world_run(w, 2000);
     mem_net_mute(&w->net, 0, 1, false);
-    world_run(w, 12000);      /* the lists of nodes */
-    mem_net_kill(&w->net, 2); /* a verdict */
+    world_run(w, 12000);      /* the nodes exchange their node lists */
+    mem_net_kill(&w->net, 2); /* the remaining nodes reach a verdict */
     world_run(w, 50);
     w->net.tap = NULL;
     seed("cluster", r.all[0].data, r.all[0].len);
@@ -386,7 +386,7 @@ int main(int argc, char **argv)
     seed_text("pid", ref_text);
     seed_text("pid", "<local@127.0.0.1:0/555.4294967295.4294967295>");
     seed_text("pid", "node@host.example:65535");
-    seed_text("serve", "0\x05one\r\ntwo\n"); /* lines */
+    seed_text("serve", "0\x05one\r\ntwo\n"); /* line framing */
     seed_text("serve", "1\x08{\"a\":[1,-2.5e3,null,true,{}],\"b\":\"\\u00e4\\n\"}\n");
     seed("serve", "2\x03\0\0\0\2ab\0\0\0\0", 12);
     seed_text("serve", "4\x10GET /a%20b?x=1&y HTTP/1.1\r\nHost: here\r\nCookie: a\r\nCookie: b\r\n\r\n");

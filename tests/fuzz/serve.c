@@ -1,4 +1,5 @@
-/* serve.c - what a client sends, in pieces: the first byte says how it is framed, the second where it is cut. */
+/* serve.c - fuzzes the input from a server's clients. The first byte selects the framing, and the second where the data is
+ * split. */
 #include "base/buf.h"
 #include "fuzz.h"
 #include "term/json.h"
@@ -15,7 +16,7 @@ static void check_value(const struct buf *value)
     buf_fini(&text);
 }
 
-/* As a connection does: what is left of a message comes again with more. */
+/* Reads messages as a connection does. The bytes of an incomplete message are passed again when more data arrives. */
 static size_t read_all(struct stream *s, const struct serve_options *o, const uint8_t *data, size_t len,
                        bool *last)
 {

@@ -1,4 +1,4 @@
-/* spec.c - supervisor and child specs, as scripts and other nodes send them. */
+/* spec.c - fuzzes the readers for supervisor and child specs, which come from scripts and from other nodes. */
 #include <string.h>
 #include "base/err.h"
 #include "fuzz.h"
@@ -25,7 +25,7 @@ static void count_error(void *ctx, const struct field_error *error)
     ++*(unsigned *)ctx;
 }
 
-/* A spec that was read says so of itself again. */
+/* The validator and the reader must agree, and rereading a spec's stored source must give an equivalent spec. */
 static void read_supervisor(const uint8_t *data, size_t len)
 {
     struct sup_spec *spec = NULL, *again = NULL;

@@ -1,4 +1,4 @@
-/* term.c - terms as they come over a socket: checked, read, printed, built anew. */
+/* term.c - fuzzes terms that arrive over a socket. Each term is validated, read, printed and rebuilt. */
 #include <math.h>
 #include <string.h>
 #include "base/buf.h"
@@ -86,7 +86,7 @@ static void print(const uint8_t *data, size_t len)
     }
 }
 
-/* What a typed reader gives on whatever bytes. */
+/* Runs the typed readers on arbitrary bytes. */
 static void look(const uint8_t *data, size_t len)
 {
     struct read r, found;

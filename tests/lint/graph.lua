@@ -9,7 +9,7 @@ function M.sorted_keys(t)
   return keys
 end
 
---- The shortest path from a module back to itself, as a list of modules, or nil.
+--- Returns the shortest path from a module back to itself, as a list of modules, or nil.
 local function shortest_cycle(edges, start)
   local came_from, queue = {}, { start }
   for _, name in ipairs(queue) do
@@ -29,7 +29,7 @@ local function shortest_cycle(edges, start)
   end
 end
 
---- Each cycle once, as "a -> b -> a (FILE:LINE, FILE:LINE)".
+--- Returns each cycle once, as "a -> b -> a (FILE:LINE, FILE:LINE)".
 ---@param edges table<string, table<string, string>> edges[module][other] is the "FILE:LINE" of that edge
 ---@return string[]
 function M.cycles(edges)

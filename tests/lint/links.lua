@@ -1,4 +1,4 @@
---- links.lua ROOT - every relative link in the Markdown files points to a file that exists, and every anchor to
+--- links.lua ROOT - checks that every relative link in the Markdown files points to a file that exists, and every anchor to
 --- a heading in that file. Anchors follow GitHub's rules.
 
 local uv = require("dozor").uv
@@ -10,7 +10,7 @@ local function read(path)
   return text
 end
 
---- The text with empty lines in the place of its fenced code blocks.
+--- Returns the text with its fenced code blocks replaced by empty lines.
 local function without_blocks(text)
   local is_inside = false
   return (text:gsub("[^\n]+", function(line)

@@ -1,8 +1,8 @@
 --- requires.lua - checks what the Lua files require, also inside functions. source.lua calls it. It reports
 ---   - a cycle of modules;
 ---   - a module that requires one of a higher layer;
----   - a ready behaviour, a template or an example that uses anything but the public API;
----   - a `require` of a computed name, which would hide both.
+---   - a built-in behaviour, a template or an example that uses anything but the public API;
+---   - a `require` of a computed name, which could hide these violations.
 
 local graph = require "graph"
 
@@ -33,7 +33,7 @@ for rank, layer in ipairs(LAYERS) do
   if layer.name == "api" then API = rank end
 end
 
---- The rank of a module's layer; nil for a folder that has none.
+--- Returns the rank of a module's layer, or nil if the module's folder is in no layer.
 local function rank_of(module)
   local name = module:gsub("^dozor%.?", ""):gsub("%.", "/")
   local folder = name:match "^[^/]+/"
@@ -44,7 +44,7 @@ local function is_ours(module) return module == "dozor" or module:find "^dozor%.
 
 local function is_public(module) return module ~= "dozor.core" and not module:find "^dozor%.[%w_]+%." end
 
---- The end of the string or comment that begins at `at`, and the string's text.
+--- Returns the end position of the string or comment that begins at `at`, and the string's contents.
 local function skip(text, at)
   local is_comment = text:sub(at, at + 1) == "--"
   local from = is_comment and at + 2 or at
@@ -61,7 +61,7 @@ local function skip(text, at)
   return last, text:sub(at + 1, last - 1)
 end
 
---- The tokens of a Lua source, without comments: { text = "require", line = 3 } or { string = "x", line = 3 }.
+--- Returns the tokens of a Lua source, without comments: { text = "require", line = 3 } or { string = "x", line = 3 }.
 local function tokens_of(text)
   local tokens, at, line = {}, 1, 1
   while at <= #text do
@@ -81,8 +81,8 @@ local function tokens_of(text)
   return tokens
 end
 
---- Each use of `require` as { module =, line = }; `module` is nil if the name is computed. It knows
---- require "x", require("x") and pcall(require, "x").
+--- Returns each use of `require` as { module =, line = }; `module` is nil if the name is computed. The recognized forms are require
+--- "x", require("x") and pcall(require, "x").
 local function requires_of(text)
   local tokens, found, none = tokens_of(text), {}, {}
   for i, token in ipairs(tokens) do

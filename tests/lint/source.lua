@@ -1,11 +1,11 @@
---- source.lua - reads the sources as a whole: `dozor run tests/lint/source.lua SOURCE_DIR`. Fails when
----   - a folder includes what does not stand left of it, or a foreign header is let in where it has no place;
----   - the modules of a folder include each other in a circle, or a file is named x_parts.h;
----   - x.h declares a function that another file than x.c defines: that would hide a circle;
+--- source.lua - checks the whole source tree: `dozor run tests/lint/source.lua SOURCE_DIR`. Fails when
+---   - a file includes a header from a layer that it may not use, or a third-party header where that is not allowed;
+---   - the includes within a folder form a cycle, or a file is named x_parts.h;
+---   - x.h declares a function that is defined outside x.c, which could hide a cycle;
 ---   - a file of the core has no unit tests: core/LAYER/FILE.c is mirrored by tests/unit/LAYER/test_FILE.c;
 ---     a file of core/vm may instead be named in the `Covers:` line of a spec that ctest runs;
----   - a comment names an identifier that does not exist: it was renamed, the comment was not;
----   - the comment at the top of a file says no more than where else to look;
+---   - a comment names an identifier that does not exist, usually after a rename;
+---   - a file's header comment only refers to another file;
 ---   - the Lua modules break a rule of requires.lua;
 ---   - luacheck warns; .luacheckrc has its settings, among them the limit of 110 columns.
 local check_requires = require "requires"
@@ -17,7 +17,7 @@ local root = ...
 assert(root, "usage: dozor run tests/lint/source.lua SOURCE_DIR")
 
 local FOLDERS = { "core", "tests", "lua", "behaviors", "examples", "scripts" }
---- Names of the world outside that comments may speak of.
+--- External identifiers that comments may mention.
 local FOREIGN = {
   acq_rel = true, seq_cst = true, lj_obj = true, LUA_MINSTACK = true, luv_CFpcall = true, close_notify = true, sin6_port = true,
 }
@@ -44,17 +44,17 @@ local function list_files()
   return paths
 end
 
---- The text without its comments, and the comments.
+--- Returns the text without its comments, and a list of the comments.
 local function split_comments(text)
   local comments = {}
-  local code = text:gsub("/%*%s.-%*/", function(comment) -- "tests/*.lua" begins none
+  local code = text:gsub("/%*%s.-%*/", function(comment) -- %s keeps "tests/*.lua" from starting a comment
     comments[#comments + 1] = comment
     return " "
   end)
   return code, comments
 end
 
---- What a folder may include besides itself.
+--- The other folders whose headers each folder may include.
 local LAYERS = {
   base = "", term = "base", proc = "base term", sched = "base term proc", sup = "base term proc", net = "base term proc",
   supervisor = "base term proc sup",
@@ -63,7 +63,7 @@ local LAYERS = {
   host = "base term proc sched sup supervisor net cluster serve vm", api = "base term proc sched sup supervisor net cluster vm host",
   cli = "base term proc sched sup supervisor net cluster sim vm host api", include = "",
 }
---- Foreign headers, and the only places that may see them.
+--- Third-party headers, and the only files that may include them.
 local GUESTS = {
   { "^lua", "^vm/" }, { "^lauxlib", "^vm/" }, { "^luv", "^vm/" },
   { "^uv%.h", "^sched/", "^net/transport_uv", "^vm/lib_uv%.", "^serve/", "^host/", "^api/", "^cli/" },
@@ -88,7 +88,7 @@ local function check_includes(path, code)
   end
 end
 
---- A module is x.c and x.h. Gives edges[module][other] = "FILE:LINE" for the modules of one folder.
+--- A module is x.c and x.h. Returns edges[module][other] = "FILE:LINE" for the modules of one folder.
 local function module_includes(folder, files)
   local edges, names = {}, {}
   for path in pairs(files) do
@@ -112,7 +112,7 @@ local function module_includes(folder, files)
   return edges
 end
 
---- A header that the files of one module share says that the module was cut by length.
+--- A private header that several files share indicates that a module was split by length instead of by concept.
 local function find_parts(folder, files)
   local found = {}
   for _, path in ipairs(sorted_keys(files)) do
@@ -130,7 +130,7 @@ local function check_circles(files)
   end
 end
 
---- Names at the beginning of a line that are followed by a list of parameters and by `ending`.
+--- Returns the names of the non-static functions whose parameter list is followed by `ending`.
 local function functions_of(code, ending)
   local names = {}
   for head, name in ("\n" .. code):gmatch("\n(%l[%w_ %*]-)([%w_]+)%b()" .. ending) do
@@ -157,7 +157,7 @@ local function check_declarations(files)
   end
 end
 
---- main.c is only main(); what the build's tool embed.c writes is looked at by test_vm.c.
+--- main.c contains only main(), and test_vm.c checks the output of the build tool embed.c.
 local UNTESTED = { ["cli/main"] = true, ["vm/embed"] = true }
 
 --- True if `word` occurs in the tests.cmake of a folder below tests/.
@@ -195,7 +195,7 @@ local function check_tests(path, exists, covered)
   end
 end
 
---- A name counts as known when code has it, or has it behind a prefix: CHILD_EXIT for MSG_CHILD_EXIT.
+--- A name is known if it occurs in the code, either alone or after a prefix: CHILD_EXIT matches MSG_CHILD_EXIT.
 local function is_known(name, known)
   if known[name] or FOREIGN[name] then return true end
   for other in pairs(known) do

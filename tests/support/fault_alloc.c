@@ -1,7 +1,7 @@
-/* fault_alloc.c - the allocator of base/alloc.h, counted and failing on demand.
+/* fault_alloc.c - a version of the base/alloc.h allocator that counts allocations and fails on demand.
  * Owns:    the counters.
  * Threads: any.
- * Fails:   when told to. */
+ * Fails:   only when a test has scheduled a failure. */
 #include "fault_alloc.h"
 
 #include <stdatomic.h>
@@ -14,7 +14,7 @@
 
 static atomic_size_t live;
 static atomic_size_t total;
-static atomic_size_t countdown; /* 0: no failure ordered */
+static atomic_size_t countdown; /* 0: no failure is scheduled */
 static atomic_bool failed;
 static atomic_uint pauses;
 
@@ -55,7 +55,7 @@ void fault_alloc_resume(void)
     atomic_fetch_sub(&pauses, 1);
 }
 
-/* Counts one call; true when it is the one to fail. */
+/* Counts one allocation, and returns true if it must fail. */
 static bool is_to_fail(void)
 {
     if (atomic_load(&pauses))
@@ -134,7 +134,7 @@ void *realloc_must(void *p, size_t size)
 {
     void *moved = must(realloc(p, size ? size : 1));
     if (p)
-        atomic_fetch_sub(&live, 1); /* it was there before */
+        atomic_fetch_sub(&live, 1); /* the block was already counted */
     return moved;
 }
 

@@ -10,7 +10,7 @@ struct item {
     struct list all;
     uint64_t due_ns;
     uint64_t key;
-    bool aside; /* urgent */
+    bool aside; /* an urgent message, sent outside the session */
     size_t len;
     uint8_t data[];
 };
@@ -38,7 +38,7 @@ static int find_id(struct mem_net *net, const char *id)
     return -1;
 }
 
-/* The other host of the session that `h` knows as `peer`. */
+/* Returns the index of the host at the other end of h's session `peer`, or -1. */
 static int find_peer(const struct mem_host *h, uint64_t peer)
 {
     for (int i = 0; peer && i < MEM_HOSTS; i++)
@@ -67,7 +67,7 @@ static bool is_cut(const struct mem_net *net, int a, int b)
 
 /* --- operations --- */
 
-/* A dial needs memory, too. */
+/* A real dial allocates memory, so a dial here is subject to injected allocation failures too. */
 static bool has_memory(void)
 {
     void *p = mem_alloc(1);
@@ -90,7 +90,7 @@ static int op_dial(struct transport *t, const char *node_id)
     return 0;
 }
 
-/* This network has no connections that could be dead while the path is good. */
+/* Does nothing, because a connection in this network is never dead while its path works. */
 static void op_redial(struct transport *t, uint64_t peer)
 {
     (void)t, (void)peer;
@@ -135,7 +135,7 @@ static int op_send(struct transport *t, uint64_t peer, uint64_t key, const void 
     return put(h, other, key, data, len, false);
 }
 
-/* Nothing waits for more here. */
+/* Does nothing, because this transport does not batch messages. */
 static void op_flush(struct transport *t, uint64_t peer)
 {
     (void)t;
@@ -173,7 +173,7 @@ static void op_close_peer(struct transport *t, uint64_t peer, bool goodbye)
         return;
     struct mem_pair *p = pair_of(h->net, h->index, other);
     int mine = side_of(h->index, other);
-    ASSERT(!goodbye); /* the cluster leaves by `stop` only */
+    ASSERT(!goodbye); /* the cluster says goodbye only through `stop` */
     p->peer[mine] = 0;
     h->wanted[other] = false;
     bool told = p->connected && h->net->hosts[other].alive && p->peer[!mine];
@@ -185,7 +185,7 @@ static void op_close_peer(struct transport *t, uint64_t peer, bool goodbye)
 
 static void op_drain(struct transport *t)
 {
-    (void)t; /* what is due was delivered before the timers ran */
+    (void)t; /* all due messages were delivered before the timers ran */
 }
 
 static int op_set_incarnation(struct transport *t, uint64_t incarnation)
@@ -348,7 +348,7 @@ static void introduce(struct mem_host *h, struct mem_host *other, const struct g
     h->events->peer_up(h->ctx, peer, &info, resumed);
 }
 
-/* True when `h` lets `other` in; else the other one hears why not. */
+/* Returns true if `h` admits `other`. Otherwise `other` is notified of the reason. */
 static bool admits(struct mem_host *h, struct mem_host *other)
 {
     uint64_t known = 0;
@@ -357,7 +357,7 @@ static bool admits(struct mem_host *h, struct mem_host *other)
     if (why == REFUSAL_NONE)
         return true;
     h->base.turned_away++;
-    if (!other->told[h->index] || why == REFUSAL_STALE) { /* each time, for the owner acts on it */
+    if (!other->told[h->index] || why == REFUSAL_STALE) { /* the owner must act on every STALE */
         other->told[h->index] = true;
         other->events->handshake_failed(other->ctx, h->id, "mem", why, known, "");
     }
@@ -398,7 +398,7 @@ static bool establish(struct mem_net *net, struct mem_host *h, struct mem_host *
     return true;
 }
 
-/* Who has no memory for its greeting is tried again in the next step. */
+/* If a host cannot allocate its handshake, the connection is retried in the next step. */
 static bool connect_hosts(struct mem_net *net, struct mem_host *h, struct mem_host *other)
 {
     struct greeting hello, answer;
@@ -426,7 +426,7 @@ static bool nobody_there(struct mem_host *h, int other)
     return false;
 }
 
-/* One side closed its session: the other one sees the connection end, and dials. */
+/* If one side has closed its session, the other side sees the connection close and redials. */
 static bool notice_closed(struct mem_host *h, int other)
 {
     struct mem_pair *p = pair_of(h->net, h->index, other);

@@ -1,9 +1,9 @@
---- soak.lua - mixed load for any length of time: memory and file descriptors have to stay where they are.
+--- soak.lua - runs a mixed load for a given time, and checks that the use of memory and file descriptors does not grow.
 ---
----     dozor run tests/soak.lua 600      ten minutes (40 seconds at least); reports every ten seconds, exit code 1 when anything grew
+---     dozor run tests/soak.lua 600      ten minutes (the minimum is 40 s); reports every 10 s, and exits with 1 if anything grew
 ---
---- Two nodes, this one and one it launches: processes are spawned, called, monitored, linked and killed, on both; supervisors
---- restart children, are started and stopped; names come and go; timers and files are opened and closed.
+--- This node launches a second node. The load spawns, calls, monitors, links and kills processes on both nodes. It also starts and
+--- stops supervisors, restarts children, registers and releases names, and opens and closes timers and files.
 
 local dozor = require "dozor"
 local uv = dozor.uv
@@ -118,7 +118,7 @@ while #dozor.cluster.nodes() < 2 do
   dozor.sleep(20)
 end
 -- The first command that reaches a node starts a worker, which keeps its five descriptors and its Lua state. Every
--- `dozor status` on this machine reaches every node, so that worker has to exist before the base line is taken.
+-- `dozor status` on this machine reaches every node, so that worker has to exist before the baseline is taken.
 assert(dozor.await(function(done) assert(uv.spawn(program, { args = { "status", "--node", here } }, done)) end) == 0)
 for _ = 1, 3 do repeat_until_over(calls) end
 repeat_until_over(supervisors)
@@ -140,4 +140,4 @@ while loops > 0 do dozor.sleep(10) end
 local flat = base_mb and most_mb <= base_mb * MAY_GROW and most_fds <= base_fds + 4
 print(("from %.1f to at most %.1f MiB, from %d to at most %d fds: %s"):format(base_mb or 0, most_mb, base_fds or 0, most_fds,
   flat and "flat" or "it grows"))
-dozor.shutdown(flat and 0 or 1) -- the peer ends when this node is gone
+dozor.shutdown(flat and 0 or 1) -- the peer exits when this node is gone

@@ -1,5 +1,5 @@
---- clients.lua - HTTP clients that read and pay through every node, and record each request. There is one for
---- each account on each node, so an account that waits takes no load off the others.
+--- clients.lua - HTTP clients that read and pay through every node, and record each request. Each account has its own client on
+--- each node, so a stalled account does not reduce the load on the other accounts.
 
 local dozor = require "dozor"
 local machine = require "machine"
@@ -9,7 +9,7 @@ M.__index = M
 
 local ACCOUNTS = 24
 local REQUESTS_PER_SECOND = 200
-local TIMEOUT_MS = 20000 -- longer than that of a call, so that the service's own error is seen
+local TIMEOUT_MS = 20000 -- longer than a call's timeout, so that the client sees the service's own error
 local READY_EVERY_MS = 100
 
 local origin_ms
@@ -18,7 +18,7 @@ do
   origin_ms = seconds * 1000 + microseconds / 1000 - dozor.uv.hrtime() / 1e6
 end
 
---- Monotonic milliseconds, near the Unix time so that they can be found in the logs.
+--- Returns monotonic milliseconds, offset to approximate Unix time so that they can be matched with the logs.
 function M.now() return origin_ms + dozor.uv.hrtime() / 1e6 end
 
 --- Calls `fn(item)` for all items at once, and waits for them.
@@ -73,7 +73,7 @@ function M:send(node, account, id)
   return request
 end
 
---- Makes a new payment. If it fails, it is left for the next client that is free.
+--- Makes a payment. If the payment fails, the next idle client retries it.
 function M:pay(node, account, id)
   if not id then self.ids = self.ids + 1 end
   local request = self:send(node, account, id or tostring(self.ids))
@@ -101,8 +101,8 @@ local function repeat_until_stopped(self, pause_ms, fn)
   end)
 end
 
---- Starts the load. With `follows_readyz`, a node gets requests only while it is ready. Otherwise it gets them
---- in any state, which is how stale reads would be found.
+--- Starts the load. With `follows_readyz`, a node gets requests only while it is ready. Otherwise it gets requests in any state,
+--- which would expose stale reads.
 function M:start(follows_readyz)
   self.is_stopped = false
   local pause_ms = 1000 * ACCOUNTS * #self.nodes / REQUESTS_PER_SECOND
@@ -116,7 +116,7 @@ function M:start(follows_readyz)
   end
 end
 
---- Pays into every account through each of the nodes, and returns when the last reply arrived.
+--- Pays into every account through each of the nodes, and returns the time of the last reply.
 function M:probe(nodes)
   local last = 0
   M.each(nodes, function(node)

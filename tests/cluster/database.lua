@@ -20,7 +20,7 @@ local function write(path, mode, text)
   file:close()
 end
 
---- Creates the files that every database of a run begins with.
+--- Creates the template data directory that each database of a run is copied from.
 function M.prepare(folder)
   M.template = folder .. "/template"
   shell("install -d -o nobody -m 700 %s", M.template)

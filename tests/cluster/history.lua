@@ -1,12 +1,12 @@
---- history.lua - checks what the clients have seen. Every payment adds 1, so an account's balance numbers its
---- payments, and a linearizable history is easy to recognize.
+--- history.lua - checks the history that the clients have recorded. Every payment adds 1, so the balance after a payment is also
+--- its sequence number, which makes linearizability easy to check.
 
 local M = {}
 
 ---@class Request one HTTP request
 ---@field account string
----@field id? string of a payment; a read has none
----@field via string the node that was asked
+---@field id? string the id of a payment; nil for a read
+---@field via string the node that received the request
 ---@field began number
 ---@field ended number
 ---@field balance? integer nil: the request failed
@@ -23,7 +23,7 @@ local function by_account(history)
   return accounts
 end
 
---- Calls visit(request, floor) for each request in the order of their beginnings. `floor` is the highest
+--- Calls visit(request, floor) for each request in order of start time. `floor` is the highest
 --- balance that any client had received by then.
 local function sweep(requests, visit)
   local answered = {}
@@ -41,8 +41,8 @@ local function sweep(requests, visit)
   end
 end
 
---- The first fault in an account's payments. Each must have been answered in the end, and the last request
---- must be a read.
+--- Returns the first fault in an account's payments. Every payment must eventually have succeeded, and the last request must be a
+--- read.
 local function wrong_sum(requests)
   local floors, balances, ids, count, fault = {}, {}, {}, 0, nil
   sweep(requests, function(request, floor)
@@ -107,7 +107,7 @@ function M.describe(request)
   )
 end
 
---- As in the nodes' logs.
+--- Formats a time in the same way as the nodes' logs.
 function M.time_of_day(unix_ms) return os.date("!%T", unix_ms / 1000) .. (".%03d"):format(unix_ms % 1000) end
 
 return M

@@ -9,7 +9,7 @@ M.__index = M
 
 local WAIT_MS = 40000
 
---- Waits until `condition` returns a true value, and returns that. Raises after WAIT_MS.
+--- Waits until `condition` returns a true value, and returns that value. Raises after WAIT_MS.
 function M.wait_until(what, condition)
   local deadline = dozor.now() + WAIT_MS
   repeat
@@ -42,7 +42,7 @@ end
 local count = 0
 
 ---@param name string
----@param folder string for its log
+---@param folder string the directory for the machine's log
 function M.new(name, folder)
   count = count + 1
   local script = [[
@@ -69,7 +69,7 @@ function M:start(command, environment)
   uv.fs_close(log)
 end
 
---- Sends a signal to the program alone.
+--- Sends a signal to the machine's program, but not to its child processes.
 function M:signal(name) uv.kill(self.pid, name) end
 
 function M:await_exit()
@@ -88,7 +88,7 @@ function M:signal_all(name, spared)
   end
 end
 
---- Ends every process on the machine, so that none of them sees another one die.
+--- Kills every process on the machine. All are frozen first, so that none can react to the death of another.
 function M:kill_all()
   self:signal_all "sigstop"
   self:signal_all "sigkill"
@@ -124,7 +124,7 @@ function M.cut(paths)
   table.move(added, 1, #added, #rules + 1, rules)
 end
 
---- Ends all cuts.
+--- Restores all paths that were cut.
 function M.heal()
   change_rules("del", rules)
   rules, is_cut = {}, {}

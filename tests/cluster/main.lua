@@ -1,9 +1,9 @@
 --- main.lua - runs rows of rows.lua and prints a table. `run` starts it in namespaces of its own.
 ---
----     ROW       a row, or all rows whose names begin so; default: all
+---     ROW       a row, or all rows with this prefix; default: all
 ---     --short   the rows for CI. Times may exceed their bounds by SLACK_MS, because the machine may be busy
 ---     --list    print the names of the rows
----     --keep    keep the logs and histories also if all rows pass
+---     --keep    keep the logs and histories even if all rows pass
 ---
 --- A row fails on any failed request to a healthy node, stale read, wrong sum or restart of an account on a
 --- healthy node, and if the time until every account is served again exceeds its bound.

@@ -1,4 +1,4 @@
---- rows.lua - the failures. Each row gets a new cluster of the nodes a, b and c, unless it names others.
+--- rows.lua - the failure scenarios. Each row gets a new cluster of the nodes a, b and c, unless it names others.
 --- `bound_ms` is the promised time until every account is served again. See world.lua for the vocabulary.
 
 local dozor = require "dozor"
@@ -120,7 +120,7 @@ row("unplug-4-of-5", 4000, unplug "abcd", { nodes = "abcde" })
 
 -- ------------------------------------------------------------------------------------------------ network --
 
---- `losers` are the nodes that the rules make give up their leases.
+--- `losers` are the nodes that must give up their leases under the partition rules.
 local function cut(losers, ...)
   local cuts = { ... }
   return function(w)
@@ -139,7 +139,7 @@ row("mesh-cut-2-of-5", 5000, cut("ab", { "ab", "cde" }), { nodes = "abcde" })
 row("mesh-cut-one-link", 7000, cut("c", { "a", "c" }))
 row("mesh-cut-one-way", 7000, cut("a", { "bc", "a", true }))
 
---- Only `a` is sure to stay. If b and c give up before d does, d and e are even, and e yields instead of d.
+--- Only `a` is certain to keep its lease. If b and c give up before d does, d and e are tied, and e yields instead of d.
 row("mesh-cut-chain", 7000, cut("bcde", { "b", "ac" }, { "d", "ce" }), { nodes = "abcde" })
 
 --- Long enough for the pauses between the nodes' dials to grow. Requests time out meanwhile.
@@ -178,7 +178,7 @@ row("database-stall", 1000, function(w)
   w:measure "abc"
 end)
 
---- TCP repeats an unanswered SYN only once a second, which adds to the bound of a restart.
+--- TCP retransmits an unanswered SYN only once a second, so the bound is higher than for a database restart.
 row("database-unplug", 2000, function(w)
   w:cut("abc", "store")
   dozor.sleep(OUTAGE_MS)
@@ -265,7 +265,7 @@ row("pgbouncer-freeze", 4000, freeze "a", { has_pooler = true })
 
 -- ---------------------------------------------------------------------------------------------- deploying --
 
---- Nothing is down here, so the time that counts is that of the slowest request.
+--- No node fails in these rows, so the bound applies to the slowest request.
 local AT_ONCE_MS = 500
 
 row("rolling-restart", AT_ONCE_MS, function(w)
@@ -319,7 +319,7 @@ end)
 
 -- ------------------------------------------------------------------------------------------------- random --
 
---- One fault after another on the same node, each ending at any stage of the failover.
+--- Injects a series of faults into one node. Each fault may end at any stage of the failover.
 local function interrupt(name)
   local faults = {
     function(w) w:cut(name, others(w, name)) end,

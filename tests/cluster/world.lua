@@ -1,4 +1,4 @@
---- world.lua - the machines and clients of one row, and the words in which rows.lua describes its event.
+--- world.lua - the machines and clients of one row, and the operations that rows.lua uses to describe the row's event.
 
 local dozor = require "dozor"
 local clients = require "clients"
@@ -10,7 +10,7 @@ local M = {}
 M.__index = M
 
 local SERVICE = arg[0]:match "^(.*)/" .. "/service/main.lua"
-local LOAD_MS = 1000 -- of load before and after the event
+local LOAD_MS = 1000 -- how long the load runs before and after the event
 local wait_until, now = machine.wait_until, clients.now
 
 function M.new(row, folder)
@@ -33,7 +33,7 @@ local function start_store(self)
   self.url = ("postgresql://dozor@%s/postgres"):format(hosts)
 end
 
---- The nodes with these one-letter names.
+--- Returns the nodes with these one-letter names.
 function M:named(names)
   local nodes = {}
   for name in names:gmatch "%a" do
@@ -134,7 +134,7 @@ local function set_up(self)
   self.clients = clients.new(self.nodes)
   names = self.row.first_nodes or names
   for name in names:gmatch "%a" do
-    self:start(name) -- in turn, so that all are connected before the first account is placed
+    self:start(name) -- one at a time, so that all are connected before the first account is placed
   end
   local counts = self.clients:read_all(self.a)
   for name in names:gmatch "%a" do
@@ -178,7 +178,7 @@ end
 local function play(self)
   set_up(self)
   self.clients:start(self.row.follows_readyz)
-  dozor.sleep(LOAD_MS + math.random(500)) -- at any phase of the renewals
+  dozor.sleep(LOAD_MS + math.random(500)) -- randomizes the event's timing relative to lease renewals
   self:note "the event begins"
   self.began = now()
   self.row.event(self)
@@ -189,7 +189,7 @@ local function play(self)
   return judge(self)
 end
 
---- Runs the row, and ends all that it has started. Returns the faults of history.check with `requests`,
+--- Runs the row, and then kills every process that the row has started. Returns the faults of history.check with `requests`,
 --- `recovery_ms` and `longest_ms`, or nil and an error.
 function M:run()
   local ok, result = pcall(play, self)

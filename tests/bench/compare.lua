@@ -78,7 +78,7 @@ local function is_installed(name)
   return not missing[name]
 end
 
---- dozor, and every installed rival that a row of this trial has.
+--- Returns dozor and every installed rival that a row of this trial refers to.
 local function contenders_of(trial, options)
   local list, seen = { { name = "dozor", dozor = dozor.uv.exepath() } }, {}
   if options.against then return { list[1], { name = "other build", dozor = options.against } } end

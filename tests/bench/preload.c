@@ -10,7 +10,7 @@
 #define SLOWDOWN 100
 #define NS_PER_S 1000000000LL
 
-/* With slower monotonic clocks, a time slice holds about as many turns as it does without callgrind. */
+/* Slows down the monotonic clocks, so that a time slice contains about as many turns as it does without callgrind. */
 int clock_gettime(clockid_t clock, struct timespec *t)
 {
     int err = (int)syscall(SYS_clock_gettime, clock, t);
@@ -21,7 +21,7 @@ int clock_gettime(clockid_t clock, struct timespec *t)
     return 0;
 }
 
-/* The host starts its agent as /proc/self/exe, which would be Valgrind. Valgrind's readlink gives the host. */
+/* The host starts its agent as /proc/self/exe, which would be Valgrind. Valgrind's readlink returns the host's path. */
 static const char *resolve(const char *file, char path[PATH_MAX])
 {
     return strcmp(file, "/proc/self/exe") == 0 && readlink(file, path, PATH_MAX - 1) > 0 ? path : file;

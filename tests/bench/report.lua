@@ -24,7 +24,7 @@ local function summary(samples)
   return { median = (list[math.floor(middle)] + list[math.ceil(middle)]) / 2, min = list[1], max = list[#list] }
 end
 
---- Returns our figure, the rival's, and how many times better ours is. Each is nil if it was not measured.
+--- Returns dozor's result, the rival's result, and how many times better dozor's is. Each is nil if it was not measured.
 local function evaluate(row, results, other_build)
   local trial = results.trials[row.trial] or {}
   local ours = summary(trial.dozor and trial.dozor[row.figure])
@@ -35,7 +35,7 @@ local function evaluate(row, results, other_build)
   return ours, theirs, (row.unit == "/s" or row.unit == "x") and ratio or 1 / ratio
 end
 
---- Three significant digits, with commas between thousands.
+--- Formats a number with three significant digits and thousands separators.
 local function number(value)
   value = tonumber(("%.3g"):format(value))
   if value < 1000 then return ("%g"):format(value) end
@@ -58,7 +58,7 @@ local function times(ratio)
   return (ratio >= 10 and "%.0fx" or ratio >= 1 and "%.1fx" or "%.2fx"):format(ratio)
 end
 
---- One row for the terminal.
+--- Formats one row for the terminal.
 function M.line(row, results, other_build)
   local ours, theirs, ratio = evaluate(row, results, other_build)
   local line = ("%-4s %-56s %s"):format(row.id, row.name, with_range(ours, row.unit))
@@ -86,7 +86,7 @@ local function section_table(section, results)
   return markdown({ "row", "measure", "dozor", is_mixed and "rival" or rival, rival and "ratio" }, body)
 end
 
---- The rows of the README and the chart.
+--- Returns the rows that appear in the README and in the chart.
 local function highlights(results)
   local list = {}
   for _, row in ipairs(rows.all) do
@@ -113,7 +113,7 @@ local function setting(results, names)
   return "**Placeholders: these figures come from a shortened test run, and say nothing about speed.**\n" .. text
 end
 
---- What one database carries, in the terms of somebody who plans a service.
+--- Builds the capacity planning table, which shows the load that one database can sustain.
 local function capacity(results)
   local body = {}
   for _, entry in ipairs {
@@ -127,7 +127,7 @@ local function capacity(results)
   return markdown({ "load", "measured" }, body)
 end
 
---- Replaces what stands between <!-- bench:NAME --> and <!-- /bench --> with blocks[NAME].
+--- Replaces the text between <!-- bench:NAME --> and <!-- /bench --> with blocks[NAME].
 local function fill(path, blocks)
   local text = assert(shell.read(ROOT .. path))
   for name, block in pairs(blocks) do
@@ -153,7 +153,7 @@ function M.render()
   shell.write(ROOT .. "docs/performance.svg", chart.draw(best))
 end
 
---- JSON with sorted keys and one list on each line, so that two results can be compared with diff.
+--- Encodes JSON with sorted keys and one list on each line, so that two results can be compared with diff.
 local function encode(value, indent)
   if type(value) == "number" then return ("%.7g"):format(value) end
   if type(value) ~= "table" then return dozor.json.encode(value) end
@@ -166,7 +166,7 @@ local function encode(value, indent)
   return "{\n" .. table.concat(parts, ",\n") .. "\n" .. indent .. "}"
 end
 
---- One file describes one setting, so rows from another machine or another rival's version are refused.
+--- All results in one file must be comparable, so rows from another machine or another version of a rival are refused.
 local function merge(results, earlier)
   local function same(what, now, before)
     if before == nil or now == before then return end

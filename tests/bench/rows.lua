@@ -121,7 +121,7 @@ M.sections = {
   },
 }
 
---- `run` takes a contender and a scale. `is_slow`: one run only. Any other trial is the program of its name.
+--- `run` takes a contender and a scale. A trial with `is_slow` runs only once. An unlisted trial runs the program with its name.
 M.trials = {
   S = { run = trials.accounts, needs_postgres = true },
   A1 = { run = trials.program("a1", { workers = 1 }) },

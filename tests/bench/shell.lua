@@ -1,4 +1,4 @@
---- shell.lua - runs the programs that the benchmarks consist of, and reads their figures.
+--- shell.lua - runs the programs that the benchmarks consist of, and reads their results.
 local dozor = require "dozor"
 local uv = dozor.uv
 
@@ -35,7 +35,7 @@ local function wait_for(program, condition)
   end
 end
 
---- Closes the standard input of a program, kills it unless `is_gentle`, and waits for its end.
+--- Closes the standard input of a program, kills it unless `is_gentle`, and waits for it to exit.
 function M.stop(program, is_gentle)
   program.input:close()
   if not program.code and not is_gentle then program.handle:kill "sigkill" end
@@ -43,7 +43,7 @@ function M.stop(program, is_gentle)
   program.handle:close()
 end
 
---- Runs a program to its end.
+--- Runs a program to completion.
 ---@return string? output nil if it is not installed or has failed
 ---@return number? first_output_ms
 function M.try(command)
@@ -82,7 +82,7 @@ function M.start(command, pattern)
   error("this command did not start: " .. table.concat(command, " "), 0)
 end
 
---- Calls fn(pid, port) while a server runs that prints "PORT n", and returns its result.
+--- Starts a server that prints "PORT n", calls fn(pid, port), stops the server, and returns the result of fn.
 function M.with_server(command, fn)
   local server, port = M.start(command, "PORT (%d+)\n")
   local ok, result = pcall(fn, server.pid, port)

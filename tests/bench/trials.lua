@@ -1,5 +1,5 @@
 --- trials.lua - how each benchmark is run. A trial runs one contender once, in fresh OS processes, and returns
---- its figures by name. rows.lua says which figures make up a row.
+--- its measurements by name. rows.lua assigns the measurements to rows.
 local dozor = require "dozor"
 local shell = require "shell"
 
@@ -44,7 +44,7 @@ local postgres, databases = nil, 0
 
 local function sql(url, statement) return shell.run { "psql", "-XAtq", "-c", statement, url } end
 
---- Starts a server with the default settings, which ends with our end of its standard input.
+--- Starts a server with the default settings. The server stops when this process closes the server's standard input.
 ---@return string|false url
 function M.postgres()
   if postgres == nil then
@@ -101,7 +101,7 @@ function M.accounts(contender, scale)
   end)
 end
 
---- programs/NAME.lua, or its twin in erlang/.
+--- Returns a trial that runs programs/NAME.lua, or its counterpart in erlang/.
 ---@param options? { flush?: boolean, workers?: integer } with `flush`, each commit waits for the disk
 function M.program(name, options)
   local flush, workers = tostring(options and options.flush or false), options and options.workers or 0
@@ -120,7 +120,7 @@ function M.program(name, options)
   end
 end
 
---- programs/NAME.lua with an empty PostgreSQL database as its store.
+--- Returns a trial that runs programs/NAME.lua with an empty PostgreSQL database as its store.
 function M.on_postgres(name)
   return function(contender, scale)
     return with_database(function(url)
@@ -171,7 +171,7 @@ local function server_command(contender, kind, workers)
   }
 end
 
---- A server under servers/load.c.
+--- Returns a trial that runs a server under the load of servers/load.c.
 ---@param load "lines"|"http"|"idle"
 function M.server(load, connections, pipelined, workers)
   return function(contender, scale)
@@ -184,8 +184,8 @@ function M.server(load, connections, pipelined, workers)
   end
 end
 
---- The load generator needs the same cores, so requests a second say little. Workers that do not hinder each
---- other need as much CPU time per request as one alone.
+--- The load generator shares the cores with the server, so requests per second would be misleading. The speedup is derived from CPU
+--- time instead: two workers without contention need the same CPU time per request as one worker.
 function M.two_workers(contender, scale)
   local one, two = M.server("lines", 1000, 16, 1)(contender, scale), M.server("lines", 1000, 16, 2)(contender, scale)
   return { speedup = 2 * one.cpu_us / two.cpu_us }

@@ -108,7 +108,7 @@ int main(int argc, char **argv)
     for (int i = 0; i < CONNECTIONS; i++)
         open_client(&clients[i], atoi(argv[1]), epoll);
     double began = now_s(), until = began + atof(argv[3]);
-    srandom((unsigned)(long)(began * 1e6)); /* no run may repeat the keys of another */
+    srandom((unsigned)(long)(began * 1e6)); /* so that no two runs use the same idempotency keys */
     for (; sent < CONNECTIONS && (!is_sum || sent < accounts); sent++)
         send_request(&clients[sent], kind, is_sum ? sent : random() % accounts);
     while (answered < sent) {

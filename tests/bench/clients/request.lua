@@ -1,6 +1,6 @@
 --- request.lua URL CROWD ROUNDS - CROWD processes of one worker send ROUNDS requests each, while a neighbour on
---- that worker wakes every millisecond. Its delay includes the first requests, which load the client and open
---- the connections. The CPU time, of all threads, is that of a second pass, as in fetch.js.
+--- that worker wakes every millisecond. The neighbour's delay includes the first requests, which load the client and open
+--- the connections. The CPU time of all threads is measured in a second pass, as in fetch.js.
 local dozor = require "dozor"
 local ffi = require "ffi"
 

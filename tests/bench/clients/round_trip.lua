@@ -1,5 +1,5 @@
---- round_trip.lua waiting|blocking PORT TRIPS - sends a line and reads the reply, again and again. "blocking"
---- loads LuaSocket past `require`, so that it is not adapted.
+--- round_trip.lua waiting|blocking PORT TRIPS - repeatedly sends a line and reads the reply. "blocking" loads LuaSocket without
+--- `require`, so that dozor does not adapt its blocking calls.
 local dozor = require "dozor"
 
 local kind, port, trips = ...

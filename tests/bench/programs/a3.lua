@@ -1,5 +1,5 @@
--- A3: the memory of a host with 10,000 children awake: first with no other ids, then with 1,000,000 ids in the store, of which
--- 50,000 more have been awake on this host and sleep again.
+-- A3: the memory of a host with 10,000 awake children. It is measured first with no other ids, and then with 1,000,000 ids in the
+-- store, after 50,000 of those have woken on this host and gone back to sleep.
 local dozor = require "dozor"
 local bench = require "bench"
 local database = require "database"

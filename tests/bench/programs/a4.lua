@@ -1,5 +1,5 @@
--- A4: kill -9 of a node with 10,000 always-on durable children, until one that is called replies, and until all run on this node.
--- With a third argument, this is the node that is killed.
+-- A4: kill -9 of a node with 10,000 always-on durable children. Measures the time until a call to one child gets a reply, and the
+-- time until all children run on this node. With a third argument, this program is the node that is killed.
 local dozor = require "dozor"
 local bench = require "bench"
 local database = require "database"

@@ -13,7 +13,7 @@ local function output_of(command)
   return output
 end
 
----The CPU seconds of all threads of these OS processes.
+---Returns the CPU seconds of all threads of these OS processes.
 local function cpu(pids)
   local ns = 0
   for _, pid in ipairs(pids) do

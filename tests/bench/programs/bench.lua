@@ -1,4 +1,4 @@
--- bench.lua: what the programs beside it share. Each prints one line a figure: "RESULT name value".
+-- bench.lua: helpers for the programs in this folder. A program prints one line for each measurement: "RESULT name value".
 local dozor = require "dozor"
 
 local M = {}
@@ -19,7 +19,7 @@ function M.result(name, value)
   print(string.format("RESULT %s %.17g", name, value))
 end
 
----A line of /proc/self/status in KiB ("VmRSS", "VmHWM").
+--- Returns a field of /proc/self/status in KiB ("VmRSS", "VmHWM").
 function M.status_kb(field)
   for line in io.lines("/proc/self/status") do
     local kb = line:match("^" .. field .. ":%s+(%d+)")
@@ -27,13 +27,13 @@ function M.status_kb(field)
   end
 end
 
----CPU seconds this OS process has used.
+--- Returns the CPU seconds that this OS process has used.
 function M.cpu()
   local u = dozor.uv.getrusage()
   return u.utime.sec + u.utime.usec / 1e6 + u.stime.sec + u.stime.usec / 1e6
 end
 
----A count scaled for short runs.
+--- Returns a function that scales a count down for short runs.
 function M.scaled(scale)
   return function(n) return math.max(1, math.floor(n * scale + 0.5)) end
 end

@@ -1,4 +1,4 @@
--- D1: calls to one durable process, one after another; each changes its state, so each answer waits for a commit.
+-- D1: sequential calls to one durable process. Each call changes the state, so each reply waits for a commit.
 local dozor = require "dozor"
 local bench = require "bench"
 local N = bench.scaled(tonumber((...)) or 1)(2000)

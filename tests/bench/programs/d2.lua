@@ -1,4 +1,4 @@
--- D2: 1,000 durable processes with messages waiting; each turn changes the state, so the next one waits for a commit.
+-- D2: 1,000 durable processes with messages waiting; each turn changes the state, so the next turn waits for a commit.
 local dozor = require "dozor"
 local bench = require "bench"
 local EACH = bench.scaled(tonumber((...)) or 1)(30)
@@ -8,7 +8,7 @@ local function change(times)
   for _ = 1, times do
     for i = 1, #meters do cast(meters[i], 1) end
   end
-  for i = 1, #meters do call(meters[i], 0, 600000) end -- not a change
+  for i = 1, #meters do call(meters[i], 0, 600000) end -- adding 0 does not change the state
 end
 change(1)
 bench.result("changes_per_s", #meters * EACH / bench.timed(function() change(EACH) end))

@@ -1,4 +1,4 @@
--- database.lua: what A2 to A5 share. Each gets a scale and the URL of an empty database, which is its store.
+-- database.lua: helpers for A2 to A5. Each of those programs gets a scale, and the URL of an empty database to use as its store.
 local dozor = require "dozor"
 
 local M = {}

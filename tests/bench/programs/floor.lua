@@ -1,5 +1,5 @@
--- floor.lua: what the kernel alone costs: a small message to another OS process and back over TCP on the loopback, both sides in
--- read() and write(). As a program: floor.lua PORT is the other side.
+-- floor.lua: measures the kernel's own cost for a round trip of a small message to another OS process, over loopback TCP. Both
+-- sides use blocking read() and write(). Run as a program, `floor.lua PORT` is the echoing side.
 local ffi = require "ffi"
 local C = ffi.C
 
@@ -43,7 +43,7 @@ end
 
 local M = {}
 
----The median of n round trips, in us.
+--- Returns the median time of n round trips, in microseconds.
 function M.measure(run, n)
   local bench = require "bench"
   local listener, addr, len = open(), address(0), ffi.new("unsigned[1]", 16)

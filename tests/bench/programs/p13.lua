@@ -1,4 +1,4 @@
--- P13: a call to another node, one after another, and what the kernel alone takes for the same.
+-- P13: sequential calls to another node, and the kernel's own cost for the same round trip.
 local dozor = require "dozor"
 local bench = require "bench"
 local peers = require "peers"

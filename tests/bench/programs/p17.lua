@@ -1,5 +1,5 @@
--- P17: SIGSTOP of a node with 10 of 30 children, until all 30 run elsewhere, with the defaults of the detector. Before that every
--- worker of every node is kept busy for a while: nobody may be taken for lost.
+-- P17: SIGSTOP of a node with 10 of 30 children, until all 30 run elsewhere, with the failure detector's default settings. Before
+-- that, every worker of every node is kept busy for a while, during which no node may be declared down.
 local dozor = require "dozor"
 local bench = require "bench"
 local peers = require "peers"

@@ -1,4 +1,4 @@
--- P19: a first supervised child, and the memory of the node that runs it. The time is measured from outside.
+-- P19: the time to start a node with one supervised child, and that node's memory. The time is measured from outside.
 local dozor = require "dozor"
 local bench = require "bench"
 dozor.supervisor.start { children = { { id = "w", behavior = "counter" } } }

@@ -1,4 +1,4 @@
--- P20: two workers against one on independent CPU-bound behaviours.
+-- P20: the speedup of two workers over one, for independent CPU-bound behaviours.
 local dozor = require "dozor"
 local bench = require "bench"
 local N = bench.scaled(tonumber((...)) or 1)(30000000)

@@ -8,7 +8,7 @@ local function join(name, own_port, seeds)
   dozor.cluster.start { node_name = name, host = "127.0.0.1", port = own_port, seeds = seeds }
 end
 
---- A peer lives until its standard input ends: with whoever started it.
+--- A peer runs until its standard input is closed, which happens when its parent exits.
 if role == "peer" then
   join("peer" .. port, tonumber(port), { seed })
   local input = uv.new_pipe(false)

@@ -1,5 +1,5 @@
--- P22: how long a supervisor of 100,000 children holds up another one: the longest wait of a process that asks that one
--- again and again, while the large one starts, tells its children, restarts them all and stops.
+-- P22: how long a supervisor of 100,000 children delays another supervisor. A prober calls the other supervisor repeatedly, and
+-- records its longest wait while the large supervisor starts, lists its children, restarts them all and stops.
 local dozor = require "dozor"
 local bench = require "bench"
 local N = bench.scaled(tonumber((...)) or 1)(100000)
@@ -8,7 +8,7 @@ local children = {}
 for i = 1, N do children[i] = { id = "c" .. i, behavior = child } end
 local other = dozor.supervisor.start { children = { { id = "w", behavior = child } } }
 
--- A worker of its own: it waits for the system thread only.
+-- The prober has its own worker, so that it waits only for the system thread.
 local prober = dozor.spawn("prober", { other }, { own_worker = true })
 local function longest(what, fn)
   dozor.call(prober, "longest", "infinity")

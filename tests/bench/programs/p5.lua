@@ -1,4 +1,4 @@
--- P5: casts from 16 processes to one, until handled; and the memory it takes at its peak.
+-- P5: casts from 16 processes to one, until handled; and the peak memory use.
 local dozor = require "dozor"
 local bench = require "bench"
 local N = bench.scaled(tonumber((...)) or 1)(125000)

@@ -1,14 +1,14 @@
--- P9: the worst pause of a worker with 1,000,000 idle processes while garbage is made steadily; the same with 10,000 waiting
--- coroutines, and while the string table grows (a script keeps 500,000 new ones) and shrinks again (the pids of the processes were
--- garbage at once), apart: LuaJIT resizes it in one go. Counted in CPU time, so that a busy machine's other programs are not taken
--- for the collector.
+-- P9: the longest pause of a worker with 1,000,000 idle processes under steady allocation, and the same with 10,000 waiting
+-- coroutines. The pauses while the string table grows (the script keeps 500,000 new strings) and shrinks (after the pids are
+-- collected) are measured separately, because LuaJIT resizes that table in one step. Pauses are measured in CPU time, so that other
+-- programs on a busy machine do not count as collector pauses.
 local dozor = require "dozor"
 local bench = require "bench"
 local scaled = bench.scaled(tonumber((...)) or 1)
 local PROCESSES, WAITING, TURNS, STRINGS = scaled(1000000), scaled(10000), scaled(1000000), scaled(500000)
 local clock, me = os.clock, dozor.self()
 
---- The longest of TURNS turns that each run `work`, in microseconds.
+--- Runs `work` once in each of `turns` turns, and returns the longest turn in microseconds.
 local function worst_pause(turns, work)
   local worst = 0
   local last = clock()
@@ -23,7 +23,7 @@ local function worst_pause(turns, work)
   return worst * 1e6
 end
 
---- Every cycle halves a string table that has become too large. On a busy machine all of them are too long for one turn.
+--- Each collection halves an oversized string table. Sleeping between collections avoids one overlong turn on a busy machine.
 local function settle()
   for _ = 1, 5 do
     collectgarbage()

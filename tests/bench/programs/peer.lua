@@ -1,5 +1,5 @@
--- peer.lua: a further node for the benchmarks between nodes: peer.lua NAME SEED SECRET. It prints its node id and OS process once
--- it has joined, and ends when its standard input does.
+-- peer.lua NAME SEED SECRET: an additional node for the multi-node benchmarks. It prints its node id and OS pid once it has joined,
+-- and exits when its standard input is closed.
 local dozor = require "dozor"
 local name, seed, secret = ...
 require("peers").end_with_input()

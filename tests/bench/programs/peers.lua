@@ -1,4 +1,4 @@
--- peers.lua: a cluster on the loopback for the benchmarks between nodes: this node and others as OS processes, over TLS.
+-- peers.lua: a loopback cluster with TLS for the multi-node benchmarks. It consists of this node and other OS processes.
 local dozor = require "dozor"
 local uv = dozor.uv
 
@@ -8,7 +8,7 @@ local here = arg[0]:match("^(.*)/[^/]*$") or "."
 local SECRET = "a secret of the benchmarks, 32 bytes"
 M.SECRET = SECRET
 
----Kills this OS process when its standard input ends, that is, with the program that started it.
+---Kills this OS process when its standard input is closed, which happens when its parent exits.
 function M.end_with_input()
   local input = uv.new_pipe(false)
   input:open(0)
@@ -17,7 +17,7 @@ function M.end_with_input()
   end)
 end
 
----Starts this node's side.
+--- Starts the cluster on this node.
 function M.begin()
   M.id = dozor.cluster.start { node_name = "main", host = "127.0.0.1", port = 0, secret = SECRET }
 end
@@ -49,7 +49,7 @@ local function run(args)
 end
 M.run = run
 
----A further node: { id, pid, kill(), freeze() }, up for us when this returns.
+--- Starts another node, and waits until this node sees it as up. Returns { id, pid, kill(), freeze() }.
 function M.start(name)
   local peer = run { "run", "--log-level", "error", here .. "/peer.lua", name, M.id, SECRET }
   local id, os_pid = peer.read():match("^(%S+)%s+(%d+)$")
@@ -64,7 +64,7 @@ function M.start(name)
   function peer.kill()
     uv.kill(peer.os_pid, "sigkill")
   end
-  ---Should we end meanwhile, a guard wakes it, and it finds its input at its end.
+  --- If this process exits while the peer is frozen, a guard process resumes the peer, which then sees EOF and exits.
   function peer.freeze()
     local guard
     peer.guard = uv.new_pipe(false)
@@ -76,7 +76,7 @@ function M.start(name)
   return peer
 end
 
----Polls until figure() is at least n; within the deadline (60 s).
+--- Polls until figure() is at least n. The default deadline is 60 s.
 local function wait_figure(figure, n, what, pause_ms, deadline_ms)
   local began = dozor.now()
   while true do
@@ -95,12 +95,12 @@ function M.wait_active(sup, n, deadline_ms)
   wait_figure(function() return dozor.supervisor.count_children(sup).active end, n, "have a process", 1, deadline_ms)
 end
 
----Waits until n children of the supervisor have been placed anew because their node was lost.
+---Waits until n children of the supervisor have been restarted elsewhere because their node was lost.
 function M.wait_moved(sup, n, pause_ms, deadline_ms)
   wait_figure(function() return dozor.supervisor.stats(sup).node_failure_restarts end, n, "were placed anew", pause_ms, deadline_ms)
 end
 
----Registers for the loss of nodes; the returned function waits for one and gives bench.now() of the moment it was told.
+--- Subscribes to node losses. The returned function waits for a loss, and returns the bench.now() time of its notification.
 function M.watch_losses()
   local bench, me = require "bench", dozor.self()
   dozor.cluster.on_node_down(function() dozor.send(me, { lost_at = bench.now() }) end)
@@ -110,7 +110,7 @@ function M.watch_losses()
   end
 end
 
----The middle one.
+--- Sorts `samples` in place. For an even count, returns the lower of the two middle values.
 function M.median(samples)
   table.sort(samples)
   return samples[math.max(1, math.ceil(#samples / 2))]

@@ -1,5 +1,5 @@
--- restarts.lua: what P10 and P11 share: kill a child, and wait until its replacement reports that it runs. As in the twin, a
--- supervisor is replaced after 50 restarts, because OTP scans its list of recent restarts at each one.
+-- restarts.lua: the loop of P10 and P11, which kills a child and waits until its replacement reports that it runs. As in the Erlang
+-- version, the supervisor is replaced after 50 restarts, because OTP scans its list of recent restarts at each restart.
 local dozor = require "dozor"
 local now = require("bench").now
 

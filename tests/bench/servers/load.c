@@ -1,7 +1,7 @@
-/* load.c - asks a server questions over many connections, and prints what each one cost the server in CPU time.
+/* load.c - sends requests to a server over many connections, and prints the server's CPU time per request.
  * load PID PORT CONNECTIONS PIPELINED SECONDS lines|http|idle
- * Each connection sends PIPELINED questions at once and goes on when all are answered. `idle`: opens the connections, asks
- * one question on each, and prints how long that took, what it cost the server, and what its memory grew by. */
+ * Each connection sends PIPELINED requests at once, and sends more when it has all the responses. `idle` opens the connections,
+ * sends one request on each, and prints the elapsed time, the server's CPU time and the growth of the server's memory. */
 #include <arpa/inet.h>
 #include <errno.h>
 #include <netinet/in.h>
@@ -16,12 +16,12 @@
 #include <unistd.h>
 
 #define AT_ONCE    256
-#define ANSWER_MS  30000 /* a busy machine drops connections, which the system tries again after seconds */
-#define UNMEASURED 20000 /* questions: until then compilers are at work */
+#define ANSWER_MS  30000 /* the kernel takes seconds to retry a connection that a busy machine dropped */
+#define UNMEASURED 20000 /* warm-up requests, during which JIT compilers are still busy */
 
 struct client {
     int fd;
-    int owed; /* answers */
+    int owed; /* the number of outstanding responses */
 };
 
 static const char *const line = "{\"op\":\"reading\",\"id\":\"meter-17\",\"seq\":4711,\"kwh\":12.5}\n";
@@ -41,7 +41,8 @@ static double now_s(void)
     return (double)t.tv_sec + (double)t.tv_nsec / 1e9;
 }
 
-/* Of all threads, in seconds: the sum of the first figures in their schedstat, which count nanoseconds. */
+/* Returns the CPU seconds of all threads of a process. The first field of each thread's schedstat is its CPU time in
+ * nanoseconds. */
 static double cpu_s(int pid)
 {
     char command[160], text[64] = "";
@@ -84,7 +85,7 @@ static void ask(struct client *c, const char *questions, size_t len, int count)
     c->owed = count;
 }
 
-/* How many answers ended in what has come: lines, or HTTP's bodies, each a line. */
+/* Reads the available data, and returns the number of completed responses. A response is a line, or has a body of one line. */
 static int receive(struct client *c)
 {
     static char buffer[65536];
@@ -120,7 +121,7 @@ int main(int argc, char **argv)
         epoll_ctl(epoll, EPOLL_CTL_ADD, clients[i].fd, &event);
         ask(&clients[i], questions, len, pipelined);
     }
-    /* The first questions are not measured. */
+    /* The first requests are not measured. */
     long answered = 0, first = idle ? 0 : (long)count * pipelined + (seconds < 1 ? 0 : UNMEASURED);
     double from = now_s(), cpu = cpu_s(pid), until = from + seconds;
     while (idle ? answered < count : first > 0 || answered == 0 || now_s() < until) {

@@ -1,4 +1,4 @@
---- server.lua - what the benchmarks N1 to N4 ask: server.lua lines|http
+--- server.lua lines|http - the server for the benchmarks N1 to N4.
 local dozor = require "dozor"
 
 local options = { port = 0, max_connections = 20000 }

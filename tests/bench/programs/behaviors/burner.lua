@@ -1,4 +1,4 @@
--- burner: keeps its worker busy for so many seconds.
+-- burner: keeps its worker busy for a given number of seconds.
 local now = require("bench").now
 return {
   init = function() end,

@@ -1,4 +1,4 @@
--- caller: calls `msg.dest` `msg.n` times, and replies with the seconds that took.
+-- caller: calls `msg.dest` `msg.n` times, and replies with the elapsed time in seconds.
 local call = require("dozor").call
 local timed = require("bench").timed
 return {

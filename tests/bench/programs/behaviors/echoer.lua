@@ -1,2 +1,2 @@
--- echoer: answers every call with its message.
+-- echoer: replies to every call with the call's message.
 return require("bench").echo

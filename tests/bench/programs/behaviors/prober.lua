@@ -1,4 +1,4 @@
--- prober: asks a supervisor every millisecond. A call gives the longest wait for an answer since the last call, in ms.
+-- prober: calls a supervisor every millisecond. A call to the prober returns the longest latency since the previous one, in ms.
 local dozor = require "dozor"
 
 return {

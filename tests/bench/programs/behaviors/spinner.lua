@@ -1,4 +1,4 @@
--- spinner: counts for a while, then tells who asked.
+-- spinner: runs a CPU-bound loop, and then notifies the requester.
 local dozor = require "dozor"
 return {
   init = function() end,

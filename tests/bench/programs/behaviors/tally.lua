@@ -1,2 +1,2 @@
--- tally: counts casts; a call gives how many there were.
+-- tally: counts casts; a call returns the count.
 return require("bench").counter

@@ -1,14 +1,14 @@
---- browser.lua - Chromium without a window, driven through ChromeDriver: browser.open(url) -> page
----   run(code, ...)        what the JavaScript function body returns; `arguments` has the rest
----   wait_until(code, ms)  until that is true, two minutes at most if nothing else is said
+--- browser.lua - headless Chromium, driven through ChromeDriver: browser.open(url) -> page
+---   run(code, ...)        runs a JavaScript function body with `...` as its `arguments`, and returns the result
+---   wait_until(code, ms)  waits until the expression is true; the default limit is two minutes
 ---   resize(width, height)
 ---   dark(on)
----   save_picture(path)    a PNG of what can be seen
+---   save_picture(path)    saves the visible area as a PNG
 ---   close()
 
 local dozor = require "dozor"
 
-local LIMIT_MS = 120000 -- of each step: the machine may have much else to do
+local LIMIT_MS = 120000 -- the limit for each step; generous, because the machine may be busy
 local FLAGS = { "--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking", "--disable-component-update",
   "--disable-sync", "--hide-scrollbars", "--force-device-scale-factor=1" }
 
@@ -26,7 +26,7 @@ local function find(...)
   end
 end
 
---- What is missing to drive a browser here; nil: nothing.
+--- Returns the name of a required program that is not installed, or nil.
 function M.missing()
   if not find("chromium", "chromium-browser", "google-chrome") then return "chromium" end
   if not find "chromedriver" then return "chromedriver" end
@@ -40,7 +40,7 @@ local function free_port()
   return port
 end
 
---- One request on a connection of its own; the value in the answer.
+--- Sends one request on a new connection, and returns the value in the response.
 local function ask(port, method, path, value)
   local body = value and dozor.json.encode(value) or ""
   local socket, text = dozor.uv.new_tcp(), ""
@@ -106,7 +106,7 @@ end
 
 function Page:dark(on)
   command(self, "Emulation.setEmulatedMedia", { features = { { name = "prefers-color-scheme", value = on and "dark" or "light" },
-    { name = "prefers-reduced-motion", value = "reduce" } } }) -- without a graphics card each frame costs a lot
+    { name = "prefers-reduced-motion", value = "reduce" } } }) -- rendering animations without a GPU is slow
 end
 
 local DIGITS = {}

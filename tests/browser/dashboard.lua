@@ -1,5 +1,5 @@
---- dashboard.lua - the dashboard in Chromium: a child that crashes and a node that is killed appear by themselves, and a click shows why.
---- Run: dozor run tests/browser/dashboard.lua. Exit code 77: there is no browser here.
+--- dashboard.lua - tests the dashboard in Chromium. A child's crash and a killed node must appear without a reload, and a click
+--- must show the cause. Run: dozor run tests/browser/dashboard.lua. The exit code is 77 if no browser is installed.
 
 local here = require("dozor").uv.fs_realpath(arg[0]:match "^(.*)/[^/]*$" or ".")
 package.path = here .. "/?.lua;" .. package.path
@@ -22,7 +22,7 @@ return {
 }
 ]]
 
---- The first of `count` ports in a row that are free; outgoing connections do not use these.
+--- Returns the first of `count` consecutive free ports, below the range that outgoing connections use.
 local function free_ports(count)
   math.randomseed(dozor.uv.hrtime() % 2 ^ 31)
   while true do
@@ -103,7 +103,7 @@ step "the loss of a node is shown"
 call "plug"
 page:wait_until "document.querySelector('.node.gone')?.innerText.includes('box-2')"
 page:wait_until "document.querySelector('.state-of-all.degraded')"
-page:wait_until "document.querySelector('.node.gone').innerText.includes('at least')" -- more than events are kept
+page:wait_until "document.querySelector('.node.gone').innerText.includes('at least')" -- not all events were kept
 page:wait_until [[document.querySelector('[aria-label="moves between nodes in the last 24 hours: 10,000"] rect')]]
 page:wait_until [[document.querySelector('[aria-label="restarts in the last 24 hours: 1"] rect')]]
 assert(page:run "return window.same === document.querySelector('.sups')", "the page changes in place")
@@ -119,7 +119,7 @@ page:run [[document.querySelector('.panel [href="#log"]').click()]]
 page:wait_until "document.querySelector('.search input')?.value === 'shop/clerk'"
 page:run "location.hash = 'overview'"
 page:wait_until "document.querySelector('.sups')"
-page:wait_until "document.querySelector('.long .child b')?.innerText === 'c-1'" -- it was left at its end
+page:wait_until "document.querySelector('.long .child b')?.innerText === 'c-1'" -- the list had been left scrolled to its end
 
 step "a crash loop is one row, and a child that waits for its restart can be stopped"
 for count = 1, 2 do

@@ -1,6 +1,6 @@
---- picture.lua - takes the dashboard's picture for the README: the three boxes of examples/meters, when one has been unplugged.
---- Run: dozor run tests/browser/picture.lua FILE.png [dark]. METERS sets how many there are (default 10000); the machine should have
---- nothing else to do.
+--- picture.lua - takes the README's screenshot of the dashboard: the three boxes of examples/meters, after one has been unplugged.
+--- Run: dozor run tests/browser/picture.lua FILE.png [dark]. METERS sets the number of meters (default 10000). Use an otherwise
+--- idle machine.
 
 local here = require("dozor").uv.fs_realpath(arg[0]:match "^(.*)/[^/]*$" or ".")
 package.path = here .. "/?.lua;" .. package.path
@@ -13,7 +13,7 @@ local file, look = ...
 local PORT, BOXES = 28080, 28090
 local work = dozor.uv.fs_mkdtemp((os.getenv "TMPDIR" or "/tmp") .. "/picture-XXXXXX")
 
--- The boxes of service.lua, except that a box that is unplugged stays away.
+-- The boxes of service.lua, except that a box that is unplugged is not restarted.
 local config = assert(io.open(work .. "/cluster.lua", "w"))
 config:write "return { host = { log_level = 'off' }, nodes = {\n"
 for n = 1, 3 do
@@ -36,7 +36,7 @@ dozor.sleep(20000) -- so that the boxes rebalance, and the charts have something
 dozor.http.request { method = "POST", url = ("http://127.0.0.1:%d/unplug/box-3"):format(BOXES + 3) }
 page:wait_until "document.querySelector('.node.gone')"
 page:wait_until "!document.querySelector('.count.less') && document.querySelector('.node.gone').innerText.includes('children moved')"
-dozor.sleep(4000) -- until the page has asked once more
+dozor.sleep(4000) -- until the page has refreshed its data once more
 page:save_picture(file)
 page:close()
 dozor.stop(cluster, "normal", 30000)

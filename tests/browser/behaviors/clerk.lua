@@ -1,4 +1,4 @@
---- clerk.lua - makes a mistake whenever it is asked.
+--- clerk.lua - a durable child whose handle_call crashes on a message without `tariff`.
 
 return {
   durable = { "sold" },

@@ -1,4 +1,4 @@
---- plug.lua - ends the whole program of its node at once when it is asked.
+--- plug.lua - kills its node's OS process on request.
 
 local uv = require("dozor").uv
 

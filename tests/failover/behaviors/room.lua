@@ -1,4 +1,4 @@
---- A durable child that counts, and says where it runs.
+--- A durable child that keeps a count, and reports the node on which it runs.
 local dozor = require "dozor"
 
 local M = { durable = { "n", "rang_on" } }
@@ -11,7 +11,7 @@ local function answer_polls(room)
 end
 
 function M.handle_call(message, room, from)
-  if message.defer then -- for so many milliseconds, or until a call posts news
+  if message.defer then -- defer the reply for this many milliseconds, or until a call posts news
     if message.defer == true then
       room.polls = room.polls or {}
       table.insert(room.polls, from)

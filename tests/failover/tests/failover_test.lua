@@ -28,7 +28,7 @@ local function wait_for_lease(node)
   dozor.sleep(100) -- simulated time, in which the node's profile arrives
 end
 
---- Ensures the supervisor on this node and two more, and returns those two.
+--- Calls `ensure` for the supervisor on this node and on two new nodes, and returns the new nodes.
 local function three_nodes(spec)
   local b, c = test.start_node(), test.start_node()
   spec = spec or {}

@@ -1,5 +1,5 @@
-/* fifty_hosts.c - many hosts in one OS process form a mesh, each with its Lua workers, and settle: every host knows
- * every other, a name given on the last one is known on all, and what an idle host costs grows no faster than its peers. */
+/* fifty_hosts.c - many hosts in one OS process, each with its own Lua workers, form a mesh. Every host must see every other host, a
+ * name registered on the last host must be known on all, and an idle host's CPU use must grow at most linearly with its peers. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -15,7 +15,7 @@
 #define FEW        10
 #define DEADLINE_S 60
 #define IDLE_MS    3000
-/* Above what the number of peers explains: room for a machine that is busy otherwise. */
+/* The factor by which CPU use may exceed linear growth, to allow for a busy machine. */
 #define SLACK 2.5
 
 static const char in_lua[] =
@@ -104,7 +104,7 @@ static dz_process spawn_census(dz_host *host, const char *global)
     return pid;
 }
 
-/* What the Lua process on this host answers: how many nodes it sees as up. */
+/* Asks the Lua process on this host how many nodes it sees as up. */
 static int64_t nodes_up(dz_host *host, dz_process pid)
 {
     dz_builder *question = dz_builder_new();
@@ -136,7 +136,7 @@ static void wait_for_mesh(dz_host **hosts, const dz_process *pids, int count)
         }
 }
 
-/* A mesh of that size; the CPU seconds a second that one of its idle hosts takes. */
+/* Builds a mesh of `count` hosts, and returns the CPU seconds per second that one idle host uses. */
 static double mesh(int count)
 {
     dz_host *hosts[HOSTS];
@@ -148,7 +148,7 @@ static double mesh(int count)
         joined[i] = dz_answer_new();
         join(hosts[i], i, i ? hosts[0] : NULL, joined[i]);
         if (i == 0)
-            assert_int_equal(dz_answer_wait(joined[0], NULL), 0); /* its port is known from then on */
+            assert_int_equal(dz_answer_wait(joined[0], NULL), 0); /* now the seed's port is known */
     }
     for (int i = 0; i < count; i++) {
         if (i)
@@ -166,7 +166,7 @@ static double mesh(int count)
     pause_ms(IDLE_MS);
     cpu = seconds_of(CLOCK_PROCESS_CPUTIME_ID) - cpu;
     wall = seconds_of(CLOCK_MONOTONIC) - wall;
-    wait_for_mesh(hosts, pids, count); /* nobody was taken for lost */
+    wait_for_mesh(hosts, pids, count); /* no node was wrongly declared down */
     for (int i = count - 1; i >= 0; i--)
         dz_host_stop(hosts[i], 0);
     for (int i = count - 1; i >= 0; i--) {

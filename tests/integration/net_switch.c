@@ -1,7 +1,8 @@
 /* net_switch.c - a network for tests: net_switch COUNT
- * COUNT network namespaces, each with one interface and the address 10.77.0.N, joined by a switch in user space that delays,
- * loses and cuts, because not every kernel can (netem). Prints "ready PID FD...": a node runs in the N-th namespace when it is
- * started by `nsenter --net=/proc/PID/fd/FD`. Standard input takes commands, a line each, and its end ends everything:
+ * Creates COUNT network namespaces, each with one interface and the address 10.77.0.N. A switch joins them, and delays, drops and
+ * cuts traffic. It runs in user space because not every kernel has netem. The program prints "ready PID FD...", and `nsenter
+ * --net=/proc/PID/fd/FD` with the N-th FD runs a node in the N-th namespace. It reads one command per line from standard input, and
+ * exits at EOF:
  *     delay MS JITTER_MS      loss PERCENT      cut FROM TO (one way)      heal (no cuts) */
 #include <arpa/inet.h>
 #include <errno.h>
@@ -36,7 +37,7 @@ static struct {
     int port[PLACES_MAX]; /* the other end of each interface */
     bool cut[PLACES_MAX][PLACES_MAX];
     double delay_ms, jitter_ms, loss;
-    struct packet *waiting; /* by due_ns */
+    struct packet *waiting; /* sorted by due_ns */
 } net;
 
 static void must(bool done, const char *what)
@@ -54,7 +55,7 @@ static uint64_t now_ns(void)
     return (uint64_t)t.tv_sec * 1000000000u + (uint64_t)t.tv_nsec;
 }
 
-/* --- places --- */
+/* --- namespaces --- */
 
 static void raise_interface(int control, const char *name, int number)
 {
@@ -73,7 +74,7 @@ static void raise_interface(int control, const char *name, int number)
     must(ioctl(control, SIOCSIFFLAGS, &request) == 0, "an interface");
 }
 
-/* Makes the namespace, and stays in it; the descriptor names it. */
+/* Creates a namespace, enters it, and returns its file descriptor. */
 static int open_place(int number)
 {
     must(unshare(CLONE_NEWNET) == 0, "a network namespace");
@@ -91,7 +92,7 @@ static int open_place(int number)
 
 /* --- packets --- */
 
-/* Behind those that are due earlier: equal delays keep the order. */
+/* Queues a packet after all packets that are due no later, so equal delays preserve the order. */
 static void put(struct packet *p)
 {
     struct packet **at = &net.waiting;
@@ -101,7 +102,7 @@ static void put(struct packet *p)
     *at = p;
 }
 
-/* IPv4 to 10.77.0.N; the kernel's own chatter goes nowhere. */
+/* Returns the index of the receiver of an IPv4 packet for 10.77.0.N, or -1 for other traffic, such as the kernel's own. */
 static int receiver(const struct packet *p)
 {
     if (p->len < 20 || p->data[0] >> 4 != 4 || p->data[16] != 10 || p->data[17] != 77 || p->data[18] != 0)
@@ -158,7 +159,7 @@ static void obey(const char *line)
         fprintf(stderr, "net_switch: what is '%s'?\n", line);
 }
 
-/* False at the end of the input. */
+/* Executes the available commands. Returns false at EOF. */
 static bool take_commands(void)
 {
     static char text[1024];

@@ -1,6 +1,7 @@
 --- node.lua - one node of a test: dozor run node.lua CONFIG, with a control channel on descriptor 3.
---- CONFIG is JSON: what cluster.start takes, or {} for no cluster. A request on the channel is a line of JSON { id, code, args };
---- the code runs as a process of its own with args as `...`, and its results go back. The channel's end ends the node.
+--- CONFIG is the argument of cluster.start as JSON, or {} for no cluster. A request on the channel is a line of JSON, { id, code,
+--- args }. The code runs in a new process with args as `...`, and its results are sent back. The node exits when the channel
+--- closes.
 
 local dozor = require "dozor"
 local uv = dozor.uv
@@ -15,7 +16,7 @@ local function answer(value)
   channel:write(dozor.json.encode(value) .. "\n")
 end
 
---- What the code of a request sees besides the globals.
+--- The environment of a request's code, which extends the globals.
 local lib = setmetatable({ dozor = dozor, S = {}, events = {} }, { __index = _G })
 
 function lib.wait_until(cond, deadline_ms, what)
@@ -28,7 +29,7 @@ function lib.wait_until(cond, deadline_ms, what)
   end
 end
 
---- The processes that live here and run `probe`, as { label, pid }: asked of the processes themselves.
+--- Returns { label, pid } for each probe on this node. The labels come from calling the probes.
 function lib.live(behavior)
   local list = {}
   for _, pid in ipairs(dozor.processes()) do

@@ -1,7 +1,7 @@
---- run.lua - real nodes, really hurt: dozor run tests/integration/run.lua CASE [PATTERN [ARG...]]
---- CASE is a file of cases/, which returns a list of { name, fn }; PATTERN picks tests whose name contains it. Every test gets a
---- world of its own (harness/world.lua): nodes as OS processes. A test fails when it raises, takes longer than its limit, or when
---- a node that should be healthy does not end in order. Prints one line a test; exit code 1 when one failed.
+--- run.lua - runs tests that inject faults into real nodes: dozor run tests/integration/run.lua CASE [PATTERN [ARG...]]
+--- CASE is a file in cases/ that returns a list of { name, fn }. PATTERN selects the tests whose names contain it. Every test gets
+--- its own world of nodes, which are OS processes (harness/world.lua). A test fails if it raises, if it exceeds its time limit, or
+--- if a healthy node does not shut down gracefully. Prints one line for each test, and exits with 1 if any test failed.
 
 local dozor = require "dozor"
 local world = require "harness.world"
@@ -24,8 +24,7 @@ local function body(test, w)
   w:finish()
 end
 
---- The process that owns the handles of a test must live until its nodes are gone: all of it happens in one process, which
---- is watched from here.
+--- Runs a test and its cleanup in one monitored process, because the process that owns the test's handles must outlive its nodes.
 local function run(test)
   local w
   local pid, ref = dozor.spawn(function()

@@ -1,4 +1,4 @@
-/* stuck_plugin.c - a plug-in for runaway.sh whose behaviour, told where, does not return. */
+/* stuck_plugin.c - a plug-in for runaway.sh. Its behaviour never returns, and the message selects where it gets stuck. */
 #include "dozor.h"
 
 #include <stdlib.h>
@@ -32,7 +32,7 @@ static void use_the_heap(void)
     }
 }
 
-/* "core", "heap", "blocked", or in its own code. Afterwards it would read the message once more. */
+/* Loops forever in the core ("core"), in the allocator ("heap"), in a system call ("blocked"), or otherwise in its own code. */
 static void never_return(dz_context *context, const dz_reader *message)
 {
     if (dz_reader_is(message, "core"))

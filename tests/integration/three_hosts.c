@@ -1,5 +1,5 @@
-/* three_hosts.c - three hosts in one OS process form a cluster; one of them goes, and its children run again on the others.
- * It shows that a host has no global state: each has its own threads, names, pids and node id. */
+/* three_hosts.c - three hosts in one OS process form a cluster. One host is stopped, and its children restart on the others. This
+ * shows that hosts share no global state: each has its own threads, names, pids and node id. */
 #include <pthread.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -15,7 +15,7 @@
 #define CHILDREN   6
 #define DEADLINE_S 20
 
-/* What the events of host 0 said, by child. */
+/* The information collected from the events of host 0. */
 struct seen {
     pthread_mutex_t lock;
     pthread_cond_t changed;
@@ -23,7 +23,7 @@ struct seen {
     int starts[CHILDREN];
     int migrations;
     int node_downs;
-    int failures; /* node_failure_detected */
+    int failures; /* the number of node_failure_detected events */
 };
 
 static void copy_text(const dz_reader *event, const char *key, char *out, size_t size)
@@ -81,7 +81,7 @@ static bool all_moved(const struct seen *seen)
     return seen->migrations == CHILDREN / 3;
 }
 
-/* Waits for the condition, never for time alone. */
+/* Waits until `cond` is true, and fails the test at the deadline. */
 static void wait_until(struct seen *seen, bool (*cond)(const struct seen *), const char *what)
 {
     struct timespec deadline;
@@ -159,7 +159,7 @@ static void start_supervisor(dz_host *host)
     dz_builder_delete(spec);
 }
 
-/* The child by its cluster-wide name, as this host knows it. */
+/* Looks up a child on this host by its cluster-wide name. */
 static dz_process child_of(dz_host *host, int child)
 {
     char id[16];

@@ -1,6 +1,8 @@
---- probe.lua - a child whose life leaves a trace: a line in the ledger (the file DOZOR_LEDGER) when it begins and when it ends.
---- args: label, options { init_ms, init_error, end_ms, end_on (only on that node), trap, crash_once }. Calls: "label", "get", "args", "node", { "echo", v },
---- { "make", bytes }, { "sleep", ms }; casts: "inc", "crash", "stuck" (C code that does not return), { "burn", ms }, { "stream", pid, bytes, ms } (three messages at least), { "exit", reason }, { "push", v }.
+--- probe.lua - a child that appends a line to the ledger (the file DOZOR_LEDGER) when it starts and when it exits.
+--- Args: label, options { init_ms, init_error, end_ms, end_on (limits end_ms to that node), trap, crash_once }.
+--- Calls: "label", "get", "args", "node", { "echo", v }, { "make", bytes }, { "sleep", ms }.
+--- Casts: "inc", "crash", "stuck" (C code that does not return), { "burn", ms }, { "exit", reason }, { "push", v },
+--- { "stream", pid, bytes, ms } (sends at least three messages).
 
 local dozor = require "dozor"
 

@@ -1,5 +1,6 @@
---- chaos.lua - random kills, freezes, cuts and returns over four nodes and fifty children; at the end what lives is what was wanted.
---- dozor run tests/integration/run.lua chaos "" SECONDS SEED     each of the three that long; by default 10 s
+--- chaos.lua - random kills, freezes, cuts and restarts on four nodes with fifty children. At the end, exactly the expected
+--- children must be running.
+--- dozor run tests/integration/run.lua chaos "" SECONDS SEED     SECONDS applies to each of the three tests; the default is 10
 
 local dozor = require "dozor"
 local proxy = require "harness.proxy"
@@ -35,7 +36,7 @@ local function crash_some(w)
   return "crashes on " .. node.name
 end
 
---- A pair's link is cut, or falls silent, or both work again.
+--- Cuts, silences or restores the link between a random pair of nodes.
 local function cut_some(w, nodes)
   local i = math.random(#nodes)
   local one, other = nodes[i], nodes[i % #nodes + 1]
@@ -45,13 +46,13 @@ local function cut_some(w, nodes)
   return ("%s%s %s"):format(one.name, other.name, policy)
 end
 
---- MiB that a node that was not started again has resident, and its processes.
+--- Returns a node's resident memory in MiB, its number of processes, and how often it has been started.
 local function figures(node)
   local pages = io.open("/proc/" .. node.os_pid .. "/statm"):read("*a"):match("^%d+ (%d+)")
   return { mib = tonumber(pages) * 4096 / 1048576, processes = node:run("return #dozor.processes()"), runs = node.runs }
 end
 
---- Sanitizers keep what was freed: there the figure says nothing.
+--- True if the node runs under a sanitizer. Sanitizers retain freed memory, so the resident size is then meaningless.
 local function sanitized(node)
   for line in io.lines("/proc/" .. node.os_pid .. "/maps") do
     if line:find("libasan", 1, true) or line:find("libtsan", 1, true) then return true end
@@ -66,7 +67,8 @@ local function memory_is_flat(w, node, before)
   w:ok(after.mib < before.mib + 24, "memory is flat")
 end
 
---- One random deed; nodes that are down or frozen come back. The first node, the supervisor's, is only frozen shortly.
+--- Injects one random fault, or restores a node that is down or frozen. The first node runs the supervisor, so it is only ever
+--- frozen briefly.
 local function deed(w, nodes, seconds)
   local node = nodes[math.random(2, #nodes)]
   local what = math.random(8)
@@ -125,7 +127,7 @@ local function run(w, seconds, seed)
   memory_is_flat(w, nodes[1], before)
 end
 
---- Every node owns a named tree with children on all; any node is hurt. A node that starts again starts its tree again.
+--- Every node owns a named tree with children on all nodes, and any node may fail. A restarted node starts its tree again.
 local TREE = [[
   local name, spec = ...
   dozor.spawn(function()
@@ -197,7 +199,7 @@ local function everybody_owns(w, seconds, seed)
   w:equal(w:live(), {}, "live after stop")
 end
 
---- Links between single pairs break and heal, by closed connections and by silence; every node owns a tree.
+--- Links between pairs of nodes fail, by closing or by going silent, and then heal. Every node owns a tree.
 local function broken_links(w, seconds, seed)
   seconds, seed = tonumber(seconds) or SECONDS, tonumber(seed) or os.time()
   w:log("%d s, seed %d", seconds, seed)

@@ -1,10 +1,10 @@
---- crowd.lua - many at once: crashes, starts, stops.
+--- crowd.lua - many concurrent crashes, starts and stops.
 
 local specs = require "harness.specs"
 
 local GENEROUS = { max_restarts = 100000, within_ms = 60000 }
 
---- Everything that lives crashes, again and again, all in one moment.
+--- All running children crash at the same moment, repeatedly.
 local function crash_all(w, strategy)
   local a, b, c = w:cluster { "a", "b", "c" }
   local n = strategy == "one_for_one" and 50 or 12
@@ -28,7 +28,7 @@ local function crash_all(w, strategy)
   w:equal(w:live(), {}, "live after stop")
 end
 
---- stop in the middle of a storm of restarts and starts, slow inits on every node: nothing lives, nothing appears.
+--- The supervisor is stopped during many restarts and slow starts on every node. No child may survive or start later.
 local function stop_in_a_storm(w)
   local a, b, c = w:cluster { "a", "b", "c" }
   for _ = 1, 3 do
@@ -50,7 +50,7 @@ local function stop_in_a_storm(w)
   end
 end
 
---- simple_one_for_one over three nodes: started from every node at once, terminated, restarted.
+--- A simple_one_for_one supervisor spans three nodes. All nodes start children at once, which are then terminated and restarted.
 local function a_dynamic_pool(w)
   local a, b, c = w:cluster { "a", "b", "c" }
   local sup = specs.start(a, { name = "pool", strategy = "simple_one_for_one", node_selector = "round_robin",
@@ -87,7 +87,7 @@ local function a_dynamic_pool(w)
   w:equal(w:live(), {}, "live after stop")
 end
 
---- Supervisors of every node, with children on every node, while one node is killed.
+--- Every node runs supervisors with children on every node, and one node is killed.
 local function supervisors_everywhere(w)
   local a, b, c = w:cluster { "a", "b", "c" }
   local labels = {}

@@ -1,4 +1,4 @@
---- detect.lua - what is a loss and what is none, and what waits for a node that does not answer.
+--- detect.lua - when a node counts as lost, and which operations wait for an unresponsive node.
 
 local dozor = require "dozor"
 local specs = require "harness.specs"
@@ -19,7 +19,7 @@ local function busy_workers(w)
   w:equal(#a:events("node_down") + #b:events("node_down"), 0, "node_down")
 end
 
---- Time in which our own system thread did not run does not count: who was frozen takes nobody for lost.
+--- Time during which a node's own system thread did not run is ignored, so a node that was frozen declares no peer down.
 local function a_stall_of_ours(w)
   local a = w:node("a")
   local b = w:node("b", { suspect_after_ms = 5000, down_after_ms = 20000 })
@@ -38,7 +38,7 @@ local function a_stall_of_ours(w)
   for id, found in pairs(w:settled(specs.labels(4))) do w:equal(found.pid, before[id].pid, id) end
 end
 
---- kill -9 on the same machine is seen in milliseconds, whatever down_after_ms is.
+--- A kill -9 on the same machine is detected within milliseconds, regardless of down_after_ms.
 local function a_kill_is_seen_at_once(w)
   local a, b = w:cluster({ "a", "b" }, { suspect_after_ms = 20000, down_after_ms = 60000 })
   b:kill()
@@ -49,7 +49,7 @@ local function a_kill_is_seen_at_once(w)
   w:equal(a:events("node_down")[1].reason, "refused")
 end
 
---- A stop that cannot be confirmed leaves the child `stopping` until its node's loss.
+--- A stop that cannot be confirmed leaves the child `stopping` until its node is declared down.
 local function a_stop_that_is_not_confirmed(w)
   local a, b = w:cluster({ "a", "b" }, { suspect_after_ms = 800, down_after_ms = 2000 })
   specs.start(a, specs.tree(0, { children = { on(b, "far"), on(a, "near") } }))
@@ -69,7 +69,7 @@ local function a_stop_that_is_not_confirmed(w)
   w:settled { "near" }
 end
 
---- A child that dies before the bookkeeping is done is a crash like any other.
+--- If a child exits before its supervisor has recorded the start, the exit counts as an ordinary crash.
 local function dead_on_arrival(w)
   local a, b = w:cluster { "a", "b" }
   specs.start(a, specs.tree(0, { restart_intensity = { max_restarts = 50, within_ms = 60000 }, children = { on(b, "x", { crash_once = true }) } }))
@@ -78,7 +78,7 @@ local function dead_on_arrival(w)
   w:equal(a:run("return dozor.supervisor.stats(S.sup)").node_failure_restarts, 0)
 end
 
---- register asks all connected nodes, and waits for one that does not answer for one second at most.
+--- `register` queries all connected nodes, and waits at most one second for a node that does not reply.
 local function a_name_and_a_silent_node(w)
   local a, _, c = w:cluster({ "a", "b", "c" }, { suspect_after_ms = 4000, down_after_ms = 8000 })
   c:freeze()

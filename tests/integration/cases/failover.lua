@@ -1,4 +1,4 @@
---- failover.lua - nodes lost for good: SIGKILL.
+--- failover.lua - nodes that are lost permanently, by SIGKILL.
 
 local specs = require "harness.specs"
 
@@ -60,7 +60,7 @@ local function temporary_ones_are_dropped(w)
   w:ok(a:run("return dozor.supervisor.child(S.sup, 'gone') == nil"), "its record is gone")
 end
 
---- 7.5: the supervisor's own node dies; nothing is orphaned, terminate runs.
+--- The supervisor's own node dies. Its remote children run terminate and exit, so none is orphaned.
 local function own_node_is_killed(w)
   local a, b, c = w:cluster { "a", "b", "c" }
   specs.start(a, specs.tree(9))
@@ -76,7 +76,7 @@ local function own_node_is_killed(w)
   w:settled(specs.labels(4))
 end
 
---- Two at once: one event each, nothing lost, nothing doubled.
+--- Two nodes die at once. Each loss produces one event, and no child is lost or duplicated.
 local function two_at_once(w)
   local a, b, c, d = w:cluster { "a", "b", "c", "d" }
   specs.start(a, specs.tree(12))
@@ -128,7 +128,7 @@ local function named(name, strategy)
   return { name = name, fn = function(w) strategy_runs_once(w, strategy) end }
 end
 
---- A node dies while the first start of a child is under way there.
+--- A node dies while the first start of a child is in progress on that node.
 local function killed_during_a_start(w)
   local a, b, c = w:cluster { "a", "b", "c" }
   specs.start(a, specs.tree(2))
@@ -146,7 +146,7 @@ local function killed_during_a_start(w)
   w:ok(#b:events("node_down") == 1, "b knows too")
 end
 
---- A node dies while its children are being stopped: stop returns all the same, nothing lives.
+--- A node dies while its children are being stopped. `stop` still returns, and no child survives.
 local function killed_during_a_stop(w)
   local a, _, c = w:cluster { "a", "b", "c" }
   specs.start(a, specs.tree(0, { children = {
@@ -163,7 +163,7 @@ local function killed_during_a_stop(w)
   w:equal(w:live(), {}, "live after stop")
 end
 
---- A node dies in the middle of a round that was caused by a crash.
+--- A node dies during a group restart that a crash has caused.
 local function killed_during_a_round(w)
   local a, b, c = w:cluster { "a", "b", "c" }
   specs.start(a, specs.tree(0, { strategy = "one_for_all", restart_intensity = { max_restarts = 2, within_ms = 60000 },
@@ -181,7 +181,7 @@ local function killed_during_a_round(w)
   w:equal(a:run("return dozor.supervisor.stats(S.sup)").child_count, 4)
 end
 
---- A node that leaves in order, by SIGTERM or cluster.stop: at once, and nothing is counted as a crash.
+--- A node leaves gracefully, by SIGTERM or cluster.stop. Its children move immediately, and none counts as a crash.
 local function leaves_in_order(w, how)
   local a, b, c = w:cluster { "a", "b", "c" }
   local children = {}
@@ -211,7 +211,8 @@ local function leaves_in_order(w, how)
   end
 end
 
---- Whatever its shutdown_timeout says: it is killed after 5 s, and only then started elsewhere.
+--- When a node leaves, a child that does not stop is killed after 5 s, regardless of its shutdown_timeout. Only then does the child
+--- start on another node.
 local function a_guest_that_does_not_end(w)
   local a, b = w:cluster { "a", "b" }
   local function stubborn(id)

@@ -1,8 +1,8 @@
---- freeze.lua - nodes that stop for a while and come back as they were: SIGSTOP, SIGCONT.
+--- freeze.lua - nodes that are paused and then resume with their state intact: SIGSTOP, SIGCONT.
 
 local specs = require "harness.specs"
 
---- What one node heard of another: "down" and "up" in order.
+--- Returns the sequence of "down" and "up" events that `node` has received about the node `id`.
 local function heard(node, id)
   return node:run([[
     local id, list = ...
@@ -74,7 +74,7 @@ local function a_short_freeze_is_nothing(w)
   for _, node in ipairs { a, b, c } do w:equal(#node:events("node_down"), 0, "node_down at " .. node.name) end
 end
 
---- The supervisor's node freezes: its remote children end with noconnection; it places them anew when it is back.
+--- The supervisor's node freezes, so its remote children exit with noconnection. The supervisor restarts them when it resumes.
 local function the_supervisor_s_node_freezes(w)
   local a, b, c = w:cluster { "a", "b", "c" }
   specs.start(a, specs.tree(6))
@@ -97,7 +97,7 @@ local function the_supervisor_s_node_freezes(w)
   w:equal(w:live(), {}, "live after stop")
 end
 
---- 8.8 and 7.6: the name is taken on the other side meanwhile.
+--- While the supervisor's node is frozen, another supervisor takes the same name.
 local function a_named_supervisor_on_both_sides(w)
   local a, b, c = w:cluster { "a", "b", "c" }
   specs.start(a, specs.tree(6))
@@ -121,7 +121,7 @@ local function a_named_supervisor_on_both_sides(w)
   w:equal(w:live(), {}, "live after stop")
 end
 
---- Frozen in turns, several times: exactly one copy of each after each heal.
+--- The nodes are frozen in turn, several times. After each recovery, exactly one copy of each child is running.
 local function again_and_again(w)
   local a, b, c = w:cluster { "a", "b", "c" }
   specs.start(a, specs.tree(9))

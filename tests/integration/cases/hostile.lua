@@ -1,4 +1,4 @@
---- hostile.lua - what strangers may do to a node's port, while it works for its peers.
+--- hostile.lua - attacks on a node's port, during which the node must keep serving its peers.
 
 local dozor = require "dozor"
 local uv = dozor.uv
@@ -7,7 +7,7 @@ local SECRET = ("s"):rep(40)
 
 -- --------------------------------------------------------------------------------------------------------- attacks --
 
---- The strangers' connections to one port: how many there were, how many of them have ended.
+--- The attackers' connections to one port, with counts of how many were opened and how many have closed.
 local Strangers = {}
 Strangers.__index = Strangers
 
@@ -15,7 +15,7 @@ local function strangers(port)
   return setmetatable({ port = port, opened = 0, closed = 0, heard = "" }, Strangers)
 end
 
---- Sends the bytes, if any; then waits to be thrown out, or with `leave` ends the connection itself.
+--- Sends the bytes, if any, and waits for the node to close the connection. With `leave`, the attacker closes it instead.
 function Strangers:attack(bytes, leave)
   local socket = uv.new_tcp()
   self.opened = self.opened + 1
@@ -60,7 +60,7 @@ local function garbage(s)
   s:attack(("\0"):rep(100000))
 end
 
---- Frames and TLS records that announce more than they may, and bring some of it.
+--- Sends frames and TLS records that declare an excessive length, followed by part of the data.
 local function huge_lengths(s)
   for type = 0, 11 do
     for _, length in ipairs { 2 ^ 32 - 1, 2 ^ 31 - 1, 2 ^ 24, 70000 } do
@@ -72,8 +72,8 @@ local function huge_lengths(s)
   s:attack("\23\3\3\64\0" .. ("\1"):rep(20000))
 end
 
---- A greeting that was good once, in parts: the end is missing, or a byte of it is another. One after the other: a second
---- greeting of the same node takes the place of the first, which is no offence.
+--- Replays a recorded handshake, either truncated or with one byte changed. The attacks run one at a time, because a second
+--- handshake from the same node would replace the first, which is not counted as a violation.
 local function damaged(w, s, recorded)
   for length = 1, math.min(#recorded, 400), 7 do
     s:attack(recorded:sub(1, length), true)
@@ -88,7 +88,7 @@ end
 
 -- ---------------------------------------------------------------------------------------------------------- worlds --
 
---- In front of a node until the test ends: carries everything, and gives what the first one to dial has sent.
+--- Starts a proxy in front of a node, for the rest of the test. The proxy records the bytes that its first client sends.
 local function recorder(node, to_port)
   local server, recorded, dialled = uv.new_tcp(), {}, 0
   assert(server:bind("127.0.0.1", node.port))
@@ -135,7 +135,7 @@ local function refused(node)
   return node:run("return dozor.cluster.node(dozor.node()).refused")
 end
 
---- Node a calls a process of b without pause until S.enough; its job gives { calls, slowest in ms, first failure }.
+--- Node a continuously calls a process on b until S.enough is set. The job returns { calls, slowest in ms, first failure }.
 local function calls(a, pid)
   return a:async([[
     local pid, slowest = ..., 0
@@ -150,7 +150,7 @@ local function calls(a, pid)
     return { S.calls, slowest, "none" } ]], pid)
 end
 
---- While `act` runs the calls must go on.
+--- Checks that the calls continue while `act` runs.
 local function meanwhile(w, a, what, act)
   local before = a:run("return S.calls")
   act()
@@ -158,8 +158,8 @@ local function meanwhile(w, a, what, act)
 end
 
 local function under_attack(w, options)
-  options.asan_options = "quarantine_size_mb=4" -- else what was freed counts as memory used
-  -- Every byte between the peers waits for this process, which is busy with its attacks.
+  options.asan_options = "quarantine_size_mb=4" -- otherwise freed memory counts as used
+  -- All traffic between the peers passes through this process, which is busy with its attacks.
   options.suspect_after_ms, options.down_after_ms = 5000, 15000
   local b = w:node("b", options)
   b.listen_port = w:port()
@@ -214,8 +214,8 @@ local function under_attack(w, options)
   w:meshed { a, b }
 end
 
---- A thousand strangers who say nothing, or only how a greeting begins; whoever is thrown out comes back. Some of them may only
---- believe to be connected: the kernel had no room for them in the listener's queue.
+--- Opens a thousand connections that send nothing, or only the start of a handshake, and reopens each one that the node closes.
+--- Some may be established only on the client's side, because the listener's queue in the kernel was full.
 local function siege(s, bytes)
   local over, camped = false, {}
   local function camp()
@@ -255,8 +255,8 @@ local function siege(s, bytes)
   end
 end
 
---- How long `node` had to wait until both of the others had met it, by their clocks: this process is busy with its strangers.
---- The incarnation of a new node is the time of its start.
+--- Returns how long it took until the other nodes had connected to `node`. It uses their timestamps, because this process is busy
+--- with the attack. The incarnation of a new node is its start time.
 local function waited(node, others)
   local longest = 0
   for _, other in ipairs(others) do
@@ -267,7 +267,7 @@ local function waited(node, others)
   return longest
 end
 
---- Strangers hold every place for a handshake, all the time; a peer that dials properly gets in promptly nevertheless.
+--- Attackers continuously occupy every handshake slot. A legitimate peer must still connect promptly.
 local function through_a_siege(w, options)
   local a, b = w:cluster({ "a", "b" }, options)
   local s = strangers(b.port)

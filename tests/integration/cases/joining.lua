@@ -1,4 +1,4 @@
---- joining.lua - meeting, not meeting, and meeting late.
+--- joining.lua - joining a cluster: successful, refused and delayed connections.
 
 local SECRET, OTHER = ("s"):rep(40), ("t"):rep(40)
 
@@ -18,7 +18,7 @@ local function any_one_seed(w)
   end
 end
 
---- 8.1: the first message on a link is not lost, a supervisor on the next line sees the seeds.
+--- The first message on a link is not lost, and a supervisor that starts right after cluster.start sees the seeds.
 local function the_next_line_sees_the_seeds(w)
   local a, b = w:node "a", w:node("b", { alone = true })
   a:start()
@@ -37,7 +37,7 @@ local function the_next_line_sees_the_seeds(w)
   w:equal(b:run("return dozor.node()"), b.id)
 end
 
---- All start in the same moment, each knowing all: one link each, one node_up each.
+--- All nodes start at once, with each other as seeds. Each pair gets one link, and each node emits one node_up for each peer.
 local function all_at_once(w)
   local names, nodes = { "a", "b", "c", "d" }, {}
   for i, name in ipairs(names) do nodes[i] = w:node(name) end
@@ -129,7 +129,7 @@ local function misuse(w)
   w:wait_until(function() return #a:up() == 2 end, "a sees x again")
 end
 
---- 8.5: bytes that are no handshake close that connection and change nothing else.
+--- Bytes that are not a valid handshake close that connection, and have no other effect.
 local function hostile_bytes(w)
   local dozor = require "dozor"
   local uv = dozor.uv
@@ -168,7 +168,7 @@ local function hostile_bytes(w)
   w:meshed { a, b }
 end
 
---- A host in place of a number of nodes: eight join, are killed one by one, no event is doubled.
+--- Eight nodes join, and four of them are killed one by one. No event is duplicated.
 local function eight(w)
   local names = { "a", "b", "c", "d", "e", "f", "g", "h" }
   local nodes = { w:cluster(names) }

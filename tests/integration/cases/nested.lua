@@ -1,4 +1,4 @@
---- nested.lua - supervisors under supervisors, over several nodes.
+--- nested.lua - nested supervisors that span several nodes.
 
 local dozor = require "dozor"
 local specs = require "harness.specs"
@@ -19,7 +19,7 @@ local function started_once_more(w, labels)
   for _, label in ipairs(labels) do w:equal(starts[label], 2, label .. " was started") end
 end
 
---- The node of an inner supervisor is killed: its subtree ends everywhere, and begins once, fresh, elsewhere.
+--- The node of an inner supervisor is killed. Its subtree stops on all nodes, and is restarted exactly once on another node.
 local function inner_s_node_is_killed(w)
   local a, b, c = w:cluster { "a", "b", "c" }
   local spec = { name = "outer", restart_intensity = { max_restarts = 0 }, node_selector = "round_robin", children = {
@@ -42,7 +42,7 @@ local function inner_s_node_is_killed(w)
   w:ok(#c:events("node_down") == 1)
 end
 
---- Three levels on three nodes; the outermost node is killed: nothing is orphaned.
+--- A tree has three levels on three nodes. When the root's node is killed, no process is orphaned.
 local function the_root_s_node_is_killed(w)
   local a, b, c = w:cluster { "a", "b", "c" }
   specs.start(a, { name = "outer", children = {
@@ -58,7 +58,7 @@ local function the_root_s_node_is_killed(w)
   end
 end
 
---- Frozen instead of killed: the whole old subtree ends when it is back.
+--- The node of an inner supervisor is frozen instead of killed. The whole old subtree stops when the node resumes.
 local function inner_s_node_freezes(w)
   local a, b, c = w:cluster { "a", "b", "c" }
   specs.start(a, { name = "outer", restart_intensity = { max_restarts = 0 }, node_selector = "round_robin", children = {
@@ -78,7 +78,7 @@ local function inner_s_node_freezes(w)
   w:equal(w:live(), {}, "live after stop")
 end
 
---- Stopping the root stops the subtree in order, over all nodes.
+--- Stopping the root stops the subtree in reverse start order, across all nodes.
 local function stop_is_in_order(w)
   local a, b, c = w:cluster { "a", "b", "c" }
   specs.start(a, { name = "outer", children = {
@@ -95,7 +95,7 @@ local function stop_is_in_order(w)
   for _, node in ipairs { a, b, c } do w:equal(node:run("return #dozor.supervisor.list()"), 0) end
 end
 
---- An inner supervisor on another node exceeds its intensity: gone, then fresh, one restart of the parent.
+--- An inner supervisor on another node exceeds its intensity. It exits and is restarted, which counts as one restart in its parent.
 local function inner_exceeds(w)
   local a, b, c = w:cluster { "a", "b", "c" }
   specs.start(a, { name = "outer", restart_intensity = { max_restarts = 1, within_ms = 60000 }, children = {
@@ -110,7 +110,7 @@ local function inner_exceeds(w)
   w:ok(#c:events("node_down") == 0)
 end
 
---- 2.7: a supervisor that is killed takes its subtree along, wherever it lives; terminate runs, reason killed.
+--- Killing a supervisor stops its subtree on all nodes. Each child runs terminate with the reason `killed`.
 local function a_killed_supervisor(w)
   local a, b, c = w:cluster { "a", "b", "c" }
   local sup = specs.start(a, { name = "outer", node_selector = "round_robin", children = {
@@ -127,7 +127,7 @@ local function a_killed_supervisor(w)
   end
 end
 
---- It is refused as a child, and what the function had made ends.
+--- A process on another node is rejected as the child, and all processes that the start function created are stopped.
 local function a_start_function_returns_a_process_elsewhere(w)
   local a, b = w:cluster { "a", "b" }
   local answer = a:run([[
@@ -144,7 +144,7 @@ local function a_start_function_returns_a_process_elsewhere(w)
   w:equal(#w:ledger(function(l) return l.what == "start" end), 2)
 end
 
---- Who is left behind by its supervisor's node has the time that its shutdown_timeout gives it.
+--- A child whose supervisor's node is lost still gets its own shutdown_timeout to stop.
 local function orphans_have_their_own_time(w)
   local a, b = w:cluster { "a", "b" }
   a:run([[
@@ -167,7 +167,7 @@ local function orphans_have_their_own_time(w)
   w:equal(ended, { "long noconnection", "longest noconnection" }, "whose terminate ran to its end")
 end
 
---- What a start function has made elsewhere is nobody's when it is killed before it returned: it ends.
+--- If a start function is killed before it returns, the processes that it created are stopped, including those on other nodes.
 local function a_start_function_broken_off(w)
   local a, b = w:cluster { "a", "b" }
   local job = a:async([[
@@ -185,7 +185,8 @@ local function a_start_function_broken_off(w)
   for _, line in ipairs(w:ledger(function(l) return l.what == "end" end)) do w:equal(line.reason, "shutdown", line.label) end
 end
 
---- A spec given by its name is evaluated where it runs; broken off there while it starts, nothing of it lives when that returns.
+--- A named supervisor spec is evaluated on the node where it runs. If its start is cancelled, none of its processes remain when the
+--- cancelling call returns.
 local function a_named_one_is_broken_off_elsewhere(w)
   local a, b = w:cluster { "a", "b" }
   for _, node in ipairs { a, b } do

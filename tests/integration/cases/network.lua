@@ -1,7 +1,7 @@
---- network.lua - five nodes on a network that delays, loses, cuts one way and falls apart, while one node after the other is
---- killed and comes back. After each round thirty children live, each once, and every node sees all.
---- dozor run tests/integration/run.lua network "" SECONDS     each of the two that long; by default one round each
---- Longer than five minutes it also shows that what nodes prove themselves with does not age.
+--- network.lua - five nodes on a network with delays, packet loss, one-way cuts and partitions, while the nodes are killed and
+--- restarted in turn. After each round, each of thirty children runs exactly once, and every node sees all the others.
+--- dozor run tests/integration/run.lua network "" SECONDS     SECONDS applies to each of the two tests; the default is one round
+--- A run of more than five minutes also checks that the nodes' credentials do not expire.
 
 local dozor = require "dozor"
 local network = require "harness.network"
@@ -19,7 +19,8 @@ local function settled(w, nodes)
   w:settled(CHILDREN, 60000)
 end
 
---- One way of one path is cut: others still reach both ends, so nothing moves, and it is used again soon after it has healed.
+--- One direction of one path is cut. Other nodes still reach both ends, so no child moves. The path is used again soon after it
+--- heals.
 local function one_way(w, net, nodes)
   local before = w:settled(CHILDREN)
   net:say("cut 2 3")
@@ -32,7 +33,7 @@ local function one_way(w, net, nodes)
   for label, found in pairs(before) do w:equal(after[label].pid, found.pid, label .. " stays") end
 end
 
---- The last node is alone: its children run elsewhere, and of the two copies one is left when it is back.
+--- The last node is isolated, so its children restart elsewhere. When it reconnects, only one copy of each child remains.
 local function alone(w, net, nodes)
   local last = #nodes
   for i = 1, last - 1 do
@@ -44,7 +45,7 @@ local function alone(w, net, nodes)
   settled(w, nodes)
 end
 
---- A node that comes back meets nodes that have been there since the beginning.
+--- A restarted node reconnects to nodes that have been running since the test began.
 local function killed(w, nodes, index)
   local node = nodes[index]
   node:kill()
@@ -88,7 +89,7 @@ local function with_a_secret(w, seconds)
   rounds(w, seconds, { secret = ("a secret of this test only "):rep(2) }, function() end)
 end
 
---- A new authority each time, which is the strictest renewal: whoever does not read the files again is alone.
+--- Creates certificates with a new CA each time. This is the strictest renewal: a node that does not reload the files is isolated.
 local function certificates(w)
   w.files = w.files or {}
   for _, name in ipairs { "node.crt", "node.key", "node.csr", "ca.crt", "ca.key", "ca.srl", "openssl.log" } do

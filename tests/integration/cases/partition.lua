@@ -1,4 +1,4 @@
---- partition.lua - connections cut between nodes that live on, by proxies in front of them.
+--- partition.lua - partitions between running nodes, created by proxies in front of the nodes.
 
 local dozor = require "dozor"
 local proxy = require "harness.proxy"
@@ -8,7 +8,7 @@ local function cut_off(w, one, others, policy)
   for _, other in ipairs(others) do proxy.set(w, one, other, policy) end
 end
 
---- 8.2: a link that drops for 300 ms and returns causes nothing but a log line.
+--- A link that drops for 300 ms and then recovers causes only a log line.
 local function a_short_cut(w)
   local a, b = w:cluster({ "a", "b" }, { proxied = true, suspect_after_ms = 1500, down_after_ms = 3000 })
   local pid = a:run("return dozor.spawn('probe', { 'far' }, { node = ... })", b.id)
@@ -38,7 +38,7 @@ local function a_short_cut(w)
   for id in pairs(before) do w:equal(after[id].pid, before[id].pid) end
 end
 
---- Both sides go on, then meet: the newer copies stay, exactly one of each.
+--- Both sides of a partition keep running. After they reconnect, only the newer copy of each child remains.
 local function children_on_both_sides(w, policy)
   local a, b, c = w:cluster({ "a", "b", "c" }, { proxied = true })
   specs.start(a, specs.tree(9))
@@ -63,7 +63,7 @@ local function children_on_both_sides(w, policy)
   w:equal(w:live(), {}, "live after stop")
 end
 
---- 8.8, 7.6: one name, a supervisor on each side; after healing one stays, with its children.
+--- Each side of a partition runs a supervisor with the same name. After healing, one supervisor remains, with its children.
 local function two_supervisors_of_one_name(w)
   local a, b = w:cluster({ "a", "b" }, { proxied = true })
   proxy.set(w, a, b, "cut")
@@ -94,8 +94,8 @@ local function two_supervisors_of_one_name(w)
   for _, record in ipairs(records) do w:equal(record.pid, settled[record.id].pid, record.id .. " is the winner's") end
 end
 
---- 7.6: a child gives way to the newer copy of a supervisor that its own never meets. When that one is gone, nobody else wants the
---- child: it comes back where it was, once, and counts nowhere.
+--- A child is superseded by the child of a rival supervisor, which its own supervisor never connects to. When the rival is gone,
+--- the child restarts once on its original node, and that restart is not counted.
 local function a_rival_never_met(w)
   local a, b, t = w:cluster({ "a", "b", "t" }, { proxied = true })
   specs.start(a, specs.tree(0, { children = { specs.probe("x", { node_selector = { node = t.id } }) } }))
@@ -125,7 +125,7 @@ local function a_rival_never_met(w)
   w:equal(a:run("return dozor.supervisor.stats(S.sup).total_restarts"), 0)
 end
 
---- 8.8: a plain name on both sides.
+--- The same cluster-wide name is registered for a plain process on both sides of a partition.
 local function a_name_on_both_sides(w)
   local a, b = w:cluster({ "a", "b" }, { proxied = true })
   proxy.set(w, a, b, "cut")
@@ -146,7 +146,7 @@ local function a_name_on_both_sides(w)
   w:equal(#w:live(), 2, "the loser lives on")
 end
 
---- 8.3: what others reach is not down; we only do not place there.
+--- A node that other nodes can reach is only suspect, not down. No new children are placed on it.
 local function one_link_of_three(w)
   local a, b, c = w:cluster({ "a", "b", "c" }, { proxied = true })
   proxy.set(w, a, b, "hole")
@@ -162,7 +162,7 @@ local function one_link_of_three(w)
   w:equal(#a:events("node_down"), 0)
 end
 
---- stop while a node cannot be reached: what runs there ends when it is met again (2.6).
+--- A supervisor stops while a node is unreachable. Its children on that node stop when the node reconnects.
 local function stopped_meanwhile(w)
   local a, b, c = w:cluster({ "a", "b", "c" }, { proxied = true })
   specs.start(a, specs.tree(6))

@@ -1,4 +1,4 @@
---- reach.lua - who reaches whom, and how soon: a node that others reach, links full of bulk, long turns.
+--- reach.lua - reachability and latency: nodes that only others can reach, links under bulk traffic, and long turns.
 
 local dozor = require "dozor"
 local proxy = require "harness.proxy"
@@ -9,7 +9,7 @@ local function spawn(node, label, at, options)
   return node:run("local l, at, o = ... return dozor.spawn('probe', { l, o }, { node = at })", label, at.id, options)
 end
 
---- 8.3: what others reach and we do not stays suspect; after 10,000 ms the session ends on both sides.
+--- A node that only other nodes can reach stays suspect. After 10,000 ms, the session ends on both sides.
 local function unreachable(w)
   local a, b, c = w:cluster({ "a", "b", "c" }, { proxied = true })
   specs.start(a, specs.tree(6))
@@ -47,7 +47,7 @@ local function unreachable(w)
   w:equal(a:run("return dozor.call(..., 'get')", far), 0, "what no supervisor placed lives on")
 end
 
---- The files in which the kernel tells how long each present thread of the nodes was ready to run and got no processor.
+--- Returns the schedstat files of the nodes' current threads, which report how long each thread has waited for a CPU.
 local function threads_of(nodes)
   local list = {}
   for _, node in ipairs(nodes) do
@@ -57,9 +57,9 @@ local function threads_of(nodes)
   return list
 end
 
---- 3.7 of the architecture: bulk is cut into fragments, what overtakes overtakes, and lanes take turns. Sender and receiver of the
---- bulk have workers of their own, so that only the link is shared. On a busy machine a call also waits for processors: that is no
---- delay of the link's and is taken off, as far as the threads are concerned that carry the calls.
+--- Large messages are fragmented, urgent messages overtake them, and the lanes take turns, so bulk traffic does not delay calls.
+--- The bulk sender and receiver have their own workers, so that only the link is shared. On a busy machine, the threads that carry
+--- the calls also wait for a CPU. The link does not cause that wait, so it is subtracted.
 local function bulk_delays_nobody(w)
   local a, b = w:cluster { "a", "b" }
   local other = spawn(a, "other", b)
@@ -112,7 +112,7 @@ local function bulk_delays_nobody(w)
   for _, node in ipairs { a, b } do w:equal(#node:events("node_down"), 0, "node_down at " .. node.name) end
 end
 
---- What a turn has sent does not wait for the turn's end.
+--- A message is transmitted without waiting for the sender's turn to end.
 local function a_long_turn(w)
   local a, b = w:cluster { "a", "b" }
   local pid = spawn(a, "far", b)
@@ -131,7 +131,7 @@ local function a_long_turn(w)
   w:ok(dozor.now() - at < 900, "they did not wait for the turn's end")
 end
 
---- 7.7: a plain spawn sent to a frozen node raises noconnection; what starts there when it thaws does not live on.
+--- A plain spawn on a frozen node raises noconnection. If the process starts when the node resumes, it is stopped again.
 local function a_plain_spawn_on_a_frozen_node(w)
   local a, b, c = w:cluster { "a", "b", "c" }
   local before = spawn(a, "before", c)
@@ -150,7 +150,7 @@ local function a_plain_spawn_on_a_frozen_node(w)
   w:equal(a:run("return dozor.call(..., 'get')", before), 0, "a spawn that was confirmed lives on")
 end
 
---- own_worker counts on another node, too.
+--- own_worker also applies to a spawn on another node.
 local function a_worker_of_its_own(w)
   local a, b = w:cluster { "a", "b" }
   local own = a:run("return dozor.spawn('probe', { 'own' }, { node = ..., own_worker = true })", b.id)

@@ -1,4 +1,4 @@
---- remote.lua - what one node can ask of another.
+--- remote.lua - operations that one node performs on another.
 
 local dozor = require "dozor"
 
@@ -143,7 +143,7 @@ local function names(w)
   w:wait_until(function() return b:run("return dozor.global.whereis('made') == nil") end, "unregistered everywhere")
 end
 
---- Everybody registers the same names at once: exactly one wins each, the same everywhere.
+--- All nodes register the same names at once. Each name has exactly one winner, and all nodes agree on it.
 local function names_at_once(w)
   local nodes = { w:cluster { "a", "b", "c" } }
   local jobs = {}
@@ -198,7 +198,7 @@ local function values(w)
   w:equal(a:run("local p = ... local ok, e = pcall(dozor.call, p, { 'echo', { f = print } }) return e.code", pid), "bad_message")
 end
 
---- 1.2: what one process sends to another arrives in order and once, also while it is much.
+--- Messages from one process to another arrive in order and exactly once, even in large numbers.
 local function order(w)
   local a, b = w:cluster { "a", "b" }
   local pid = spawn(a, "far", b)
@@ -210,7 +210,7 @@ local function order(w)
     return #list ]], pid), 20000)
 end
 
---- 8.2, 8.6: more than a link holds, in one burst: the sender is slowed down, nothing is lost.
+--- A burst exceeds the link's buffer. The sender is slowed down, and no message is lost.
 local function a_burst(w)
   local a, b = w:cluster { "a", "b" }
   local pid = spawn(a, "far", b)
@@ -230,7 +230,7 @@ local function a_burst(w)
   for i = 1, 2 do w:equal(#({ a, b })[i]:events("node_down"), 0, "node_down") end
 end
 
---- Questions or answers of 1 MB, of a hundred callers at once: more than a link holds.
+--- A hundred concurrent callers send 1 MB requests or receive 1 MB replies, which exceeds the link's buffer.
 local function great_calls(w, question)
   local a, b = w:cluster { "a", "b" }
   local pid = spawn(a, "far", b)
@@ -252,7 +252,7 @@ local function great_calls(w, question)
   for i = 1, 2 do w:equal(#({ a, b })[i]:events("node_down"), 0, "node_down") end
 end
 
---- 8.6: a stopped peer costs bounded memory; others are unaffected.
+--- The memory used for a frozen peer is bounded, and other peers are unaffected.
 local function a_stopped_peer(w)
   local a, b, c = w:cluster({ "a", "b", "c" }, { suspect_after_ms = 3000, down_after_ms = 6000 })
   local there, other = spawn(a, "there", b), spawn(a, "other", c)
@@ -279,7 +279,7 @@ local function a_stopped_peer(w)
   w:wait_until(function() return a:run("return dozor.info(...).handled", there) == 2000 end, "all casts were handled")
 end
 
---- The same the other way round: who answers a peer that reads no more stands still, and goes on when it does.
+--- A process that replies to a frozen peer is suspended when the link is full, and resumes when the peer reads again.
 local function answers_for_a_stopped_peer(w)
   local a, b = w:cluster({ "a", "b" }, { suspect_after_ms = 3000, down_after_ms = 60000 })
   local pid = a:run [[
@@ -314,7 +314,7 @@ local function answers_for_a_stopped_peer(w)
   for i = 1, 2 do w:equal(#({ a, b })[i]:events("node_down"), 0, "node_down") end
 end
 
---- 8.6: a luv callback cannot stand still: it is told that the link is full, and what it was not told of arrives.
+--- A luv callback cannot be suspended, so its send fails when the link is full. Every send that did not fail is delivered.
 local function a_full_link_in_a_callback(w)
   local a, b = w:cluster({ "a", "b" }, { suspect_after_ms = 3000, down_after_ms = 60000 })
   local pid = spawn(a, "far", b)
@@ -394,8 +394,8 @@ local function a_child_ends_itself(w)
   end
 end
 
---- The caller allows functions because the supervisor's name was local when it looked; by the time of the
---- request the name may belong to a supervisor on another node.
+--- The caller allows functions because the supervisor's name was local at the time of the lookup. By the time of the request, the
+--- name may belong to a supervisor on another node.
 local function a_request_with_a_function(w)
   local a, b = w:cluster { "a", "b" }
   a:run("S.watch = dozor.spawn(function(pid) dozor.link(pid) dozor.receive() end, { ... })", spawn(a, "bystander", b))

@@ -1,9 +1,9 @@
---- return.lua - nodes that come back as new ones, and children that have no node meanwhile.
+--- return.lua - nodes that return with a new incarnation, and children that have no node in the meantime.
 
 local dozor = require "dozor"
 local specs = require "harness.specs"
 
---- What one node heard of another: "down" and "up" in order.
+--- Returns the sequence of "down" and "up" events that `node` has received about the node `id`.
 local function heard(node, id)
   return node:run([[
     local id, list = ..., {}
@@ -42,7 +42,7 @@ local function restarts_at_once(w)
   w:equal(a:run("return dozor.supervisor.stats(S.sup)").child_count, 9)
 end
 
---- Pids outlive cluster.stop and the next cluster.start, for old acquaintances and for nodes that never met the first life.
+--- Pids stay valid across cluster.stop and the next cluster.start, both on earlier peers and on nodes that joined later.
 local function back_under_another_name(w)
   local a, c = w:cluster { "a", "c" }
   c:run("S.p = dozor.spawn('probe', { 'p' }, { global = 'p' })")
@@ -62,7 +62,8 @@ local function back_under_another_name(w)
   end
 end
 
---- Stopped by a round, it starts again where it ran: the node has become another one in between, and is lost as that.
+--- A group restart stops a child and restarts it on the same node, which has meanwhile rejoined with a new incarnation. The loss of
+--- that new incarnation must be detected.
 local function back_within_a_round(w)
   local a, b = w:cluster { "a", "b" }
   specs.start(a, specs.tree(0, { strategy = "one_for_all", restart_intensity = { max_restarts = 1 }, children = {
@@ -77,7 +78,7 @@ local function back_within_a_round(w)
   a:run("wait_until(function() return dozor.supervisor.child(S.sup, 'far').status == 'pending' end, 5000, 'its loss is seen')")
 end
 
---- Who listens to the whole cluster hears of a loss and of a return once, and what comes of them on other nodes.
+--- A cluster-wide subscriber receives one event for a node's loss and one for its return, plus the resulting events of other nodes.
 local function heard_once_of_all(w)
   local a, b, c = w:cluster { "a", "b", "c" }
   a:run([[
@@ -103,7 +104,7 @@ local function heard_once_of_all(w)
   w:equal({ count.node_down, count.node_up, count.node_failure_detected, count.child_migrated }, { 1, 1, 1, 1 })
 end
 
---- Killed and started again several times, the last time while children start there.
+--- A node is killed and restarted several times, the last time while children are starting on it.
 local function restarts_again_and_again(w)
   local a, b, c = w:cluster { "a", "b", "c" }
   specs.start(a, specs.tree(9))
@@ -118,7 +119,7 @@ local function restarts_again_and_again(w)
   w:equal(heard(b, c.id), "up down up down up down up")
 end
 
---- 7.3, 7.4: pinned children wait for their node; others do not go back.
+--- Pinned children wait for their node to return. Other children do not move back to it.
 local function pinned_children_wait(w)
   local a, b, c = w:cluster { "a", "b", "c" }
   specs.start(a, specs.tree(0, { children = {
@@ -147,7 +148,7 @@ local function pinned_children_wait(w)
   w:ok(#b:events("node_up") >= 2)
 end
 
---- A pending child goes with terminate_child, and with its supervisor; a first start without a node raises.
+--- A pending child is removed by terminate_child or when its supervisor stops. A first start raises if no node is eligible.
 local function no_node_fits(w)
   local a, c = w:cluster { "a", "c" }
   specs.start(a, specs.tree(0, { children = {
@@ -177,7 +178,7 @@ local function no_node_fits(w)
   w:holds(300, function() return #w:live() == 0 end, "nothing comes back after stop")
 end
 
---- A node killed while a child that came from another lost node is starting there.
+--- A node is killed while a child from another lost node is starting on it.
 local function lost_on_the_way(w)
   local a, b, c = w:cluster { "a", "b", "c" }
   a:run([[
@@ -196,7 +197,7 @@ local function lost_on_the_way(w)
   w:equal(#a:events("child_pending"), 0, "child_pending")
 end
 
---- A rolling deploy: b has got SIGTERM and takes its time.
+--- A rolling deploy: children are started while b, which has received SIGTERM, is slowly shutting down.
 local function children_beside_one_who_leaves(w)
   local a, b = w:cluster { "a", "b" }
   specs.start(a, specs.tree(0, { children = {
@@ -214,7 +215,7 @@ local function children_beside_one_who_leaves(w)
   w:equal(b.exit.code, 0)
 end
 
---- A second process with b's node id: the later one is refused. When b is frozen it is let in; then b is the later one.
+--- A second OS process with b's node id is refused. When b is frozen, the second process is admitted, and b is refused in turn.
 local function one_id_twice(w)
   local a, b = w:cluster { "a", "b" }
   local twin = w:node("b", { port = b.port, listen = "127.0.0.1:" .. w:port(), seeds = { a.id } })

@@ -2,7 +2,7 @@
 
 local specs = require "harness.specs"
 
---- child id -> name of its node, of a supervisor of n probes started on the node.
+--- Starts a supervisor of n probes on `node`, and returns the name of each child's node.
 local function places(w, node, n, fields)
   specs.start(node, specs.tree(n, fields))
   local found = w:settled(specs.labels(n))
@@ -27,7 +27,7 @@ local function built_in(w)
   w:equal(places(w, a, 3, { node_selector = { node = c.id }, children = mixed }), "bca", "a child's own selector goes first")
 end
 
---- The last reported count plus everything placed there since: a burst between two heartbeats is spread, not heaped.
+--- A node's load is its last reported count plus the children placed there since, so a burst between heartbeats is spread evenly.
 local function least_loaded(w)
   local a, b = w:cluster({ "a", "b", "c" }, { heartbeat_interval_ms = 1000, suspect_after_ms = 4000, down_after_ms = 8000 })
   b:run("for i = 1, 30 do dozor.spawn('probe', { 'extra' .. i }) end")
@@ -46,7 +46,7 @@ local function least_loaded(w)
   w:ok(counts.a >= 6 and counts.c >= 6, "they are spread over the others: " .. w:show(counts))
 end
 
---- Functions: what they see, what they may answer, and how long they may take.
+--- Selector functions: their arguments, their allowed results, and their time limit.
 local function custom(w)
   local a, b = w:cluster({ "a", "b" }, { attributes = { zone = "eu" } })
   local seen = a:run([[
@@ -73,7 +73,7 @@ local function custom(w)
   w:equal(w:settled({ "x", "z" }).z.node, "b")
 end
 
---- A selector that names the node that was just lost: the child waits, and is asked for again.
+--- If a selector returns the node that was just lost, the child stays pending and the selector is called again.
 local function names_the_lost_one(w)
   local a, b, c = w:cluster { "a", "b", "c" }
   a:run([[
@@ -95,7 +95,7 @@ local function names_the_lost_one(w)
   w:equal(#a:events("child_pending", "x"), 1)
 end
 
---- What holds functions stays on the host it was made on.
+--- A spec that contains functions cannot leave the host that created it.
 local function functions_stay(w)
   local a, b = w:cluster { "a", "b" }
   local err = a:raises("invalid_spec", [[
@@ -104,7 +104,7 @@ local function functions_stay(w)
       { id = "f", start = function() return dozor.spawn("probe", { "f" }) end } } } } } } ]], b.id)
   w:equal({ err.field, err.child_id }, { "children[1].supervisor.children[1].start", "in" }, "the function is named")
   w:ok(err.message:find("cannot be sent to another node", 1, true), "the error says why: " .. err.message)
-  --- What was handed over: a start function, a behaviour table, a selector, each here and to a supervisor over there.
+  --- Try a start function, a behaviour table and a selector, each with a local and with a remote supervisor.
   specs.start(b, specs.tree(0, { name = "there", children = {} }))
   a:run("S.sup = dozor.supervisor.start { children = {} }")
   for field, child in pairs {

@@ -1,4 +1,4 @@
---- slow.lua - slow inits and slow ends on other nodes, and what overtakes them.
+--- slow.lua - slow starts and stops on other nodes, and the events that interrupt them.
 
 local specs = require "harness.specs"
 
@@ -12,7 +12,7 @@ local function inits(w, label)
   return #w:ledger(function(l) return l.what == "init" and l.label == label end)
 end
 
---- stop while a start on another node is under way: it returns soon, and nothing appears later.
+--- A supervisor is stopped during a start on another node. `stop` returns promptly, and the child does not appear later.
 local function stop_breaks_a_start_off(w)
   local a, b = w:cluster { "a", "b" }
   specs.start(a, specs.tree(2))
@@ -43,7 +43,7 @@ local function terminate_child_breaks_its_start_off(w)
   w:settled { "c1" }
 end
 
---- start_timeout over there: a failed start; the late process never lives.
+--- A remote start that exceeds start_timeout fails, and its process does not survive.
 local function a_start_that_takes_too_long(w)
   local a, b = w:cluster { "a", "b" }
   specs.start(a, specs.tree(1))
@@ -58,7 +58,7 @@ local function a_start_that_takes_too_long(w)
   w:equal(a:run("return dozor.supervisor.count_children(S.sup)").specs, 1)
 end
 
---- An initial child fails over there: those started are stopped in reverse order, wherever they live.
+--- An initial child fails on another node. The children that have started are stopped in reverse order, across all nodes.
 local function a_first_start_fails(w)
   local a, b, c = w:cluster { "a", "b", "c" }
   local err = a:raises("child_start_failed", "dozor.supervisor.start(...)", specs.tree(0, { children = {
@@ -88,7 +88,7 @@ local function ends_over_there(w)
   w:equal(ends, { "trapping", "patient" })
 end
 
---- 3.6: the old process is gone before the new one starts, over there too.
+--- On another node too, restart_child starts the new process only after the old one has exited.
 local function restart_child_over_there(w)
   local a, b = w:cluster { "a", "b" }
   specs.start(a, specs.tree(0, { children = { on(b, "x", { end_ms = 150 }) } }))
@@ -103,7 +103,7 @@ local function restart_child_over_there(w)
   w:equal(err.child_id, "y")
 end
 
---- Everything a supervisor answers, asked from another node; by name, by pid, by name and node.
+--- Every supervisor request works from another node, whether addressed by name, by pid, or by name and node.
 local function asked_from_elsewhere(w)
   local a, b, c = w:cluster { "a", "b", "c" }
   local sup = specs.start(a, specs.tree(3))
@@ -128,7 +128,7 @@ local function asked_from_elsewhere(w)
   c:run("dozor.supervisor.stop(...)", sup)
 end
 
---- A start sent to a frozen node: it fails with the node's loss, and what arrives there later never lives.
+--- A start on a frozen node fails when the node is declared down. No process survives if the request arrives there later.
 local function a_start_on_a_frozen_node(w)
   local a, b, c = w:cluster { "a", "b", "c" }
   specs.start(a, specs.tree(2))
@@ -143,7 +143,7 @@ local function a_start_on_a_frozen_node(w)
   w:holds(300, function() return #w:live() == 2 end, "what came too late does not live")
 end
 
---- The same for a frozen node that comes back in time: a spawn whose time ran out meanwhile does not live there.
+--- A frozen node resumes before it is declared down. A spawn that has timed out in the meantime leaves no process there.
 local function a_spawn_that_ran_out(w)
   local a, b = w:cluster({ "a", "b" }, { suspect_after_ms = 2000, down_after_ms = 4000 })
   b:freeze()
@@ -157,7 +157,7 @@ local function a_spawn_that_ran_out(w)
   w:equal(#a:events("node_down"), 0)
 end
 
---- The one who asked for a slow start dies with its node: what was starting for a supervisor ends, too.
+--- The supervisor's node dies during a slow remote start, so the starting child is stopped too.
 local function the_asker_dies(w)
   local a, b = w:cluster { "a", "b" }
   specs.start(a, specs.tree(2))
@@ -168,7 +168,7 @@ local function the_asker_dies(w)
   w:holds(1000, function() return #w:live() == 0 end, "nothing appears")
 end
 
---- The supervisor is killed while a child of its starts on another node.
+--- The supervisor is killed while one of its children is starting on another node.
 local function the_supervisor_is_killed_meanwhile(w)
   local a, b = w:cluster { "a", "b" }
   specs.start(a, specs.tree(2))

@@ -1,4 +1,4 @@
---- versions.lua - behaviours that differ between nodes, or are there only on some.
+--- versions.lua - behaviours that differ between nodes, or that exist only on some nodes.
 
 local specs = require "harness.specs"
 
@@ -15,7 +15,7 @@ local function write(w, dir, name, text)
   table.insert(w.files, path)
 end
 
---- Nodes a and b, each with its own behaviours: `odd` is different, `even` the same, `rare` only at b.
+--- Starts nodes a and b with separate behaviour folders: `odd` differs, `even` is identical, and `rare` exists only on b.
 local function two_places(w, strict)
   local uv = require("dozor").uv
   for _, dir in ipairs { "a", "b" } do
@@ -71,7 +71,7 @@ local function refused_when_strict(w)
   w:equal(a:run("return dozor.supervisor.child(..., 'x').node_id", sup), b.id)
 end
 
---- A table that each node's own script registers under one name is found by that name.
+--- A behaviour table that every node registers under the same name can be used remotely by that name.
 local function tables_by_name(w)
   local a, b = w:cluster { "a", "b" }
   for _, node in ipairs { a, b } do

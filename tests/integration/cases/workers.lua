@@ -1,10 +1,10 @@
---- workers.lua - a node loses a worker that another node's supervisor has children on.
+--- workers.lua - a node loses a worker that runs children of another node's supervisor.
 
 local specs = require "harness.specs"
 
 local OPTIONS = { "--workers", "2", "--max-turn-ms", "300" }
 
---- Children by the worker they live on, asked on their node.
+--- Groups the children by the worker on which they run.
 local function by_worker(w, node, labels)
   local found = w:settled(labels)
   local groups = {}
@@ -16,7 +16,8 @@ local function by_worker(w, node, labels)
   return groups, found
 end
 
---- One event per supervisor, the strategy once, on another worker of the same node; only the one that ran counts as a crash.
+--- Each supervisor emits one event and applies its strategy once. The children restart on another worker of the same node, and only
+--- the child that was running counts as a crash.
 local function a_stuck_worker(w, strategy)
   local a = w:node("a")
   local b = w:node("b", { host_options = OPTIONS })

@@ -1,4 +1,5 @@
---- network.lua - places for nodes on a network that delays, loses and cuts (net_switch.c). Owned by the process that opens it.
+--- network.lua - network namespaces for nodes, joined by a switch that delays, drops and cuts traffic (net_switch.c). The process
+--- that opens a network owns it.
 
 local dozor = require "dozor"
 local uv = dozor.uv
@@ -6,7 +7,7 @@ local uv = dozor.uv
 local Network = {}
 Network.__index = Network
 
---- Where the build puts net_switch: beside its tests.
+--- Returns the path of the net_switch program, which is in the build's tests folder.
 local function program()
   local given = os.getenv "DOZOR_NET_SWITCH"
   return given or uv.exepath():match("^(.*)/[^/]*$") .. "/tests/net_switch"
@@ -14,7 +15,7 @@ end
 
 local M = {}
 
---- A network with so many places; or nil and why this machine does not allow one.
+--- Returns a network with `count` namespaces, or nil and the reason why this machine cannot create one.
 function M.open(w, count)
   local input, output = uv.new_pipe(false), uv.new_pipe(false)
   local self = setmetatable({ input = input, count = count }, Network)
@@ -44,7 +45,7 @@ function Network:address(place)
   return "10.77.0." .. place
 end
 
---- A command of net_switch.c.
+--- Sends a command to net_switch.
 function Network:say(format, ...)
   self.input:write(format:format(...) .. "\n")
 end

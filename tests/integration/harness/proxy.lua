@@ -1,6 +1,6 @@
---- proxy.lua - a TCP proxy in front of a node, which can cut what one certain node sends through it: who dialled is read from its
---- hello, so the nodes have no secret. A policy between two nodes is "open" (the default), "cut" (connections are closed, new ones too)
---- or "hole" (bytes vanish from sight: nothing is read, nothing is closed, until it opens again).
+--- proxy.lua - a TCP proxy in front of a node, which can cut the traffic from one particular peer. The proxy identifies the peer by
+--- reading its hello, so the nodes must not use a secret. The policy between two nodes is "open" (the default), "cut" (existing and
+--- new connections are closed) or "hole" (connections stay open, but nothing is read until the policy is "open" again).
 
 local dozor = require "dozor"
 local uv = dozor.uv
@@ -10,7 +10,7 @@ Proxy.__index = Proxy
 
 local M = {}
 
---- Whose hello it is: it names the node that sends it and the one it is meant for.
+--- Returns the node that sent this hello. A hello contains the ids of both its sender and its recipient.
 local function sender_of(proxy, hello)
   for _, node in ipairs(proxy.world.nodes) do
     if node ~= proxy.node and hello:find(node.id, 1, true) then return node end
@@ -67,7 +67,7 @@ local function obey(connection)
   end
 end
 
---- The sender is known: on to the node, behind its hello.
+--- Once the sender is known, connects to the node and forwards the hello, followed by the rest of the stream.
 local function introduce(connection, hello)
   local proxy = connection.proxy
   connection.from:read_stop()

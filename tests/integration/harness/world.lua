@@ -1,5 +1,6 @@
---- world.lua - the nodes of one test: OS processes started, hurt, asked and ended. Lives in one process (uv handles belong to it).
---- Nothing outlives it: a node ends when its control channel does, and a frozen one is woken when its guard's input ends.
+--- world.lua - starts, disrupts, queries and stops the OS processes that are the nodes of one test. A world is used by a single
+--- process, which owns its uv handles. No node outlives the world: a node exits when its control channel closes, and a frozen node
+--- is resumed when its guard's standard input closes.
 
 local dozor = require "dozor"
 local proxy = require "harness.proxy"
@@ -12,7 +13,7 @@ local DEADLINE_MS = 15000
 local FAST = { heartbeat_interval_ms = 50, suspect_after_ms = 200, down_after_ms = 600, reconnect_base_delay_ms = 50,
                reconnect_max_delay_ms = 500 }
 
---- Behind a proxy every byte also waits for the test's own process, which may be busy.
+--- With a proxy, all traffic passes through the test's own process, which may be busy.
 local PROXIED = { suspect_after_ms = 500, down_after_ms = 1800 }
 
 local here = arg[0]:match("^(.*)/[^/]*$") or "."
@@ -47,7 +48,7 @@ function World:ok(value, what)
   return value
 end
 
---- Polls until cond() gives something true; `explain`, a text or a function, says what did not come.
+--- Polls until cond() returns a true value. `explain` is a string or a function that describes the condition for a timeout error.
 function World:wait_until(cond, explain, deadline_ms)
   local deadline = dozor.now() + (deadline_ms or DEADLINE_MS)
   while true do
@@ -61,7 +62,7 @@ function World:wait_until(cond, explain, deadline_ms)
   end
 end
 
---- Lets time pass in which something must not happen: cond() must stay true.
+--- Checks that cond() stays true for `ms` milliseconds.
 function World:holds(ms, cond, what)
   local deadline = dozor.now() + ms
   repeat
@@ -88,7 +89,7 @@ end
 
 local taken = {}
 
---- A port below the range of outgoing connections that nobody listens on now.
+--- Returns a free port below the range that outgoing connections use.
 function World:port()
   while true do
     local port = math.random(10000, 31999)
@@ -102,8 +103,8 @@ function World:port()
   end
 end
 
---- Describes a node, without starting it. opts: any of cluster.start's settings; `proxied = true` puts a proxy on its address,
---- `network` gives it the next place there (harness/network.lua).
+--- Defines a node without starting it. `opts` may contain any setting of cluster.start. `proxied = true` puts a proxy in front of
+--- the node, and `network` assigns it the next namespace of that network (harness/network.lua).
 function World:node(name, opts)
   opts = opts or {}
   local node = setmetatable({ world = self, name = name, port = opts.port or self:port(), waiting = {}, next_id = 0 }, Node)
@@ -126,7 +127,7 @@ function World:node(name, opts)
   return node
 end
 
---- Starts nodes of these names, each with all the others as seeds, and waits until all see all.
+--- Starts nodes with these names, each with all the others as seeds, and waits until they are fully connected.
 function World:cluster(names, opts)
   local nodes = {}
   for i, name in ipairs(names) do nodes[i] = self:node(name, opts) end
@@ -139,7 +140,7 @@ function World:cluster(names, opts)
   return unpack(nodes)
 end
 
---- Waits until each of the nodes sees exactly these as up.
+--- Waits until each of the nodes sees exactly these nodes as up.
 function World:meshed(nodes, deadline_ms)
   for _, node in ipairs(nodes) do
     self:wait_until(function() return #node:up() == #nodes end, function()
@@ -156,7 +157,7 @@ function World:running()
   return list
 end
 
---- Every live probe of every node that can be asked: a list of { label, pid, node }, asked at the same time.
+--- Queries all running nodes concurrently, and returns their live probes as a list of { label, pid, node }.
 function World:live(behavior)
   local jobs, list = {}, {}
   for i, node in ipairs(self:running()) do
@@ -170,14 +171,14 @@ function World:live(behavior)
   return list
 end
 
---- label -> number of live copies; also the list.
+--- Returns a map from each label to its number of live copies, and the list of live probes.
 function World:copies(behavior)
   local counts, list = {}, self:live(behavior)
   for _, found in ipairs(list) do counts[found.label] = (counts[found.label] or 0) + 1 end
   return counts, list
 end
 
---- True when each label of the list lives exactly once and nothing else does.
+--- True if each label in the list has exactly one live copy, and no other label has any.
 local function exactly(counts, labels)
   local left = 0
   for _ in pairs(counts) do left = left + 1 end
@@ -188,7 +189,7 @@ local function exactly(counts, labels)
   return left == 0
 end
 
---- Waits until exactly these labels live, each once; returns label -> { pid, node }.
+--- Waits until exactly one probe is running for each of these labels, and no others. Returns label -> { pid, node }.
 function World:settled(labels, deadline_ms)
   local counts, list
   self:wait_until(function()
@@ -200,7 +201,7 @@ function World:settled(labels, deadline_ms)
   return by_label
 end
 
---- The lines of the ledger so far, as { at, what, label, node, pid, reason }.
+--- Returns the lines of the ledger so far, as { at, what, label, node, pid, reason }.
 function World:ledger(filter)
   local lines = {}
   local file = io.open(self.ledger_path)
@@ -241,7 +242,7 @@ function World:show_logs()
   if #ledger > 0 and #ledger < 6000 then print("     --- ledger\n     " .. ledger:gsub("\n", "\n     ")) end
 end
 
---- Every node that still runs ends in order, with 0, and has nothing to complain of.
+--- Shuts down every running node gracefully. Each must exit with 0, and no log may report a sanitizer error or an assertion.
 function World:finish()
   local running = self:running()
   for i = #running, 1, -1 do running[i]:shutdown() end
@@ -311,7 +312,7 @@ local function read_answers(node, channel)
   end)
 end
 
---- Starts the OS process; `wait = false` does not wait until it has joined.
+--- Starts the OS process. Unless `wait` is false, also waits until the node has joined.
 function Node:start(wait)
   self.runs = (self.runs or 0) + 1
   self.exit, self.ready, self.waiting, self.frozen = nil, nil, {}, false
@@ -322,11 +323,11 @@ function Node:start(wait)
   for _, option in ipairs(self.opts.host_options or {}) do args[#args + 1] = option end
   args[#args + 1] = here .. "/node.lua"
   args[#args + 1] = dozor.json.encode(self.opts.alone and {} or self.config)
-  -- In a folder of its own no `dozor status` of anybody else asks this node.
+  -- A private runtime directory hides this node from unrelated `dozor status` commands.
   local env = { "DOZOR_LEDGER=" .. self.world.ledger_path, "PATH=" .. (os.getenv "PATH" or ""), "XDG_RUNTIME_DIR=" .. self.world.dir,
                 "ASAN_OPTIONS=" .. table.concat({ os.getenv "ASAN_OPTIONS" or "", self.opts.asan_options }, ":") }
   local command = program
-  if self.place then -- nsenter becomes the node, so the process id is its own
+  if self.place then -- nsenter execs the node, so the pid stays the same
     command = "nsenter"
     table.insert(args, 1, program)
     table.insert(args, 1, "--net=" .. self.opts.network.places[self.place])
@@ -344,7 +345,7 @@ function Node:start(wait)
   return self:joined()
 end
 
---- Waits until it has joined its cluster.
+--- Waits until the node has joined its cluster.
 function Node:joined()
   self.world:wait_until(function() return self.ready or self.exit end, self.name .. " is ready", 30000)
   if not self.ready or self.ready.err then
@@ -356,7 +357,7 @@ end
 local Job = {}
 Job.__index = Job
 
---- Runs the code on the node; the job's :wait() gives its first result, or raises its error.
+--- Runs the code on the node; the job's :wait() returns the code's first result, or raises its error.
 function Node:async(code, ...)
   self.next_id = self.next_id + 1
   local job = setmetatable({ node = self }, Job)
@@ -381,7 +382,7 @@ function Node:run(code, ...)
   return self:async(code, ...):wait()
 end
 
---- The code must raise an error of that code; returned for a closer look.
+--- Runs `text` on the node, checks that it raises an error with this code, and returns the error.
 function Node:raises(code, text, ...)
   local ok, err = pcall(self.run, self, text, ...)
   if ok then fail(("an error %s was expected, got %s"):format(code, show(err)), 2) end
@@ -391,7 +392,7 @@ function Node:raises(code, text, ...)
   return err
 end
 
---- The ids of the nodes it sees as up.
+--- Returns the ids of the nodes that this node sees as up.
 function Node:up()
   return self:run [[
     local list = {}
@@ -419,7 +420,8 @@ local function process_state(os_pid)
   return text:match("^.*%) (%a)")
 end
 
---- Stops the OS process where it stands. Should the test die, its guard lets it run again, and it ends with its channel.
+--- Freezes the OS process with SIGSTOP. If the test dies, a guard process resumes the node, which exits when it sees its closed
+--- channel.
 function Node:freeze()
   local input = uv.new_pipe(false)
   local guard
@@ -438,14 +440,14 @@ function Node:thaw()
   self.frozen = false
 end
 
---- SIGTERM; it must end with 0.
+--- Sends SIGTERM, and checks that the node exits with 0.
 function Node:terminate()
   uv.kill(self.os_pid, "sigterm")
   self.world:wait_until(function() return self.exit end, self.name .. " has ended", 20000)
   if self.exit.code ~= 0 then fail(("%s ended with %s"):format(self.name, show(self.exit))) end
 end
 
---- In order; it must end with 0.
+--- Shuts the node down gracefully, and checks that it exits with 0.
 function Node:shutdown()
   self:async("dozor.shutdown(0)")
   self.world:wait_until(function() return self.exit end, self.name .. " has shut down", 20000)

@@ -1,4 +1,4 @@
---- counts.lua - the first node of storm.lua: keeps adding to meters, and knows what each must have counted at least and at most.
+--- counts.lua - the first node of storm.lua. It keeps adding to the meters, and tracks a lower and an upper bound for each total.
 
 local dozor = require "dozor"
 local S, uv = dozor.supervisor, dozor.uv
@@ -8,7 +8,7 @@ local END = dozor.now() + tonumber(os.getenv "STORM_MS")
 local CLIENTS = 50
 local storm = { name = "storm", node = ("storm-2@127.0.0.1:%d"):format(os.getenv "STORM_PORT" + 1) } -- the supervisor
 
-local least, most = {}, {} -- acknowledged; and those of which nobody can know
+local least, most = {}, {} -- the acknowledged additions, and all attempted additions
 for i = 1, METERS do least[i], most[i] = 0, 0 end
 
 while not S.is_running(storm) do dozor.sleep(10) end
@@ -20,7 +20,7 @@ end
 
 local kills, answered, me = { node = 0, agent = 0 }, 0, dozor.self()
 
---- A storm ends when its time is over, but not before it has done something, however slow the machine.
+--- The storm lasts at least its configured time. On a slow machine, it continues until enough kills and calls have happened.
 local function is_over()
   return dozor.now() >= END and kills.node > 0 and kills.agent > 0 and answered > METERS / 10
 end
@@ -36,7 +36,7 @@ for _ = 1, CLIENTS do
   end)
 end
 
---- Of each process its parent.
+--- Returns a map from each OS pid to its parent's pid.
 local function parents()
   local found = {}
   for name in io.popen "ls /proc":lines() do
@@ -49,7 +49,7 @@ local function parents()
   return found
 end
 
---- Another node, or an agent of any node of this storm.
+--- Kills another node, or an agent of any node in this storm.
 local function kill_one()
   local parent, me_here, victims = parents(), uv.os_getpid(), {}
   local wanted = math.random(2) == 1 and "node" or "agent"

@@ -1,4 +1,4 @@
---- meters.lua - the second node of storm.lua: has the supervisor of all meters, and starts it again whenever this node was killed.
+--- meters.lua - the second node of storm.lua. It starts the supervisor of all meters each time the node starts.
 
 local children = {}
 for i = 1, tonumber(os.getenv "STORM_METERS") do

@@ -1,7 +1,7 @@
---- storm.lua - a sum over many processes on four nodes, while all nodes but the first, and the agents, are killed at random. The second
---- one has their supervisor.
+--- storm.lua - keeps totals in many processes on four nodes, while the agents and all nodes except the first are killed at random.
+--- The second node runs the supervisor.
 --- Run: dozor up --store DIR tests/integration/state/storm.lua [--], see storm.sh
---- STORM_MS: how long; STORM_METERS: how many processes; STORM_PORT: the first of four ports.
+--- STORM_MS is the duration, STORM_METERS the number of processes, and STORM_PORT the first of four ports.
 
 local port = tonumber(os.getenv "STORM_PORT")
 local function node(n) return ("storm-%d@127.0.0.1:%d"):format(n, port + n - 1) end

@@ -1,4 +1,4 @@
---- storm_meter.lua - adds up, and remembers it.
+--- storm_meter.lua - a durable child that keeps a running total.
 
 local M = { durable = { "kwh" } }
 

@@ -1,7 +1,7 @@
---- client.lua - a TCP client for tests, whose calls wait: client.connect(port) -> connection
----   send(text)              goes out at once
----   receive(pattern)        waits until what has come matches: takes and returns it up to the end of the match; nil: closed
----   ended()                 waits until the other side has closed; returns what was left
+--- client.lua - a TCP client for tests, whose calls suspend the caller: client.connect(port) -> connection
+---   send(text)              sends immediately
+---   receive(pattern)        waits for a match, then consumes and returns the input up to the end of the match; nil if closed
+---   ended()                 waits until the other side has closed, and returns the remaining input
 ---   finish()                closes this side for sending
 ---   vanish()                drops all incoming packets from now on, like a machine that has lost power
 ---   close()
@@ -16,7 +16,7 @@ local Connection = {}
 Connection.__index = Connection
 
 ---@param port integer
----@param room? integer bytes that the system takes before anybody reads
+---@param room? integer the size of the kernel's receive buffer, in bytes
 function M.connect(port, room)
   local uv = dozor.uv
   local self = setmetatable({ socket = uv.new_tcp(), text = "" }, Connection)
@@ -30,7 +30,7 @@ function M.connect(port, room)
   self.socket:read_start(function(failure, data)
     self.text = self.text .. (data or "")
     self.over = self.over or failure ~= nil or data == nil
-    if self.over then self:close() end -- as real clients do; a server that stops waits for it
+    if self.over then self:close() end -- as real clients do; a stopping server waits for this close
     local wake = self.wake
     self.wake = nil
     if wake then wake() end

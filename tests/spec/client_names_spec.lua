@@ -8,7 +8,7 @@ local socket = require "socket"
 
 assert(os.getenv "DOZOR_NAMES_INSIDE", "run it with tests/integration/names.sh")
 
---- Answers one request.
+--- Starts a server that responds to one request.
 local function serve(host, response)
   local server = assert(socket.bind(host, 0))
   dozor.spawn(function()
@@ -20,7 +20,7 @@ local function serve(host, response)
   return (select(2, server:getsockname()))
 end
 
---- Each takes a timeout in milliseconds, and returns the error.
+--- Each function takes a timeout in milliseconds, and returns the error.
 local lookups = {
   http = function(ms)
     return select(2, pcall(dozor.http.request, { url = "http://beta/", timeout_ms = ms })).code
@@ -84,7 +84,7 @@ end)
 
 describe("the system's certificates", function()
   it("are trusted by default, but not when ca_file is set", function()
-    local cert, key = peers.certificate("/etc/ssl/certs", "trusted") -- an empty folder of this namespace
+    local cert, key = peers.certificate("/etc/ssl/certs", "trusted") -- an empty folder in this test's namespace
     peers.program({ "sh", "-c", "openssl rehash /etc/ssl/certs && echo done" }, "done")
     local url = "https://localhost:" .. peers.https(cert, key)
     equal(dozor.http.request(url).status, 200)

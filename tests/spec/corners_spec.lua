@@ -1,5 +1,5 @@
---- corners_spec.lua - odd corners of the process API: what errors carry, what a kill or a lost node looks like afterwards,
---- reasons that are too large, misspelled callbacks, names of the core.
+--- corners_spec.lua - edge cases of the process API: the fields of errors, the effects of a kill or a lost node, oversized exit
+--- reasons, misspelled callbacks, and the core's own names.
 
 local dozor = require "dozor"
 

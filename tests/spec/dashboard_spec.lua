@@ -1,4 +1,4 @@
---- dashboard_spec.lua - what the dashboard's pages are told, and who may ask. tests/browser has the pages themselves.
+--- dashboard_spec.lua - the data that the dashboard serves, and its access control. tests/browser tests the pages themselves.
 
 local dozor = require "dozor"
 local client = require "client"
@@ -10,7 +10,7 @@ local function start(options)
   return server, dozor.behaviors.get("http_server").port(server)
 end
 
---- Status, headers as text, and the body, as a value if it is JSON.
+--- Sends a request. Returns the status, the headers as a string, and the body, which is decoded if it is JSON.
 local function ask(port, request, headers)
   local c = client.connect(port)
   c:send(("%s HTTP/1.1\r\nHost: spec\r\n%sConnection: close\r\n\r\n"):format(request, headers or "Authorization: Bearer k\r\n"))

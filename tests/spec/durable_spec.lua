@@ -8,7 +8,7 @@ local S, release = dozor.supervisor, store.release
 
 local number = 0
 
---- A behaviour under a new name, as the only child of a supervisor with a new name; and how to ask the child, also after a restart.
+--- Runs `test` with the behaviour as the only child of a new supervisor. The test can call the child even after a restart.
 local function with(behavior, test)
   number = number + 1
   local name = "durable_" .. number
@@ -69,7 +69,7 @@ it("a turn's messages are held back until its change is committed, and then sent
     end
     wait_until(function() return #store.held == 1 end)
     expect_no_message()
-    equal(turns, 1) -- nor does the next turn begin
+    equal(turns, 1) -- the next turn has not begun either
     release()
     local heard = {}
     for i = 1, 6 do heard[i] = expect_message() end
@@ -288,7 +288,7 @@ end)
 
 it("every function that waits first sends the held-back messages", function()
   local me = dozor.self()
-  local function short() -- it ends with the process that has started it
+  local function short() -- spawns a process that exits when its starter does
     local starter = dozor.self()
     return dozor.spawn(function()
       dozor.monitor(starter)
@@ -485,7 +485,7 @@ it("while the store is slow the mailbox fills, and further callers get overloade
   for _ = 1, 19 do hear() end
   equal(heard, { answered = 0, overloaded = 19 })
   release()
-  for _ = 1, 11 do hear() end -- one was in its turn
+  for _ = 1, 11 do hear() end -- includes the call whose turn had already begun
   equal(heard, { answered = 11, overloaded = 19 })
   equal(dozor.call(pid, 0), 12)
   S.stop(sup)
@@ -520,7 +520,7 @@ it("a record needs a path under a named supervisor, with an explicit id", functi
     truthy(not ok_)
     equal({ err.code, err.field }, { "invalid_spec", field })
   end
-  local pid = dozor.spawn "homeless" -- nobody's to start again
+  local pid = dozor.spawn "homeless" -- no supervisor would restart it
   store.saves = 0
   equal(dozor.call(pid, 1), 1)
   equal(store.saves, 0)
@@ -694,7 +694,7 @@ describe("ensure_child", function()
 
   it("checks the id", function()
     local sup = S.start { name = "others" }
-    equal(raises("bad_argument", S.ensure_child, sup, "a\0b").argument, "id") -- it would be the child "a"
+    equal(raises("bad_argument", S.ensure_child, sup, "a\0b").argument, "id") -- it would be truncated to the id "a"
     equal(raises("bad_argument", S.ensure_child, sup, ("a"):rep(256)).argument, "id")
     equal(raises("bad_argument", S.ensure_child, sup, "a", { id = "b", behavior = "ensured" }).argument, "child.id")
     S.stop(sup)

@@ -1,4 +1,4 @@
---- expect.lua - what specs look at results with. A failure raises an error at the line of the test.
+--- expect.lua - assertions and helpers for specs. A failed assertion raises an error at the calling line of the test.
 
 local dozor = require "dozor"
 
@@ -46,7 +46,7 @@ function M.contains(text, part)
   end
 end
 
---- fn(...) must raise a dozor error of that code; returned for a closer look.
+--- Checks that fn(...) raises a dozor error with this code, and returns the error.
 function M.raises(code, fn, ...)
   local ok, err = pcall(fn, ...)
   if ok then error(("an error %s was expected, none was raised"):format(code), 2) end
@@ -71,7 +71,7 @@ function M.rejects(argument, expected, got, fn)
   error(("the error points to %s instead of its caller"):format(show(err.where)), 2)
 end
 
---- Waits until cond() gives something true and returns it; fails after deadline_ms (5000).
+--- Waits until cond() returns a true value, and returns that value. Fails after deadline_ms (default 5000).
 function M.wait_until(cond, deadline_ms)
   local deadline = dozor.now() + (deadline_ms or 5000)
   while true do
@@ -82,20 +82,20 @@ function M.wait_until(cond, deadline_ms)
   end
 end
 
---- The next message of this process, or a failure after deadline_ms (5000).
+--- Returns this process's next matching message. Fails after deadline_ms (default 5000).
 function M.expect_message(match, deadline_ms)
   local msg = dozor.receive(deadline_ms or 5000, match)
   if msg == nil then error("no message came in time", 2) end
   return msg
 end
 
---- No message may be waiting once everything sent so far has arrived: a call to oneself's neighbour proves that.
+--- Checks that no message arrives within `within_ms` (default 20).
 function M.expect_no_message(within_ms)
   local msg = dozor.receive(within_ms or 20)
   if msg ~= nil then error("no message was expected, got " .. show(msg), 2) end
 end
 
---- A behaviour that answers { "get" }, counts casts, and does what it is told:
+--- Returns a behaviour that counts casts, and that fails or exits on request:
 --- call "get" -> count, call { "fail", text }, cast "inc", cast { "crash", text }, cast { "exit", reason }.
 function M.probe(hooks)
   hooks = hooks or {}
@@ -120,7 +120,7 @@ function M.probe(hooks)
   }
 end
 
---- A behaviour from its callbacks; init makes an empty table when it is not given.
+--- Returns a behaviour with these callbacks. The default `init` returns an empty table.
 function M.server(callbacks)
   callbacks.init = callbacks.init or function() return {} end
   return callbacks
@@ -140,7 +140,7 @@ function M.wait_for_exit(pid)
   return pid
 end
 
---- Collects events of the given types in order; list() gives what came so far.
+--- Collects events of the given types, in order. Returns a function that lists the events so far, and a function that unsubscribes.
 function M.collect_events(types)
   local events = {}
   local stop = dozor.on_event(function(event) events[#events + 1] = event end, { types = types })

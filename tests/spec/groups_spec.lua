@@ -1,9 +1,9 @@
---- groups_spec.lua - process groups, and asking many at once.
+--- groups_spec.lua - process groups, and calls to many processes at once.
 
 local dozor = require "dozor"
 local groups = dozor.groups
 
-groups.members "warm up" -- the service of this node stays
+groups.members "warm up" -- starts the group service now, so that no test counts it as a leak
 
 local function sorted(list)
   table.sort(list)

@@ -1,4 +1,4 @@
---- halt_order.lua - at shutdown a supervisor that a start function made is stopped by its parent, in its turn.
+--- halt_order.lua - at shutdown, a supervisor that a start function created is stopped by its parent, in the normal order.
 
 local dozor = require "dozor"
 

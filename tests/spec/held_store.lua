@@ -1,5 +1,5 @@
 --- held_store.lua - a store in memory that a test controls. It takes the name of the host's store, and runs on the
---- script's worker, so that tests can look into it. Needs `--store memory`.
+--- script's worker, so that tests can inspect it. Needs `--store memory`.
 ---
 --- `store.holds = "save"` delays every batch with that operation, and "all" every batch, until `store.release()`.
 
@@ -35,7 +35,7 @@ function store.release() dozor.cast(pid, "release") end
 --- Runs one operation at once.
 function store.run(...) return store.memory:commit({ { ... } })[1] end
 
---- The saved state of a record, or nil.
+--- Returns the saved state of a record, or nil.
 function store.saved(key)
   local record = store.run("read", key)
   return record and record.value and durable.decode(record.value) or nil

@@ -27,7 +27,7 @@ local function answering(text)
   return server(function(connection) connection:write(text) end)
 end
 
---- The body of the response is the whole request. "/STATUS/URL" redirects.
+--- Starts a server that echoes the whole request as the response body. The path "/STATUS/URL" redirects.
 local function mirror()
   return server(function(connection, text)
     local status, location = text:match "^%u+ /(3%d%d)/(%S+)"
@@ -36,7 +36,7 @@ local function mirror()
   end)
 end
 
---- The bytes compressed with gzip, `times` times over. `source` is a shell command that prints them.
+--- Returns the output of the shell command `source`, compressed with gzip `times` times.
 local function gzipped(source, times)
   local pipe = assert(io.popen(source .. (" | gzip"):rep(times or 1)))
   local bytes = pipe:read "*a"
@@ -382,7 +382,7 @@ describe("a bad peer gives an error and leaks no descriptor", function()
     local location = ("Location: http://%s@127.0.0.1:%d/\r\n"):format(("a"):rep(40000), peers.closed_port())
     local repeating = answering(response_text(200, ("a:b\n"):rep(60000), ""))
     local redirecting = answering(response_text(302, location, ""))
-    local began = os.clock() -- processor time, which a loaded machine does not stretch
+    local began = os.clock() -- CPU time, which does not depend on the machine's load
     local ok, result = pcall(request, url_of(repeating)) -- newer versions of libcurl refuse so many headers
     equal(ok and #result.headers.a or result.code, ok and #"b, " * 60000 - 2 or "too_large")
     raises("connect_failed", request, url_of(redirecting))

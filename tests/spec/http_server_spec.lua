@@ -1,4 +1,4 @@
---- http_server_spec.lua - requests as messages, and what servers are sent that is no request.
+--- http_server_spec.lua - HTTP requests delivered as messages, and the handling of malformed input.
 
 local dozor = require "dozor"
 local client = require "client"
@@ -13,7 +13,7 @@ local function start(options)
   return server, http_server.port(server)
 end
 
-local ended = 0 -- processes of "spec_page"
+local ended = 0 -- the number of "spec_page" processes that have exited
 
 dozor.behaviors.register("spec_page", {
   init = function(connection) return { count = 0, connection = connection.pid } end,
@@ -80,7 +80,7 @@ dozor.behaviors.register("spec_page", {
   },
 })
 
---- One response: status, headers by name in lower case, body.
+--- Reads one response. Returns the status, the headers by lower-case name, and the body.
 local function receive(c, without_body)
   local head = c:receive "\r\n\r\n"
   if not head then return nil end
@@ -101,7 +101,7 @@ local function get(c, path, more)
   return receive(c)
 end
 
---- Without the second for which a stopping server waits for clients that keep their connections.
+--- Closes the clients first, because a stopping server waits one second for open connections.
 local function stop(server)
   client.close_all()
   dozor.stop(server)
@@ -464,7 +464,7 @@ describe("http_server", function()
     local long = ("x"):rep(70000)
     equal(#c:send(frame(0x81, long, "\255\0\0\0\0\0\1\17\112")):receive(long), 70010)
     equal(c:send(frame(0x81, "push")):receive "asked", "\129\6pushed\129\5asked")
-    equal(c:receive "\137%z", "\137\0") -- nothing came for a while: is it still there?
+    equal(c:receive "\137%z", "\137\0") -- the server pings an idle connection
     c:send(frame(0x8a, ""))
     equal(c:receive "\137%z", "\137\0")
     equal(c:send(frame(0x88, "\3\232bye")):ended(), "\136\2\3\232")
@@ -492,7 +492,7 @@ describe("http_server", function()
     local from = dozor.receive(5000)
     c:send(("x"):rep(2 ^ 26))
     local left, before = c.socket:get_write_queue_size(), nil
-    repeat -- what the system takes, it takes at once
+    repeat -- wait until the kernel accepts no more data
       before = left
       dozor.sleep(100)
       left = c.socket:get_write_queue_size()

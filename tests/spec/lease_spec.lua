@@ -7,7 +7,7 @@ local function nobody() return false end
 
 local function row(id, beat, cut) return { id = id, holder = "n" .. id .. "@h:1 1 1", beat = beat, cut = cut or {} } end
 
---- A node with the lease `id`. `round(ms, rows)` lets time pass, and renews.
+--- Creates a node with the lease `id`. `round(ms, rows)` advances the time and renews the lease.
 local function node(id, is_connected)
   local state, now = lease.new(), 0
   if id then lease.entered(state, id) end
@@ -21,7 +21,7 @@ local function node(id, is_connected)
   return state, round
 end
 
---- The time after which the node decides something, with a renewal every 500 ms; nil: not within 20 s.
+--- Returns the time until the node makes the decision `field`, with a renewal every 500 ms, or nil if it takes more than 20 s.
 local function time_until(round, field, rows_at)
   for beat = 0, 40 do
     local value = round(beat > 0 and 500 or 0, rows_at(beat))[field]

@@ -1,5 +1,5 @@
---- The memory of a worker. Run with --worker-memory-mb 64 (the hard limit is then 128) and two workers; the tests themselves run
---- on the script's own.
+--- The memory limits of a worker. Run with --worker-memory-mb 64 (the hard limit is then 128) and two workers. The tests themselves
+--- run on the script's worker.
 
 local dozor = require "dozor"
 
@@ -9,7 +9,7 @@ local function down_reason(ref)
   return expect_message(function(m) return type(m) == "table" and m.ref == ref end, 20000).reason
 end
 
---- Two children of a fresh supervisor on one worker.
+--- Starts a supervisor, and finds two of its children that share a worker.
 local function two_together()
   local children = {}
   for i = 1, 6 do children[i] = { id = "v" .. i, behavior = "victim" } end

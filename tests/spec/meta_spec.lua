@@ -1,4 +1,4 @@
---- meta_spec.lua - what editors are told of the API (lua/dozor/_meta) is what the API is.
+--- meta_spec.lua - checks that the declarations for editors (lua/dozor/_meta) match the real API.
 
 local dozor = require "dozor"
 
@@ -24,7 +24,8 @@ local function parameters(fn)
   return names
 end
 
---- The same names on both sides, functions with the same parameters. Those that are written in C tell none.
+--- Both sides must have the same names, and functions must have the same parameters. C functions have no parameter names to
+--- compare.
 local function compare(path, told, real)
   for name, value in pairs(told) do
     local at = path .. "." .. name
@@ -39,7 +40,7 @@ local function compare(path, told, real)
   for name in pairs(real) do truthy(told[name] ~= nil or types:find("%-%-%-@field " .. name .. " "), ("%s.%s in _meta"):format(path, name)) end
 end
 
---- The fields of a class: name -> { optional, type }
+--- Returns the fields of a class: name -> { optional, type }.
 local function fields_of(class)
   local fields = {}
   local body = types:match("%-%-%-@class " .. class:gsub("%p", "%%%0") .. "[^\n]*\n(.-)\n\n")

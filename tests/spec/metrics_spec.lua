@@ -1,9 +1,9 @@
---- metrics_spec.lua - figures for monitors: the grammar of the OpenMetrics format, and what they say.
+--- metrics_spec.lua - the exported metrics: their values, and their conformance to the OpenMetrics format.
 
 local dozor = require "dozor"
 local S = dozor.supervisor
 
---- Checks a text against the format; returns the samples as written -> value.
+--- Validates `text` against the format, and returns a map from each sample's name and labels to its value.
 local function parse(text)
   local samples, family, kind, known = {}, nil, nil, {}
   truthy(text:sub(-6) == "# EOF\n", "it ends with # EOF")
@@ -92,7 +92,7 @@ end)
 describe("the service's metrics", function()
   local metrics = dozor.metrics
 
-  --- The lines of /metrics without the label node.
+  --- Returns the text of /metrics without the `node` label.
   local function page() return (require("dozor.operate.metrics").text("n"):gsub('node="n",?', "")) end
 
   it("count and time requests by server, route pattern and status", function()

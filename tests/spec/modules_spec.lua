@@ -1,8 +1,8 @@
---- modules_spec.lua - what Lua programs expect of modules, whichever process, worker or moment asks for them.
+--- modules_spec.lua - `require` behaves as Lua programs expect, in any process, on any worker and at any time.
 
 local dozor = require "dozor"
 
---- Processes on this worker that each run fn() once; what it returned, in their order.
+--- Runs fn() in `count` processes on this worker, and returns the results in spawn order.
 local function at_once(count, fn)
   local me = dozor.self()
   for i = 1, count do dozor.spawn(function() dozor.send(me, { i, (fn()) }) end) end
@@ -89,7 +89,7 @@ describe("a behaviour's file", function()
   end)
 end)
 
---- What the function body gives on another worker than the script's.
+--- Runs a function body on a worker other than the script's, and returns the result.
 local function elsewhere(source)
   local pid = dozor.spawn("asks_worker", {}, { own_worker = true })
   local answer = dozor.call(pid, source)

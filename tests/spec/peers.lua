@@ -1,4 +1,4 @@
---- peers.lua - the other end for the specs of clients: scripted TCP peers, certificates and real servers.
+--- peers.lua - servers for the client specs: scripted TCP peers, certificates and real servers.
 --- All of them listen on 127.0.0.1, on a port that the kernel picks, and end with the process that started them.
 
 local dozor = require "dozor"
@@ -7,8 +7,8 @@ local uv = dozor.uv
 
 local M = {}
 
---- Calls `on_data(connection, bytes)` for everything that a client sends; `bytes` is nil at its end. With
---- `on_open`, that is called for each new connection.
+--- Starts a server that calls `on_data(connection, bytes)` for all data from a client; `bytes` is nil at EOF. If `on_open` is
+--- given, it is called for each new connection.
 ---@return integer port
 ---@return { opened: integer, closed: integer } counts of connections
 function M.tcp(on_data, on_open)
@@ -39,7 +39,7 @@ function M.resetting()
   end)
 end
 
---- Answers with `first`, and then with `piece` again and again, every `pause_ms` or as fast as it can.
+--- Responds with `first`, and then repeats `piece` forever, every `pause_ms` or as fast as possible.
 function M.endless(first, piece, pause_ms)
   local function go_on(connection)
     if connection:is_closing() then return end
@@ -59,14 +59,14 @@ function M.endless(first, piece, pause_ms)
   end)
 end
 
---- A port on which nothing listens. It stays bound, so that no other program gets it.
+--- Returns a port on which nothing listens. It stays bound, so that no other program gets it.
 function M.closed_port()
   local holder = uv.new_tcp()
   assert(holder:bind("127.0.0.1", 0))
   return holder:getsockname().port
 end
 
---- The number of sockets that this program has open.
+--- Returns the number of sockets that this program has open.
 function M.sockets()
   local count, entries = 0, uv.fs_scandir "/proc/self/fd"
   for name in uv.fs_scandir_next, entries do
@@ -75,7 +75,7 @@ function M.sockets()
   return count
 end
 
---- A new folder. A shell removes it when the calling process ends, which closes the shell's input.
+--- Creates a temporary folder. A shell removes it when the calling process ends, which closes the shell's input.
 function M.folder()
   local path = assert(uv.fs_mkdtemp(uv.os_tmpdir() .. "/dozor-spec-XXXXXX"))
   local args = { "-c", 'trap "" TERM; read _; rm -rf "$0"', path }
@@ -92,7 +92,7 @@ function M.program(command, pattern)
   return expect.wait_until(function() return seen:match(pattern) end, 20000)
 end
 
---- A self-signed certificate for "localhost". Returns the paths of the certificate and its key.
+--- Creates a self-signed certificate for "localhost". Returns the paths of the certificate and its key.
 function M.certificate(folder, name)
   local cert, key = ("%s/%s.crt"):format(folder, name), ("%s/%s.key"):format(folder, name)
   local make = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2 -subj /CN=%s"
@@ -101,14 +101,14 @@ function M.certificate(folder, name)
   return cert, key
 end
 
---- OpenSSL's own HTTPS server, whose page describes the connection. Further arguments are its options.
+--- Starts OpenSSL's HTTPS server, whose page describes the connection. Further arguments are its options.
 ---@return integer port
 function M.https(cert, key, ...)
   local command = { "openssl", "s_server", "-www", "-accept", "127.0.0.1:0", "-cert", cert, "-key", key, ... }
   return tonumber(M.program(command, "ACCEPT 127.0.0.1:(%d+)\n"))
 end
 
---- A Redis server. It cannot let the kernel pick a port, so it gets one that is bound here and not listened on.
+--- Starts a Redis server. Redis cannot let the kernel pick a port, so it gets a port that is bound here but not listening.
 ---@return integer port
 function M.redis()
   local port = M.closed_port()

@@ -1,4 +1,4 @@
---- pool_spec.lua - the behaviour `pool`, and dozor.reply_error, by which it passes errors on.
+--- pool_spec.lua - the behaviour `pool`, and dozor.reply_error, which the pool uses to forward errors.
 
 local dozor = require "dozor"
 local pool = dozor.behaviors.get "pool"
@@ -109,7 +109,7 @@ describe("pool", function()
       return member, "second"
     end)
     equal({ dozor.call(pid, "who").pid, second }, { lent, "second" })
-    for _ = 1, 10 do -- holders that end right after they have returned it
+    for _ = 1, 10 do -- borrowers that exit right after returning the member
       dozor.spawn(function() pool.with(pid, dozor.alive) end)
     end
     equal({ dozor.call(pid, "who").pid, pool.stats(pid).restarts }, { lent, 0 })

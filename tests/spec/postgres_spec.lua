@@ -7,7 +7,7 @@ local query, transaction = postgres.query, postgres.transaction
 
 local URL = assert(os.getenv "POSTGRES", "run it with tests/support/with_postgres.sh")
 
---- A test with a pool of its own, a second pool to look on, and an empty table `t`.
+--- Defines a test that has its own pool, a second pool for observing the database, and an empty table `t`.
 local function with_pool(name, options, fn)
   it(name, function()
     options.url = URL .. "&application_name=spec"

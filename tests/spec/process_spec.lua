@@ -33,7 +33,7 @@ describe("spawn", function()
     end
   end)
 
-  -- A behaviour this worker has met runs its init within its spawner's turn.
+  -- Loads the behaviour on this worker, so that a later spawn runs its init within the spawner's turn.
   local function met(behavior)
     dozor.stop(dozor.spawn(behavior))
     return behavior
@@ -356,7 +356,7 @@ describe("call", function()
     wait_until(function() return #waiting + refused == 25 end)
     equal(#waiting, 10)
     dozor.stop(keeps)
-    -- A plain process gets no further one until it has answered; the others wait in its mailbox.
+    -- A plain process receives no further call until it has replied. The other calls wait in its mailbox.
     local most = 0
     local receives = flood(function()
       while true do
@@ -569,7 +569,7 @@ describe("ending", function()
     equal(expect_message().ref, ref)
   end)
 
-  -- Counts the messages it has handled; each handler waits in another way.
+  -- The process counts the messages that it has handled. Each handler waits in a different way.
   local waits = {
     function() dozor.sleep(1) end,
     function(self) self.helper = self.helper or dozor.spawn(probe()) equal(dozor.call(self.helper, "get"), 0) end,

@@ -1,4 +1,4 @@
---- program_spec.lua - programs of the operating system as processes.
+--- program_spec.lua - external programs that run as dozor processes.
 
 local dozor = require "dozor"
 
@@ -151,7 +151,7 @@ describe("program", function()
     local debug_line, lines, most, me = dozor.log.debug, 0, 0, dozor.self()
     dozor.log.debug = function()
       lines = lines + 1
-      if lines % 32768 == 0 then dozor.uv.sleep(5) end -- a log is slower than the program
+      if lines % 32768 == 0 then dozor.uv.sleep(5) end -- simulates a log that is slower than the program
     end
     local here = { init = program.init, handle_info = program.handle_info, terminate = function() dozor.send(me, "over") end }
     dozor.spawn(here, { { command = { "perl", "-e", [[syswrite STDOUT, "y\n" x 1e6]] }, log_level = "debug" } })

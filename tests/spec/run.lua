@@ -1,7 +1,8 @@
 --- run.lua - runs specs of the Lua API: dozor run tests/spec/run.lua FILE_spec.lua...
---- A spec file describes tests with `describe(name, fn)` and `it(name, fn, limit_ms)` and looks at results with the functions of expect.lua,
---- all of them globals of the file. Each test runs in a process of its own. A test fails when its process ends abnormally, takes
---- longer than its limit, or leaves processes, supervisors or names behind. Prints one line a test; exit code 1 when one failed.
+--- A spec file defines tests with `describe(name, fn)` and `it(name, fn, limit_ms)`, and checks results with the functions of
+--- expect.lua. All of these are globals in the file. Each test runs in its own process. A test fails if its process exits
+--- abnormally, if it exceeds its time limit, or if it leaks processes, supervisors or names. Prints one line for each test, and
+--- exits with 1 if any test failed.
 
 local dozor = require "dozor"
 local expect = require "expect"
@@ -34,7 +35,7 @@ local function load_spec(path)
   setfenv(chunk, environment())()
 end
 
---- What a test may leave behind: nothing that was not there before.
+--- Counts the resources that a test must not leak.
 local function footprint()
   return {
     processes = #dozor.processes(),

@@ -1,10 +1,10 @@
---- Code that does not come to an end. Run with --max-turn-ms 300 and at least two workers; the tests themselves run on the script's own.
+--- Code that never returns. Run with --max-turn-ms 300 and at least two workers. The tests themselves run on the script's worker.
 
 local dozor = require "dozor"
 
 local LIMIT_MS = 300
-local AGAIN_MS = 2000 -- after the limit at the latest, supervised children run again
-local BUSY_MS = 20000 -- a machine with more to do than it can gives 300 ms of processor time in ten seconds
+local AGAIN_MS = 2000 -- supervised children must run again within this time after the limit
+local BUSY_MS = 20000 -- an overloaded machine may take ten seconds to provide 300 ms of CPU time
 local TICK_MS = 10
 local BLOCKED_MS = 3000
 
@@ -25,7 +25,7 @@ local function pid_of(sup, id)
   return child and child.status == "running" and child.pid or nil
 end
 
---- The children of `sup` on one and the same worker other than ours, at least two.
+--- Returns at least two children of `sup` that share a worker other than the test's.
 local function away(sup)
   local by_worker = {}
   for _, child in ipairs(dozor.supervisor.children(sup)) do
@@ -50,7 +50,7 @@ local function down_reason(ref)
   return expect_message(function(m) return type(m) == "table" and m.ref == ref end, BUSY_MS).reason
 end
 
---- Casts the harm to a child on another worker and expects it to end with this reason; its neighbour must live on.
+--- Makes a child on another worker misbehave, and expects it to exit as a runaway. Another child on that worker must survive.
 local function expect_runaway(kind)
   local sup = dozor.supervisor.start { children = victims(6) }
   local child, neighbour = unpack(away(sup))
@@ -64,7 +64,7 @@ local function expect_runaway(kind)
   dozor.supervisor.stop(sup)
 end
 
---- Processor time of each thread of the program, in ticks.
+--- Returns the CPU time of each thread of the program, in ticks.
 local function thread_times()
   local times = {}
   local dir = assert(dozor.uv.fs_scandir "/proc/self/task")
@@ -81,7 +81,7 @@ local function thread_times()
   end
 end
 
---- The thread that has computed most since `before`, and for how many ticks.
+--- Returns the thread that has used the most CPU time since `before`, and that time in ticks.
 local function busiest_since(before)
   local busiest, most = nil, 0
   for id, time in pairs(thread_times()) do
@@ -167,7 +167,7 @@ describe("C code that does not return", function()
       children = { { id = "a", behavior = "victim", name = "stuck" }, unpack(victims(7)) },
     }
     local first = dozor.whereis "stuck"
-    if worker_of(first) == here then -- the other one is on a worker that may be lost
+    if worker_of(first) == here then -- the test's own worker must not get stuck
       dozor.supervisor.stop(sup)
       return
     end
@@ -232,7 +232,7 @@ describe("a call that blocks", function()
     equal(dozor.call(pid, "info").worker, worker)
     dozor.supervisor.stop(sup)
     dozor.stop(pid)
-    -- Its worker is there for the next one.
+    -- The process's worker is reused for the next own_worker process.
     local next_pid = dozor.spawn("victim", {}, { own_worker = true })
     equal(worker_of(next_pid), worker)
     local other = dozor.spawn("victim", {}, { own_worker = true })

@@ -1,4 +1,4 @@
---- scale_spec.lua - 10,000 supervisors in a tree three deep, and 100,000 children under one: they start, crash and stop in order.
+--- scale_spec.lua - the order of starts, restarts and stops with 10,000 supervisors in three levels, and with 100,000 children.
 
 local dozor = require "dozor"
 local S = dozor.supervisor
@@ -8,7 +8,7 @@ local CHILDREN = 100000
 
 local started, stopped
 
---- A child that is known by its number and says when it starts and stops.
+--- A child that records its number when it starts and when it stops.
 local leaf = {
   init = function(number)
     started[#started + 1] = number
@@ -28,7 +28,7 @@ local function in_order(list, from, to)
   end
 end
 
---- 1 root, 99 in the middle, 9,900 inside, each of these with one child; whoever crashes takes its middle supervisor along.
+--- One root, 99 middle supervisors, and 9,900 inner supervisors with one child each. Any crash escalates to the middle supervisor.
 local function tree()
   local root, number = { children = {} }, 0
   for i = 1, MIDDLE do
@@ -52,7 +52,7 @@ it("10,000 supervisors in a tree three deep start, crash and stop in order", fun
   equal(#S.list(), 1 + MIDDLE + total)
   equal(#dozor.processes() - before, 1 + MIDDLE + 2 * total)
 
-  -- The crash of number 5050 is more than its supervisor bears, and that more than the one above: 5001 to 5100 begin anew.
+  -- The crash of child 5050 exceeds the intensity of its inner and middle supervisors, so children 5001 to 5100 restart.
   local ended = dozor.monitor(dozor.whereis("victim"))
   reset()
   dozor.cast("victim", "crash")
@@ -108,7 +108,7 @@ describe("memory", function()
   it("the memory of a full mailbox is released when the host is idle", function()
     local ffi = require "ffi"
     ffi.cdef "void __asan_init(void);"
-    if pcall(function() return ffi.C.__asan_init end) then return end -- its allocator keeps what is freed
+    if pcall(function() return ffi.C.__asan_init end) then return end -- ASan's allocator retains freed memory
     local pid = dozor.spawn(server {
       handle_cast = function(msg) if msg == "wait" then dozor.receive() end end,
       handle_call = function() return "done" end,

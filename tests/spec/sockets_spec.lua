@@ -31,7 +31,7 @@ local function tls_pair()
   return client, accepted
 end
 
---- Runs `fn` in another process, once this one waits.
+--- Runs `fn` in another process, after the calling process has begun to wait.
 local function meanwhile(fn)
   return dozor.spawn(function()
     dozor.sleep(5)
@@ -39,7 +39,7 @@ local function meanwhile(fn)
   end, {}, { link = true })
 end
 
---- Starts a process, and returns when `fn` has begun to wait. Its results go into the table.
+--- Starts a process, and returns when `fn` has begun to wait. The returned table receives the results of `fn`.
 local function waiting(fn)
   local results, has_begun = {}, false
   local pid = dozor.spawn(function()
@@ -214,7 +214,7 @@ describe("the rest of LuaSocket", function()
     meanwhile(function() b:send "1\n2\n" end)
     equal({ socket.select { c, a } }, { { a, [a] = 1 }, {} })
     a:receive()
-    equal(socket.select({ a })[1], a) -- only its buffer has the second line
+    equal(socket.select({ a })[1], a) -- the second line is only in LuaSocket's buffer
     equal(select(3, socket.select(nil, nil, 0.001)), "timeout")
   end)
 

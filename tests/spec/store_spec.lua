@@ -25,7 +25,7 @@ local function new_lease()
   return id
 end
 
---- A folder of keys that no other test uses, and the key after all of them.
+--- Returns a key prefix that no other test uses, and the first key after all keys with that prefix.
 local function new_folder()
   local name = ("%04d"):format(fresh())
   return name .. "/", name .. "0"

@@ -1,4 +1,4 @@
---- sup_corner_spec.lua - what lies between the sentences: odd arguments, odd moments, odd children.
+--- sup_corner_spec.lua - edge cases of supervisors: unusual arguments, timing and children.
 
 local dozor = require "dozor"
 local S = dozor.supervisor
@@ -657,7 +657,7 @@ describe("a supervisor that is stopped during stop_child", function()
     dozor.spawn(function() supervisor.stop_child(sup, id) end)
     wait_until(function() return supervisor.child(sup, id).status == "stopping" end)
     dozor.spawn(function() supervisor.stop(sup) end)
-    raises("supervisor_not_found", supervisor.terminate_child, sup, "another") -- answered when the stop has begun
+    raises("supervisor_not_found", supervisor.terminate_child, sup, "another") -- fails once the supervisor begins to stop
     dozor.kill(pid)
     wait_until(function() return not dozor.alive(sup) end)
   end)

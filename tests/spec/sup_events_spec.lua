@@ -1,4 +1,4 @@
---- sup_events_spec.lua - what supervisors tell about themselves: fields, order, exactly once.
+--- sup_events_spec.lua - the events of supervisors: their fields, their order, and that each is emitted exactly once.
 
 local dozor = require "dozor"
 local S = dozor.supervisor
@@ -26,7 +26,7 @@ local function check(event)
   truthy(dozor.json.encode(event))
 end
 
---- Runs fn with all of this node's events collected; returns them as short lines once the last line is there.
+--- Runs fn while collecting this node's events. Waits for the event `last`, and returns the events as short lines.
 local function lines_of(fn, last, opts)
   local lines, events = {}, {}
   local unsubscribe = dozor.on_event(function(e)
@@ -200,7 +200,7 @@ describe("events", function()
     equal(seen["child_stopped b shutdown"], 1)
     equal(seen["child_started bad"], nil)
     equal(seen["child_stopped bad no"], nil)
-    -- a supervisor that never started never stops, or both are told
+    -- A supervisor that fails to start emits no supervisor_started.
     equal(seen["supervisor_started failed"], nil)
   end)
 

@@ -1,4 +1,4 @@
---- sup_fields_spec.lua - every field of a supervisor's and a child's spec: what is taken, what is refused and how.
+--- sup_fields_spec.lua - the accepted and rejected values of every field of supervisor and child specs, and the resulting errors.
 
 local dozor = require "dozor"
 local S = dozor.supervisor
@@ -38,7 +38,7 @@ end
 
 local NAN = 0 / 0
 
---- field -> { values taken }, { values refused }
+--- Each entry is a field, its accepted values and its rejected values.
 local child_fields = {
   { "args", { {}, { 1, nil, 3 } }, { 5, "x", true, B.init } },
   { "name", { "some_name" }, { 5, true, {}, "" } },
@@ -297,7 +297,8 @@ end)
 describe("every field with a value of every other type", function()
   local VALUES = { number = 5.5, string = "\1no such word", boolean = true, list = { 1 }, map = { zz = 1 }, fn = function() end }
 
-  --- Every value but those named in `except` must be refused: the field told, the child told, nothing started.
+  --- Every kind of value that is not in `except` must be rejected. The error must name the field and the child, and nothing may
+  --- start.
   local function each_wrong(field, except, spec_with)
     for kind, value in pairs(VALUES) do
       if not except:find(kind, 1, true) then
@@ -309,7 +310,7 @@ describe("every field with a value of every other type", function()
     end
   end
 
-  --- field -> what it may be, or what is refused with another code
+  --- For each field, the kinds of value that are accepted, or that are rejected with another error code.
   local of_child = { args = "list", name = "string", global = "string", restart = "", node_selector = "fn", shutdown_timeout = "number",
     start_timeout = "number", mailbox_limit = "", significant = "boolean", own_worker = "", backoff = "" }
   local inside_child = { ["backoff.initial_ms"] = "number", ["backoff.max_ms"] = "number", ["backoff.factor"] = "number",

@@ -1,11 +1,11 @@
---- Parts: the local supervisors that run the units of supervisor.ensure. Each test plays the coordinator.
+--- The local supervisors that run the units of supervisor.ensure. Each test acts as the coordinator.
 local core = require "dozor.core"
 local dozor = require "dozor"
 local request = require "dozor.runtime.request"
 local specs = require "dozor.runtime.spec"
 local supervisor = dozor.supervisor
 
--- A unit's behaviour asks the coordinator for its record and runs only under a lease. Here it has both at once.
+-- A unit's behaviour asks the coordinator for its record and runs only under a lease. These stubs provide both immediately.
 require("dozor.failover.coordinator").call = function() return { lease = 1, token = 1, version = 0 } end
 core.set_lease "infinity"
 

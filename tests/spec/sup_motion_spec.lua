@@ -1,12 +1,12 @@
---- sup_motion_spec.lua - supervisors disturbed while they are busy. What is counted are live processes, never records: every init
---- looks at who else lives, and after stop this node's processes are those of before.
+--- sup_motion_spec.lua - supervisors that are interrupted while they are busy. The tests count live processes instead of trusting
+--- the supervisor's records. Every init checks which other children are alive, and no process may remain after a stop.
 
 local dozor = require "dozor"
 local S = dozor.supervisor
 
 local born   --- pid -> id of every process whose init ran
-local limit  --- so many may live at once
-local wrong  --- what an init saw that must not be
+local limit  --- the maximum number of children that may be alive at once
+local wrong  --- a violation that an init has detected
 
 local function reset(children)
   born, wrong, limit = {}, {}, children
@@ -63,7 +63,7 @@ local function processes()
   return set
 end
 
---- Nothing lives now that did not live before: asked once, without waiting.
+--- Checks immediately, without waiting, that no process is alive that was not in `before`.
 local function nothing_new_since(before)
   for pid in pairs(processes()) do
     if not before[pid] then error(("%s (%s) lives"):format(pid, tostring(born[pid])), 2) end
@@ -211,7 +211,7 @@ describe("a slow init", function()
   it("queries are answered within a millisecond while it takes a second", function()
     reset(4)
     local sup = S.start { children = { kid "a" } }
-    -- The second it takes at least; it ends only when all queries have been made, however slow the machine is.
+    -- The init takes at least a second, and returns only after all queries have been made, however slow the machine is.
     local asked = false
     local answer = at_once(S.start_child, sup, kid("slow", { init = function()
       dozor.sleep(1000)
@@ -238,7 +238,7 @@ describe("a slow init", function()
     asked = true
     table.sort(took)
     table.sort(beside)
-    -- Where it takes longer the machine is to blame, and one that starts nothing takes as long.
+    -- On a slow machine, the limit is relative to the query time of an idle supervisor.
     local most = math.max(1, 2 * beside[100])
     truthy(took[100] < most, ("a query took %.3f ms (median), of an idle one %.3f"):format(took[100], beside[100]))
     equal(answer(), true)
@@ -366,7 +366,7 @@ describe("many at once", function()
 end)
 
 describe("a supervisor that is killed leaves nothing behind", function()
-  --- Everything below it ends at once, yet not in the same moment: its processes are told when it is gone.
+  --- Waits until all new processes have exited. A supervisor's descendants are notified only after the supervisor has exited.
   local function all_gone(before)
     wait_until(function()
       for pid in pairs(processes()) do
@@ -419,7 +419,7 @@ describe("a supervisor that is killed leaves nothing behind", function()
       local sup = S.start { children = {} }
       local made = kid "made"
       local answer = at_once(S.start_child, sup, { id = "f", start = function()
-        return dozor.spawn(made.behavior, {}, { link = true }) -- linked: when the function is killed it takes along what it made
+        return dozor.spawn(made.behavior, {}, { link = true }) -- the link stops this process if the start function is killed
       end })
       for _ = 1, spin do dozor.alive(sup) end
       dozor.kill(sup)

@@ -1,10 +1,10 @@
---- sup_order_spec.lua - starting, stopping and asking supervisors, seen by processes rather than by records.
+--- sup_order_spec.lua - starting, stopping and querying supervisors, verified by observing processes instead of records.
 
 local dozor = require "dozor"
 local S = dozor.supervisor
 
 local journal
-local live = {}   --- pid -> id of every process that ran init and not yet ended, checked with dozor.alive
+local live = {}   --- pid -> id of every process that has run init and not exited; checked with dozor.alive
 
 local function note(text) journal[#journal + 1] = text end
 
@@ -312,11 +312,11 @@ describe("exact shapes", function()
     equal(S.count_children(anon), { specs = 0, active = 0, supervisors = 0, workers = 0 })
     equal(S.children(anon), {})
     equal(S.stats(anon).children_by_node, {})
-    -- the list is of pids or of records with what identifies them
+    -- The list contains the pids of both supervisors.
     local found = 0
     for _, entry in ipairs(S.list()) do if entry == sup or entry == anon then found = found + 1 end end
     equal(found, 2)
-    -- by name, by { name, node }, from another process
+    -- A supervisor can be addressed by name, by { name, node }, and from another process.
     equal(S.stats("shapes").id, "shapes")
     equal(S.stats({ name = "shapes", node = dozor.node() }).id, "shapes")
     equal(#S.children("shapes"), 2)
@@ -483,7 +483,7 @@ describe("shutdown_timeout", function()
     equal(got.type, "exit")
     equal(got.reason, "shutdown")
     equal(text(), "left by itself")
-    -- one that does not leave
+    -- A child that ignores the request to stop.
     reset()
     sup = S.start { children = { { id = "p", start = function() return dozor.spawn(function()
       live[dozor.self()] = "stays"
@@ -564,7 +564,7 @@ describe("concurrency", function()
     local took = dozor.now() - t
     truthy(took < 100, "took " .. took)
     equal(S.child(sup, "slow").status, "starting")
-    -- other requests wait their turn
+    -- Other requests are queued until the start has finished.
     dozor.spawn(function() S.terminate_child(sup, "a") dozor.send(me, { "terminated" }) end, {})
     dozor.spawn(function() dozor.send(me, { "second", S.start_child(sup, kid "after") }) end, {})
     equal(dozor.receive(50), nil)
@@ -759,7 +759,7 @@ describe("concurrency", function()
     equal(text(), "+a on -a")
   end)
 
-  --- Runs `ask` in the child's init, or its terminate; what it raised, and how long everything took.
+  --- Runs `ask` in a child's init or terminate, within a second. Returns the error that it raised, and whether the child continued.
   local function asks_from(where, ask)
     local err, went_on
     local function asks()

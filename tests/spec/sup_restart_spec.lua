@@ -1,4 +1,4 @@
---- sup_restart_spec.lua - restarts: which ends lead to one, in which order, how many, and when the supervisor gives up.
+--- sup_restart_spec.lua - restarts: which exits cause them, their order and number, and when the supervisor gives up.
 
 local dozor = require "dozor"
 local S = dozor.supervisor
@@ -312,7 +312,7 @@ describe("failing restarts", function()
   end)
   it("are spaced by backoff", function()
     local expected, late = { 40, 80, 80, 80, 40 }, { 60, 60, 60, 60, 38 }
-    -- Three inits fail; then healthy for reset_after_ms: back to the initial delay. The gaps before each new init.
+    -- Measures the delay before each init. Three inits fail, and then the child runs for reset_after_ms, which resets the backoff.
     local function measured()
       reset()
       local times, gaps = {}, {}
@@ -337,7 +337,7 @@ describe("failing restarts", function()
       S.stop(sup)
       return gaps
     end
-    -- Never too early; in time in one of several tries, for what a busy machine adds is not the supervisor's.
+    -- A restart must never be early. It must be on time in at least one attempt, because a busy machine can add delays.
     local best = {}
     for _ = 1, 10 do
       local slow = false
@@ -537,7 +537,7 @@ describe("nested", function()
     local alone = S.start("named_tree", { 2, "m" })
     equal(#S.children(alone), 2)
     S.stop(alone)
-    -- a spec name as `behavior`
+    -- `behavior` may also name a supervisor spec.
     local sup2 = S.start { children = { { id = "in", behavior = "named_tree", args = { 1, "o" } } } }
     equal(S.count_children(sup2).supervisors, 1)
     S.stop(sup2)

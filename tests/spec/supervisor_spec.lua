@@ -525,7 +525,7 @@ describe("dynamic children", function()
     first = nil
     supervisor.terminate_child(sup, "a")
     collectgarbage()
-    supervisor.restart_child(sup, "b") -- asks the selector both of them named
+    supervisor.restart_child(sup, "b") -- calls the selector that both children shared
     supervisor.stop(sup)
     wait_until(forgotten)
   end)

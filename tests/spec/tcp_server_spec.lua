@@ -1,4 +1,4 @@
---- tcp_server_spec.lua - a process for each connection, a turn for each message.
+--- tcp_server_spec.lua - tcp_server runs a process for each connection, and a turn for each message.
 
 local dozor = require "dozor"
 local client = require "client"
@@ -11,7 +11,7 @@ local function start(options)
   return server, tcp_server.port(server)
 end
 
-local ended = {} -- reasons, of the processes of "spec_link"
+local ended = {} -- the exit reasons of the "spec_link" processes
 
 dozor.behaviors.register("spec_link", {
   init = function(...)
@@ -156,7 +156,7 @@ describe("tcp_server", function()
     for i = 1, 4 do
       lazy[i] = client.connect(port, 65536)
       lazy[i].socket:read_stop()
-      lazy[i]:send "big" -- 12 MB, of which the system takes some
+      lazy[i]:send "big" -- 12 MB, more than the kernel buffers
     end
     wait_until(function() return tcp_server.stats(server).connections < 5 end)
     equal(reader:send "hello":receive "hello", "hello")

@@ -130,7 +130,7 @@ describe("uv", function()
     server:close()
   end)
 
-  -- "Z", "S" and so on; nil: there is no such program any more.
+  -- Returns the state of an OS process, such as "Z" or "S", or nil if the process no longer exists.
   local function state_of(program)
     local file = io.open("/proc/" .. program .. "/stat")
     local state = file and file:read("*a"):match("%) (%a)")

@@ -1,4 +1,4 @@
---- pool_member.lua - a member for pool_spec.lua. It reports to the test's process, and obeys it.
+--- pool_member.lua - a member for pool_spec.lua. It reports to the test's process, and runs that process's commands.
 
 local dozor = require "dozor"
 

@@ -1,4 +1,4 @@
---- Reports each cast to the process "watcher", and ends after some of them.
+--- Reports each cast to the process "watcher", and exits on certain casts.
 local dozor = require "dozor"
 
 return {

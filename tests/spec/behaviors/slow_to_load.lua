@@ -1,4 +1,4 @@
--- waits while it loads; its processes tell which load they come from
+-- A behaviour that sleeps while it loads. Each process replies with a value that identifies the load it came from.
 local dozor = require "dozor"
 local load = tostring {}
 dozor.sleep(5)

@@ -1,3 +1,3 @@
---- spawns_itself.lua - its file cannot be loaded before it is loaded.
+--- spawns_itself.lua - a behaviour that spawns itself at load time, so loading it depends on its own result.
 require("dozor").spawn "spawns_itself"
 return { init = function() end }

@@ -1,4 +1,4 @@
---- victim.lua - a behaviour that does the harm it is cast: endless loops, blocking calls, hoarding memory.
+--- victim.lua - a behaviour that misbehaves as a cast instructs: it loops forever, blocks, or hoards memory.
 
 local dozor = require "dozor"
 

@@ -1,4 +1,4 @@
---- sim.lua - under `dozor sim`, one node's stubs serve the nodes that have none, whatever crashes.
+--- sim.lua - under `dozor sim`, one node's stubs serve the nodes that have none, even when nodes crash.
 return {
   cluster = { seeds = { "a@127.0.0.1:4001" } },
   nodes = {

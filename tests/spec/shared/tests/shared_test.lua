@@ -15,7 +15,7 @@ S.ensure { name = "office", children = { { id = "safe", behavior = "till" } } }
 
 local function till(id) return dozor.address("tills", id) end
 
---- The id of a till that runs on the node.
+--- Returns the id of a till that runs on the node.
 local function till_on(node)
   for i = 1, 50 do
     dozor.call(till("t" .. i), 0)

@@ -1,4 +1,4 @@
---- caller.lua - uses the outside world when it is told to.
+--- caller.lua - uses external services on request.
 
 local dozor = require "dozor"
 local clock = require "wall_clock"

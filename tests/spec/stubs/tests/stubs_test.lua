@@ -11,7 +11,7 @@ local function everywhere(callers, job, expected)
   end
 end
 
---- A process on each worker. The public API leaves that choice to the host.
+--- Spawns a process on each worker. This needs the internal API, because the public API cannot select a worker.
 local function callers()
   local core, host = require "dozor.core", require "dozor.runtime.request"
   local pids = {}

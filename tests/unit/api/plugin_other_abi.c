@@ -1,4 +1,4 @@
-/* plugin_other_abi.c - a plug-in as another version of dozor.h would make it. */
+/* plugin_other_abi.c - a plug-in that appears to have been built with another version of dozor.h. */
 #include <stdlib.h>
 
 extern const unsigned dozor_plugin_abi;

@@ -1,4 +1,4 @@
-/* plugin_sample.c - the plug-ins of test_plugin.c: SAMPLE says how it behaves. */
+/* plugin_sample.c - the plug-ins for test_plugin.c. The macro SAMPLE selects the variant. */
 #include "dozor.h"
 
 static int sample_init(dz_context *context, dz_reader *args, void **state)

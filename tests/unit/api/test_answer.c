@@ -1,4 +1,4 @@
-/* test_answer.c - a place where a thread waits for one answer. */
+/* test_answer.c - dz_answer, the object on which a thread waits for one reply. */
 #include "../sup/literal.h"
 #include "base/err.h"
 #include "dozor.h"
@@ -40,7 +40,7 @@ static void reply_that_arrives_before_the_wait_is_stored(void **state)
     int64_t n = 0;
     (void)state;
     dz_answer_done(answer, OK, &given);
-    memset(term.data, 0xc1, term.len); /* it is a copy */
+    memset(term.data, 0xc1, term.len); /* the dz_answer has its own copy */
     assert_int_equal(dz_answer_wait(answer, &got), OK);
     assert_true(dz_reader_array(&got, &count) && dz_reader_skip(&got) && dz_reader_int(&got, &n));
     assert_int_equal(count, 2);
@@ -110,7 +110,7 @@ static void late_reply_is_not_mistaken_for_the_next_reply(void **state)
     assert_int_equal(dz_answer_wait(answer, NULL), ERR_CLOSED);
 }
 
-/* teardown sees that nothing is left. */
+/* The teardown checks that nothing has leaked. */
 static void deleted_answer_object_is_freed_after_its_last_pending_request(void **state)
 {
     dz_reader given = value_of(&term);

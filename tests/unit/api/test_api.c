@@ -1,4 +1,4 @@
-/* test_api.c - what a program registers by name. */
+/* test_api.c - the registry in which a program stores entries by name. */
 #include "base/alloc.h"
 #include "hosted.h"
 

@@ -1,5 +1,5 @@
-/* test_arguments.c - dozor.h with every argument wrong: missing, too long, of another host, from the wrong thread, too late.
- * Nothing crashes, and each result is the error that the header names. */
+/* test_arguments.c - calls the functions of dozor.h with missing, oversized or foreign arguments, from the wrong thread, and at the
+ * wrong time. Nothing may crash, and each result must be the error that the header documents. */
 #include "hosted.h"
 
 static dz_process none(void)
@@ -46,7 +46,7 @@ static int quiet_init(dz_context *context, dz_reader *args, void **state)
 
 static const dz_native_behavior quiet = {.size = sizeof quiet, .init = quiet_init};
 
-/* Every function that takes a host, a value and a callback: what it says with these. */
+/* Calls every function that takes a host, a value and a callback, and compares the results with `expected`. */
 static void ask_everything(dz_host *host, dz_process p, const dz_builder *value, dz_done done, void *ctx,
                            const int expected[12])
 {
@@ -124,7 +124,7 @@ static void public_constants_match_the_core_constants(void **state)
 #define COUNT(symbol, number, name, text) known++;
     ERRORS(COUNT)
 #undef COUNT
-    assert_int_equal(sizeof public / sizeof public[0], known); /* a new error belongs into dozor.h, too */
+    assert_int_equal(sizeof public / sizeof public[0], known); /* add new error codes to dozor.h too */
     for (size_t i = 0; i < known; i++)
         assert_int_equal(strcasecmp(dz_error_name(public[i].number), public[i].name), 0);
     assert_string_equal(dz_error_name(DZ_ERROR_NONE), "ok");
@@ -172,7 +172,7 @@ static void null_host_is_an_error_or_a_no_op(void **state)
 
 static void builder_allocation_failure_is_reported_by_every_function_that_takes_it(void **state)
 {
-    /* end takes no reason, and cluster_stop and the questions about children take no value. */
+    /* `end` takes no reason, and cluster_stop and the queries about children take no value. */
     static const int all[12] = {ERR_NOMEM,
                                 ERR_NOPROC,
                                 ERR_NOMEM,
@@ -232,7 +232,7 @@ static void failure_to_send_a_request_is_also_returned_by_the_wait(void **state)
     assert_int_equal(dz_answer_wait(f->answer, NULL), ERR_ARGUMENT);
     dz_process recorder;
     assert_int_equal(hosted_spawn(f, "recorder", "{}", "recorder", &recorder),
-                     0); /* a good question is not answered by it */
+                     0); /* a valid request does not get the earlier error */
 }
 
 static void empty_and_overlong_names_are_rejected(void **state)
@@ -339,7 +339,7 @@ static void null_reader_behaves_as_an_exhausted_reader(void **state)
     assert_string_equal(out, "");
     assert_int_equal(dz_reader_print(&list, NULL, 4), 0);
     assert_false(dz_reader_find(&list, NULL, &found) || dz_reader_is(&list, NULL));
-    /* Without a place for it, a value is passed over. */
+    /* If the output pointer is NULL, the value is skipped. */
     assert_true(dz_reader_array(&list, NULL) && dz_reader_bool(&list, NULL) && dz_reader_int(&list, NULL) &&
                 dz_reader_number(&list, NULL) && dz_reader_string(&list, NULL, NULL));
     assert_int_equal(dz_reader_type(&list), DZ_TYPE_NONE);
@@ -364,7 +364,7 @@ static void null_strings_and_output_pointers_are_errors(void **state)
     assert_int_equal(dz_builder_error(f->b), ERR_FORMAT);
 }
 
-/* --- from inside --- */
+/* --- calls from the host's own threads --- */
 
 struct inside {
     struct hosted *f;
@@ -399,7 +399,7 @@ static void callback_waiting_on_its_own_host_gets_cannot_wait(void **state)
     assert_int_equal(x.free_wait, ERR_CANNOTWAIT);
     expect_text(hosted_log(f), "dz_host_free was called on one of the host's own threads");
     sem_destroy(&x.over);
-    assert_int_equal(dz_host_cluster_nodes(f->host, dz_answer_done, f->answer), 0); /* it lives */
+    assert_int_equal(dz_host_cluster_nodes(f->host, dz_answer_done, f->answer), 0); /* still running */
     assert_int_equal(dz_answer_wait(f->answer, NULL), 0);
 }
 
@@ -436,7 +436,7 @@ static void event_handler_may_cancel_its_own_subscription(void **state)
     sem_destroy(&x.known);
 }
 
-/* --- too early, too late --- */
+/* --- calls before start and after stop --- */
 
 static void calls_return_closed_before_start_and_after_stop(void **state)
 {

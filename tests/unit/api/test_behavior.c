@@ -1,9 +1,9 @@
-/* test_behavior.c - processes with a behaviour in C: registered, started, fed with messages, ended. */
+/* test_behavior.c - C behaviours: registration, start, message handling and exit. */
 #include "api/behavior.h"
 #include "hosted.h"
 
-/* A behaviour that writes down each callback in `heard`. What it is told says what it does. */
-static _Atomic int frees; /* processes of several workers */
+/* A behaviour that records each callback in `heard`. Each message selects the behaviour's action. */
+static _Atomic int frees; /* atomic, because the processes run on several workers */
 
 static void note(const char *callback, const dz_reader *value)
 {
@@ -77,7 +77,7 @@ static void all_terminate(dz_context *context, void *state, dz_reader *reason)
 {
     (void)state;
     note("terminate", reason);
-    dz_context_exit(context, NULL); /* it ends anyway */
+    dz_context_exit(context, NULL); /* the process is already exiting */
 }
 
 static void all_free(void *state)
@@ -129,7 +129,7 @@ static void behavior_is_registered_once_and_found_by_its_full_name(void **state)
     struct hosted *f = *state;
     dz_native_behavior mine = bare;
     assert_int_equal(dz_host_register_behavior(f->host, "one", &mine), 0);
-    assert_int_equal(dz_host_register_behavior(f->host, "one", &mine), 0); /* a plug-in loaded once more */
+    assert_int_equal(dz_host_register_behavior(f->host, "one", &mine), 0); /* like a reloaded plug-in */
     mine.cast = all_cast;
     assert_int_equal(dz_host_register_behavior(f->host, "one", &mine), ERR_EXIST);
     assert_true(behavior_exists(f->host, "one", 3));
@@ -176,7 +176,7 @@ static void each_kind_of_message_reaches_its_callback_in_order(void **state)
     heard(f, "cast 1;info {2};call \"three\";");
 }
 
-/* Lua's process ids are text, too. */
+/* This matters because Lua represents pids as strings. */
 static void string_that_looks_like_a_pid_arrives_as_a_string(void **state)
 {
     struct hosted *f = *state;
@@ -210,7 +210,7 @@ static void failing_callback_ends_the_process_and_passes_the_reason_to_terminate
     assert_int_equal(frees, 1);
 }
 
-/* -1, or a number of errno, is no error of ours: its text is not that of another one. */
+/* -1 and errno values are not dozor error codes, so they must not be reported with the message of an unrelated error. */
 static void unknown_callback_result_is_reported_as_a_failure(void **state)
 {
     struct hosted *f = *state;
@@ -247,7 +247,7 @@ static int count_of(const char *text, const char *what)
 
 #define CRASHES 50
 
-/* The second may turn in between. */
+/* Sums all reports, because the crashes may span more than one second. */
 static bool all_crashes_are_told_of(struct hosted *f)
 {
     int left_out = 0;

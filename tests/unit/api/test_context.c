@@ -1,7 +1,7 @@
-/* test_process.c - what the callbacks of a behaviour in C may do with their context. */
+/* test_context.c - the operations that a C behaviour's callbacks can perform through their context. */
 #include "hosted.h"
 
-/* Each message is a list: what to do, to whom, with what. */
+/* Each message is a list of an operation, a target and a value. */
 static dz_from kept;
 static int last_result;
 static uint64_t last_timer, last_number;
@@ -133,7 +133,7 @@ static dz_process start_doer(struct hosted *f)
     return p;
 }
 
-/* Asks `p` to do something; its result. */
+/* Asks `p` to perform an operation, and returns the result. */
 static int64_t told(struct hosted *f, dz_process p, const char *what)
 {
     dz_reader value;
@@ -143,7 +143,7 @@ static int64_t told(struct hosted *f, dz_process p, const char *what)
     return result;
 }
 
-/* { what, other [, value] }. */
+/* Builds the message { what, other [, value] }. */
 static dz_builder *about(struct hosted *f, const char *what, dz_process other, const char *value)
 {
     dz_builder_clear(f->b);

@@ -1,4 +1,4 @@
-/* test_control.c - where the control socket lies, and who gets one. */
+/* test_control.c - the location of the control socket, and which hosts open one. */
 #include "hosted.h"
 
 #include "api/control.h"
@@ -32,7 +32,7 @@ static void socket_replaces_a_stale_file_and_is_removed_with_its_host(void **sta
     assert_int_equal(uv_loop_init(&loop), 0);
     for (int i = 0; i < 2; i++) {
         assert_int_equal(control_open(&c, f->host, &loop, false), 0);
-        if (i == 0) { /* as after a kill: the file stays */
+        if (i == 0) { /* leave the socket file behind, as a kill would */
             uv_close((uv_handle_t *)&c.poll, NULL);
             uv_run(&loop, UV_RUN_DEFAULT);
             close(c.fd);

@@ -1,4 +1,4 @@
-/* test_events.c - an embedder's subscriptions: what they are told, and that nothing comes after they end. */
+/* test_events.c - an embedder's subscriptions: the events that they receive, and that none arrives after unsubscribing. */
 #include "hosted.h"
 
 #include <sched.h>
@@ -91,7 +91,8 @@ static void blocking_handler_delays_no_other_subscriber(void **state)
     dz_host_unsubscribe(f->host, other);
 }
 
-/* Both see the first supervisor; the second is seen only by the one that is left, in order, so the other had its chance. */
+/* Both subscribers see the first supervisor. Events are delivered in order, so once the remaining subscriber has seen the second
+ * supervisor, the other subscriber would have seen it too. */
 static void no_event_arrives_after_unsubscribing(void **state)
 {
     struct hosted *f = *state;
@@ -169,7 +170,7 @@ static void handler_may_unsubscribe_during_the_final_events(void **state)
     assert_string_equal(l.seen.all, "\"child_started\";");
 }
 
-/* That they are, LeakSanitizer says. */
+/* LeakSanitizer does the checking. */
 static void remaining_subscriptions_are_freed_with_the_host(void **state)
 {
     static struct seen seen = SEEN_INIT;

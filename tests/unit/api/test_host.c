@@ -1,4 +1,4 @@
-/* test_host.c - one host from its options to its end: what is refused, in which order it lives, what is left. */
+/* test_host.c - the life cycle of a host: invalid options, the order of its phases, and cleanup. */
 #include "hosted.h"
 
 #include <stdlib.h>
@@ -31,7 +31,7 @@ static void null_options_select_the_defaults(void **state)
     assert_int_equal(make(NULL), 0);
 }
 
-/* The options are the defaults again. */
+/* Checks that the options are rejected, and then resets them to the defaults. */
 static void refused(dz_host_options *o, const char *expected)
 {
     char why[256];
@@ -151,8 +151,8 @@ static void allocation_failure_is_reported_without_leaks(void **state)
 static void host_starts_and_stops_once_and_can_be_awaited_repeatedly(void **state)
 {
     struct hosted *f = *state;
-    dz_host_stop(f->host, 9);                   /* it does not run yet: nothing to stop, */
-    assert_int_equal(dz_host_wait(f->host), 0); /* nor to wait for */
+    dz_host_stop(f->host, 9);                   /* the host has not started, so there is nothing to stop */
+    assert_int_equal(dz_host_wait(f->host), 0); /* and nothing to wait for */
     assert_int_equal(dz_host_start(f->host), 0);
     assert_int_equal(dz_host_start(f->host), ERR_STARTED);
     dz_host_stop(f->host, 7);
@@ -309,7 +309,7 @@ static void embedder_can_receive_the_log_lines(void **state)
     dz_host_options_init(&options);
     options.log = keep_line;
     options.log_ctx = &seen;
-    options.log_fd = -1; /* not looked at */
+    options.log_fd = -1; /* ignored */
     options.log_level = "warn";
     for (int json = 0; json < 2; json++) {
         options.log_format = json ? "json" : "text";

@@ -1,4 +1,4 @@
-/* test_plugin.c - shared libraries that add behaviours: loaded, refused, and what is said about it. */
+/* test_plugin.c - loading and rejecting plug-ins, and the resulting error messages. */
 #include "hosted.h"
 
 #include "api/plugin.h"

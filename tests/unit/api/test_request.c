@@ -1,4 +1,4 @@
-/* test_request.c - calls, casts, starts and monitors from a program; several hosts in it. */
+/* test_request.c - calls, casts, starts and monitors from a C program, including a program with several hosts. */
 #include "number_server.h"
 
 /* --- a host for each test --- */
@@ -43,7 +43,7 @@ static void each_kind_of_failed_call_returns_its_error_code(void **state)
     assert_true(dz_process_is_none(dz_host_whereis(f->host, "k")));
 }
 
-/* --- what nobody waits for any more --- */
+/* --- abandoned requests --- */
 
 static sem_t gate;
 
@@ -157,7 +157,7 @@ static void process_of_another_host_is_distinguished(void **state)
     assert_int_equal(dz_host_new(NULL, NULL), ERR_ARGUMENT);
 }
 
-/* Two hosts that were set up alike number their processes alike. */
+/* Two identically configured hosts assign the same numbers to their processes. */
 static void process_of_an_identically_configured_host_is_distinguished(void **state)
 {
     struct hosted *f = *state, *other = hosted_setup_with((void **)&other, "number_server", &number_server);

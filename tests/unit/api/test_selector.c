@@ -1,4 +1,4 @@
-/* test_selector.c - selectors in C: registered by name, asked by supervisors, with answers good and bad. */
+/* test_selector.c - C selectors: their registration, their use by supervisors, and valid and invalid results. */
 #include <semaphore.h>
 #include "api/selector.h"
 #include "hosted.h"
@@ -70,7 +70,7 @@ static void selector_is_called_once_per_start_with_the_nodes_and_the_child(void 
     assert_true(asked.size >= NODE_ID_MAX);
 }
 
-/* What went wrong is in the cause of the error; the host is unharmed. */
+/* The error's cause describes the problem, and the host keeps running. */
 static void invalid_selector_results_fail_with_no_available_node(void **state)
 {
     static const enum mode modes[] = {FAILS, UNTERMINATED, UNKNOWN, EMPTY};
@@ -146,7 +146,7 @@ static void duplicate_names_and_more_than_64_selectors_are_rejected(void **state
     for (unsigned i = 0; i < SELECTORS_MAX; i++) {
         snprintf(name, sizeof name, "s%u", i);
         assert_int_equal(dz_host_register_selector(f->host, name, choose, &asked), 0);
-        assert_int_equal(dz_host_register_selector(f->host, name, choose, &asked), 0); /* the same */
+        assert_int_equal(dz_host_register_selector(f->host, name, choose, &asked), 0); /* a duplicate */
         assert_int_equal(dz_host_register_selector(f->host, name, choose, NULL), ERR_EXIST);
     }
     assert_int_equal(dz_host_register_selector(f->host, "more", choose, NULL), ERR_TOOLARGE);
@@ -160,7 +160,7 @@ static struct msg *spawn_message(struct hosted *f, const uint8_t *function, size
     return m;
 }
 
-/* The reference's generation is that of C, its number that of no selector; or it is of a Lua state. */
+/* The first reference has the generation of C selectors but an unknown number. The second belongs to a Lua state. */
 static void reference_that_matches_no_c_selector_is_left_to_lua(void **state)
 {
     static const uint8_t references[][15] = {

@@ -1,4 +1,4 @@
-/* test_supervisor.c - supervisors started and asked by a program. */
+/* test_supervisor.c - starting and querying supervisors from a C program. */
 #include "number_server.h"
 
 static int prefer_first(void *ctx, const dz_reader *nodes, const char *child_id, char *out, size_t size)

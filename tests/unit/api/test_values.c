@@ -1,4 +1,4 @@
-/* test_values.c - readers and builders: every type there and back, every refusal, every limit. */
+/* test_values.c - readers and builders: a round trip of every type, all errors, and all limits. */
 #include "hosted.h"
 
 #include <math.h>
@@ -254,12 +254,12 @@ static void pid_round_trips_through_values_and_strings(void **state)
     dz_builder_process(f->b, f->host, recorder);
     dz_reader r = dz_builder_read(f->b);
     assert_int_equal(dz_reader_type(&r), DZ_TYPE_PROCESS);
-    assert_false(dz_reader_process(&r, &again)); /* a builder's reader knows no host */
+    assert_false(dz_reader_process(&r, &again)); /* a builder's reader has no host */
     dz_reader copy = r;
     assert_true(dz_reader_id_text(&copy, &s, &len));
     r.host = f->host;
     copy = r;
-    assert_true(dz_reader_string(&copy, &s, &len)); /* in Lua it is a string */
+    assert_true(dz_reader_string(&copy, &s, &len)); /* in Lua, a pid is a string */
     assert_int_equal(dz_host_process_text(f->host, recorder, text, sizeof text), len);
     assert_memory_equal(s, text, len);
     assert_int_equal(dz_reader_type(&copy), DZ_TYPE_NONE);

@@ -1,4 +1,4 @@
-/* test_assert.c - the end of a program that found itself wrong. */
+/* test_assert.c - how a failed assertion terminates the program. */
 #include "base/assert.h"
 
 #include <signal.h>
@@ -10,7 +10,7 @@
 #include "base/output.h"
 #include "check.h"
 
-/* In a process of its own, whose stderr is `to`; its wait status. */
+/* Runs `end` in a child process whose stderr is `to`, and returns the wait status. */
 static int status_of(void (*end)(void), int to)
 {
     int status = 0;

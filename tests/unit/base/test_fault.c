@@ -1,5 +1,4 @@
-/* Every allocation of buf, map and heap fails once in turn: the call says so, and what was there before
- * stands. */
+/* Makes each allocation of buf, map and heap fail in turn. The call must report the failure and preserve the existing contents. */
 #include <string.h>
 
 #include "base/alloc.h"
@@ -15,7 +14,7 @@
 
 static char cells[ITEMS];
 
-/* Does its work, trying every call again after ERR_NOMEM; how often one failed. */
+/* A workload retries each call after ERR_NOMEM, and returns the number of failures. */
 typedef int (*workload)(void);
 
 static void each_failure_in_turn(workload work)
@@ -194,7 +193,7 @@ static void full_map_reuses_removed_entries_when_out_of_memory(void **state)
     map_fini(&m);
 }
 
-/* The injector spares them, as it spares what aborts without memory. */
+/* The injector skips the _must functions, because they abort when memory runs out. */
 static void must_variants_bypass_fault_injection(void **state)
 {
     (void)state;

@@ -13,7 +13,7 @@ struct model {
     uint32_t count;
 };
 
-/* The earliest by key, then by push. */
+/* Returns the node with the lowest key. Ties go to the node that was pushed first. */
 static struct heap_node *model_top(struct model *m)
 {
     int best = -1;

@@ -29,7 +29,7 @@ static void open_log(struct fixture *f, enum log_level level, int json)
     log_init_fd(&f->log, &f->to, level);
 }
 
-/* All that was written, as one string: one read takes what one write gave. */
+/* Returns the pending log output as a string. A single read suffices, because each line is a single write. */
 static const char *written(struct fixture *f)
 {
     ssize_t n = read(f->pipe[0], f->line, sizeof f->line - 1);
@@ -38,7 +38,7 @@ static const char *written(struct fixture *f)
     return f->line;
 }
 
-/* Nothing (more) was written: the pipe is at its end once we close our side. */
+/* Closes the pipe's write end, and checks that no unread output remains. */
 static void close_log(struct fixture *f)
 {
     char rest;

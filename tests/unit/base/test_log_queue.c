@@ -1,4 +1,4 @@
-/* test_log_queue.c - a log whose reader pauses, comes back, or never does. */
+/* test_log_queue.c - a log whose reader stalls, either temporarily or forever. */
 #include "base/log_queue.h"
 
 #include <signal.h>
@@ -61,7 +61,7 @@ static void stalled_reader_blocks_no_writer(void **state)
     log_queue_push(q, "lost\n", 5);
     log_queue_delete(q, 50);
     assert_in_range(now_ms() - began, 50, 5000);
-    close(ends[0]); /* ends the thread's wait, too */
+    close(ends[0]); /* this also unblocks the log thread */
     close(ends[1]);
 }
 
@@ -85,7 +85,7 @@ static void first_line_after_a_stall_reports_the_number_dropped(void **state)
     size_t sent = 3 * LOG_QUEUE_BYTES / sizeof line;
     for (size_t i = 0; i < sent; i++)
         log_info(&log, line, NULL);
-    /* The reader is back: read until there is room for another line. */
+    /* Resume reading until there is room for another line. */
     size_t got = 0, dropped = 0;
     while (got < 2 * LOG_QUEUE_BYTES && !dropped) {
         ssize_t n = read(ends[0], text + got, 65536);
@@ -123,7 +123,7 @@ static void fatal_error_is_written_even_if_the_queue_is_full(void **state)
     line[sizeof line - 1] = '\0';
     for (size_t i = 0; i < 3 * LOG_QUEUE_BYTES / sizeof line; i++)
         log_info(&log, line, NULL);
-    log_fd_failure(&to, "the reason", ""); /* tells of the dropped lines, too */
+    log_fd_failure(&to, "the reason", ""); /* also reports the dropped lines */
     size_t got = 0;
     do {
         ssize_t n = read(ends[0], text + got, 65536);

@@ -8,7 +8,7 @@
 #define KEYS  300
 #define STEPS 40000
 
-/* The naive model: for each key its value and when it was inserted. */
+/* The reference model, which stores each key's value and insertion time. */
 struct model {
     void *value[KEYS];
     uint64_t born[KEYS];
@@ -18,7 +18,7 @@ struct model {
 
 static char cells[KEYS * 2];
 
-/* Keys as the core has them: small numbers, generations in the upper half, and neighbours. */
+/* Returns keys like the core's: small numbers, numbers with a generation in the upper half, and adjacent values. */
 static uint64_t number_key(uint32_t i)
 {
     return i % 3 == 0 ? i : i % 3 == 1 ? (uint64_t)i << 32 : (uint64_t)i << 48 | 0xffff;
@@ -52,7 +52,7 @@ static uint32_t key_of_value(const void *value)
     return (uint32_t)((const char *)value - cells) / 2;
 }
 
-/* What the table shows must be in order of birth, complete, and have the newest values. */
+/* Iteration must visit every entry in insertion order, with its latest value. */
 static void check_step(const struct model *m, uint64_t *last_born, uint32_t i, const void *value)
 {
     assert_true(i < KEYS);
@@ -90,7 +90,7 @@ static void check_smap(const struct model *m, const struct smap *map)
     assert_int_equal(map->count, m->count);
 }
 
-/* Phases in which puts or removals prevail make the table grow, empty itself and pack. */
+/* Alternating phases of mostly puts and mostly removals make the table grow, empty and compact itself. */
 static bool is_put(uint64_t random, int step)
 {
     return random % 100 < ((step / 4000) % 2 ? 35u : 65u);

@@ -1,4 +1,4 @@
-/* test_metrics.c - sums over threads, and the limit of series. */
+/* test_metrics.c - summing metrics over threads, and the limit on the number of series. */
 #include "check.h"
 
 #include "base/metrics.h"

@@ -111,7 +111,7 @@ static void single_node_can_be_pushed_and_popped_repeatedly(void **state)
     }
 }
 
-/* What a push looks like between its two steps: the head swung, the link missing. */
+/* Simulates a push between its two steps: the head has been swapped, but the previous node is not linked yet. */
 static void incomplete_push_is_neither_empty_nor_poppable(void **state)
 {
     (void)state;

@@ -1,4 +1,4 @@
-/* test_near.c - the known word most like an unknown one. */
+/* test_near.c - finding the known word that is closest to a misspelled word. */
 #include "base/near.h"
 
 #include <limits.h>

@@ -1,4 +1,4 @@
-/* test_output.c - writing to readers that pause, and to none. */
+/* test_output.c - writing output when the reader stalls or is gone. */
 #include "base/output.h"
 
 #include <errno.h>

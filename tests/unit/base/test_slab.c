@@ -21,7 +21,7 @@ static size_t pages_of(const struct slab *s)
     return n;
 }
 
-/* Each block keeps what was written into it until it is given back, whatever happens to the others. */
+/* Each block must keep its contents until it is freed, regardless of operations on other blocks. */
 static void use_at_random(uint32_t size)
 {
     struct slab s;

@@ -1,4 +1,4 @@
-/* test_boot.c - what a launched node is told through its pipe, and what the first node then starts. */
+/* test_boot.c - the settings that a launched node receives through its pipe, and what the first node then starts. */
 #include "hosted.h"
 
 #include "cli/boot.h"
@@ -14,7 +14,7 @@ static void read_up(const char *text)
     buf_fini(&term);
 }
 
-/* Through a pipe, as the launcher sends it. */
+/* Passes the bytes to boot_read through a pipe, as the launcher does. */
 static int read_bytes(struct boot *boot, const void *data, size_t len)
 {
     int fds[2];
@@ -22,7 +22,7 @@ static int read_bytes(struct boot *boot, const void *data, size_t len)
     assert_int_equal(write(fds[1], data, len), (ssize_t)len);
     close(fds[1]);
     int err = boot_read(boot, fds[0]);
-    assert_int_equal(fcntl(fds[0], F_GETFD), -1); /* it was closed */
+    assert_int_equal(fcntl(fds[0], F_GETFD), -1); /* boot_read has closed it */
     return err;
 }
 
@@ -34,7 +34,7 @@ static int read_text(struct boot *boot, const char *text)
     return err;
 }
 
-/* What node `index` is told, as text. */
+/* Reads the boot data for node `index` into `boot`, and formats its cluster config as a string. */
 static void told(size_t index, struct boot *boot, char *cluster, size_t size)
 {
     struct buf bytes;

@@ -1,4 +1,4 @@
-/* test_check.c - `dozor check`: what is right, and how each mistake in a file is told. */
+/* test_check.c - `dozor check`: valid files, and the message for each kind of mistake. */
 #include "command.h"
 
 static int setup(void **state)
@@ -193,7 +193,7 @@ static void modules_beside_the_file_are_found(void **state)
     good(c, "local b = require 'beside' return { init = b.x }", "ok (behaviour)");
 }
 
-/* What a file may do while it is loaded: read and call the pure parts of dozor, as the host lets it. */
+/* At load time, a file may use the parts of dozor that need no process, just as it may in a host. */
 static void file_may_call_host_independent_functions_while_loading(void **state)
 {
     struct command *c = *state;

@@ -1,4 +1,4 @@
-/* test_cli.c - options of the command line: every form, every misuse, and what is said about it. */
+/* test_cli.c - command-line options: every valid form, every misuse, and the error messages. */
 #include "files.h"
 
 #include "base/err.h"

@@ -1,4 +1,4 @@
-/* test_config_up.c - the config of a whole local cluster: what a file may return, and every way it can be wrong. */
+/* test_config_up.c - valid and invalid configs for a local cluster. */
 #include "../sup/literal.h"
 
 #include <stdio.h>

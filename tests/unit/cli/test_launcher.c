@@ -1,4 +1,4 @@
-/* test_launcher.c - the processes of `dozor up`, played by a shell script: output, ends, restarts, stopping in order. */
+/* test_launcher.c - the launcher of `dozor up`, with shell scripts as nodes: output, exits, restarts and graceful stops. */
 #include "../sup/literal.h"
 
 #include <signal.h>
@@ -7,7 +7,7 @@
 #include "cli/cli.h"
 #include "cli/launcher.h"
 
-#define LINE_MAX_BYTES (1u << 20) /* as lua/dozor/cli/up.lua has it */
+#define LINE_MAX_BYTES (1u << 20) /* must match lua/dozor/cli/up.lua */
 
 struct counted {
     struct cli_host host;
@@ -47,7 +47,7 @@ static int launch(struct counted *l, const char *nodes)
     return code;
 }
 
-/* What the nodes do: they know themselves by their script's name, $name. */
+/* Runs the launcher. Every node executes the shell code `program`, in which $name is the name of the node's script. */
 static int run(struct counted *l, const char *nodes, const char *program)
 {
     char text[2048];
@@ -62,9 +62,9 @@ static int run(struct counted *l, const char *nodes, const char *program)
 #define A "{ id = \"a@127.0.0.1:1001\", script = \"a\" }"
 #define B "{ id = \"b@127.0.0.1:1002\", script = \"b\" }"
 #define C "{ id = \"c@127.0.0.1:1003\", script = \"c\" }"
-/* The launcher asks by closing a pipe. */
+/* Waits for the launcher's stop request, which is the closing of a pipe. */
 #define UNTIL_ASKED "read -r <&4; "
-/* Waits for the file, as long as one node has to wait for another. */
+/* Waits until the file exists. The nodes use files to synchronize with each other. */
 #define AWAIT(file) "until [ -e " file " ]; do sleep 0.01; done; "
 
 static void each_output_line_is_prefixed_with_the_node_name(void **state)
@@ -185,7 +185,7 @@ static void node_is_restarted_if_configured(void **state)
     expect_text(l->captured.err, "restarting node b@127.0.0.1:1002");
 }
 
-/* b leaves a program behind that ends with a, or gives up after some seconds. */
+/* b leaves a subprocess running. The subprocess exits when a does, or after a timeout. */
 static void subprocess_of_a_node_does_not_delay_its_restart(void **state)
 {
     struct counted *l = *state;

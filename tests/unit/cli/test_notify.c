@@ -1,4 +1,4 @@
-/* test_notify.c - `dozor run` under a service manager: what it is told, and when. */
+/* test_notify.c - the notifications that `dozor run` sends to a service manager, and their timing. */
 #include "command.h"
 
 #include <pthread.h>
@@ -10,8 +10,8 @@
 
 struct manager {
     int fd;
-    char heard[512];   /* in the order it came, each behind a space */
-    const char *until; /* then the program gets SIGTERM */
+    char heard[512];   /* the notifications in order, each preceded by a space */
+    const char *until; /* after this notification, the program gets SIGTERM */
 };
 
 static int setup(void **state)

@@ -1,4 +1,4 @@
-/* test_run.c - `dozor run`: options, exit codes, signals, the node it joins as, the launcher's pipe. */
+/* test_run.c - `dozor run`: options, exit codes, signals, joining a cluster, and the launcher's pipe. */
 #include "command.h"
 
 #include <sys/wait.h>
@@ -57,7 +57,7 @@ static void invalid_options_are_named_in_the_error(void **state)
     }
     expect_run(c, "--seeds a@127.0.0.1:1,b ~/main.lua", EXIT_USAGE);
     expect_text(c->captured.err, "'b' is not a valid node id");
-    expect_run(c, "--seeds a@127.0.0.1:1 ~/main.lua", EXIT_USAGE); /* not passed over in silence */
+    expect_run(c, "--seeds a@127.0.0.1:1 ~/main.lua", EXIT_USAGE); /* must not be silently ignored */
     expect_text(c->captured.err, "--seeds is a cluster option and requires --node");
     expect_run(c, "--behaviors ~/main.lua ~/main.lua", EXIT_USAGE);
     expect_text(c->captured.err, "is not a directory");
@@ -155,9 +155,9 @@ static void signal_runs_the_hooks_and_exits_with_zero(void **state)
     }
 }
 
-#define BOOT_FD 60 /* and behind it the pipe that tells of the launcher's end */
+#define BOOT_FD 60 /* the next descriptor is the pipe that signals the launcher's exit */
 
-/* In a child, with ourselves as its launcher. */
+/* Runs the command in a child process, with this process acting as its launcher. */
 static int run_booted(struct command *c, const struct buf *bytes, const char *line, bool launcher_ends)
 {
     char whole[512], said[128];

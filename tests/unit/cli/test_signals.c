@@ -1,4 +1,4 @@
-/* test_signals.c - what one signal, its twin and a second request mean to a command. */
+/* test_signals.c - how a command handles a stop signal, an immediate duplicate, and a second stop request. */
 #include <setjmp.h>
 #include <signal.h>
 #include <stdarg.h>
@@ -77,7 +77,7 @@ static int close_all(void **state)
     return uv_loop_close(&f->loop);
 }
 
-/* Two of one kind that wait at the same time are one; two kinds are two for certain. */
+/* Sends two different signals, because the kernel may merge two pending signals of the same kind. */
 static void send_twins(void)
 {
     kill(getpid(), SIGTERM);
@@ -126,7 +126,7 @@ static void duplicate_signal_after_shutdown_is_ignored(void **state)
     assert_int_equal(f->stops, 1);
     assert_int_equal(f->ends, 0);
     sigaction(SIGTERM, NULL, &action);
-    assert_true(action.sa_handler == SIG_DFL); /* the next one is the program's end */
+    assert_true(action.sa_handler == SIG_DFL); /* the next signal terminates the program */
 }
 
 static void default_handlers_are_restored_if_no_signal_arrived(void **state)

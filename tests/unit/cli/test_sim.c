@@ -1,4 +1,4 @@
-/* core/cli/sim.c: `dozor sim`, misused and used; the processes of its runs are this very program. */
+/* test_sim.c - valid and invalid uses of `dozor sim`. Each run executes this test program as a child process. */
 #include "command.h"
 
 static int setup(void **state)

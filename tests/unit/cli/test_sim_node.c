@@ -1,4 +1,4 @@
-/* core/cli/sim_node.c: one life of a host, stepped by hand. */
+/* test_sim_node.c - one simulated host from start to stop, stepped manually. */
 #include "simulated.h"
 
 #include "base/alloc.h"
@@ -19,7 +19,7 @@ static void begin(struct simulated *s, int nodes, const char *script)
         run.nodes[i] = sim_node_new(&run, i);
 }
 
-/* All that is due in that time, in order. */
+/* Advances the time by `ms`, and runs everything that becomes due, in order. */
 static void go_on(uint64_t ms)
 {
     uint64_t end = run.now_ns + ms * SIM_MS;
@@ -44,7 +44,7 @@ static void go_on(uint64_t ms)
     run.now_ns = end;
 }
 
-/* The orderly end of every life. */
+/* Stops every node gracefully. */
 static void stop_all(void)
 {
     for (size_t i = 0; i < run.options.up->node_count; i++)
@@ -55,7 +55,7 @@ static void stop_all(void)
         assert_true(run.nodes[i]->finished);
 }
 
-/* A run does not do this: its process ends. */
+/* Only tests free a node. A real run exits its OS process instead. */
 static void free_life(struct sim_node *n)
 {
     dz_host_free(n->host);
@@ -63,7 +63,7 @@ static void free_life(struct sim_node *n)
     mem_free(n);
 }
 
-/* Nothing stays. */
+/* Stops and frees everything. */
 static void end(void)
 {
     stop_all();
@@ -164,7 +164,7 @@ static void a_thread_is_busy_for_a_while_after_each_turn(void **state)
     end();
 }
 
-/* What the first node knows of the other one. */
+/* Returns the first node's view of the other node. */
 static struct candidate other_node(void)
 {
     struct candidate nodes[2];

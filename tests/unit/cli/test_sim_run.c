@@ -1,4 +1,4 @@
-/* core/cli/sim_run.c: whole runs, each in a process of its own, for hosts that crashed are left as they stand. */
+/* test_sim_run.c - complete runs. Each run has its own OS process, because crashed hosts are never freed. */
 #include "simulated.h"
 
 #include <sys/wait.h>
@@ -8,7 +8,7 @@ struct outcome {
     uint64_t hash;
 };
 
-/* What it printed is in s->captured.out. */
+/* Performs one run, and stores its output in s->captured.out. */
 static struct outcome play(struct simulated *s)
 {
     struct outcome o = {-1, 0};
@@ -73,7 +73,7 @@ static void failing_check_fails_the_run_with_a_message(void **state)
     assert_int_equal(play(s).failed, 1);
     expect_text(s->captured.out, "seed 1 at ");
     expect_text(s->captured.out, "ms: " SIMULATED_A ": two is three: it is not\n");
-    /* once, and the run is over */
+    /* The failure is printed only once, because it ends the run. */
     assert_null(strchr(strchr(s->captured.out, '\n') + 1, '\n'));
 }
 
@@ -138,7 +138,7 @@ static void crashed_nodes_restart(void **state)
     assert_true(lives > 2);
 }
 
-/* A child that counts while its host goes down again and again; the numbers that it has answered must be there. */
+/* A child that counts while its host crashes repeatedly. Every count that it has acknowledged must survive. */
 static const char counter[] =
     "local d = require 'dozor'\n"
     "d.behaviors.register('counter_kept', { durable = { 'n' }, init = function() return { n = 0 } end,\n"
@@ -168,7 +168,7 @@ static void saved_state_survives_a_crash_and_with_store_flush_a_power_cut(void *
     simulated_cluster(s, 1, counter);
     s->options.storm_ms = 20000;
     s->options.kinds = 1u << SIM_CRASH | 1u << SIM_POWER | 1u << SIM_STORE;
-    assert_int_equal(play(s).failed, 0); /* a database */
+    assert_int_equal(play(s).failed, 0); /* with a database as the store */
     strcpy(s->up.host.store, "a directory");
     s->up.host.store_flush = true;
     for (s->options.seed = 1; s->options.seed < 4; s->options.seed++)

@@ -1,4 +1,4 @@
-/* test_startup.c - what a program may inherit, in a process of its own for each test. */
+/* test_startup.c - the state that the program may inherit from its parent. Each test runs in its own OS process. */
 #include <errno.h>
 #include <fcntl.h>
 #include <setjmp.h>
@@ -14,7 +14,7 @@
 
 #include "cli/startup.h"
 
-/* The exit code of `body` in a process of its own. */
+/* Runs `body` in a child process, and returns the exit code. */
 static int code_of(int (*body)(void))
 {
     int status = 0;
@@ -56,7 +56,7 @@ static int with_signals_of_others(void)
     close(ends[0]);
     if (write(ends[1], "x", 1) != -1 || errno != EPIPE)
         return 2;
-    /* A program started from here has SIGPIPE as every program: yes(1) ends with its reader. */
+    /* A subprocess must get the default SIGPIPE action, so yes(1) is killed when its reader exits. */
     return system("test \"$(bash -c 'yes | head -n 1; echo ${PIPESTATUS[0]}' | tail -n 1)\" = 141") == 0 ? 0
                                                                                                          : 3;
 }
@@ -73,7 +73,7 @@ static void on_term(int number)
     _exit(5);
 }
 
-/* Leaves an orphan, waits until that is reaped, and asks its parent for a signal. */
+/* Creates an orphan, waits until the orphan is reaped, and asks the parent process to send a signal. */
 static _Noreturn void be_the_program(void)
 {
     int ends[2];

@@ -1,5 +1,5 @@
-/* test_test.c - `dozor test`: which files it runs, on which clock, and its exit code. What it prints of a failure
- * is in tests/integration/project.sh. */
+/* test_test.c - `dozor test`: which files it runs, on which clock, and its exit code. tests/integration/project.sh checks the
+ * output for failures. */
 #include "command.h"
 
 #include <sys/wait.h>
@@ -10,7 +10,7 @@ static int setup(void **state)
     return 0;
 }
 
-/* A simulated run ends the process it is in. */
+/* Runs the command in a child process, because a simulated run exits its process. */
 static int run(struct command *c, const char *line)
 {
     int status = 0;

@@ -1,4 +1,4 @@
-/* test_up.c - `dozor up`: configs good and bad, and a real cluster whose nodes are this very program. */
+/* test_up.c - `dozor up`: valid and invalid configs, and a real cluster whose nodes execute this test program. */
 #include "command.h"
 
 static int setup(void **state)

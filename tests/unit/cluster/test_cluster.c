@@ -56,7 +56,7 @@ static void start_waits_two_seconds_for_seeds_that_do_not_answer(void **state)
     world_fini(&w);
 }
 
-/* c remembers a life of b that came later than the present one, by b's clock; a has met this one only. */
+/* c remembers an incarnation of b that is higher than b's current one. a has seen only the current incarnation. */
 static void node_with_a_stale_incarnation_takes_a_later_one_even_after_joining(void **state)
 {
     struct world w;
@@ -86,7 +86,7 @@ static void node_with_a_stale_incarnation_takes_a_later_one_even_after_joining(v
     host_expect(&w, 0, "down b replaced;A down noconnection;up b joined;up c joined;");
     host_expect(&w, 1, "down a new_incarnation;up a healed;up c joined;");
     host_expect(&w, 2, "up b joined;up a joined;");
-    /* The pid of before leads to the same process. */
+    /* The old pid still refers to the same process. */
     assert_int_equal(actor_send(&w.hosts[0].runtime.threads[1], MSG_SEND, a->proc.pid, seen, 0, 5), 0);
     world_settle(&w);
     host_expect(&w, 1, "B send 5;");
@@ -403,7 +403,7 @@ static void a_host_whose_clock_is_behind_takes_a_later_incarnation(void **state)
     w.hosts[1].runtime.now_ns = 0;
     host_init(&w, 1);
     uint64_t now = w.hosts[0].runtime.now_ns;
-    w.hosts[1].runtime.now_ns = 500 * STEPPED_MS; /* its wall clock reads less than at its first start */
+    w.hosts[1].runtime.now_ns = 500 * STEPPED_MS; /* its wall clock is now earlier than at its first start */
     host_start(&w.hosts[1], seeds, 1);
     w.hosts[1].runtime.now_ns = now;
     world_run(&w, 100);
@@ -437,7 +437,7 @@ static void hello_carries_the_node_attributes(void **state)
     assert_memory_equal(attributes.data, map, sizeof map);
     char former[8];
     term_print(known.data, known.len, former, sizeof former);
-    assert_string_equal(former, "{}"); /* it had no other node id */
+    assert_string_equal(former, "{}"); /* the node has had no other id */
     buf_fini(&attributes);
     buf_fini(&known);
     world_fini(&w);

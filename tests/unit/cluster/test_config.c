@@ -1,4 +1,4 @@
-/* test_config.c - whether a cluster's configuration makes sense, and its defaults. */
+/* test_config.c - the validation and the defaults of a cluster's configuration. */
 #include <string.h>
 #include "../base/check.h"
 #include "base/err.h"

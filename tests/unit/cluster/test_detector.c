@@ -33,7 +33,7 @@ static void tick(struct trace *t, uint64_t now)
     }
 }
 
-/* Ticks whenever one is due. */
+/* Advances the time from `from` to `to`, and ticks the detector whenever a tick is due. */
 static void run(struct trace *t, uint64_t from, uint64_t to)
 {
     for (uint64_t now = from; now <= to && !t->over;) {

@@ -6,11 +6,11 @@
 
 static const uint8_t seven[] = {7};
 
-/* Two hosts' identity tables and how each sees the other. */
+/* The node tables of two hosts, and each host's view of their session. */
 struct pair {
     struct nodes a, b;
-    struct envelope_ends from_a; /* as a writes to b */
-    struct envelope_ends at_b;   /* as b reads from a */
+    struct envelope_ends from_a; /* used when a encodes for b */
+    struct envelope_ends at_b;   /* used when b decodes from a */
 };
 
 static uint32_t named(const struct nodes *n, uint32_t host)

@@ -37,7 +37,7 @@ static void newer_supervisor_stops_remote_children_of_the_older_one(void **state
     world_fini(&w);
 }
 
-/* One whose name is taken, as it will hear, must not have ended anybody before. */
+/* A root may still find that its name is taken, so it must not stop any process before then. */
 static void root_supersedes_nothing_until_it_holds_its_name(void **state)
 {
     struct world w;
@@ -78,7 +78,6 @@ static void lower_node_id_wins_between_equal_epochs(void **state)
     world_fini(&w);
 }
 
-/* Two sides of a partition start a root of one name: whoever meets a child of the other has to know which root it is of. */
 static void many_placements_and_names_are_sent_in_batches(void **state)
 {
     struct world w;
@@ -102,7 +101,7 @@ static void many_placements_and_names_are_sent_in_batches(void **state)
     world_fini(&w);
 }
 
-/* Host 2 is asked by host 0 to start something because host 1 is down: host 2 has acted on that by then. */
+/* Host 0 asks host 2 for a start because host 1 is down. Host 2 must have handled that loss before the request arrives. */
 static void node_down_notice_arrives_before_the_messages_it_causes(void **state)
 {
     struct world w;
@@ -114,7 +113,7 @@ static void node_down_notice_arrives_before_the_messages_it_causes(void **state)
     assert_int_equal(
         links_add(&w.hosts[2].runtime.threads[1], &c->proc, LINK_PARENT, c->proc.parent, 0, NULL), 0);
     place(&w, 2, c, "r/c", 2, 1, 1, 0);
-    /* Host 2 itself has seen no more than that the link closed. */
+    /* Host 2 itself has only seen the link close. */
     membership_broken(&w.hosts[0].cluster->membership, 0, "x", 0);
     struct node *n = membership_find(&w.hosts[0].cluster->membership, w.hosts[1].id, strlen(w.hosts[1].id));
     mem_net_mute(&w.net, 0, 1, true);
@@ -151,7 +150,7 @@ static void stale_node_down_notice_does_not_end_a_new_session(void **state)
     (void)state;
     world_init(&w, 3);
     world_mesh(&w);
-    /* Host 0 loses host 1 alone and meets it again; host 1 counts that. */
+    /* Only host 0 loses host 1 and then reconnects. Host 1 counts that loss. */
     mem_net_mute(&w.net, 0, 1, true);
     world_run(&w, 11000);
     mem_net_mute(&w.net, 0, 1, false);

@@ -1,15 +1,15 @@
-/* Every allocation of what two processes of two nodes tell each other fails once in turn: a call is answered
- * once, an end is seen once, what was not said is told to who said it. */
+/* Makes each allocation fail in turn while processes on two nodes communicate. Each call must get one reply, each exit must be seen
+ * once, and a sender must be notified if its message could not be sent. */
 #include "proc/links.h"
 
 #include "faults.h"
 
-#define MUCH 5000u /* more than a link's reserved room is for */
+#define MUCH 5000u /* larger than a link's reserved space */
 
 static struct actor *a, *b;
 static uint8_t much[MUCH] = {0xda, (MUCH - 3) >> 8, (MUCH - 3) & 0xff};
 
-/* Answers with what it was asked. */
+/* Replies to a call with the call's own payload. */
 static void echo(struct thread *t, struct actor *self, struct msg *m)
 {
     if (m->kind != MSG_CALL) {
@@ -68,7 +68,7 @@ static int connect_a_b(struct world *w, bool link)
     return err;
 }
 
-/* With a reason that may find no memory on its way; b's own is there. */
+/* Makes b exit. The reason is already allocated, but the allocations that send it to the other node may fail. */
 static void end_b(struct world *w, struct blob *reason)
 {
     process_begin_exit(faults_thread(w, 1), &b->proc, reason, 0);

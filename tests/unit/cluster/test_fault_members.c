@@ -1,5 +1,5 @@
-/* Every allocation of what nodes do to know each other fails once in turn: they meet all the same, lose whom
- * they must, once, and meet again. */
+/* Makes each allocation of the membership protocol fail in turn. The nodes must still connect, report each loss exactly once, and
+ * reconnect. */
 #include "faults.h"
 
 /* --- a node joins --- */
@@ -13,7 +13,7 @@ static void stop_last(struct world *w)
 
 static uint64_t clock_behind_ms;
 
-/* Starting is refused as a whole, and can be asked for again. */
+/* A failed start has no partial effect, and can be retried. */
 static void start_last(struct world *w)
 {
     struct host *h = &w->hosts[w->count - 1];
@@ -60,7 +60,7 @@ static void node_joins_despite_an_allocation_failure(void **state)
 
 /* --- nodes are lost and come back --- */
 
-/* How often the host saw that node come and go; it is there now, so it came as often as it went. */
+/* Returns how often host i has lost the node. The node is up now, so the numbers of ups and downs must match. */
 static int losses(struct world *w, int i, char node)
 {
     char up[] = "up ?", down[] = "down ?";
@@ -93,7 +93,7 @@ static void nodes_reconnect_despite_an_allocation_failure(void **state)
     faults_each(&(struct faults){2, NULL, cut, 200, lost_and_found});
 }
 
-/* The third one reaches both: they are suspects for long, and then the session ends on both sides. */
+/* The third node still reaches both nodes, so they stay suspect for a long time. Then the session ends on both sides. */
 static void mute(struct world *w)
 {
     mem_net_mute(&w->net, 0, 1, true);
@@ -140,7 +140,8 @@ static void dead_node_is_declared_down_and_rejoins_after_restart(void **state)
     faults_each(&(struct faults){3, NULL, kill_and_start, 200, replaced});
 }
 
-/* The others remember a later life of it: it takes a later one still, whose processes can be reached. */
+/* The other nodes remember a higher incarnation of this node. It must choose an even higher one, and its processes must be
+ * reachable. */
 static void start_with_an_old_clock(struct world *w)
 {
     clock_behind_ms = 500;

@@ -1,5 +1,5 @@
-/* Every allocation of what cluster-wide names cost fails once in turn: whoever asked is told, the nodes agree
- * afterwards who has the name, and it can be taken or freed then. */
+/* Makes each allocation for cluster-wide names fail in turn. The requester must get a reply, the nodes must then agree on the
+ * name's owner, and the name must remain usable. */
 #include "names.h"
 
 #include "faults.h"
@@ -12,7 +12,7 @@ static void two_processes(struct world *w)
     b = host_actor(w, 1, 'B');
 }
 
-/* The same owner everywhere, or none. */
+/* Checks that all hosts agree on whether `owner` has the name. */
 static bool agreed_owner(struct world *w, const char *name, int owner_host, const struct actor *owner)
 {
     bool has = has_name(w, 0, name, owner_host, owner);
@@ -90,7 +90,7 @@ static void name_of_an_exited_process_is_freed_on_all_nodes(void **state)
     faults_each(&(struct faults){3, a_has_it, kill_a, 600, b_can_have_it_too});
 }
 
-/* --- two owners meet --- */
+/* --- two owners of one name reconnect --- */
 
 static void both_have_it(struct world *w)
 {

@@ -1,5 +1,5 @@
-/* Every allocation of what it costs to know where a child lives fails once in turn: of two copies the newer
- * one remains, never both, and the next start is allowed. */
+/* Makes each allocation for tracking placements fail in turn. Of two copies of a child only the newer may remain, and the next
+ * start must be allowed. */
 #include "copies.h"
 #include "remote_spawns.h"
 
@@ -16,7 +16,7 @@ static int copies_at(struct world *w, int i)
     return count;
 }
 
-/* --- a start takes the place of an older copy --- */
+/* --- a start replaces an older copy --- */
 
 static void ask_with_epoch(struct world *w, uint8_t number)
 {
@@ -62,7 +62,7 @@ static void newer_copy_never_starts_before_the_older_one_exits(void **state)
     faults_each(&(struct faults){2, an_older_copy_lives, ask_for_newer, 1500, one_copy});
 }
 
-/* --- two copies meet --- */
+/* --- the nodes of two copies reconnect --- */
 
 static void a_copy_on_each_side(struct world *w)
 {
@@ -112,7 +112,7 @@ static void part_and_meet(struct world *w)
     world_meet(w);
 }
 
-/* A supervisor is told that its child's node is lost; the child ends by itself. */
+/* The supervisor is notified that its child's node is lost, and the child exits on its own. */
 static void no_child_lives(struct world *w)
 {
     assert_int_equal(copies_at(w, 1), 0);
@@ -125,7 +125,7 @@ static void the_child_of_a_lost_supervisor_ends(void **state)
     faults_each(&(struct faults){2, a_has_a_child_there, part_and_meet, 600, no_child_lives});
 }
 
-/* --- what is noted --- */
+/* --- recording a placement --- */
 
 static int noted;
 static uint64_t number;

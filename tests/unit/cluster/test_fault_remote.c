@@ -1,5 +1,5 @@
-/* Every allocation of what a node does with another one's processes fails once in turn: whoever asked is
- * told, once, and what lives on the other node is what the answer says. */
+/* Makes each allocation fail in turn while one node operates on another node's processes. The requester must get exactly one reply,
+ * and the state of the other node must match that reply. */
 #include "remote_spawns.h"
 
 #include "faults.h"
@@ -119,7 +119,7 @@ static void ask_info(struct world *w)
     faults_ask(w, a, faults_far(w, b), MSG_GET_INFO, NULL, 0);
 }
 
-/* nil would say that there is no such process. */
+/* A nil reply would mean that the process does not exist. */
 static bool is_told_of_b(struct world *w)
 {
     return faults_done(w, 0, 'A') && strcmp(faults_answer(w, 0, 'A'), "reply nil") != 0;

@@ -1,4 +1,4 @@
-/* test_frames.c - control frames: a byte and a term, sent to one peer or to all, and read with care. */
+/* test_frames.c - control frames, which consist of a type byte and a term: sending to one or all peers, and validation. */
 #include "recorded_routes.h"
 
 static void a_control_frame_is_a_byte_and_a_term(void **state)

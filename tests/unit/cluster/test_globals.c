@@ -156,8 +156,6 @@ static void unregister_frees_the_name_everywhere(void **state)
     world_fini(&w);
 }
 
-/* Host 2 sees both while 0 and 1 do not see each other. */
-/* While the question is on its way to a node that does not answer, a stronger registration turns up with another one. */
 static void pid_of_an_earlier_incarnation_is_treated_as_dead(void **state)
 {
     static const char text[] = "<a@127.0.0.1:4000/7.1.1>";
@@ -258,7 +256,7 @@ static void name_of_a_lost_node_is_free_once_all_nodes_declare_it_down(void **st
     mem_net_cut(&w.net, 0, 1, true);
     world_run(&w, 11000);
     host_expect(&w, 0, "down b unreachable;");
-    ask_name(&w, 0, c, "n"); /* host 2 reaches the owner all the time */
+    ask_name(&w, 0, c, "n"); /* host 2 can still reach the owner */
     world_run(&w, 1100);
     host_expect(&w, 0, "C failed name_taken;");
     ask_name(&w, 0, a, "n");
@@ -365,7 +363,7 @@ static void registration_that_loses_before_its_reply_fails(void **state)
     world_forget(&w);
     w.net.delay_ns = 100 * STEPPED_MS;
     ask_name(&w, 0, a, "n");
-    world_run(&w, 250); /* entered here, and the third node has not told yet that it has seen it */
+    world_run(&w, 250); /* registered here, but the third node has not confirmed it yet */
     assert_true(has_name(&w, 0, "n", 0, a));
     mem_net_cut(&w.net, 0, 1, false);
     world_run(&w, 130);
@@ -392,7 +390,7 @@ static void registration_succeeds_if_the_rival_owner_has_since_exited(void **sta
     ask_name(&w, 0, a, "n");
     world_run(&w, 250);
     assert_true(has_name(&w, 0, "n", 0, a));
-    mem_net_mute(&w.net, 0, 2, true); /* it has seen the name, and does not get to say so */
+    mem_net_mute(&w.net, 0, 2, true); /* host 2 has seen the name, but its confirmation is lost */
     w.net.delay_ns = STEPPED_MS;
     mem_net_cut(&w.net, 0, 1, false);
     world_run(&w, 50);
@@ -483,7 +481,7 @@ static void pending_registration_has_a_one_second_deadline_and_is_freed_with_the
     world_fini(&w);
 }
 
-/* Each is malformed for each of the frames a peer sends. */
+/* Each of these payloads is malformed for every type of frame. */
 static const struct {
     const char *bytes;
     size_t len;
@@ -530,7 +528,7 @@ static void unsolicited_replies_are_ignored(void **state)
     mem_net_mute(&w.net, 0, 1, true);
     struct actor *a = host_actor(&w, 0, 'A');
     ask_name(&w, 0, a, "n");
-    /* From somebody who was not asked, then before it is entered, then by the one who was. */
+    /* A reply from a peer that was not queried is ignored, and so is a confirmation that arrives before the registration. */
     assert_int_equal(globals_receive(g, CLUSTER_GLOBAL_REPLY, peer + 99, (const uint8_t *)"\x92\x01\xc0", 3),
                      0);
     assert_int_equal(globals_receive(g, CLUSTER_GLOBAL_SEEN, peer, (const uint8_t *)"\x91\x01", 2), 0);

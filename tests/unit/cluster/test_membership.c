@@ -97,7 +97,7 @@ static void a_newer_incarnation_ends_the_older_session_first(void **state)
     membership_exchanged(&s.m, 2, 6);
     expect(&s, "lost b replaced close announce;up b joined;");
     membership_learnt(&s.m, "b@h:2", 5, 9, 7);
-    expect(&s, ""); /* somebody says so, but we hear it */
+    expect(&s, ""); /* a peer reports this, but we still receive from the node */
     membership_closed(&s.m, 2, PEER_EOF, 8);
     membership_learnt(&s.m, "b@h:2", 5, 9, 8);
     expect(&s, "lost b replaced close announce;dial b;");
@@ -174,7 +174,7 @@ static void suspect_is_probed_through_other_peers(void **state)
     end(&s);
 }
 
-/* A node that went silent for everybody at once is not unreachable for this host alone, whatever the others heard before. */
+/* The node counts as unreachable only if another node has received from it recently. Older reports do not count. */
 static void suspect_heard_only_by_others_is_unreachable_until_it_recovers(void **state)
 {
     struct script s;
@@ -247,7 +247,7 @@ static void remote_down_notice_applies_unless_the_node_is_heard_or_has_rejoined(
     membership_verdict(&s.m, "b@h:2", 5, 7, 1, 10);
     membership_verdict(&s.m, "b@h:2", 5, 6, 9, 10);
     expect(&s, "");
-    membership_verdict(&s.m, "b@h:2", 5, 7, 2, 10); /* but we hear it ourselves */
+    membership_verdict(&s.m, "b@h:2", 5, 7, 2, 10); /* but we still receive from the node */
     expect(&s, "");
     membership_closed(&s.m, 1, PEER_EOF, 10);
     membership_verdict(&s.m, "b@h:2", 5, 7, 2, 10);
@@ -414,7 +414,7 @@ static void a_corrupted_record_breaks_an_invariant(void **state)
     begin(&s);
     session(&s, "b@h:2", 1, 7, 0);
     assert_null(membership_broken_invariant(&s.m));
-    s.m.nodes[0]->status = NODE_DOWN; /* with a session */
+    s.m.nodes[0]->status = NODE_DOWN; /* inconsistent: the node still has a session */
     assert_non_null(membership_broken_invariant(&s.m));
     s.m.nodes[0]->status = NODE_JOINING;
     end(&s);

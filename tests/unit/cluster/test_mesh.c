@@ -13,7 +13,7 @@ static void fifty_hosts_form_a_mesh_and_settle(void **state)
         for (int k = 0; k < WORLD_HOSTS; k++)
             assert_true(nodes[k].connected);
     }
-    /* An idle node costs its heartbeats, and the list of nodes now and then. */
+    /* An idle node sends only heartbeats and an occasional list of nodes. */
     uint64_t before = w->net.delivered;
     world_run(w, 1000);
     uint64_t pairs = (uint64_t)WORLD_HOSTS * (WORLD_HOSTS - 1);

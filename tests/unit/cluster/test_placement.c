@@ -36,7 +36,7 @@ static void begin(struct copies *t)
     placement_init(&t->p, &(struct placement_ports){t, alive, lost, see});
 }
 
-/* "1.2.3" as an epoch. */
+/* Builds a key from a path and an epoch that is written like "1.2.3". */
 static struct place_key key(const char *path, const char *numbers, char *epoch)
 {
     size_t len = 0;
@@ -160,13 +160,13 @@ static void guests_are_children_of_remote_supervisors_and_their_descendants(void
     begin(&t);
     add_by(&t, "r/s", "3.1", 1, 2);
     add(&t, "r/s/c", "3.1.1", 2);
-    add(&t, "r/s/d", "2.1.1", 3); /* of an earlier life of that supervisor, here */
+    add(&t, "r/s/d", "2.1.1", 3); /* a child of an earlier, local instance of that supervisor */
     add(&t, "x", "3", 4);
     add(&t, "x/c", "3.1", 5);
     add_by(&t, "y/c", "3.1", 6, 1);
     t.dead[6] = true;
     add_by(&t, "z/c", "3.1", 7, 1);
-    add(&t, "z/c", "3.1", 8); /* the same start, passed on */
+    add(&t, "z/c", "3.1", 8); /* the same start, handed on to another process */
     struct pid *guests;
     uint32_t count = placement_of_others(&t.p, &guests);
     for (uint32_t i = 0; i < count; i++)
@@ -205,7 +205,7 @@ static void malformed_keys_are_refused(void **state)
     assert_int_equal(placement_check_key(&k), ERR_FORMAT);
     k.epoch_len = 16;
     assert_int_equal(placement_check_key(&k), 0);
-    /* No root gets that far; one that went on from there would count from 0 again. */
+    /* No real root reaches such a number, and counting on from it could wrap around to 0. */
     k.epoch = "\x80\0\0\0\0\0\0\1\0\0\0\0\0\0\0\1";
     assert_int_equal(placement_check_key(&k), ERR_FORMAT);
     char deep[140];

@@ -1,4 +1,4 @@
-/* test_registrations.c - the registrations on cluster-wide names, by name and by process, and which of them wins. */
+/* test_registrations.c - the registrations of cluster-wide names: lookup by name and by process, and conflict resolution. */
 #include "names.h"
 #include "cluster/registrations.h"
 
@@ -11,7 +11,7 @@ static void freeing_a_name_reveals_the_shadowed_registration(void **state)
     mem_net_cut(&w.net, 1, 2, true);
     world_separate(&w);
     struct actor *a = host_actor(&w, 0, 'A'), *b = host_actor(&w, 1, 'B');
-    take_name(&w, 0, a, "m"); /* so that the number of n is the higher one */
+    take_name(&w, 0, a, "m"); /* so that n gets the higher number */
     take_name(&w, 0, a, "n");
     take_name(&w, 1, b, "n");
     mem_net_cut(&w.net, 1, 2, false);
@@ -50,7 +50,7 @@ static void losing_the_owner_node_reveals_the_shadowed_registration(void **state
     world_fini(&w);
 }
 
-/* A registration of that process in the table of host 0. */
+/* Adds a registration for the process to host 0's table. */
 static struct registration_entry *registration(struct world *w, const char *name, struct pid pid,
                                                uint64_t number, const char *path, uint8_t epoch)
 {
@@ -73,7 +73,7 @@ static void drop(struct world *w, struct registration_entry *e)
     registrations_remove(&w->hosts[0].cluster->globals.registrations, e);
 }
 
-/* A process on a node of that id, as host 0 names it. */
+/* Returns host 0's pid for a process on the node with this id. */
 static struct pid remote(struct world *w, const char *id, uint32_t slot)
 {
     uint32_t node;
@@ -114,12 +114,12 @@ static void newer_epoch_of_the_same_path_wins_regardless_of_number(void **state)
                               *newer = registration(&w, "n", remote(&w, "c@h:1", 1), 2, "r", 2);
     assert_true(wins(&w, "n", newer));
     struct registration_entry *other =
-        registration(&w, "n", remote(&w, "d@h:1", 1), 5, "s", 1); /* of another path: the number counts */
+        registration(&w, "n", remote(&w, "d@h:1", 1), 5, "s", 1); /* another path, so the number decides */
     assert_true(wins(&w, "n", other));
     struct registration_entry *alike = registration(&w, "n", remote(&w, "a2@h:1", 1), 1, "r", 2);
     assert_true(wins(&w, "n", other));
     drop(&w, other);
-    assert_true(wins(&w, "n", alike)); /* equal epochs: the lower node */
+    assert_true(wins(&w, "n", alike)); /* with equal epochs, the lower node id wins */
     drop(&w, newer);
     drop(&w, older);
     drop(&w, alike);

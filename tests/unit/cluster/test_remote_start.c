@@ -23,7 +23,7 @@ static void a_refused_start_names_the_node(void **state)
     w.hosts[1].runtime.born = NULL;
     struct actor *a = host_actor(&w, 0, 'A');
     spawn(&w, a, 1, &options);
-    /* The error as it is, not as the journal shortens it. */
+    /* Inspect the reply itself, because the journal abbreviates errors. */
     while (!a->wait.reply) {
         mem_net_step(&w.net, w.hosts[0].runtime.now_ns);
         stepped_turn(&w.hosts[1].runtime);
@@ -54,9 +54,8 @@ static void a_start_on_a_lost_node_fails_with_noconnection(void **state)
     world_fini(&w);
 }
 
-/* The node answered, and froze, or the link broke, before the answer came: nobody has its pid. */
-/* As the process that makes a supervisor out of a registered spec does it: the request is here already when the node it came
- * from is lost. */
+/* The request has already arrived when its node is lost. This can happen to the process that builds a supervisor from a registered
+ * spec. */
 static void process_does_not_start_if_its_supervisor_node_is_down(void **state)
 {
     struct world w;

@@ -159,7 +159,7 @@ static void message_for_an_older_incarnation_is_bounced(void **state)
     world_run(&w, 50);
     host_expect(&w, 0, "down b replaced;up b joined;");
     struct actor *a = host_actor(&w, 0, 'A');
-    host_actor(&w, 1, 'N'); /* takes the slot and generation the old one had */
+    host_actor(&w, 1, 'N'); /* reuses the old process's slot and generation */
     host_call(&w, 0, a, old, 1);
     host_expect(&w, 0, "A failed noproc;");
     host_expect(&w, 1, "up a joined;");
@@ -223,7 +223,7 @@ static void full_link_rejects_casts_and_ends_the_session_if_a_signal_does_not_fi
     world_fini(&w);
 }
 
-/* A term of `len` bytes and a few more. */
+/* Returns a message whose payload is slightly longer than `len` bytes. */
 static struct msg *great(enum msg_kind kind, const struct actor *from, struct pid to, uint64_t ref,
                          size_t len)
 {
@@ -260,7 +260,7 @@ static void mandatory_message_is_shortened_on_a_full_link(void **state)
     w.net.room = 10000;
     struct msg *m = great(MSG_REPLY, a, pid, 7, 20000);
     assert_int_equal(proc_send_patiently(t, &m), ERR_OVERLOADED);
-    assert_non_null(m); /* who can wait keeps it */
+    assert_non_null(m); /* a sender that can wait keeps the message */
     msg_free(m);
     host_call(&w, 0, a, pid, -1);
     m = great(MSG_REPLY, b, back, a->proc.wait->ref, 20000);
@@ -269,7 +269,7 @@ static void mandatory_message_is_shortened_on_a_full_link(void **state)
     host_expect(&w, 0, "A failed overloaded;");
     host_expect(&w, 1, "B call -1;");
     m = great(MSG_REQUEST, a, pid, 9, 20000);
-    proc_send_must(t, m); /* its sender hears, here */
+    proc_send_must(t, m); /* the local sender gets the error */
     m = great(MSG_STOP, a, pid, 0, 20000);
     proc_send_must(t, m);
     world_settle(&w);
@@ -291,7 +291,7 @@ static void failure_to_send_a_name_update_ends_the_session(void **state)
     world_run(&w, 50);
     w.net.refuse_sends = 1;
     assert_true(
-        cluster_global_unregister(w.hosts[0].cluster, "n", 1)); /* the other side would have it for ever */
+        cluster_global_unregister(w.hosts[0].cluster, "n", 1)); /* or the peer would keep the name forever */
     world_run(&w, 1000);
     host_expect(&w, 0, "down b overloaded;up b healed;");
     assert_true(pid_is_none(globals_whereis(&w.hosts[1].cluster->globals, "n", 1)));
@@ -319,11 +319,11 @@ static void a_small_signal_has_room_on_a_full_link(void **state)
 static void hostile_frames_only_end_the_session(void **state)
 {
     static const uint8_t frames[][12] = {
-        {0},                    /* no such frame */
-        {1},                    /* an envelope that stops */
-        {1, MSG_TASK, 0, 0, 0}, /* cut */
-        {4, 0x91},              /* an exchange that stops */
-        {8, 0xc1},              /* no term at all */
+        {0},                    /* an unknown frame type */
+        {1},                    /* a truncated envelope */
+        {1, MSG_TASK, 0, 0, 0}, /* truncated later */
+        {4, 0x91},              /* a truncated exchange */
+        {8, 0xc1},              /* not a valid term */
     };
     (void)state;
     for (size_t i = 0; i < sizeof frames / sizeof frames[0]; i++) {

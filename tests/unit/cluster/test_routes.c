@@ -115,7 +115,7 @@ static void first_message_is_sent_immediately_and_later_ones_are_batched(void **
     routes_flush(&r.routes, &t);
     assert_string_equal(r.transport.text, "5/1/1;5/1/2...;5/1/3...;6/1/1;flush 5;");
     r.transport.text[0] = 0;
-    list_push_back(&t.runq, &other); /* somebody else is about to run */
+    list_push_back(&t.runq, &other); /* another process is about to run */
     assert_int_equal(gather(&r, &t, 5, "x"), 0);
     list_remove(&other);
     routes_flush(&r.routes, &t);

@@ -1,6 +1,6 @@
 #include "world.h"
 
-/* Everything of the world runs but one worker of host 0. */
+/* Runs all threads except one worker of host 0. */
 static void run_without_worker(struct world *w, uint64_t ms)
 {
     struct stepped_runtime *slow = &w->hosts[0].runtime;

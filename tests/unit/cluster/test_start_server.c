@@ -1,5 +1,4 @@
-/* test_start_server.c - processes started for other nodes: answered, cancelled, too late, held back by older
- * copies. */
+/* test_start_server.c - starts on behalf of other nodes: replies, cancellations, timeouts, and waiting for older copies. */
 #include "cluster/state.h"
 #include "remote_spawns.h"
 
@@ -344,11 +343,11 @@ static void deferred_start_is_refused_if_a_newer_one_has_arrived(void **state)
     host_expect(&w, 0, "C reply <b@127.0.0.1:4001/1001.2.1>;");
     assert_int_equal(atomic_load(&w.hosts[1].runtime.rt.table.count), 1);
     assert_true(list_empty(&server_of(&w, 1)->held));
-    world_run(&w, START_STOP_MS); /* until nobody is to be broken off any more */
+    world_run(&w, START_STOP_MS); /* until no start can be cancelled any more */
     world_fini(&w);
 }
 
-/* Its terminate does not return. */
+/* A `terminate` callback that never returns. */
 static void stubborn_terminate(struct thread *t, struct actor *a)
 {
     stepped_terminate(t, a);
@@ -399,7 +398,7 @@ static void duplicate_start_request_runs_once(void **state)
     world_settle(&w);
     assert_int_equal(server_of(&w, 1)->served.count, 1);
     assert_int_equal(atomic_load(&w.hosts[1].runtime.rt.table.count), 1);
-    m->ref = 9; /* no other node's start */
+    m->ref = 9; /* not a valid ref for a remote start */
     buf_clear(&frame);
     assert_int_equal(envelope_encode(&frame, &ends, m, NULL, 0), 0);
     assert_int_equal(start_receive_spawn(server_of(&w, 1), &theirs, frame.data, frame.len), ERR_FORMAT);

@@ -1,4 +1,4 @@
-/* test_cluster.c - into a cluster and out of it: what is answered, and what a start that failed leaves behind. */
+/* test_cluster.c - joining and leaving a cluster: the replies, and the state after a failed start. */
 #include "hosted.h"
 
 #include <arpa/inet.h>
@@ -91,7 +91,7 @@ static void non_loopback_address_requires_a_long_secret(void **state)
     refuses(f, "a", "listen = \"0.0.0.0:0\", secret = \"short\"", ERR_CONFIG, "at least 32");
 }
 
-/* Nobody is asked for a passphrase. */
+/* An encrypted key must be rejected without a prompt for its passphrase. */
 static void refuses_locked_key(struct hosted *f, const struct certificates *c)
 {
     unsigned char passphrase[] = "x";
@@ -154,7 +154,8 @@ static uint32_t node_count(struct hosted *f)
     return count;
 }
 
-/* Each joins with its own settings; both go on alone, and each says once why, however often it dials again. */
+/* Starts two hosts with incompatible settings. They must stay disconnected, and each must log the reason once despite
+ * redialling. */
 static void keep_apart(struct hosted *f, const char *mine, const char *others)
 {
     struct hosted *other;
@@ -204,7 +205,7 @@ static void hosts_with_different_cas_do_not_connect(void **state)
     certificates_remove(&other);
 }
 
-/* A seed that takes the connection and says nothing keeps the first exchange open. */
+/* A seed that accepts the connection but never responds keeps the first exchange pending. */
 static int silent_seed(char *seeds, size_t size)
 {
     struct sockaddr_in address = {.sin_family = AF_INET, .sin_addr = {htonl(INADDR_LOOPBACK)}};

@@ -1,4 +1,4 @@
-/* test_config.c - settings: what is taken, what is refused and how it is said. */
+/* test_config.c - valid and invalid settings, and the error messages. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -1,5 +1,5 @@
-/* test_drain.c - what supervisors of other nodes have here ends before the goodbye; who does not end: failover.lua
- * (integration). */
+/* test_drain.c - the children of remote supervisors stop before their node says goodbye. tests/integration/cases/failover.lua tests
+ * children that refuse to stop. */
 #include "hosted.h"
 
 struct pair {
@@ -18,7 +18,7 @@ static int begin(dz_context *context, dz_reader *args, void **state)
     return 0;
 }
 
-/* Long enough that a copy started at once would come first. */
+/* The delay is long enough that a replacement which started too early would be seen first. */
 static void end_slowly(dz_context *context, void *state, dz_reader *reason)
 {
     struct timespec some = {0, 50000000};

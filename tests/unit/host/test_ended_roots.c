@@ -1,4 +1,4 @@
-/* test_ended_roots.c - which ends of root supervisors are remembered, and for how long. */
+/* test_ended_roots.c - which exits of root supervisors are remembered, and for how long. */
 #include "host/ended_roots.h"
 
 #include <stdio.h>

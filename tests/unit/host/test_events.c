@@ -1,9 +1,9 @@
-/* test_events.c - the event hub: numbering, handing on, subscribers of this node and of others. */
+/* test_events.c - the event hub: numbering, forwarding, and local and remote subscribers. */
 #include "hosted.h"
 
 #include "host/events.h"
 
-/* A subscription of the process: the hub's answer comes to it and is dropped. */
+/* Sends a request to the hub on behalf of `who`. That process receives the hub's reply and drops it. */
 static void ask_hub(struct hosted *f, dz_process who, uint16_t code, const char *text)
 {
     struct buf term = literal(text);
@@ -175,7 +175,7 @@ static void remote_events_reach_cluster_wide_subscribers(void **state)
     snprintf(seeds, sizeof seeds, "seeds = { %.400s }", hosted_text(f, &value, NULL));
     assert_int_equal(hosted_join(other, "b", seeds, NULL), 0);
     for (int i = 0; seen_count(&remote) == 0 && i < 1000;
-         i++) /* the hubs meet a moment later than the nodes */
+         i++) /* the hubs connect shortly after the nodes do */
         assert_int_equal(
             hosted_supervise(other, "{ children = { { id = \"c\", behavior = \"recorder\" } } }", &sup), 0);
     seen_await(&remote, 1);

@@ -1,4 +1,4 @@
-/* test_history.c - the last events, of which single children's push out none of the others. */
+/* test_history.c - the history of recent events. Events about individual children must not evict other events. */
 #include "host/history.h"
 
 #include <stdio.h>
@@ -85,8 +85,8 @@ static void any_number_of_restarts_and_moves_is_counted_for_a_day(void **state)
     struct build b;
     char got[256];
     history_init(&h);
-    add(&h, "child_restarted", 1, "");               /* its slot is used again */
-    add(&h, "child_restarted", HISTORY_SLOT_MS, ""); /* it is older than asked for */
+    add(&h, "child_restarted", 1, "");               /* this event's time slot is reused later */
+    add(&h, "child_restarted", HISTORY_SLOT_MS, ""); /* older than the requested period */
     for (unsigned i = 0; i <= HISTORY_CHILDREN; i++)
         add(&h, "child_restarted", 2 * HISTORY_SLOT_MS + i, "");
     add(&h, "child_migrated", HISTORY_SLOTS * HISTORY_SLOT_MS, "");

@@ -4,7 +4,7 @@
 #include <signal.h>
 #include "fault_alloc.h"
 
-/* What one thread says of itself. */
+/* The state that one thread reports about itself. */
 struct look {
     sem_t done;
     bool sigpipe_blocked;
@@ -63,7 +63,7 @@ static void host_exits_with_70_when_the_watchdog_gives_up(void **state)
     expect_text(hosted_log(f), "as an example");
 }
 
-/* Which thread meets the failure is not determined; that all of it is taken back is. */
+/* The failure may occur on any thread. In every case, all resources must be released. */
 static void allocation_failure_at_startup_is_reported_without_leaks(void **state)
 {
     size_t before = fault_alloc_live();

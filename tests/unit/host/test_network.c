@@ -1,4 +1,4 @@
-/* core/host/network.c: sockets as a host's network; what goes over them is tests/unit/net's. */
+/* test_network.c - the host's socket-based network. tests/unit/net tests the traffic itself. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -69,7 +69,7 @@ static void on_open(void *ctx, int err, uint16_t port)
     open_err = err;
 }
 
-/* The address is numeric, so it is open, or not, at once. */
+/* The address is numeric, so the open succeeds or fails immediately. */
 static int open_at(void *transport, uint16_t *port)
 {
     open_err = 1;

@@ -1,4 +1,4 @@
-/* test_ports.c - the ports of one host: all of them filled, each leads where it should. */
+/* test_ports.c - every port of a host is set, and leads to the right implementation. */
 #include "hosted.h"
 
 #include "cluster/cluster.h"
@@ -27,7 +27,7 @@ static void every_required_port_function_is_set(void **state)
     assert_true(place.placed && place.place_waits && place.behavior_hash);
 }
 
-/* Sends a SPAWN to worker 1 and waits for its answer. */
+/* Sends a SPAWN to worker 1 and waits for the reply. */
 static int spawn(struct hosted *f, struct msg *m, dz_reader *value)
 {
     uint64_t ref;
@@ -93,11 +93,11 @@ static void mailbox_overflow_is_reported_at_most_once_per_second(void **state)
     dz_subscription *s;
     dz_process recorder = hosted_recorder(f);
     assert_int_equal(dz_host_subscribe(f->host, types, 1, false, on_event, &seen, &s), 0);
-    p->overflow(p->ctx, &f->thread, f->host->core.rt.events); /* never of the hub itself */
+    p->overflow(p->ctx, &f->thread, f->host->core.rt.events); /* the hub's own overflow is never reported */
     for (int i = 0; i < 5; i++)
         p->overflow(p->ctx, &f->thread, pid_from_process(recorder));
     hosted_skip(f, 1001);
-    p->overflow(p->ctx, &f->thread, PID_NONE); /* gone meanwhile */
+    p->overflow(p->ctx, &f->thread, PID_NONE); /* the process has already exited */
     seen_await(&seen, 2);
     expect_text(seen.all, "messages = 0");
     expect_text(seen.all, "bytes = 0");
@@ -124,7 +124,7 @@ static void standalone_node_is_the_only_candidate(void **state)
     assert_int_equal(place.candidates(place.ctx, out, 4), 1);
     assert_string_equal(out[0].id, "local@127.0.0.1:0");
     assert_true(out[0].local && out[0].connected && !out[0].draining);
-    assert_int_equal(place.candidates(place.ctx, out, 0), 1); /* how many there are, whatever the room */
+    assert_int_equal(place.candidates(place.ctx, out, 0), 1); /* the total, regardless of the capacity */
     place.count_placed(place.ctx, out[0].node);
     struct build b;
     dz_builder_clear(f->b);

@@ -1,9 +1,9 @@
-/* test_ranking.c - the processes of a thread with the most to do. */
+/* test_ranking.c - listing the busiest processes of a thread. */
 #include "hosted.h"
 
 #include "host/ranking.h"
 
-/* Those of all threads that hold `what`. */
+/* Queries every worker, and returns the number of workers whose list contains `what`. */
 static uint32_t ask_threads(struct hosted *f, const char *by, const char *what)
 {
     char question[128];

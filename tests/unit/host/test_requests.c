@@ -1,7 +1,7 @@
-/* test_requests.c - requests and monitors of code that is no process: each ends once, in time, or is never made. */
+/* test_requests.c - requests and monitors from code outside any process. Each is either rejected, or completes once and in time. */
 #include "hosted.h"
 
-/* One request or monitor of the test: what became of it goes to `seen`. */
+/* One request or monitor. Its outcome is recorded in `seen`. */
 struct mark {
     struct hosted *f;
     struct seen seen;

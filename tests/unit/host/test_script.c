@@ -1,9 +1,9 @@
-/* test_script.c - the process `main`: when it runs, what its end means for the host. */
+/* test_script.c - the process `main`: when it runs, and how its exit affects the host. */
 #include "hosted.h"
 
 static struct capture captured;
 
-/* Runs the script on a host that does not run yet; the host's exit code, what it printed in `captured`. */
+/* Starts the host with this script, and returns the host's exit code. The output is stored in `captured`. */
 static int run(struct hosted *f, const char *text)
 {
     hosted_run_script(f, text);
@@ -28,7 +28,7 @@ static void error_is_reported_with_a_traceback_and_exit_code_one(void **state)
     expect_text(hosted_log(f), "main.lua:1: boom");
     expect_text(hosted_log(f), "stack traceback");
     expect_text(hosted_log(f), "main.lua:2");
-    assert_null(strstr(hosted_log(f), "crashed")); /* it is told once */
+    assert_null(strstr(hosted_log(f), "crashed")); /* the error is reported only once */
 }
 
 static void missing_file_or_syntax_error_is_reported(void **state)
@@ -104,7 +104,7 @@ static void script_that_never_ran_is_freed(void **state)
     hosted_run_script(f, "error('never')");
 }
 
-/* The script has returned when `recorder` hears; the host goes on until the process it left has ended. */
+/* `recorder` gets its message after the script has returned. The host keeps running until the script's last process exits. */
 static void remaining_process_keeps_the_host_running(void **state)
 {
     struct hosted *f = *state;

@@ -1,4 +1,4 @@
-/* test_service.c - the host's service process: every request it knows, and that nothing ends it but the host. */
+/* test_service.c - the host's service process: every request that it handles, and that only the host can stop it. */
 #include "hosted.h"
 
 static int request(struct hosted *f, uint16_t code, const char *text, dz_reader *value)
@@ -41,7 +41,7 @@ static void the_cluster_is_started_and_stopped_by_request(void **state)
     expect(f, REQ_CLUSTER_STATUS, "nil", "\"stopped\"");
 }
 
-/* A REQUEST that names a process: text has no form for pids. */
+/* Uses a builder for the request, because the literal syntax cannot express a pid. */
 static int register_global(struct hosted *f, const char *name, dz_process owner, dz_reader *value)
 {
     dz_builder_clear(f->b);

@@ -1,9 +1,9 @@
-/* test_shutdown.c - the orderly end: its order, its limits, and what happens to who does not end. */
+/* test_shutdown.c - graceful shutdown: its order, its time limits, and processes that do not stop. */
 #include "hosted.h"
 
 #include "host/shutdown.h"
 
-/* `witness`, named by its argument: it writes down the shutdown it is told of and its end, wherever it stands. */
+/* `witness` is a behaviour that records the shutdown notification and its own exit, under the name in its argument. */
 static int witness_init(dz_context *context, dz_reader *args, void **state)
 {
     uint32_t count;
@@ -49,7 +49,7 @@ static const dz_native_behavior witness = {
     .free_state = free,
 };
 
-/* The linker puts it between the shutdown and requests_monitor. */
+/* The linker (--wrap) intercepts the shutdown's calls to requests_monitor, so that a test can make them fail. */
 static atomic_bool watch_fails;
 
 int __real_requests_monitor(struct requests *r, struct thread *t, struct pid pid, request_down down,

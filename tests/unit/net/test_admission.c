@@ -1,4 +1,4 @@
-/* test_admission.c - who may shake hands, and who gives way when they are too many. */
+/* test_admission.c - the limit on concurrent handshakes, and which connection is evicted when it is reached. */
 #include "hubs.h"
 
 static struct fake *stranger_from(struct net *n, const char *address)
@@ -13,7 +13,7 @@ static struct fake *stranger(struct net *n)
     return stranger_from(n, "192.0.2.7:99");
 }
 
-/* Two places, taken by silent strangers: the longest silent one goes for each newcomer. */
+/* Silent connections occupy both slots. Each new connection evicts the one that has been silent longest. */
 static void longest_silent_unauthenticated_connection_is_evicted_first(void **state)
 {
     (void)state;
@@ -22,7 +22,7 @@ static void longest_silent_unauthenticated_connection_is_evicted_first(void **st
     struct hub *hub = &n.side[1].hub;
     hub->config.max_handshakes = 2;
     struct fake *first = stranger(&n), *second = stranger(&n);
-    conn_bytes(&first->base, (const uint8_t *)"\0", 1); /* not a whole hello yet */
+    conn_bytes(&first->base, (const uint8_t *)"\0", 1); /* an incomplete hello */
     struct fake *third = stranger(&n);
     assert_true(first->gone && !second->gone && !third->gone);
     assert_int_equal(hub->handshakes, 2);
@@ -35,7 +35,7 @@ static void longest_silent_unauthenticated_connection_is_evicted_first(void **st
     net_close(&n);
 }
 
-/* The peer has come before the strangers, and what it said has not been read yet. */
+/* The peer connected before the unauthenticated clients, but its data has not been read yet. */
 static void peer_among_strangers(const char *secret)
 {
     struct net n;
@@ -66,7 +66,7 @@ static void connection_that_sent_data_outlasts_silent_connections(void **state)
     peer_among_strangers("secret");
 }
 
-/* Strangers that begin a handshake and then say no more. */
+/* Unauthenticated clients begin a handshake and then fall silent. */
 static void slow_handshake_is_evicted_only_for_new_connections(void **state)
 {
     (void)state;
@@ -89,7 +89,7 @@ static void slow_handshake_is_evicted_only_for_new_connections(void **state)
     net_close(&n);
 }
 
-/* Its handshake is a whole one, but nothing follows. */
+/* Opens a connection that sends a complete handshake message and nothing more. */
 static struct fake *dawdler(struct net *n, const char *address, const struct buf *handshake)
 {
     struct fake *f = stranger_from(n, address);
@@ -98,7 +98,7 @@ static struct fake *dawdler(struct net *n, const char *address, const struct buf
     return f;
 }
 
-/* A recorded handshake can be sent again by anybody, but not from everywhere. */
+/* Anyone can replay a recorded handshake, but only from a limited number of addresses. */
 static void host_with_the_most_connections_is_evicted_first(void **state)
 {
     (void)state;
@@ -122,7 +122,7 @@ static void host_with_the_most_connections_is_evicted_first(void **state)
     other = dawdler(&n, "192.0.2.8:99", &handshake);
     assert_true(crowd[0]->gone && !crowd[1]->gone && !crowd[2]->gone && !other->gone && !peer->gone);
     assert_true(
-        dawdler(&n, "192.0.2.8:98", &handshake)->gone); /* nobody has more than that host would have */
+        dawdler(&n, "192.0.2.8:98", &handshake)->gone); /* that host would have the most connections */
     free_gone(&n);
     buf_fini(&handshake);
     net_close(&n);

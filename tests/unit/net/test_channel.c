@@ -38,7 +38,7 @@ static void ends_close(struct ends *e)
     tls_context_delete(e->tls[1]);
 }
 
-/* Everything that waits goes over, `step` bytes at a time; the first result that is not 0. */
+/* Transfers all pending output, `step` bytes at a time. Returns the first nonzero result, or 0. */
 static int carry(struct channel *from, struct channel *to, size_t step)
 {
     int err = 0;
@@ -143,7 +143,7 @@ static void acceptor_buffers_at_most_one_record_before_validating_it(void **stat
 {
     (void)state;
     struct ends e;
-    uint8_t hello[9] = {0x16, 3, 1, 0x07, 0xfb, 1, 0, 0x07, 0xf7}; /* 2,048 bytes with its head */
+    uint8_t hello[9] = {0x16, 3, 1, 0x07, 0xfb, 1, 0, 0x07, 0xf7}; /* 2,048 bytes including the header */
     uint8_t byte = 0;
     ends_open(&e, NULL, "secret");
     assert_int_equal(channel_feed(&e.acceptor, hello, sizeof(hello)), 0);
@@ -153,14 +153,14 @@ static void acceptor_buffers_at_most_one_record_before_validating_it(void **stat
         assert_null(e.acceptor.tls);
         err = channel_feed(&e.acceptor, &byte, 1);
     }
-    assert_int_equal(err, ERR_AUTH); /* whole at last, and no ClientHello inside */
+    assert_int_equal(err, ERR_AUTH); /* the record is complete, but is not a ClientHello */
     assert_int_equal(fed, TLS_MAX_FIRST_RECORD);
     ends_close(&e);
     hello[4] = 0xfc;
     hello[8] = 0xf8; /* one byte more */
     ends_open(&e, NULL, "secret");
     assert_int_equal(channel_feed(&e.acceptor, hello, sizeof(hello)), ERR_FORMAT);
-    assert_int_equal(e.acceptor.out.len, 0); /* whoever this is, it gets no answer */
+    assert_int_equal(e.acceptor.out.len, 0); /* an unauthenticated client gets no response */
     ends_close(&e);
 }
 

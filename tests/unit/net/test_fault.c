@@ -1,5 +1,5 @@
-/* Every allocation of a session and of a hello fails once in turn. Whoever sent or received is told, tries again, and then all
- * arrives once and in order: a failure changes nothing but the moment. */
+/* Makes each allocation of a session and of a hello fail in turn. The sender or receiver gets an error and retries. Every message
+ * must still arrive once and in order, so a failure causes only a delay. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -17,7 +17,7 @@
 
 static uint8_t big[BIG];
 
-/* Does all of its work, each call again after ERR_NOMEM; how often one failed. */
+/* A workload retries each call after ERR_NOMEM, and returns the number of failures. */
 typedef int (*workload)(void);
 
 static void each_failure_in_turn(workload work)
@@ -63,7 +63,7 @@ static void take(struct seen *seen, uint64_t key, const uint8_t *data)
     seen->count++;
 }
 
-/* One that could not be received closes the connection: the next one goes on where the receiver stands. */
+/* If a frame cannot be received, the connection closes, and the next connection resumes from the receiver's position. */
 static int carry(struct session *from, struct session *to, struct seen *seen, unsigned frames)
 {
     struct frame f;
@@ -112,7 +112,7 @@ static void session_reports_allocation_failure_without_loss_duplication_or_reord
     each_failure_in_turn(exchange);
 }
 
-/* Parts of two messages in turn. */
+/* Reassembles two messages whose fragments are interleaved. */
 static int reassemble(void)
 {
     static const char text[] = "0123456789abcdef";
@@ -123,7 +123,7 @@ static int reassemble(void)
     reassembly_init(&r, 100000);
     for (unsigned i = 0; i < 2 * 40; i++) {
         struct frame f = {.type = FRAME_DATA,
-                          .key = i % 2, /* they are of two lanes */
+                          .key = i % 2, /* the messages use different lanes */
                           .total = 40 * 16,
                           .data = (const uint8_t *)text,
                           .len = 16};

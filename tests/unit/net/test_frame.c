@@ -90,7 +90,7 @@ static void the_largest_payload_passes_and_one_byte_more_does_not(void **state)
     buf_init(&b);
     assert_int_equal(frame_encode(&b, &f), ERR_TOOLARGE);
     assert_int_equal(b.len, 0);
-    /* The same, announced by a peer: refused on its head, before any byte of it is waited for. */
+    /* If a peer declares such a length, the frame is rejected from its header alone, without waiting for the body. */
     static const uint8_t head[] = {0, 1, 0, 30, FRAME_DATA};
     assert_int_equal(frame_decode(head, sizeof(head), &got, &used), ERR_FORMAT);
     buf_fini(&b);
@@ -102,9 +102,9 @@ static void malformed_headers_are_rejected(void **state)
     (void)state;
     static const uint8_t bad[][5] = {
         {0, 0, 0, 0, FRAME_READY},       /* no room for the type */
-        {0, 0, 0, 10, FRAME_READY},      /* longer than its type */
-        {0, 0, 0, 8, FRAME_ACK},         /* shorter than its type */
-        {0, 0, 0, 28, FRAME_DATA},       /* the same */
+        {0, 0, 0, 10, FRAME_READY},      /* too long for its type */
+        {0, 0, 0, 8, FRAME_ACK},         /* too short for its type */
+        {0, 0, 0, 28, FRAME_DATA},       /* too short for its type */
         {0, 0, 0, 1, 0},                 /* no such type */
         {0, 0, 0, 1, FRAME_GOODBYE + 1}, /* no such type */
         {0xff, 0xff, 0xff, 0xff, FRAME_HELLO},

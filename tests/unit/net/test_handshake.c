@@ -152,7 +152,7 @@ static void unexpected_or_own_node_id_is_refused(void **state)
     net_open(&n, NULL);
     net_met(&n);
     struct fake *f = conn_of(&n, 0);
-    struct buf heard; /* what it wrote comes back to itself, as from a socket connected to itself */
+    struct buf heard; /* the connection receives its own output, like a socket that is connected to itself */
     buf_init(&heard);
     while (!n.conns[1]->inbox.len && step(&n)) {
     }

@@ -160,12 +160,12 @@ static void only_the_known_or_a_newer_incarnation_is_admitted(void **state)
 static void both_ends_keep_the_same_of_two_simultaneous_connections(void **state)
 {
     (void)state;
-    /* Both have sent their hello: the lower refuses, the higher accepts. */
+    /* Both nodes have sent a hello. The node with the lower id refuses, and the other accepts. */
     struct crossing lower = {.dialling = true, .our_dial = 1, .we_are_lower = true};
     struct crossing higher = {.dialling = true, .our_dial = 1};
     assert_false(crossing_accepts(&lower, 0));
     assert_true(crossing_accepts(&higher, 0));
-    /* The lower's dial has been taken meanwhile: the higher's stale hello changes nothing. */
+    /* The lower node's dial has been accepted in the meantime, so the higher node's stale hello changes nothing. */
     struct crossing taken = {
         .established = true, .established_ours = true, .our_dial = 1, .we_are_lower = true};
     assert_false(crossing_accepts(&taken, 0));
@@ -184,7 +184,7 @@ static void new_dial_from_a_peer_replaces_the_connection_it_lost(void **state)
     assert_true(crossing_accepts(&theirs, 0));
     assert_false(crossing_accepts(&ours, 2));
     assert_true(crossing_accepts(&ours, 3));
-    /* It took the dial whose answer has not reached us yet, and lost that connection. */
+    /* The peer accepted our dial and then lost that connection, before its response reached us. */
     struct crossing dialling = {.dialling = true, .our_dial = 4, .we_are_lower = true};
     assert_false(crossing_accepts(&dialling, 3));
     assert_true(crossing_accepts(&dialling, 4));

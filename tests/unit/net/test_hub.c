@@ -1,8 +1,8 @@
-/* test_hub.c - connections, sessions and dialling of two hubs, cut and starved at every step. */
+/* test_hub.c - the connections, sessions and dials of two hubs, with a network cut or an allocation failure at every step. */
 #include "fault_alloc.h"
 #include "hubs.h"
 
-/* The network is cut at one step and, after that many more, once again. */
+/* Cuts the network at step `at`, and a second time `again` steps later. */
 static void broken_at(const char *secret, bool both_dial, unsigned at, unsigned again, int a_notices,
                       int b_notices)
 {
@@ -75,7 +75,7 @@ static void a_cut_at_any_step_over_tls_loses_nothing(void **state)
         broken_at("secret", at % 4 == 0, at, 5, 0, 3);
 }
 
-/* The timers' array is a control structure: its growth aborts, so it grows before. */
+/* Grows the timer heap in advance, because an allocation failure during its growth would abort. */
 static void grow_timers(struct heap *heap)
 {
     struct heap_node nodes[16];
@@ -87,7 +87,7 @@ static void grow_timers(struct heap *heap)
         ;
 }
 
-/* One allocation fails, whichever: at worst a connection or a session ends, and the two come together again. */
+/* Any single allocation failure may at worst end a connection or a session, after which the hubs reconnect. */
 static void any_allocation_may_fail(void **state)
 {
     (void)state;

@@ -9,7 +9,7 @@
 
 #define NUMBER 0x10000u
 
-/* A socket that takes so many bytes. */
+/* A fake socket that accepts at most `room` bytes. */
 struct socket {
     struct channel channel;
     struct buf written;
@@ -53,7 +53,7 @@ static void close_both(struct link *l, struct socket *s)
     buf_fini(&s->written);
 }
 
-/* The types of the frames written so far, as letters. */
+/* Stores one letter in `out` for the type of each frame written so far. */
 static void types(const struct socket *s, char *out)
 {
     static const char letters[] = "?HAREDKUG";
@@ -131,7 +131,7 @@ static void unwritten_bytes_are_left_to_the_event_loop(void **state)
     assert_int_equal(buf_append(&s.written, rest.data, rest.len), 0);
     buf_fini(&rest);
     s.room = SIZE_MAX;
-    assert_int_equal(send_some(&l, 10), 0); /* the loop is writing: only queued */
+    assert_int_equal(send_some(&l, 10), 0); /* the loop is writing, so the message is only queued */
     types(&s, got);
     assert_string_equal(got, "D");
     link_idle(&l);
@@ -223,7 +223,7 @@ static void failed_write_notifies_the_loop_and_loses_nothing(void **state)
     close_both(&l, &s);
 }
 
-/* Nobody's thread is kept by what others have queued, however fast the peer reads. */
+/* A sending thread must not be kept busy by data that other threads have queued, however fast the peer reads. */
 static void each_turn_writes_a_bounded_amount_and_leaves_the_rest_to_the_loop(void **state)
 {
     static const uint8_t data[4 * LINK_TURN];
@@ -259,7 +259,7 @@ static void acknowledgement_is_piggybacked_or_sent_alone(void **state)
     assert_int_equal(link_receive(&l, &f, &data, &len, &big), 1);
     assert_true(link_ack(&l));
     assert_int_equal(send_some(&l, 10), 0);
-    assert_false(link_ack(&l)); /* it was on that frame */
+    assert_false(link_ack(&l)); /* that frame has already carried the acknowledgement */
     f.number = 2;
     assert_int_equal(link_receive(&l, &f, &data, &len, &big), 1);
     link_flush_acks(&l);

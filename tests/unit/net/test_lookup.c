@@ -1,4 +1,4 @@
-/* test_lookup.c - names become addresses elsewhere, and nobody has to wait for them. */
+/* test_lookup.c - DNS lookups, which run on other threads so that no caller blocks. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -50,7 +50,7 @@ static void on_late_answer(void *ctx)
     atomic_fetch_add(&c->late, atomic_load(&c->gone));
 }
 
-/* The thread may be anywhere when the lookup is deleted: before the question, within it, or through. */
+/* The lookup may be deleted before, during or after its thread's query. */
 static void cancelled_lookup_gets_no_callback(void **state)
 {
     static struct caller callers[200];

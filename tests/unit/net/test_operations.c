@@ -1,4 +1,4 @@
-/* test_operations.c - the frames of an established connection, and when a silent node is dialled beside it. */
+/* test_operations.c - the frames of an established connection, and when a second connection to a silent node is dialled. */
 #include "hubs.h"
 
 static void run_until_ms(struct net *n, uint64_t ms)
@@ -65,7 +65,7 @@ static void silent_connection_is_kept_when_it_recovers(void **state)
     net_close(&n);
 }
 
-/* A new connection would only wait in the same queue, and what is on its way on the old one would be lost. */
+/* A new connection would wait in the same queue, and the data in transit on the old connection would be lost. */
 static void a_slow_node_on_a_good_path_is_not_dialled_again(void **state)
 {
     (void)state;
@@ -85,7 +85,7 @@ static void a_slow_node_on_a_good_path_is_not_dialled_again(void **state)
     }
 }
 
-/* The node was only slow when it became a suspect; nobody says again that it is one. */
+/* The node became suspect because it was slow. When its path breaks later, there is no second notification. */
 static void broken_path_to_a_slow_node_is_redialled_until_it_heals(void **state)
 {
     (void)state;
@@ -110,7 +110,7 @@ static void broken_path_to_a_slow_node_is_redialled_until_it_heals(void **state)
     net_close(&n);
 }
 
-/* Whether it is worth dialling beside the old connection is asked again in a while; its end is no time to wait. */
+/* The decision whether to dial a second connection is repeated after a delay. That delay must not apply once the old one closes. */
 static void closed_connection_to_a_slow_node_is_redialled_immediately(void **state)
 {
     (void)state;

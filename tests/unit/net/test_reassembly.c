@@ -7,7 +7,7 @@
 #include "base/err.h"
 #include "net/reassembly.h"
 
-/* Of the message that is under way in that lane. */
+/* Returns a fragment of the current message in this lane. */
 static struct frame part(unsigned lane, uint32_t total, const char *bytes)
 {
     uint64_t key = 0;
@@ -57,11 +57,11 @@ static void inconsistent_fragments_are_rejected(void **state)
     reassembly_init(&r, 100);
     assert_int_equal(add(&r, part(0, NET_MAX_MESSAGE + 1, "abc"), &data, &len), ERR_FORMAT);
     assert_int_equal(add(&r, part(0, 6, "abc"), &data, &len), 0);
-    assert_int_equal(add(&r, part(0, 7, "d"), &data, &len), ERR_FORMAT);    /* another total */
-    assert_int_equal(add(&r, part(0, 6, "defg"), &data, &len), ERR_FORMAT); /* too much */
-    assert_int_equal(add(&r, part(0, 1, "d"), &data, &len), ERR_FORMAT); /* a whole one between the parts */
+    assert_int_equal(add(&r, part(0, 7, "d"), &data, &len), ERR_FORMAT);    /* a different total */
+    assert_int_equal(add(&r, part(0, 6, "defg"), &data, &len), ERR_FORMAT); /* exceeds the total */
+    assert_int_equal(add(&r, part(0, 1, "d"), &data, &len), ERR_FORMAT);    /* a whole message in between */
     assert_int_equal(add(&r, other_key, &data, &len), ERR_FORMAT);
-    assert_int_equal(add(&r, part(0, 6, "def"), &data, &len), 1); /* what stood still stands */
+    assert_int_equal(add(&r, part(0, 6, "def"), &data, &len), 1); /* the errors have changed nothing */
     assert_memory_equal(data, "abcdef", 6);
     reassembly_fini(&r);
 }
@@ -94,7 +94,7 @@ static void announced_length_allocates_no_memory(void **state)
     reassembly_fini(&r);
 }
 
-/* Room for all of it once a sixteenth has come, so that megabytes are not moved again and again. */
+/* The full buffer is allocated once a sixteenth of the message has arrived, to avoid copying megabytes repeatedly. */
 static void large_message_gets_one_exactly_sized_buffer(void **state)
 {
     (void)state;

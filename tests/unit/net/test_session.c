@@ -10,7 +10,7 @@
 
 #define KEYS 4
 
-/* What arrived: the next number expected under each key, and how often it was another. */
+/* Tracks the received messages: the next expected number for each key, and the number of mismatches. */
 struct seen {
     uint32_t next[KEYS];
     unsigned count;
@@ -44,7 +44,7 @@ static int receive(struct session *to, const struct frame *f, struct seen *seen)
     return got;
 }
 
-/* Carries at most `frames` frames; true when there are no more. */
+/* Transfers at most `frames` frames. Returns true if none are left. */
 static bool carry(struct session *from, struct session *to, struct seen *seen, unsigned frames)
 {
     struct frame f;
@@ -78,7 +78,7 @@ static void messages_arrive_once_in_order_and_are_freed_when_acknowledged(void *
     session_fini(&b);
 }
 
-/* The connection breaks after every possible number of frames; of the last ones some arrived and some did not. */
+/* The connection breaks after every possible number of frames, and some of the last frames sent are lost. */
 static void resume_at_any_point_causes_no_loss_duplication_or_reordering(void **state)
 {
     (void)state;
@@ -176,7 +176,7 @@ static void a_full_session_refuses_until_half_of_it_is_free(void **state)
         ;
     assert_int_equal(session_acknowledged(&a, sent / 2), 0);
     assert_true(a.pending < 90000 &&
-                a.pending > 50000); /* there would be room, but a large one waits for more */
+                a.pending > 50000); /* there is room, but a large message waits for more */
     assert_false(session_has_room(&a, 1));
     assert_int_equal(session_send(&a, 1, data, 1, 0), ERR_OVERLOADED);
     assert_int_equal(session_send(&a, 1, data, 1, SEND_RESERVED), 0);
@@ -213,7 +213,7 @@ static void a_small_message_is_not_stuck_behind_a_big_one(void **state)
     session_init(&a, 1, NET_SESSION_LIMIT);
     session_init(&b, 1, NET_SESSION_LIMIT);
     send_number(&a, 0, 0, 4 * 1024 * 1024);
-    send_number(&a, 0, 1, 10); /* the same sender's: behind it */
+    send_number(&a, 0, 1, 10); /* the same sender, so it must stay in order */
     send_number(&a, 1, 0, 2 * 1024 * 1024);
     send_number(&a, 2, 0, 10);
     assert_false(carry(&a, &b, &seen, 3));
@@ -240,7 +240,7 @@ static void late_acknowledgement_advances_a_resumed_session(void **state)
     for (uint32_t i = 0; i < 6; i++)
         send_number(&a, 1, i, 10);
     carry(&a, &b, &seen, 3);
-    session_resume(&a, 1); /* what the peer said before it read the rest */
+    session_resume(&a, 1); /* the peer reported this before it had read the rest */
     assert_int_equal(session_acknowledged(&a, 3), 0);
     assert_int_equal(session_next(&a, &f), 1);
     assert_int_equal(f.number, 4);

@@ -13,7 +13,7 @@
 #include "certificates.h"
 #include "net/tls.h"
 
-/* OpenSSL asks these for the wall clock; the program's own come first. */
+/* OpenSSL reads the wall clock through these functions. The definitions here take precedence over the C library's. */
 static time_t clock_moved_by;
 
 __attribute__((visibility("default"))) time_t time(time_t *out)
@@ -62,14 +62,14 @@ enum { CLIENT, SERVER };
 struct pair {
     struct tls *ends[2];
     int results[2];
-    struct buf wire[2]; /* what each has written */
-    struct buf read[2]; /* what each has been given */
+    struct buf wire[2]; /* the bytes that each side has written */
+    struct buf read[2]; /* the bytes that each side has received */
 };
 
 static void carry(struct pair *p, int from)
 {
     if (p->wire[from].len == 0)
-        return; /* what came before may not be read yet */
+        return; /* earlier input may not have been read yet */
     buf_fini(&p->read[!from]);
     p->read[!from] = p->wire[from];
     buf_init(&p->wire[from]);
@@ -134,7 +134,7 @@ static void matching_secrets_connect(void **state)
     tls_context_delete(c);
 }
 
-/* The clock of a machine may also be set right long after the node's start, from 1970 or back. */
+/* A machine's clock may also be corrected by decades, in either direction, long after the node has started. */
 static void secret_does_not_expire(void **state)
 {
     static const time_t jumps[] = {306, 100000, 40L * 365 * 86400, -306, -40L * 365 * 86400};
@@ -195,7 +195,7 @@ static void certificates_from_the_same_ca_connect(void **state)
     certificates_remove(&files);
 }
 
-/* The client of TLS 1.3 is done before the server has judged its certificate; it learns when it reads. */
+/* A TLS 1.3 client finishes its handshake before the server has verified its certificate, and sees the refusal on its next read. */
 static void a_certificate_of_another_ca_is_refused(void **state)
 {
     (void)state;
@@ -223,7 +223,7 @@ static void a_certificate_of_another_ca_is_refused(void **state)
     certificates_remove(&other);
 }
 
-/* Both directions, because the client of TLS 1.3 hears of a refusal only when it reads. */
+/* Sends data in both directions, because a TLS 1.3 client sees a refusal only when it reads. */
 static bool links(struct tls_context *a, struct tls_context *b, char why[160])
 {
     struct pair p;
@@ -246,7 +246,7 @@ static void renewed_certificates_are_used_for_new_connections(void **state)
     certificates_make(&files);
     certificates_renew(&files, 86400, NULL);
     assert_int_equal(use_files(&old, files.cert, files.key, files.ca, NULL), 0);
-    assert_int_equal(lines.count[LOG_WARN], 1); /* it ends in a day */
+    assert_int_equal(lines.count[LOG_WARN], 1); /* the certificate expires within a day */
     shake(&before, old, old);
     clock_moved_by = 90000;
     assert_false(links(old, old, why));
@@ -261,7 +261,7 @@ static void renewed_certificates_are_used_for_new_connections(void **state)
     assert_true(links(old, young, why));
     say(&before, CLIENT, 100);
 
-    /* A renewal that is only half there changes nothing, and is told of once. */
+    /* An incomplete renewal changes nothing, and is logged once. */
     FILE *half = fopen(files.cert, "w");
     fclose(half);
     assert_true(links(young, young, why));
@@ -368,7 +368,7 @@ static void a_first_record_is_a_client_hello_of_bounded_length(void **state)
     assert_int_equal(tls_first_record(wire.data, wire.len), 1);
     for (size_t i = 0; i < 9; i++) {
         if (i == 2)
-            continue; /* the minor version of the record is free */
+            continue; /* the record's minor version may have any value */
         wire.data[i] ^= 0x40;
         assert_int_not_equal(tls_first_record(wire.data, wire.len), 1);
         wire.data[i] ^= 0x40;

@@ -1,4 +1,4 @@
-/* test_transport.c - what refusals and the ends of connections are called in logs and events. */
+/* test_transport.c - the names that logs and events use for refusals and for close reasons. */
 #include "../base/check.h"
 #include <string.h>
 #include "net/transport.h"

@@ -61,7 +61,7 @@ static void certificates_replace_a_secret_and_host_names_are_resolved(void **sta
     config.tls_cert = files.cert;
     config.tls_key = files.key;
     config.tls_ca = files.ca;
-    config.listen_host = "127.1"; /* a form only the resolver knows */
+    config.listen_host = "127.1"; /* a form that only the resolver accepts */
     node_open_with(&w, &a, "a", &config, 1);
     config.ctx = &b;
     config.birth++;
@@ -90,7 +90,7 @@ static void nodes_with_files(struct world *w, struct node *a, struct node *b,
     node_open_with(w, b, "b", &config, 1);
 }
 
-/* Both nodes refuse each other and say why; once the files are renewed they meet. */
+/* Both nodes refuse each other and report the reason. They connect once the files have been renewed. */
 static void refused_until_renewed(long valid_secs, const char *names, const char *why)
 {
     struct world w;
@@ -271,7 +271,7 @@ static void seed_is_redialled_until_it_is_up(void **state)
     assert_int_equal(node_dial(&a, &b), 0);
     wait_until(&w, a.failures == 1 && a.failure == REFUSAL_CONNECT);
     run_for(&w, 60);
-    assert_int_equal(a.failures, 1); /* said once */
+    assert_int_equal(a.failures, 1); /* reported only once */
     struct transport_uv_config config = node_config(&w, &b);
     config.listen_port = port;
     node_open_with(&w, &b, "b", &config, 1);
@@ -387,7 +387,7 @@ static void allocation_failure_for_one_connection_does_not_block_the_next(void *
     world_close(&w);
 }
 
-/* As a process at its limit sees it: connections wait until a descriptor is free. */
+/* When the process is at its descriptor limit, new connections wait until a descriptor is free. */
 static void descriptor_exhaustion_is_reported_and_accepting_resumes(void **state)
 {
     (void)state;
@@ -494,7 +494,7 @@ static void the_session_is_over_and_may_begin_anew(struct world *w, struct node 
     wait_until(w, a->ups == 2 && b->ups == 2);
 }
 
-/* False when the machine could not write all this in the second there is for it. */
+/* Returns false if the machine was too slow to write all the data within the one-second limit. */
 static bool says_goodbye_after(size_t size)
 {
     struct world w;
@@ -600,7 +600,7 @@ static void only_a_newer_incarnation_replaces_the_current_one(void **state)
     new.base = transport_uv_base(new.t);
     assert_int_equal(node_dial(&new, &a), 0);
     wait_until(&w, new.failures == 1);
-    assert_int_equal(new.failure, REFUSAL_STALE); /* as new as what is known, but another life */
+    assert_int_equal(new.failure, REFUSAL_STALE); /* the known incarnation, but another life */
     assert_int_equal(new.known_incarnation, 1);
     assert_int_equal(a.closes[PEER_REPLACED], 0);
     assert_int_equal(new.base->ops->set_incarnation(new.base, new.known_incarnation + 1), 0);
@@ -710,7 +710,7 @@ static void *send_many(void *arg)
         size_t len = i % 100 == 0 ? 70000 : 40;
         int err;
         while ((err = node_send_sized(s->node, s->key, i, len)) == ERR_OVERLOADED)
-            usleep(100); /* the loop runs in the other thread and makes room */
+            usleep(100); /* the loop's thread will make room */
         s->refused += err != 0;
     }
     return NULL;
@@ -757,7 +757,7 @@ static void drain_delivers_received_messages(void **state)
     node_connect(&a, &b);
     for (uint32_t i = 0; i < 10; i++)
         assert_int_equal(node_send(&a, 1, i), 0);
-    /* Over loopback what was written has arrived; no loop runs in between. */
+    /* Over loopback, written data arrives immediately, so the loop need not run first. */
     b.base->ops->drain(b.base);
     assert_int_equal(b.messages, 10);
     node_close(&a);

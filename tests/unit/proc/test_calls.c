@@ -1,4 +1,4 @@
-/* test_calls.c - pending calls: few or many, answered in any order, none is lost. */
+/* test_calls.c - the table of pending calls. No call is lost, whatever the number of calls and the order of the replies. */
 #include "actor.h"
 #include "proc/calls.h"
 
@@ -64,7 +64,7 @@ static void pending_calls_can_be_iterated_and_removed_together(void **state)
         add(&c, MSG_SPAWN, PID_NONE, 0);
         for (uint64_t ref = 0; ref < n; ref++)
             add(&c, ref ? MSG_CALL : MSG_STOP, PID_NONE, ref);
-        struct msg *spawn = calls_remove_kind(&c, MSG_SPAWN); /* not the STOP of the same number */
+        struct msg *spawn = calls_remove_kind(&c, MSG_SPAWN); /* must not match the STOP with the same ref */
         assert_int_equal(spawn->kind, MSG_SPAWN);
         msg_free(spawn);
         assert_null(calls_find_kind(&c, MSG_SPAWN));

@@ -1,4 +1,4 @@
-/* test_crash_rate.c - a few crashes a second, and how many were left out. */
+/* test_crash_rate.c - the limit on crash reports per second, and the count of suppressed reports. */
 #include "../base/check.h"
 #include <stdio.h>
 #include <string.h>

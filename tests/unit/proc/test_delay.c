@@ -1,4 +1,4 @@
-/* test_delay.c - messages that the system thread sends after a while. */
+/* test_delay.c - messages that the system thread sends after a delay. */
 #include "stepped_runtime.h"
 #include "proc/delay.h"
 

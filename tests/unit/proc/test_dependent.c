@@ -1,4 +1,4 @@
-/* test_dependent.c - a process that is a dependent of another one ends with it, and before it. */
+/* test_dependent.c - when a process exits, its dependents exit first. */
 #include "proc/dependent.h"
 #include "stepped_runtime.h"
 

@@ -1,4 +1,4 @@
-/* test_exit.c - how a process ends, who hears of it, and what is said of one that has ended. */
+/* test_exit.c - how a process exits, which processes are notified, and what is reported about a process that has exited. */
 #include "stepped_runtime.h"
 
 static void first_exit_reason_wins(void **state)
@@ -44,7 +44,7 @@ static void name_is_freed_before_the_exit_is_visible(void **state)
     stepped_fini(&runtime);
 }
 
-/* A question of this kind to the actor: what it is owed, or what waits. */
+/* Adds a pending request of this kind to the actor's table of calls. */
 static void question(struct stepped_runtime *runtime, struct actor *to, enum msg_kind kind, struct pid from,
                      uint64_t ref)
 {
@@ -53,7 +53,7 @@ static void question(struct stepped_runtime *runtime, struct actor *to, enum msg
     (void)runtime;
 }
 
-/* The answer `a` waits for. */
+/* Makes `a` wait for the reply with this ref. */
 static void await(struct stepped_runtime *runtime, struct actor *a, uint64_t ref)
 {
     stepped_enter(a);
@@ -158,7 +158,7 @@ static void exit_cause_distinguishes_superseded_and_unsaved_exits_from_crashes(v
     assert_int_equal(gone_how, EXIT_BY_ITSELF);
     a = stepped_actor(&runtime, 1, 'a');
     a->role = &how_role;
-    a->proc.exit_how = EXIT_BY_MESSAGE; /* a kill during terminate is not the message's fault */
+    a->proc.exit_how = EXIT_BY_MESSAGE; /* a kill during terminate is not blamed on the message */
     stepped_signal(&runtime, MSG_KILL, PID_NONE, a->proc.pid, 0);
     assert_int_equal(gone_how, EXIT_BY_ITSELF);
     stepped_fini(&runtime);

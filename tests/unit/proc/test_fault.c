@@ -4,7 +4,7 @@
 #include "fault_alloc.h"
 #include "proc/names.h"
 
-/* Every allocation of each scenario fails once in turn: the caller is told, and nothing is left behind. */
+/* Makes each allocation of each scenario fail in turn. The caller must get an error, and nothing may leak. */
 
 struct fixture {
     struct stepped_runtime runtime;
@@ -32,7 +32,7 @@ static int try_once(scenario play, size_t n, bool *failed)
     return err;
 }
 
-/* `spare`: some of the memory is for speed alone, and is done without. */
+/* `spare` means that some allocations are only optimizations, so the scenario may succeed when they fail. */
 static void each_allocation_fails(scenario play, bool spare)
 {
     bool failed = true;
@@ -42,7 +42,7 @@ static void each_allocation_fails(scenario play, bool spare)
         assert_true(err == (failed ? ERR_NOMEM : 0) || (spare && err == 0));
         assert_true(n < 500);
     }
-    assert_true(n > 2); /* there was one at least */
+    assert_true(n > 2); /* at least one allocation was made to fail */
 }
 
 /* --- scenarios --- */

@@ -1,4 +1,4 @@
-/* test_handover.c - a process gets ready to be stopped for a move. */
+/* test_handover.c - preparing a process to be stopped for a move. */
 #include "proc/handover.h"
 
 #include "proc/request.h"

@@ -1,4 +1,4 @@
-/* test_inbox.c - messages that reach a thread: for a process, for a reserved slot, for nobody, for the thread itself. */
+/* test_inbox.c - delivery of a thread's messages to a process, a reserved slot, a missing process, or the thread itself. */
 #include "proc/inbox.h"
 
 #include "stepped_runtime.h"
@@ -32,7 +32,7 @@ static void abandoned_start_frees_its_slot(void **state)
     stepped_init(&runtime);
     assert_int_equal(table_reserve(&runtime.rt.table, 1, false, 0, &slot, &pid), 0);
     inbox_deliver(&runtime.threads[1],
-                  actor_msg(MSG_CAST, PID_NONE, pid, 0, 1)); /* too early: nobody is there */
+                  actor_msg(MSG_CAST, PID_NONE, pid, 0, 1)); /* too early: the process does not exist yet */
     assert_non_null(table_find(&runtime.rt.table, pid));
     inbox_deliver(&runtime.threads[1], actor_msg(MSG_KILL, PID_NONE, pid, 0, 0));
     assert_null(table_find(&runtime.rt.table, pid));
@@ -49,7 +49,7 @@ static void message_before_the_start_does_not_leak_mailbox_capacity(void **state
     assert_int_equal(table_reserve(&runtime.rt.table, 1, false, 0, &slot, &pid), 0);
     assert_int_equal(actor_send(&runtime.threads[1], MSG_CAST, PID_NONE, pid, 0, 1), 0);
     assert_int_equal(actor_send(&runtime.threads[2], MSG_CAST, PID_NONE, pid, 0, 1), 0);
-    assert_int_equal(table_messages(slot), 2); /* on their way */
+    assert_int_equal(table_messages(slot), 2); /* still in transit */
     stepped_turn(&runtime);
     assert_int_equal(table_load(slot), 0);
     table_release(&runtime.rt.table, slot);

@@ -89,7 +89,7 @@ static void linking_twice_makes_one_link(void **state)
     link_two(&runtime, a, 1, b->proc.pid);
     link_two(&runtime, a, 1, b->proc.pid);
     link_two(&runtime, b, 2, a->proc.pid);
-    link_two(&runtime, a, 1, a->proc.pid); /* to oneself: nothing */
+    link_two(&runtime, a, 1, a->proc.pid); /* a link to itself has no effect */
     assert_int_equal(a->proc.links->link_count, 1);
     assert_int_equal(b->proc.links->link_count, 1);
     stepped_fini(&runtime);
@@ -288,7 +288,7 @@ static void the_loss_of_a_node_ends_every_link_with_it(void **state)
     link_two(&runtime, a, 1, remote);
     monitor(&runtime, a, 1, remote);
     link_two(&runtime, b, 1, remote);
-    link_two(&runtime, c, 1, a->proc.pid); /* has nothing to do with it */
+    link_two(&runtime, c, 1, a->proc.pid); /* unrelated to the lost node */
     child->proc.parent = remote;
     assert_int_equal(links_add(&runtime.threads[1], &child->proc, LINK_PARENT, remote, 0, NULL), 0);
     runtime.len = 0;

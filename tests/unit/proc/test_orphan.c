@@ -1,4 +1,4 @@
-/* test_orphan.c - processes whose supervisor is gone: terminate runs, and nobody waits for it for ever. */
+/* test_orphan.c - processes whose supervisor is gone. Their terminate runs, with a time limit. */
 #include "stepped_runtime.h"
 #include "proc/process.h"
 #include "proc/spawn.h"
@@ -69,7 +69,7 @@ static void orphan_gets_its_configured_shutdown_timeout(void **state)
     stepped_fini(&runtime);
 }
 
-/* What the supervisor on the far node sends when its start function has returned the process. */
+/* Builds the message that a remote supervisor sends to adopt a process that its start function has returned. */
 static struct msg *adoption(struct stepped_runtime *runtime, const struct actor *a, uint64_t shutdown_ms)
 {
     struct buf buf;
@@ -87,7 +87,7 @@ static struct msg *adoption(struct stepped_runtime *runtime, const struct actor 
     return m;
 }
 
-/* One was spawned for its supervisor, the others were made by a start function and adopted. */
+/* One child was spawned for its supervisor. The others were created by a start function and then adopted. */
 static void shutdown_timeout_applies_when_the_supervisor_node_is_lost(void **state)
 {
     (void)state;

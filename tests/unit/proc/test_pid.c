@@ -22,7 +22,7 @@ static uint32_t learn(struct nodes *n, const char *id, uint64_t life)
     return host;
 }
 
-/* The number that pids of the host carry now. */
+/* Returns the node number that this host's pids currently contain. */
 static uint32_t named(struct nodes *n, const char *id, uint64_t life)
 {
     return atomic_load(&nodes_get(n, learn(n, id, life))->named);
@@ -216,7 +216,7 @@ static void pids_resolve_to_their_host_under_any_of_its_names(void **state)
     assert_int_equal(nodes_resolve(&n, first.node), host);
     assert_int_equal(nodes_resolve(&n, second.node), host);
     assert_string_equal(nodes_get(&n, host)->id, "new@10.0.0.1:4001");
-    /* Each keeps its text. */
+    /* Each pid keeps its string form. */
     char text[PID_TEXT_MAX];
     pid_format(&n, first, text);
     assert_string_equal(text, "<alpha@10.0.0.1:4000/555.3.1>");
@@ -257,7 +257,7 @@ static void records_of_a_departed_host_are_eventually_freed(void **state)
     nodes_end(&n, open, 1000);
     assert_int_equal(learn(&n, A, 2), back);
     atomic_store(&nodes_get(&n, open)->route,
-                 9); /* its next session opened before the last one's end was told */
+                 9); /* its next session opened before the end of the previous one was reported */
     nodes_end(&n, other, 1000 + NODES_KEEP_MS - 1);
     assert_true(nodes_has(&n, gone));
     nodes_end(&n, other, 1000 + NODES_KEEP_MS);
@@ -267,7 +267,7 @@ static void records_of_a_departed_host_are_eventually_freed(void **state)
     assert_int_equal(nodes_resolve(&n, gone), NODE_UNKNOWN);
     assert_true(learn(&n, A, 1) > other); /* a number is never used twice */
     nodes_end(&n, back, 2000);
-    nodes_end(&n, back, 2000 + NODES_KEEP_MS); /* twice: kept from the second time on */
+    nodes_end(&n, back, 2000 + NODES_KEEP_MS); /* ended twice; the retention period restarts */
     assert_true(nodes_has(&n, back));
     nodes_fini(&n);
 }
@@ -277,7 +277,7 @@ static void new_hosts_reuse_the_slots_of_departed_hosts(void **state)
     (void)state;
     struct nodes n;
     init(&n);
-    for (uint64_t life = 1; life <= NODES_MAX; life++) /* each has two names */
+    for (uint64_t life = 1; life <= NODES_MAX; life++) /* each host has two names */
         nodes_end(&n, learn(&n, A, LIFE + life), life * NODES_KEEP_MS / 1000);
     assert_true(n.count < 10000);
     nodes_fini(&n);

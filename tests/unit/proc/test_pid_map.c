@@ -4,7 +4,7 @@
 
 #define MANY 2000
 
-/* Pids that differ in one part each. */
+/* Returns distinct pids, many of which have some fields in common. */
 static struct pid pid_of(uint32_t i)
 {
     return (struct pid){i % 3, i / 3 + 1, i % 5 * 2 + 1};

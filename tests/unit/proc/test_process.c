@@ -3,7 +3,7 @@
 
 #include "stepped_runtime.h"
 
-/* Leaves its calls, and terminate, unfinished: they wait. */
+/* A `terminate` callback that sleeps for 100 ms. */
 static void slow_terminate(struct thread *t, struct actor *a)
 {
     stepped_terminate(t, a);
@@ -43,7 +43,7 @@ static void process_moves_from_ready_to_running_to_idle(void **state)
     assert_int_equal(a->proc.state, PROC_IDLE);
     assert_true(a->proc.flags & PROC_STARTED);
     process_ready(&runtime.threads[1], &a->proc);
-    process_ready(&runtime.threads[1], &a->proc); /* once in the queue is enough */
+    process_ready(&runtime.threads[1], &a->proc); /* must not be queued twice */
     assert_int_equal(a->proc.state, PROC_READY);
     stepped_turn(&runtime);
     assert_int_equal(a->proc.state, PROC_IDLE);
@@ -82,7 +82,7 @@ static void stop_is_queued_in_order_with_messages(void **state)
     stepped_fini(&runtime);
 }
 
-/* Asks like a process that calls: the answer ends its wait. */
+/* Sends a request from `a`, which then waits for the reply like a caller. */
 static void ask(struct stepped_runtime *runtime, struct actor *a, uint32_t thread, enum msg_kind kind,
                 struct pid to)
 {
@@ -107,7 +107,7 @@ static void stop_requester_is_notified_after_the_exit(void **state)
     stepped_expect(&runtime, "b stop shutdown;b terminate shutdown;");
     stepped_pass_ms(&runtime, 100);
     stepped_expect(&runtime, "b timeout;b gone;a reply nil;c reply nil;");
-    ask(&runtime, a, 1, MSG_STOP, pid); /* gone already: that is what was wanted */
+    ask(&runtime, a, 1, MSG_STOP, pid); /* stopping an exited process succeeds */
     stepped_expect(&runtime, "a reply nil;");
     stepped_fini(&runtime);
 }
@@ -145,7 +145,7 @@ static void waiting_handler_finishes_before_the_stop_is_handled(void **state)
     stepped_call(&runtime, a, 1, b->proc.pid, -1, 50);
     actor_send(&runtime.threads[1], MSG_CAST, PID_NONE, a->proc.pid, 0, 1);
     stop_within(&runtime, a, PID_NONE, TIME_FOREVER);
-    actor_send(&runtime.threads[1], MSG_CAST, PID_NONE, a->proc.pid, 0, 2); /* behind the stop */
+    actor_send(&runtime.threads[1], MSG_CAST, PID_NONE, a->proc.pid, 0, 2); /* queued after the stop */
     stepped_expect(&runtime, "b call -1;");
     stepped_pass_ms(&runtime, 51);
     stepped_expect(&runtime, "a timeout;a cast 1;a stop shutdown;a terminate shutdown;a gone;");
@@ -191,7 +191,7 @@ static void a_kill_ends_a_terminate_that_waits(void **state)
     stepped_leave(&runtime, 2, b);
     stepped_signal(&runtime, MSG_STOP, PID_NONE, a->proc.pid, 0);
     stepped_expect(&runtime, "a stop shutdown;a terminate shutdown;");
-    stepped_signal(&runtime, MSG_STOP, PID_NONE, a->proc.pid, 0); /* a second one changes nothing */
+    stepped_signal(&runtime, MSG_STOP, PID_NONE, a->proc.pid, 0); /* a second stop changes nothing */
     stepped_expect(&runtime, "");
     stepped_signal(&runtime, MSG_KILL, PID_NONE, a->proc.pid, 0);
     stepped_expect(&runtime, "a gone;b down killed;");
@@ -212,7 +212,7 @@ static void supervisor_exit_ends_a_child_that_traps_exits(void **state)
     stepped_fini(&runtime);
 }
 
-/* What a start function made is known to its supervisor by the answer alone. */
+/* A supervisor learns of a start function's process only from the reply, so an undeliverable reply must stop that process. */
 static void child_exits_if_its_supervisor_dies_before_the_start_reply(void **state)
 {
     (void)state;
@@ -230,7 +230,7 @@ static void child_exits_if_its_supervisor_dies_before_the_start_reply(void **sta
     assert_int_equal(
         proc_send_child_reply(&runtime.threads[1], other->proc.pid, gone, 7, value.data, value.len), 0);
     proc_send_pid_reply(&runtime.threads[1], child->proc.pid, gone, 8,
-                        other->proc.pid); /* an answer like any other */
+                        other->proc.pid); /* an ordinary reply, which stops no process */
     stepped_turn(&runtime);
     stepped_expect(&runtime, "s gone;c terminate killed;c gone;");
     buf_fini(&value);
@@ -244,7 +244,7 @@ static void all_pending_callers_are_notified_of_the_exit(void **state)
     stepped_init(&runtime);
     struct actor *a = stepped_actor(&runtime, 1, 'a'), *b = stepped_actor(&runtime, 2, 'b'),
                  *c = stepped_actor(&runtime, 1, 'c');
-    stepped_call(&runtime, a, 1, b->proc.pid, -1, 0); /* taken, not answered */
+    stepped_call(&runtime, a, 1, b->proc.pid, -1, 0); /* received, but without a reply */
     stepped_enter(b);
     actor_sleep(&runtime.threads[2], b, TIME_FOREVER);
     stepped_leave(&runtime, 2, b);
@@ -312,7 +312,7 @@ static void plain_process_is_stopped_in_order_or_while_waiting(void **state)
                      runtime.rt.reasons[REASON_SHUTDOWN]);
     stepped_leave(&runtime, 1, a);
     stepped_expect(&runtime, "a send 1;a stop shutdown;a gone;");
-    ask(&runtime, c, 2, MSG_STOP, b->proc.pid); /* traps, but it is not its supervisor who asks */
+    ask(&runtime, c, 2, MSG_STOP, b->proc.pid); /* b traps exits, but the stop is not from its supervisor */
     stepped_expect(&runtime, "b stop shutdown;b gone;c reply nil;");
     struct actor *d = plain(&runtime, 'd', 0);
     stepped_call(&runtime, d, 1, c->proc.pid, -1, 0);
@@ -374,7 +374,7 @@ static void process_without_request_support_rejects_requests_even_when_busy(void
     struct proc_kind kind = *a->proc.kind;
     kind.no_requests = true;
     a->proc.kind = &kind;
-    stepped_enter(a); /* in the middle of a turn that takes its time */
+    stepped_enter(a); /* in the middle of a long turn */
     ask(&runtime, b, 1, MSG_REQUEST, a->proc.pid);
     stepped_expect(&runtime, "b failed unhandled_call;");
     stepped_leave(&runtime, 1, a);

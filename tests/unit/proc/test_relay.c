@@ -56,7 +56,7 @@ static void cancellation_of_another_request_is_not_forwarded(void **state)
     stepped_signal(&c.runtime, MSG_CALL_ENDED, c.a->proc.pid, c.r->proc.pid, c.a->wait.ref + 1000);
     stepped_expect(&c.runtime, "");
     assert_true(relay_is_active(&c.r->proc));
-    /* The kills of stepped_fini need a relay that ends. */
+    /* stepped_fini kills the remaining processes, and the relay must then exit instead of passing on the kill. */
     c.r->wait.relays = false;
     stepped_fini(&c.runtime);
 }

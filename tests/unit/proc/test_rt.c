@@ -14,7 +14,7 @@ static void a_task_runs_on_the_thread_it_was_posted_to(void **state)
     stepped_init(&runtime);
     assert_int_equal(thread_post(&runtime.threads[0], 2, a_task, &runtime), 0);
     assert_int_equal(thread_post(&runtime.threads[1], 1, a_task, &runtime), 0);
-    stepped_expect(&runtime, ""); /* never at once */
+    stepped_expect(&runtime, ""); /* a task never runs synchronously */
     stepped_turn(&runtime);
     stepped_expect(&runtime, "task on 1;task on 2;");
     stepped_fini(&runtime);
@@ -39,7 +39,7 @@ static void task_can_carry_an_inline_argument(void **state)
     memset(bytes, 0, sizeof bytes);
     stepped_turn(&runtime);
     stepped_expect(&runtime, "copy on 2;");
-    /* One that is never run is freed with the thread's inbox. */
+    /* A task that never runs is freed with the thread's inbox. */
     assert_int_equal(thread_post_copy(&runtime.threads[0], 2, a_copying_task, "", 1), 0);
     struct mpsc_node *node = mpsc_pop(&runtime.inbox[2]);
     assert_non_null(node);

@@ -23,7 +23,7 @@ static void cross_thread_send_goes_through_the_inbox(void **state)
     actor_send(&runtime.threads[2], MSG_CAST, PID_NONE, a->proc.pid, 0, 1);
     actor_send(&runtime.threads[0], MSG_CAST, PID_NONE, a->proc.pid, 0, 2);
     assert_null(mailbox_peek(&a->proc.mail));
-    assert_int_equal(table_messages(a->proc.slot), 2); /* the room is taken already */
+    assert_int_equal(table_messages(a->proc.slot), 2); /* already counted against the limit */
     stepped_turn(&runtime);
     stepped_expect(&runtime, "a cast 1;a cast 2;");
     stepped_fini(&runtime);
@@ -42,7 +42,7 @@ static void full_mailbox_rejects_casts_but_accepts_signals(void **state)
     assert_int_equal(actor_send(t, MSG_CAST, PID_NONE, a->proc.pid, 0, 3), ERR_OVERLOADED);
     assert_int_equal(actor_send(t, MSG_SEND, PID_NONE, a->proc.pid, 0, 4), ERR_OVERLOADED);
     assert_int_equal(actor_send(t, MSG_CALL, PID_NONE, a->proc.pid, 9, 5), ERR_OVERLOADED);
-    assert_int_equal(atomic_load(&a->proc.slot->dropped), 2); /* the call was told, the others dropped */
+    assert_int_equal(atomic_load(&a->proc.slot->dropped), 2); /* the rejected call is not counted */
     assert_int_equal(runtime.overflows, 3);
     assert_int_equal(actor_send(t, MSG_INFO, PID_NONE, a->proc.pid, 0, 6), 0);
     proc_send_signal(t, MSG_STOP, PID_NONE, a->proc.pid, 0, runtime.rt.reasons[REASON_SHUTDOWN]);
@@ -194,7 +194,7 @@ static int expect_nil(void *ctx, struct thread *from, struct msg **take)
     return 0;
 }
 
-/* The other node would end the session for an empty reply. */
+/* The other node would close the session if it received an empty reply. */
 static void a_reply_without_a_value_is_sent_as_nil(void **state)
 {
     (void)state;

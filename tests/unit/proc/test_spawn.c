@@ -80,7 +80,7 @@ static void spawn_request_round_trips(void **state)
     stepped_fini(&runtime);
 }
 
-/* The fields' bytes are the message's: what they were copied from may go. */
+/* The message owns copies of the fields, so the originals may be freed. */
 static void host_local_spawn_fields_round_trip(void **state)
 {
     (void)state;
@@ -117,8 +117,8 @@ static void absent_fields_stay_absent(void **state)
     stepped_fini(&runtime);
 }
 
-/* Every prefix, and every byte changed to every other: an error or a harmless result, never a read beyond the
- * bytes. */
+/* Tries every prefix and every single-byte change. Each must give an error or a harmless result, and never an out-of-bounds
+ * read. */
 static void hostile_bytes_are_refused_or_harmless(void **state)
 {
     (void)state;
@@ -169,7 +169,7 @@ static void random_bytes_are_refused(void **state)
 
 /* --- starting --- */
 
-/* `a` asks for a process on thread 2 and waits. */
+/* Makes `a` spawn a process on thread 2, and wait for the reply. */
 static struct pid start(struct stepped_runtime *runtime, struct actor *a, const struct spawn *s)
 {
     struct pid pid;
@@ -315,7 +315,7 @@ static void process_that_starts_after_the_caller_gave_up_is_ended(void **state)
     struct pid pid = start(&runtime, a, &s);
     stepped_leave(&runtime, 1, a);
     stepped_signal(&runtime, MSG_CALL_ENDED, a->proc.pid, pid, a->wait.ref);
-    stepped_expect(&runtime, "n gone;a failed init_failed;"); /* told once nothing of it is left */
+    stepped_expect(&runtime, "n gone;a failed init_failed;"); /* reported after the process is gone */
     stepped_fini(&runtime);
 }
 

@@ -2,13 +2,13 @@
 
 #include "stepped_runtime.h"
 
-/* --- a system that writes down what it gets --- */
+/* --- a system process that records the messages it receives --- */
 
 struct clerk {
     struct stepped_runtime *runtime;
     struct system_process *n;
     struct pid pid;
-    uint64_t drops; /* a monitor given up when an EXIT comes */
+    uint64_t drops; /* a monitor that is removed when an EXIT arrives */
 };
 
 static void clerk_handle(struct thread *t, struct system_process *n, struct msg *m)
@@ -94,7 +94,7 @@ static void system_process_exit_notifies_all_watchers(void **state)
     b->wait = (struct wait){.kind = WAIT_REPLY, .ref = 70, .target = c.pid};
     process_wait(&runtime.threads[2], &b->proc, &b->wait, TIME_FOREVER);
     proc_send_signal(&runtime.threads[2], MSG_STOP, b->proc.pid, c.pid, 70, NULL);
-    actor_send(&runtime.threads[2], MSG_CAST, PID_NONE, c.pid, 0, 1); /* behind the stop: too late */
+    actor_send(&runtime.threads[2], MSG_CAST, PID_NONE, c.pid, 0, 1); /* after the stop, so never handled */
     stepped_leave(&runtime, 2, b);
     stepped_expect(&runtime, "system 5 -;system end;a down shutdown;b reply nil;");
     assert_null(table_find(&runtime.rt.table, c.pid));

@@ -44,7 +44,7 @@ static void reused_slot_has_a_new_generation(void **state)
         table_release(&t, s);
         between++;
     } while (pid.slot != first.slot);
-    assert_true(between > 1000); /* as late as possible */
+    assert_true(between > 1000); /* a slot is reused as late as possible */
     assert_int_not_equal(pid.gen, first.gen);
     assert_null(table_find(&t, first));
     table_fini(&t);
@@ -115,7 +115,7 @@ static void iteration_returns_live_visible_processes_in_slot_order(void **state)
     assert_true(table_next(&t, &index, &pid));
     assert_true(pid_eq(pid, a));
     assert_true(table_next(&t, &index, &pid));
-    assert_true(pid_eq(pid, c)); /* with the identity it was born with */
+    assert_true(pid_eq(pid, c)); /* the pid keeps its original node identity */
     assert_false(table_next(&t, &index, &pid));
     table_fini(&t);
 }
@@ -168,7 +168,7 @@ static void message_to_a_dead_process_is_not_charged_to_its_successor(void **sta
     table_init(&t);
     struct slot *s = reserve(&t, &old);
     table_release(&t, s);
-    while (reserve(&t, &pid) != s) /* slots are used again in turn */
+    while (reserve(&t, &pid) != s) /* slots are reused in rotation */
         ;
     table_set_limits(s, 1, 0);
     assert_true(table_reserve_room(s, old.gen, 5));
@@ -254,7 +254,7 @@ static void branch_returns_the_child_that_is_an_ancestor_of_a_process(void **sta
     assert_true(pid_eq(table_branch(&t, leaf, in), leaf));
     assert_true(pid_is_none(table_branch(&t, top, top)));
     assert_true(pid_is_none(table_branch(&t, other, top)));
-    table_release(&t, s); /* the way up ends with it */
+    table_release(&t, s); /* this breaks the chain of ancestors */
     assert_true(pid_is_none(table_branch(&t, leaf, top)));
     table_fini(&t);
 }

@@ -135,7 +135,7 @@ static void a_lazy_timer_can_be_stopped_before_and_after_it_is_armed(void **stat
     timer_stop(t, &a.timer);
     assert_false(is_started(&a.timer));
     stepped_pass_ms(&runtime, 5);
-    timer_start_lazy(t, &a.timer, UINT64_MAX - 1); /* as good as for ever; must not wrap */
+    timer_start_lazy(t, &a.timer, UINT64_MAX - 1); /* effectively infinite; must not overflow */
     stepped_pass_ms(&runtime, 5);
     stepped_expect(&runtime, "");
     timer_stop(t, &a.timer);

@@ -29,7 +29,7 @@ static void call_times_out_and_the_late_reply_is_dropped(void **state)
     stepped_expect(&runtime, "");
     stepped_pass_ms(&runtime, 1);
     stepped_expect(&runtime, "a timeout;");
-    assert_int_equal(b->proc.calls.count, 0); /* it was told */
+    assert_int_equal(b->proc.calls.count, 0); /* the callee was notified of the timeout */
     proc_send_reply(&runtime.threads[2], b->proc.pid, a->proc.pid, ref, NULL, 0);
     stepped_turn(&runtime);
     stepped_expect(&runtime, "");
@@ -125,7 +125,7 @@ static void process_wake_ends_an_event_wait_once(void **state)
     struct stepped_runtime runtime;
     stepped_init(&runtime);
     struct actor *a = stepped_actor(&runtime, 1, 'a');
-    process_wake(&runtime.threads[1], &a->proc); /* nobody waits: nothing */
+    process_wake(&runtime.threads[1], &a->proc); /* no effect, because the process is not waiting */
     stepped_enter(a);
     a->wait = (struct wait){.kind = WAIT_EVENT};
     process_wait(&runtime.threads[1], &a->proc, &a->wait, TIME_FOREVER);

@@ -1,4 +1,4 @@
-/* test_alarm.c - what is told of workers in trouble: events with their fields, lines of the log. */
+/* test_alarm.c - the events and log lines that report slow or stuck workers. */
 #include "../proc/stepped_runtime.h"
 #include "sched/alarm.h"
 

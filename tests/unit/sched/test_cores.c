@@ -1,4 +1,4 @@
-/* test_cores.c - limits of control groups, read from files like the kernel's. */
+/* test_cores.c - reading cgroup CPU limits from files in the kernel's format. */
 #include "../base/check.h"
 
 #include <stdio.h>

@@ -1,4 +1,4 @@
-/* test_dump.c - what every thread does, while one of them hangs. */
+/* test_dump.c - the dump of every thread's activity while one thread is stuck. */
 #include "stuck_worker.h"
 
 #include "sched/dump.h"

@@ -1,5 +1,4 @@
-/* test_loss.c - a worker that is lost: its processes end, their supervisors hear of it once, another takes
- * its place. */
+/* test_loss.c - when a worker is lost, its processes exit, their supervisors are notified once, and a new worker replaces it. */
 #include "stuck_worker.h"
 
 static void stuck_worker_loses_its_processes_and_a_new_worker_takes_its_inbox(void **state)
@@ -7,12 +6,12 @@ static void stuck_worker_loses_its_processes_and_a_new_worker_takes_its_inbox(vo
     (void)state;
     struct stuck_worker *s = stuck_worker_new(LIMIT_MS);
     stuck_worker_block(s);
-    assert_int_equal(thread_post(&s->world.foreign, 1, count_task, s), 0); /* waits behind the stuck turn */
+    assert_int_equal(thread_post(&s->world.foreign, 1, count_task, s), 0); /* queued after the stuck turn */
     assert_true(world_reaches(&s->fresh, 1));
     assert_true(world_reaches(&s->tasks, 2));
     assert_true(world_reaches(&s->downs, 1));
     assert_true(world_reaches(&s->exits, 1));
-    assert_int_equal(atomic_load(&s->reports), 0); /* it did not compute */
+    assert_int_equal(atomic_load(&s->reports), 0); /* the worker was blocked, not computing */
     assert_true(atomic_load(&s->ends) > 1);
     assert_int_equal(atomic_load(&s->taken), 1);
     assert_int_equal(atomic_load(&s->how_stuck), EXIT_WORKER_STUCK);

@@ -7,7 +7,7 @@
 #define MS 1000000ull
 
 struct stepped {
-    struct world world; /* first */
+    struct world world; /* must be the first member */
     uint64_t now_ns;
     uint64_t turns[64];
     int turn_count;
@@ -28,7 +28,7 @@ static void stepped_init(struct stepped *s, uint32_t workers)
     assert_int_equal(sched_start(&s->world.sched), 0);
 }
 
-/* Steps all threads until nothing happens any more. */
+/* Steps all threads until they are idle. */
 static void settle(struct stepped *s)
 {
     bool any = true;
@@ -132,7 +132,7 @@ static void batch_of_turns_yields_to_the_inbox_and_to_timers(void **state)
     assert_true(sched_should_yield(w));
     settle(&s);
     assert_false(sched_should_yield(w));
-    s.now_ns += SLICE_NS; /* seen within a few calls */
+    s.now_ns += SLICE_NS; /* noticed within a few calls */
     int calls = 0;
     while (!sched_should_yield(w))
         calls++;

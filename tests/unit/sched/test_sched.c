@@ -8,7 +8,7 @@
 
 #define MS 1000000ull
 
-/* --- ping-pong and rings: a message of n goes on as n - 1 until it is 0 --- */
+/* --- ping-pong and rings: a message n is forwarded as n - 1 until it reaches 0 --- */
 
 static void relay_message(struct thread *t, struct actor *a, struct msg *m)
 {
@@ -58,7 +58,7 @@ static void setup_ring(struct world *world, struct worker *w, struct ring *ring)
 }
 
 struct ring_world {
-    struct world world; /* first */
+    struct world world; /* must be the first member */
     struct ring ring;
 };
 
@@ -175,7 +175,7 @@ static void stopping_leaves_no_message_and_no_process_behind(void **state)
     sched_stop(&world->sched);
     for (int i = 0; i < 100; i++)
         proc_send_signal(&world->foreign, MSG_NOTICE, PID_NONE, world->pids[i % 2], 0, NULL);
-    sched_stop(&world->sched); /* twice is harmless */
+    sched_stop(&world->sched); /* a second stop is harmless */
     world_fini(world);
 }
 

@@ -1,4 +1,4 @@
-/* A thread that is kept out of the core while it comes and goes. */
+/* test_section.c - locking a thread out of the core while it repeatedly enters and leaves. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -25,7 +25,7 @@ static void nested_enter_and_leave_restore_the_previous_state(void **state)
     assert_false(section_is_closed(&s));
 }
 
-/* Two values that are equal whenever nobody is inside. */
+/* `first` and `second` are equal whenever no thread is inside the section. */
 struct visitor {
     struct section section;
     uint64_t first, second;
@@ -48,7 +48,7 @@ static void *come_and_go(void *arg)
 static void no_thread_enters_a_closed_and_empty_section(void **state)
 {
     (void)state;
-    static struct visitor visitors[ROUNDS]; /* their threads stand still in there for ever */
+    static struct visitor visitors[ROUNDS]; /* static, because their threads stay blocked forever */
     section_prepare();
     for (int i = 0; i < ROUNDS; i++) {
         struct visitor *v = &visitors[i];

@@ -62,12 +62,12 @@ static void idle_thread_rarely_retries_spinning(void **state)
         spun += spin_limit_ns(&s);
         spin_waited(&s, UINT64_MAX);
     }
-    /* One try in 64 waits, and the few at the start. */
+    /* Only the first few waits spin, and after that one wait in 64. */
     assert_in_range(spun, 90 * SPIN_TRY_FACTOR * LIMIT, 104 * SPIN_TRY_FACTOR * LIMIT);
 }
 
-/* Each answer of the other one, who sleeps, takes 35 us; once we spin through that it finds us awake and
- * spins, too. */
+/* While the other thread sleeps, each of its replies takes 35 us. Once this thread spins for that long, the other thread finds it
+ * awake and starts to spin too. */
 static void successful_retry_keeps_spinning_enabled(void **state)
 {
     (void)state;

@@ -1,18 +1,18 @@
-/* test_standin.c - who serves the system thread's loop while a worker waits for what comes from there. */
+/* test_standin.c - which thread runs the system thread's loop while a worker waits for messages from that loop. */
 #include "sched/standin.h"
 
 #include "world.h"
 
-/* Something outside rings on the system thread's loop, which passes it on to an actor of the first worker. */
+/* An external event (`bell`) arrives on the system thread's loop, which forwards it to an actor on the first worker. */
 struct line {
-    struct world world; /* first */
+    struct world world; /* must be the first member */
     uv_async_t bell;
     _Atomic int64_t rung;
-    bool quiet;                       /* the bell is for nobody */
-    _Atomic int64_t served_by_worker; /* of the rings */
-    _Atomic int64_t busy;             /* the actor's turn goes on until this is 0 */
+    bool quiet;                       /* the event is not forwarded */
+    _Atomic int64_t served_by_worker; /* the number of events that a worker has handled */
+    _Atomic int64_t busy;             /* the actor's turn continues until this is 0 */
     _Atomic int64_t in_turn;
-    bool tidying; /* the worker's own: it has begun something that can wait */
+    bool tidying; /* worker only: background work is in progress */
     _Atomic int64_t served_meanwhile;
     uv_thread_t worker;
 };
@@ -25,7 +25,7 @@ static void on_bell(uv_async_t *bell)
     if (uv_thread_equal(&self, &line->worker))
         atomic_fetch_add(line->tidying ? &line->served_meanwhile : &line->served_by_worker, 1);
     atomic_fetch_add(&line->rung, 1);
-    if (line->quiet) { /* as if the worker had been sent something after each of its waits */
+    if (line->quiet) { /* as if the worker had received a message after each wait */
         line->world.sched.standin.fed = sched_worker(&line->world.sched, THREAD_WORKER);
         line->world.sched.standin.fed_ns = system->thread.now_ns;
         line->world.sched.standin.cycles = STANDIN_CYCLES;
@@ -46,7 +46,7 @@ static void answer(struct thread *t, struct actor *a, struct msg *m)
 
 static const struct actor_role answerer = {.message = answer};
 
-/* Has a message for itself as long as it is to be busy. */
+/* Keeps sending itself a message for as long as it must stay busy. */
 static void go_on(struct thread *t, struct actor *a, struct msg *m)
 {
     struct line *line = a->data;
@@ -78,7 +78,7 @@ static void ring(struct line *line)
     assert_true(world_reaches(&line->rung, rung + 1));
 }
 
-/* One ring after the other's answer, until `count`, of those that the worker has served itself, is so much higher. */
+/* Rings the bell repeatedly, waiting for each reply, until `count` has increased by `more`. */
 static bool ring_until(struct line *line, _Atomic int64_t *count, int64_t more)
 {
     uint64_t end = env_now_ms(&line->world.env) + DEADLINE_MS;
@@ -153,7 +153,7 @@ static void idle_loop_returns_to_the_system_thread(void **state)
     while (atomic_load(&standin->by) && env_now_ms(&line.world.env) < end)
         uv_sleep(1);
     assert_null(atomic_load(&standin->by));
-    /* What comes then is the system thread's again. */
+    /* The system thread handles the next event again. */
     int64_t served = atomic_load(&line.served_by_worker), rung = atomic_load(&line.rung);
     uv_async_send(&line.bell);
     assert_true(world_reaches(&line.rung, rung + 1));
@@ -178,7 +178,7 @@ static void sleeping_worker_serves_a_loop_handed_to_it(void **state)
     world_stop(&line.world);
 }
 
-/* Four steps of a tenth of a millisecond, then it may sleep. */
+/* Simulates background work: four steps of 0.1 ms each, after which the worker may sleep. */
 static bool tidy(void *ctx, struct worker *w)
 {
     struct line *line = ctx;

@@ -1,4 +1,4 @@
-/* test_system_processes.c - supervisors and their like are served whatever the workers do. */
+/* test_system_processes.c - system processes, such as supervisors, keep running regardless of what the workers do. */
 #include <unistd.h>
 
 #include "world.h"
@@ -8,7 +8,7 @@
 struct probe {
     struct world *world;
     _Atomic int64_t handled;
-    _Atomic int thread; /* of the operating system, which handled the last message */
+    _Atomic int thread; /* the OS thread that handled the last message */
     struct pid pid;
 };
 
@@ -52,11 +52,11 @@ static void probe_stop(struct world *world, struct probe *probes, int count)
 struct busy {
     struct probe *probes;
     int count;
-    int rounds; /* messages to each, one after another */
-    bool stays; /* the turn goes on until all are handled */
+    int rounds; /* the number of messages for each system process */
+    bool stays; /* the turn continues until all messages are handled */
     bool reached;
     uint64_t spin_ns;
-    int thread; /* of the operating system, where the turn was */
+    int thread; /* the OS thread on which the turn ran */
 };
 
 static void busy_message(struct thread *t, struct actor *a, struct msg *m)
@@ -87,7 +87,7 @@ static void make_busy(struct thread *t, void *arg)
     atomic_store(&world->count, -1);
 }
 
-/* One turn of a busy process on worker 1, to its end. */
+/* Runs one complete turn of a busy process on worker 1. */
 static void one_turn(struct world *world, struct busy *busy)
 {
     atomic_store(&world->count, -2);
@@ -123,7 +123,7 @@ static void sender_runs_an_idle_system_process_after_its_turn(void **state)
     probe_make(&probe, &world);
     uint64_t end = env_now_ms(&world.env) + DEADLINE_MS;
     struct busy busy = {.probes = &probe, .count = 1, .rounds = 1};
-    /* Not each time: the system thread may still be at work when the turn writes. */
+    /* This may take several attempts, because the system thread may still be running when the turn sends its message. */
     for (int64_t turns = 1; atomic_load(&probe.thread) != busy.thread || turns == 1; turns++) {
         one_turn(&world, &busy);
         assert_true(world_reaches(&probe.handled, turns));

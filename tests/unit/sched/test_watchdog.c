@@ -1,4 +1,4 @@
-/* The watchdog's decisions, with times made up. */
+/* test_watchdog.c - the watchdog's decisions, with a fake clock. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -15,9 +15,9 @@ struct dog {
     struct watchdog watch;
     struct watchdog_limits limits;
     struct watchdog_sight seen;
-    unsigned computes; /* percent of the time */
+    unsigned computes; /* the percentage of time that the worker uses the CPU */
     bool deaf;
-    char trace[256]; /* verdicts other than fine, with the time they came at */
+    char trace[256]; /* every verdict other than "fine", with its time */
 };
 
 static void dog_init(struct dog *d, uint64_t max_turn_ms)
@@ -27,7 +27,7 @@ static void dog_init(struct dog *d, uint64_t max_turn_ms)
     watchdog_set_limits(&d->limits, max_turn_ms);
 }
 
-/* An interruption is asked for again and again while the turn is to end; said once. */
+/* Performs one watchdog check. The request to end a turn is repeated at every check, but is traced only once. */
 static void look(struct dog *d, uint64_t turn)
 {
     static const char *const names[] = {"", "report", "tell", "end", "lose"};
@@ -47,7 +47,7 @@ static void pass(struct dog *d, uint64_t ns)
     d->seen.cpu_ns += ns * d->computes / 100;
 }
 
-/* Looks at the watchdog's pace until `until_ms`, the same turn all the time. */
+/* Checks at the watchdog's interval until `until_ms`, while the same turn keeps running. */
 static void stay(struct dog *d, uint64_t turn, uint64_t until_ms)
 {
     while (d->seen.now_ns < until_ms * MS && d->watch.last != WATCHDOG_LOSE) {
@@ -88,7 +88,7 @@ static void blocked_turn_is_not_interrupted_before_the_limit(void **state)
     dog_init(&d, 10000);
     d.computes = 0;
     stay(&d, 7, 9999);
-    expect(&d, "tell 2000;"); /* no report: that would be a signal */
+    expect(&d, "tell 2000;"); /* no report, because that would send a signal */
     stay(&d, 7, 12000);
     expect(&d, "end 10000;lose 11010;");
 }
@@ -170,7 +170,7 @@ static void gap_between_watchdog_checks_is_capped(void **state)
     struct dog d;
     dog_init(&d, 10000);
     look(&d, 7);
-    pass(&d, 3600 * 1000 * (uint64_t)MS); /* the machine slept */
+    pass(&d, 3600 * 1000 * (uint64_t)MS); /* the machine was suspended */
     look(&d, 7);
     assert_int_equal(d.watch.age_ns, 4 * d.limits.every_ns);
 }

@@ -1,4 +1,4 @@
-/* A worker that does not come back: found, interrupted, given up. */
+/* test_watchdog_driver.c - a stuck worker is detected, interrupted, and finally abandoned. */
 #include "stuck_worker.h"
 
 static void watchdog_waits_for_a_thread_inside_the_core(void **state)
@@ -37,7 +37,7 @@ static void exhausted_worker_is_abandoned_immediately(void **state)
     stuck_worker_block(s);
     assert_true(world_reaches(&s->fresh, 1));
     assert_int_equal(atomic_load(&s->ends), 0);
-    assert_int_equal(atomic_load(&s->downs), 0); /* another reason than worker_stuck */
+    assert_int_equal(atomic_load(&s->downs), 0); /* the exit reason is not worker_stuck */
     stuck_worker_delete(s);
 }
 
@@ -94,7 +94,7 @@ static void killing_a_queued_process_does_not_interrupt_the_current_turn(void **
     stuck_worker_block(s);
     stuck_worker_kill(s, s->neighbour);
     stuck_worker_kill(s, s->stuck);
-    assert_true(world_reaches(&s->ends, 1)); /* none before */
+    assert_true(world_reaches(&s->ends, 1)); /* only the second kill interrupts the turn */
     assert_int_equal(atomic_load(&s->taken), 0);
     assert_true(world_reaches(&s->fresh, 1));
     stuck_worker_delete(s);
@@ -107,7 +107,7 @@ static void shutdown_does_not_wait_for_a_stuck_worker(void **state)
     stuck_worker_block(s);
     proc_send_signal(&s->world.foreign, MSG_STOP, PID_NONE, s->parent, 0, NULL);
     assert_true(world_reaches(&s->world.done, 1));
-    world_stop(&s->world); /* returns once the watchdog has given it up */
+    world_stop(&s->world); /* returns once the watchdog has abandoned the worker */
     assert_int_equal(atomic_load(&s->fresh), 0);
     assert_int_equal(atomic_load(&s->how_stuck), EXIT_WORKER_STUCK);
     mem_free(s);
@@ -120,9 +120,9 @@ static void process_with_a_dedicated_worker_may_block(void **state)
     int index = sched_add_worker(&s->world.sched, false);
     assert_int_equal(index, 3);
     sched_own(&s->world.sched, 3, PID_NONE);
-    assert_int_equal(sched_add_worker(&s->world.sched, false), 3); /* nobody's: taken again */
+    assert_int_equal(sched_add_worker(&s->world.sched, false), 3); /* an unowned worker is reused */
     assert_int_equal(sched_add_worker(&s->world.sched, false), 4);
-    sched_own(&s->world.sched, 3, s->stuck); /* while that lives it is not */
+    sched_own(&s->world.sched, 3, s->stuck); /* not reused while its owner is alive */
     assert_int_equal(sched_add_worker(&s->world.sched, false), 5);
     stuck_worker_delete(s);
 }

@@ -1,5 +1,4 @@
-/* test_worker.c - one thread of the scheduler: its rounds, its sleep, its loop, from its making to its end.
- */
+/* test_worker.c - the life cycle of one scheduler thread: its rounds, its sleep and its event loop. */
 #include "world.h"
 #include "base/err.h"
 #include "sched/worker.h"
@@ -75,14 +74,13 @@ static void worker_runs_idle_work_before_sleeping(void **state)
     world_start(&world, 1);
     assert_true(world_reaches(&world.done, 10));
     int64_t calls = atomic_load(&world.count);
-    /* Ten sleeps; a loop or a producer may wake the worker a few times more, but it does not turn round and
-     * round. */
+    /* There are ten sleeps. The loop or a producer may wake the worker a few more times, but the worker must not busy-loop. */
     assert_in_range(calls, 4, 40 * 4);
     world_stop(&world);
 }
 
 struct ticker {
-    struct world world; /* first */
+    struct world world; /* must be the first member */
     uv_timer_t timer;
     uv_timer_t forgotten;
     bool busy;
@@ -138,11 +136,11 @@ static void external_loop_handles_run_while_the_worker_is_busy(void **state)
 }
 
 struct sender {
-    struct world world; /* first */
+    struct world world; /* must be the first member */
     uv_prepare_t prepare;
 };
 
-/* Runs before the loop polls; only when the worker is about to sleep does it send. */
+/* Runs before the loop polls, and sends a message only when the worker is about to sleep. */
 static void send_before_sleep(uv_prepare_t *prepare)
 {
     struct worker *w = container_of(prepare->loop, struct worker, loop);
@@ -212,7 +210,7 @@ static void worker_that_never_ran_frees_its_queued_messages(void **state)
         struct msg *m = actor_msg(MSG_CAST, PID_NONE, PID_NONE, 0, i);
         mpsc_push(&w->inbox->queue, &m->node);
     }
-    worker_wake(w); /* it does not sleep: nothing happens */
+    worker_wake(w); /* no effect, because the worker is not asleep */
     worker_join(w);
     worker_delete(w);
     world_fini(&world);
@@ -232,7 +230,7 @@ static void new_worker_continues_with_an_existing_inbox(void **state)
     assert_ptr_equal(second->inbox, inbox);
     assert_true(sched_step(second));
     assert_true(mpsc_empty(&inbox->queue));
-    struct inbox *own = zalloc_must(1, sizeof *own); /* each frees the inbox it has */
+    struct inbox *own = zalloc_must(1, sizeof *own); /* each worker frees its own inbox */
     mpsc_init(&own->queue);
     first->inbox = own;
     worker_delete(first);
@@ -253,7 +251,7 @@ static void threadless_worker_is_started_and_joined_manually(void **state)
     assert_false(sched_step(w));
     worker_request_stop(w);
     worker_join(w);
-    worker_join(w); /* a second time nothing happens */
+    worker_join(w); /* a second join has no effect */
     assert_int_equal(atomic_load(&world.stopped), 1);
     worker_delete(w);
     world_fini(&world);
@@ -277,7 +275,7 @@ static void failed_start_is_reported_without_calling_the_stop_hook(void **state)
 }
 
 struct woken {
-    struct world world; /* first */
+    struct world world; /* must be the first member */
     struct worker *worker;
 };
 

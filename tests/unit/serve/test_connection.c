@@ -1,4 +1,4 @@
-/* test_connection.c - one connection: its messages, its answers, its end. tests/spec/tcp_server_spec.lua has the rest. */
+/* test_connection.c - the messages, replies and closing of one connection. See tests/spec/tcp_server_spec.lua for more. */
 #include "server.h"
 
 static void requests_beyond_the_limit_wait_and_all_are_answered_in_order(void **state)

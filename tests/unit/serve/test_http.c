@@ -1,4 +1,4 @@
-/* test_http.c - requests, whole and in pieces, good and bad. tests/spec/http_server_spec.lua has what they mean. */
+/* test_http.c - parsing valid and invalid requests, whole and in pieces. tests/spec/http_server_spec.lua tests their handling. */
 #include "options.h"
 
 #include <string.h>
@@ -33,7 +33,7 @@ static void request_parses_the_same_with_any_fragmentation(void **state)
         buf_init(&term);
         build_init(&b, &term);
         assert_false(cut && http_read(&h, o, false, (const uint8_t *)request, cut, &b, &frame, &upgrade));
-        uint8_t *moved = test_malloc(sizeof request - 1); /* what was kept may lie elsewhere by now */
+        uint8_t *moved = test_malloc(sizeof request - 1); /* the buffered input may have moved */
         memcpy(moved, request, sizeof request - 1);
         assert_true(http_read(&h, o, false, moved, sizeof request - 1, &b, &frame, &upgrade));
         test_free(moved);

@@ -48,7 +48,7 @@ static void connections_beyond_the_limit_wait_for_a_free_slot(void **state)
     world_stop(&world);
 }
 
-/* Asks until its answers, which it does not read, are more than the system takes. */
+/* Sends requests without reading the replies, until the kernel's buffers are full. */
 static int connect_without_reading(int port)
 {
     static const char line[] = "0123456789012345678901234567890123456789012345678901234567890\n";
@@ -81,7 +81,7 @@ static void late_listener_exit_does_not_affect_its_successor(void **state)
     struct pid old = server_start(&world, &options);
     int slow = connect_without_reading((int)options.port);
     proc_send_stop(&world.foreign, PID_NONE, old, world.rt.reasons[REASON_SHUTDOWN], 20000);
-    while (is_listening((int)options.port)) /* the old listener still has answers to write */
+    while (is_listening((int)options.port)) /* the old listener still has replies to write */
         sched_yield();
     server_start(&world, &options);
     int fd = server_connect((int)options.port);

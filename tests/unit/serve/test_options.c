@@ -1,4 +1,4 @@
-/* test_options.c - what a listener is started with. */
+/* test_options.c - parsing a listener's options. */
 #include "options.h"
 
 #include <string.h>
@@ -13,7 +13,7 @@ static void options_are_read_and_shared(void **state)
     assert_int_equal(o->args_len, 2);
     assert_int_equal(o->max_message_bytes, 1000);
     assert_int_equal(o->idle_timeout_ms, 60000);
-    assert_true(o->write_timeout_ms == INT64_MAX); /* absent: none */
+    assert_true(o->write_timeout_ms == INT64_MAX); /* absent means no timeout */
     assert_ptr_equal(serve_options_ref(o), o);
     serve_options_unref(o);
     assert_int_equal(o->port, 0);
@@ -48,7 +48,7 @@ static void truncated_arguments_are_parsed_safely(void **state)
     for (size_t len = 0; len < args.len; len++) {
         o = NULL;
         int err = serve_options_new(&o, args.data, len);
-        assert_true(err == ERR_FORMAT || (err == 0 && o)); /* what stands last may be absent */
+        assert_true(err == ERR_FORMAT || (err == 0 && o)); /* trailing options may be absent */
         serve_options_unref(o);
     }
     buf_fini(&args);

@@ -1,4 +1,4 @@
-/* test_reply.c - telling the values of dozor.http from data. */
+/* test_reply.c - distinguishing the special values of dozor.http from ordinary data. */
 #include "../base/check.h"
 
 #include "serve/reply.h"

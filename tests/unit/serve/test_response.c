@@ -1,4 +1,4 @@
-/* test_response.c - answers as bytes. tests/spec/http_server_spec.lua has whole conversations. */
+/* test_response.c - encoding HTTP responses. tests/spec/http_server_spec.lua tests complete exchanges. */
 #include "../base/check.h"
 
 #include "base/err.h"

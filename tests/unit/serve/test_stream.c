@@ -1,4 +1,4 @@
-/* test_stream.c - messages in a stream of bytes. */
+/* test_stream.c - splitting a byte stream into messages. */
 #include "options.h"
 
 #include <string.h>
@@ -7,7 +7,8 @@
 #include "serve/stream.h"
 #include "term/read.h"
 
-/* The next message's text in `out`, or its error as "!code". How many bytes it takes; 0: there is no whole one. */
+/* Stores the next message in `out`, or its error as "!code". Returns the number of bytes consumed, or 0 if the message is
+ * incomplete. */
 static size_t next(struct stream *f, const struct serve_options *o, const char *data, size_t len, char *out)
 {
     struct buf term;
@@ -81,7 +82,7 @@ static void invalid_json_gets_an_error_and_the_connection_stays_open(void **stat
     struct buf line;
     char out[64];
     struct written written = {0};
-    assert_int_equal(next(&f, o, " \n", 2, out), 2); /* asks for nothing */
+    assert_int_equal(next(&f, o, " \n", 2, out), 2); /* a blank line is not a request */
     assert_int_equal(next(&f, o, "\"a\"\n", 4, out), 4);
     assert_string_equal(out, "a");
     assert_int_equal(next(&f, o, "nope\n", 5, out), 5);

@@ -1,4 +1,4 @@
-/* test_websocket.c - frames and messages. tests/spec/http_server_spec.lua has whole conversations. */
+/* test_websocket.c - frames and messages. tests/spec/http_server_spec.lua tests complete exchanges. */
 #include "options.h"
 
 #include <string.h>
@@ -18,7 +18,7 @@ static void accept_key_matches_the_rfc_example(void **state)
 static void message_parses_the_same_with_any_fragmentation(void **state)
 {
     (void)state;
-    /* "ab", a ping between, "c"; the mask is 1 2 3 4. */
+    /* The fragments "ab" and "c", with a ping between them. The mask is 1 2 3 4. */
     static const uint8_t frames[] = {0x01, 0x82, 1,       2,    3,    4, 'a' ^ 1, 'b' ^ 2, 0x89, 0x81,   1, 2,
                                      3,    4,    'p' ^ 1, 0x80, 0x81, 1, 2,       3,       4,    'c' ^ 1};
     struct serve_options *o = test_options_new(&usual_options);

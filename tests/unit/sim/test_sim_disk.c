@@ -1,4 +1,4 @@
-/* test_sim_disk.c - what is left of a file when the power goes, and what a write says while nothing can be saved. */
+/* test_sim_disk.c - what remains of a file after a power cut, and the result of a write while the disk is failing. */
 #include "../base/check.h"
 #include <string.h>
 #include "sim/sim_disk.h"
@@ -24,7 +24,7 @@ static void power_cut_keeps_a_prefix_with_all_flushed_bytes(void **state)
         lost += d.bytes.len == 4;
         torn += d.bytes.len > 4 && d.bytes.len < 11;
         size_t len = d.bytes.len;
-        sim_disk_cut_power(&d, &rand); /* it is on the disk now */
+        sim_disk_cut_power(&d, &rand); /* the data is on the disk by now */
         assert_int_equal(d.bytes.len, len);
         sim_disk_fini(&d);
     }

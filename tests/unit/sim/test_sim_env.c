@@ -1,4 +1,4 @@
-/* test_sim_env.c - what a simulated host has instead of the world: clock, chance, log, and its threads' turns. */
+/* test_sim_env.c - the environment of a simulated host: its clock, random numbers, log and thread scheduling. */
 #include "../base/check.h"
 #include <string.h>
 #include "base/err.h"

@@ -1,5 +1,4 @@
-/* test_sim_faults.c - troubles that come one after another and end: each kind does what it says, and healing
- * ends them all. */
+/* test_sim_faults.c - the schedule of faults. Each kind of fault has its documented effect, and healing ends all faults. */
 #include "../base/check.h"
 #include <string.h>
 #include "sim/sim_faults.h"
@@ -22,7 +21,7 @@ static bool is_up(void *ctx, int host)
 static void freeze(void *ctx, int host, uint64_t until_ns)
 {
     struct fixture *s = ctx;
-    s->freezes += until_ns > s->now; /* else it thaws */
+    s->freezes += until_ns > s->now; /* otherwise the call ends a freeze */
     assert_true(s->up[host] || until_ns <= s->now);
 }
 
@@ -38,7 +37,7 @@ static void crash(void *ctx, int host, bool power_cut)
 static void break_store(void *ctx, int host, uint64_t until_ns)
 {
     struct fixture *s = ctx;
-    s->breaks += until_ns > s->now; /* else it works again */
+    s->breaks += until_ns > s->now; /* otherwise the call ends the fault */
     assert_in_range(host, 0, 3);
 }
 
@@ -51,7 +50,7 @@ static void hang_connection(void *ctx, int host)
 static void hang_store(void *ctx, int host, uint64_t until_ns)
 {
     struct fixture *s = ctx;
-    s->hung_stores += until_ns > s->now; /* else it works again */
+    s->hung_stores += until_ns > s->now; /* otherwise the call ends the fault */
     assert_in_range(host, 0, 3);
 }
 

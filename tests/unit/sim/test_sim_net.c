@@ -1,5 +1,4 @@
-/* test_sim_net.c - the network between simulated hosts: connections that are made, refused, cut, blocked and
- * end. */
+/* test_sim_net.c - the network between simulated hosts: establishing, refusing, cutting, blocking and closing connections. */
 #include "../base/check.h"
 #include <stdio.h>
 #include <string.h>
@@ -123,7 +122,7 @@ static void net_close(struct net *n)
     sim_net_delete(n->net);
 }
 
-/* So much of the true time passes. */
+/* Advances the simulation's global clock by `ms`. */
 static void run(struct net *n, uint64_t ms)
 {
     uint64_t end = n->now + ms * SIM_MS;

@@ -1,4 +1,4 @@
-/* test_sim_trace.c - what happened in a run: lines counted, and one hash that tells runs apart. */
+/* test_sim_trace.c - the trace of a run: its line count, and the hash that distinguishes runs. */
 #include "../base/check.h"
 #include <string.h>
 #include "sim/sim_rand.h"
@@ -23,7 +23,7 @@ static void runs_that_differ_in_anything_have_different_hashes(void **state)
     sim_trace_init(&b, false, &now);
     sim_trace_note(&a, "the same");
     now++;
-    sim_trace_note(&b, "the same"); /* later */
+    sim_trace_note(&b, "the same"); /* the same text at a later time */
     assert_true(a.hash != b.hash);
 }
 

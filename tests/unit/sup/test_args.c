@@ -1,4 +1,4 @@
-/* test_args.c - lists of arguments, joined. */
+/* test_args.c - concatenating argument lists. */
 #include "spec_text.h"
 #include "sup/args.h"
 

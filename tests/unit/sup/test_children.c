@@ -102,7 +102,7 @@ static void a_process_is_counted_on_its_node_until_it_is_gone(void **state)
     assert_memory_equal(b->end.data, "\xa4gone", b->end.len);
     assert_false(b->end_reported);
     children_release_node(s, n);
-    assert_ptr_equal(map_get(&s->nodes, 0), n); /* somebody runs there */
+    assert_ptr_equal(map_get(&s->nodes, 0), n); /* a child still runs on that node */
     n = children_node(s, 9);
     children_release_node(s, n);
     assert_null(map_get(&s->nodes, 9));
@@ -162,7 +162,7 @@ static void significant_children_are_counted_while_they_are_active(void **state)
     struct sup_child *a = find(w, "a");
     children_detach(w->sup, a, IS_ENDED, (const uint8_t *)"\xa1x", 2);
     children_set_status(w->sup, a, CHILD_STOPPED);
-    assert_int_equal(w->sup->significant_active, 1); /* its end has not had its turn */
+    assert_int_equal(w->sup->significant_active, 1); /* its exit has not been handled yet */
     children_set_phase(w->sup, a, IS_IDLE);
     assert_int_equal(w->sup->significant_active, 0);
     children_set_status(w->sup, a, CHILD_RESTARTING);

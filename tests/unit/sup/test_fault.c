@@ -1,4 +1,4 @@
-/* A spec that cannot get its memory is an error and leaves nothing behind, wherever it happens. */
+/* Any allocation failure while a spec is read must return an error and leak nothing. */
 #include "literal.h"
 
 #include "base/err.h"

@@ -48,7 +48,7 @@ static void restarts_never_expire_from_an_infinite_window(void **state)
     intensity_fini(&in);
 }
 
-/* Against the definition: allowed if at most max of all allowed restarts lie in [now - within, now]. */
+/* Compares with the definition: a restart is allowed if at most `max` allowed restarts lie in [now - within, now]. */
 static void intensity_matches_the_reference_model(void **state)
 {
     (void)state;

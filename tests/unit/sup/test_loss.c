@@ -57,7 +57,7 @@ static void losing_a_temporary_significant_child_triggers_auto_shutdown(void **s
     world_delete(w);
 }
 
-/* As when two nodes are killed in one moment: the second one is still thought to be up. */
+/* This happens when two nodes are killed at once, and the second still appears to be up. */
 static void child_moves_again_if_its_new_node_is_also_lost(void **state)
 {
     (void)state;

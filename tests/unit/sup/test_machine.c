@@ -1,4 +1,4 @@
-/* Starting, stopping, requests and their order, the supervisor's own end. */
+/* Starting, stopping, the order of requests, and the supervisor's own exit. */
 #include "world.h"
 
 static void children_start_in_list_order_and_stop_in_reverse(void **state)

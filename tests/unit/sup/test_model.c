@@ -1,12 +1,11 @@
-/* Random events against a machine, with fixed seeds. What must hold whatever happens:
- *   - never two processes for one child, nor a start beside a process (world.h asserts it at every START);
- *   - a STOP goes to a living process and once; a supervisor at rest that is stopped stops in reverse start
- * order;
- *   - every request is answered exactly once, every START has one answer;
- *   - child_started comes for a child nobody knows to run, child_stopped for one everybody knows to run, and
- * when the supervisor has ended none is known to run;
- *   - after EXIT no process lives, and only replies come;
- *   - the supervisor ends exactly when its restarts exceed the window. */
+/* Feeds random events to a state machine, with fixed seeds. These invariants must always hold:
+ *   - a child never has two processes, or a start and a process at once (world.h asserts this at every START);
+ *   - a STOP goes only to a live process, and only once; an idle supervisor stops its children in reverse start order;
+ *   - every request gets exactly one reply, and every START has one result;
+ *   - child_started and child_stopped alternate for each child, and no child is still reported as running when the supervisor
+ *     exits;
+ *   - after EXIT no process is alive, and the only further actions are replies;
+ *   - the supervisor exits exactly when it exceeds its restart intensity. */
 #include "world.h"
 
 #define STEPS        400
@@ -16,7 +15,7 @@
 
 struct model {
     struct world *w;
-    char running[IDS_MAX][16]; /* children whose start was told and whose end was not */
+    char running[IDS_MAX][16]; /* the children that were reported as started and not yet as stopped */
     int running_count;
     uint64_t random;
     int answers[REQUESTS_MAX];
@@ -41,7 +40,7 @@ static int find_running(struct model *m, const char *id)
     return -1;
 }
 
-/* "+ started a ...": the story of each child makes sense. */
+/* Checks that an event line, such as "+ started a ...", is consistent with the child's earlier events. */
 static void follow_story(struct model *m, const char *line)
 {
     char what[16], id[16];
@@ -60,7 +59,7 @@ static void follow_story(struct model *m, const char *line)
     }
 }
 
-/* The lines of the trace since the last look. */
+/* Checks the trace lines that were added since the last call, and counts the replies among them. */
 static void count_answers(struct model *m)
 {
     struct world *w = m->w;
@@ -78,7 +77,7 @@ static void count_answers(struct model *m)
     world_forget(w);
 }
 
-/* At rest, a stop names the living children from last to first. */
+/* Stopping an idle supervisor must stop its live children from last to first. */
 static void stop_in_reverse(struct model *m, bool simple)
 {
     char expected[16384] = "", line[64];
@@ -229,7 +228,7 @@ static void one_event(struct model *m, bool simple)
     world_drain(w);
 }
 
-/* Records that say they run have a living process, and no living process is without a record. */
+/* Every running child's record has a live process, and every live process has a record. */
 static void check_records(struct model *m)
 {
     struct world *w = m->w;
@@ -335,7 +334,7 @@ static void auto_shutdown_satisfies_the_model_invariants(void **state)
              seed, false);
 }
 
-/* Crashes and failing starts at random moments, against the definition of the window. */
+/* Injects crashes and failed starts at random times, and compares the outcome with the definition of the window. */
 static void the_supervisor_ends_exactly_when_the_window_is_exceeded(void **state)
 {
     (void)state;

@@ -1,5 +1,4 @@
-/* test_place.c - a child's start: which node, its turn there, the driver's answer, and answers nobody waits
- * for. */
+/* test_place.c - a child's start: the choice of its node, queueing on that node, the driver's reply, and stale replies. */
 #include "world.h"
 
 static void crashed_child_restarts_on_its_node_or_selects_another_if_refused(void **state)
@@ -52,7 +51,7 @@ static void first_start_skips_a_draining_node(void **state)
     struct world *w = world_cluster("{ node_selector = \"round_robin\" }", 2);
     w->refusing = 0;
     world_start_child(
-        w, 1, "{ id = \"p\", behavior = \"w\" }"); /* it may have begun there: nobody tries another one */
+        w, 1, "{ id = \"p\", behavior = \"w\" }"); /* it may have begun there, so no other node is tried */
     world_expect(w, "start p@0\nreply 1 noconnection\n");
     w->refusing = 1;
     w->drains = true;

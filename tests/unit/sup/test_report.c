@@ -1,4 +1,4 @@
-/* test_report.c - what the machine says: actions in order, their memory, events and error tables. */
+/* test_report.c - the state machine's output: the order and memory of its actions, events and error tables. */
 #include "world.h"
 #include "sup/report.h"
 
@@ -35,7 +35,7 @@ static void failed_first_start_reports_supervisor_child_and_cause(void **state)
     world_delete(w);
 }
 
-/* The reply's error as text. */
+/* Formats the error of the next reply as a string. */
 static void next_error(struct world *w, char *text, size_t cap)
 {
     const struct sup_action *a;
@@ -66,7 +66,7 @@ static void an_error_names_the_supervisor_and_the_child(void **state)
     world_delete(w);
 }
 
-/* What start_child raises when the start of "d" fails so. */
+/* Formats the error that start_child raises when the start of "d" fails with this code and detail. */
 static void start_error(int code, const char *detail, char *text, size_t cap)
 {
     struct world *w = world_started("{}");
@@ -150,7 +150,7 @@ static void a_deadline_is_announced_when_it_changes_and_after_each_tick(void **s
     world_crash(w, "a");
     world_expect(w, "timer 100\n");
     assert_null(sup_next_action(w->sup));
-    world_pass(w, 50); /* the driver's timer is used up: it is set again */
+    world_pass(w, 50); /* the driver's timer has fired, so it is set again */
     world_expect(w, "timer 50\n");
     world_terminate_child(w, 1, "a");
     world_expect(w, "+ stopped a boom\nreply 1 ok\ntimer off\n");

@@ -1,5 +1,4 @@
-/* test_requests.c - start_child, terminate_child and restart_child in their turn, each with exactly one
- * answer. */
+/* test_requests.c - start_child, terminate_child and restart_child are handled in order, and each gets exactly one reply. */
 #include "world.h"
 
 static void bad_requests_are_answered_with_their_code(void **state)

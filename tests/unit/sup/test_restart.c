@@ -389,7 +389,7 @@ static void superseded_child_is_retried_on_its_node_without_counting_a_restart(v
     w->fail_code = ERR_SUPERSEDED;
     world_fail(w, "b", 1);
     world_pass(w, 50);
-    world_expect(w, "start b@1\ntimer 100\n"); /* it lives there still */
+    world_expect(w, "start b@1\ntimer 100\n"); /* the child is still on that node */
     world_pass(w, 100);
     world_expect(w, "start b@1\n+ restarted b 1 superseded\n");
     world_expect_children(w, "a:running b:running");
@@ -441,7 +441,7 @@ static void crash_as(struct world *w, const char *id, unsigned how)
     buf_fini(&reason);
 }
 
-/* Lets the time pass that the child waits for its restart, and returns it. */
+/* Advances the time until the child restarts, and returns the delay. */
 static uint64_t pause_of(struct world *w, const char *id)
 {
     uint64_t began = w->now;
@@ -622,7 +622,7 @@ static void simple_one_for_one_removes_children_that_exit_normally(void **state)
     world_delete(w);
 }
 
-/* As in OTP, where a child has no pid while a round that was interrupted has not reached it. */
+/* This matches OTP, where a child has no pid if an interrupted group restart has not reached it. */
 static void child_awaiting_a_group_restart_does_not_prevent_auto_shutdown(void **state)
 {
     (void)state;
@@ -642,7 +642,8 @@ static void child_awaiting_a_group_restart_does_not_prevent_auto_shutdown(void *
     world_delete(w);
 }
 
-/* The retry that a round of another child has overtaken stays in its place of the queue, and finds the child failed again. */
+/* Another child's group restart overtakes the retry. The retry keeps its position in the queue, and finds the child failed
+ * again. */
 static void retry_keeps_its_queue_position_after_a_group_restart(void **state)
 {
     (void)state;
@@ -655,7 +656,7 @@ static void retry_keeps_its_queue_position_after_a_group_restart(void **state)
     world_end(w, "b", "\"boom\"");
     world_end(w, "a", "\"boom\"");
     w->hold_starts = false;
-    assert_true(world_step(w)); /* b fails; the round of a begins */
+    assert_true(world_step(w)); /* b fails, and a's group restart begins */
     sup_start_child(w->sup, w->now, 1, n.data, n.len);
     world_run(w);
     world_expect(w, "start b@0\nstart a@0\n+ restarted a 1 boom\nstart b@0\nstart b@0\n+ restarted b 1 boom\n"

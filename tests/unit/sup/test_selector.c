@@ -1,4 +1,4 @@
-/* test_selector.c - which node a child goes to, and why none does. */
+/* test_selector.c - choosing a child's node, and the cause that is reported if no node is eligible. */
 #include "literal.h"
 
 #include "base/err.h"
@@ -19,7 +19,7 @@ static struct fixture three(void)
     return f;
 }
 
-/* The index chosen, or -1 with the cause. */
+/* Returns the index of the chosen node, or returns -1 and sets `cause`. */
 static int choose(struct fixture *f, enum selector_kind kind, const char *name, uint64_t random,
                   const char **cause)
 {

@@ -1,5 +1,4 @@
-/* test_shutdown.c - every way in which a supervisor itself ends: stop, a signal, a failed start, too many
- * restarts, a kill. */
+/* test_shutdown.c - every way in which a supervisor exits: a stop, a signal, a failed start, too many restarts, or a kill. */
 #include "world.h"
 
 static void stop_actions_carry_the_shutdown_timeout(void **state)

@@ -1,4 +1,4 @@
-/* Specs: defaults, every field, every way to be wrong. */
+/* Specs: the defaults, and the valid and invalid values of every field. */
 #include "spec_text.h"
 
 #include <stdio.h>
@@ -435,7 +435,7 @@ static void an_error_names_the_innermost_child(void **state)
     assert_string_equal(error.child_id, "outer");
 }
 
-/* The first child of a spec whose child has the fields. */
+/* Returns a supervisor spec whose only child has these fields. */
 static struct sup_spec *with_child(const char *fields)
 {
     char text[512];

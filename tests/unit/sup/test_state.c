@@ -1,4 +1,4 @@
-/* test_state.c - the queue, the operation under way, and the bytes of reasons. */
+/* test_state.c - the queue of operations, the current operation, and the encoding of exit reasons. */
 #include "world.h"
 #include "base/alloc.h"
 #include "sup/state.h"

@@ -1,4 +1,4 @@
-/* The machine of a part: its children are started, restarted and stopped independently. */
+/* The state machine of a local supervisor, whose children are started, restarted and stopped independently. */
 #include "world.h"
 
 #define ROOMS(more) "{ name = \"rooms\", child_template = { behavior = \"w\" }" more " }"
@@ -19,7 +19,7 @@ static void wake(struct world *w, uint64_t who, const char *id)
     world_start_child(w, who, request);
 }
 
-/* A part in which a and b run. */
+/* Returns a local supervisor in which a and b are running. */
 static struct world *two_rooms(const char *spec)
 {
     struct world *w = part(ROLE_UNITS, spec);
@@ -185,7 +185,7 @@ static void tree_restarts_after_a_pause_with_an_epoch_below_the_next_token(void 
     world_delete(w);
 }
 
-/* Any mix of requests, ends and answers: each request gets one reply, and no child has two processes. */
+/* For any mix of requests, exits and start results, each request gets one reply and no child has two processes. */
 static void every_request_is_answered_once_in_random_histories(void **state)
 {
     (void)state;

@@ -1,4 +1,4 @@
-/* REQ_SELECT_NODE: a selector runs over the listed nodes, and nothing is started. */
+/* REQ_SELECT_NODE runs a selector over the listed nodes, without starting a child. */
 #include "tree.h"
 
 #define TEMPLATE(selector)                                                                                   \

@@ -101,7 +101,6 @@ static void too_many_crashes_end_the_supervisor(void **state)
     tree_fini(&w);
 }
 
-/* The answer stands in the queue behind the notice that the time is over. */
 static void stop_during_startup_aborts_the_start(void **state)
 {
     (void)state;

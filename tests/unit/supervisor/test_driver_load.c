@@ -27,7 +27,7 @@ static struct buf many_children(int count)
     return text;
 }
 
-/* Starts and stops so many; how long that took. */
+/* Starts and stops `count` children, and returns the CPU time in milliseconds. */
 static double start_and_stop(struct tree *w, int count)
 {
     struct buf text = many_children(count);
@@ -40,7 +40,7 @@ static double start_and_stop(struct tree *w, int count)
     return cpu_ms() - begun;
 }
 
-/* Ten times as many take about ten times as long: a quadratic step would take a hundred times. */
+/* Ten times as many children must take about ten times as long. A quadratic step would take a hundred times as long. */
 static void starting_and_stopping_many_children_is_linear(void **state)
 {
     (void)state;
@@ -193,7 +193,7 @@ static void lose_or_regain(struct tree *w)
     }
 }
 
-/* A few steps of the world, not until it is quiet: messages stay under way. */
+/* Runs only a few steps, so that some messages remain in transit. */
 static void turn_a_little(struct tree *w, uint64_t *seed)
 {
     for (uint32_t i = pick(seed, 6); i > 0; i--) {
@@ -224,7 +224,7 @@ static void end_at_random(struct tree *w, uint64_t *seed)
         tree_ask_raw(w, MSG_STOP, 0, reason->data, reason->len);
 }
 
-/* Every question is answered once (tree_fini looks), and with the supervisor everything below it is gone. */
+/* Every request must get one reply (tree_fini checks this), and all descendants must exit with the supervisor. */
 static void live_and_die(uint64_t seed)
 {
     struct tree w;
@@ -255,7 +255,7 @@ static void live_and_die(uint64_t seed)
         if (w.children[i].actor && strcmp(w.children[i].behavior, "stubborn") == 0)
             proc_send_signal(&w.runtime.threads[0], MSG_KILL, w.client, w.children[i].pid, 0, NULL);
     stepped_turn(
-        &w.runtime); /* told to end by a killed supervisor, they do not: nobody is left to kill them */
+        &w.runtime); /* stubborn children ignore a stop, and their killed supervisor cannot kill them */
     assert_int_equal(w.live, 0);
     for (uint32_t i = 0; i < w.remote_count; i++)
         assert_false(w.remote[i].alive || w.remote[i].open);

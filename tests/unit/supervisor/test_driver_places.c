@@ -1,5 +1,4 @@
-/* test_driver_places.c - where children come from: functions, inner supervisors, other nodes, cluster-wide
- * names. */
+/* test_driver_places.c - selector functions, inner supervisors, children on other nodes, and cluster-wide names. */
 #include "tree.h"
 
 #define ON_REMOTE "node_selector = { node = \"" REMOTE_NODE "\" }"
@@ -7,9 +6,6 @@
 /* --- selector functions --- */
 
 #define CHOSEN "{ children = {}, node_selector = function }"
-
-/* It never gets to run, for its worker is busy; the supervisor waits no longer than for any other. */
-/* --- start functions --- */
 
 static void a_killed_supervisor_does_not_wait_for_a_selector(void **state)
 {
@@ -67,7 +63,7 @@ static void inner_supervisor_that_gives_up_is_restarted(void **state)
     tree_fini(&w);
 }
 
-/* What it had started is gone before the outer one answers. */
+/* The inner supervisor's children exit before the outer supervisor replies. */
 static void aborting_an_inner_supervisor_stops_its_started_children(void **state)
 {
     (void)state;
@@ -171,9 +167,7 @@ static void a_pinned_child_waits_for_its_node(void **state)
     tree_fini(&w);
 }
 
-/* It came back under the same name in a new life: its process is not one of the node the child was placed on.
- */
-/* Nothing that it would do about the loss is done any more. */
+/* The supervisor exits without restarting the children that were on the lost node. */
 static void supervisor_exits_when_its_parent_node_is_lost(void **state)
 {
     (void)state;
@@ -276,7 +270,8 @@ static void refuse_as_superseded(struct tree *w, struct tree_remote *f)
     stepped_turn(&w->runtime);
 }
 
-/* That the newer copy still lives is no news to one who gave way to it before; to others it says that they are not the newest. */
+/* A `superseded` refusal is expected for a child that was already superseded, so its start is retried. For any other child, the
+ * refusal means that the supervisor itself is outdated. */
 static void superseded_remote_child_is_retried_until_the_newer_copy_ends(void **state)
 {
     (void)state;
@@ -312,7 +307,7 @@ static void superseded_remote_child_is_retried_until_the_newer_copy_ends(void **
     tree_fini(&w);
 }
 
-/* One restart is allowed, and used by the inner one's end. */
+/* Only one restart is allowed, and the inner supervisor's first exit uses it up. */
 static void inner_supervisor_superseded_during_startup_does_not_count_as_a_restart(void **state)
 {
     (void)state;
@@ -375,7 +370,7 @@ static void stop_during_name_registration_ends_the_supervisor(void **state)
     tree_init(&w);
     w.name_held = true;
     tree_start(&w, NAMED);
-    tree_signal(&w, MSG_EXIT, REASON_NORMAL); /* of a linked process: no reason to end */
+    tree_signal(&w, MSG_EXIT, REASON_NORMAL); /* a linked process's normal exit is ignored */
     tree_stop(&w);
     tree_expect(&w, "register top;#1 !shutdown  ;#2 nil;");
     tree_fini(&w);

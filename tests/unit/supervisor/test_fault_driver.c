@@ -1,5 +1,5 @@
-/* Every allocation of what a supervisor does fails once in turn, on a runtime that is turned by hand. Whoever asked is
- * told what came of it, once; the tree stands afterwards as the answer says; nothing is left behind. */
+/* Makes each allocation of a supervisor fail in turn, on a manually stepped runtime. The requester must get exactly one reply, the
+ * state of the tree must match that reply, and nothing may leak. */
 #include "tree.h"
 
 #include "fault_alloc.h"
@@ -17,12 +17,12 @@
 
 struct scenario {
     const char *spec;
-    bool from_start;                 /* the start is what memory is missing for */
-    void (*trigger)(struct tree *w); /* sends; the turns come behind it */
+    bool from_start;                 /* failures are injected into the supervisor's start */
+    void (*trigger)(struct tree *w); /* only sends; the turns run afterwards */
     void (*check)(struct tree *w, bool refused);
 };
 
-/* --- what is there --- */
+/* --- inspecting the tree --- */
 
 static struct pid pid_of(struct tree *w, const char *id)
 {
@@ -50,7 +50,7 @@ static void three_live(struct tree *w)
     assert_int_equal(copies(w, "c"), 1);
 }
 
-/* Whether the answer is an error: then one that says that memory was missing. */
+/* Returns true if the reply is an error, and checks that any error reports a lack of memory. */
 static bool refused_for_memory(struct tree *w)
 {
     struct read r;
@@ -64,7 +64,7 @@ static bool refused_for_memory(struct tree *w)
     return true;
 }
 
-/* --- one try --- */
+/* --- one attempt --- */
 
 static void begin(struct tree *w, const struct scenario *s)
 {
@@ -233,7 +233,7 @@ static void ask_for_b_again(struct tree *w)
     tree_post(w, REQ_RESTART_CHILD, "\"b\"");
 }
 
-/* Refused before the stop, or the start failed: then it is stopped, and can be started. */
+/* The request was refused before the stop, or the start failed. In the second case b is stopped, and can be started again. */
 static void b_again(struct tree *w, bool refused)
 {
     assert_true(refused || copies(w, "b") == 1);

@@ -1,5 +1,4 @@
-/* test_driver_query.c - what a supervisor says of itself: answers to queries, and events with their fields.
- */
+/* test_info.c - what a supervisor reports about itself: replies to queries, and events with their fields. */
 #include "tree.h"
 
 #define ON_REMOTE "node_selector = { node = \"" REMOTE_NODE "\" }"
@@ -192,7 +191,7 @@ static void sink(void *ctx, enum log_level level, const char *text, const struct
 static void up(struct tree *w, struct log *log, const char *spec)
 {
     tree_init(w);
-    w->runtime.rt.events = PID_NONE; /* only the log is looked at */
+    w->runtime.rt.events = PID_NONE; /* only the log is checked */
     *log = (struct log){.sink = sink, .ctx = &w->runtime, .level = LOG_INFO};
     w->runtime.rt.log = log;
     tree_up(w, spec);

@@ -1,5 +1,4 @@
-/* test_process.c - messages and signals of one supervisor: requests answered once, exits, and its own
- * end. */
+/* test_process.c - the messages and signals of one supervisor: one reply for each request, children's exits, and its own exit. */
 #include "tree.h"
 
 #define THREE(strategy)                                                                                      \

@@ -1,5 +1,4 @@
-/* test_starts.c - starts and selector functions, until they are answered: here, on another node, too
- * late, or never. */
+/* test_starts.c - pending starts and selector functions, whose results are local, remote, late or missing. */
 #include "tree.h"
 #include "supervisor/starts.h"
 
@@ -212,7 +211,7 @@ static void failed_start_reports_the_reason_from_the_child(void **state)
     tree_fini(&w);
 }
 
-/* `a` runs; the start function of `s` returns this. */
+/* Checks that the start is refused when the start function of `s` returns `given`. The child `a` is running. */
 static void expect_refused(struct tree *w, struct pid given, const char *why)
 {
     char cause[512], want[512];
@@ -226,8 +225,8 @@ static void expect_refused(struct tree *w, struct pid given, const char *why)
     assert_true(read_find(w->last.data, w->last.len, "id", &(struct read){0}) == false);
 }
 
-/* A supervisor with the child `in`, which takes 50 ms to end, was spawned besides the child `made` of another
- * one, between `a` and `z`. */
+/* Starts a supervisor with the children `a`, `f` and `z`. The start function of `f` creates the child `made`, and also a second
+ * supervisor, whose child `in` takes 50 ms to stop. */
 static void up_with_a_dependent(struct tree *w)
 {
     tree_init(w);
@@ -310,7 +309,7 @@ static void failed_start_is_reported_after_its_spawned_processes_exit(void **sta
     (void)state;
     struct tree w;
     begin_to_fail(&w);
-    stepped_pass_ms(&w.runtime, 49); /* it has failed in time */
+    stepped_pass_ms(&w.runtime, 49); /* the start failed before its timeout */
     tree_expect(&w, "");
     stepped_pass_ms(&w.runtime, 1);
     tree_expect(&w, "gone made;#2 !child_start_failed f {code=error,message=no idea};");
@@ -352,7 +351,7 @@ static void already_supervised_process_cannot_become_a_child(void **state)
     tree_fini(&w);
 }
 
-/* x and y end with their worker, and their start functions run at once. */
+/* x and y exit because their worker is lost, so their start functions run concurrently. */
 static void lose_both(struct tree *w)
 {
     struct pid pids[] = {w->children[0].pid, w->children[1].pid};
@@ -390,7 +389,7 @@ static void two_start_functions_may_return_the_same_dead_process(void **state)
     assert_true(strstr(w.runtime.journal, "{specs=2,active=2,supervisors=0,workers=2}"));
     w.runtime.len = 0;
     w.runtime.journal[0] = 0;
-    for (uint32_t i = 0; i < 2; i++) /* the worker's */
+    for (uint32_t i = 0; i < 2; i++) /* the lost worker's processes */
         proc_send_signal(&w.runtime.threads[0], MSG_KILL, PID_NONE, w.children[i].pid, 0, NULL);
     w.quiet = true;
     tree_fini(&w);
@@ -463,7 +462,7 @@ static void a_selector_on_a_busy_worker_is_not_waited_for(void **state)
     w.runtime.now_ns += 1000 * STEPPED_MS;
     struct thread *system = &w.runtime.threads[0];
     system->now_ns = w.runtime.now_ns;
-    for (int i = 0; i < 8; i++) { /* thread 1 stands still */
+    for (int i = 0; i < 8; i++) { /* thread 1 is not stepped */
         stepped_drain(&w.runtime, 0);
         timers_run(system, system->now_ns);
     }

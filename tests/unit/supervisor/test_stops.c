@@ -1,10 +1,9 @@
-/* test_stops.c - stops of children, until their processes are gone: in order, at once, too slow, on
- * another node. */
+/* test_stops.c - stopping children until their processes have exited: gracefully, immediately, after a timeout, and remotely. */
 #include "tree.h"
 
 #define ON_REMOTE "node_selector = { node = \"" REMOTE_NODE "\" }"
 
-/* A process here and one there have the same slot and generation. */
+/* A local process and a remote process have the same slot and generation. */
 static struct tree_remote *stop_twins(struct tree *w)
 {
     w->remote_there = w->remote_disobeys = true;
@@ -19,7 +18,7 @@ static struct tree_remote *stop_twins(struct tree *w)
     f->pid.gen = here.gen;
     tree_remote_up(w, f);
     stepped_turn(&w->runtime);
-    w->runtime.wire_error = ERR_NOCONNECTION; /* nothing reaches it; its end is told by the test */
+    w->runtime.wire_error = ERR_NOCONNECTION; /* the stop is not delivered; the test reports the exit */
     w->runtime.len = 0;
     tree_stop(w);
     tree_expect(w, "end child_1 shutdown;");

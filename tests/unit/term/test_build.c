@@ -16,7 +16,7 @@ static void begin(struct fixture *f)
     build_init(&f->b, &f->buf);
 }
 
-/* The bytes written are these, and the next value starts on a clean sheet. */
+/* Asserts that exactly these bytes were written, and resets the builder for the next value. */
 #define assert_bytes(f, text)                                                                                \
     do {                                                                                                     \
         assert_int_equal(build_done(&(f)->b), 0);                                                            \

@@ -1,5 +1,5 @@
-/* Every allocation of building a value fails once in turn: the build says so, what stands in the buffer is no value to be
- * sent, and nothing is left behind. Reading takes no memory at all. */
+/* Makes each allocation fail in turn while a value is built. The builder must report the failure, so that the incomplete value is
+ * not sent, and nothing may leak. Reading allocates no memory. */
 #include "sample.h"
 
 #include "base/alloc.h"

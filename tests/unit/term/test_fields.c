@@ -1,4 +1,4 @@
-/* test_fields.c - what each type of field takes, what is said of the rest, and the path it is said with. */
+/* test_fields.c - the values that each type of field accepts, and the message and path of each error. */
 #include <stdio.h>
 #include "../sup/literal.h"
 #include "base/alloc.h"

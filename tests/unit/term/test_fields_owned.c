@@ -1,4 +1,4 @@
-/* test_fields_owned.c - fields whose values the record owns: strings, lists and terms, also without memory. */
+/* test_fields_owned.c - fields whose values the record owns: strings, lists and terms, including allocation failures. */
 #include "../sup/literal.h"
 
 #include <stdio.h>
@@ -65,7 +65,7 @@ static int read_text(const char *text)
     return err;
 }
 
-/* The message, without its path, and the field that is named. */
+/* Checks that `text` is rejected, and that the error has this field and, after its path, this message. */
 static void refuses(const char *text, const char *field, const char *what)
 {
     char message[640];

@@ -1,4 +1,4 @@
-/* test_json.c - JSON text and back. tests/spec/tcp_server_spec.lua compares it with dozor.json. */
+/* test_json.c - converting terms to and from JSON. tests/spec/tcp_server_spec.lua compares it with dozor.json. */
 #include "../base/check.h"
 
 #include <string.h>
@@ -96,7 +96,7 @@ static void nesting_has_a_limit(void **state)
     buf_fini(&out);
 }
 
-/* Nothing behind the text is read: the bytes lie at the end of a block that is as long as they are. */
+/* Each input is copied to a block of exactly its size, so that a read past its end is detected. */
 static void mutated_and_truncated_input_is_parsed_safely(void **state)
 {
     (void)state;

@@ -3,7 +3,7 @@
 #include "base/err.h"
 #include "sample.h"
 
-/* The one value written, read back; the buffer is empty afterwards. */
+/* Reads back the single value in the buffer, and empties the buffer. */
 static void read_back(struct buf *buf, struct value *v)
 {
     struct read r;
@@ -246,7 +246,7 @@ static void unsupported_encodings_are_malformed(void **state)
          16}, /* neither function nor table */
         {"\xd7\x05"
          "\0\0\0\1\0\0\0f",
-         10}, /* a function too short */
+         10}, /* a truncated function reference */
     };
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
         struct read r;
@@ -308,7 +308,7 @@ static void typed_read_does_not_consume_another_type(void **state)
     assert_int_equal(read_bool(&r, &b), ERR_FORMAT);
 }
 
-/* build_number writes small integers as such, so these floats come from bytes made by hand. */
+/* build_number encodes small whole numbers as integers, so these floats are encoded manually. */
 static size_t float_bytes(double d, uint8_t *out)
 {
     uint64_t bits;

@@ -55,7 +55,7 @@ static void nil_and_nan_are_invalid_keys(void **state)
     assert_int_equal(CHECK("\x81\x01\xcb\x7f\xf8\x00\x00\x00\x00\x00\x00"), 0);
     assert_int_equal(CHECK("\x82\x01\xc0\xc0\x01"), ERR_FORMAT);
     assert_int_equal(CHECK("\x81\x81\x01\xc0\x90"), 0);          /* a table is a key */
-    assert_int_equal(CHECK("\x82\x91\xc0\x01\x02\x03"), 0);      /* nil inside of a key is none itself */
+    assert_int_equal(CHECK("\x82\x91\xc0\x01\x02\x03"), 0);      /* a key may contain nil */
     assert_int_equal(CHECK("\x81\x01\x81\xc0\x01"), ERR_FORMAT); /* in a nested map */
     assert_int_equal(CHECK("\x82\x01\x91\x05\xc0\x01"), ERR_FORMAT);
 }
@@ -92,7 +92,7 @@ static void depth_is_limited(void **state)
     }
     bytes[2 * TERM_MAX_DEPTH + 2] = 0x01;
     assert_int_equal(term_check(bytes, 2 * TERM_MAX_DEPTH + 3, 0), ERR_TOODEEP);
-    memset(bytes, 0x81, sizeof bytes); /* keys in keys in keys */
+    memset(bytes, 0x81, sizeof bytes); /* deeply nested keys */
     assert_int_equal(term_check(bytes, sizeof bytes, 0), ERR_TOODEEP);
 }
 
@@ -128,7 +128,7 @@ static void every_truncated_value_is_rejected(void **state)
     buf_fini(&buf);
 }
 
-/* Bytes near a good value find more than bytes from nowhere. */
+/* Mutations of a valid value find more bugs than random bytes do. */
 static void corrupted_values_are_never_read_out_of_bounds(void **state)
 {
     (void)state;

@@ -85,7 +85,7 @@ function ops.publish(state, msg)
   return count
 end
 
---- Replies itself, so that a reply that is too large fails only the call.
+--- Sends the reply explicitly, so that an oversized reply fails only the call.
 local function list_topics(state, from)
   local topics = {}
   for _, subscriber in pairs(state.subscribers) do

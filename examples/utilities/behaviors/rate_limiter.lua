@@ -53,7 +53,7 @@ local function delay_for(state, bucket, tokens)
   return math.max(0, math.ceil((tokens - bucket.tokens) * 1000 / state.rate))
 end
 
---- Answers the bucket's waiting callers as far as its tokens go, then sets the timer for the next one.
+--- Replies to waiting callers while the bucket has enough tokens, then sets the timer for the next caller.
 local function serve(state, bucket)
   local first = bucket.waiting[1]
   while first and (not dozor.awaits(first.from) or bucket.tokens + 1e-9 >= first.tokens) do

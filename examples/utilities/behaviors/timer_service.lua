@@ -77,7 +77,7 @@ local function cancel(state, id)
   return true
 end
 
---- Replies itself, so that a reply that is too large fails only the call.
+--- Sends the reply explicitly, so that an oversized reply fails only the call.
 local function list(state, from)
   local rows = {}
   for id, timer in pairs(state.timers) do
@@ -105,7 +105,7 @@ local function fire(state, timer)
   local now = dozor.now()
   repeat
     timer.due = timer.due + timer.ms
-  until timer.due > now -- beats that were missed are not made up for
+  until timer.due > now -- missed intervals are skipped
   arm(timer)
 end
 

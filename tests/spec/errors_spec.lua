@@ -9,7 +9,7 @@ local DEST_STRING = "a pid or a registered name"
 local NAME = 'a string of 1 to 255 bytes that does not start with "<"'
 local TIME = 'milliseconds (a number >= 0) or "infinity"'
 
---- "FILE:LINE" of the line that is `offset` lines below the caller's line.
+--- Returns "FILE:LINE" for the line that is `offset` lines below the caller's line.
 local function here(offset)
   local info = debug.getinfo(2, "Sl")
   return info.short_src .. ":" .. info.currentline + (offset or 0)

@@ -1,4 +1,4 @@
---- json_spec.lua - dozor.json: which text a value becomes, which value a text becomes, and what is refused.
+--- json_spec.lua - dozor.json: encoding, decoding, and invalid input.
 --- Covers: core/vm/lib_json.c
 
 local dozor = require "dozor"

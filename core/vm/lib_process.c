@@ -302,19 +302,6 @@ static int spawn_result(lua_State *L)
     return 1 + push_ref(L, vm, flags, monitor);
 }
 
-/* spawn_flags() -> { LINK = 1, ... } */
-static int spawn_flags(lua_State *L)
-{
-    static const char *const names[] = {"LINK", "MONITOR", "HIDDEN", "OWN_WORKER"};
-    static const int flags[] = {SPAWN_LINK, SPAWN_MONITOR, SPAWN_HIDDEN, SPAWN_OWN_WORKER};
-    lua_newtable(L);
-    for (size_t i = 0; i < sizeof flags / sizeof flags[0]; i++) {
-        lua_pushinteger(L, flags[i]);
-        lua_setfield(L, -2, names[i]);
-    }
-    return 1;
-}
-
 /* --- exiting --- */
 
 /* Stops the code of the running process, which is exiting. Control never returns to that code. */
@@ -504,7 +491,6 @@ static int node_of(lua_State *L)
 const luaL_Reg lib_process[] = {
     {"spawn", spawn},
     {"spawn_result", spawn_result},
-    {"spawn_flags", spawn_flags},
     {"exit", exit_},
     {"check_exiting", check_exiting},
     {"self", self},

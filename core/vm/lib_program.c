@@ -2,6 +2,7 @@
 #include <stdio.h>
 
 #include "base/err.h"
+#include "proc/spawn.h"
 #include "vm/decode.h"
 #include "vm/encode.h"
 #include "vm/error.h"
@@ -152,8 +153,20 @@ static int gateway(lua_State *L)
     return 1;
 }
 
-const luaL_Reg lib_program[] = {{"find_module", find_module},
-                                {"describe_native", describe_native},
-                                {"run_native", run_native},
-                                {"gateway", gateway},
-                                {NULL, NULL}};
+#define EXPORT(name) (lua_pushinteger(L, name), lua_setfield(L, -2, #name))
+
+/* constants() -> { SPAWN_LINK = 1, ... } */
+static int constants(lua_State *L)
+{
+    lua_newtable(L);
+    EXPORT(SPAWN_LINK), EXPORT(SPAWN_MONITOR), EXPORT(SPAWN_HIDDEN), EXPORT(SPAWN_OWN_WORKER);
+    EXPORT(OWNER_LOAD), EXPORT(OWNER_TIMER), EXPORT(OWNER_STAY);
+    EXPORT(NATIVE_INIT), EXPORT(NATIVE_CALL), EXPORT(NATIVE_CAST), EXPORT(NATIVE_INFO);
+    EXPORT(NATIVE_TERMINATE), EXPORT(NATIVE_SAVE), EXPORT(NATIVE_RESTORE), EXPORT(NATIVE_UPGRADE);
+    EXPORT(NATIVE_END_TURN), EXPORT(NATIVE_AWAITS_REPLY), EXPORT(NATIVE_NO_REPLY), EXPORT(NATIVE_UNHANDLED);
+    return 1;
+}
+
+const luaL_Reg lib_program[] = {{"find_module", find_module}, {"describe_native", describe_native},
+                                {"run_native", run_native},   {"gateway", gateway},
+                                {"constants", constants},     {NULL, NULL}};

@@ -90,6 +90,9 @@ enum vm_native_step {
     NATIVE_STEPS,
 };
 
+/* The results of a callback, besides 0 and the errors. */
+enum vm_native_result { NATIVE_NO_REPLY = 1, NATIVE_UNHANDLED };
+
 /* The properties of a C behaviour that Lua needs. */
 struct vm_native {
     uint32_t version;

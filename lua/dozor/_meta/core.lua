@@ -34,7 +34,7 @@ local core = {}
 ---@param args? any[]
 ---@param name? string a local name
 ---@param global? string a cluster-wide name
----@param flags? integer a sum of `spawn_flags()`
+---@param flags? integer a sum of the spawn flags in `constants()`
 ---@param timeout_ms? dozor.Time default 5000
 ---@param max_messages? integer the mailbox limit
 ---@param max_bytes? integer the mailbox limit in bytes
@@ -49,10 +49,6 @@ function core.spawn(what, args, name, global, flags, timeout_ms, max_messages, m
 ---@return dozor.Pid? pid
 ---@return dozor.Ref|dozor.Pid|nil monitor_or_late_pid
 function core.spawn_result(flags) end
-
----The values of `enum spawn_flag` that Lua code may pass to `spawn`.
----@return { LINK: integer, MONITOR: integer, HIDDEN: integer, OWN_WORKER: integer }
-function core.spawn_flags() end
 
 ---Ends this process. Never returns.
 ---@param reason any
@@ -703,6 +699,11 @@ function core.is_quiet() end
 function core.is_stopping() end
 
 -- ------------------------------------------------------------------- the embedding program: lib_program.c --
+
+---A new table of the C constants that Lua code uses, by their C names: values of `enum spawn_flag`,
+---`enum owner_code`, `enum vm_native_step` and `enum vm_native_result`.
+---@return table<string, integer>
+function core.constants() end
 
 ---A searcher for `package.loaders` that finds the modules registered from C.
 ---@param name string

@@ -10,7 +10,7 @@ local process = require "dozor.process"
 
 local M = {}
 
-local TIMER = 3 -- enum owner_code
+local TIMER = core.constants().OWNER_TIMER
 local FIRST_PAUSE_MS, LONGEST_PAUSE_MS = 1000, 3600000 -- before a failed alarm fires again
 local LONGEST_TIMER_MS = 600000 -- so that an alarm follows a change of the wall clock
 local NO_HANDLER = "this node's code of the behaviour has no handle_info"

@@ -9,11 +9,7 @@ local request_ids = require "dozor.failover.request_ids"
 
 local M = {}
 
--- enum vm_native_step
-local INIT, CALL, CAST, INFO, TERMINATE, SAVE, RESTORE, UPGRADE = 0, 1, 2, 3, 4, 5, 6, 7
-local END_TURN, AWAITS_REPLY = 8, 9
-local NO_REPLY, UNHANDLED = 1, 2 -- DZ_NO_REPLY, DZ_UNHANDLED
-
+local C = core.constants()
 local run_native = core.run_native
 
 local function change_alarms(changes)
@@ -41,23 +37,23 @@ local function behavior_of(name, native, is_unit)
 
   --- The new state; nil if it has not changed.
   local function save()
-    if native.durable then return (select(2, run(SAVE))) end
+    if native.durable then return (select(2, run(C.NATIVE_SAVE))) end
   end
 
   --- Asking for the token would make a process that is not a unit wait for its claim inside `init`.
   function behavior.init(...)
-    run(INIT, { ... }, is_unit and token() or nil, name)
+    run(C.NATIVE_INIT, { ... }, is_unit and token() or nil, name)
     return save()
   end
 
   local function handle_call(message, _, from)
-    local result, reply = run(CALL, message, token(), from)
+    local result, reply = run(C.NATIVE_CALL, message, token(), from)
     local state = save()
-    if result == UNHANDLED then
+    if result == C.NATIVE_UNHANDLED then
       if state == nil then return end
       process.reply_error(from, request_ids.UNHANDLED_CALL)
     end
-    if result == NO_REPLY or result == UNHANDLED then reply = core.NOREPLY end
+    if result == C.NATIVE_NO_REPLY or result == C.NATIVE_UNHANDLED then reply = core.NOREPLY end
     return reply, state
   end
 
@@ -68,22 +64,24 @@ local function behavior_of(name, native, is_unit)
     end
   end
 
-  local function upgrade(saved, version) return (select(2, run(UPGRADE, saved, nil, version))) end
+  local function upgrade(saved, version) return (select(2, run(C.NATIVE_UPGRADE, saved, nil, version))) end
 
-  behavior.handle_call = native[CALL] and handle_call or nil
-  behavior.handle_cast = native[CAST] and one_way(CAST) or nil
-  behavior.handle_info = native[INFO] and one_way(INFO) or nil
-  behavior.terminate = native[TERMINATE] and function(reason) run(TERMINATE, reason) end or nil
-  behavior.upgrade = native[UPGRADE] and upgrade or nil
-  function behavior.restored(state) run(RESTORE, state, token()) end
+  local function terminate(reason) run(C.NATIVE_TERMINATE, reason) end
+
+  if native[C.NATIVE_CALL] then behavior.handle_call = handle_call end
+  if native[C.NATIVE_CAST] then behavior.handle_cast = one_way(C.NATIVE_CAST) end
+  if native[C.NATIVE_INFO] then behavior.handle_info = one_way(C.NATIVE_INFO) end
+  if native[C.NATIVE_TERMINATE] then behavior.terminate = terminate end
+  if native[C.NATIVE_UPGRADE] then behavior.upgrade = upgrade end
+  function behavior.restored(state) run(C.NATIVE_RESTORE, state, token()) end
   return behavior
 end
 
-local function awaits_reply() return run_native(AWAITS_REPLY) == 1 end
+local function awaits_reply() return run_native(C.NATIVE_AWAITS_REPLY) == 1 end
 
 --- An exit that a callback has requested begins after the turn's commit, and before its reply.
 local function end_turn(...)
-  run_native(END_TURN)
+  run_native(C.NATIVE_END_TURN)
   return ...
 end
 

@@ -23,7 +23,7 @@ local hold_outgoing = core.hold_outgoing
 local end_turn, take_state = commit.end_turn, commit.take_state
 local select = select
 
-local LOAD, TIMER, STAY = 2, 3, 4 -- enum owner_code
+local C = core.constants()
 local PEEK_MS = 500
 local FIRST_MESSAGE_MS = 1000 -- a unit that was just woken waits at least this long for its first message
 
@@ -172,7 +172,7 @@ local function init(class, is_unit, ...)
     load(self)
   elseif key then
     if behavior.upgrade then upgrade_early(self) end
-    core.notify_owner(me, LOAD)
+    core.notify_owner(me, C.OWNER_LOAD)
   end
   starting[me] = nil
   return self
@@ -219,8 +219,8 @@ local function on_owner_message(message, self, from)
     if not message.id then return true end -- see await_load
     return request_ids.handle_call(self, message.id, message.message, from)
   end
-  if message == TIMER then alarms.on_timer(self) end
-  if message == STAY then self.idle_ms = nil end
+  if message == C.OWNER_TIMER then alarms.on_timer(self) end
+  if message == C.OWNER_STAY then self.idle_ms = nil end
 end
 
 local function wrap_call(handler, is_durable)

@@ -16,7 +16,7 @@ local tasks = require "dozor.failover.tasks"
 local M = {}
 
 local MAX_CHILDREN = 100000
-local OWNER_STAY = 4 -- enum owner_code
+local OWNER_STAY = core.constants().OWNER_STAY
 local me = peers.me
 
 ---@class dozor.failover.Unit: dozor.failover.Claim

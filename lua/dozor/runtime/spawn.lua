@@ -5,8 +5,8 @@ local core = require "dozor.core"
 
 local M = {}
 
-local FLAGS = core.spawn_flags()
-local LINK, MONITOR, HIDDEN, OWN_WORKER = FLAGS.LINK, FLAGS.MONITOR, FLAGS.HIDDEN, FLAGS.OWN_WORKER
+local C = core.constants()
+local LINK, MONITOR, HIDDEN, OWN_WORKER = C.SPAWN_LINK, C.SPAWN_MONITOR, C.SPAWN_HIDDEN, C.SPAWN_OWN_WORKER
 local core_spawn, type = core.spawn, type
 local NO_OPTIONS = {}
 

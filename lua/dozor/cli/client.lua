@@ -1,6 +1,6 @@
 --- client.lua - the client side of a command: sends it to a running node (serve.lua), and prints the reply.
 
-local append = require("dozor.operate.tables").append
+local append = require("dozor.runtime.util").append
 local ffi = require "ffi"
 local uv = require "luv"
 local running = require "dozor.cli.running"

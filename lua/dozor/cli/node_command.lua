@@ -1,7 +1,7 @@
 --- node_command.lua - builds the command line of each node of `dozor up` from a validated cluster config.
 
-local append = require("dozor.operate.tables").append
-local sorted_keys = require("dozor.operate.tables").sorted_keys
+local append = require("dozor.runtime.util").append
+local sorted_keys = require("dozor.runtime.util").sorted_keys
 local uv = require "luv"
 
 local M = {}

@@ -4,6 +4,7 @@
 local core = require "dozor.core"
 local check = require "dozor.check"
 local coordinator = require "dozor.failover.coordinator"
+local errors = require "dozor.runtime.errors"
 local path = require "dozor.runtime.path"
 
 local M = {}
@@ -18,7 +19,7 @@ local STOPPED = { killed = true, shutdown = true, noconnection = true }
 
 local function fail(code, message, dest, fields)
   fields.dest = dest
-  error(core.make_error(code, message, fields), 0)
+  errors.raise(code, message, fields)
 end
 
 local function fail_timeout(dest, timeout_ms)

@@ -5,6 +5,7 @@ local core = require "dozor.core"
 local check = require "dozor.check"
 local commit = require "dozor.failover.commit"
 local coordinator = require "dozor.failover.coordinator"
+local errors = require "dozor.runtime.errors"
 local log = require "dozor.log"
 local process = require "dozor.process"
 
@@ -150,9 +151,7 @@ function M.time_of(when)
   return core.wall_ms() + when
 end
 
-local function refuse(text)
-  error(core.make_error("bad_argument", "dozor.set_alarm: " .. text, { call = "set_alarm" }), 0)
-end
+local function refuse(text) errors.raise("bad_argument", "dozor.set_alarm: " .. text, { call = "set_alarm" }) end
 
 --- Raises unless an alarm that this process sets now will be saved, and will fire.
 local function check_can_fire(owner)

@@ -8,6 +8,7 @@ local client = require "dozor.store.client"
 local lifecycle = require "dozor.failover.lifecycle"
 local peers = require "dozor.failover.peers"
 local tasks = require "dozor.failover.tasks"
+local util = require "dozor.runtime.util"
 
 local M = {}
 
@@ -55,14 +56,7 @@ function M.each() return next, claims end
 --- Returns the entries that pass the test, sorted by key.
 ---@param accepts fun(claim: any): any
 ---@return any[]
-function M.list(accepts)
-  local list = {}
-  for _, claim in pairs(claims) do
-    if accepts(claim) then list[#list + 1] = claim end
-  end
-  table.sort(list, function(a, b) return a.key < b.key end)
-  return list
-end
+function M.list(accepts) return util.sorted_values(claims, "key", accepts) end
 
 --- Returns how many units of a supervisor are in the table.
 ---@param name string

@@ -8,6 +8,7 @@ local client = require "dozor.store.client"
 local errors = require "dozor.runtime.errors"
 local log = require "dozor.log"
 local tasks = require "dozor.failover.tasks"
+local util = require "dozor.runtime.util"
 
 local M = {}
 
@@ -103,11 +104,7 @@ end
 ---@param is_running fun(path: string): boolean
 ---@return dozor.failover.Failure[]
 function M.report(is_running)
-  local keys, failing = {}, {}
-  for key in pairs(entries) do
-    keys[#keys + 1] = key
-  end
-  table.sort(keys)
+  local keys, failing = util.sorted_keys(entries), {}
   tasks.each(keys, function(key)
     local entry = entries[key]
     if entry and is_over(entry, is_running) then remove(key) end

@@ -5,6 +5,7 @@
 --- its own on the same worker, so it uses the same router and cannot overtake an earlier cast.
 
 local core = require "dozor.core"
+local errors = require "dozor.runtime.errors"
 local log = require "dozor.log"
 local process = require "dozor.process"
 local spawn = require "dozor.runtime.spawn"
@@ -19,7 +20,7 @@ local operations = {}
 
 function operations.call(address, message, deadline, id, retry)
   local timeout_ms = deadline and deadline - core.now() or math.huge
-  if timeout_ms < 0 then error(core.make_error("timeout", "timed out", { dest = address }), 0) end
+  if timeout_ms < 0 then errors.raise("timeout", "timed out", { dest = address }) end
   return process.call(address, message, { timeout_ms = timeout_ms, id = id, retry = retry })
 end
 

@@ -3,6 +3,7 @@
 
 local core = require "dozor.core"
 local client = require "dozor.store.client"
+local errors = require "dozor.runtime.errors"
 local log = require "dozor.log"
 local path = require "dozor.runtime.path"
 local process = require "dozor.process"
@@ -14,7 +15,7 @@ local has_warned = {} -- by behaviour name
 
 local function invalid(name, field, text)
   local fields = { field = field, durable = true, declined = field == "store" or nil }
-  error(core.make_error("invalid_spec", ("durable behaviour '%s': %s"):format(name, text), fields), 0)
+  errors.raise("invalid_spec", ("durable behaviour '%s': %s"):format(name, text), fields)
 end
 
 --- Pins a child to its node, if the child would always start there. That depends on its selector, and for a

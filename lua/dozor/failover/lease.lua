@@ -6,6 +6,8 @@
 --- the others end it only after they have seen its counter unchanged for the longer EXPIRE_MS. That is safe
 --- while clocks run within 5 % of true speed.
 
+local util = require "dozor.runtime.util"
+
 local M = {}
 
 M.RENEW_MS = 500
@@ -68,14 +70,7 @@ function M.forget(s, id)
   return row
 end
 
-local function sorted_others(s)
-  local rows = {}
-  for _, row in pairs(s.others) do
-    rows[#rows + 1] = row
-  end
-  table.sort(rows, function(a, b) return a.id < b.id end)
-  return rows
-end
+local function sorted_others(s) return util.sorted_values(s.others, "id") end
 
 --- The list for the next renewal: the leases whose holders this node is not connected to.
 ---@param is_connected dozor.failover.Connected

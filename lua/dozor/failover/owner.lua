@@ -11,6 +11,7 @@ local client = require "dozor.store.client"
 local commit = require "dozor.failover.commit"
 local coordinator = require "dozor.failover.coordinator"
 local durable = require "dozor.store.durable"
+local errors = require "dozor.runtime.errors"
 local identity = require "dozor.failover.identity"
 local path = require "dozor.runtime.path"
 local request_ids = require "dozor.failover.request_ids"
@@ -288,7 +289,7 @@ local function current(function_name)
   if getmetatable(self) == Owner then return self end
   local text = "dozor.%s can be called only from a durable behaviour or from a child that supervisor.ensure "
     .. "runs independently of its siblings"
-  error(core.make_error("bad_argument", text:format(function_name), { call = function_name }), 0)
+  errors.raise("bad_argument", text:format(function_name), { call = function_name })
 end
 
 --- See `dozor.set_alarm`.

@@ -6,6 +6,7 @@ local cluster = require "dozor.cluster"
 local coordinator = require "dozor.failover.coordinator"
 local process = require "dozor.process"
 local tasks = require "dozor.failover.tasks"
+local util = require "dozor.runtime.util"
 
 local M = {}
 
@@ -76,22 +77,11 @@ end
 
 --- The other coordinators in the order of their node ids, whether connected or suspect.
 ---@return dozor.failover.Profile[]
-function M.list()
-  local list = {}
-  for _, peer in pairs(M.others) do
-    list[#list + 1] = peer
-  end
-  table.sort(list, function(a, b) return a.node < b.node end)
-  return list
-end
+function M.list() return util.sorted_values(M.others, "node") end
 
 --- Like `list`, followed by this node's own profile.
 ---@return dozor.failover.Profile[]
-function M.list_with_me()
-  local list = M.list()
-  list[#list + 1] = M.me
-  return list
-end
+function M.list_with_me() return util.append(M.list(), { M.me }) end
 
 --- Sends an operation to all other coordinators, and does not wait.
 function M.broadcast(operation, argument)

@@ -10,11 +10,12 @@
 --- their order. A route lasts as long as its process, so a sleeping child costs no memory here.
 
 local core = require "dozor.core"
-local errors = require "dozor.runtime.errors"
 local coordinator = require "dozor.failover.coordinator"
+local errors = require "dozor.runtime.errors"
 local log = require "dozor.log"
 local path = require "dozor.runtime.path"
 local process = require "dozor.process"
+local util = require "dozor.runtime.util"
 
 local table_new = require "table.new"
 
@@ -326,14 +327,7 @@ function handlers.down(message)
   send_marker(route)
 end
 
-local function attached(accepts)
-  local list = {}
-  for _, route in pairs(by_pid) do
-    if accepts(route) then list[#list + 1] = route end
-  end
-  table.sort(list, function(a, b) return a.address < b.address end)
-  return list
-end
+local function attached(accepts) return util.sorted_values(by_pid, "address", accepts) end
 
 --- A holder that is connected is about to end its units, and returns their messages. Any other is given up.
 function handlers.lease_ended(message)

@@ -7,11 +7,12 @@ local claims = require "dozor.failover.claims"
 local client = require "dozor.store.client"
 local directory = require "dozor.failover.directory"
 local failures = require "dozor.failover.failures"
+local lease_driver = require "dozor.failover.lease_driver"
 local operations = require "dozor.store.operations"
 local path = require "dozor.runtime.path"
 local peers = require "dozor.failover.peers"
 local tasks = require "dozor.failover.tasks"
-local lease_driver = require "dozor.failover.lease_driver"
+local util = require "dozor.runtime.util"
 
 local M = {}
 
@@ -173,12 +174,7 @@ function M.missing()
   each_due(0, function(key, mark)
     if mark == "always" then add(key) end
   end)
-  local keys = {}
-  for key in pairs(M.unstarted) do
-    keys[#keys + 1] = key
-  end
-  table.sort(keys)
-  tasks.each(keys, function(key)
+  tasks.each(util.sorted_keys(M.unstarted), function(key)
     local seen = client.call("look_up", key)
     if not seen.lease and not seen.mark then add(key) end
   end, operations.PAGE)

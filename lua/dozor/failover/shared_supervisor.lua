@@ -6,9 +6,11 @@ local core = require "dozor.core"
 local check = require "dozor.check"
 local client = require "dozor.store.client"
 local coordinator = require "dozor.failover.coordinator"
+local core_request = require "dozor.runtime.request"
+local errors = require "dozor.runtime.errors"
 local path = require "dozor.runtime.path"
 local process = require "dozor.process"
-local core_request = require "dozor.runtime.request"
+local util = require "dozor.runtime.util"
 
 local M = {}
 
@@ -37,10 +39,7 @@ end
 local function default_to_per_child(spec)
   local given = spec.restart_intensity or {}
   if not is_independent(spec) or type(given) ~= "table" or given.per_child ~= nil then return end
-  spec.restart_intensity = { per_child = true }
-  for field, value in pairs(given) do
-    spec.restart_intensity[field] = value
-  end
+  spec.restart_intensity = util.merge({ per_child = true }, given)
 end
 
 local function registration_of(spec, name, kind, supervisor)
@@ -59,9 +58,7 @@ local function registration_of(spec, name, kind, supervisor)
   return registration
 end
 
-local function invalid(field, text)
-  error(core.make_error("invalid_spec", field .. ": " .. text, { field = field }), 0)
-end
+local function invalid(field, text) errors.raise("invalid_spec", field .. ": " .. text, { field = field }) end
 
 --- See `supervisor.ensure`.
 ---@param spec table prepared by runtime/spec.lua
@@ -132,9 +129,7 @@ end
 function M.children(shared, children_of)
   local all = {}
   for _, children in ipairs(call_supervisors(shared, children_of)) do
-    for _, child in ipairs(children) do
-      all[#all + 1] = child
-    end
+    util.append(all, children)
   end
   table.sort(all, function(a, b) return a.id < b.id end)
   return all
@@ -143,17 +138,10 @@ end
 ---@return dozor.ChildRecord?
 function M.child(shared, id) return call_each(shared, core_request.CHILD, id)[1] end
 
-local function add(total, numbers)
-  for key, value in pairs(numbers) do
-    total[key] = (total[key] or 0) + value
-  end
-  return total
-end
-
 function M.count_children(shared)
   local total = { specs = 0, active = 0, supervisors = 0, workers = 0 }
   for _, counts in ipairs(call_each(shared, core_request.COUNT_CHILDREN)) do
-    add(total, counts)
+    util.add_counts(total, counts)
   end
   if shared.has_template then total.specs = 1 end -- every local supervisor has the same one
   return total
@@ -169,8 +157,8 @@ function M.merge_stats(all)
     for _, field in ipairs { "child_count", "total_restarts", "node_failure_restarts" } do
       total[field] = total[field] + stats[field]
     end
-    add(total.children_by_node, stats.children_by_node)
-    add(total.children_by_status, stats.children_by_status)
+    util.add_counts(total.children_by_node, stats.children_by_node)
+    util.add_counts(total.children_by_status, stats.children_by_status)
     total.started_at = math.min(total.started_at, stats.started_at)
     total.uptime_ms = math.max(total.uptime_ms, stats.uptime_ms)
   end
@@ -212,7 +200,7 @@ function M.ensure_child(shared, id, with, by_hand)
   if ok then return outcome.pid, outcome.created == true end
   if outcome.code ~= "noproc" then error(outcome, 0) end
   local fields = { supervisor_id = shared.name, child_id = id, cause = "stopped manually" }
-  error(core.make_error("child_start_failed", outcome.message, fields), 0)
+  errors.raise("child_start_failed", outcome.message, fields)
 end
 
 ---@return dozor.Pid pid
@@ -225,7 +213,7 @@ function M.start_child(shared, child)
   local pid, created = M.ensure_child(shared, id, child, true)
   if created then return pid, id end
   local fields = { supervisor_id = shared.name, child_id = id, pid = pid }
-  error(core.make_error("duplicate_child", ("%s already has a child %s"):format(shared.name, id), fields), 0)
+  errors.raise("duplicate_child", ("%s already has a child %s"):format(shared.name, id), fields)
 end
 
 ---@param change "terminate"|"stop"|"forget"

@@ -9,9 +9,9 @@ local request = require "dozor.runtime.request"
 local serve = require "dozor.operate.serve"
 local shared_view = require "dozor.operate.shared_view"
 local supervisor = require "dozor.supervisor"
-local tables = require "dozor.operate.tables"
 local text = require "dozor.operate.text"
 local timeline = require "dozor.operate.timeline"
+local util = require "dozor.runtime.util"
 
 local M = {}
 
@@ -183,7 +183,7 @@ function M.maybe(word, node)
   for i, one in ipairs(targets) do
     lines[i] = "\n  " .. one.path
   end
-  local choices = table.concat(tables.first(lines, 10))
+  local choices = table.concat(util.first(lines, 10))
   return serve.refuse("%d processes are named '%s'; choose one:%s", #targets, word, choices)
 end
 
@@ -221,7 +221,7 @@ end
 function M.past(target, sup_id, limit)
   local args = { supervisor = sup_id, child = target.child.id, limit = limit }
   local replies = nodes.query("past", args, target.nodes or process.node_of(target.sup))
-  local events = tables.concat_replies(replies)
+  local events = nodes.concat_replies(replies)
   if #replies > 1 then table.sort(events, timeline.by_time) end
   return events
 end

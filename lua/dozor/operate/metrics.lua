@@ -2,14 +2,14 @@
 --- counted under their root supervisor, which keeps the number of series small.
 
 local core = require "dozor.core"
-local is_named = require("dozor.runtime.path").is_named
 local coordinator = require "dozor.failover.coordinator"
+local is_named = require("dozor.runtime.path").is_named
 local node = require "dozor.operate.queries"
 local request = require "dozor.runtime.request"
 local shared_view = require "dozor.operate.shared_view"
 local store = require "dozor.store.client"
 local supervisor = require "dozor.supervisor"
-local tables = require "dozor.operate.tables"
+local util = require "dozor.runtime.util"
 
 local M = {}
 
@@ -78,7 +78,7 @@ local function sample_of(metric, series, value, suffix, label, label_value)
     sample[2 * i] = name
     sample[2 * i + 1] = series.labels[i]
   end
-  return tables.append(sample, { label, label_value })
+  return util.append(sample, { label, label_value })
 end
 
 --- Adds the samples of a histogram. Cell `at` contains the sum, and the next cells contain the buckets.
@@ -158,7 +158,7 @@ local function by_supervisor()
       sum.restarts = sum.restarts + stats.total_restarts
       sum.moves = sum.moves + stats.node_failure_restarts
       if stats.restarts_left then sum.left = math.min(sum.left or math.huge, stats.restarts_left) end
-      tables.add_counts(sum.statuses, stats.children_by_status)
+      util.add_counts(sum.statuses, stats.children_by_status)
     end
   end
   return roots
@@ -167,7 +167,7 @@ end
 local function supervisor_families(add)
   local children, restarts, moves, left = {}, {}, {}, {}
   local roots = by_supervisor()
-  for _, name in ipairs(tables.sorted_keys(roots)) do
+  for _, name in ipairs(util.sorted_keys(roots)) do
     local sup = roots[name]
     for _, status in ipairs(STATUSES) do
       children[#children + 1] = { sup.statuses[status] or 0, "supervisor", name, "status", status }
@@ -207,7 +207,7 @@ local function behavior_families(add)
   local sums = node.behaviors()
   local function samples(key)
     local list = {}
-    for i, name in ipairs(tables.sorted_keys(sums)) do
+    for i, name in ipairs(util.sorted_keys(sums)) do
       list[i] = { sums[name][key], "behavior", name }
     end
     return list

@@ -5,6 +5,7 @@ local core = require "dozor.core"
 local ports = require "dozor.runtime.ports"
 local process = require "dozor.process"
 local spawn = require "dozor.runtime.spawn"
+local util = require "dozor.runtime.util"
 
 local M = {}
 
@@ -147,6 +148,17 @@ function M.run_queries()
     local ok, value = pcall(function() return ports.queries[request.query](request.args) end)
     process.reply(call.from, ok and { value = value } or { error = value })
   until not request.again
+end
+
+--- Concatenates the lists in the nodes' replies: each reply's value or, with `field`, that field of it.
+---@param replies { value: table }[]
+---@param field? string
+function M.concat_replies(replies, field)
+  local list = {}
+  for _, reply in ipairs(replies) do
+    util.append(list, field and reply.value[field] or reply.value)
+  end
+  return list
 end
 
 return M

@@ -4,8 +4,8 @@ local core = require "dozor.core"
 local nodes = require "dozor.operate.nodes"
 local process = require "dozor.process"
 local serve = require "dozor.operate.serve"
-local tables = require "dozor.operate.tables"
 local text = require "dozor.operate.text"
+local util = require "dozor.runtime.util"
 
 local M = {}
 
@@ -39,7 +39,7 @@ local function collect(options, only)
     end
   end
   table.sort(found.list, function(a, b) return a.score > b.score end)
-  found.list = tables.first(found.list, options.limit)
+  found.list = util.first(found.list, options.limit)
   found.nodes = #replies
   found.silent = silent
   return found

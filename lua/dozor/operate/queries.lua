@@ -1,18 +1,18 @@
 --- queries.lua - the queries that commands run on each node (see nodes.lua). All results are plain data.
 
 local core = require "dozor.core"
-local find = require "dozor.operate.find"
+local child_path = require("dozor.runtime.path").join
 local coordinator = require "dozor.failover.coordinator"
+local find = require "dozor.operate.find"
+local last_id = require("dozor.runtime.path").last
 local nodes = require "dozor.operate.nodes"
 local process = require "dozor.process"
 local records = require "dozor.operate.records"
 local request = require "dozor.runtime.request"
 local shared_view = require "dozor.operate.shared_view"
 local supervisor = require "dozor.supervisor"
-local child_path = require("dozor.runtime.path").join
-local last_id = require("dozor.runtime.path").last
-local tables = require "dozor.operate.tables"
 local timeline = require "dozor.operate.timeline"
+local util = require "dozor.runtime.util"
 
 local M = {}
 
@@ -89,7 +89,7 @@ function M.behaviors()
   local sums = {}
   for _, result in pairs(results) do
     for name, found in pairs(result.ok and result.value or {}) do
-      sums[name] = tables.add_counts(sums[name] or { processes = 0, messages = 0, bytes = 0 }, found)
+      sums[name] = util.add_counts(sums[name] or { processes = 0, messages = 0, bytes = 0 }, found)
     end
   end
   return sums
@@ -164,7 +164,7 @@ function M.processes(args)
   end
   found.marks = nil
   table.sort(found.list, function(a, b) return a.score > b.score end)
-  found.list = tables.first(found.list, args.limit)
+  found.list = util.first(found.list, args.limit)
   name_children(found.list)
   return found
 end
@@ -310,7 +310,7 @@ function M.summary()
     found.children = found.children + stats.child_count
     found.running = found.running + (by.running or 0)
     found.stopped = found.stopped + (by.stopped or 0)
-    tables.add_counts(found.by_node, stats.children_by_node)
+    util.add_counts(found.by_node, stats.children_by_node)
     local entry = {
       path = stats.path,
       is_local_supervisor = stats.part,
@@ -578,7 +578,7 @@ M.event_hub = core.events
 function M.history(args)
   local events = history(args.types, args.since)
   table.sort(events, timeline.by_time)
-  return tables.last(events, args.limit or #events)
+  return util.last(events, args.limit or #events)
 end
 
 --- Ranks the children by their restarts in the last hour. Only retained events are counted.
@@ -596,7 +596,7 @@ function M.restarts(args)
     entry.reason = event.reason
   end
   table.sort(list, function(a, b) return a.score > b.score end)
-  list = tables.first(list, args.limit)
+  list = util.first(list, args.limit)
   return { count = #list, list = list, silent = 0 }
 end
 
@@ -648,7 +648,7 @@ function M.past(args)
     for _, event in ipairs(history(PAST_TYPES)) do
       if is_about_child(event) then events[#events + 1] = event end
     end
-    return tables.last(events, args.limit)
+    return util.last(events, args.limit)
   end)
 end
 
@@ -664,7 +664,7 @@ function M.departed(args)
     end
   end
   if not ended and #events > 0 then ended = M.ended(events[#events].path:match "^[^/]*") end
-  return { events = tables.last(events, args.limit), ended = ended }
+  return { events = util.last(events, args.limit), ended = ended }
 end
 
 --- Returns this node's crash events for the given processes.

@@ -11,7 +11,6 @@ local process = require "dozor.process"
 local behaviors = require "dozor.runtime.behaviors"
 local serve = require "dozor.operate.serve"
 local supervisor = require "dozor.supervisor"
-local tables = require "dozor.operate.tables"
 local text = require "dozor.operate.text"
 
 local M = {}
@@ -66,7 +65,7 @@ local function children_with(name)
     end, "running")
   end
   local replies, silent = nodes.query "supervisors"
-  for _, sup in ipairs(tables.concat_replies(replies)) do
+  for _, sup in ipairs(nodes.concat_replies(replies)) do
     local ok, err = pcall(add_those_of, sup) ---@type boolean, any
     if not ok and not find.GONE[err.code] then error(err, 0) end
   end

@@ -3,16 +3,16 @@
 --- coordinator, and waits only briefly for the store.
 
 local core = require "dozor.core"
+local coordinator = require "dozor.failover.coordinator"
 local failover = require "dozor.failover.shared_supervisor"
 local handover = require "dozor.failover.handover"
-local coordinator = require "dozor.failover.coordinator"
 local nodes = require "dozor.operate.nodes"
 local paths = require "dozor.runtime.path"
 local records = require "dozor.operate.records"
 local request = require "dozor.runtime.request"
 local supervisor = require "dozor.supervisor"
-local tables = require "dozor.operate.tables"
 local text = require "dozor.operate.text"
+local util = require "dozor.runtime.util"
 
 local M = {}
 
@@ -277,7 +277,7 @@ function M.merge(replies)
       local all = by_name[name]
       if not all then
         all = { name = name, path = paths.escape(name), kind = registration.kind, nodes = {} }
-        tables.assign(all, { missing = 0, unlisted = 0, unclaimed = 0, sleeping = 0, stopped = 0 })
+        util.merge(all, { missing = 0, unlisted = 0, unclaimed = 0, sleeping = 0, stopped = 0 })
         all.stopped_ids = {}
         by_name[name] = all
         list[#list + 1] = all
@@ -289,7 +289,7 @@ function M.merge(replies)
       all.is_stopped = all.is_stopped or registration.is_stopped
       all.is_running = all.is_running or registration.is_running
       if registration.missing then add_missing(all, registration.missing) end
-      tables.assign(all, registration.resting or {})
+      util.merge(all, registration.resting or {})
     end
   end
   for _, all in ipairs(list) do
@@ -316,9 +316,9 @@ function M.merge_trees(replies, fold)
       if all then
         all.count = all.count + tree.count
         all.restarts = all.restarts + tree.restarts
-        tables.add_counts(all.by_status, tree.by_status)
-        tables.add_counts(all.by_node, tree.by_node)
-        tables.append(all.children, tree.children)
+        util.add_counts(all.by_status, tree.by_status)
+        util.add_counts(all.by_node, tree.by_node)
+        util.append(all.children, tree.children)
         all.local_supervisors[#all.local_supervisors + 1] = tree.pid
       else
         list[#list + 1] = tree
@@ -334,7 +334,7 @@ function M.merge_trees(replies, fold)
   for _, tree in ipairs(list) do
     if tree.is_local_supervisor then
       table.sort(tree.children, function(a, b) return a.id < b.id end)
-      tree.children = tables.first(tree.children, fold)
+      tree.children = util.first(tree.children, fold)
       tree.is_local_supervisor = nil
     end
   end

@@ -1,11 +1,11 @@
 --- status.lua - `dozor status`: lists the cluster's problems on one screen, worst first.
 
-local child_path = require("dozor.runtime.path").join
 local core = require "dozor.core"
+local child_path = require("dozor.runtime.path").join
 local nodes = require "dozor.operate.nodes"
 local shared_view = require "dozor.operate.shared_view"
-local tables = require "dozor.operate.tables"
 local text = require "dozor.operate.text"
+local util = require "dozor.runtime.util"
 
 local M = {}
 
@@ -130,7 +130,7 @@ end
 --- Merges the replies into one entry per lost node, with the total number of children that moved off it.
 function M.losses(replies)
   local by_node, list = {}, {}
-  for _, lost in ipairs(tables.concat_replies(replies, "lost")) do
+  for _, lost in ipairs(nodes.concat_replies(replies, "lost")) do
     local known = by_node[lost.node]
     if known then
       known.moved = known.moved + lost.moved
@@ -138,7 +138,7 @@ function M.losses(replies)
       known.at = math.min(known.at, lost.at)
       known.more = known.more or lost.more
     else
-      by_node[lost.node] = tables.assign({}, lost) -- a copy, because the same replies are summed again later
+      by_node[lost.node] = util.merge({}, lost) -- a copy, because the same replies are summed again later
       list[#list + 1] = by_node[lost.node]
     end
   end
@@ -147,7 +147,7 @@ end
 
 --- Reports the latest exit of each root supervisor, which may have exited on several nodes in turn.
 local function check_ended(add, replies)
-  local all, seen = tables.concat_replies(replies, "ended"), {}
+  local all, seen = nodes.concat_replies(replies, "ended"), {}
   table.sort(all, function(a, b) return a.at > b.at end)
   for _, sup in ipairs(all) do
     local is_last = not seen[sup.path]
@@ -213,7 +213,7 @@ end
 local function merge_group(total, group)
   if not total or not group then return total or group end
   total.count = total.count + group.count
-  tables.append(total.children, group.children)
+  util.append(total.children, group.children)
   return total
 end
 
@@ -222,7 +222,7 @@ end
 ---@return table[]
 local function merge_notable(replies)
   local list, first_by_path = {}, {}
-  for _, sup in ipairs(tables.concat_replies(replies, "notable")) do
+  for _, sup in ipairs(nodes.concat_replies(replies, "notable")) do
     local all = sup.is_local_supervisor and first_by_path[sup.path]
     if all then
       all.left = all.left and math.min(all.left, sup.left or all.left)

@@ -14,7 +14,7 @@ local request = require "dozor.runtime.request"
 local settings = require "dozor.runtime.settings"
 local sim_file = require "dozor.store.sim_file"
 local spawn = require "dozor.runtime.spawn"
-local tables = require "dozor.operate.tables"
+local util = require "dozor.runtime.util"
 
 local M = {}
 
@@ -153,7 +153,7 @@ local function current(name) return active[name] and active[name].value or requi
 --- Patches a module in place, because behaviours hold modules in locals and stay loaded between tests. For
 --- the same reason, each patched function looks up the current stub when it is called.
 local function patch(target, name, base)
-  local fields, meta, proxy = tables.assign({}, target), debug.getmetatable(target), active[name].value
+  local fields, meta, proxy = util.merge({}, target), debug.getmetatable(target), active[name].value
   undo[#undo + 1] = function()
     set_fields(target, fields, meta)
     numbers[target] = nil
@@ -186,7 +186,7 @@ end
 --- Patches a behaviour. Callbacks and client functions that the stub does not define are left unchanged.
 local function replace_behavior(name)
   local behavior = type(active[name].value) == "table" and behaviors.get(name)
-  if type(behavior) == "table" then patch(behavior, name, tables.assign({}, behavior)) end
+  if type(behavior) == "table" then patch(behavior, name, util.merge({}, behavior)) end
 end
 
 --- Applies one published entry to this Lua state. An entry without a name removes all stubs. If several

@@ -3,14 +3,15 @@
 
 local core = require "dozor.core"
 local cluster = require "dozor.cluster"
-local errors = require "dozor.runtime.errors"
 local coordinator = require "dozor.failover.coordinator"
+local errors = require "dozor.runtime.errors"
 local log = require "dozor.log"
 local process = require "dozor.process"
 local spawn = require "dozor.runtime.spawn"
 local store = require "dozor.store.client"
 local stubs = require "dozor.operate.stubs"
 local supervisor = require "dozor.supervisor"
+local util = require "dozor.runtime.util"
 
 local CHECK_MS = 60000
 local WEEK_MS = 7 * 24 * 3600 * 1000
@@ -25,7 +26,6 @@ local tests = {}
 
 --- os.clock is simulated, too, so a test's CPU time comes from C.
 local ffi = require "ffi"
-local tables = require "dozor.operate.tables"
 ffi.cdef 'long dozor_cpu_time(void) __asm__("clock");'
 local function cpu_ms() return tonumber(ffi.C.dozor_cpu_time()) / 1000 end
 
@@ -72,7 +72,7 @@ end
 
 local function stop_shared()
   local registrations = coordinator.runs() and coordinator.call("status").registrations or {}
-  for _, name in ipairs(tables.sorted_keys(registrations)) do
+  for _, name in ipairs(util.sorted_keys(registrations)) do
     coordinator.call("stop", name)
   end
   ensured, started = {}, {}

@@ -1,17 +1,17 @@
 --- why.lua - `dozor why CHILD`: explains why a child is down, or where it is running.
 
+local core = require "dozor.core"
 local activity = require "dozor.operate.activity"
 local child_path = require("dozor.runtime.path").join
-local core = require "dozor.core"
 local find = require "dozor.operate.find"
 local last_id = require("dozor.runtime.path").last
 local nodes = require "dozor.operate.nodes"
 local process = require "dozor.process"
 local shared_view = require "dozor.operate.shared_view"
 local supervisor = require "dozor.supervisor"
-local tables = require "dozor.operate.tables"
 local text = require "dozor.operate.text"
 local timeline = require "dozor.operate.timeline"
+local util = require "dozor.runtime.util"
 
 local M = {}
 
@@ -59,7 +59,7 @@ local function crashes_of(runs, only)
     pids[#pids + 1] = run.event.ended
   end
   if #pids == 0 then return crashes end
-  for _, crash in ipairs(tables.concat_replies((nodes.query("crashes", pids, only)))) do
+  for _, crash in ipairs(nodes.concat_replies((nodes.query("crashes", pids, only)))) do
     crashes[crash.pid] = crash
   end
   return crashes
@@ -215,9 +215,9 @@ end
 local function last_restarts(target)
   local args = { supervisor = supervisor.stats(target.inner).id, limit = SHOWN }
   local where = target.local_supervisors and target.nodes or process.node_of(target.inner)
-  local list = tables.concat_replies((nodes.query("last_restarts", args, where)))
+  local list = nodes.concat_replies((nodes.query("last_restarts", args, where)))
   if target.local_supervisors then table.sort(list, function(a, b) return a.at > b.at end) end
-  return require("dozor.json").list(tables.first(list, SHOWN))
+  return require("dozor.json").list(util.first(list, SHOWN))
 end
 
 --- Returns the merged report on the target, which is a shared supervisor.
@@ -325,7 +325,7 @@ function M.why(client)
   local found = find.maybe(client.words[1], client.options.node)
   if not found and print_departed(client, client.words[1]) then return 0 end
   -- A copy of the target, to which the results are added. find.one raises the "not found" error.
-  local target = tables.assign({}, found or find.one(client.words[1]))
+  local target = util.merge({}, found or find.one(client.words[1]))
   local known = target.child and describe_child(target)
   target.restarted = target.inner and last_restarts(target)
   target.shared = target.local_supervisors and describe_shared(target)

@@ -16,6 +16,7 @@ local ffi = require "ffi"
 local buffer = require "string.buffer"
 local frame = require "dozor.store.frame"
 local posix = require "dozor.store.posix"
+local util = require "dozor.runtime.util"
 
 local C = ffi.C
 local M = {}
@@ -187,10 +188,7 @@ local function take_batches(input)
   local all, sizes = {}, {}
   for bytes in frame.next, input do
     local batch = frame.values(bytes)
-    local n = #all
-    for i = 1, #batch do
-      all[n + i] = batch[i]
-    end
+    util.append(all, batch)
     sizes[#sizes + 1] = #batch
   end
   return all, sizes
@@ -200,10 +198,7 @@ end
 local function answer(host, sizes, results)
   local at = 0
   for _, size in ipairs(sizes) do
-    local part = {}
-    for i = 1, size do
-      part[i] = results[at + i]
-    end
+    local part = table.move(results, at + 1, at + size, 1, {})
     at = at + size
     if not host.write(part) then return false end
   end

@@ -68,10 +68,7 @@ local function answered(self, results)
   self.flying[self.first], self.first = nil, self.first + 1
   flush(self)
   for _, asker in ipairs(askers) do
-    local part = {}
-    for i = 1, asker.count do
-      part[i] = results[at + i]
-    end
+    local part = table.move(results, at + 1, at + asker.count, 1, {})
     at = at + asker.count
     if not asker.has_given_up then M.reply(asker.from, asker.pid, part) end
   end

@@ -4,7 +4,9 @@
 
 local core = require "dozor.core"
 local check = require "dozor.check"
+local errors = require "dozor.runtime.errors"
 local log = require "dozor.log"
+local util = require "dozor.runtime.util"
 
 local M = {}
 
@@ -26,7 +28,7 @@ function M.check(what, behavior)
   local function wrong(field, expected)
     local got = type(behavior[field])
     local text = ("%s: %s must be %s, got a %s"):format(what, field, expected, got)
-    error(core.make_error("bad_argument", text, { argument = field, expected = expected, got = got }), 0)
+    errors.raise("bad_argument", text, { argument = field, expected = expected, got = got })
   end
   if behavior.durable ~= true and not is_list_of_names(behavior.durable) then
     wrong("durable", "true or a list of the state's fields")
@@ -96,14 +98,6 @@ end
 
 -- ------------------------------------------------------------------------------------------------ writing --
 
-local function set_of(list)
-  local set = {}
-  for _, name in ipairs(list) do
-    set[name] = true
-  end
-  return set
-end
-
 ---@class dozor.store.Layout how one process's state is packed
 ---@field head string the record's value up to its saved fields
 ---@field names? string[] the durable fields; nil: the whole state
@@ -116,7 +110,7 @@ end
 function M.layout(name, behavior)
   local names = behavior.durable ~= true and behavior.durable or nil
   local head = head_of(name, behavior.version or 1, names or {})
-  return { head = head, names = names, is_mine = names and set_of(names), picked = names and {} }
+  return { head = head, names = names, is_mine = names and util.set_of(names), picked = names and {} }
 end
 
 --- The record's value for a state.
@@ -154,7 +148,7 @@ function M.check_size(key, layout, state, value, has_warned)
   if #value > MAX_BYTES then
     local text = "the saved state of %s is %d bytes, mostly in %s; the limit is 1 MiB"
     text = text:format(key, #value, field or "one value")
-    error(core.make_error("too_large", text, { bytes = #value, field = field }), 0)
+    errors.raise("too_large", text, { bytes = #value, field = field })
   end
   log.warn(
     "a saved state is large, and the whole state is rewritten on every change",
@@ -188,7 +182,7 @@ end
 --- it.
 local function restore_whole(name, behavior, state, saved)
   local known, is_complete = saved and saved.known or {}, true
-  local is_known = set_of(known)
+  local is_known = util.set_of(known)
   local merges = type(state) == "table" and (not saved or type(saved.fields) == "table")
   for field in pairs(merges and state or {}) do
     if saved and is_known[field] then
@@ -198,9 +192,7 @@ local function restore_whole(name, behavior, state, saved)
       is_complete = is_complete and saved ~= nil and saved.fields[field] ~= nil
     end
   end
-  for field, value in pairs(merges and saved and saved.fields or {}) do
-    state[field] = value
-  end
+  if saved and merges then util.merge(state, saved.fields) end
   if saved and not merges then state = saved.fields end
   return state, { head = head_of(name, behavior.version or 1, known) }, is_complete
 end
@@ -208,7 +200,7 @@ end
 --- Fields that only newer code of the same version knows are saved again as they are.
 local function restore_fields(name, behavior, layout, state, saved)
   local fields = type(saved.fields) == "table" and saved.fields or {}
-  local is_known, is_mine, is_complete = set_of(saved.known), layout.is_mine, true
+  local is_known, is_mine, is_complete = util.set_of(saved.known), layout.is_mine, true
   for _, field in ipairs(layout.names) do
     if is_known[field] or fields[field] ~= nil then
       state[field] = fields[field]

@@ -2,6 +2,7 @@
 --- See operations.lua.
 
 local PAGE = require("dozor.store.operations").PAGE
+local util = require "dozor.runtime.util"
 
 local M = {}
 M.__index = M
@@ -74,11 +75,7 @@ end
 
 function operations.read(self, key)
   if not self.records[key] then return false end
-  local copy = {}
-  for field, value in pairs(self.records[key]) do
-    copy[field] = value
-  end
-  return copy
+  return util.merge({}, self.records[key])
 end
 
 ---@param save dozor.store.Save

@@ -8,9 +8,9 @@ local serve = require "dozor.operate.serve"
 local shared_view = require "dozor.operate.shared_view"
 local status = require "dozor.operate.status"
 local supervisor = require "dozor.supervisor"
-local tables = require "dozor.operate.tables"
 local text = require "dozor.operate.text"
 local timeline = require "dozor.operate.timeline"
+local util = require "dozor.runtime.util"
 
 local M = {}
 
@@ -132,7 +132,7 @@ function M.now()
   sum.nodes_known = sum.nodes
   sum.nodes = describe_nodes(summaries, silent)
   sum.supervisors = describe_supervisors(replies, notable)
-  sum.counts = tables.concat_replies(replies, "counts")
+  sum.counts = nodes.concat_replies(replies, "counts")
   return sum
 end
 
@@ -171,7 +171,7 @@ local function page_of(of, from, limit, state)
   for sup in of:gmatch "<.->" do
     local stats = supervisor.stats(sup)
     local children = supervisor.children(sup, { from = from, limit = limit - #page, status = state })
-    tables.append(page, children)
+    util.append(page, children)
     local count = stats.child_count
     if state then count = stats.children_by_status[state] or 0 end
     from = math.max(1, from - count)
@@ -202,7 +202,7 @@ end
 function queries.events()
   local since = core.wall_ms() - DAY_MS
   local events = require("dozor.operate.history").collect((nodes.query("history", { since = since })))
-  return { rows = tables.last(M.rows(events), ROWS), since = since }
+  return { rows = util.last(M.rows(events), ROWS), since = since }
 end
 
 --- Returns the probe results of all nodes as one list. The nodes keep probing until the process `server`
@@ -253,7 +253,7 @@ function queries.log(params)
   for line in reply.text:gmatch "[^\n]+" do
     if line:sub(1, 1) == "{" then all[#all + 1] = line end -- skip warnings about silent nodes
   end
-  for i, line in ipairs(tables.last(all, ROWS)) do
+  for i, line in ipairs(util.last(all, ROWS)) do
     lines[i] = require("dozor.json").decode(line)
   end
   return { lines = lines, count = #all }

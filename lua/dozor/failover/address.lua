@@ -28,8 +28,8 @@ end
 
 --- Returns the reply and true, or nil and false if nothing was sent.
 local function send(dest, message, timeout_ms, has_id, by_address)
-  local reply, given = call_with(dest, message, timeout_ms, has_id, by_address)
-  if given ~= nil then return reply, given end
+  local reply, has_reply = call_with(dest, message, timeout_ms, has_id, by_address)
+  if has_reply ~= nil then return reply, has_reply end
   return result(dest, timeout_ms), true
 end
 
@@ -74,14 +74,14 @@ end
 local function call_slowly(address, message, timeout_ms, deadline, has_id, repeats, may_have_run)
   local gone
   while true do
-    local question = { address = address, gone = gone, deadline = deadline }
+    local request = { address = address, gone = gone, deadline = deadline }
     core.describe_wait("route", address)
-    local is_found, pid = pcall(send, core.router(), question, math.max(deadline - now(), 0))
+    local is_found, pid = pcall(send, core.router(), request, math.max(deadline - now(), 0))
     if not is_found then after_failure(pid, address, timeout_ms, false, may_have_run) end
     if now() >= deadline and timeout_ms > 0 then fail_timeout(address, timeout_ms) end
     if is_found then
-      local ok, reply, given = pcall(send, pid, message, math.max(deadline - now(), 0), has_id, true)
-      if ok and given then return reply end
+      local ok, reply, has_reply = pcall(send, pid, message, math.max(deadline - now(), 0), has_id, true)
+      if ok and has_reply then return reply end
       if not ok then
         repeats, may_have_run = after_failure(reply, address, timeout_ms, repeats, may_have_run)
       end
@@ -122,8 +122,8 @@ function M.call(dest, message, options)
   end
   local timeout_ms, repeats = limit(options.timeout_ms, TIMEOUT_MS), (has_id or options.retry) and 1 or false
   local deadline = now() + timeout_ms
-  local ok, reply, given = pcall(send, dest, message, timeout_ms, has_id, true)
-  if ok and given then return reply end
+  local ok, reply, has_reply = pcall(send, dest, message, timeout_ms, has_id, true)
+  if ok and has_reply then return reply end
   local may_have_run
   if not ok then
     repeats, may_have_run = after_failure(reply, dest, timeout_ms, repeats)

@@ -293,14 +293,14 @@ end
 -- ----------------------------------------------------------------------------------------------- shutdown --
 
 --- The part of a shutdown step's time for which busy children are waited for. They stop in the rest of it.
-local PATIENCE = 0.8
+local WAIT_FRACTION = 0.8
 
 --- Runs `fn(deadline)` at a stage of the host's shutdown, which waits for it. See core/host/shutdown.h.
 local function at_shutdown(stage, fn)
   tasks.start(function()
     if not pcall(core_request.call, core.system(), core_request.ON_SHUTDOWN, stage) then return end
     local time_left_ms = process.receive().time_left_ms or 0
-    local ok, err = pcall(fn, core.now() + PATIENCE * time_left_ms)
+    local ok, err = pcall(fn, core.now() + WAIT_FRACTION * time_left_ms)
     if not ok then log.error("a shutdown step failed", { cause = tostring(err) }) end
     core.exit "normal" -- the host waits for this process to end
   end)

@@ -185,7 +185,7 @@ local function locate_free(registration, operation, request, seen)
   end
   if not exists(registration, operation, request, seen) then fail_unknown(request) end
   if operation == "change" then return units.change(request) end
-  if seen.mark == "stopped" and not request.by_hand then units.fail(request, "noproc", "is stopped") end
+  if seen.mark == "stopped" and not request.is_manual then units.fail(request, "noproc", "is stopped") end
   request.token = seen.token
   local lost_node = seen.last_lease and holders[seen.last_lease]
   if lost_node then

@@ -23,16 +23,17 @@ local LAST_ROUND_MS = 100 -- a process that is asked at the deadline still has t
 local function time_left(handover) return math.max(handover.deadline - core.now(), 0) end
 
 --- Returns "ready", "busy" or "supervisor". A process that has exited is ready.
-local function ask(handover, pid, mode, timeout_ms)
-  local question = { mode = mode, root = handover.root }
-  local ok, reply = pcall(request.call, pid, request.HAND_OVER, question, timeout_ms)
+local function request_handover(handover, pid, mode, timeout_ms)
+  local options = { mode = mode, root = handover.root }
+  local ok, reply = pcall(request.call, pid, request.HAND_OVER, options, timeout_ms)
   if ok then return reply and "ready" or "supervisor" end
   return reply.code == "timeout" and "busy" or "ready"
 end
 
 --- Asks the process and its descendants, and returns the first one that is not ready after `round_ms`.
 local function find_busy(handover, pid, mode, round_ms)
-  local state = ask(handover, pid, mode, math.min(round_ms, math.max(time_left(handover), LAST_ROUND_MS)))
+  local state =
+    request_handover(handover, pid, mode, math.min(round_ms, math.max(time_left(handover), LAST_ROUND_MS)))
   if state ~= "supervisor" then
     table.insert(handover.pids, pid)
     return state == "busy" and pid or nil
@@ -49,7 +50,7 @@ local function cancel(handover, except)
   local pids = handover.pids
   handover.pids = {}
   for _, pid in ipairs(pids) do
-    if pid ~= except then ask(handover, pid, "cancel", SERVE_MS) end
+    if pid ~= except then request_handover(handover, pid, "cancel", SERVE_MS) end
   end
 end
 

@@ -48,36 +48,36 @@ M.SEPARATED_MS = 2000
 function M.new() return { valid_until = 0, decide_at = math.huge, others = {} } end
 
 --- The store has accepted a new lease. It is not valid before its first renewal.
-function M.entered(s, id)
-  assert(not s.id, "a node must not have more than one lease")
-  s.id = id
-  s.others[id] = nil
+function M.entered(state, id)
+  assert(not state.id, "a node must not have more than one lease")
+  state.id = id
+  state.others[id] = nil
 end
 
 --- This node no longer uses its lease.
-function M.dropped(s)
-  s.id, s.valid_until, s.separated_ms = nil, 0, nil
+function M.dropped(state)
+  state.id, state.valid_until, state.separated_ms = nil, 0, nil
 end
 
 --- The store has not answered. Nothing is decided before it does.
-function M.failed(s) s.decide_at = math.huge end
+function M.failed(state) state.decide_at = math.huge end
 
 --- A peer reports that a lease has ended. Returns its row, if it was known.
 ---@return dozor.failover.LeaseRow?
-function M.forget(s, id)
-  local row = s.others[id]
-  s.others[id] = nil
+function M.forget(state, id)
+  local row = state.others[id]
+  state.others[id] = nil
   return row
 end
 
-local function sorted_others(s) return util.sorted_values(s.others, "id") end
+local function sorted_others(state) return util.sorted_values(state.others, "id") end
 
 --- The list for the next renewal: the leases whose holders this node is not connected to.
 ---@param is_connected dozor.failover.Connected
 ---@return integer[]
-function M.cut(s, is_connected)
+function M.cut(state, is_connected)
   local ids = {}
-  for _, row in ipairs(sorted_others(s)) do
+  for _, row in ipairs(sorted_others(state)) do
     if not is_connected(row.holder) then ids[#ids + 1] = row.id end
   end
   return ids
@@ -111,17 +111,17 @@ local function stronger_rival(mine, others)
   end
 end
 
-local function update_others(s, rows, gap_ms, ended)
+local function update_others(state, rows, gap_ms, ended)
   local others = {}
   for _, row in ipairs(rows) do
-    local before = s.others[row.id]
+    local before = state.others[row.id]
     row.still_ms = before and before.beat == row.beat and before.still_ms + gap_ms or 0
-    if row.id ~= s.id then others[row.id] = row end
+    if row.id ~= state.id then others[row.id] = row end
   end
-  for _, row in ipairs(sorted_others(s)) do
+  for _, row in ipairs(sorted_others(state)) do
     if not others[row.id] then ended[#ended + 1] = row end
   end
-  s.others = others
+  state.others = others
 end
 
 --- Takes the reply to a renewal, or to a read by a node without a lease.
@@ -130,34 +130,34 @@ end
 ---@param now number when the reply arrived
 ---@param is_connected dozor.failover.Connected
 ---@return dozor.failover.LeaseDecision
-function M.step(s, sent, reply, now, is_connected)
-  local gap_ms = math.min(now - (s.replied_at or now), M.GAP_MS)
+function M.step(state, sent, reply, now, is_connected)
+  local gap_ms = math.min(now - (state.replied_at or now), M.GAP_MS)
   local decision = { ended = {}, expire = {}, unreachable = {} }
-  s.replied_at, s.decide_at = now, math.huge
-  update_others(s, reply.leases, gap_ms, decision.ended)
-  local others = sorted_others(s)
+  state.replied_at, state.decide_at = now, math.huge
+  update_others(state, reply.leases, gap_ms, decision.ended)
+  local others = sorted_others(state)
   for _, row in ipairs(others) do
     local connected = is_connected(row.holder)
     local limit_ms = connected and M.EXPIRE_CONNECTED_MS or M.EXPIRE_MS
     if row.still_ms >= limit_ms then
       decision.expire[#decision.expire + 1] = row
     else
-      s.decide_at = math.min(s.decide_at, now + limit_ms - row.still_ms)
+      state.decide_at = math.min(state.decide_at, now + limit_ms - row.still_ms)
     end
     if not connected then decision.unreachable[#decision.unreachable + 1] = row end
   end
-  if not s.id or sent.id ~= s.id then return decision end
+  if not state.id or sent.id ~= state.id then return decision end
   if not reply.renewed then
     decision.give_up = "the store refused to renew the lease"
     return decision
   end
-  s.valid_until = sent.at + M.VALID_MS
+  state.valid_until = sent.at + M.VALID_MS
   local rival = stronger_rival(sent, others)
-  s.separated_ms = rival and (s.separated_ms and s.separated_ms + gap_ms or 0) or nil
-  if rival and s.separated_ms >= M.SEPARATED_MS then
+  state.separated_ms = rival and (state.separated_ms and state.separated_ms + gap_ms or 0) or nil
+  if rival and state.separated_ms >= M.SEPARATED_MS then
     decision.give_up = "this node is cut off from " .. M.node_of(rival.holder)
   elseif rival then
-    s.decide_at = math.min(s.decide_at, now + M.SEPARATED_MS - s.separated_ms)
+    state.decide_at = math.min(state.decide_at, now + M.SEPARATED_MS - state.separated_ms)
   end
   return decision
 end
@@ -168,17 +168,17 @@ end
 function M.node_of(holder) return holder:match "^%S*" end
 
 --- Raises if an invariant does not hold.
-function M.check(s)
+function M.check(state)
   assert(
-    s.id or s.valid_until == 0 and not s.separated_ms,
+    state.id or state.valid_until == 0 and not state.separated_ms,
     "a node without a lease must have no validity period"
   )
-  assert(not s.id or not s.others[s.id], "a node must not watch its own lease")
+  assert(not state.id or not state.others[state.id], "a node must not watch its own lease")
   assert(
-    s.valid_until <= (s.replied_at or 0) + M.VALID_MS,
+    state.valid_until <= (state.replied_at or 0) + M.VALID_MS,
     "a lease's validity must start at a renewal request"
   )
-  for id, row in pairs(s.others) do
+  for id, row in pairs(state.others) do
     assert(row.id == id and row.still_ms >= 0, "each lease must be indexed by its id")
   end
 end

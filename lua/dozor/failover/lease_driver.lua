@@ -17,7 +17,7 @@ local M = {}
 
 --- After a node is lost, its agent is about to end its lease, so the leases are read more often for a while.
 local WATCH_EVERY_MS, WATCH_FOR_MS = 20, 1000
-local COMPLAIN_AFTER_MS = 1000
+local WARN_AFTER_MS = 1000
 local GREETING_MS = 1000
 --- How long a node keeps its lease while only its connection for records fails. The time doubles whenever it
 --- has run out within the last hour, so that a very slow statement does not make every node give up in turn.
@@ -225,7 +225,7 @@ end
 --- Records why this node has no lease, and logs the reason once it has lasted for a while.
 local function note_obstacle(text)
   if not obstacle or obstacle.text ~= text then obstacle = { text = text, since = core.now() } end
-  if obstacle.is_logged or core.now() - obstacle.since < COMPLAIN_AFTER_MS then return end
+  if obstacle.is_logged or core.now() - obstacle.since < WARN_AFTER_MS then return end
   obstacle.is_logged = true
   log.warn("this node cannot acquire a lease yet", { cause = text })
 end

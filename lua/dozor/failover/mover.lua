@@ -23,7 +23,7 @@ local UNITS_AT_ONCE = 1000
 local SLOT_MS = 250 -- a move that takes longer no longer counts towards UNITS_AT_ONCE
 local PROGRESS_MS = 1000
 local STABLE_MS = 10000
-local REBALANCE_PATIENCE_MS = 3000
+local REBALANCE_WAIT_MS = 3000
 local RECHECK_AFTER_MS = 100 -- the chosen node is consulted again if the unit took this long to get ready
 local me = peers.me
 
@@ -49,7 +49,7 @@ local MOVED = { code = "shutdown", cause = "moved" }
 ---@class dozor.failover.MoveOptions
 ---@field cause string for the event `child_migrated`
 ---When a unit that is still busy is interrupted, on the clock of `core.now`. Without a deadline, a unit that
----is busy for REBALANCE_PATIENCE_MS stays.
+---is busy for REBALANCE_WAIT_MS stays.
 ---@field deadline? number
 ---@field leaves? boolean this node is not a candidate
 ---@field must_stop? boolean a unit that no other node accepts is stopped
@@ -107,7 +107,7 @@ local function await_ready(unit, request, node, interrupt_at)
   local pid, job, began = unit.pid, unit.job, core.now()
   if not pid then return "ready" end
   units.end_job(unit)
-  local deadline = interrupt_at or began + REBALANCE_PATIENCE_MS
+  local deadline = interrupt_at or began + REBALANCE_WAIT_MS
   local prepared, is_ready = handover.prepare(pid, deadline)
   if not is_ready and not interrupt_at then
     handover.cancel(prepared)

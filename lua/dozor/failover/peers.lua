@@ -212,7 +212,7 @@ function M.rival_of(registration)
   for _, peer in pairs(M.others) do
     local theirs = peer.registrations[registration.name]
     local is_rival = theirs and not is_compatible(theirs, registration)
-    if is_rival and (not rival or M.is_senior(peer, rival, registration.name)) then rival = peer end
+    if is_rival and (not rival or M.takes_precedence(peer, rival, registration.name)) then rival = peer end
   end
   return rival
 end
@@ -220,7 +220,7 @@ end
 --- Whether node `a` takes precedence over its rival `b`: it has a shared store, or else it ensured the name
 --- first. All nodes come to the same verdict.
 ---@return boolean
-function M.is_senior(a, b, name)
+function M.takes_precedence(a, b, name)
   local first, second = a.registrations[name], b.registrations[name]
   if first.has_shared_store ~= second.has_shared_store then return first.has_shared_store end
   if first.since ~= second.since then return first.since < second.since end
@@ -230,8 +230,8 @@ end
 local LOST = { noconnection = true, noproc = true, call_failed = true }
 
 local function call(pid, message)
-  local reply, given = core.call_with(pid, message, "infinity", false, true)
-  if given == nil then return core.result() end
+  local reply, has_reply = core.call_with(pid, message, "infinity", false, true)
+  if has_reply == nil then return core.result() end
   return reply
 end
 

@@ -142,7 +142,7 @@ end
 
 --- The registration stays in this node's profile until its children have ended, so the rival starts none
 --- meanwhile.
-local function give_way(registration)
+local function yield_to_rival(registration)
   log.error("a shared supervisor cannot run on this node", { cause = M.refused[registration.name].message })
   stop_supervisor(registration)
   withdraw(registration)
@@ -153,9 +153,9 @@ end
 function M.compare_kinds()
   for name, registration in pairs(me.registrations) do
     local rival = peers.rival_of(registration)
-    if rival and peers.is_senior(rival, me, name) and not M.refused[name] then
+    if rival and peers.takes_precedence(rival, me, name) and not M.refused[name] then
       M.refused[name] = kind_conflict(registration, rival)
-      tasks.start(give_way, registration)
+      tasks.start(yield_to_rival, registration)
     end
   end
 end

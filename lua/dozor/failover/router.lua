@@ -45,7 +45,7 @@ local function count(message, sign)
 end
 
 --- Answers the flushes that wait for this route.
-local function settle(route)
+local function finish_flushes(route)
   if not route.flushes then return end
   for _, flush in ipairs(route.flushes) do
     flush.left = flush.left - 1
@@ -62,7 +62,7 @@ local function stall(route)
 end
 
 --- Keeps the callers that still wait. With an outcome, fails those whose timeout is over before its pause.
-local function sift_callers(route, outcome)
+local function prune_callers(route, outcome)
   local callers = {}
   for _, caller in ipairs(route.callers or {}) do
     if outcome and caller.deadline <= route.retry_at then
@@ -86,11 +86,11 @@ end
 --- Asks the coordinator for the route, or forgets the route if nothing waits for it.
 local function resolve(route)
   if route.paused then route.paused = nil end
-  if route.state then sift_callers(route) end
+  if route.state then prune_callers(route) end
   if not route.held and not route.callers then
     set_state(route, nil)
     routes[route.address] = nil
-    return settle(route)
+    return finish_flushes(route)
   end
   set_state(route, "resolving")
   process.cast(coordinator_pid, { "route", { route.address, me } })
@@ -109,7 +109,7 @@ local function deliver(route)
   if route.callers and not core.is_connected(route.pid) then return stall(route) end
   local callers = route.callers
   route.callers, cache[route.address] = nil, route.pid
-  settle(route)
+  finish_flushes(route)
   for _, caller in ipairs(callers or {}) do
     process.reply(caller.from, route.pid)
   end
@@ -234,17 +234,17 @@ local function on_stop(from)
 end
 
 function handlers.call(call)
-  local question = call.message
-  if question.leaving then return on_leaving(question.leaving, call.from) end
-  if question.stop then return on_stop(call.from) end
-  if question.check then return process.reply(call.from, select(2, pcall(check)) or false) end
-  if question.flush then return on_flush(question.flush, call.from) end
-  local route, err = route_of(question.address)
+  local request = call.message
+  if request.leaving then return on_leaving(request.leaving, call.from) end
+  if request.stop then return on_stop(call.from) end
+  if request.check then return process.reply(call.from, select(2, pcall(check)) or false) end
+  if request.flush then return on_flush(request.flush, call.from) end
+  local route, err = route_of(request.address)
   if not route then return core.reply_error(call.from, err) end
-  if question.gone and question.gone == route.pid then close(route) end
+  if request.gone and request.gone == route.pid then close(route) end
   route.callers = route.callers or {}
-  route.callers[#route.callers + 1] = { from = call.from, deadline = question.deadline }
-  if route.paused and question.deadline <= route.retry_at then sift_callers(route, route.paused) end
+  route.callers[#route.callers + 1] = { from = call.from, deadline = request.deadline }
+  if route.paused and request.deadline <= route.retry_at then prune_callers(route, route.paused) end
   advance(route)
 end
 
@@ -299,7 +299,7 @@ function handlers.route(outcome)
   if not outcome.cause then return resolve(route) end
   route.paused, route.retry_at = outcome, core.now() + math.max(outcome.retry_in_ms or 0, 0)
   if (outcome.retry_in_ms or 0) <= 0 then route.retry_at = core.now() + ROUND_MS end
-  sift_callers(route, outcome)
+  prune_callers(route, outcome)
   local pause_ms = math.min(outcome.retry_in_ms or 0, ROUND_MS)
   process.send_after(pause_ms, core.self(), { type = "resume", address = route.address })
 end
@@ -358,7 +358,7 @@ function handlers.unstall()
   for _, route in ipairs(list) do
     route.is_stalled = false
     if route.state == "open" then
-      sift_callers(route)
+      prune_callers(route)
       deliver(route)
     elseif route.state == "draining" and not route.has_marker then
       send_marker(route)

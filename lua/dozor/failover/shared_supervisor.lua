@@ -109,10 +109,10 @@ end
 local GONE = { noproc = true, noconnection = true, call_failed = true }
 
 --- The replies of the local supervisors that are still there.
-local function call_supervisors(shared, ask)
+local function call_supervisors(shared, query)
   local replies = {}
   for _, supervisor in ipairs(shared.supervisors) do
-    local ok, reply = pcall(ask, supervisor)
+    local ok, reply = pcall(query, supervisor)
     if not ok and not GONE[reply.code] and reply.code ~= "supervisor_not_found" then error(reply, 0) end
     if ok then replies[#replies + 1] = reply end
   end
@@ -182,10 +182,10 @@ end
 
 --- Starts a child that is always on, unless it runs.
 ---@param with? any[]|dozor.ChildSpec
----@param by_hand? boolean also if it is marked as stopped
+---@param is_manual? boolean also if it is marked as stopped
 ---@return dozor.Pid pid
 ---@return boolean created
-function M.ensure_child(shared, id, with, by_hand)
+function M.ensure_child(shared, id, with, is_manual)
   local is_saved, err = pcall(core.pack, with, "child")
   if not is_saved then
     local field = tostring(err.path):gsub("^child%.?", "")
@@ -196,7 +196,7 @@ function M.ensure_child(shared, id, with, by_hand)
     )
   end
   local ok, outcome =
-    pcall(on_unit, "start", shared, id, { always_on = true, with = with, by_hand = by_hand })
+    pcall(on_unit, "start", shared, id, { always_on = true, with = with, is_manual = is_manual })
   if ok then return outcome.pid, outcome.created == true end
   if outcome.code ~= "noproc" then error(outcome, 0) end
   local fields = { supervisor_id = shared.name, child_id = id, cause = "stopped manually" }
@@ -228,7 +228,7 @@ end
 ---@param node? string
 ---@return dozor.Pid
 function M.restart_child(shared, id, node)
-  return on_unit("restart", shared, id, { by_hand = true, to = node }).pid
+  return on_unit("restart", shared, id, { is_manual = true, to = node }).pid
 end
 
 --- Deletes the records at and below the path of a child that is not a unit. Its processes have ended.

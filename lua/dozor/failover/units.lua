@@ -37,7 +37,7 @@ local me = peers.me
 ---@field token? integer the record's token, if the record is free or is being handed over
 ---@field always_on? boolean mark the record, so that the unit runs without being called
 ---@field with? any[]|dozor.ChildSpec the arguments or the spec of a child that is added at run time
----@field by_hand? boolean start the unit even if it is marked as stopped
+---@field is_manual? boolean start the unit even if it is marked as stopped
 ---@field only_if_running? boolean do not start the unit
 ---@field change? "terminate"|"stop"|"forget" for the operation "change"
 ---@field to? string the only node that may start the unit
@@ -426,7 +426,7 @@ end
 local function claim_and_start(unit, request)
   local record = acquire(unit, request.token)
   if not record then return { kind = "retry_now" } end
-  if record.mark == "stopped" and not request.by_hand then M.fail(request, "noproc", "is stopped") end
+  if record.mark == "stopped" and not request.is_manual then M.fail(request, "noproc", "is stopped") end
   unit.record = record
   if is_static(unit) then
     unit.mode = mode_of(unit, request)

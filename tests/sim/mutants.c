@@ -143,7 +143,7 @@ static const struct replacement {
      "local pause_ms, early, saves = 50, {}, true"
      " for i = 1, #all do early[#early + 1], saves = true, saves and all[i][1] == 'save' end"
      " if saves then"
-     "   answer(host, sizes, early)"
+     "   send_results(host, sizes, early)"
      "   host = { write = function() return true end, pause = host.pause }"
      " end"},
     {"old_record", "dozor.store.memory", "record.value = save.value or false",

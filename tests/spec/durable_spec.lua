@@ -573,8 +573,8 @@ it("a claim that was abandoned before it was sent is not sent when the store rec
     local call = expect_message()
     connection:call(call.message, call.from)
   end
-  connection:heard { message = "the disk is full" }
-  for _ = 1, 3 do connection:heard { true } end
+  connection:on_frame { message = "the disk is full" }
+  for _ = 1, 3 do connection:on_frame { true } end
   equal(sent[3], frame.wrap "save")
 end)
 

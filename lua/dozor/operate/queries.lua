@@ -397,7 +397,7 @@ end
 --- Returns the metrics of the servers, the store and the program. Only a shared store's lease can expire.
 function M.metrics()
   local metrics = require "dozor.runtime.metrics"
-  if require("dozor.store.client").are_used() then
+  if require("dozor.store.client").is_open() then
     local left_ms = core.lease_left_ms()
     local help = "1 if this node's lease allows it to run durable processes, otherwise 0."
     metrics.define("gauge", "dozor_store_lease_valid", { help = help }):set(left_ms > 0 and 1 or 0)
@@ -564,7 +564,7 @@ function M.live_state(pid) return require("dozor.operate.state").live(pid) end
 
 --- Returns a child's saved state as text, or nil. Does not open a store on a node that uses none.
 function M.saved_text(path)
-  local record = require("dozor.store.client").are_used() and records.read(path)
+  local record = require("dozor.store.client").is_open() and records.read(path)
   if record and record.behavior then return (require("dozor.operate.call").show(record.state, "")) end
 end
 

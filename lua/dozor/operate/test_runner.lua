@@ -155,7 +155,7 @@ local function load_tests(path)
   loading_from = nil
   ensured_by[path] = ensured
   stop_shared()
-  if store.are_used() then store.call "clear" end
+  if store.is_open() then store.call "clear" end
   stubs.clear()
 end
 
@@ -200,7 +200,7 @@ local function clean_up(known)
   for _, pid in ipairs(process.processes()) do
     if not known[pid] and pid ~= process.self() then process.kill(pid) end
   end
-  if store.are_used() then store.call "clear" end
+  if store.is_open() then store.call "clear" end
   while process.receive(0) do
   end
 end

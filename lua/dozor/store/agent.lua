@@ -24,7 +24,7 @@ local M = {}
 local EINTR, EWOULDBLOCK = posix.EINTR, posix.EWOULDBLOCK
 local POLLIN, POLLOUT, POLLHUP = posix.POLLIN, posix.POLLOUT, posix.POLLHUP
 local SIGHUP, SIGINT = 1, 2
-local PART = 65536
+local READ_BYTES = 65536
 local FLUSH_MS = 1000
 local STUCK_MS = 10000
 local LONGEST_PAUSE_MS = 250 -- between two attempts to commit; it adds to the length of every outage
@@ -41,7 +41,7 @@ end
 --- for each worker. Batches come on those.
 local sockets = { { fd = 3, input = buffer.new() } }
 local watched -- the sockets, then host_fd and signal_fd
-local askers = {} -- the socket of each batch that is not answered
+local reply_sockets = {} -- the socket of each batch that is not answered
 local is_failing = false
 local host_pid, host_fd, signal_fd
 local host_is_gone = false
@@ -84,7 +84,7 @@ local function write_to(socket, bytes)
   end
 end
 
-local WORKS = frame.wrap(buffer.encode {})
+local AVAILABLE = frame.wrap(buffer.encode {})
 
 --- The first socket comes last: its process has pending children started, whose workers must know by then
 --- that the store works.
@@ -102,8 +102,8 @@ local function write(value)
     notify_all(bytes)
     poll(0) -- while the agent waits for the store it does not read, and would miss the host's end
   else
-    if is_failing then notify_all(WORKS) end
-    write_to(table.remove(askers, 1), bytes)
+    if is_failing then notify_all(AVAILABLE) end
+    write_to(table.remove(reply_sockets, 1), bytes)
   end
   is_failing = value.message ~= nil
   return not host_is_gone
@@ -111,8 +111,8 @@ end
 
 --- Reads once. False: the other end has gone.
 local function read_some(socket)
-  local room = socket.input:reserve(PART)
-  local n = tonumber(C.read(socket.fd, room, PART))
+  local room = socket.input:reserve(READ_BYTES)
+  local n = tonumber(C.read(socket.fd, room, READ_BYTES))
   if n > 0 then socket.input:commit(n) end
   return n > 0 or n < 0 and (ffi.errno() == EINTR or ffi.errno() == EWOULDBLOCK)
 end
@@ -132,9 +132,9 @@ local function take_socket()
     local socket = { fd = control.fd, input = buffer.new() }
     sockets[#sockets + 1] = socket
     watch()
-    write_to(socket, WORKS)
+    write_to(socket, AVAILABLE)
   elseif n > 0 and not is_failing then
-    notify_all(WORKS)
+    notify_all(AVAILABLE)
   end
   return n > 0 or n < 0 and ffi.errno() == EINTR
 end
@@ -158,7 +158,7 @@ local function gather(input)
     local socket = sockets[i]
     local is_open = not socket.is_ready or read_some(socket)
     for bytes in frame.next, socket.input do
-      askers[#askers + 1] = socket
+      reply_sockets[#reply_sockets + 1] = socket
       input:put(frame.wrap(bytes))
     end
     if is_open then
@@ -195,7 +195,7 @@ local function take_batches(input)
 end
 
 --- Answers each batch with its part of the results.
-local function answer(host, sizes, results)
+local function send_results(host, sizes, results)
   local at = 0
   for _, size in ipairs(sizes) do
     local part = table.move(results, at + 1, at + size, 1, {})
@@ -210,7 +210,7 @@ local function commit(engine, host, all, sizes)
   local pause_ms = 50
   while true do
     local ok, results = pcall(engine.commit, engine, all)
-    if ok then return answer(host, sizes, results) end
+    if ok then return send_results(host, sizes, results) end
     local failure = failure_of(results)
     if not host.write(failure) or failure.fatal then return false end
     host.pause(pause_ms)
@@ -221,8 +221,8 @@ end
 --- Runs the engine's periodic work. False: the store is lost, or the host has gone.
 local function maintain(engine, host)
   if not engine.maintain then return true end
-  local ok, why = pcall(engine.maintain)
-  return ok or host.write(why) and not why.fatal
+  local ok, err = pcall(engine.maintain)
+  return ok or host.write(err) and not err.fatal
 end
 
 --- Serves until the host has gone, then commits its last batches.
@@ -230,20 +230,20 @@ end
 ---@param host table the functions of `host` below, or what a simulator has instead
 ---@param input string.buffer what has come already
 function M.serve(engine, host, input)
-  local here, maintain_at = true, nil
-  while here do
+  local has_host, maintain_at = true, nil
+  while has_host do
     local left = maintain_at and maintain_at - host.now_ms()
     if left and (left <= 0 or not host.wait_readable(left)) then
       if not maintain(engine, host) then break end
       maintain_at = nil
     end
-    here = host.read(input)
-    while here and host.wait_readable(0) do
-      here = host.read(input)
+    has_host = host.read(input)
+    while has_host and host.wait_readable(0) do
+      has_host = host.read(input)
     end
     local all, sizes = take_batches(input)
     if #sizes > 0 then
-      here = commit(engine, host, all, sizes) and here
+      has_host = commit(engine, host, all, sizes) and has_host
       maintain_at = maintain_at or host.now_ms() + FLUSH_MS
     end
   end

@@ -15,7 +15,7 @@ local M = {}
 
 local GONE = { noproc = true, call_failed = true } -- the process that is asked: the agent was killed
 local PAUSE_MS = 20
-local PATIENCE_MS = 250 -- the period of watch_batches
+local WATCH_MS = 250 -- the period of watch_batches
 --- After so many periods a batch is late, and a stop need not wait for it. With a shared store that is about
 --- when the lease lapses: a child that is moved during a slow commit must still answer its call.
 local LATE_AGE = location.shared() and 9 or 2
@@ -43,13 +43,13 @@ M.GET_ERROR = "?"
 M.OPENING = "the store has not been opened yet"
 
 local function send_and_wait(dest, message, timeout_ms)
-  local answer, given = call(dest, message, timeout_ms)
-  if given then return answer end
+  local reply, has_reply = call(dest, message, timeout_ms)
+  if has_reply then return reply end
   return result()
 end
 
 --- Returns the process of this name, and starts it if need be.
-local function the_one(behavior, name, own_worker)
+local function find_or_spawn(behavior, name, own_worker)
   local opts = { name = name, own_worker = own_worker, timeout_ms = "infinity" }
   local ok, found = pcall(spawn.hidden, behavior, nil, opts)
   if ok then return found end
@@ -70,11 +70,11 @@ end
 --- that has been open, so it starts only when "$store" has answered: somebody else may have started that, and
 --- it may still be opening the file.
 local function start()
-  local found = the_one("dozor.store.service", "$store", not core.simulated)
+  local found = find_or_spawn("dozor.store.service", "$store", not core.simulated)
   if has_agent then send_and_wait(found, M.GET_ERROR, "infinity") end
-  the_one(opened, "$store/opened")
+  find_or_spawn(opened, "$store/opened")
   if not has_agent then return found end
-  return the_one(connection.behavior, "$store/" .. core.own_info().worker)
+  return find_or_spawn(connection.behavior, "$store/" .. core.own_info().worker)
 end
 
 --- Opens the host's store, unless it is open; raises if it cannot. Tries again if the agent is killed
@@ -95,9 +95,9 @@ end
 
 --- Has this host opened its store? The process "$store" does not tell: it ends with each agent.
 ---@return boolean
-function M.are_used() return store ~= nil or core.whereis_dest "$store/opened" ~= nil end
+function M.is_open() return store ~= nil or core.whereis_dest "$store/opened" ~= nil end
 
-local function is_there(path)
+local function file_exists(path)
   local file = io.open(path)
   if file then file:close() end
   return file ~= nil
@@ -106,12 +106,12 @@ end
 --- May there be records: of this host, of an earlier one, or of another node?
 ---@return boolean
 function M.may_exist()
-  if M.are_used() then return true end
+  if M.is_open() then return true end
   if core.store == "memory" then return false end
   if core.simulated then return core.sim_read("store", 0) ~= "" end
   local shared = location.shared_file()
-  if shared then return is_there(shared .. ".db") end
-  return core.store ~= nil or is_there(M.directory())
+  if shared then return file_exists(shared .. ".db") end
+  return core.store ~= nil or file_exists(M.directory())
 end
 
 --- Is there a directory to write in? It is made if need be.
@@ -132,9 +132,9 @@ end
 ---@return string?
 function M.current_error()
   if not core.whereis_dest "$store" then return end
-  local ok, answer = pcall(send_and_wait, "$store", M.GET_ERROR, 500)
+  local ok, reply = pcall(send_and_wait, "$store", M.GET_ERROR, 500)
   if not ok then return M.OPENING end
-  return answer or nil
+  return reply or nil
 end
 
 --- Fetches results that are too large for one message, see connection.reply.
@@ -149,18 +149,18 @@ end
 local function send_batch(message)
   local dest = store or start()
   store = dest
-  local answer = send_and_wait(dest, message, "infinity")
-  return answer.pieces and fetch_pieces(dest, answer.pieces) or answer
+  local reply = send_and_wait(dest, message, "infinity")
+  return reply.pieces and fetch_pieces(dest, reply.pieces) or reply
 end
 
 --- Sends a batch until it is answered: it is repeated when the agent was killed.
 ---@param message any[] see connection.lua
 ---@return any[]|{ cause: string } results
-local function insist(message)
+local function send_with_retry(message)
   while true do
-    local ok, answer = pcall(send_batch, message)
-    if ok then return answer end
-    if not GONE[answer.code] then error(answer, 0) end
+    local ok, reply = pcall(send_batch, message)
+    if ok then return reply end
+    if not GONE[reply.code] then error(reply, 0) end
     core.sleep(PAUSE_MS)
     result()
     store = nil
@@ -172,12 +172,12 @@ end
 --- A process adds its operation to the last batch of a queue and waits, so it can be stopped or killed at any
 --- moment. Carriers are processes that send the batches. `try` has a queue of its own, because the carriers
 --- of `call` wait while the store does not work.
-local function new_queue(gives_up)
-  return { waiting = {}, sent = {}, idle = {}, bytes = frame.new_buffer(), late = 0, gives_up = gives_up }
+local function new_queue(fails_fast)
+  return { waiting = {}, sent = {}, idle = {}, bytes = frame.new_buffer(), late = 0, fails_fast = fails_fast }
 end
 
-local patient, impatient = new_queue(false), new_queue(true)
-local has_carriers = false
+local blocking, fail_fast = new_queue(false), new_queue(true)
+local has_senders = false
 local watcher -- { pid =, token = } while it waits for a batch to be sent
 
 local LATENCY_BUCKETS = { 0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1, 5 }
@@ -195,7 +195,7 @@ end
 
 local function report_backlog()
   local count = 0
-  for _, batches in ipairs { patient.waiting, patient.sent, impatient.waiting, impatient.sent } do
+  for _, batches in ipairs { blocking.waiting, blocking.sent, fail_fast.waiting, fail_fast.sent } do
     for _, batch in ipairs(batches) do
       count = count + batch.count
     end
@@ -215,8 +215,8 @@ local function open_batch(queue)
   local batch = { count = 0, pids = {}, tokens = {}, age = 0, bytes = false, results = false, err = false }
   batch.opened_ms = core.boot_ms()
   queue.waiting[#queue.waiting + 1], queue.open = batch, batch
-  local carrier = remove(queue.idle)
-  if carrier then await_wake(carrier.pid, carrier.token) end
+  local sender = remove(queue.idle)
+  if sender then await_wake(sender.pid, sender.token) end
   return batch
 end
 
@@ -230,8 +230,8 @@ local function age_batches(queue)
     if batch.age == LATE_AGE then
       queue.late = queue.late + 1
       wake(batch)
-      for _, behind in ipairs(queue.waiting) do
-        wake(behind)
+      for _, later in ipairs(queue.waiting) do
+        wake(later)
       end
     end
   end
@@ -240,32 +240,32 @@ end
 --- This process wakes those that wait for a late batch, or behind one, so that they become stoppable.
 local function watch_batches()
   while true do
-    if #patient.sent + #impatient.sent == 0 then
+    if #blocking.sent + #fail_fast.sent == 0 then
       watcher = { pid = self(), token = await_token() }
       await_park(watcher.token, "infinity")
       result()
     end
-    core.sleep(PATIENCE_MS)
+    core.sleep(WATCH_MS)
     result()
-    age_batches(patient)
-    age_batches(impatient)
+    age_batches(blocking)
+    age_batches(fail_fast)
     report_backlog()
   end
 end
 
-local function carry(queue, batch)
+local function deliver(queue, batch)
   if batch == queue.open then close_batch(queue) end
   local sent = queue.sent
   sent[#sent + 1] = batch
   if watcher then await_wake(watcher.pid, watcher.token) end
   watcher = nil
-  local ok, answer = pcall(insist, { batch.bytes, batch.count, queue.gives_up, self() })
+  local ok, reply = pcall(send_with_retry, { batch.bytes, batch.count, queue.fails_fast, self() })
   if not ok then
-    batch.err = answer
-  elseif answer.cause then
-    batch.err = { code = "store_unavailable", message = answer.cause }
+    batch.err = reply
+  elseif reply.cause then
+    batch.err = { code = "store_unavailable", message = reply.cause }
   else
-    batch.results = answer
+    batch.results = reply
     latency:observe((core.boot_ms() - batch.opened_ms) / 1000)
   end
   if batch.age >= LATE_AGE then queue.late = queue.late - 1 end
@@ -273,11 +273,11 @@ local function carry(queue, batch)
   wake(batch)
 end
 
-local function run_carrier(queue)
+local function run_sender(queue)
   local me = { pid = self() }
   while true do
     while queue.waiting[1] do
-      carry(queue, remove(queue.waiting, 1))
+      deliver(queue, remove(queue.waiting, 1))
     end
     me.token, queue.idle[#queue.idle + 1] = await_token(), me
     await_park(me.token, "infinity")
@@ -286,16 +286,16 @@ local function run_carrier(queue)
 end
 
 --- A process of its own starts them, because the caller may be killed halfway.
-local function start_carriers()
-  has_carriers = true
+local function start_senders()
+  has_senders = true
   local ok, err = pcall(spawn.hidden, function()
     define_metrics()
     spawn.hidden(watch_batches)
-    for _, queue in ipairs { patient, patient, impatient, impatient } do -- one sends while the other wakes
-      spawn.hidden(function() run_carrier(queue) end)
+    for _, queue in ipairs { blocking, blocking, fail_fast, fail_fast } do -- one sends while the other wakes
+      spawn.hidden(function() run_sender(queue) end)
     end
   end)
-  has_carriers = ok
+  has_senders = ok
   if not ok then error(err, 0) end
 end
 
@@ -314,9 +314,9 @@ end
 
 --- Queues the operation and waits. Returns its batch, which then has results or an error, and its place.
 local function submit(queue, operation)
-  if not has_carriers then
+  if not has_senders then
     operation = buffer.decode(encode(operation)) -- the caller may reuse its table during the wait
-    start_carriers()
+    start_senders()
   end
   local token = await_token()
   local batch, place = enqueue(queue, operation, self(), token)
@@ -335,14 +335,14 @@ local LOCKED = "a record is locked by another database session"
 local function is_locked(name, value) return value == operations.LOCKED and operations.WRITES[name] end
 
 --- Repeats an operation until no other session has its record locked, and returns its result.
-local function outwait_lock(operation)
+local function retry_while_locked(operation)
   log.warn(LOCKED .. "; the process that owns it is waiting", { record = operations.key_of(operation) })
   while true do
     core.set_interruptible(true)
     describe_wait "store"
     core.sleep(LOCKED_PAUSE_MS)
     result()
-    local batch, place = submit(patient, operation)
+    local batch, place = submit(blocking, operation)
     if batch.err then error(batch.err, 0) end
     if not is_locked(operation[1], batch.results[place]) then return batch.results[place] end
   end
@@ -355,10 +355,10 @@ end
 ---@return any
 function M.run(operation)
   local name = operation[1]
-  local batch, place = submit(patient, operation)
+  local batch, place = submit(blocking, operation)
   if batch.err then error(batch.err, 0) end
   local value = batch.results[place]
-  if is_locked(name, value) then return outwait_lock(frame.values(batch.bytes)[place]) end
+  if is_locked(name, value) then return retry_while_locked(frame.values(batch.bytes)[place]) end
   return value
 end
 
@@ -371,9 +371,9 @@ function M.call(name, ...) return M.run { name, ... } end
 --- Like `run` for a list of operations, which share their round trips. Their results are ignored.
 ---@param list any[][] at least one operation
 function M.call_all(list)
-  if not has_carriers then start_carriers() end
+  if not has_senders then start_senders() end
   for i = 1, #list - 1 do
-    enqueue(patient, list[i], false, 0)
+    enqueue(blocking, list[i], false, 0)
   end
   M.run(list[#list]) -- batches are committed in order
 end
@@ -385,7 +385,7 @@ end
 ---@return any
 ---@return { code: string, message: string }?
 function M.try(name, ...)
-  local batch, place = submit(impatient, { name, ... })
+  local batch, place = submit(fail_fast, { name, ... })
   local err = batch.err
   if err and err.code ~= "store_unavailable" then error(err, 0) end
   if err then return nil, err end
@@ -434,7 +434,7 @@ local function run_lease_operation(operation)
   end
   local name = "$store/leases"
   return send_and_wait(
-    core.whereis_dest(name) and name or the_one("dozor.store.leases", name),
+    core.whereis_dest(name) and name or find_or_spawn("dozor.store.leases", name),
     operation,
     2 * LEASE_MS
   )
@@ -447,10 +447,10 @@ end
 ---@return any result nil if it failed
 ---@return string? cause
 function M.lease(name, ...)
-  local ok, answer = pcall(run_lease_operation, { name, ... })
-  if ok and answer[1] ~= nil then return answer[1] end
-  if not ok and GONE[answer.code] then store = nil end
-  return nil, tostring(answer.message or answer.cause or answer)
+  local ok, reply = pcall(run_lease_operation, { name, ... })
+  if ok and reply[1] ~= nil then return reply[1] end
+  if not ok and GONE[reply.code] then store = nil end
+  return nil, tostring(reply.message or reply.cause or reply)
 end
 
 return M

@@ -46,43 +46,43 @@ end
 ---@return table
 function M.new(pipe)
   return setmetatable(
-    { pipe = pipe, gathered = buffer.new(), askers = {}, flying = {}, first = 1, last = 0 },
+    { pipe = pipe, gathered = buffer.new(), callers = {}, in_flight = {}, first = 1, last = 0 },
     M
   )
 end
 
 --- Sends the queued requests, if the agent can take more.
 local function flush(self)
-  if self.last - self.first + 1 >= IN_FLIGHT or #self.askers == 0 then return end
-  for _, asker in ipairs(self.askers) do
-    self.gathered:put(asker.operations)
+  if self.last - self.first + 1 >= IN_FLIGHT or #self.callers == 0 then return end
+  for _, caller in ipairs(self.callers) do
+    self.gathered:put(caller.operations)
   end
   self.pipe:write(frame.wrap(self.gathered:get()))
   self.last = self.last + 1
-  self.flying[self.last], self.askers = self.askers, {}
+  self.in_flight[self.last], self.callers = self.callers, {}
 end
 
 --- Each asker gets the results of its operations.
-local function answered(self, results)
-  local askers, at = self.flying[self.first], 0
-  self.flying[self.first], self.first = nil, self.first + 1
+local function on_results(self, results)
+  local callers, at = self.in_flight[self.first], 0
+  self.in_flight[self.first], self.first = nil, self.first + 1
   flush(self)
-  for _, asker in ipairs(askers) do
-    local part = table.move(results, at + 1, at + asker.count, 1, {})
-    at = at + asker.count
-    if not asker.has_given_up then M.reply(asker.from, asker.pid, part) end
+  for _, caller in ipairs(callers) do
+    local part = table.move(results, at + 1, at + caller.count, 1, {})
+    at = at + caller.count
+    if not caller.has_failed then M.reply(caller.from, caller.pid, part) end
   end
 end
 
 --- Answers the askers that do not wait for a store that has stopped working. Returns the others.
-local function give_up(self, askers)
+local function fail_callers(self, callers)
   local waiting = {}
-  for _, asker in ipairs(askers) do
-    if not asker.gives_up then
-      waiting[#waiting + 1] = asker
-    elseif not asker.has_given_up then
-      asker.has_given_up = true
-      process.reply(asker.from, { cause = self.cause })
+  for _, caller in ipairs(callers) do
+    if not caller.fails_fast then
+      waiting[#waiting + 1] = caller
+    elseif not caller.has_failed then
+      caller.has_failed = true
+      process.reply(caller.from, { cause = self.cause })
     end
   end
   return waiting
@@ -91,15 +91,15 @@ end
 --- A message of the agent: a batch's results, { message = } when the store does not work, or an empty list
 --- when it does again.
 ---@param value any[]|{ message: string }
-function M:heard(value)
+function M:on_frame(value)
   if self.checks and not value.silent_ms then self.checks = 0 end
   self.cause = value.message
-  if #value > 0 then return answered(self, value) end
+  if #value > 0 then return on_results(self, value) end
   if not self.cause then return end
   for i = self.first, self.last do
-    give_up(self, self.flying[i])
+    fail_callers(self, self.in_flight[i])
   end
-  self.askers = give_up(self, self.askers)
+  self.callers = fail_callers(self, self.callers)
 end
 
 --- The answer comes later, or at once.
@@ -107,10 +107,10 @@ end
 --- does not work, and the asker's pid
 ---@param from dozor.From
 function M:call(message, from)
-  local operations, count, gives_up = message[1], message[2], message[3]
-  if self.cause and gives_up then return { cause = self.cause } end
-  self.askers[#self.askers + 1] =
-    { from = from, operations = operations, count = count, gives_up = gives_up, pid = message[4] }
+  local operations, count, fails_fast = message[1], message[2], message[3]
+  if self.cause and fails_fast then return { cause = self.cause } end
+  self.callers[#self.callers + 1] =
+    { from = from, operations = operations, count = count, fails_fast = fails_fast, pid = message[4] }
   flush(self)
   if not self.checks then
     self.checks = 0
@@ -158,7 +158,7 @@ function M.behavior.init()
     end
     input:put(part)
     for bytes in frame.next, input do
-      self:heard(buffer.decode(bytes))
+      self:on_frame(buffer.decode(bytes))
     end
   end)
   return self
@@ -172,8 +172,8 @@ end
 function M.behavior.handle_info(_, self) self:check() end
 
 --- Takes the news that the agent is silent. The probe comes after it, so that the agent's answer does, too.
-function M.behavior.handle_cast(why, self)
-  self:heard(why)
+function M.behavior.handle_cast(failure, self)
+  self:on_frame(failure)
   process.cast("$store", { probe = true })
 end
 

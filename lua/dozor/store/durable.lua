@@ -101,7 +101,7 @@ end
 ---@class dozor.store.Layout how one process's state is packed
 ---@field head string the record's value up to its saved fields
 ---@field names? string[] the durable fields; nil: the whole state
----@field is_mine? table<string, true> the same as a set
+---@field is_durable? table<string, true> the same as a set
 ---@field picked? table a table for them. It also has the saved fields that only newer code knows
 ---@field is_checked? boolean the names have been checked for misspellings
 
@@ -110,7 +110,7 @@ end
 function M.layout(name, behavior)
   local names = behavior.durable ~= true and behavior.durable or nil
   local head = head_of(name, behavior.version or 1, names or {})
-  return { head = head, names = names, is_mine = names and util.set_of(names), picked = names and {} }
+  return { head = head, names = names, is_durable = names and util.set_of(names), picked = names and {} }
 end
 
 --- The record's value for a state.
@@ -173,7 +173,7 @@ end
 local function is_blank(layout, state, id)
   if type(state) ~= "table" then return is_blank_value(state, id) end
   for field, value in pairs(state) do
-    if (not layout.names or layout.is_mine[field]) and not is_blank_value(value, id) then return false end
+    if (not layout.names or layout.is_durable[field]) and not is_blank_value(value, id) then return false end
   end
   return true
 end
@@ -200,7 +200,7 @@ end
 --- Fields that only newer code of the same version knows are saved again as they are.
 local function restore_fields(name, behavior, layout, state, saved)
   local fields = type(saved.fields) == "table" and saved.fields or {}
-  local is_known, is_mine, is_complete = util.set_of(saved.known), layout.is_mine, true
+  local is_known, is_durable, is_complete = util.set_of(saved.known), layout.is_durable, true
   for _, field in ipairs(layout.names) do
     if is_known[field] or fields[field] ~= nil then
       state[field] = fields[field]
@@ -210,7 +210,7 @@ local function restore_fields(name, behavior, layout, state, saved)
   end
   local known, picked = { unpack(layout.names) }, {}
   for _, field in ipairs(not saved.is_upgraded and saved.known or {}) do
-    if not is_mine[field] then
+    if not is_durable[field] then
       known[#known + 1], picked[field] = field, fields[field]
     end
   end
@@ -221,10 +221,10 @@ local function restore_fields(name, behavior, layout, state, saved)
 end
 
 --- The field of the state that a durable field probably misspells, if there is one.
-local function meant(layout, state, field)
+local function likely_spelling(layout, state, field)
   local similar = {}
   for other in pairs(state) do
-    local is_unsaved = type(other) == "string" and not layout.is_mine[other]
+    local is_unsaved = type(other) == "string" and not layout.is_durable[other]
     if is_unsaved and math.abs(#other - #field) <= 1 then similar[#similar + 1] = other end
   end
   table.sort(similar)
@@ -235,7 +235,7 @@ end
 --- A durable field may start as nil, so a misspelt one would silently save nothing.
 local function warn_of_misspellings(name, layout, state)
   for _, field in ipairs(layout.names) do
-    local near = type(state) == "table" and state[field] == nil and meant(layout, state, field)
+    local near = type(state) == "table" and state[field] == nil and likely_spelling(layout, state, field)
     if near then
       local text = "init does not set the durable field '%s'; did you mean '%s'?"
       log.warn(text:format(field, near), { behavior = name })

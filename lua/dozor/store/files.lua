@@ -221,13 +221,13 @@ end
 --- It runs in turn, because a file that another node is creating is empty, too.
 local function open_records(store, settings)
   local path = store.path
-  if settings.again then refuse_deleted(path) end
+  if settings.is_replacement then refuse_deleted(path) end
   if not size_of(path) then check_neighbours(settings) end
   refuse_truncated(path)
   local db = sqlite.open(settings)
   store.fd = open(path, "r") -- it stays open, see flush
   refuse_foreign_log(store)
-  if not settings.again then set_up(store, db) end -- else the first commit does, which waits for a full disk
+  if not settings.is_replacement then set_up(store, db) end -- else the first commit does, which waits for a full disk
   store.stat, store.stamp = uv.fs_fstat(store.fd), noted_stamp(store.lock)
   return db
 end

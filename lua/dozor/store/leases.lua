@@ -19,72 +19,74 @@ local CONNECT_MS = 30000
 
 local start_agent
 
-local function finish(s, answer)
-  local request = s.request
-  s.request = nil
-  s.timer:stop()
-  if request then process.reply(request.from, answer) end
+local function finish(state, reply)
+  local request = state.request
+  state.request = nil
+  state.timer:stop()
+  if request then process.reply(request.from, reply) end
 end
 
-local function send(s)
-  if not s.request or not s.agent.is_ready then return end
-  local operation = s.request.operation
-  if operation[1] == "enter" then s.lease = operation[2] end
-  s.agent.pipe:write(frame.wrap(buffer.encode(operation)))
+local function send(state)
+  if not state.request or not state.agent.is_ready then return end
+  local operation = state.request.operation
+  if operation[1] == "enter" then state.lease = operation[2] end
+  state.agent.pipe:write(frame.wrap(buffer.encode(operation)))
 end
 
 --- An agent that has worked is replaced at once, because only a running agent can end the lease of a host
 --- that dies. Others are replaced at the next operation.
-local function drop_agent(s, cause)
-  local agent = s.agent
-  s.agent = nil
+local function drop_agent(state, cause)
+  local agent = state.agent
+  state.agent = nil
   agent.kill()
   agent.pipe:close()
-  finish(s, { message = cause })
-  if agent.is_ready then start_agent(s) end
+  finish(state, { message = cause })
+  if agent.is_ready then start_agent(state) end
 end
 
-local function on_frame(s, value)
-  if s.agent.is_ready then return finish(s, value) end
-  if value ~= true then return drop_agent(s, value.message) end
-  s.agent.is_ready = true
-  send(s)
+local function on_frame(state, value)
+  if state.agent.is_ready then return finish(state, value) end
+  if value ~= true then return drop_agent(state, value.message) end
+  state.agent.is_ready = true
+  send(state)
 end
 
-function start_agent(s)
+function start_agent(state)
   local settings = location.settings()
-  settings.only_leases, settings.lease = true, s.lease
+  settings.only_leases, settings.lease = true, state.lease
   local ok, pipe, kill = pcall(location.start_agent, settings)
-  if not ok then return finish(s, { message = pipe.message or tostring(pipe) }) end
+  if not ok then return finish(state, { message = pipe.message or tostring(pipe) }) end
   local agent, input = { pipe = pipe, kill = kill, started_ms = core.now() }, buffer.new()
-  s.agent = agent
+  state.agent = agent
   pipe:read_start(function(failure, part)
-    if s.agent ~= agent then return end
-    if failure or not part then return drop_agent(s, "the lease agent has exited") end
+    if state.agent ~= agent then return end
+    if failure or not part then return drop_agent(state, "the lease agent has exited") end
     input:put(part)
     for bytes in frame.next, input do
-      if s.agent == agent then on_frame(s, buffer.decode(bytes)) end
+      if state.agent == agent then on_frame(state, buffer.decode(bytes)) end
     end
   end)
 end
 
-local function on_timeout(s)
+local function on_timeout(state)
   local cause = ("the store has not responded for %g s"):format(M.TIMEOUT_MS / 1000)
-  if s.agent.is_ready or core.now() - s.agent.started_ms > CONNECT_MS then return drop_agent(s, cause) end
-  finish(s, { message = cause })
+  if state.agent.is_ready or core.now() - state.agent.started_ms > CONNECT_MS then
+    return drop_agent(state, cause)
+  end
+  finish(state, { message = cause })
 end
 
 function M.init() return { timer = require("dozor.uv").new_timer() } end
 
 --- Replies { result } or { message = }.
-function M.handle_call(operation, s, from)
-  if s.request then return { message = "another lease operation is in progress" } end
-  s.request = { operation = operation, from = from }
-  s.timer:start(M.TIMEOUT_MS, 0, function() on_timeout(s) end)
-  if s.agent then
-    send(s)
+function M.handle_call(operation, state, from)
+  if state.request then return { message = "another lease operation is in progress" } end
+  state.request = { operation = operation, from = from }
+  state.timer:start(M.TIMEOUT_MS, 0, function() on_timeout(state) end)
+  if state.agent then
+    send(state)
   else
-    start_agent(s)
+    start_agent(state)
   end
   return process.NOREPLY
 end

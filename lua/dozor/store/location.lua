@@ -15,7 +15,7 @@ local M = {}
 ---@field path_without_node? string the file that this host would have outside a cluster
 ---@field prefix? string of the table names
 ---@field flush? boolean the host option `store_flush`
----@field again? boolean this agent replaces another one, so the store must exist
+---@field is_replacement? boolean this agent replaces another one, so the store must exist
 ---@field id? string the id that the store must have
 ---@field timeline? integer the PostgreSQL server must be on this timeline or a later one
 ---@field backup? string the agent only copies the store to this file

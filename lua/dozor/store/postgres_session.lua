@@ -16,7 +16,7 @@ local lib
 
 local BOOL, BYTEA, INT8, TEXT = 16, 17, 20, 25 -- type ids
 local BINARY = 1
-local MOST_PARAMETERS = 10
+local MAX_PARAMETERS = 10
 --- The plan that suits an empty table is slow for a full one, and a table can fill long before it is
 --- analysed.
 local PLAN_LIFETIME_MS = 250
@@ -135,8 +135,8 @@ end
 --- Does not connect yet.
 ---@param url string
 function M.new(url)
-  local loaded, why = libpq.load()
-  if not loaded then error({ message = why, fatal = true }, 0) end
+  local loaded, err = libpq.load()
+  if not loaded then error({ message = err, fatal = true }, 0) end
   lib = loaded
   check_url(url)
   return setmetatable({ url = url }, M)
@@ -207,9 +207,9 @@ function M:connect(server)
   self.prepared, self.prepared_count, self.planned_at = is_direct and {} or nil, 0, posix.now_ms()
 end
 
-local values = ffi.new("const char *[?]", MOST_PARAMETERS)
-local lengths = ffi.new("int[?]", MOST_PARAMETERS)
-local formats = ffi.new("int[?]", MOST_PARAMETERS, BINARY)
+local values = ffi.new("const char *[?]", MAX_PARAMETERS)
+local lengths = ffi.new("int[?]", MAX_PARAMETERS)
+local formats = ffi.new("int[?]", MAX_PARAMETERS, BINARY)
 
 local function send(self, statement)
   for i = 2, #statement do

@@ -17,94 +17,94 @@ local client = require "dozor.store.client"
 local request = require "dozor.runtime.request"
 local runtime_settings = require "dozor.runtime.settings"
 
-local STARTS = 10 -- of an agent that is killed again and again before it has opened the store
-local PATIENCE_KEPT_MS = 60000 -- after the last silence
+local MAX_STARTS = 10 -- of an agent that is killed again and again before it has opened the store
+local LIMIT_KEPT_MS = 60000 -- after the last silence
 
 -- ---------------------------------------------------------------------------------------------- the agent --
 
 --- Notes that the agent has been silent for so long, and returns true if it must be replaced.
-local function has_run_out_of_patience(silent_ms)
+local function is_silent_too_long(silent_ms)
   if not location.shared() then return false end
-  local last = runtime_settings.get "store_patience"
-  local is_recent = last and core.now() - last.at < PATIENCE_KEPT_MS
-  local patience_ms = is_recent and last.ms or connection.SILENT_MS
-  local is_over = silent_ms >= patience_ms
-  runtime_settings.set("store_patience", { at = core.now(), ms = is_over and 2 * patience_ms or patience_ms })
+  local last = runtime_settings.get "store_silence_limit"
+  local is_recent = last and core.now() - last.at < LIMIT_KEPT_MS
+  local limit_ms = is_recent and last.ms or connection.SILENT_MS
+  local is_over = silent_ms >= limit_ms
+  runtime_settings.set("store_silence_limit", { at = core.now(), ms = is_over and 2 * limit_ms or limit_ms })
   return is_over
 end
 
-local function replace_agent(s, cause)
+local function replace_agent(state, cause)
   log.warn("replacing the connection to the store", { cause = cause })
-  if s.kill then s.kill() end -- a simulated agent is linked
+  if state.kill then state.kill() end -- a simulated agent is linked
   core.exit { code = "store_unavailable", message = cause }
 end
 
 --- Reports that the store does not work. The agent tries again; a fatal error ends the host.
-local function failed(s, why)
-  if why.fatal then
-    log.error("the store has failed permanently; shutting down", { cause = why.message })
-    runtime_settings.fixed("store_lost", function() return why.message end)
+local function on_failure(state, failure)
+  if failure.fatal then
+    log.error("the store has failed permanently; shutting down", { cause = failure.message })
+    runtime_settings.fixed("store_lost", function() return failure.message end)
     core.shutdown(1)
-    core.exit { code = "store_unavailable", message = why.message }
+    core.exit { code = "store_unavailable", message = failure.message }
   end
-  if s.cause and not s.is_silent then return end
-  s.cause = why.message
-  s.is_silent = why.silent_ms ~= nil
-  log.error("store_unavailable", { cause = s.cause })
-  process.cast(s.me, s.cause)
+  if state.cause and not state.is_silent then return end
+  state.cause = failure.message
+  state.is_silent = failure.silent_ms ~= nil
+  log.error("store_unavailable", { cause = state.cause })
+  process.cast(state.me, state.cause)
 end
 
 --- A message of the agent: its timeline, why it cannot commit, or anything else when it can.
-local function heard(s, value)
-  if value.timeline then return process.cast(s.me, value) end
-  if value.message then return failed(s, value) end
-  if not s.cause then return end
+local function on_frame(state, value)
+  if value.timeline then return process.cast(state.me, value) end
+  if value.message then return on_failure(state, value) end
+  if not state.cause then return end
   log.info "the store is available again"
-  s.cause = nil
+  state.cause = nil
 end
 
-local function start_agent(s)
+local function start_agent(state)
   local uv = require "dozor.uv"
   local settings = location.settings()
-  settings.again = client.are_used()
-  s.pipe, s.kill = location.start_agent(settings)
-  local late, silent_ms, has_hung = uv.new_timer(), 0, false
-  late:start(connection.SILENT_MS, connection.SILENT_MS, function()
+  settings.is_replacement = client.is_open()
+  state.pipe, state.kill = location.start_agent(settings)
+  local timer, silent_ms, has_hung = uv.new_timer(), 0, false
+  timer:start(connection.SILENT_MS, connection.SILENT_MS, function()
     silent_ms = silent_ms + connection.SILENT_MS
-    if not s.cause then failed(s, { message = client.OPENING, silent_ms = silent_ms }) end
-    has_hung = has_run_out_of_patience(silent_ms)
-    if has_hung then s.kill() end
+    if not state.cause then on_failure(state, { message = client.OPENING, silent_ms = silent_ms }) end
+    has_hung = is_silent_too_long(silent_ms)
+    if has_hung then state.kill() end
   end)
   local input, refused = buffer.new(), false
   local opened = process.await(function(done)
-    s.pipe:read_start(function(failure, part)
+    state.pipe:read_start(function(failure, part)
       if refused then return end -- it has ended after that
       if failure or not part then
-        if s.open then
+        if state.open then
           log.warn "the store agent has exited unexpectedly; restarting it"
           core.exit { code = "store_unavailable", message = "the store agent has exited" }
         end
         refused = true
-        s.pipe:close()
+        state.pipe:close()
         return done { message = "the store agent exited before opening the store", ended = true }
       end
       input:put(part)
       for bytes in frame.next, input do
         local value = buffer.decode(bytes)
-        if s.open then
-          heard(s, value)
+        if state.open then
+          on_frame(state, value)
         else
-          s.open = value == true
-          refused = not s.open
+          state.open = value == true
+          refused = not state.open
           done(value)
         end
       end
     end)
   end)
-  late:close()
-  if has_hung and not s.open then return start_agent(s) end
+  timer:close()
+  if has_hung and not state.open then return start_agent(state) end
   if opened ~= true then error(opened, 0) end
-  heard(s, {})
+  on_frame(state, {})
 end
 
 -- -------------------------------------------------------------------------------------------- the process --
@@ -118,18 +118,18 @@ function M.init()
   if core.store == "memory" then
     return { memory = require("dozor.store.memory").open(core.self():match "/(%d+)") } -- the host's random id
   end
-  local s = { me = core.self(), connections = {} }
+  local state = { me = core.self(), connections = {} }
   if core.simulated then -- it has one worker
-    s.connection = connection.new(require("dozor.store.simulated").start(function(value)
-      heard(s, value)
-      s.connection:heard(value)
+    state.connection = connection.new(require("dozor.store.simulated").start(function(value)
+      on_frame(state, value)
+      state.connection:on_frame(value)
     end))
-    return s
+    return state
   end
   local ok, err
-  for _ = 1, STARTS do
-    ok, err = pcall(start_agent, s)
-    if ok then return s end
+  for _ = 1, MAX_STARTS do
+    ok, err = pcall(start_agent, state)
+    if ok then return state end
     if type(err) ~= "table" or not err.ended then break end
   end
   log.error("cannot open the store", { cause = err.message or tostring(err) })
@@ -138,40 +138,40 @@ function M.init()
 end
 
 --- Sends the agent a byte, which it answers on all connections as soon as it works.
-local function probe(s) s.pipe:write "?" end
+local function probe(state) state.pipe:write "?" end
 
 --- Tells all workers that one of them gets no answer.
-local function on_silence(s, why)
-  if not s.cause then failed(s, why) end
-  if has_run_out_of_patience(why.silent_ms) then
-    return process.cast(s.me, { replace = why.message }) -- after the event
+local function on_silence(state, failure)
+  if not state.cause then on_failure(state, failure) end
+  if is_silent_too_long(failure.silent_ms) then
+    return process.cast(state.me, { replace = failure.message }) -- after the event
   end
-  if s.connection then return s.connection:heard(why) end
-  for pid in pairs(s.connections) do
-    process.cast(pid, why)
+  if state.connection then return state.connection:on_frame(failure) end
+  for pid in pairs(state.connections) do
+    process.cast(pid, failure)
   end
-  probe(s)
+  probe(state)
 end
 
 --- The agent reports its server's timeline, and the coordinator reports that the cluster's has changed.
-local function compare_timelines(s, timeline)
+local function compare_timelines(state, timeline)
   if timeline then
-    s.timeline = timeline
+    state.timeline = timeline
     runtime_settings.set("records_timeline", timeline)
   end
-  if s.timeline and s.timeline < (runtime_settings.get "store_timeline" or 0) then
-    replace_agent(s, "the database has failed over")
+  if state.timeline and state.timeline < (runtime_settings.get "store_timeline" or 0) then
+    replace_agent(state, "the database has failed over")
   end
 end
 
 --- Takes a worker's report of a silent agent, its request for a probe, news of a timeline, or the cause of an
 --- outage, which becomes an event.
-function M.handle_cast(cause, s)
+function M.handle_cast(cause, state)
   if type(cause) == "table" then
-    if cause.probe then return probe(s) end
-    if cause.replace then return replace_agent(s, cause.replace) end
-    if cause.timeline ~= nil then return compare_timelines(s, cause.timeline) end
-    return on_silence(s, cause)
+    if cause.probe then return probe(state) end
+    if cause.replace then return replace_agent(state, cause.replace) end
+    if cause.timeline ~= nil then return compare_timelines(state, cause.timeline) end
+    return on_silence(state, cause)
   end
   request.call(
     core.events(),
@@ -181,27 +181,27 @@ function M.handle_cast(cause, s)
 end
 
 --- Only the connection of a simulated host is in this process.
-function M.handle_info(_, s) s.connection:check() end
+function M.handle_info(_, state) state.connection:check() end
 
 --- Gives the agent its end of a connection. Returns why the store does not work, or false.
-local function pass(s, fd, pid)
-  for known in pairs(s.connections) do
-    s.connections[known] = core.alive_local(known) or nil
+local function pass_connection(state, fd, pid)
+  for known in pairs(state.connections) do
+    state.connections[known] = core.alive_local(known) or nil
   end
-  s.connections[pid] = true
+  state.connections[pid] = true
   local other = require("dozor.uv").new_pipe(false)
   other:open(fd)
-  s.pipe:write2("+", other, function() other:close() end)
-  return s.cause or false
+  state.pipe:write2("+", other, function() other:close() end)
+  return state.cause or false
 end
 
 --- Takes client.GET_ERROR; { connection = descriptor, pid = }; or operations, see connection.lua.
-function M.handle_call(message, s, from)
-  if message == client.GET_ERROR then return s.cause or false end
-  if message.connection then return pass(s, message.connection, message.pid) end
+function M.handle_call(message, state, from)
+  if message == client.GET_ERROR then return state.cause or false end
+  if message.connection then return pass_connection(state, message.connection, message.pid) end
   if message.piece then return connection.piece(message) end
-  if not s.memory then return s.connection:call(message, from) end
-  connection.reply(from, message[4], s.memory:commit(frame.values(message[1])))
+  if not state.memory then return state.connection:call(message, from) end
+  connection.reply(from, message[4], state.memory:commit(frame.values(message[1])))
   return process.NOREPLY
 end
 
@@ -229,9 +229,9 @@ function M.backup(file)
     end)
   end)
   local bytes = frame.next(input)
-  local answer = bytes and buffer.decode(bytes)
+  local reply = bytes and buffer.decode(bytes)
     or { message = ("the backup process was killed; delete any leftover %s.partial-* files"):format(file) }
-  if answer ~= true then return ("cannot back up to %s: %s"):format(file, answer.message) end
+  if reply ~= true then return ("cannot back up to %s: %s"):format(file, reply.message) end
 end
 
 return M

@@ -9,22 +9,22 @@ local M = {}
 M.__index = M
 
 ---@param name "store"|"notes"|"stubs" the disk that the node's store is on, or a file of the whole run
----@param take fun(value: any): any gets each value once, in order
-function M.open(name, take) return setmetatable({ name = name, take = take, at = 0 }, M) end
+---@param apply fun(value: any): any gets each value once, in order
+function M.open(name, apply) return setmetatable({ name = name, apply = apply, at = 0 }, M) end
 
---- Reads the new values, and returns the result of `take` for the last. A power cut may have left half a
+--- Reads the new values, and returns the result of `apply` for the last. A power cut may have left half a
 --- value: add() writes over it.
 ---@return any
 function M:catch_up()
   local input, last = buffer.new():put(core.sim_read(self.name, self.at)), nil
   for bytes in frame.next, input do
     self.at = self.at + 4 + #bytes
-    last = self.take(buffer.decode(bytes))
+    last = self.apply(buffer.decode(bytes))
   end
   return last
 end
 
---- Adds a value, and returns the result of `take` for it; nil if the write failed or its outcome is unknown.
+--- Adds a value, and returns the result of `apply` for it; nil if the write failed or its outcome is unknown.
 ---@param value any
 ---@param flush boolean is it to outlive a power cut?
 ---@return any

@@ -19,7 +19,7 @@ local KILLED_ONE_IN = 8 -- failures
 local HUNG_COMMIT_MS = 20000 -- at most, until the database applies a batch whose connection hangs
 local HUNG_STEP_MS = 100
 
-local function take_time()
+local function delay()
   if core.sim_phase() ~= "storm" then return end
   process.sleep(math.random() * (math.random(ONE_IN) == 1 and LATE_MS or COMMIT_MS))
 end
@@ -47,14 +47,14 @@ local lease_engine = memory.open()
 ---@param operation any[]
 ---@return any[]|{ message: string } results
 function M.lease(operation)
-  take_time()
+  delay()
   local state = read_leases()
   lease_engine.leases = state.leases
   local results = lease_engine:commit { operation }
   state.leases = lease_engine.leases
   if operation[1] == "enter" then core.sim_write("will", 0, ("%d "):format(operation[2]), true) end
   local is_written = core.sim_write("leases", 0, buffer.encode(state), true)
-  take_time()
+  delay()
   return is_written and results or { message = BROKEN }
 end
 
@@ -99,11 +99,11 @@ local function open()
     process.sleep "infinity"
   end
   function engine.commit(_, batch)
-    take_time()
+    delay()
     if is_hung() then hang_with(batch) end
     wait_while_all_hang()
     local results = attempt(batch)
-    take_time()
+    delay()
     if is_hung() then process.sleep "infinity" end
     wait_while_all_hang()
     if results then return results end
@@ -114,30 +114,30 @@ local function open()
 end
 
 --- The simulated agent's socket: its mailbox, and a function that receives its answers.
-local function host_of(hear)
-  local came
+local function host_of(on_frame)
+  local received
   local host = { now_ms = core.now, pause = process.sleep }
   function host.wait_readable(timeout_ms)
-    came = came or process.receive(timeout_ms)
-    return came ~= nil
+    received = received or process.receive(timeout_ms)
+    return received ~= nil
   end
   function host.read(input)
-    input:put(came or process.receive())
-    came = nil
+    input:put(received or process.receive())
+    received = nil
     return true
   end
   function host.write(value)
-    hear(value)
+    on_frame(value)
     return true
   end
   return host
 end
 
 --- Starts the agent; it ends with the process that did, and the other way round.
----@param hear fun(value: any) gets what the agent writes
+---@param on_frame fun(value: any) gets what the agent writes
 ---@return { write: fun(self: table, bytes: string) } pipe
-function M.start(hear)
-  local pid = spawn.hidden(function() agent.serve(open(), host_of(hear), buffer.new()) end)
+function M.start(on_frame)
+  local pid = spawn.hidden(function() agent.serve(open(), host_of(on_frame), buffer.new()) end)
   process.link(pid)
   return { write = function(_, bytes) process.send(pid, bytes) end }
 end

@@ -45,7 +45,7 @@ local STATIC = 0 -- bound bytes stay in place until the statement has run
 local BUSY_MS = 10000
 
 --- Trying again does not help.
-local HOPELESS = { [11] = true, [14] = true, [26] = true } -- corrupt, cannot open, not a database
+local FATAL_CODES = { [11] = true, [14] = true, [26] = true } -- corrupt, cannot open, not a database
 
 local STORE_TABLE = [[
 CREATE TABLE IF NOT EXISTS dozor_store AS
@@ -145,7 +145,7 @@ local COLUMNS = {
 local function fail(self, code, subject)
   local text, errno = ffi.string(lib.sqlite3_errmsg(self.db)), lib.sqlite3_system_errno(self.db)
   if errno ~= 0 then text = text .. ": " .. posix.error_text(errno) end
-  error({ message = (subject or self.path) .. ": " .. text, fatal = HOPELESS[code % 256] or false }, 0)
+  error({ message = (subject or self.path) .. ": " .. text, fatal = FATAL_CODES[code % 256] or false }, 0)
 end
 
 local function expand(self, sql)

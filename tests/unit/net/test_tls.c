@@ -235,7 +235,7 @@ static bool links(struct tls_context *a, struct tls_context *b, char why[160])
     return up;
 }
 
-static void renewed_certificates_are_used_for_new_connections(void **state)
+static void renewed_certificates_is_open_for_new_connections(void **state)
 {
     (void)state;
     struct certificates files;
@@ -386,7 +386,7 @@ int main(void)
         cmocka_unit_test(different_secrets_fail_on_both_ends),
         cmocka_unit_test(certificates_from_the_same_ca_connect),
         cmocka_unit_test(a_certificate_of_another_ca_is_refused),
-        cmocka_unit_test(renewed_certificates_are_used_for_new_connections),
+        cmocka_unit_test(renewed_certificates_is_open_for_new_connections),
         cmocka_unit_test(certificate_that_names_nodes_is_valid_only_for_those_nodes),
         cmocka_unit_test(certificate_is_not_accepted_in_place_of_a_secret),
         cmocka_unit_test(tampered_bytes_are_an_error_and_yield_no_data),

@@ -159,7 +159,7 @@ static void reopened_arena_reuses_the_previous_address(void **state)
     arena_close(&b);
 }
 
-static void blocks_keep_their_bytes_and_are_used_again(void **state)
+static void blocks_keep_their_bytes_and_is_open_again(void **state)
 {
     (void)state;
     struct arena a;
@@ -194,7 +194,7 @@ int main(void)
         cmocka_unit_test(lua_state_runs_and_closes_on_packed_blocks),
         cmocka_unit_test(under_a_simulator_nothing_is_packed),
         cmocka_unit_test(reopened_arena_reuses_the_previous_address),
-        cmocka_unit_test(blocks_keep_their_bytes_and_are_used_again),
+        cmocka_unit_test(blocks_keep_their_bytes_and_is_open_again),
         cmocka_unit_test(full_arena_returns_null),
         cmocka_unit_test(nothing_is_packed_where_addresses_need_48_bits),
     };

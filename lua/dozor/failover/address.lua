@@ -1,5 +1,5 @@
---- address.lua - addresses, and the calls that cannot take the fast path of core/vm/lib_address.c: those with
---- options, those whose route is not known, and those that must be sent again.
+--- address.lua - the calls to addresses that cannot take the fast path of core/vm/lib_address.c: calls with
+--- options, calls whose route is not known, and calls that must be retried.
 
 local core = require "dozor.core"
 local check = require "dozor.check"
@@ -14,7 +14,8 @@ local OPTIONS = { "timeout_ms", "retry", "id" }
 local is_address = path.is_address
 local call_with, result, now, huge = core.call_with, core.result, core.now, math.huge
 
---- The exit reasons after which a call is sent again. The call itself may have caused any other exit.
+--- The callee's exit reasons after which a call may be retried. The call itself may have caused any other
+--- exit.
 local STOPPED = { killed = true, shutdown = true, noconnection = true }
 
 local function fail(code, message, dest, fields)
@@ -33,22 +34,22 @@ local function send(dest, message, timeout_ms, has_id, by_address)
   return result(dest, timeout_ms), true
 end
 
---- The errors that promise that the call was not handled.
+--- The errors which guarantee that the call was not handled.
 local NOT_HANDLED = { deadlock = true, overloaded = true }
 
---- Raises the error of an attempt, unless the call may be sent again. `repeats` is how often it may still be,
---- or false if it is not safe to repeat. The limit keeps a call that kills nodes from killing all of them. No
---- call causes the loss of a lease, so `fenced` is not counted.
+--- Raises the error of an attempt, unless the call may be retried. `repeats` is the number of retries left,
+--- or false if the call is not safe to repeat. The limit keeps a call that crashes its node from crashing
+--- every node. A call cannot cause the loss of a lease, so a retry after `fenced` is not counted.
 ---@param may_have_run? boolean an earlier attempt was interrupted
 ---@return integer|false repeats
 ---@return boolean? may_have_run
 local function after_failure(err, address, timeout_ms, repeats, may_have_run)
   if type(err) ~= "table" then error(err, 0) end
-  if core.is_refusal(err) then -- from the handler or the router, so its code says nothing about this call
+  if core.is_refusal(err) then -- the handler or the router sent this error, so do not interpret its code
     err.dest = address
     error(err, 0)
   end
-  if err.code == "noproc" then return repeats, may_have_run end -- no process has begun to handle it
+  if err.code == "noproc" then return repeats, may_have_run end -- no process has begun to handle the call
   if err.code == "timeout" then fail_timeout(address, timeout_ms) end
   local is_lost = err.code == "noconnection"
   local is_interrupted = is_lost or err.interrupted or err.code == "call_failed" and STOPPED[err.reason]
@@ -70,9 +71,9 @@ local function after_failure(err, address, timeout_ms, repeats, may_have_run)
   error(err, 0)
 end
 
---- Asks the router for the route, and calls it, until there is a reply. `gone` is a pid that has not replied.
+--- Gets the address's pid from the router and calls that pid, repeating until there is a reply.
 local function call_slowly(address, message, timeout_ms, deadline, has_id, repeats, may_have_run)
-  local gone
+  local gone -- the pid that the last attempt could not reach
   while true do
     local request = { address = address, gone = gone, deadline = deadline }
     core.describe_wait("route", address)
@@ -85,7 +86,7 @@ local function call_slowly(address, message, timeout_ms, deadline, has_id, repea
       if not ok then
         repeats, may_have_run = after_failure(reply, address, timeout_ms, repeats, may_have_run)
       end
-      gone = not ok and reply.code ~= "noconnection" and pid or nil -- a process that is cut off may live on
+      gone = not ok and reply.code ~= "noconnection" and pid or nil -- a disconnected process may be alive
     end
   end
 end
@@ -106,7 +107,7 @@ local function check_options(options, dest)
   if retry and not is_address(dest) then check.fail("dest", "an address when options.retry is set", dest) end
 end
 
---- `dozor.call` when the core has sent nothing.
+--- Implements `dozor.call` for a call that the core's fast path has not sent.
 ---@param dest dozor.Dest
 ---@param options? dozor.Time|dozor.CallOptions
 function M.call(dest, message, options)
@@ -131,7 +132,7 @@ function M.call(dest, message, options)
   return call_slowly(dest, message, timeout_ms, deadline, has_id, repeats, may_have_run)
 end
 
---- `dozor.call` to an address when the core has sent the call, and its wait is over.
+--- Completes a `dozor.call` to an address that the core's fast path has sent, after the caller has resumed.
 ---@param timeout_ms? dozor.Time
 function M.finish(address, message, timeout_ms)
   local ok, reply = pcall(result)
@@ -141,7 +142,7 @@ function M.finish(address, message, timeout_ms)
   return call_slowly(address, message, timeout_ms, core.called_at() + timeout_ms, false, false)
 end
 
---- `dozor.whereis` of an address.
+--- Implements `dozor.whereis` for an address.
 ---@return dozor.Pid?
 function M.whereis(address)
   local name, id = path.parse_address(address)

@@ -13,7 +13,8 @@ local STALL_MS = 200
 
 local limit = USUAL_LIMIT
 local running, finished = 0, 0
-local waiting, room = 0, {} -- a count, and a condition
+local waiting = 0
+local room = {} -- a condition that is signalled when more starts may begin
 local is_watching = false
 
 local function watch_for_stalls()
@@ -27,7 +28,7 @@ local function watch_for_stalls()
   is_watching = false
 end
 
---- Waits until another start may begin. Call `leave` when it has finished.
+--- Waits until another start may begin. Call `leave` when the start has finished.
 function M.enter()
   while running >= limit do
     waiting = waiting + 1

@@ -12,14 +12,14 @@ local process = require "dozor.process"
 local M = {}
 
 local TIMER = core.constants().OWNER_TIMER
-local FIRST_PAUSE_MS, LONGEST_PAUSE_MS = 1000, 3600000 -- before a failed alarm fires again
-local LONGEST_TIMER_MS = 600000 -- so that an alarm follows a change of the wall clock
+local FIRST_PAUSE_MS, LONGEST_PAUSE_MS = 1000, 3600000 -- the backoff of a failed alarm
+local LONGEST_TIMER_MS = 600000 -- limits how late an alarm fires after the wall clock has been changed
 local NO_HANDLER = "this node's code of the behaviour has no handle_info"
 local now = core.now
 
 ---@class dozor.failover.Alarm
----@field at number when it fires, in milliseconds since 1970
----@field tries? integer how often it has fired without being handled
+---@field at number when the alarm fires, in milliseconds since 1970
+---@field tries? integer how often the alarm has fired without being handled
 
 --- Returns the name and the time of the alarm that fires next.
 local function next_alarm(owner)
@@ -65,7 +65,7 @@ local function fire(owner, name)
   owner.has_new_alarms = true
   commit.end_turn(owner)
   local handle_info = owner.class.behavior.handle_info
-  if not handle_info then -- newer code has set the alarm, and must receive it
+  if not handle_info then -- newer code has set the alarm, so keep it until that code runs the child
     log.warn("an alarm was postponed", { alarm = name, cause = NO_HANDLER })
     return report_failure(owner, name, alarm.tries, NO_HANDLER)
   end
@@ -125,8 +125,7 @@ function M.restore(owner, saved)
   owner.alarms = saved
 end
 
--- ------------------------------------------------------------------------------ set_alarm and cancel_alarm
--- --
+-- ----------------------------------------------------------------------------- set_alarm and cancel_alarm --
 
 --- Raises `bad_argument` unless the value can name an alarm.
 function M.check_name(name)
@@ -151,7 +150,10 @@ function M.time_of(when)
   return core.wall_ms() + when
 end
 
-local function refuse(text) errors.raise("bad_argument", "dozor.set_alarm: " .. text, { call = "set_alarm" }) end
+local function refuse(text)
+  local message = "dozor.set_alarm: " .. text
+  errors.raise("bad_argument", message, { call = "set_alarm" })
+end
 
 --- Raises unless an alarm that this process sets now will be saved, and will fire.
 local function check_can_fire(owner)

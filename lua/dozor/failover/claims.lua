@@ -53,7 +53,7 @@ function M.get(key) return claims[key] end
 --- Iterates over the keys and their entries, in no particular order.
 function M.each() return next, claims end
 
---- Returns the entries that pass the test, sorted by key.
+--- Returns the entries for which `accepts` returns true, sorted by key.
 ---@param accepts fun(claim: any): any
 ---@return any[]
 function M.list(accepts) return util.sorted_values(claims, "key", accepts) end
@@ -118,7 +118,8 @@ local function write(claim, operation, ...)
   return result
 end
 
---- Returns the new token and whether the record is new; or nil, false and the lease that has the record.
+--- Returns the new token and whether the record is new. If another lease owns the record, returns nil, false
+--- and that lease.
 local function compare_and_set(claim, seen_token)
   while M.has_lease(claim) do
     if not seen_token then
@@ -147,7 +148,7 @@ function M.acquire(claim, seen_token)
     claim.token = nil
     return nil, holder
   end
-  if not M.step(claim, "claim", token) then claim.token = token end -- it has been claimed before
+  if not M.step(claim, "claim", token) then claim.token = token end -- the entry is past "claiming"
   local record
   if is_new then
     record = { version = 0, value = false, alarms = false, mark = false, args = false }

@@ -43,11 +43,11 @@ local function earliest_time(alarms)
   return earliest
 end
 
---- Every save of this worker uses this table, because a new one would add a fifth to the cost of a turn.
+--- Every save on this worker reuses this table, because allocating one would add 20% to the cost of a turn.
 ---@type dozor.store.Save
 local operation = { "save", key = "", lease = 0, token = 0, version = 0 }
 
---- Waits until the record is committed. Ends the process if another one has claimed the record.
+--- Waits until the record is committed. Ends the process if another process has claimed the record.
 local function save(owner, value, id, receipt)
   local alarm_at = owner.alarms and earliest_time(owner.alarms)
   -- A request id alone does not give a record a value, so the record is deleted when its ids have expired.

@@ -14,8 +14,8 @@ local M = { NAME = "$coordinator" }
 ---@return boolean
 function M.runs() return core.alive_local(M.NAME) end
 
---- The coordinator's pid. Starts it if need be. It has a worker of its own, so that no user code delays a
---- renewal.
+--- Returns the coordinator's pid, and starts the coordinator if necessary. It has a dedicated worker, so that
+--- user code cannot delay a lease renewal.
 ---@param node? string default: this node
 ---@return dozor.Pid
 function M.pid(node)

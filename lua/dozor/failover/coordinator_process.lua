@@ -1,15 +1,17 @@
---- coordinator_process.lua - the coordinator's process, and the operations that it takes from this node and
---- from other coordinators. A message is { operation, argument }. Immediate operations run in the
---- coordinator's own process and never wait. The others run in a task each.
+--- coordinator_process.lua - the coordinator's process, and the operations that it serves for this node and
+--- for other coordinators. A message is { operation, argument }. The operations in `immediate` run in the
+--- coordinator's own process and never wait. Each operation in `waiting` runs in its own task.
 
 local core = require "dozor.core"
 local claims = require "dozor.failover.claims"
 local client = require "dozor.store.client"
 local cluster = require "dozor.cluster"
+local core_request = require "dozor.runtime.request"
 local directory = require "dozor.failover.directory"
 local events = require "dozor.events"
 local failures = require "dozor.failover.failures"
 local handover = require "dozor.failover.handover"
+local lease_driver = require "dozor.failover.lease_driver"
 local log = require "dozor.log"
 local mover = require "dozor.failover.mover"
 local path = require "dozor.runtime.path"
@@ -17,11 +19,9 @@ local peers = require "dozor.failover.peers"
 local process = require "dozor.process"
 local process_claims = require "dozor.failover.process_claims"
 local record_edits = require "dozor.failover.record_edits"
-local core_request = require "dozor.runtime.request"
-local scan = require "dozor.failover.scan"
 local registrations = require "dozor.failover.registrations"
+local scan = require "dozor.failover.scan"
 local tasks = require "dozor.failover.tasks"
-local lease_driver = require "dozor.failover.lease_driver"
 local units = require "dozor.failover.units"
 
 local M = {}
@@ -54,20 +54,21 @@ local function notify_routers(message)
   end
 end
 
---- Waits until this node's routers have delivered the messages that they hold. With a lease: until every
---- message that they sent to that lease's units was handled or has come back.
+--- Waits until this node's routers have delivered their queued messages. If a lease is given, waits until
+--- every message that they sent to that lease's units has been handled or returned.
 function waiting.flush(lease)
   local gateway = not lease and core.gateway()
   if gateway then pcall(process.call, gateway, { "flush" }, FLUSH_MS) end
   tasks.each(routers, function(router) pcall(process.call, router, { flush = lease or true }, FLUSH_MS) end)
 end
 
---- Waits until this node's routers hold back all messages for that node. The reply follows their last ones.
+--- Waits until this node's routers have stopped sending to `node`. The reply therefore reaches `node` after
+--- their last messages.
 function waiting.leaving(node)
   tasks.each(routers, function(router) pcall(process.call, router, { leaving = node }, FLUSH_MS) end)
 end
 
---- The errors of a start that another attempt would not change. `noproc` means that the child is stopped.
+--- The start errors that a retry cannot fix. `noproc` means that the child is stopped.
 local NO_SUCH_CHILD = { supervisor_not_found = true, child_not_found = true, noproc = true }
 
 --- Handles a router's request for a route, which is { address, router }. See router.lua for the reply.
@@ -132,7 +133,7 @@ end
 --- core/supervisor/process.c calls this before it replaces the children of a lost node.
 waiting.await_lost_leases = lease_driver.await_lost_leases
 
---- A child of another node's shared tree calls this before it starts, if this node has no lease so far.
+--- A child of another node's shared tree calls this before it starts, if this node has no lease yet.
 function waiting.hold_lease()
   await_greeting()
   if client.shared() then process_claims.await_lease() end
@@ -143,38 +144,38 @@ end
 immediate.watch_owner, immediate.watch_supervisor = process_claims.watch, registrations.watch
 immediate.alarm_failed = failures.note_alarm
 
----@class dozor.failover.Grant a record that its process may now use
+---@class dozor.failover.Grant a claimed record, as it is given to its process
 ---@field lease integer
 ---@field token integer
 ---@field version integer
 ---@field value string|false
 ---@field alarms string|false
----@field generation? integer of the lease, for `core.guard`; a unit's grant has none
----@field idle_ms? number the unit sleeps after so long without a message
+---@field generation? integer the lease's generation, for `core.guard`; nil for a unit
+---@field idle_ms? number the unit's idle timeout
 
 --- Gives a unit's process its record, by the unit's key.
 waiting.grant_unit = units.grant
 
---- Gives any other durable process its record. Raises `store_unavailable` and `owned_elsewhere`.
+--- Gives a durable process that is not a unit its record. Raises `store_unavailable` and `owned_elsewhere`.
 function waiting.grant(claim)
   await_greeting()
   scan.wake()
   return process_claims.grant(claim)
 end
 
---- A record's value, without claiming it.
+--- Returns a record's value without claiming the record.
 function waiting.peek(key)
   local record = client.try("read", key)
   return record and record.value
 end
 
---- Deletes the record at a path, unless that is a unit's, and the records below it. Their processes have
---- ended.
+--- Deletes the records below a path, and the record at the path unless it belongs to a unit. The processes of
+--- these records must have exited.
 function waiting.erase(job)
   await_greeting()
   local keys, after = { not job.is_unit and job.path or nil }, job.path .. "/"
   repeat
-    local rows = client.call("list", after, job.path .. "0") -- "0" follows "/"
+    local rows = client.call("list", after, job.path .. "0") -- "0" is the character after "/"
     for _, row in ipairs(rows) do
       keys[#keys + 1], after = row.key, row.key
     end
@@ -205,7 +206,7 @@ end
 
 waiting.stop = registrations.stop_everywhere
 
---- A supervisor function's request for a unit: { operation, request }.
+--- Runs an operation on a unit for a function of `dozor.supervisor`. `job` is { operation, request }.
 function waiting.unit(job)
   job[2].origin = core.node()
   return directory.locate_until(job[1], job[2], REQUEST_MS)
@@ -219,7 +220,8 @@ end
 
 -- ---------------------------------------------------------------------------------------------- operators --
 
---- With true, this node takes no new units, and moves those that can run elsewhere.
+--- Turns draining on or off. A draining node accepts no new units, and moves the units that can run
+--- elsewhere.
 function waiting.drain(is_on)
   me.is_draining = is_on or nil
   peers.announce()
@@ -250,8 +252,8 @@ function waiting.check()
   end
 end
 
---- This node's lease, and its registration of each supervisor. `is_first`: no connected node with a lower id
---- shares it. See `units.count_starting` for `starting` and `queued`.
+--- Returns the status of this node's lease and registrations. `is_first` is true if no connected node with a
+--- lower id shares the supervisor. See `units.count_starting` for `starting` and `queued`.
 function immediate.status()
   local status, starting, queued =
     { lease = lease_driver.status(), registrations = {} }, units.count_starting()
@@ -270,7 +272,8 @@ function immediate.status()
   return status
 end
 
---- What this node's spec says of a unit, its last failed start, and the known nodes by their leases.
+--- Describes a unit: its entry in this node's spec and its last failed start. `holders` maps each known lease
+--- to its node.
 function immediate.describe_unit(request)
   local registration = me.registrations[request.name]
     or units.fail(request, "supervisor_not_found", "has no supervisor on this node")
@@ -292,10 +295,12 @@ end
 
 -- ----------------------------------------------------------------------------------------------- shutdown --
 
---- The part of a shutdown step's time for which busy children are waited for. They stop in the rest of it.
+--- The fraction of a shutdown step's time that is spent waiting for busy children. The rest is for stopping
+--- them.
 local WAIT_FRACTION = 0.8
 
---- Runs `fn(deadline)` at a stage of the host's shutdown, which waits for it. See core/host/shutdown.h.
+--- Runs `fn(deadline)` at a stage of the host's shutdown, which waits until `fn` returns. See
+--- core/host/shutdown.h.
 local function at_shutdown(stage, fn)
   tasks.start(function()
     if not pcall(core_request.call, core.system(), core_request.ON_SHUTDOWN, stage) then return end
@@ -311,7 +316,8 @@ local function announce_stopping()
   peers.announce()
 end
 
---- The children of other nodes' supervisors stop when this node leaves the cluster.
+--- Prepares the handover of the *guests*: this node's children of other nodes' supervisors. They stop when
+--- this node leaves the cluster.
 local function prepare_guests(deadline)
   tasks.each(core_request.call(core.system(), core_request.GUESTS), function(pid)
     local _, is_ready = handover.prepare(pid, deadline, true)
@@ -339,7 +345,8 @@ local function evacuate(deadline)
   end
 end
 
---- The children of other nodes' supervisors end after this. If some are durable, the agent ends the lease.
+--- The last shutdown step. The guests exit after it, so if any guest is durable, the lease is left for the
+--- lease agent to end.
 local function end_lease(deadline)
   prepare_guests(deadline)
   waiting.flush()

@@ -149,7 +149,7 @@ end
 
 local function is_ready_peer(profile) return profile ~= me and profile.is_ready end
 
---- Runs the operation on the node whose lease owns the record.
+--- Runs the operation on the node that holds `lease`.
 local function run_on_holder(lease, operation, request)
   local holder = peers.holder_of(lease)
   if not holder then return not_found(request) end
@@ -208,8 +208,7 @@ local function locate_unit(operation, request)
   return locate_free(registration, operation, request, seen)
 end
 
--- ------------------------------------------------------------------------------ children that are not units
--- --
+-- ---------------------------------------------------------------------------- children that are not units --
 
 --- Whether the name belongs to a shared tree whose children start on demand.
 local function is_tree_with_template(name)
@@ -259,7 +258,7 @@ local LACKS_NODE = { no_available_node = true, noconnection = true }
 
 local function start_tree(name)
   local ok, outcome = pcall(locate_unit, "start", { name = name, id = false })
-  if ok and outcome.kind == "running" then return { kind = "retry_later" } end -- its name is on the way here
+  if ok and outcome.kind == "running" then return { kind = "retry_later" } end -- its name has not arrived yet
   if ok then return outcome end
   if not LACKS_NODE[outcome.code] then error(outcome, 0) end
   return { kind = "paused", retry_in_ms = M.ROUND_MS, cause = outcome }

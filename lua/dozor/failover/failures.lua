@@ -1,7 +1,7 @@
---- failures.lua - the work that keeps failing on this node, for the log and for operators: starts of units
---- and alarms. Such a child often has no process, so no supervisor would report it.
+--- failures.lua - tracks the unit starts and the alarms that keep failing on this node, for the log and for
+--- operators. The affected child often has no process, so no supervisor would report it.
 ---
---- The work may succeed later on another node, so `report` checks each entry against the store.
+--- A start or an alarm may succeed later on another node, so `report` checks each entry against the store.
 
 local core = require "dozor.core"
 local client = require "dozor.store.client"
@@ -13,17 +13,17 @@ local util = require "dozor.runtime.util"
 local M = {}
 
 local MAX_ENTRIES = 1000
-local REPORT_ALARM_AFTER = 2 -- failures in a row; a crash of its node also costs an alarm one attempt
-local START_KEPT_MS = 300000 -- after the last attempt
+local REPORT_ALARM_AFTER = 2 -- consecutive failures; a single one may be only a node crash
+local START_KEPT_MS = 300000 -- how long a failed start is reported after its last attempt
 local MAX_LOG_LINES, LOG_WINDOW_MS = 20, 5000
 
 ---@class dozor.failover.Failure
----@field path string the child
+---@field path string the child's path
 ---@field alarm? string the name of the alarm; nil for a start
----@field count integer failures in a row
----@field cause? any of the last failure, if it is known
+---@field count integer the number of consecutive failures
+---@field cause? any the cause of the last failure, if it is known
 ---@field since number when this node saw the first failure, in milliseconds since 1970
----@field last_at number when it saw the last one, on the clock of `core.now`
+---@field last_at number when this node saw the last failure, on the clock of `core.now`
 
 local entries = {} ---@type table<string, dozor.failover.Failure>
 local entry_count = 0
@@ -36,7 +36,7 @@ local function remove(key)
   entry_count = entry_count - 1
 end
 
---- Returns the entry for a failure. An entry beyond MAX_ENTRIES is not kept.
+--- Updates or creates the entry for a failure, and returns it. No more than MAX_ENTRIES entries are stored.
 local function note(path, alarm, cause)
   local key = key_of(path, alarm)
   local entry = entries[key] or { path = path, alarm = alarm, count = 0, since = core.wall_ms() }
@@ -64,7 +64,7 @@ local function log_start(path, cause)
   end
 end
 
---- Notes that a unit has failed to start. The first failure in a row is logged.
+--- Records that a unit has failed to start. Only the first of consecutive failures is logged.
 ---@param path string
 ---@param cause any
 function M.note_start(path, cause)
@@ -73,20 +73,20 @@ function M.note_start(path, cause)
   if entry.count == 1 then log_start(path, cause) end
 end
 
---- Notes that a unit is running, or no longer has to be started.
+--- Records that a unit is running, or no longer has to be started.
 ---@param path string
 function M.clear_start(path) remove(path) end
 
---- The last failed start of a unit, unless it has started since.
+--- Returns the last failed start of a unit, unless the unit has started since.
 ---@param path string
 ---@return dozor.failover.Failure?
 function M.start_of(path) return entries[path] end
 
---- Notes that an alarm has not been handled.
+--- Records that an alarm has not been handled.
 ---@param failure { path: string, alarm: string, count: integer, cause: any }
 function M.note_alarm(failure) note(failure.path, failure.alarm, failure.cause).count = failure.count end
 
---- Whether the work has succeeded or was cancelled. Returns false while the store is unavailable.
+--- Whether the failure is resolved, by a success or a cancellation. False while the store is unavailable.
 local function is_over(entry, is_running)
   if entry.alarm then
     local record, err = client.try("read", entry.path)
@@ -100,7 +100,8 @@ local function is_over(entry, is_running)
   return seen.mark == "stopped" or seen.lease and is_running(entry.path)
 end
 
---- Returns the work that keeps failing, sorted by path, and forgets the rest. Waits for the store.
+--- Returns the starts and alarms that keep failing, sorted by path, and removes the entries that are
+--- resolved. Waits for the store.
 ---@param is_running fun(path: string): boolean
 ---@return dozor.failover.Failure[]
 function M.report(is_running)

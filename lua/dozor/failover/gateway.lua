@@ -1,8 +1,8 @@
 --- gateway.lua - the process through which C code uses addresses and shared supervisors (core/api/gateway.c).
 --- A request is the list { operation, to, value }; a call also has a deadline, an id and a retry flag.
 ---
---- The gateway sends casts itself, in the order of their arrival. Each request that waits gets a process of
---- its own on the same worker, so it uses the same router and cannot overtake an earlier cast.
+--- The gateway sends casts itself, in their order of arrival. Each request that must wait runs in a new
+--- process on the same worker, so it uses the same router and cannot overtake an earlier cast.
 
 local core = require "dozor.core"
 local errors = require "dozor.runtime.errors"
@@ -15,7 +15,7 @@ local M = {}
 local supervisor -- dozor.supervisor
 local ONE_WAY = { send = process.send, cast = process.cast }
 
---- Any other operation is the function of that name in `dozor.supervisor`.
+--- An operation that is not in this table runs the function with the same name in `dozor.supervisor`.
 local operations = {}
 
 function operations.call(address, message, deadline, id, retry)

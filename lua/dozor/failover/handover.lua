@@ -1,9 +1,10 @@
---- handover.lua - prepares a child for a move, so that stopping it fails no call: its handler has returned,
---- its deferred calls are answered, and the rest of its queue will go to its next process. The processes of a
---- tree are prepared in the order in which they stop. core/proc/handover.h has the rules for one process.
+--- handover.lua - prepares a child for a move, so that no call fails when the child stops. A child is *ready*
+--- when its handler has returned, it has replied to its deferred calls, and its remaining messages are held
+--- for its next process. The processes of a tree are prepared in the order in which they stop.
+--- core/proc/handover.h has the rules for one process.
 ---
---- The child keeps serving while it has deferred calls, because their replies may depend on later messages.
---- If it always has some, it stops taking new calls for a while, longer each time.
+--- The child keeps handling messages while it has deferred calls, because their replies may depend on later
+--- messages. If it never runs out of deferred calls, new calls are held back for increasing periods.
 
 local core = require "dozor.core"
 local log = require "dozor.log"
@@ -13,11 +14,11 @@ local M = {}
 
 local SERVE_MS = 1000
 local FIRST_HOLD_MS, LONGEST_HOLD_MS = 500, 8000
-local LAST_ROUND_MS = 100 -- a process that is asked at the deadline still has time to reply
+local LAST_ROUND_MS = 100 -- the minimum timeout, so that a request at the deadline can still get a reply
 
 ---@class dozor.failover.Handover
 ---@field deadline number on the clock of `core.now`
----@field root dozor.Pid|true the processes below it move together; true: those that other nodes supervise
+---@field root dozor.Pid|true the root of the moving tree, or true for all children of remote supervisors
 ---@field pids dozor.Pid[] the processes that have been asked to prepare
 
 local function time_left(handover) return math.max(handover.deadline - core.now(), 0) end
@@ -30,7 +31,7 @@ local function request_handover(handover, pid, mode, timeout_ms)
   return reply.code == "timeout" and "busy" or "ready"
 end
 
---- Asks the process and its descendants, and returns the first one that is not ready after `round_ms`.
+--- Prepares the process and its descendants, and returns the first one that is not ready after `round_ms`.
 local function find_busy(handover, pid, mode, round_ms)
   local state =
     request_handover(handover, pid, mode, math.min(round_ms, math.max(time_left(handover), LAST_ROUND_MS)))
@@ -54,7 +55,7 @@ local function cancel(handover, except)
   end
 end
 
---- Lets the child's processes take all messages again. Call it unless they are stopped.
+--- Lets the child's processes handle all messages again. Call this if the child is not going to be stopped.
 ---@param handover dozor.failover.Handover
 function M.cancel(handover) cancel(handover, nil) end
 
@@ -69,7 +70,7 @@ function M.prepare(pid, deadline, with_guests)
   local mode, hold_ms = "serve", FIRST_HOLD_MS
   local busy = find_busy(handover, pid, mode, SERVE_MS)
   while busy and time_left(handover) > 0 do
-    cancel(handover, busy) -- it may be waiting for a sibling
+    cancel(handover, busy) -- the busy process may be waiting for a sibling
     local round_ms = SERVE_MS
     if mode == "serve" then
       mode = "hold"
@@ -83,7 +84,7 @@ function M.prepare(pid, deadline, with_guests)
   return handover, busy == nil
 end
 
---- Logs that a child is stopped although it is not ready.
+--- Logs that a child will be stopped although it is not ready.
 ---@param fields { child: string?, process: dozor.Pid? }
 function M.report_interruption(fields)
   log.warn("a child is still busy, and shutdown_timeout_ms is running out; its calls may fail", fields)

@@ -1,10 +1,10 @@
---- lease.lua - the rules of a node's lease, as a pure state machine: replies from the store and the time go
---- in, decisions come out. lease_driver.lua drives it.
+--- lease.lua - the rules of a node's lease, as a pure state machine. Its inputs are the store's replies and
+--- the time, and its outputs are decisions. lease_driver.lua drives it.
 ---
 --- A lease is a row with a random id, its holder and a counter that each renewal increments. No node compares
---- its clock with another's. The holder trusts its lease for VALID_MS from the moment it sent a renewal, and
---- the others end it only after they have seen its counter unchanged for the longer EXPIRE_MS. That is safe
---- while clocks run within 5 % of true speed.
+--- its clock with another node's. The holder trusts its lease for VALID_MS from the moment it sent a renewal.
+--- Other nodes end the lease only after they have seen its counter unchanged for EXPIRE_MS, which is longer.
+--- This is safe while all clocks run within 5% of the true rate.
 
 local util = require "dozor.runtime.util"
 
@@ -15,54 +15,55 @@ M.VALID_MS = 2500
 M.EXPIRE_MS = 3000
 --- A connected holder is alive and has probably lost only the database, so it gets more time.
 M.EXPIRE_CONNECTED_MS = 10000
---- The most that the time between two replies counts for, so that a database outage expires nobody.
+--- The time between two replies counts as at most this much, so that a database outage expires no lease.
 M.GAP_MS = 1000
 --- A holder whose counter changed within this time is considered to be renewing.
 M.FRESH_MS = 1000
+--- A node gives up its lease after it has been on the losing side of a partition for this long.
 M.SEPARATED_MS = 2000
 
 ---@class dozor.failover.LeaseRow
 ---@field id integer
 ---@field holder string begins with the node id
----@field beat integer the counter
----@field cut integer[] the leases whose holders it is not connected to
+---@field beat integer the renewal counter
+---@field cut integer[] the leases whose holders this lease's holder is not connected to
 ---@field still_ms? number how long this node has seen the counter unchanged
 
 ---@class dozor.failover.LeaseState
 ---@field id? integer this node's lease
----@field valid_until number 0 without a lease
+---@field valid_until number when the validity of this node's lease ends; 0 without a lease
 ---@field others table<integer, dozor.failover.LeaseRow>
 ---@field replied_at? number
----@field decide_at number when a reply like the last one would expire a lease or end this one: renew by then
+---@field decide_at number the latest time for the next renewal, because a lease may have to be ended then
 ---@field separated_ms? number how long this node has been on the losing side of a partition
 
 ---@class dozor.failover.LeaseDecision
 ---@field ended dozor.failover.LeaseRow[] leases that no longer exist
 ---@field expire dozor.failover.LeaseRow[] leases to end by compare-and-set
----@field unreachable dozor.failover.LeaseRow[] a node without a lease may take one only if this is empty
----@field give_up? string why this node must end its owners and its lease
+---@field unreachable dozor.failover.LeaseRow[] leases of unconnected nodes; any blocks a new lease
+---@field give_up? string why this node must stop its owners and end its lease
 
 ---@alias dozor.failover.Connected fun(holder: string): boolean
 
 ---@return dozor.failover.LeaseState
 function M.new() return { valid_until = 0, decide_at = math.huge, others = {} } end
 
---- The store has accepted a new lease. It is not valid before its first renewal.
+--- Records that the store has accepted a new lease. The lease is not valid before its first renewal.
 function M.entered(state, id)
   assert(not state.id, "a node must not have more than one lease")
   state.id = id
   state.others[id] = nil
 end
 
---- This node no longer uses its lease.
+--- Records that this node no longer uses its lease.
 function M.dropped(state)
   state.id, state.valid_until, state.separated_ms = nil, 0, nil
 end
 
---- The store has not answered. Nothing is decided before it does.
+--- Records that a renewal got no reply. No decision is due until the store replies again.
 function M.failed(state) state.decide_at = math.huge end
 
---- A peer reports that a lease has ended. Returns its row, if it was known.
+--- Removes a lease whose end a peer has reported. Returns its row, if the lease was known.
 ---@return dozor.failover.LeaseRow?
 function M.forget(state, id)
   local row = state.others[id]
@@ -72,7 +73,7 @@ end
 
 local function sorted_others(state) return util.sorted_values(state.others, "id") end
 
---- The list for the next renewal: the leases whose holders this node is not connected to.
+--- Returns the `cut` for the next renewal: the leases whose holders this node is not connected to.
 ---@param is_connected dozor.failover.Connected
 ---@return integer[]
 function M.cut(state, is_connected)
@@ -92,8 +93,8 @@ end
 
 local function are_separated(a, b) return a ~= b and (lists(a, b.id) or lists(b, a.id)) end
 
---- The holder that this node must yield to: one it is separated from, and that is separated from fewer
---- nodes, or from equally many and has the lower node id.
+--- Returns the lease of a node to which this node must yield: a node that is separated from this one, and is
+--- separated from fewer nodes in total than this one is. The lower node id wins a tie.
 local function stronger_rival(mine, others)
   local fresh, counts = { mine }, {}
   for _, row in ipairs(others) do
@@ -124,7 +125,7 @@ local function update_others(state, rows, gap_ms, ended)
   state.others = others
 end
 
---- Takes the reply to a renewal, or to a read by a node without a lease.
+--- Handles the reply to a renewal, or to a read by a node without a lease.
 ---@param sent { id: integer|false, holder: string, cut: integer[], at: number } the request
 ---@param reply { renewed: boolean, leases: dozor.failover.LeaseRow[] }
 ---@param now number when the reply arrived
@@ -162,7 +163,7 @@ function M.step(state, sent, reply, now, is_connected)
   return decision
 end
 
---- The node id in a holder.
+--- Returns the node id with which a holder string begins.
 ---@param holder string
 ---@return string
 function M.node_of(holder) return holder:match "^%S*" end

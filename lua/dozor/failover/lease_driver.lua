@@ -15,7 +15,7 @@ local tasks = require "dozor.failover.tasks"
 
 local M = {}
 
---- After a node is lost, its agent is about to end its lease, so the leases are read more often for a while.
+--- The agent of a lost node is about to end that node's lease, so the leases are read more often for a while.
 local WATCH_EVERY_MS, WATCH_FOR_MS = 20, 1000
 local WARN_AFTER_MS = 1000
 local GREETING_MS = 1000
@@ -35,7 +35,7 @@ local state = lease.new()
 local due = {} -- a condition that makes the driver act now
 local renewed = {} -- a condition that is signalled when the store has replied to a renewal
 local retired = {} -- a condition that is signalled when the driver has ended
-local last_read_at = -math.huge -- when the last renewal with a reply was sent
+local last_read_at = -math.huge -- the send time of the last renewal that got a reply
 local watch_until = 0
 local former_holder -- this node's holder before its node id changed
 local foreign_node -- a node that has used the cluster's store, if this node uses another store
@@ -91,7 +91,7 @@ local function report_ended(row)
   peers.notify()
 end
 
---- Handles the news that a lease has ended, whether it is this node's or another's.
+--- Handles a report that a lease has ended, whether it is this node's or another's.
 ---@param id integer
 function M.on_ended(id)
   if id == state.id then return give_up "another node revoked the lease" end
@@ -136,9 +136,9 @@ local function takes_precedence(store, other)
   return store < other
 end
 
---- Returns why this node must not hold a lease, if the cluster uses another store. The verdict stands after
---- the nodes of that store have gone, because their children would start here without their records. Only a
---- peer's lease in this node's store lifts it.
+--- Returns why this node must not hold a lease, if the cluster uses another store. The conflict remains after
+--- the nodes of that store have left, because their children would start here without their records. It ends
+--- only when a peer holds a lease in this node's store.
 local function check_store()
   if support_of(me.store) > 0 then foreign_node = nil end
   for _, peer in ipairs(peers.list()) do
@@ -200,9 +200,9 @@ function M.on_store_unavailable()
 end
 
 --- A lapsed lease only pauses the owners, while their helper processes keep running. A node that can reach
---- neither the store nor some peer would never learn that the peer has taken over its children, so it assumes
---- the worst. Checks are counted instead of time, because this node may have been frozen along with its
---- peers.
+--- neither the store nor some peer would never learn that the peer has taken over its children, so it gives
+--- up its lease. The function counts checks instead of measuring time, because this node may have been frozen
+--- along with its peers.
 local function watch_for_isolation()
   local checks = 0
   while phase == "renewing" or phase == "exclusive" do
@@ -219,8 +219,7 @@ local function watch_for_isolation()
   end
 end
 
--- ----------------------------------------------------------------------------------- acquiring and renewing
--- --
+-- --------------------------------------------------------------------------------- acquiring and renewing --
 
 --- Records why this node has no lease, and logs the reason once it has lasted for a while.
 local function note_obstacle(text)
@@ -394,8 +393,7 @@ local function run()
   if client.lease("leave", id) then peers.broadcast("lease_ended", id) end
 end
 
--- ---------------------------------------------------------------------------------- for the rest of failover
--- --
+-- ------------------------------------------------------------------------------- for the rest of failover --
 
 --- Begins to hold a lease. Later calls have no effect. Does not wait.
 function M.start()

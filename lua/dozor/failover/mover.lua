@@ -47,12 +47,12 @@ local MOVED = { code = "shutdown", cause = "moved" }
 ---@field cause? dozor.Error
 
 ---@class dozor.failover.MoveOptions
----@field cause string for the event `child_migrated`
----When a unit that is still busy is interrupted, on the clock of `core.now`. Without a deadline, a unit that
----is busy for REBALANCE_WAIT_MS stays.
+---@field cause string the cause that is reported in the event `child_migrated`
+---The time at which a unit that is still busy is interrupted, on the clock of `core.now`. Without a
+---deadline, a unit that is busy for REBALANCE_WAIT_MS is not moved.
 ---@field deadline? number
----@field leaves? boolean this node is not a candidate
----@field must_stop? boolean a unit that no other node accepts is stopped
+---@field leaves? boolean do not choose this node
+---@field must_stop? boolean stop a unit that no other node accepts
 ---@field dry_run? boolean
 
 -- ----------------------------------------------------------------------------------------------- one unit --
@@ -221,7 +221,7 @@ end
 local function move_child(sup, id, child_path)
   local ok, result = handover.restart_child(sup, id, pid_of(sup, id), child_path)
   if ok then return "moved", core.node_of(result) end
-  if result.code == "child_not_found" then return "moved" end -- it has exited, so it has left this node too
+  if result.code == "child_not_found" then return "moved" end -- the child has exited in the meantime
   if result.pinned then return "pinned" end
   if result.code == "no_available_node" and pid_of(sup, id) then return "no_node", nil, result end
   return "stopped", nil, result

@@ -1,6 +1,6 @@
---- native.lua - the callbacks of a process whose behaviour is written in C, and which is durable or a unit.
---- They are those of an ordinary owner around the C callbacks (core/api/owner.c). The state that the owner
---- saves is the value that the `save` callback has built, as with `durable = true`.
+--- native.lua - runs a C behaviour as a durable process or as a unit. It presents the C callbacks
+--- (core/api/owner.c) as a Lua behaviour, which owner.lua then wraps. The saved state is the value that the
+--- `save` callback builds, as with `durable = true`.
 
 local core = require "dozor.core"
 local owner = require "dozor.failover.owner"
@@ -35,12 +35,12 @@ local function behavior_of(name, native, is_unit)
   local token = owner.fencing_token
   local behavior = { version = native.version, durable = native.durable or nil }
 
-  --- The new state; nil if it has not changed.
+  --- Returns the new state, or nil if the state has not changed.
   local function save()
     if native.durable then return (select(2, run(C.NATIVE_SAVE))) end
   end
 
-  --- Asking for the token would make a process that is not a unit wait for its claim inside `init`.
+  --- Only a unit gets its token in `init`, because any other process would have to wait for its claim.
   function behavior.init(...)
     run(C.NATIVE_INIT, { ... }, is_unit and token() or nil, name)
     return save()
@@ -85,7 +85,7 @@ local function end_turn(...)
   return ...
 end
 
---- The callbacks that the core runs for a C behaviour that is durable, or for any C behaviour as a unit.
+--- Returns the callbacks that the core runs for a durable C behaviour, or for any C behaviour as a unit.
 ---@param name string
 ---@param is_unit boolean
 ---@return table

@@ -48,7 +48,7 @@ local FIRST_MESSAGE_MS = 1000 -- a unit that was just woken waits at least this 
 ---@field token? integer
 ---@field version? integer the record's version, which each save increments
 ---@field layout? dozor.store.Layout nil if the process is not durable
----@field value string|false|nil the encoded state that needs no save
+---@field value string|false|nil the encoded state at the last commit; a turn saves only if it differs
 ---@field is_blank? boolean the record has no value, because the state is still the one from `init`
 ---@field has_warned? boolean the warning about a large state has been logged
 ---@field alarms? table<string, dozor.failover.Alarm>

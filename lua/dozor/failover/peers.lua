@@ -14,39 +14,39 @@ local GREETING_MS = 1000
 
 ---@class dozor.failover.Registration a supervisor, as one node has ensured it
 ---@field name string
----@field kind "units"|"tree" whether each child is a unit, or the whole tree
+---@field kind "units"|"tree" whether each child is a unit, or the whole tree is one unit
 ---@field supervisor dozor.Pid the supervisor that runs this node's units
 ---@field children table<string, dozor.failover.ChildInfo> the static children, by id
----@field order string[] their ids
+---@field order string[] the ids of the static children, in start order
 ---@field template? dozor.failover.ChildInfo
 ---@field idle_timeout? number
 ---@field max_children? integer
 ---@field rebalance? boolean
 ---@field is_stopping? boolean the node is stopping its local supervisor
 ---@field has_shared_store boolean false for a host that ensured the supervisor before it joined a cluster
----@field since number when the node ensured it, in milliseconds since 1970
+---@field since number when the node ensured the supervisor, in milliseconds since 1970
 
 ---@class dozor.failover.ChildInfo
 ---@field behavior? string
----@field is_hashed boolean its selector is "hash"
+---@field is_hashed boolean the child's node selector is "hash"
 ---@field is_temporary boolean
 
----@class dozor.failover.Profile
+---@class dozor.failover.Profile what a node announces about itself
 ---@field node string
----@field pid dozor.Pid its coordinator
----@field serial integer grows with every change
+---@field pid dozor.Pid the node's coordinator
+---@field serial integer is incremented by every change
 ---@field registrations table<string, dozor.failover.Registration> by name
----@field holder? string what it writes into its lease, if its store is shared
----@field store? string the id of that store
----@field store_since? number when this node opened it, in milliseconds since 1970
----@field timeline? integer of the PostgreSQL server that answered its last renewal
+---@field holder? string identifies the node in its lease, if the store is shared
+---@field store? string the id of the shared store
+---@field store_since? number when the node opened the store, in milliseconds since 1970
+---@field timeline? integer the PostgreSQL timeline at the node's last renewal
 ---@field lease? integer
----@field is_ready? boolean its lease is valid
----@field has_store_outage? boolean its connection for records does not work
----@field is_draining? boolean it takes no new children
----@field is_stopping? boolean it takes only children that no other node can take
----@field is_closed? boolean it starts no more children
----@field is_leaving? boolean it is about to leave the cluster: nothing more is sent to its children
+---@field is_ready? boolean the node's lease is valid
+---@field has_store_outage? boolean the node's connection for records does not work
+---@field is_draining? boolean the node accepts no new children
+---@field is_stopping? boolean the node accepts only children that no other node can accept
+---@field is_closed? boolean the node starts no more children
+---@field is_leaving? boolean the node is about to leave the cluster, so routers must not send to it
 
 --- This node's profile. Call `announce` after changing it.
 ---@type dozor.failover.Profile
@@ -59,7 +59,7 @@ M.others = {}
 --- A condition that is signalled when a profile changes, a peer is lost or a lease ends.
 M.changed = {}
 
---- The kind of every supervisor that some node has ensured, also if that node is gone for now.
+--- The kind of every supervisor that some node has ensured, even if that node is currently down.
 ---@type table<string, string>
 M.kinds = {}
 
@@ -75,7 +75,7 @@ local function note(profile)
   M.notify()
 end
 
---- The other coordinators in the order of their node ids, whether connected or suspect.
+--- Returns the profiles of the other nodes, including suspect nodes, sorted by node id.
 ---@return dozor.failover.Profile[]
 function M.list() return util.sorted_values(M.others, "node") end
 
@@ -104,7 +104,7 @@ function M.own_profile()
   return M.me
 end
 
---- Stores a peer's profile. It runs in the coordinator's own process, which monitors the peer.
+--- Stores a peer's profile and monitors the peer. Must run in the coordinator's own process.
 ---@param profile dozor.failover.Profile
 function M.learn(profile)
   local known = M.others[profile.node]
@@ -120,7 +120,7 @@ function M.learn(profile)
   note(profile)
 end
 
---- Handles a monitor's message. Returns true if it was about a peer.
+--- Handles a `down` message. Returns true if it was about a peer.
 function M.on_down(ref)
   local node = monitors[ref]
   if not node then return false end
@@ -129,7 +129,7 @@ function M.on_down(ref)
   return true
 end
 
---- Exchanges profiles with a node. One without a coordinator greets this node when it starts one.
+--- Exchanges profiles with a node. A node that has no coordinator yet greets this node when it starts one.
 ---@param node string
 ---@return boolean has_replied
 function M.greet(node)
@@ -143,7 +143,7 @@ function M.greet(node)
   return ok
 end
 
---- Greets every node, and waits a moment for their replies.
+--- Greets every node, and waits up to GREETING_MS for the replies.
 function M.greet_all()
   local nodes = {}
   for _, node in ipairs(cluster.nodes()) do
@@ -156,17 +156,17 @@ end
 ---@return boolean
 function M.is_connected(profile) return profile == M.me or core.is_connected(profile.pid) end
 
---- Whether the node takes new children without any restriction.
+--- Whether the node accepts new children without any restriction.
 ---@param profile dozor.failover.Profile
 ---@return boolean?
 function M.is_open(profile) return profile.is_ready and not (profile.is_draining or profile.is_stopping) end
 
---- The profile of this node or of a peer.
+--- Returns the profile of this node or of a peer.
 ---@param node string
 ---@return dozor.failover.Profile?
 function M.get(node) return node == core.node() and M.me or M.others[node] end
 
---- The connected node that holds a lease.
+--- Returns the connected node that holds the lease.
 ---@param lease integer
 ---@return dozor.failover.Profile?
 function M.holder_of(lease)
@@ -178,7 +178,8 @@ end
 
 local function accepts_all() return true end
 
---- The sorted ids of the connected nodes, this one included, that have ensured the name and pass the test.
+--- Returns the sorted ids of the connected nodes, including this one, that have ensured the supervisor and
+--- for which `accepts` returns true.
 ---@param name string
 ---@param accepts? fun(profile: dozor.failover.Profile, registration: dozor.failover.Registration): any
 ---@return string[]
@@ -217,8 +218,8 @@ function M.rival_of(registration)
   return rival
 end
 
---- Whether node `a` takes precedence over its rival `b`: it has a shared store, or else it ensured the name
---- first. All nodes come to the same verdict.
+--- Whether node `a` takes precedence over its rival `b`. A node with a shared store wins, and otherwise the
+--- node that ensured the supervisor first. All nodes compute the same result.
 ---@return boolean
 function M.takes_precedence(a, b, name)
   local first, second = a.registrations[name], b.registrations[name]

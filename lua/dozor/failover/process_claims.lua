@@ -142,7 +142,7 @@ function M.watch(key)
   by_monitor[process.monitor(claim.requester)] = claim
 end
 
---- Handles a monitor's message. Returns true if it was about a record's process.
+--- Handles a `down` message. Returns true if it was about a process that was granted a record.
 function M.on_down(ref, reason)
   local claim = by_monitor[ref]
   if not claim then return false end

@@ -1,5 +1,5 @@
---- record_edits.lua - the coordinator's operations behind `dozor state mv` and `adopt`. A record is claimed
---- before it is changed, so each of them raises `owned_elsewhere` while a process holds it.
+--- record_edits.lua - the coordinator's operations for `dozor state mv` and `dozor state adopt`. They claim a
+--- record before they change it, so they raise `owned_elsewhere` while a process owns the record.
 
 local client = require "dozor.store.client"
 local durable = require "dozor.store.durable"
@@ -12,7 +12,7 @@ local M = {}
 
 local function fail(code, text, ...) error({ code = code, message = text:format(...) }, 0) end
 
---- Runs `fn(record, save)` on a claimed record. `save(contents)` replaces its value and its alarms.
+--- Runs `fn(record, save)` on a claimed record. `save(contents)` replaces the record's value and alarms.
 local function edit(key, fn)
   return process_claims.edit(key, function(_, record)
     return fn(record, function(new)
@@ -26,7 +26,7 @@ local function edit(key, fn)
   end)
 end
 
---- Tries at once to start this node's children that have failed on their records.
+--- Immediately retries the starts that have failed on this node, because a record has been edited.
 function M.retry_starts()
   scan.wake()
   tasks.start(process_claims.retry_pending)
@@ -52,7 +52,7 @@ function M.move(job)
   retry_everywhere()
 end
 
---- Gives a record to another behaviour, and returns the name of the former one. Raises `not_saved`.
+--- Assigns a record to another behaviour, and returns the previous behaviour's name. Raises `not_saved`.
 ---@param job { key: string, behavior: string }
 ---@return string
 function M.adopt(job)

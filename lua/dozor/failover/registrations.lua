@@ -5,13 +5,13 @@ local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
 local directory = require "dozor.failover.directory"
 local failures = require "dozor.failover.failures"
+local lease_driver = require "dozor.failover.lease_driver"
 local log = require "dozor.log"
 local mover = require "dozor.failover.mover"
 local peers = require "dozor.failover.peers"
 local process = require "dozor.process"
 local scan = require "dozor.failover.scan"
 local tasks = require "dozor.failover.tasks"
-local lease_driver = require "dozor.failover.lease_driver"
 local units = require "dozor.failover.units"
 
 local M = {}
@@ -22,7 +22,7 @@ local me = peers.me
 local by_monitor = {}
 local ensuring, ensured_at = 0, -math.huge
 
---- The supervisors that this node has given up because an older node runs them in another way: name -> error.
+--- The errors of the supervisors that this node has stopped because of a conflict with another node, by name.
 M.refused = {}
 
 --- Removes the registration from this node's profile.
@@ -49,7 +49,7 @@ local function stop_supervisor(registration)
   end)
 end
 
---- Stops a local supervisor, and waits until its records are released. Their marks stay.
+--- Stops a local supervisor, and waits until its records are released. The records keep their marks.
 ---@param name string
 function M.stop(name)
   local registration = me.registrations[name]
@@ -72,13 +72,13 @@ function M.stop_everywhere(name)
   peers.broadcast("forget_registration", name)
 end
 
---- Monitors a local supervisor. It runs in the coordinator's own process.
+--- Monitors a local supervisor. Must run in the coordinator's own process.
 function M.watch(name)
   local registration = me.registrations[name]
   if registration then by_monitor[process.monitor(registration.supervisor)] = registration end
 end
 
---- Handles a monitor's message. Returns true if it was about a local supervisor.
+--- Handles a `down` message. Returns true if it was about a local supervisor.
 function M.on_down(ref)
   local registration = by_monitor[ref]
   if not registration then return false end
@@ -88,8 +88,8 @@ function M.on_down(ref)
   return true
 end
 
---- Asks for a unit until it runs or has failed once. Returns the error of that failure. From then on the
---- record's mark has the unit started again.
+--- Requests the start of a unit until the unit runs or has failed once, and returns the error of that
+--- failure. Later attempts are left to scan.lua, which finds the unit by its record's mark.
 local function start_once(registration, id, on_pause)
   local key, failure = units.key(registration.name, id), nil
   while me.registrations[registration.name] == registration and not me.is_closed do
@@ -113,7 +113,7 @@ end
 
 local KINDS = { units = "with per-child failover", tree = "as a single tree" }
 
---- A cluster-wide name can arrive here before the profile of the node that has it.
+--- Greets the node that has registered the name, because a name can arrive before that node's profile.
 local function greet_owner(name)
   local owner = core.whereis_dest(name)
   local node = owner and core.node_of(owner)
@@ -140,8 +140,8 @@ local function check_name(registration)
   end
 end
 
---- The registration stays in this node's profile until its children have ended, so the rival starts none
---- meanwhile.
+--- The registration stays in this node's profile until its children have exited, so that the rival node does
+--- not start them in the meantime.
 local function yield_to_rival(registration)
   log.error("a shared supervisor cannot run on this node", { cause = M.refused[registration.name].message })
   stop_supervisor(registration)
@@ -184,8 +184,8 @@ local function spec_error_in(err)
   end
 end
 
---- Starts the static units, and waits until each runs or has failed once. Returns an `invalid_spec` error
---- that one of them has raised.
+--- Starts the static units, and waits until each runs or has failed once. If a start has raised
+--- `invalid_spec`, returns that error.
 local function start_static(registration)
   local ids = registration.kind == "units" and registration.order or { false }
   local left, done, spec_error = #ids, {}, nil
@@ -215,7 +215,7 @@ end
 ---@return boolean
 function M.ensure(registration)
   if me.registrations[registration.name] then return false end
-  lease_driver.await_holders(ENSURE_MS) -- one of them may run this supervisor in another way
+  lease_driver.await_holders(ENSURE_MS) -- another node may have a conflicting registration
   greet_owner(registration.name)
   if me.registrations[registration.name] then return false end
   check_name(registration)
@@ -238,13 +238,13 @@ function M.ensure(registration)
   error(spec_error, 0)
 end
 
---- Whether an `ensure` is waiting now, or was less than `ms` ago.
+--- Whether an `ensure` is in progress, or has finished within the last `ms` milliseconds.
 ---@param ms number
 ---@return boolean
 function M.has_ensured_within(ms) return ensuring > 0 or core.now() - ensured_at < ms end
 
---- The kind of a shared supervisor and its local supervisors on the connected nodes; nil if no such node has
---- ensured it.
+--- Returns the kind of a shared supervisor and its local supervisors on the connected nodes, or nil if no
+--- connected node has ensured it.
 ---@param name string
 ---@return { kind: string, supervisors: dozor.Pid[], has_template: boolean }?
 function M.describe(name)

@@ -21,22 +21,22 @@ local REPLY_NOT_SAVED = {
 }
 
 local FIRST_SWEEP_AT = 64
-local ABANDONED_MS = 600000 -- a call is kept this long even if its caller has left, who may try again
+local ABANDONED_MS = 600000 -- a deferred call is kept at least this long, because its caller may retry
 
 ---@class dozor.failover.IdentifiedCall
 ---@field owner dozor.failover.Owner
 ---@field id string
----@field digest integer of the message
+---@field digest integer the message's digest
 ---@field from dozor.From
 ---@field receipt? string set by the first reply
----@field is_error? boolean that reply is an error
+---@field is_error? boolean the first reply is an error
 local Call = {}
 Call.__index = Call
 
 ---@class dozor.failover.Deferred an owner's calls whose handlers have returned without a reply
----@field calls table<dozor.failover.IdentifiedCall, number> when each was deferred
+---@field calls table<dozor.failover.IdentifiedCall, number> the time at which each call was deferred
 ---@field count integer
----@field sweep_at integer the count at which the calls of callers that have left are removed
+---@field sweep_at integer the count at which abandoned calls are removed
 
 --- Records the first reply to the call. Raises `bad_message` for a value that cannot be sent.
 ---@param ok boolean
@@ -64,7 +64,7 @@ local function sweep(deferred)
   deferred.sweep_at = math.max(2 * deferred.count, FIRST_SWEEP_AT)
 end
 
---- Notes that the handler has returned without a reply, and returns the receipt to save until there is one.
+--- Records that the handler has returned without a reply. Returns the provisional receipt.
 ---@return string
 function Call:defer()
   local deferred = self.owner.deferred or { calls = {}, count = 0, sweep_at = FIRST_SWEEP_AT }

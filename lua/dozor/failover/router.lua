@@ -1,13 +1,15 @@
---- router.lua - a worker's router: it knows which process each address leads to, and holds messages while an
---- address has none. A process stays on its worker, so this keeps each sender's messages in order.
+--- router.lua - a worker's router. It maps each address to a process, and queues messages while an address
+--- has no process. A process never changes its worker, so one router per worker keeps each sender's messages
+--- in order.
 ---
 ---     resolving --a process is found--> open --a message comes back, or the lease ends--> closing
 ---     resolving --the start fails--> retrying --a pause, or a call--> resolving
 ---     open, closing --the process has ended--> draining --the marker comes back--> resolving, or forgotten
 ---
---- Only an open route is in the table that the core reads. The marker follows the same path as the messages,
---- so when it is back, all messages that no process began to handle are back too, and can be sent again in
---- their order. A route lasts as long as its process, so a sleeping child costs no memory here.
+--- Only an open route is in `cache`, the table that the core reads. When a route's process has exited, the
+--- router sends a *marker* along the same path as the messages. Once the marker has come back, so have all
+--- unhandled messages, and they can be resent in their original order. A route lasts only as long as its
+--- process, so a sleeping child uses no memory here.
 
 local core = require "dozor.core"
 local coordinator = require "dozor.failover.coordinator"
@@ -44,7 +46,7 @@ local function count(message, sign)
   held_count, held_bytes = held_count + sign, held_bytes + sign * #message.bytes
 end
 
---- Answers the flushes that wait for this route.
+--- Removes this route from its pending flushes, and replies to each flush that is then complete.
 local function finish_flushes(route)
   if not route.flushes then return end
   for _, flush in ipairs(route.flushes) do
@@ -61,7 +63,8 @@ local function stall(route)
   is_stall_timer_set = true
 end
 
---- Keeps the callers that still wait. With an outcome, fails those whose timeout is over before its pause.
+--- Removes the callers that are no longer waiting. If `outcome` is given, also fails the calls that would
+--- time out before the child's next start.
 local function prune_callers(route, outcome)
   local callers = {}
   for _, caller in ipairs(route.callers or {}) do
@@ -83,7 +86,7 @@ local function set_state(route, state)
   route.state, cache[route.address] = state, nil
 end
 
---- Asks the coordinator for the route, or forgets the route if nothing waits for it.
+--- Requests the route from the coordinator, or removes the route if it has no messages and no callers.
 local function resolve(route)
   if route.paused then route.paused = nil end
   if route.state then prune_callers(route) end
@@ -96,7 +99,7 @@ local function resolve(route)
   process.cast(coordinator_pid, { "route", { route.address, me } })
 end
 
---- Sends what an open route holds, and then lets its callers go on.
+--- Sends an open route's queued messages, and then replies to its callers with the pid.
 local function deliver(route)
   local held = route.held
   while held and held[held.first] do
@@ -121,7 +124,8 @@ local function hold(route, message)
   held[held.last] = message
 end
 
---- The route's process will return nothing more. Messages that came back are older than those that are held.
+--- Detaches a route from its process, which will return no more messages. The returned messages are older
+--- than the queued ones, so they go first.
 local function detach(route)
   if route.monitor then process.demonitor(route.monitor) end
   by_pid[route.pid], by_monitor[route.monitor or false] = nil, nil
@@ -146,7 +150,7 @@ local function send_marker(route)
   if not route.has_marker then stall(route) end
 end
 
---- The route of an address, or nil and an error.
+--- Returns the route of an address, which is created if necessary, or nil and an error.
 local function route_of(address)
   if routes[address] then return routes[address] end
   if not path.parse_address(address) then
@@ -195,7 +199,8 @@ local function on_flush(lease, from)
   if flush.left == 0 then process.reply(from, true) end
 end
 
---- The node's processes are about to end, and messages that reach it after that could not come back.
+--- Closes the routes to a node that is leaving the cluster, because that node could not return later
+--- messages.
 local function on_leaving(node, from)
   for pid, route in pairs(by_pid) do
     if core.node_of(pid) == node then close(route) end
@@ -258,8 +263,8 @@ local function drop_held(route, cause)
   report_drop(route.address, held.last - held.first + 1, cause)
 end
 
---- A failed start fails the calls. Nobody would learn that the other messages were lost, so the route keeps
---- them and tries again.
+--- Fails the waiting calls after a failed start. The senders of other messages would never learn of their
+--- loss, so the route keeps those messages and retries.
 local function on_failure(route, err, is_final)
   err = type(err) == "table" and err or { code = "error", message = tostring(err) }
   for _, caller in ipairs(route.callers or {}) do
@@ -329,7 +334,8 @@ end
 
 local function attached(accepts) return util.sorted_values(by_pid, "address", accepts) end
 
---- A holder that is connected is about to end its units, and returns their messages. Any other is given up.
+--- Handles the end of a lease. If its node is connected, that node will stop its units and return their
+--- messages. Otherwise the routes are detached at once.
 function handlers.lease_ended(message)
   local has_abandoned = false
   for _, route in ipairs(attached(function(route) return route.lease == message.lease end)) do

@@ -1,6 +1,6 @@
---- scan.lua - starts the units that should run and that no node holds: those that are always on, and those
---- with an alarm that is due. Every node with a lease looks for them each second and whenever a lease ends,
---- and starts those whose directory node it is.
+--- scan.lua - starts the units that should be running but that no node owns: always-on units, and units with
+--- a due alarm. Every node with a lease scans the store once a second and whenever a lease ends, and starts
+--- the units for which it is the directory node.
 
 local core = require "dozor.core"
 local claims = require "dozor.failover.claims"
@@ -17,22 +17,22 @@ local util = require "dozor.runtime.util"
 local M = {}
 
 local EVERY_MS = 1000
-local HORIZON_MS = 600000 -- a node that has the store to itself looks this far ahead
+local HORIZON_MS = 600000 -- a node with an exclusive lease looks this far ahead for alarms
 local FIRST_PAUSE_MS, LONGEST_PAUSE_MS = 1000, 60000
 local PRUNE_EVERY_MS, KEEP_IDS_MS = 60000, 24 * 3600 * 1000
 local me = peers.me
 
-local due = {} -- a condition: scan now
+local due = {} -- a condition that starts a scan
 local is_due, is_started = false, false
 local starting = {} -- keys whose start is under way
 local backoffs = {} -- key -> { pause_ms, retry_at, cause }
 
---- The static units that `ensure` is still asking for, by key: { cause }. They may have no record yet.
+--- The static units that `ensure` is still trying to start: key -> { cause }. They may have no record yet.
 M.unstarted = {}
 
 local function is_ready(profile) return profile.is_ready and not profile.is_closed end
 
---- The request for the unit with this key; nil if the key is not a unit's.
+--- Returns a request for the unit with this key, or nil if the key does not belong to a unit.
 local function request_for(key)
   local ids = path.split(key)
   local kind = peers.kinds[ids[1]]
@@ -55,7 +55,8 @@ local function end_backoff(key)
   failures.clear_start(key)
 end
 
---- A node with a newer spec may be away for a moment, so only an operator removes such a child.
+--- Returns the error for a child that no connected node has in its spec. The child is not removed
+--- automatically, because a node with a newer spec may be temporarily down.
 local function unlisted(key)
   local text = "no connected node has it in its spec; to remove it: dozor state forget %s"
   return { code = "child_not_found", message = text:format(key) }
@@ -70,7 +71,7 @@ local function start(key, request)
   back_off(key, outcome.code == "child_not_found" and unlisted(key) or outcome)
 end
 
---- Calls `visit(key, mark)` for each record that is due at that time.
+--- Calls `visit(key, mark)` for each record that is due at `time`.
 local function each_due(time, visit)
   local after = ""
   repeat
@@ -106,7 +107,7 @@ local function is_running(key)
   return directory.locate("start", request).pid ~= nil
 end
 
---- The starts and alarms that keep failing on this node. Waits for the store.
+--- Returns the starts and alarms that keep failing on this node. Waits for the store.
 ---@return dozor.failover.Failure[]
 function M.failing() return failures.report(is_running) end
 
@@ -118,7 +119,8 @@ local function prune()
   until client.call("prune", KEEP_IDS_MS, core.wall_ms()) == 0
 end
 
---- Without other nodes, a record can become due only after this node has released it.
+--- Waits until the next scan. With an exclusive lease and nothing due soon, no scan is needed until this node
+--- releases a record.
 local function pause()
   local removed = claims.removed
   local is_idle = lease_driver.is_exclusive() and #client.call("due", core.wall_ms() + HORIZON_MS, "") == 0
@@ -139,13 +141,14 @@ local function run()
     if core.now() >= prune_at then
       prune_at = core.now() + PRUNE_EVERY_MS
       tasks.start(prune)
-      tasks.start(M.failing) -- it forgets the failures that are over
+      tasks.start(M.failing) -- removes the failures that are resolved
     end
     pause()
   end
 end
 
---- Scans now, and goes on scanning. Failed starts are tried again at once, because the nodes have changed.
+--- Triggers a scan, and starts periodic scanning if necessary. Failed starts are retried at once, because the
+--- cluster has changed.
 function M.wake()
   is_due = true
   for _, backoff in pairs(backoffs) do
@@ -157,8 +160,8 @@ function M.wake()
   is_started = true
 end
 
---- The always-on units that no node holds, by supervisor: how many, and the first few with the cause of their
---- last failed start if this node knows it. Waits for the store.
+--- Returns the always-on units that no node owns, by supervisor. Each entry has their count, and lists the
+--- first few with the cause of their last failed start, if this node knows it. Waits for the store.
 ---@return table<string, { count: integer, first: { path: string, cause: any }[] }>
 function M.missing()
   local missing = {}
@@ -181,7 +184,7 @@ function M.missing()
   return missing
 end
 
---- Why the last start of this unit failed.
+--- Returns why the unit's last start has failed.
 ---@param key string
 ---@return { cause: any, retry_in_ms: number? }?
 function M.failure(key)

@@ -1,6 +1,6 @@
---- shared_supervisor.lua - the functions of `dozor.supervisor` for a supervisor that nodes share by
---- `supervisor.ensure`. They run in the caller. Queries call every local supervisor and merge the replies;
---- changes go through the coordinator.
+--- shared_supervisor.lua - implements `dozor.supervisor` for a supervisor that nodes share through
+--- `supervisor.ensure`. The functions run in the calling process. Queries call every local supervisor and
+--- merge the replies; changes go through the coordinator.
 
 local core = require "dozor.core"
 local check = require "dozor.check"
@@ -35,7 +35,8 @@ local function kind_of(spec)
   return is_independent(spec) and (spec.auto_shutdown or "never") == "never" and "units" or "tree"
 end
 
---- Children of a shared supervisor have restart limits of their own, also where the tree is the unit.
+--- Independent children of a shared supervisor have per-child restart limits by default, even if the whole
+--- tree is one unit.
 local function default_to_per_child(spec)
   local given = spec.restart_intensity or {}
   if not is_independent(spec) or type(given) ~= "table" or given.per_child ~= nil then return end
@@ -95,7 +96,7 @@ end
 ---@field supervisors dozor.Pid[]
 ---@field has_template boolean
 
---- The shared supervisor of that name; nil if no connected node has ensured it.
+--- Returns the shared supervisor with that name, or nil if no connected node has ensured it.
 ---@param name any
 ---@return dozor.failover.Shared?
 function M.find(name)
@@ -108,7 +109,8 @@ end
 
 local GONE = { noproc = true, noconnection = true, call_failed = true }
 
---- The replies of the local supervisors that are still there.
+--- Runs `query` for each local supervisor, and returns the replies. Skips supervisors that have exited or are
+--- unreachable.
 local function call_supervisors(shared, query)
   local replies = {}
   for _, supervisor in ipairs(shared.supervisors) do
@@ -123,7 +125,7 @@ local function call_each(shared, code, value)
   return call_supervisors(shared, function(supervisor) return core_request.call(supervisor, code, value) end)
 end
 
---- The children of all local supervisors by id, because units have no start order.
+--- Returns the children of all local supervisors. They are sorted by id, because units have no start order.
 ---@param children_of fun(supervisor: dozor.Pid): dozor.ChildRecord[]
 ---@return dozor.ChildRecord[]
 function M.children(shared, children_of)
@@ -143,11 +145,11 @@ function M.count_children(shared)
   for _, counts in ipairs(call_each(shared, core_request.COUNT_CHILDREN)) do
     util.add_counts(total, counts)
   end
-  if shared.has_template then total.specs = 1 end -- every local supervisor has the same one
+  if shared.has_template then total.specs = 1 end -- every local supervisor has the same template
   return total
 end
 
---- The statistics of several local supervisors as one supervisor's.
+--- Merges the statistics of several local supervisors.
 ---@param all dozor.SupervisorStats[]
 ---@return dozor.SupervisorStats?
 function M.merge_stats(all)
@@ -173,16 +175,17 @@ local ID = "a string of 1 to 255 bytes with no NUL bytes"
 
 local function is_id(id) return type(id) == "string" and #id >= 1 and #id <= 255 and not id:find "%z" end
 
---- The id becomes part of a key, and a database may refuse a long key for the whole statement.
+--- Runs an operation on a unit. The id is checked first, because it becomes part of a key, and an overlong
+--- key could make the database reject a whole batch.
 local function on_unit(operation, shared, id, request)
   if id and not is_id(id) then check.fail("id", ID, id) end
   request.name, request.id = shared.name, id
   return coordinator.call("unit", { operation, request })
 end
 
---- Starts a child that is always on, unless it runs.
+--- Starts a child as always on, unless it is already running.
 ---@param with? any[]|dozor.ChildSpec
----@param is_manual? boolean also if it is marked as stopped
+---@param is_manual? boolean start the child even if it is marked as stopped
 ---@return dozor.Pid pid
 ---@return boolean created
 function M.ensure_child(shared, id, with, is_manual)
@@ -224,15 +227,15 @@ function M.change_child(shared, id, change)
   end
 end
 
----@param id string|false false: the whole tree
+---@param id string|false the child's id, or false for the whole tree
 ---@param node? string
 ---@return dozor.Pid
 function M.restart_child(shared, id, node)
   return on_unit("restart", shared, id, { is_manual = true, to = node }).pid
 end
 
---- Deletes the records at and below the path of a child that is not a unit. Its processes have ended.
----@param node string the node whose store has them, unless the store is shared
+--- Deletes the records at and below the path of a child that is not a unit. Its processes must have exited.
+---@param node string the node whose store has the records; ignored if the store is shared
 function M.erase(child_path, node)
   if client.shared() or node == core.node() then
     if client.may_exist() then coordinator.call("erase", { path = child_path }) end

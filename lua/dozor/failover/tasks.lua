@@ -1,6 +1,6 @@
---- tasks.lua - concurrency inside the coordinator. A task is a hidden process on the coordinator's worker, so
---- all tasks share the coordinator's tables, and only a wait lets another task run. A condition is a plain
---- table of waiters.
+--- tasks.lua - concurrency inside the coordinator. A *task* is a hidden process on the coordinator's worker,
+--- so all tasks share the coordinator's tables, and another task can run only during a wait. A *condition* is
+--- a plain table that lists the tasks waiting for it.
 
 local core = require "dozor.core"
 local errors = require "dozor.runtime.errors"
@@ -38,7 +38,8 @@ local function run_next()
   if not ok and not core.is_stopping() then log_failure(err) end
 end
 
---- The body of a task's process. It then waits for another task, which costs less than a new process.
+--- The body of a task's process. After each task the process waits for another one, because reuse is cheaper
+--- than a spawn.
 function M.run()
   local runner = { pid = core.self(), token = 0 }
   run_next()
@@ -79,7 +80,7 @@ function M.wake(condition)
 end
 
 --- Calls `fn(item)` for every item of the list, at most `limit` at a time, and waits for all of them. Returns
---- false if the timeout came first; the remaining calls then go on in the background.
+--- false if the timeout came first; the remaining calls then continue in the background.
 ---@param list any[]
 ---@param fn fun(item: any)
 ---@param limit? integer default: all at once

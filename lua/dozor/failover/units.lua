@@ -108,7 +108,7 @@ function M.fail(request, code, message, cause)
   error({ code = code, message = text, supervisor_id = request.name, child_id = id, cause = cause }, 0)
 end
 
---- Whether the unit's supervisor is still registered on this node, and has not been ensured anew.
+--- Whether the unit's supervisor is still registered on this node, and has not been ensured again.
 ---@param unit dozor.failover.Unit
 ---@return boolean
 function M.is_registered(unit) return me.registrations[unit.registration.name] == unit.registration end

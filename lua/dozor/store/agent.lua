@@ -1,15 +1,15 @@
---- agent.lua - `dozor agent`, the process beside a host that runs the store's engine. The host talks to it
---- through sockets in frames (frame.lua). The first frame has the settings (location.lua), and is answered by
---- true. Each later one is a batch of operations (operations.lua), answered by the list of their results.
+--- agent.lua - `dozor agent`, the child process of a host that runs the store's engine. The host sends it
+--- frames (frame.lua) over sockets. The first frame contains the settings (location.lua), and its reply is
+--- true. Each later frame is a batch of operations (operations.lua), and its reply is the list of results.
 ---
---- All batches that arrive during a commit are committed together. A frame { message =, fatal = } reports why
---- the store does not work, and an empty list that it works again. Unless the failure is fatal, the agent
---- tries again; a batch is answered only when it is committed. If the agent is killed, the host sends the
---- unanswered batches to the next one.
+--- The batches that arrive during a commit are committed together. A frame { message =, fatal = } reports why
+--- the store is unavailable, and an empty list reports that it is available again. Unless the failure is
+--- fatal, the agent retries; it replies to a batch only after the commit. If the agent is killed, the host
+--- resends the unacknowledged batches to the next agent.
 ---
 --- A frame { timeline = } on the first socket reports each connection to PostgreSQL.
 ---
---- With the setting `backup` the agent copies the store, answers and ends. With `only_leases` it makes one
+--- With the setting `backup`, the agent copies the store, replies and exits. With `only_leases`, it makes one
 --- attempt at each operation, and ends the host's lease when the host dies.
 
 local ffi = require "ffi"
@@ -27,21 +27,21 @@ local SIGHUP, SIGINT = 1, 2
 local READ_BYTES = 65536
 local FLUSH_MS = 1000
 local STUCK_MS = 10000
-local LONGEST_PAUSE_MS = 250 -- between two attempts to commit; it adds to the length of every outage
-local DYING_MS = 1000 -- from the moment a dying host closes its sockets until it is dead
+local LONGEST_PAUSE_MS = 250 -- the longest pause between commit attempts; it prolongs every outage
+local DYING_MS = 1000 -- how long a host may take to die after its sockets have closed
 
---- An engine's error as a frame. An error in our own code is fatal: repeating the batch would repeat it.
+--- Converts an engine's error to a failure frame. A Lua error is fatal, because a retry would raise it again.
 local function failure_of(err)
   return type(err) == "table" and err or { message = tostring(err), fatal = true }
 end
 
 -- ------------------------------------------------------------------------------------------------ sockets --
 
---- The first one is of the process that started this one: settings come there, then the other sockets, one
---- for each worker. Batches come on those.
+--- The first socket is the control socket, which leads to the "$store" process. It delivers the settings, and
+--- then one more socket for each worker. Batches arrive on the workers' sockets.
 local sockets = { { fd = 3, input = buffer.new() } }
-local watched -- the sockets, then host_fd and signal_fd
-local reply_sockets = {} -- the socket of each batch that is not answered
+local watched -- the array for poll(): the sockets, followed by host_fd and signal_fd
+local reply_sockets = {} -- the socket of each batch that awaits its reply, oldest first
 local is_failing = false
 local host_pid, host_fd, signal_fd
 local host_is_gone = false
@@ -54,9 +54,9 @@ local function watch()
   end
 end
 
---- Waits for the sockets, and notes the host's end. The end of its socket is not the only sign, because a
---- forked child of the host may have a copy: the host may also have died, or have sent SIGTERM. A SIGTERM
---- from anybody else is meant for the whole service, and the host still has to save.
+--- Waits for input, and detects that the host has gone. A forked child of the host may keep the socket open,
+--- so the host's death or a SIGTERM from the host also counts. A SIGTERM from any other process is ignored,
+--- because it is meant for the whole service, and the host still has to save its state.
 local function poll(timeout_ms)
   local count = #sockets
   local ready = C.poll(watched, count + 2, timeout_ms)
@@ -68,7 +68,8 @@ local function poll(timeout_ms)
   return ready > 0 or host_is_gone
 end
 
---- A worker that does not read for so long is stuck: its answers are lost, as with a killed agent.
+--- Writes all bytes. If the worker reads nothing for STUCK_MS, its socket is shut down, which the worker
+--- treats like a killed agent.
 local function write_to(socket, bytes)
   local at, left = ffi.cast("const char *", bytes), #bytes
   local writable = ffi.new("struct pollfd[1]", { { socket.fd, POLLOUT, 0 } })
@@ -86,21 +87,21 @@ end
 
 local AVAILABLE = frame.wrap(buffer.encode {})
 
---- The first socket comes last: its process has pending children started, whose workers must know by then
---- that the store works.
+--- Writes to every socket. The control socket is last, because its notification restarts pending children,
+--- whose workers must already know that the store is available.
 local function notify_all(bytes)
   for i = #sockets, 1, -1 do
     write_to(sockets[i], bytes)
   end
 end
 
---- Sends a batch's results to its socket, and the store's failures and recoveries to all sockets. False: the
---- host has gone, the batch was never acknowledged, and another agent may be at work.
+--- Sends a batch's results to its socket, or a failure or recovery of the store to all sockets. Returns false
+--- if the host has gone; the agent must then stop retrying, because another agent may be using the store.
 local function write(value)
   local bytes = frame.wrap(buffer.encode(value))
   if value.message then
     notify_all(bytes)
-    poll(0) -- while the agent waits for the store it does not read, and would miss the host's end
+    poll(0) -- the agent does not read while it retries, so check here whether the host has gone
   else
     if is_failing then notify_all(AVAILABLE) end
     write_to(table.remove(reply_sockets, 1), bytes)
@@ -109,7 +110,7 @@ local function write(value)
   return not host_is_gone
 end
 
---- Reads once. False: the other end has gone.
+--- Reads from the socket once. Returns false if the other end has closed it.
 local function read_some(socket)
   local room = socket.input:reserve(READ_BYTES)
   local n = tonumber(C.read(socket.fd, room, READ_BYTES))
@@ -117,12 +118,13 @@ local function read_some(socket)
   return n > 0 or n < 0 and (ffi.errno() == EINTR or ffi.errno() == EWOULDBLOCK)
 end
 
---- A socket comes with a byte; a byte alone asks whether the store works.
---- The kernel writes to these buffers. A C pointer does not keep them alive, so take_socket names each one.
+--- The buffers for recvmsg(). A C pointer does not keep a buffer alive, so take_socket refers to each one.
 local byte, control = ffi.new "char[1]", ffi.new "struct control"
 local parts = ffi.new "struct iovec[1]"
 local message = ffi.new "struct msghdr"
 
+--- Reads one byte from the control socket. The byte either carries a worker's socket, or is a probe that asks
+--- whether the store is available. Returns false if the control socket is closed.
 local function take_socket()
   parts[0].bytes, parts[0].size = byte, 1
   message.parts, message.part_count, message.control, message.control_size =
@@ -139,8 +141,7 @@ local function take_socket()
   return n > 0 or n < 0 and ffi.errno() == EINTR
 end
 
---- Closes a socket. Its descriptor is forgotten, so that no answer goes to a later socket with the same
---- number.
+--- Closes a socket. Its descriptor is cleared, so that no reply goes to a later socket with the same number.
 local function drop(i)
   C.close(sockets[i].fd)
   sockets[i].fd = -1
@@ -169,7 +170,8 @@ local function gather(input)
   end
 end
 
---- False: the host has gone; its last batches are in `input`.
+--- Waits for batches, and adds them to `input`. If the host has gone, adds its last batches and returns
+--- false.
 local function read(input)
   poll(host_is_gone and 0 or -1)
   gather(input)
@@ -183,7 +185,7 @@ end
 
 -- ------------------------------------------------------------------------------------------------ commits --
 
---- The operations of all batches that are complete, and how many there are in each.
+--- Removes the complete batches from `input`. Returns all their operations, and the size of each batch.
 local function take_batches(input)
   local all, sizes = {}, {}
   for bytes in frame.next, input do
@@ -194,7 +196,7 @@ local function take_batches(input)
   return all, sizes
 end
 
---- Answers each batch with its part of the results.
+--- Replies to each batch with its part of the results.
 local function send_results(host, sizes, results)
   local at = 0
   for _, size in ipairs(sizes) do
@@ -205,7 +207,8 @@ local function send_results(host, sizes, results)
   return true
 end
 
---- Commits the batches, however long it takes. False: the host has gone, and they were never acknowledged.
+--- Commits the batches, and retries until that succeeds. Returns false if the host has gone or the failure is
+--- fatal.
 local function commit(engine, host, all, sizes)
   local pause_ms = 50
   while true do
@@ -218,7 +221,7 @@ local function commit(engine, host, all, sizes)
   end
 end
 
---- Runs the engine's periodic work. False: the store is lost, or the host has gone.
+--- Runs the engine's periodic maintenance. Returns false if it has failed fatally, or the host has gone.
 local function maintain(engine, host)
   if not engine.maintain then return true end
   local ok, err = pcall(engine.maintain)
@@ -226,9 +229,9 @@ local function maintain(engine, host)
 end
 
 --- Serves until the host has gone, then commits its last batches.
----@param engine table has commit(engine, batch), and optionally maintain(), called a second after a commit
----@param host table the functions of `host` below, or what a simulator has instead
----@param input string.buffer what has come already
+---@param engine table has `commit`, and optionally `maintain`, which is called FLUSH_MS after a commit
+---@param host table the table `host` below, or the simulator's replacement for it
+---@param input string.buffer the bytes that have already been received
 function M.serve(engine, host, input)
   local has_host, maintain_at = true, nil
   while has_host do
@@ -259,8 +262,9 @@ local host = {
 
 -- ------------------------------------------------------------------------------------------------- leases --
 
---- Answers each lease operation with { result } or a failure, until the host closes the socket or dies. Only
---- the pidfd proves death: a host that has closed the socket may still be running its owners.
+--- Replies to each lease operation with { result } or a failure, until the host closes the socket or dies.
+--- Only the pidfd proves that the host is dead: a host that has closed the socket may still be running its
+--- owners.
 local function serve_leases(engine, lease)
   local socket = sockets[1]
   while true do
@@ -291,13 +295,14 @@ local function back_up(settings)
   end)
 end
 
---- The agent ignores the terminal's Ctrl-C, because the host saves until its own end.
+--- Runs the agent. It ignores SIGHUP and SIGINT from the terminal, because the host keeps saving until it
+--- exits.
 function M.main()
   for _, number in ipairs { SIGHUP, SIGINT } do
     C.signal(number, ffi.cast("void (*)(int)", 1))
   end
   signal_fd = posix.catch_sigterm()
-  C.umask(63) -- the store's files are for their owner only
+  C.umask(63) -- 077: only the owner may access the store's files
   local settings
   repeat
     if not read_some(sockets[1]) then return end

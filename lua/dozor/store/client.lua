@@ -1,5 +1,5 @@
---- client.lua - the host's store, as every process uses it. operations.lua lists the operations. Those that
---- the processes of a worker ask at the same time are sent together. The store opens on first use.
+--- client.lua - the interface through which every process uses the host's store. operations.lua lists the
+--- operations. Concurrent operations from one worker are sent as a batch. The store is opened on first use.
 
 local core = require "dozor.core"
 local buffer = require "string.buffer"
@@ -13,11 +13,12 @@ local spawn = require "dozor.runtime.spawn"
 
 local M = {}
 
-local GONE = { noproc = true, call_failed = true } -- the process that is asked: the agent was killed
+local GONE = { noproc = true, call_failed = true } -- the errors of a call after the agent was killed
 local PAUSE_MS = 20
 local WATCH_MS = 250 -- the period of watch_batches
---- After so many periods a batch is late, and a stop need not wait for it. With a shared store that is about
---- when the lease lapses: a child that is moved during a slow commit must still answer its call.
+--- After this many periods a batch is *late*, and the processes that wait for it can be stopped. With a
+--- shared store that is about when the lease lapses, because a child that is moved during a slow commit must
+--- still reply to its call.
 local LATE_AGE = location.shared() and 9 or 2
 local LOCKED_PAUSE_MS = 200
 local LEASE_MS = 2000
@@ -33,13 +34,13 @@ local describe_wait = core.describe_wait
 -- --------------------------------------------------------------------------------------- the host's store --
 
 local has_agent = core.store ~= "memory" and not core.simulated
-local store -- the pid to ask: this worker's connection to the agent, or the host's process for the store
+local store -- the pid that receives batches: this worker's connection to the agent, or "$store"
 
 M.directory, M.file_name, M.shared = location.directory, location.file_name, location.shared
 
---- The message that asks "$store" why it does not work.
+--- The request to which "$store" replies with its current error.
 M.GET_ERROR = "?"
---- The cause while "$store" waits for its agent's first answer. It answers nobody until then.
+--- The error while "$store" waits for its agent's first reply. It handles no calls during that time.
 M.OPENING = "the store has not been opened yet"
 
 local function send_and_wait(dest, message, timeout_ms)
@@ -48,7 +49,7 @@ local function send_and_wait(dest, message, timeout_ms)
   return result()
 end
 
---- Returns the process of this name, and starts it if need be.
+--- Returns the process with this name, and spawns it if necessary.
 local function find_or_spawn(behavior, name, own_worker)
   local opts = { name = name, own_worker = own_worker, timeout_ms = "infinity" }
   local ok, found = pcall(spawn.hidden, behavior, nil, opts)
@@ -57,7 +58,8 @@ local function find_or_spawn(behavior, name, own_worker)
   error(found.reason or found, 0)
 end
 
---- The process "$store/opened". Its first question also finds out at once if a database is not up.
+--- The behaviour of "$store/opened". It reads the store's id, which also reveals at once if the database is
+--- down.
 local opened = {}
 
 function opened.init() core.cast(self(), "identify") end
@@ -66,9 +68,9 @@ function opened.handle_cast()
   if has_agent then location.expect_id(M.store_id()) end
 end
 
---- Starts the store's processes, and returns the one that this worker asks. "$store/opened" marks a store
---- that has been open, so it starts only when "$store" has answered: somebody else may have started that, and
---- it may still be opening the file.
+--- Starts the store's processes, and returns the one that receives this worker's batches. The existence of
+--- "$store/opened" shows that the store has been opened. It is therefore started only after a reply from
+--- "$store", which another process may have started and which may still be opening the file.
 local function start()
   local found = find_or_spawn("dozor.store.service", "$store", not core.simulated)
   if has_agent then send_and_wait(found, M.GET_ERROR, "infinity") end
@@ -93,7 +95,7 @@ function M.open()
   end
 end
 
---- Has this host opened its store? The process "$store" does not tell: it ends with each agent.
+--- Whether this host has opened its store. "$store" does not show that, because it exits with each agent.
 ---@return boolean
 function M.is_open() return store ~= nil or core.whereis_dest "$store/opened" ~= nil end
 
@@ -103,7 +105,7 @@ local function file_exists(path)
   return file ~= nil
 end
 
---- May there be records: of this host, of an earlier one, or of another node?
+--- Whether the store may contain records, from this host, an earlier host or another node.
 ---@return boolean
 function M.may_exist()
   if M.is_open() then return true end
@@ -114,21 +116,21 @@ function M.may_exist()
   return core.store ~= nil or file_exists(M.directory())
 end
 
---- Is there a directory to write in? It is made if need be.
+--- Creates the directory if necessary, and returns whether it is writable.
 local function is_usable(directory)
   local uv = require "dozor.uv"
   uv.fs_mkdir(directory, 448) -- rwx for the owner
   return uv.fs_access(directory .. "/", "W")
 end
 
---- Opens the store at the host's start, so that a failure is reported at once; but later if the name of its
---- file is not settled or another node has yet to make it.
+--- Opens the store when the host starts, so that a failure is reported at once. Does nothing if the file's
+--- name may still change, or if another node has yet to create the file.
 function M.open_for_host()
   local exists, is_settled = M.may_exist(), M.shared() or core.is_clustered()
   if exists and (is_settled or core.store and not is_usable(core.store)) then return M.open() end
 end
 
---- Why the store does not work; nil: it does, or there is none.
+--- Returns why the store is unavailable, or nil if it is available or has not been started.
 ---@return string?
 function M.current_error()
   if not core.whereis_dest "$store" then return end
@@ -153,7 +155,7 @@ local function send_batch(message)
   return reply.pieces and fetch_pieces(dest, reply.pieces) or reply
 end
 
---- Sends a batch until it is answered: it is repeated when the agent was killed.
+--- Sends a batch and returns the reply. Sends the batch again whenever the agent is killed.
 ---@param message any[] see connection.lua
 ---@return any[]|{ cause: string } results
 local function send_with_retry(message)
@@ -169,19 +171,19 @@ end
 
 -- ------------------------------------------------------------------------------------------------ batches --
 
---- A process adds its operation to the last batch of a queue and waits, so it can be stopped or killed at any
---- moment. Carriers are processes that send the batches. `try` has a queue of its own, because the carriers
---- of `call` wait while the store does not work.
+--- A process only adds its operation to the last batch of a queue and waits, so it can be stopped or killed
+--- at any moment. Separate *sender* processes send the batches. `try` has its own queue, because the senders
+--- of the other queue block while the store is unavailable.
 local function new_queue(fails_fast)
   return { waiting = {}, sent = {}, idle = {}, bytes = frame.new_buffer(), late = 0, fails_fast = fails_fast }
 end
 
 local blocking, fail_fast = new_queue(false), new_queue(true)
 local has_senders = false
-local watcher -- { pid =, token = } while it waits for a batch to be sent
+local watcher -- { pid =, token = } of watch_batches, while no batch is in flight
 
 local LATENCY_BUCKETS = { 0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1, 5 }
-local latency, backlog -- metrics, defined when the carriers start
+local latency, backlog -- metrics, defined when the senders start
 local reported = 0 -- this worker's share of the backlog
 
 local function define_metrics()
@@ -237,7 +239,8 @@ local function age_batches(queue)
   end
 end
 
---- This process wakes those that wait for a late batch, or behind one, so that they become stoppable.
+--- The body of a process that wakes the processes waiting for a late batch, or for a batch queued after it,
+--- so that they can make themselves interruptible.
 local function watch_batches()
   while true do
     if #blocking.sent + #fail_fast.sent == 0 then
@@ -285,13 +288,13 @@ local function run_sender(queue)
   end
 end
 
---- A process of its own starts them, because the caller may be killed halfway.
+--- Starts the senders from a separate process, because the caller may be killed halfway through.
 local function start_senders()
   has_senders = true
   local ok, err = pcall(spawn.hidden, function()
     define_metrics()
     spawn.hidden(watch_batches)
-    for _, queue in ipairs { blocking, blocking, fail_fast, fail_fast } do -- one sends while the other wakes
+    for _, queue in ipairs { blocking, blocking, fail_fast, fail_fast } do -- two batches in flight per queue
       spawn.hidden(function() run_sender(queue) end)
     end
   end)
@@ -299,8 +302,8 @@ local function start_senders()
   if not ok then error(err, 0) end
 end
 
---- Adds an operation to the open batch, which wakes `pid` when it is answered. Returns the batch and the
---- operation's place in it.
+--- Adds an operation to the open batch, whose reply wakes `pid`. Returns the batch and the operation's index
+--- in it.
 local function enqueue(queue, operation, pid, token)
   queue.bytes:encode(operation)
   local batch = queue.open or open_batch(queue)
@@ -312,7 +315,8 @@ local function enqueue(queue, operation, pid, token)
   return batch, place
 end
 
---- Queues the operation and waits. Returns its batch, which then has results or an error, and its place.
+--- Queues the operation and waits. Returns its batch, which then has results or an error, and its index in
+--- the batch.
 local function submit(queue, operation)
   if not has_senders then
     operation = buffer.decode(encode(operation)) -- the caller may reuse its table during the wait
@@ -378,8 +382,8 @@ function M.call_all(list)
   M.run(list[#list]) -- batches are committed in order
 end
 
---- Like `call`, but returns nil and the error `store_unavailable` while the store is known not to work. The
---- operation may still be committed later.
+--- Like `call`, but returns nil and the error `store_unavailable` while the store is known to be unavailable.
+--- The operation may still be committed later.
 ---@param name string
 ---@param ... any
 ---@return any
@@ -394,7 +398,7 @@ function M.try(name, ...)
   return value
 end
 
---- The store's random id. Waits like `call`.
+--- Returns the store's random id. Waits like `call`.
 ---@return string
 function M.store_id() return M.call "store_id" end
 
@@ -409,13 +413,13 @@ function M.is_exclusive() return not M.shared() or runtime_settings.get "is_stor
 ---@param is_exclusive boolean
 function M.set_exclusive(is_exclusive) runtime_settings.set("is_store_exclusive", is_exclusive) end
 
---- The latest PostgreSQL timeline that this host knows of, or 0. A promotion begins a new timeline.
+--- Returns the latest PostgreSQL timeline that this host knows of, or 0. A promotion begins a new timeline.
 ---@return integer
 function M.timeline()
   return math.max(runtime_settings.get "store_timeline" or 0, runtime_settings.get "records_timeline" or 0)
 end
 
---- From now on, the host uses no server on an earlier timeline. Only the holder of the lease may call it.
+--- Makes the host refuse servers on an earlier timeline. Only the lease driver may call this.
 ---@param timeline integer
 function M.require_timeline(timeline)
   if timeline <= (runtime_settings.get "store_timeline" or 0) then return end
@@ -423,7 +427,8 @@ function M.require_timeline(timeline)
   core.cast("$store", { timeline = false })
 end
 
---- Nobody competes for the lease of a store that is not shared, so it needs no agent of its own.
+--- If the store is not shared, no other node can expire the lease, so lease operations need no separate
+--- agent.
 local function run_lease_operation(operation)
   if core.simulated and core.store ~= "memory" then
     return require("dozor.store.simulated").lease(operation)
@@ -440,11 +445,11 @@ local function run_lease_operation(operation)
   )
 end
 
---- Makes one attempt at a lease operation, and waits 2 s at most. It never raises. Only one process of a host
---- may call it, and an operation that has failed may still take effect.
+--- Makes one attempt at a lease operation, and waits at most 2 s. Never raises. Only one process of a host
+--- may call this function. An operation that has failed may still take effect.
 ---@param name "enter"|"renew"|"expire"|"leave" see operations.lua
----@param ... any its arguments
----@return any result nil if it failed
+---@param ... any the operation's arguments
+---@return any result nil if the operation has failed
 ---@return string? cause
 function M.lease(name, ...)
   local ok, reply = pcall(run_lease_operation, { name, ... })

@@ -1,6 +1,6 @@
---- connection.lua - a worker's connection to the agent (agent.lua), and the process that has it. Requests
---- gather while the agent commits earlier ones.
---- The process ends with the connection. Unanswered requests are then repeated on the next one.
+--- connection.lua - a worker's connection to the agent (agent.lua), and the process that owns it. Requests
+--- are queued while the agent commits earlier ones. The process exits when the connection closes, and
+--- client.lua then resends the pending requests on a new connection.
 
 local core = require "dozor.core"
 local buffer = require "string.buffer"
@@ -9,20 +9,20 @@ local process = require "dozor.process"
 
 local PIECE_BYTES = 4 * 1024 * 1024
 local IN_FLIGHT = 2 -- batches: one is committed while the next one is written
-local CHECK_MS = 250 -- between two checks of batches without an answer
+local CHECK_MS = 250 -- the interval between checks while batches are in flight
 
 local M = {}
 M.__index = M
 
---- The time without an answer after which the store counts as unavailable.
+--- The time without a reply after which the store counts as unavailable.
 M.SILENT_MS = 5000
 
-local pieces_for = {} -- pid -> the pieces of its results that it has not fetched yet
+local pieces_for = {} -- pid -> the pieces of a large result, until the last one is fetched
 
---- Replies with results. If they are too large for a message, the reply is { pieces = count }, and the asker
---- fetches each with { piece = number, pid = }.
+--- Replies with the results. If they are too large for a message, the reply is { pieces = count }, and the
+--- caller fetches each piece with { piece = number, pid = }.
 ---@param from dozor.From
----@param pid dozor.Pid the asker
+---@param pid dozor.Pid the caller
 ---@param results any[]
 function M.reply(from, pid, results)
   if pcall(process.reply, from, results) then return end
@@ -62,7 +62,7 @@ local function flush(self)
   self.in_flight[self.last], self.callers = self.callers, {}
 end
 
---- Each asker gets the results of its operations.
+--- Sends each caller of the oldest batch the results of its operations.
 local function on_results(self, results)
   local callers, at = self.in_flight[self.first], 0
   self.in_flight[self.first], self.first = nil, self.first + 1
@@ -74,7 +74,7 @@ local function on_results(self, results)
   end
 end
 
---- Answers the askers that do not wait for a store that has stopped working. Returns the others.
+--- Sends the store's error to the callers that fail fast. Returns the other callers.
 local function fail_callers(self, callers)
   local waiting = {}
   for _, caller in ipairs(callers) do
@@ -88,8 +88,8 @@ local function fail_callers(self, callers)
   return waiting
 end
 
---- A message of the agent: a batch's results, { message = } when the store does not work, or an empty list
---- when it does again.
+--- Handles a frame from the agent: a batch's results, { message = } if the store is unavailable, or an empty
+--- list when it is available again.
 ---@param value any[]|{ message: string }
 function M:on_frame(value)
   if self.checks and not value.silent_ms then self.checks = 0 end
@@ -102,9 +102,8 @@ function M:on_frame(value)
   self.callers = fail_callers(self, self.callers)
 end
 
---- The answer comes later, or at once.
----@param message any[] the encoded operations, how many there are, whether the asker gives up while the store
---- does not work, and the asker's pid
+--- Queues a request, and defers the reply. A caller that fails fast gets the store's current error at once.
+---@param message any[] { encoded operations, their count, whether the caller fails fast, the caller's pid }
 ---@param from dozor.From
 function M:call(message, from)
   local operations, count, fails_fast = message[1], message[2], message[3]
@@ -119,9 +118,9 @@ function M:call(message, from)
   return process.NOREPLY
 end
 
---- Call for each message "check", which arrives while batches are waiting. An agent that is frozen, or hangs
---- on its disk or database, cannot report that itself. Checks are counted instead of time, because this
---- worker may be the one that was frozen.
+--- Handles the timer message "check", which arrives while batches are in flight. An agent that is frozen, or
+--- blocked on its disk or database, cannot report that itself. The function counts checks instead of
+--- measuring time, because this worker itself may have been frozen.
 function M:check()
   if self.first > self.last then
     self.checks = nil
@@ -135,7 +134,7 @@ function M:check()
   process.cast("$store", { message = message, silent_ms = silent_ms })
 end
 
---- The behaviour of the process. The host's process for the store gives the other end to the agent.
+--- The behaviour of the connection's process. "$store" passes the other end of the socket to the agent.
 M.behavior = {}
 
 function M.behavior.init()
@@ -171,7 +170,8 @@ end
 
 function M.behavior.handle_info(_, self) self:check() end
 
---- Takes the news that the agent is silent. The probe comes after it, so that the agent's answer does, too.
+--- Handles a report that the agent is silent. The probe is sent afterwards, so that the agent's reply to the
+--- probe cannot arrive before the report.
 function M.behavior.handle_cast(failure, self)
   self:on_frame(failure)
   process.cast("$store", { probe = true })

@@ -1,6 +1,7 @@
---- durable.lua - a durable behaviour's state as the value of a record: the list { behaviour, version, known
---- fields, saved fields }, packed. A known field that is not saved was nil. A field that is not known is
---- newer than the record, and keeps the value that `init` gave it.
+--- durable.lua - converts between a durable behaviour's state and the value of its record. The value is the
+--- packed list { behaviour, version, known fields, saved fields }. A known field that is not among the saved
+--- fields was nil. A field that is not known was added to the code after the save, and keeps its value from
+--- `init`.
 
 local core = require "dozor.core"
 local check = require "dozor.check"
@@ -63,7 +64,7 @@ function M.encode(saved)
   return pack(saved.fields, "state", head_of(saved.behavior, saved.version, saved.known))
 end
 
---- Why this behaviour must not get the record; nil if it may.
+--- Returns an error if the behaviour must not use the record, or nil.
 ---@param key string
 ---@param saved dozor.store.Saved
 ---@param name string
@@ -99,13 +100,14 @@ end
 -- ------------------------------------------------------------------------------------------------ writing --
 
 ---@class dozor.store.Layout how one process's state is packed
----@field head string the record's value up to its saved fields
----@field names? string[] the durable fields; nil: the whole state
----@field is_durable? table<string, true> the same as a set
----@field picked? table a table for them. It also has the saved fields that only newer code knows
+---@field head string the packed part of the value that precedes the saved fields
+---@field names? string[] the durable fields, or nil if the whole state is durable
+---@field is_durable? table<string, true> `names` as a set
+---@field picked? table reused to collect the durable fields; also keeps the fields that only newer code knows
 ---@field is_checked? boolean the names have been checked for misspellings
 
---- The layout of a behaviour with a list of durable fields. All its processes can share it.
+--- Returns the behaviour's layout. If the behaviour lists its durable fields, its processes can share the
+--- layout.
 ---@return dozor.store.Layout
 function M.layout(name, behavior)
   local names = behavior.durable ~= true and behavior.durable or nil
@@ -113,7 +115,7 @@ function M.layout(name, behavior)
   return { head = head, names = names, is_durable = names and util.set_of(names), picked = names and {} }
 end
 
---- The record's value for a state.
+--- Returns the record's value for a state.
 ---@param layout dozor.store.Layout
 ---@return string
 function M.value(layout, state)
@@ -140,7 +142,7 @@ local function largest_field(layout, state)
 end
 
 --- Raises `too_large` above 1 MiB, and logs a warning above 64 KiB. Returns whether it has warned.
----@param value string what M.value has just returned
+---@param value string the result of the latest `M.value`
 ---@param has_warned? boolean
 function M.check_size(key, layout, state, value, has_warned)
   if #value <= WARN_BYTES or has_warned and #value <= MAX_BYTES then return has_warned end
@@ -167,9 +169,9 @@ local function is_blank_value(value, id)
     or type(value) == "table" and next(value) == nil
 end
 
---- Whether a new state needs no record yet, because `init` will make the same one again: each durable field
---- is nil, false, 0, "", {} or the child's id. So reading a child with a made-up id leaves nothing in the
---- store.
+--- Whether a new state needs no record yet, because `init` will create the same state again: each durable
+--- field is nil, false, 0, "", {} or the child's id. A read-only call to an arbitrary id therefore leaves
+--- nothing in the store.
 local function is_blank(layout, state, id)
   if type(state) ~= "table" then return is_blank_value(state, id) end
   for field, value in pairs(state) do
@@ -178,8 +180,8 @@ local function is_blank(layout, state, id)
   return true
 end
 
---- The table that `init` made stays the state, because it may have a metatable, and callbacks may refer to
---- it.
+--- Restores a state with `durable = true`. The saved fields are merged into the table from `init`, because
+--- that table may have a metatable, and callbacks may refer to it.
 local function restore_whole(name, behavior, state, saved)
   local known, is_complete = saved and saved.known or {}, true
   local is_known = util.set_of(known)
@@ -197,7 +199,8 @@ local function restore_whole(name, behavior, state, saved)
   return state, { head = head_of(name, behavior.version or 1, known) }, is_complete
 end
 
---- Fields that only newer code of the same version knows are saved again as they are.
+--- Restores the listed durable fields. Fields that only newer code of the same version knows are preserved
+--- for later saves.
 local function restore_fields(name, behavior, layout, state, saved)
   local fields = type(saved.fields) == "table" and saved.fields or {}
   local is_known, is_durable, is_complete = util.set_of(saved.known), layout.is_durable, true
@@ -220,7 +223,7 @@ local function restore_fields(name, behavior, layout, state, saved)
     is_complete
 end
 
---- The field of the state that a durable field probably misspells, if there is one.
+--- Returns the state's field of which the durable `field` is probably a misspelling, if there is one.
 local function likely_spelling(layout, state, field)
   local similar = {}
   for other in pairs(state) do
@@ -243,13 +246,13 @@ local function warn_of_misspellings(name, layout, state)
   end
 end
 
---- Lays a record over the state that `init` made.
----@param layout dozor.store.Layout the behaviour's
----@param saved? dozor.store.Saved nil: there is no record
+--- Merges a record into the state that `init` has returned.
+---@param layout dozor.store.Layout the behaviour's layout
+---@param saved? dozor.store.Saved nil if there is no record
 ---@param id string the child's id
 ---@return any state
----@return dozor.store.Layout layout this process's
----@return string? value the value that needs no save; nil if the first turn must save the state
+---@return dozor.store.Layout layout the layout for this process
+---@return string? value the encoded state, or nil if the first turn must save the state
 function M.restore(name, behavior, layout, state, saved, id)
   if layout.names and not layout.is_checked then
     layout.is_checked = true

@@ -1,18 +1,19 @@
---- files.lua - the files of an SQLite store: locks, flushing, backups, and the checks that nobody has changed
---- them behind SQLite's back. It runs outside a host. Every function raises { message =, fatal = }.
+--- files.lua - the files of an SQLite store: locks, flushing, backups, and checks that no other program has
+--- changed the files. This module runs outside a host. Every function raises { message =, fatal = }.
 ---
---- NAME.db has the records, NAME.db-wal the latest commits, and NAME.db-leases the leases. NAME.db.lock is
---- locked while the store is in use, and NAME.db.turn while one of several nodes writes.
+--- NAME.db contains the records, NAME.db-wal the latest commits, and NAME.db-leases the leases. NAME.db.lock
+--- is locked while the store is in use. NAME.db.turn is the write lock of the nodes that share the store.
 ---
---- SQLite applies a log to whatever file it finds beside it, such as a backup that was copied there after a
---- power cut. So a file that is opened without a log gets a random stamp in its header, which the lock file
---- repeats. A log belongs only to the file with that stamp.
+--- SQLite applies a write-ahead log to any database file with the matching name, even to a backup that was
+--- copied there after a power failure. To detect that, a database that is opened without a log gets a random
+--- *stamp* in its header, and the lock file keeps a copy. A log is valid only for the database with that
+--- stamp.
 
 local ffi = require "ffi"
-local uv = require "luv"
 local operations = require "dozor.store.operations"
 local posix = require "dozor.store.posix"
 local sqlite = require "dozor.store.sqlite"
+local uv = require "luv"
 
 local C = ffi.C
 local M = {}
@@ -20,8 +21,8 @@ local M = {}
 local LOCK_SH, LOCK_EX, LOCK_NB, LOCK_UN = 1, 2, 4, 8
 local SEEK_END = 2
 local OWNER_ONLY = 384 -- rw-------
-local LOCK_MS = 2000 -- how long the agent of a host that was killed may still be at work
-local CHECK_MS = 20 -- a commit checks the files, unless that was done more recently
+local LOCK_MS = 2000 -- how long the agent of a host that was killed may keep the lock
+local CHECK_MS = 20 -- the minimum interval between the file checks that follow commits
 local NO_STAMP = 0
 
 local function fail(fatal, text, ...) error({ message = text:format(...), fatal = fatal }, 0) end
@@ -43,7 +44,8 @@ end
 
 local function directory_of(path) return path:match "^(.*)/" or "." end
 
---- Closing a descriptor drops SQLite's locks on that file, so this is not for a file that SQLite has open.
+--- Flushes a file or directory. SQLite must not have it open, because closing any descriptor of a file
+--- releases SQLite's locks on that file.
 local function flush(path)
   local fd = open(path, "r")
   must(path, uv.fs_fsync(fd))
@@ -52,7 +54,7 @@ end
 
 -- -------------------------------------------------------------------------------------------------- locks --
 
---- A store belongs to one host at a time, or to nodes that all share it.
+--- Locks the store: exclusively for a single host, or in shared mode for nodes that share it.
 ---@return integer fd
 local function lock(path, shared)
   local fd = create(path)
@@ -65,7 +67,8 @@ local function lock(path, shared)
   return fd
 end
 
---- Agents that share a file write in turn. SQLite itself would let them sleep and try again.
+--- Calls `fn` while holding the write lock of a shared file. Waiting for flock() is faster than SQLite's own
+--- locking, which sleeps and retries.
 ---@param turn integer? the descriptor to lock; nil if the file is not shared
 local function in_turn(turn, path, fn, ...)
   if not turn then return fn(...) end
@@ -86,7 +89,8 @@ end
 
 local function note_stamp(lock_fd, stamp) uv.fs_write(lock_fd, ("opened %010d\n"):format(stamp), 0) end
 
---- The stamp in the file's header (SQLite's user_version). False if the file is not in WAL mode, as a backup.
+--- Returns the stamp in the file's header (SQLite's user_version), or false if the file is not in WAL mode,
+--- as is the case for a backup.
 local function header_stamp(fd)
   local header = uv.fs_read(fd, 64, 0) or ""
   if #header < 64 or header:byte(19) ~= 2 then return false end
@@ -99,7 +103,8 @@ local function has_stamp(fd, stamp)
   return found and (stamp == NO_STAMP or found == stamp)
 end
 
---- The lock file has no stamp while the header changes, so that a crash leaves no false alarm.
+--- Sets up and stamps the database. The lock file's stamp is cleared while the header changes, so that a
+--- crash in between does not cause a mismatch.
 local function set_up(store, db)
   local has_log = size_of(store.path .. "-wal") ~= nil
   if
@@ -120,7 +125,8 @@ local function refuse_deleted(path)
   if not size_of(path) then fail(true, "%s: the file was deleted while in use", path) end
 end
 
---- To SQLite an empty file is a new one. The lock file is empty, too, until the store has been opened once.
+--- SQLite would treat an empty file as a new database. A lock file that is not empty shows that the store has
+--- been opened before.
 local function refuse_truncated(path)
   if size_of(path) ~= 0 or size_of(path .. ".lock") == 0 then return end
   fail(
@@ -139,7 +145,7 @@ local function refuse_foreign_log(store)
   fail(true, text, path, path:match "[^/]*$", path)
 end
 
---- Writes to a file that was deleted or replaced succeed, and are lost.
+--- Writes to a file that was deleted or replaced would succeed, but be lost.
 local function refuse_replaced(path, opened)
   refuse_deleted(path)
   local now = uv.fs_stat(path)
@@ -153,8 +159,8 @@ local function check_records_file(store)
   fail(true, "%s: the file was overwritten while in use", store.path)
 end
 
---- SQLite never shortens a log that is in use. After another program has, SQLite would write beyond the end
---- and leave a hole, so this check runs around every commit.
+--- SQLite never truncates a log that is in use. If another program does, SQLite writes beyond the end and
+--- leaves a hole, so this check runs before and after every commit.
 local function check_log_size(store)
   if not store.log then return end
   local size = tonumber(C.lseek(store.log, 0, SEEK_END))
@@ -162,7 +168,7 @@ local function check_log_size(store)
   store.log_size = size
 end
 
---- SQLite has the other files open from the first commit on.
+--- Checks all files of the store. Call it only after the first commit, which opens the log and the leases.
 local function check_files(store)
   check_records_file(store)
   local log, leases = store.path .. "-wal", store.path .. "-leases"
@@ -192,7 +198,8 @@ local function is_in_use(path)
   return is_locked
 end
 
---- A host gets a new file when its node or its script is renamed. That must not go unnoticed.
+--- Reports unused stores in the same directory, because a host gets a new, empty file when its node or its
+--- script is renamed.
 local function check_neighbours(settings)
   local directory = directory_of(settings.path)
   for name in uv.fs_scandir_next, must(directory, uv.fs_scandir(directory)) do
@@ -211,23 +218,24 @@ end
 
 -- ------------------------------------------------------------------------------------------------- engine --
 
---- Takes a turn only to create the file, so that a stuck save does not keep a new lease agent from working.
+--- Takes the write lock only to create the file, so that a stuck save does not block a new lease agent.
 local function open_leases(settings)
   local path, db = settings.path, sqlite.open(settings)
   if (size_of(path .. "-leases") or 0) == 0 then in_turn(create(path .. ".turn"), path, db.set_up, db) end
   return db
 end
 
---- It runs in turn, because a file that another node is creating is empty, too.
+--- Must run under the write lock, because a file that another node is creating would look truncated.
 local function open_records(store, settings)
   local path = store.path
   if settings.is_replacement then refuse_deleted(path) end
   if not size_of(path) then check_neighbours(settings) end
   refuse_truncated(path)
   local db = sqlite.open(settings)
-  store.fd = open(path, "r") -- it stays open, see flush
+  store.fd = open(path, "r") -- never closed; see `flush`
   refuse_foreign_log(store)
-  if not settings.is_replacement then set_up(store, db) end -- else the first commit does, which waits for a full disk
+  -- A replacement agent leaves the setup to its first commit, which is retried if the disk is full.
+  if not settings.is_replacement then set_up(store, db) end
   store.stat, store.stamp = uv.fs_fstat(store.fd), noted_stamp(store.lock)
   return db
 end
@@ -243,13 +251,14 @@ function M.open(settings)
   local db = in_turn(turn, path, open_records, store, settings)
   local engine, is_open = {}, true
 
-  --- Closing writes the log into the file, so both must still be ours.
+  --- Closing checkpoints the log into the database, so it is skipped if either file has been tampered with.
   function engine.close()
     if is_open and pcall(check_records_file, store) and pcall(check_log_size, store) then db:close() end
     is_open = false
   end
 
-  --- Closes the store before it reports a loss, which ends the agent. That rescues a log that was deleted.
+  --- Checks the files. A failure ends the agent, so the store is closed first, which saves the contents of a
+  --- deleted log.
   local function check()
     local ok, err = pcall(check_files, store)
     if ok then return end
@@ -262,7 +271,7 @@ function M.open(settings)
     local ok, results =
       pcall(in_turn, turn and not operations.only_reads(batch) and turn, path, db.commit, db, batch)
     if not ok then
-      check_records_file(store) -- a better cause than SQLite's
+      check_records_file(store) -- may raise a more specific error than SQLite's
       error(results, 0)
     end
     check_log_size(store)
@@ -270,7 +279,7 @@ function M.open(settings)
     return results
   end
 
-  --- Flushes the log, unless each commit does.
+  --- Flushes the log, unless every commit already flushes it.
   function engine.maintain()
     check()
     if settings.flush then return end
@@ -301,7 +310,8 @@ local function copy(db, file, finish)
   error(err, 0)
 end
 
---- Copies the store to the file `settings.backup`, which gets its name when it is complete and on the disk.
+--- Copies the store to the file `settings.backup`. The copy gets that name only when it is complete and
+--- flushed.
 ---@param settings dozor.store.Settings
 ---@param is_cancelled fun(): boolean
 function M.back_up(settings, is_cancelled)
@@ -316,8 +326,8 @@ function M.back_up(settings, is_cancelled)
   end)
 end
 
---- Keeps the store's present records under a free name, and returns that name. The file itself stays until
---- the backup takes its place, so that an interrupted restore cannot look like a new store.
+--- Preserves the store's current records under an unused name, and returns that name. The original file stays
+--- until the backup replaces it, so that an interrupted restore cannot look like a new store.
 local function set_aside(path)
   local n = 0
   local aside
@@ -333,7 +343,7 @@ end
 --- Replaces the records of a store that no host uses with those of a backup.
 ---@param backup string
 ---@param path string the store's file; it need not exist
----@return string? aside where its earlier records are now
+---@return string? aside the file that now contains the store's previous records
 function M.restore(backup, path)
   local source = must(backup, uv.fs_stat(backup))
   local owner = must(directory_of(path), uv.fs_stat(directory_of(path)))
@@ -341,7 +351,7 @@ function M.restore(backup, path)
   if target and target.ino == source.ino and target.dev == source.dev then
     fail(true, "%s: this file is the store itself, not a backup", backup)
   end
-  local function give_to_owner(file) -- root restores for the user of a service
+  local function give_to_owner(file) -- root may be restoring the store of a service account
     if uv.getuid() == 0 then must(file, uv.fs_lchown(file, owner.uid, owner.gid)) end
   end
   local lock_fd = lock(path .. ".lock", false)

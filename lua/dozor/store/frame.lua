@@ -1,5 +1,6 @@
---- frame.lua - how a host and its agent (agent.lua) write to each other: four bytes with the length, then
---- values as string.buffer writes them. Both are the same program.
+--- frame.lua - the wire format between a host and its agent (agent.lua): a four-byte length, followed by
+--- values in the encoding of string.buffer. The format needs no version, because both sides run the same
+--- program.
 
 local ffi = require "ffi"
 local buffer = require "string.buffer"
@@ -15,7 +16,7 @@ function M.wrap(bytes)
   return ffi.string(length, 4) .. bytes
 end
 
---- Takes the next frame's bytes out of the input; nil while it is incomplete.
+--- Removes the next frame from the input and returns its bytes, or nil if the frame is incomplete.
 ---@param input string.buffer
 ---@return string?
 function M.next(input)

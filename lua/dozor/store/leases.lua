@@ -1,6 +1,6 @@
---- leases.lua - the behaviour of the process that runs lease operations on a shared store. It has an agent of
---- its own, so that no commit delays a renewal. An agent that does not answer in time is killed and replaced,
---- so a late answer never arrives.
+--- leases.lua - the behaviour of the process that runs lease operations on a shared store. It has a separate
+--- agent, so that no commit delays a renewal. An agent that does not reply in time is killed and replaced, so
+--- a late reply never arrives.
 
 local core = require "dozor.core"
 local buffer = require "string.buffer"
@@ -13,7 +13,7 @@ local M = {}
 --- How long an operation may take.
 M.TIMEOUT_MS = 2000
 
---- A new agent connects before it takes operations. That may take longer than an operation: a URL can list
+--- The time that a new agent has to connect. This may take longer than an operation, because a URL can list
 --- servers that are down.
 local CONNECT_MS = 30000
 
@@ -33,8 +33,8 @@ local function send(state)
   state.agent.pipe:write(frame.wrap(buffer.encode(operation)))
 end
 
---- An agent that has worked is replaced at once, because only a running agent can end the lease of a host
---- that dies. Others are replaced at the next operation.
+--- Kills the agent. If it was ready, it is replaced at once, because only a running agent can end the lease
+--- when the host dies. Otherwise the next operation starts a new agent.
 local function drop_agent(state, cause)
   local agent = state.agent
   state.agent = nil

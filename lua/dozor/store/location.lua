@@ -9,11 +9,11 @@ local M = {}
 
 --- The first frame that an agent gets.
 ---@class dozor.store.Settings
----@field url? string of a PostgreSQL database; or
----@field path? string of an SQLite file
+---@field url? string the URL, if the store is a PostgreSQL database
+---@field path? string the path, if the store is an SQLite file
 ---@field shared? boolean other nodes use the same file
 ---@field path_without_node? string the file that this host would have outside a cluster
----@field prefix? string of the table names
+---@field prefix? string the prefix of the table names
 ---@field flush? boolean the host option `store_flush`
 ---@field is_replacement? boolean this agent replaces another one, so the store must exist
 ---@field id? string the id that the store must have
@@ -23,11 +23,12 @@ local M = {}
 ---@field lease? integer the lease that the host has entered through an earlier agent
 ---@field host_pid? integer
 
---- The URL of the PostgreSQL database, if the store is one.
+--- Returns the URL of the PostgreSQL database, if the store is one.
 ---@return string?
 function M.url() return core.store and core.store:match "^postgres[ql]*://.*" end
 
---- The path, without ".db", of the file that the nodes of `dozor up` share, if the store is one.
+--- Returns the path, without ".db", of the file that the nodes of `dozor up` share, or nil for any other
+--- store.
 ---@return string?
 function M.shared_file() return core.store and core.store:match "^shared:(.*)$" end
 
@@ -46,12 +47,12 @@ local function file_name()
   return core.node():match "^[^@]+"
 end
 
---- One file for each node; without a cluster it is named after the script. A script may join a cluster or
---- leave it, so the first call settles the name.
+--- Returns the name of this host's SQLite file: the node's name, or the script's name outside a cluster. A
+--- script may join or leave a cluster, so the first call fixes the name.
 ---@return string
 function M.file_name() return require("dozor.runtime.settings").fixed("store_file", file_name) end
 
---- From now on agents refuse a store with another id.
+--- Makes all later agents refuse a store with another id.
 ---@param id string
 function M.expect_id(id)
   require("dozor.runtime.settings").fixed("store_id", function() return id end)
@@ -76,7 +77,7 @@ local function make_directory(uv, dir)
   if not ok and not uv.fs_stat(dir) then error({ message = dir .. ": " .. err, fatal = true }, 0) end
 end
 
-local agents = {} -- process -> the OS pids of its agents that have not been reaped, as keys
+local agents = {} -- process -> the set of the OS pids of its agents that have not been reaped
 
 local function stop_agents(owner)
   for pid in pairs(agents[owner]) do
@@ -85,7 +86,7 @@ local function stop_agents(owner)
   agents[owner] = nil
 end
 
---- The agents of the running process, which get SIGTERM when it ends.
+--- Returns the set of the calling process's agents. They get SIGTERM when the process exits.
 local function own_agents()
   local me = core.self()
   if not agents[me] then
@@ -95,7 +96,7 @@ local function own_agents()
   return agents[me]
 end
 
---- What the agent and its libraries print, such as PostgreSQL's notices, goes through the host's log.
+--- Copies the agent's output, such as PostgreSQL's notices, to the host's log.
 local function log_lines(pipe, on_end)
   local rest = ""
   pipe:read_start(function(_, part)
@@ -109,7 +110,7 @@ local function log_lines(pipe, on_end)
   end)
 end
 
---- Returns our end as a pipe, and the agent's as a descriptor.
+--- Creates a socket pair. Returns the host's end as a pipe, and the agent's end as a descriptor.
 local function socket_pair(uv, ipc)
   local ends, pipe = assert(uv.socketpair("stream", nil, { nonblock = true }, {})), uv.new_pipe(ipc)
   pipe:open(ends[1])

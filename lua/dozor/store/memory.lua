@@ -14,12 +14,12 @@ function M.open(id)
     token = 0,
     leases = {}, -- id -> { id, holder, beat, cut }
     records = {}, -- key -> record
-    waking = {}, -- the same for the records that `due` may return
+    waking = {}, -- key -> record, only for the records that `due` may return
     requests = {}, -- key -> id -> { reply, at }
   }, M)
 end
 
---- The record, if it has this lease and token.
+--- Returns the record, if it has this lease and token.
 local function held(self, key, lease, token)
   local record = self.records[key]
   if record and record.lease == lease and record.token == token then return record end
@@ -179,7 +179,7 @@ function operations.prune(self, age_ms, now_ms)
   return count
 end
 
---- Only this engine has it: `dozor test` deletes all records between tests.
+--- Deletes all records. Only this engine has the operation, which `dozor test` runs between tests.
 function operations.clear(self)
   self.records, self.waking, self.requests = {}, {}, {}
   return true

@@ -14,7 +14,7 @@
 ---   read(key)                         { lease, token, version, value, alarms, alarm_at, mark, args }, or
 ---                                     false
 ---   save { ... }                      see dozor.store.Save. True if lease and token match and the stored
----                                     version is `version` or the one before
+---                                     version is `version` or `version - 1`
 ---   set_reply(key, id, reply)         true. Replaces the reply of a saved request id
 ---   mark(key, lease, token, mark, args, clear_alarms)
 ---                                     true if lease and token match
@@ -27,7 +27,7 @@
 ---   list(after, before)               { key, lease, mark, alarm_at, value, args } of the records between the
 ---                                     two keys; `lease` only if that lease exists
 ---   prune(age_ms, now_ms)             deletes some request ids that are older than `age_ms`, and some empty
----                                     records that name no existing lease. Returns how many
+---                                     records that name no existing lease. Returns the number deleted
 ---
 --- PostgreSQL measures the age of request ids with the server's clock, and ignores the caller's. The other
 --- engines run on the caller's machine.
@@ -35,12 +35,13 @@
 --- `due` and `list` return the first PAGE records in key order. Every operation can be repeated safely; the
 --- repeat of a successful claim is refused, and its caller looks the record up again.
 ---
---- A lease has an `id`, an opaque `holder`, a counter `beat`, and `cut`, a list of lease ids.
+--- A lease has an `id`, an opaque `holder`, a renewal counter `beat`, and `cut`, the ids of the leases whose
+--- holders it cannot reach.
 ---
 ---   enter(id, holder, alone)          true. `alone` first deletes all other leases
 ---   renew(id, holder, cut, timeline)  { renewed, leases = { { id, holder, beat, cut }, ... } }, by id. With
 ---                                     id false it only reads. The renewed lease may show its old values.
----                                     PostgreSQL adds `timeline`, and leaves a server on an earlier one
+---                                     PostgreSQL adds `timeline`, and refuses a server on an earlier one
 ---   expire(id, beat)                  deletes the lease if its counter is still `beat`; true if it did
 ---   leave(id)                         true
 
@@ -69,13 +70,13 @@ local M = {}
 ---@field alarm_at? integer|false
 ---@field request? { id: string, reply: string?, at: number } a request id to add, and the caller's time
 
---- The format of the tables. An engine refuses a store with another number.
+--- The version of the table format. An engine refuses a store with another version.
 M.FORMAT = 1
 
---- The most rows that one statement reads or changes.
+--- The maximum number of rows that one statement reads or changes.
 M.PAGE = 1000
 
---- The result of a write to a record that somebody else has locked in the database. client.lua repeats it.
+--- The result of a write to a record that another database session has locked. client.lua retries the write.
 M.LOCKED = "locked"
 
 M.READS = { store_id = true, look_up = true, read = true, find_request = true, due = true, list = true }
@@ -117,14 +118,14 @@ end
 --- Raises a fatal error if the store is not the one that the host has been using.
 ---@param store string names the store in the message
 ---@param id string
----@param expected string? nil: the host has not seen a store yet
+---@param expected string? nil if the host has not used a store yet
 function M.check_id(store, id, expected)
   if not expected or id == expected then return end
   local text = "%s: the store was replaced while in use (its id changed from %s to %s)"
   error({ message = text:format(store, expected, id), fatal = true }, 0)
 end
 
---- A list of lease ids as the SQL engines store it: "12,34".
+--- Formats a list of lease ids as the SQL engines store it: "12,34".
 ---@param ids integer[]|false
 ---@return string
 function M.join_ids(ids)

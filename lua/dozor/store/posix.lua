@@ -37,7 +37,7 @@ local CLOCK_MONOTONIC = 1
 local SIGTERM, SIG_BLOCK = 15, 0
 local SYS_PIDFD_OPEN = 434 -- the same on all architectures
 
----@param errno? integer default: that of the last call
+---@param errno? integer default: the errno of the last system call
 ---@return string
 function M.error_text(errno) return ffi.string(C.strerror(errno or ffi.errno())) end
 
@@ -52,8 +52,8 @@ end
 ---@param ms number
 function M.sleep(ms) C.poll(nil, 0, ms) end
 
---- A descriptor that becomes readable when the parent process has died. It is -1, which `poll` ignores, if
---- the kernel has no pidfds or `pid` is not the parent (any more).
+--- Returns a descriptor that becomes readable when the parent process dies. Returns -1, which `poll` ignores,
+--- if the kernel has no pidfds or `pid` is not the current parent.
 ---@param pid integer
 ---@return integer fd
 function M.watch_parent(pid)
@@ -63,7 +63,7 @@ function M.watch_parent(pid)
   return -1
 end
 
---- From now on SIGTERM only makes the returned descriptor readable.
+--- Blocks SIGTERM, and returns a descriptor that becomes readable when the signal arrives.
 ---@return integer fd
 function M.catch_sigterm()
   local set = ffi.new "uint64_t[16]"
@@ -72,7 +72,7 @@ function M.catch_sigterm()
   return C.signalfd(-1, set, 0)
 end
 
---- Takes a signal from that descriptor, and returns the pid of its sender.
+--- Reads a signal from the descriptor of `catch_sigterm`, and returns the pid of its sender.
 ---@param fd integer
 ---@return integer
 function M.signal_sender(fd)

@@ -65,15 +65,15 @@ end
 
 local function transact(self, transaction) return rows_or_raise(self.session:run(transaction)) end
 
--- ------------------------------------------------------------------------------------------ many keys --
+-- ---------------------------------------------------------------------------------------------- many keys --
 
 local function by_key(a, b)
   if a.key == b.key then return a.place < b.place end
   return a.key < b.key
 end
 
---- Splits operations of one kind into pages with sorted keys. One statement changes a row only once, so a
---- record that is written twice begins a new page.
+--- Splits operations of one kind into pages with sorted keys. A statement can change a row only once, so a
+--- second write to the same record begins a new page.
 local function add_pages(jobs, name, list)
   table.sort(list, by_key)
   local writes_records = not common.READS[name] and name ~= "set_reply"
@@ -106,7 +106,7 @@ local function keyed_transaction(self, name, page)
     statement[i + 1] = session.array(column.kind, rows, column.field)
   end
   if common.READS[name] then return { statement } end
-  -- A lost claim would give a record two owners. Only saves may be as lazy as the server is configured.
+  -- A lost claim would give a record two owners, so only saves may use the server's asynchronous commit.
   local flushes = name ~= "locked" and (self.flush or not LAZY[name])
   return { { self.settings.write, boolean(flushes) }, statement }
 end
@@ -135,13 +135,13 @@ local function take_keyed(page, rows, results)
   end
 end
 
--- ------------------------------------------------------------------------------------ single operations --
+-- -------------------------------------------------------------------------------------- single operations --
 
 local integer = session.integer
 
 local function yes() return true end
 
---- Without any lease there is one row, whose id is NULL.
+--- Converts the rows of `renew` to its result. If there are no leases, there is one row, whose id is NULL.
 local function leases_of(rows)
   local reply = { renewed = rows[1].renewed, timeline = rows[1].timeline, leases = {} }
   for i, row in ipairs(rows[1].id and rows or {}) do
@@ -180,7 +180,7 @@ end
 
 -- ------------------------------------------------------------------------------------------------ batches --
 
---- The operations of the batch that have no result yet, as jobs: each is a list of the operations of one
+--- Groups the batch's operations that have no result yet into *jobs*. A job lists the operations of one
 --- statement.
 local function jobs_of(self, batch, results)
   local lists, jobs = {}, {}
@@ -202,8 +202,8 @@ local function jobs_of(self, batch, results)
   return jobs
 end
 
---- Answers the writes to records that another session has locked with LOCKED, so that the others go on.
---- `self.suspects` has the keys to check: those of statements that have met a lock.
+--- Gives the result LOCKED to the writes whose records another session has locked, so that the other writes
+--- can proceed. Only the keys in `self.suspects` are checked: those of statements that have had a conflict.
 local function skip_locked(self, batch, results)
   local suspects, pages = {}, {}
   for place, operation in ipairs(batch) do
@@ -232,7 +232,8 @@ local function run_job(self, job)
   return self.session:run_prepared(keyed_transaction(self, job.name, job))
 end
 
---- Runs what has no result yet. Returns the error of a statement that must be repeated after a conflict.
+--- Runs the operations that have no result yet. If a statement has had a conflict and must be retried,
+--- returns its error.
 local function attempt(self, batch, results)
   if next(self.suspects) then skip_locked(self, batch, results) end
   local conflict
@@ -273,8 +274,9 @@ local function create_tables(self)
   transact(self, transaction)
 end
 
---- An old primary may still accept writes after a standby was promoted, and libpq takes the first server that
---- does. Switches to the writable server with the latest timeline. Returns the new row of the store's table.
+--- Switches to the writable server with the latest timeline, and returns its row of the store's table. This
+--- is needed because an old primary may still accept writes after a standby was promoted, and libpq picks the
+--- first writable server.
 local function find_latest_server(self, store, read_store)
   for _, server in ipairs(self.session:later_servers()) do
     local other = session.new(self.session.url)
@@ -292,7 +294,7 @@ local function find_latest_server(self, store, read_store)
   return store
 end
 
---- The tables are created only if they are missing and this host has never seen them.
+--- Connects and checks the store. Missing tables are created only if this host has not used the store before.
 local function connect(self)
   self.session:connect()
   local read_store = { { expand(sql.STORE, self.prefix) } }
@@ -316,7 +318,8 @@ local function connect(self)
   if self.on_connect then self.on_connect() end
 end
 
---- Tries to connect, but raises only fatal errors: a database that is not up yet is waited for.
+--- Opens the engine and tries to connect. Raises only fatal errors; if the database is down, each commit
+--- tries to connect again.
 ---@param settings dozor.store.Settings
 function M.open(settings)
   local prefix = settings.prefix or "dozor"
@@ -338,8 +341,8 @@ end
 
 function M:close() self.session:close() end
 
---- After any failure it connects again, because the server may have become a standby. A connection that was
---- lost while it was idle is not an outage, so the first failure is not reported.
+--- Runs a batch. After any failure the engine reconnects, because the server may have become a standby. The
+--- first failure is not reported, because the loss of an idle connection is not an outage.
 ---@param batch any[][]
 ---@return any[] results
 function M:commit(batch)

@@ -1,6 +1,6 @@
 --- postgres_session.lua - the agent's connection to PostgreSQL. A transaction takes one round trip, with
---- parameters and results in binary. It sets nothing for the session, and prepares statements only if it is
---- connected to the server itself, so it works behind a pooler in transaction mode.
+--- parameters and results in binary. The module changes no session settings, and prepares statements only
+--- on a direct connection to the server, so it works behind a pooler in transaction mode.
 --- Every function raises { message =, fatal = }.
 
 local ffi = require "ffi"
@@ -17,13 +17,14 @@ local lib
 local BOOL, BYTEA, INT8, TEXT = 16, 17, 20, 25 -- type ids
 local BINARY = 1
 local MAX_PARAMETERS = 10
---- The plan that suits an empty table is slow for a full one, and a table can fill long before it is
---- analysed.
+--- Cached plans are discarded this often, because the plan for an empty table is slow for a full one, and a
+--- table can fill long before it is analysed.
 local PLAN_LIFETIME_MS = 250
 
---- The URL's own settings take precedence. Without the timeouts, TCP waits up to two hours for a machine that
---- is gone. `tcp_user_timeout` also limits the wait for each address of the URL, and does not affect a server
---- that is only slow. It passes twice before a node reaches the standby of a primary that has vanished.
+--- The default connection options; the URL's own options take precedence. Without the timeouts, TCP waits up
+--- to two hours for a machine that is gone. `tcp_user_timeout` also limits the wait for each address of the
+--- URL, and does not affect a server that is only slow. When a primary vanishes, this timeout elapses twice
+--- before a node reaches the standby.
 local DEFAULTS = {
   connect_timeout = "5",
   keepalives_idle = "1",
@@ -49,7 +50,7 @@ local function put_long(number)
   out:putcdata(long, 8)
 end
 
---- A bigint parameter; false is NULL.
+--- Encodes a bigint parameter. False becomes NULL.
 ---@param number integer|false
 ---@return string|false
 function M.integer(number)
@@ -60,7 +61,7 @@ end
 
 local ELEMENTS = { bytes = BYTEA, integer = INT8, text = TEXT, boolean = BOOL }
 
---- An array parameter of one column of the rows; false is NULL.
+--- Encodes one column of the rows as an array parameter. False becomes NULL.
 ---@param kind "bytes"|"integer"|"text"|"boolean"
 ---@param rows table[]
 ---@param column integer|string
@@ -119,8 +120,9 @@ end
 
 local function fail(self) error(failure(ffi.string(lib.PQerrorMessage(self.connection))), 0) end
 
---- libpq quotes the parts of a URL that it cannot parse, and takes the pieces of a password with an @ or a /
---- for the host, the port or the database. So its messages must not be logged for such a URL.
+--- Rejects a malformed URL before libpq can leak its password in an error message. libpq quotes the parts of
+--- a URL that it cannot parse, and mistakes parts of a password with an @ or a / for the host, the port or
+--- the database.
 local function check_url(url)
   local options = lib.PQconninfoParse(url, nil)
   lib.PQconninfoFree(options)
@@ -132,7 +134,7 @@ local function check_url(url)
   error(failure(text, true), 0)
 end
 
---- Does not connect yet.
+--- Creates a session that is not connected yet.
 ---@param url string
 function M.new(url)
   local loaded, err = libpq.load()
@@ -149,7 +151,8 @@ end
 
 local SERVER_OPTIONS = { host = true, hostaddr = true, port = true }
 
---- The options `host`, `hostaddr` and `port` of the connection, each as a list, and the longest length.
+--- Returns the connection's options `host`, `hostaddr` and `port`, each as a list, and the length of the
+--- longest list.
 local function server_lists(self)
   local options, lists, count = lib.PQconninfo(self.connection), {}, 0
   for i = 0, math.huge do
@@ -167,8 +170,8 @@ local function server_lists(self)
   return lists, count
 end
 
---- The servers that the URL lists after the connected one, each as the options that select it. libpq has not
---- tried them.
+--- Returns the servers that the URL lists after the connected one, which libpq has not tried. Each is a table
+--- of connection options.
 ---@return table<string, string>[]
 function M:later_servers()
   local lists, count = server_lists(self)
@@ -222,7 +225,7 @@ local function send(self, statement)
   if is_sent == 0 then fail(self) end
 end
 
---- The rows of the next statement, its error, or nil if it was skipped after an error.
+--- Returns the rows or the error of the next statement, or nil if the statement was skipped after an error.
 local function receive(self)
   local result = lib.PQgetResult(self.connection)
   if result == nil then fail(self) end
@@ -250,15 +253,16 @@ local function finish(self, count)
   for _ = 1, count do
     outcome = receive(self) or outcome
   end
-  local result = lib.PQgetResult(self.connection) -- anything but the sync: the commit has failed
+  local result = lib.PQgetResult(self.connection) -- any result but PIPELINE_SYNC means a failed commit
   local status = lib.PQresultStatus(result)
   lib.PQclear(result)
   if status ~= libpq.PIPELINE_SYNC then fail(self) end
   return outcome
 end
 
---- Runs statements in one transaction. Each is its SQL followed by its parameters. After an error is raised
---- the session must connect again. Only one transaction is sent at a time: pgbouncer 1.18 hangs on more.
+--- Runs statements in one transaction. A statement is a list of its SQL and its parameters. If this function
+--- raises, the session must reconnect. Only one transaction is sent at a time, because pgbouncer 1.18 hangs
+--- otherwise.
 ---@param transaction (string|false)[][]
 ---@return table outcome the rows of the last statement, or { message =, sqlstate = }
 function M:run(transaction)

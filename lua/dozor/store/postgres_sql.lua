@@ -1,8 +1,9 @@
 --- postgres_sql.lua - the tables and statements of the PostgreSQL engine. "dozor_" stands for the prefix.
 ---
---- Each statement is a READ COMMITTED transaction of its own, and locks its rows in key order. A statement
---- that writes returns at most 2 KB, so the server commits before it sends, and an unplugged node holds no
---- locks. Statements always look their keys up in the index.
+--- Each statement is its own READ COMMITTED transaction, and locks its rows in key order. A statement that
+--- writes returns at most 2 KB, which fits in the server's send buffer. The server therefore commits before
+--- it sends anything, and a node that has lost its network holds no locks. Statements always use the index to
+--- find their keys.
 
 local M = {}
 
@@ -25,22 +26,22 @@ M.SCHEMA = {
   "CREATE INDEX IF NOT EXISTS dozor_request_at ON dozor_request (at)",
   [[CREATE TABLE IF NOT EXISTS dozor_store AS
     SELECT $FORMAT::bigint AS format, gen_random_uuid()::text AS id, 0::bigint AS token]],
-  "ALTER TABLE dozor_store REPLICA IDENTITY FULL", -- else a publication of all tables forbids its updates
+  "ALTER TABLE dozor_store REPLICA IDENTITY FULL", -- or a FOR ALL TABLES publication would forbid updates
 }
 
---- Nodes that start together create the tables one after another.
+--- This lock serializes the creation of the tables by nodes that start at the same time.
 M.SCHEMA_LOCK = [[SELECT pg_advisory_xact_lock(hashtext('dozor_store'))::text,
   set_config('client_min_messages', 'warning', true)]]
 
 M.STORE = "SELECT format, id, $TIMELINE_NUMBER AS timeline FROM dozor_store"
 
---- These precede a statement in its transaction, and end with it.
+--- Transaction-local settings, which are sent before a statement.
 M.SETTINGS = {
   --- $1: true if the commit must reach the disk, whatever the server's default is.
   write = [[SELECT set_config('lock_timeout', '250', true), $INDEXES_ONLY,
     CASE WHEN $1::boolean THEN $FLUSH END]],
   scan = "SELECT $INDEXES_ONLY",
-  --- The host gives up after 2 s, and the server must not collect its abandoned statements.
+  --- The host stops waiting after 2 s, so abandoned statements must time out instead of piling up.
   lease = "SELECT set_config('statement_timeout', '1500', true), $FLUSH",
 }
 
@@ -97,7 +98,7 @@ M.KEYED = {
         FROM $ARGUMENTS WHERE $TOKEN > 0 AND r.key = n.key AND r.token = n.token RETURNING position)
       SELECT $TOKEN, $POSITIONS FROM claimed]],
   },
-  --- The claims that have seen no record.
+  --- Claims the keys that had no record when they were looked up.
   insert = {
     columns = "key:bytes lease:integer",
     sql = [[WITH $NEXT_TOKEN, inserted AS (INSERT INTO dozor_record (key, lease, token)
@@ -130,7 +131,7 @@ M.KEYED = {
     columns = "key:bytes lease:integer token:integer",
     sql = "UPDATE dozor_record r SET lease = NULL FROM $ARGUMENTS WHERE $HELD",
   },
-  --- It runs before each release. As one statement, the two would not lock their rows in key order.
+  --- Runs before each `release`. A single statement for both would not lock its rows in key order.
   delete_empty = {
     columns = "key:bytes lease:integer token:integer",
     sql = "DELETE FROM dozor_record r USING $ARGUMENTS WHERE $HELD AND (is_blank AND $NO_REQUESTS) IS TRUE",
@@ -143,7 +144,7 @@ M.KEYED = {
       SELECT $POSITIONS FROM (SELECT position FROM erased UNION ALL SELECT position FROM $ARGUMENTS
         WHERE NOT EXISTS (SELECT FROM dozor_record r WHERE r.key = n.key OFFSET 0)) gone]],
   },
-  --- The records that another session has locked.
+  --- Finds the records that another session has locked.
   locked = {
     columns = ".key:bytes",
     sql = [[SELECT $POSITIONS FROM $ARGUMENTS
@@ -163,7 +164,7 @@ M.SINGLE = {
       AND (lease IS NULL OR lease NOT IN (SELECT id FROM dozor_lease)) ORDER BY key LIMIT $PAGE]],
   list = [[SELECT key, $LEASE AS lease, mark, alarm_at, value, args FROM dozor_record r
     WHERE key > $1::bytea AND key < $2::bytea ORDER BY key LIMIT $PAGE]],
-  --- A record that was claimed after this snapshot has another token.
+  --- The tokens are compared to skip any record that was claimed after this statement's snapshot.
   prune = [[WITH old AS MATERIALIZED (SELECT key, id FROM dozor_request WHERE at < $NOW_MS - $1::bigint
       ORDER BY at LIMIT $PAGE FOR UPDATE SKIP LOCKED),
     ids AS (DELETE FROM dozor_request q USING old WHERE q.key = old.key AND q.id = old.id RETURNING 1),

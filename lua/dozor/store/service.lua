@@ -1,28 +1,27 @@
---- service.lua - the process that keeps a host's records, on a worker of its own: it starts the agent
---- (agent.lua) and gives each worker a connection to it, or has the records itself (store = "memory").
---- Everybody else uses client.lua.
---- It ends when its agent does, and the next one starts another.
+--- service.lua - the behaviour of "$store", which runs on a dedicated worker. It starts the agent (agent.lua)
+--- and gives each worker a connection to it. With store = "memory", it holds the records itself. The process
+--- exits when its agent does, and the next "$store" starts a new agent. Other modules use client.lua.
 ---
---- The connection to a shared store may hang without an error. An agent that is silent for too long is
---- therefore killed. The next agent gets twice as long, so a statement that is merely slow gets through.
+--- The connection to a shared store may hang without an error, so an agent that is silent for too long is
+--- killed. The next agent gets twice the time, so that a slow statement eventually completes.
 
 local core = require "dozor.core"
 local buffer = require "string.buffer"
+local client = require "dozor.store.client"
 local connection = require "dozor.store.connection"
 local frame = require "dozor.store.frame"
 local location = require "dozor.store.location"
 local log = require "dozor.log"
 local process = require "dozor.process"
-local client = require "dozor.store.client"
 local request = require "dozor.runtime.request"
 local runtime_settings = require "dozor.runtime.settings"
 
-local MAX_STARTS = 10 -- of an agent that is killed again and again before it has opened the store
-local LIMIT_KEPT_MS = 60000 -- after the last silence
+local MAX_STARTS = 10 -- attempts to start an agent that keeps exiting before it has opened the store
+local LIMIT_KEPT_MS = 60000 -- how long a doubled time limit applies after the last silence
 
 -- ---------------------------------------------------------------------------------------------- the agent --
 
---- Notes that the agent has been silent for so long, and returns true if it must be replaced.
+--- Records that the agent has been silent for `silent_ms`, and returns true if it must be replaced.
 local function is_silent_too_long(silent_ms)
   if not location.shared() then return false end
   local last = runtime_settings.get "store_silence_limit"
@@ -35,11 +34,12 @@ end
 
 local function replace_agent(state, cause)
   log.warn("replacing the connection to the store", { cause = cause })
-  if state.kill then state.kill() end -- a simulated agent is linked
+  if state.kill then state.kill() end -- a simulated agent exits through its link
   core.exit { code = "store_unavailable", message = cause }
 end
 
---- Reports that the store does not work. The agent tries again; a fatal error ends the host.
+--- Reports that the store is unavailable. A fatal error shuts the host down; after any other, the agent
+--- retries.
 local function on_failure(state, failure)
   if failure.fatal then
     log.error("the store has failed permanently; shutting down", { cause = failure.message })
@@ -54,7 +54,7 @@ local function on_failure(state, failure)
   process.cast(state.me, state.cause)
 end
 
---- A message of the agent: its timeline, why it cannot commit, or anything else when it can.
+--- Handles a frame from the agent: its timeline, a failure, or any other value if the store is available.
 local function on_frame(state, value)
   if value.timeline then return process.cast(state.me, value) end
   if value.message then return on_failure(state, value) end
@@ -111,7 +111,8 @@ end
 
 local M = {}
 
---- A store that is lost is not opened again while the host shuts down: another file may be in its place.
+--- After a fatal error the store is not reopened during the shutdown, because its file may have been
+--- replaced.
 function M.init()
   local lost = runtime_settings.fixed "store_lost"
   if lost then error({ code = "store_unavailable", message = lost }, 0) end
@@ -119,7 +120,7 @@ function M.init()
     return { memory = require("dozor.store.memory").open(core.self():match "/(%d+)") } -- the host's random id
   end
   local state = { me = core.self(), connections = {} }
-  if core.simulated then -- it has one worker
+  if core.simulated then -- a simulated host has only one worker
     state.connection = connection.new(require("dozor.store.simulated").start(function(value)
       on_frame(state, value)
       state.connection:on_frame(value)
@@ -137,14 +138,14 @@ function M.init()
   error({ code = "store_unavailable", message = err.message or tostring(err) }, 0)
 end
 
---- Sends the agent a byte, which it answers on all connections as soon as it works.
+--- Sends the agent a probe, to which it replies on all connections as soon as the store is available.
 local function probe(state) state.pipe:write "?" end
 
---- Tells all workers that one of them gets no answer.
+--- Notifies all workers that one of them gets no reply from the agent, or has the agent replaced.
 local function on_silence(state, failure)
   if not state.cause then on_failure(state, failure) end
   if is_silent_too_long(failure.silent_ms) then
-    return process.cast(state.me, { replace = failure.message }) -- after the event
+    return process.cast(state.me, { replace = failure.message }) -- queued after the store_unavailable event
   end
   if state.connection then return state.connection:on_frame(failure) end
   for pid in pairs(state.connections) do
@@ -153,7 +154,8 @@ local function on_silence(state, failure)
   probe(state)
 end
 
---- The agent reports its server's timeline, and the coordinator reports that the cluster's has changed.
+--- Replaces the agent if its server is on an earlier timeline than the cluster. `timeline` is the one that
+--- the agent has reported, or false if the cluster's timeline has changed.
 local function compare_timelines(state, timeline)
   if timeline then
     state.timeline = timeline
@@ -164,8 +166,8 @@ local function compare_timelines(state, timeline)
   end
 end
 
---- Takes a worker's report of a silent agent, its request for a probe, news of a timeline, or the cause of an
---- outage, which becomes an event.
+--- A string is the cause of an outage, and is published as an event. A table requests a probe or a new agent,
+--- or reports a timeline or a silent agent.
 function M.handle_cast(cause, state)
   if type(cause) == "table" then
     if cause.probe then return probe(state) end
@@ -180,10 +182,10 @@ function M.handle_cast(cause, state)
   )
 end
 
---- Only the connection of a simulated host is in this process.
+--- Handles the connection's timer. Only a simulated host has its connection in this process.
 function M.handle_info(_, state) state.connection:check() end
 
---- Gives the agent its end of a connection. Returns why the store does not work, or false.
+--- Gives the agent its end of a connection. Returns the store's current error, or false.
 local function pass_connection(state, fd, pid)
   for known in pairs(state.connections) do
     state.connections[known] = core.alive_local(known) or nil
@@ -195,7 +197,8 @@ local function pass_connection(state, fd, pid)
   return state.cause or false
 end
 
---- Takes client.GET_ERROR; { connection = descriptor, pid = }; or operations, see connection.lua.
+--- Handles client.GET_ERROR, { connection = descriptor, pid = }, and the requests described in
+--- connection.lua.
 function M.handle_call(message, state, from)
   if message == client.GET_ERROR then return state.cause or false end
   if message.connection then return pass_connection(state, message.connection, message.pid) end
@@ -207,8 +210,8 @@ end
 
 -- ------------------------------------------------------------------------------------------------ backups --
 
---- Copies the whole store, and waits for that. It runs in the caller, with a second agent, so that changes
---- are saved meanwhile.
+--- Backs up the whole store, and waits until the copy is complete. Runs in the calling process with a second
+--- agent, so that the host keeps saving in the meantime.
 ---@param file string
 ---@return string? failure
 function M.backup(file)

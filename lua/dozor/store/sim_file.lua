@@ -1,5 +1,5 @@
---- sim_file.lua - a list of values in a file that outlives simulated hosts: each of them reads it, and adds
---- to its end.
+--- sim_file.lua - an append-only list of values in a file that outlives simulated hosts. Every host can read
+--- the list and append to it.
 
 local core = require "dozor.core"
 local buffer = require "string.buffer"
@@ -8,12 +8,12 @@ local frame = require "dozor.store.frame"
 local M = {}
 M.__index = M
 
----@param name "store"|"notes"|"stubs" the disk that the node's store is on, or a file of the whole run
----@param apply fun(value: any): any gets each value once, in order
+---@param name "store"|"notes"|"stubs" "store" is on the node's store disk; the others belong to the whole run
+---@param apply fun(value: any): any is called once for each value, in order
 function M.open(name, apply) return setmetatable({ name = name, apply = apply, at = 0 }, M) end
 
---- Reads the new values, and returns the result of `apply` for the last. A power cut may have left half a
---- value: add() writes over it.
+--- Reads the new values, and returns the result of `apply` for the last one. A power cut may have left a
+--- partial value, which `add` overwrites.
 ---@return any
 function M:catch_up()
   local input, last = buffer.new():put(core.sim_read(self.name, self.at)), nil
@@ -24,9 +24,10 @@ function M:catch_up()
   return last
 end
 
---- Adds a value, and returns the result of `apply` for it; nil if the write failed or its outcome is unknown.
+--- Appends a value, and returns the result of `apply` for it. Returns nil if the write has failed or its
+--- outcome is unknown.
 ---@param value any
----@param flush boolean is it to outlive a power cut?
+---@param flush boolean true if the value must survive a power cut
 ---@return any
 function M:add(value, flush)
   self:catch_up()
@@ -35,14 +36,14 @@ function M:add(value, flush)
   end
 end
 
---- Reads the new values. False while the disk is broken.
+--- Reads the new values, and returns false if the disk is broken.
 ---@return boolean
 function M:is_writable()
   self:catch_up()
   return core.sim_write(self.name, self.at, "", false)
 end
 
---- Makes all earlier writes outlive a power cut.
+--- Makes all earlier writes survive a power cut.
 function M:flush()
   self:catch_up()
   core.sim_write(self.name, self.at, "", true)

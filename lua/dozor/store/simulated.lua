@@ -1,11 +1,11 @@
---- simulated.lua - the agent of a simulated host: a process that runs the agent's own loop, with a disk of
---- the simulator below it. In the storm commits take their time, and the simulator makes them fail or hang.
+--- simulated.lua - the agent of a simulated host: a process that runs the real agent's loop on a simulated
+--- disk. During the storm phase commits take time, and the simulator makes them fail or hang.
 
 local core = require "dozor.core"
 local agent = require "dozor.store.agent"
 local buffer = require "string.buffer"
-local memory = require "dozor.store.memory"
 local location = require "dozor.store.location"
+local memory = require "dozor.store.memory"
 local operations = require "dozor.store.operations"
 local process = require "dozor.process"
 local sim_file = require "dozor.store.sim_file"
@@ -13,10 +13,10 @@ local spawn = require "dozor.runtime.spawn"
 
 local M = {}
 
-local COMMIT_MS, LATE_MS = 2, 600 -- at most, each way
-local ONE_IN = 50 -- commits that are late
-local KILLED_ONE_IN = 8 -- failures
-local HUNG_COMMIT_MS = 20000 -- at most, until the database applies a batch whose connection hangs
+local COMMIT_MS, LATE_MS = 2, 600 -- the maximum delay of a request or a reply: normal, and late
+local ONE_IN = 50 -- one in this many delays is late
+local KILLED_ONE_IN = 8 -- one in this many failures kills the agent
+local HUNG_COMMIT_MS = 20000 -- the maximum time until the database applies a batch whose connection hangs
 local HUNG_STEP_MS = 100
 
 local function delay()
@@ -26,9 +26,9 @@ end
 
 local BROKEN = "the simulated store is unavailable"
 
---- The leases are a file of their own that each change overwrites, so renewals take no room. A host writes
---- the id of its lease to "will", and the simulator appends that to "deaths" if only the host crashes: this
---- stands for the agent's pidfd.
+--- The leases have their own file, which each change overwrites, so renewals use no space. A host writes its
+--- lease's id to "will". If the host crashes but its machine does not, the simulator appends that id to
+--- "deaths". This models the agent's pidfd.
 local function read_leases()
   local bytes = core.sim_read("leases", 0)
   local state = bytes ~= "" and buffer.decode(bytes) or { leases = {}, deaths = 0 }
@@ -113,7 +113,7 @@ local function open()
   return engine
 end
 
---- The simulated agent's socket: its mailbox, and a function that receives its answers.
+--- Returns the `host` for `agent.serve`. The agent reads from its mailbox, and writes by calling `on_frame`.
 local function host_of(on_frame)
   local received
   local host = { now_ms = core.now, pause = process.sleep }
@@ -133,8 +133,8 @@ local function host_of(on_frame)
   return host
 end
 
---- Starts the agent; it ends with the process that did, and the other way round.
----@param on_frame fun(value: any) gets what the agent writes
+--- Starts the agent, and links it to the calling process.
+---@param on_frame fun(value: any) receives each value that the agent writes
 ---@return { write: fun(self: table, bytes: string) } pipe
 function M.start(on_frame)
   local pid = spawn.hidden(function() agent.serve(open(), host_of(on_frame), buffer.new()) end)

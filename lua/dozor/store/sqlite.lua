@@ -1,12 +1,12 @@
 --- sqlite.lua - the engine that keeps records in an SQLite file. See operations.lua.
 --- Leases are in a second file, so that a renewal never waits for a save. A transaction always reads the
---- records before the leases. That equals one snapshot, because a lease that has ended never comes back.
+--- records before the leases. That is equivalent to one snapshot, because an ended lease never returns.
 --- The library is loaded when a file is opened, so that the program itself is not linked with it.
 --- Every function raises { message =, fatal = }.
 
 local ffi = require "ffi"
-local new_table = require "table.new"
 local common = require "dozor.store.operations"
+local new_table = require "table.new"
 local posix = require "dozor.store.posix"
 
 ffi.cdef [[
@@ -41,10 +41,10 @@ local lib
 local OK, ROW, DONE = 0, 100, 101
 local INTEGER, NULL = 1, 5
 local READONLY, READWRITE, CREATE, NOMUTEX = 1, 2, 4, 0x8000
-local STATIC = 0 -- bound bytes stay in place until the statement has run
+local STATIC = 0 -- SQLITE_STATIC: SQLite does not copy the bound bytes
 local BUSY_MS = 10000
 
---- Trying again does not help.
+--- The result codes that a retry cannot fix.
 local FATAL_CODES = { [11] = true, [14] = true, [26] = true } -- corrupt, cannot open, not a database
 
 local STORE_TABLE = [[
@@ -189,7 +189,7 @@ local function finish(self, statement, code)
   if code ~= DONE then fail(self, code) end
 end
 
---- Runs a statement that returns no rows. Returns how many it changed.
+--- Runs a statement that returns no rows. Returns the number of changed rows.
 local function change(self, name, a, b, c, d, e, f)
   local statement = self.statements[name] or prepare(self, name)
   bind(statement, 1, a)
@@ -339,13 +339,13 @@ end
 
 ---@class dozor.store.SqliteSettings
 ---@field path string
----@field prefix? string of the table names; default "dozor"
----@field flush? boolean each commit is on the disk before it returns; else it only survives a crash
----@field only_leases? boolean the file of the records is not opened
----@field read_only? boolean for a backup, or the store of another host
+---@field prefix? string the prefix of the table names; default "dozor"
+---@field flush? boolean flush each commit; otherwise it survives a crash but not a power failure
+---@field only_leases? boolean do not open the file that contains the records
+---@field read_only? boolean set for a backup, or for the store of another host
 ---@field id? string the id that the store must have
 
---- Opens the file, or creates it. The first commit calls `set_up`, unless the caller has.
+--- Opens the file, or creates it. The first commit calls `set_up`, unless the caller has done so.
 ---@param settings dozor.store.SqliteSettings
 function M.open(settings)
   local found, loaded = pcall(ffi.load, "libsqlite3.so.0")
@@ -375,11 +375,11 @@ function M.open(settings)
   return self
 end
 
---- The number that files.lua keeps in the file's header.
+--- Returns the stamp that files.lua keeps in the file's header.
 ---@return integer
 function M:stamp() return query(self, "stamp")[1].stamp end
 
---- Also writes the log into the file, so that the header has the stamp.
+--- Sets the stamp, and checkpoints the log so that the stamp reaches the file's header.
 ---@param stamp integer
 function M:set_stamp(stamp)
   exec(self, ("PRAGMA main.user_version = %d; PRAGMA main.wal_checkpoint(TRUNCATE)"):format(stamp))
@@ -399,7 +399,7 @@ function M:verify()
   common.check_format(self.path, (query(self, "store")[1] or {}).format)
 end
 
---- Writes the records of this moment into an empty file. Other connections can commit meanwhile.
+--- Writes a snapshot of the records into an empty file. Other connections can commit in the meantime.
 ---@param file string
 function M:copy_to(file) exec(self, "VACUUM INTO " .. quoted(file), "copying") end
 

@@ -18,13 +18,9 @@ local call_with, result, now, huge = core.call_with, core.result, core.now, math
 --- exit.
 local STOPPED = { killed = true, shutdown = true, noconnection = true }
 
-local function fail(code, message, dest, fields)
-  fields.dest = dest
-  errors.raise(code, message, fields)
-end
-
 local function fail_timeout(dest, timeout_ms)
-  fail("timeout", ("no reply within %s ms"):format(timeout_ms), dest, { timeout_ms = timeout_ms })
+  local fields = { dest = dest, timeout_ms = timeout_ms }
+  errors.raise("timeout", ("no reply within %s ms"):format(timeout_ms), fields)
 end
 
 --- Returns the reply and true, or nil and false if nothing was sent.
@@ -52,20 +48,17 @@ local function after_failure(err, address, timeout_ms, repeats, may_have_run)
   if err.code == "noproc" then return repeats, may_have_run end -- no process has begun to handle the call
   if err.code == "timeout" then fail_timeout(address, timeout_ms) end
   local is_lost = err.code == "noconnection"
-  local is_interrupted = is_lost or err.interrupted or err.code == "call_failed" and STOPPED[err.reason]
+  local was_stopped = err.code == "call_failed" and STOPPED[err.reason]
+  local is_interrupted = is_lost or err.interrupted or was_stopped
   if repeats and err.interrupted == "fenced" then return repeats, true end
   if is_interrupted and repeats and repeats > 0 then return repeats - 1, true end
   if is_lost then
-    fail(
-      "call_failed",
-      "the connection to the node was lost before the reply arrived",
-      address,
-      { reason = "noconnection" }
-    )
+    local message = "the connection to the node was lost before the reply arrived"
+    errors.raise("call_failed", message, { dest = address, reason = "noconnection" })
   end
   if may_have_run and NOT_HANDLED[err.code] then
     local message = "the call was interrupted, and its retry failed: " .. err.message
-    fail("call_failed", message, address, { reason = err })
+    errors.raise("call_failed", message, { dest = address, reason = err })
   end
   err.dest = address
   error(err, 0)
@@ -83,10 +76,11 @@ local function call_slowly(address, message, timeout_ms, deadline, has_id, repea
     if is_found then
       local ok, reply, has_reply = pcall(send, pid, message, math.max(deadline - now(), 0), has_id, true)
       if ok and has_reply then return reply end
+      gone = nil
       if not ok then
         repeats, may_have_run = after_failure(reply, address, timeout_ms, repeats, may_have_run)
+        if reply.code ~= "noconnection" then gone = pid end -- a disconnected process may be alive
       end
-      gone = not ok and reply.code ~= "noconnection" and pid or nil -- a disconnected process may be alive
     end
   end
 end
@@ -121,7 +115,8 @@ function M.call(dest, message, options)
   if not is_address(dest) then
     return (send(dest, message, limit(options.timeout_ms, PID_TIMEOUT_MS), has_id))
   end
-  local timeout_ms, repeats = limit(options.timeout_ms, TIMEOUT_MS), (has_id or options.retry) and 1 or false
+  local timeout_ms = limit(options.timeout_ms, TIMEOUT_MS)
+  local repeats = (has_id or options.retry) and 1 or false
   local deadline = now() + timeout_ms
   local ok, reply, has_reply = pcall(send, dest, message, timeout_ms, has_id, true)
   if ok and has_reply then return reply end

@@ -8,6 +8,7 @@ local client = require "dozor.store.client"
 local cluster = require "dozor.cluster"
 local core_request = require "dozor.runtime.request"
 local directory = require "dozor.failover.directory"
+local errors = require "dozor.runtime.errors"
 local events = require "dozor.events"
 local failures = require "dozor.failover.failures"
 local handover = require "dozor.failover.handover"
@@ -120,8 +121,11 @@ end
 
 function immediate.refusal(request) return { cause = units.refusal(request) } end
 
-waiting.start, waiting.change, waiting.restart = units.start, units.change, mover.restart
-waiting.await_release, waiting.stop_registration = process_claims.await_release, registrations.stop
+waiting.start = units.start
+waiting.change = units.change
+waiting.restart = mover.restart
+waiting.await_release = process_claims.await_release
+waiting.stop_registration = registrations.stop
 
 function waiting.locate(job) return directory.locate(job[1], job[2]) end
 
@@ -141,7 +145,8 @@ end
 
 -- ------------------------------------------------------------------------------------------------- owners --
 
-immediate.watch_owner, immediate.watch_supervisor = process_claims.watch, registrations.watch
+immediate.watch_owner = process_claims.watch
+immediate.watch_supervisor = registrations.watch
 immediate.alarm_failed = failures.note_alarm
 
 ---@class dozor.failover.Grant a claimed record, as it is given to its process
@@ -177,13 +182,14 @@ function waiting.erase(job)
   repeat
     local rows = client.call("list", after, job.path .. "0") -- "0" is the character after "/"
     for _, row in ipairs(rows) do
-      keys[#keys + 1], after = row.key, row.key
+      table.insert(keys, row.key)
+      after = row.key
     end
   until #rows == 0
   local failure
   tasks.each(keys, function(key)
     local ok, err = pcall(process_claims.edit, key, claims.erase)
-    failure = failure or not ok and err
+    if not ok then failure = failure or err end
   end, 1000)
   if failure then error(failure, 0) end
 end
@@ -225,10 +231,12 @@ end
 function waiting.drain(is_on)
   me.is_draining = is_on or nil
   peers.announce()
-  return is_on and mover.drain() or {}
+  if not is_on then return {} end
+  return mover.drain()
 end
 
-waiting.rebalance, waiting.missing = mover.rebalance, scan.missing
+waiting.rebalance = mover.rebalance
+waiting.missing = scan.missing
 waiting.drain_children = mover.drain_children
 waiting.failing = scan.failing
 immediate.retry_starts = record_edits.retry_starts
@@ -255,9 +263,8 @@ end
 --- Returns the status of this node's lease and registrations. `is_first` is true if no connected node with a
 --- lower id shares the supervisor. See `units.count_starting` for `starting` and `queued`.
 function immediate.status()
-  local status, starting, queued =
-    { lease = lease_driver.status(), registrations = {} }, units.count_starting()
-  status.refused = registrations.refused
+  local status = { lease = lease_driver.status(), registrations = {}, refused = registrations.refused }
+  local starting, queued = units.count_starting()
   for name, registration in pairs(me.registrations) do
     status.registrations[name] = {
       kind = registration.kind,
@@ -328,15 +335,14 @@ end
 local function evacuate(deadline)
   local level = next(peers.others) and log.info or log.debug
   waiting.flush()
-  me.is_stopping, me.is_closed = true, true
+  me.is_stopping = true
+  me.is_closed = true
   peers.announce()
   local count, began = #units.list(), core.now()
   local moves = mover.evacuate(deadline)
   if count > 0 then
-    level(
-      "shutdown: stopped this node's children of shared supervisors",
-      { ended = count, moved = #moves, ms = core.now() - began }
-    )
+    local fields = { ended = count, moved = #moves, ms = core.now() - began }
+    level("shutdown: stopped this node's children of shared supervisors", fields)
   end
   waiting.flush()
   if me.lease then
@@ -385,8 +391,7 @@ local function serve(operation, argument, from)
   if from and ok then
     process.reply(from, result)
   elseif from then
-    result = type(result) == "table" and result or { code = "error", message = tostring(result) }
-    core.reply_error(from, result)
+    core.reply_error(from, errors.as_table(result))
   elseif not ok then
     log.error("a failover operation failed", { cause = tostring(result) })
   end
@@ -399,7 +404,8 @@ local function dispatch(message, from)
 end
 
 local function start()
-  me.is_draining = (cluster.node(core.node()) or {}).status == "draining" and not core.is_stopping() or nil
+  local node = cluster.node(core.node())
+  if node and node.status == "draining" and not core.is_stopping() then me.is_draining = true end
   peers.announce()
   events.on_event(on_event, { types = { "node_up", "node_down", "store_unavailable" } })
   at_shutdown(nil, announce_stopping)
@@ -423,9 +429,9 @@ function M.run()
     elseif kind == "unit" then
       units.on_report(message)
     elseif kind == "down" then
-      local _ = process_claims.on_down(message.ref, message.reason)
-        or peers.on_down(message.ref)
-        or registrations.on_down(message.ref)
+      process_claims.on_down(message.ref, message.reason)
+      peers.on_down(message.ref)
+      registrations.on_down(message.ref)
     else
       dispatch(message)
     end

@@ -31,18 +31,13 @@ function operations.start_child(name, child) return { supervisor.start_child(nam
 --- Returns when the router has delivered the messages that the gateway received before this request.
 function operations.flush() return process.call(core.router(), { flush = true }, "infinity") end
 
-local function reply_error(from, err)
-  if type(err) ~= "table" then err = { code = "error", message = tostring(err) } end
-  core.reply_error(from, err)
-end
-
 local function serve(request, from)
   local operation = operations[request[1]] or supervisor[request[1]]
   local ok, result = pcall(operation, unpack(request, 2, 6))
   if ok then
     ok, result = pcall(process.reply, from, result)
   end
-  if not ok then reply_error(from, result) end
+  if not ok then core.reply_error(from, errors.as_table(result)) end
 end
 
 --- The body of the gateway's process.
@@ -53,7 +48,7 @@ function M.run(supervisor_api)
     local message = process.receive()
     if message.type == "call" then
       local ok, err = pcall(spawn.hidden, function() serve(message.message, message.from) end)
-      if not ok then reply_error(message.from, err) end
+      if not ok then core.reply_error(message.from, errors.as_table(err)) end
     else
       local ok, err = pcall(ONE_WAY[message[1]], message[2], message[3])
       if not ok then

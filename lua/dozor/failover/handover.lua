@@ -47,17 +47,16 @@ local function find_busy(handover, pid, mode, round_ms)
   end
 end
 
-local function cancel(handover, except)
+--- Lets the child's processes handle all messages again. Call this if the child is not going to be stopped.
+---@param handover dozor.failover.Handover
+---@param except? dozor.Pid a process whose handover continues
+function M.cancel(handover, except)
   local pids = handover.pids
   handover.pids = {}
   for _, pid in ipairs(pids) do
     if pid ~= except then request_handover(handover, pid, "cancel", SERVE_MS) end
   end
 end
-
---- Lets the child's processes handle all messages again. Call this if the child is not going to be stopped.
----@param handover dozor.failover.Handover
-function M.cancel(handover) cancel(handover, nil) end
 
 --- Prepares a process, or a supervisor's whole tree. Waits until it is ready, or until the deadline.
 ---@param pid dozor.Pid
@@ -70,7 +69,7 @@ function M.prepare(pid, deadline, with_guests)
   local mode, hold_ms = "serve", FIRST_HOLD_MS
   local busy = find_busy(handover, pid, mode, SERVE_MS)
   while busy and time_left(handover) > 0 do
-    cancel(handover, busy) -- the busy process may be waiting for a sibling
+    M.cancel(handover, busy) -- the busy process may be waiting for a sibling
     local round_ms = SERVE_MS
     if mode == "serve" then
       mode = "hold"

@@ -57,7 +57,9 @@ end
 
 --- Records that this node no longer uses its lease.
 function M.dropped(state)
-  state.id, state.valid_until, state.separated_ms = nil, 0, nil
+  state.id = nil
+  state.valid_until = 0
+  state.separated_ms = nil
 end
 
 --- Records that a renewal got no reply. No decision is due until the store replies again.
@@ -116,7 +118,8 @@ local function update_others(state, rows, gap_ms, ended)
   local others = {}
   for _, row in ipairs(rows) do
     local before = state.others[row.id]
-    row.still_ms = before and before.beat == row.beat and before.still_ms + gap_ms or 0
+    row.still_ms = 0
+    if before and before.beat == row.beat then row.still_ms = before.still_ms + gap_ms end
     if row.id ~= state.id then others[row.id] = row end
   end
   for _, row in ipairs(sorted_others(state)) do
@@ -134,7 +137,8 @@ end
 function M.step(state, sent, reply, now, is_connected)
   local gap_ms = math.min(now - (state.replied_at or now), M.GAP_MS)
   local decision = { ended = {}, expire = {}, unreachable = {} }
-  state.replied_at, state.decide_at = now, math.huge
+  state.replied_at = now
+  state.decide_at = math.huge
   update_others(state, reply.leases, gap_ms, decision.ended)
   local others = sorted_others(state)
   for _, row in ipairs(others) do
@@ -154,10 +158,14 @@ function M.step(state, sent, reply, now, is_connected)
   end
   state.valid_until = sent.at + M.VALID_MS
   local rival = stronger_rival(sent, others)
-  state.separated_ms = rival and (state.separated_ms and state.separated_ms + gap_ms or 0) or nil
-  if rival and state.separated_ms >= M.SEPARATED_MS then
+  if not rival then
+    state.separated_ms = nil
+    return decision
+  end
+  state.separated_ms = state.separated_ms and state.separated_ms + gap_ms or 0
+  if state.separated_ms >= M.SEPARATED_MS then
     decision.give_up = "this node is cut off from " .. M.node_of(rival.holder)
-  elseif rival then
+  else
     state.decide_at = math.min(state.decide_at, now + M.SEPARATED_MS - state.separated_ms)
   end
   return decision
@@ -170,15 +178,11 @@ function M.node_of(holder) return holder:match "^%S*" end
 
 --- Raises if an invariant does not hold.
 function M.check(state)
-  assert(
-    state.id or state.valid_until == 0 and not state.separated_ms,
-    "a node without a lease must have no validity period"
-  )
+  local has_no_period = state.valid_until == 0 and not state.separated_ms
+  assert(state.id or has_no_period, "a node without a lease must have no validity period")
   assert(not state.id or not state.others[state.id], "a node must not watch its own lease")
-  assert(
-    state.valid_until <= (state.replied_at or 0) + M.VALID_MS,
-    "a lease's validity must start at a renewal request"
-  )
+  local latest = (state.replied_at or 0) + M.VALID_MS
+  assert(state.valid_until <= latest, "a lease's validity must start at a renewal request")
   for id, row in pairs(state.others) do
     assert(row.id == id and row.still_ms >= 0, "each lease must be indexed by its id")
   end

@@ -208,7 +208,8 @@ local function watch_for_isolation()
   while phase == "renewing" or phase == "exclusive" do
     local left_ms = state.valid_until - core.boot_ms()
     local has_lapsed = state.valid_until > 0 and left_ms <= 0
-    checks = has_lapsed and not sees_all_holders() and checks + 1 or 0
+    local is_isolated = has_lapsed and not sees_all_holders()
+    checks = is_isolated and checks + 1 or 0
     if not state.id or M.is_exclusive() then
       tasks.wait(peers.changed)
     elseif checks > ISOLATION_CHECKS then
@@ -374,7 +375,8 @@ local function hold_exclusive_lease()
 end
 
 local function choose_phase()
-  phase = client.is_exclusive() and not next(state.others) and "exclusive" or "renewing"
+  local is_alone = client.is_exclusive() and not next(state.others)
+  phase = is_alone and "exclusive" or "renewing"
 end
 
 local function run()
@@ -464,7 +466,8 @@ local function validity()
   if phase == "unused" then return "none" end
   if not me.lease then return "waiting" end
   local has_time_left = M.is_exclusive() or state.valid_until > core.boot_ms()
-  return me.is_ready and has_time_left and "valid" or "lapsed"
+  if me.is_ready and has_time_left then return "valid" end
+  return "lapsed"
 end
 
 --- Returns the state of the lease, for operators.

@@ -255,14 +255,8 @@ local function move_all(items, move, at_once, slot_ms)
 end
 
 local function new_move(supervisor, child_path, kind, to, cause)
-  return {
-    kind = kind,
-    supervisor = supervisor,
-    path = child_path,
-    from = core.node(),
-    to = to,
-    cause = cause,
-  }
+  local from = core.node()
+  return { kind = kind, supervisor = supervisor, path = child_path, from = from, to = to, cause = cause }
 end
 
 local function move_units(list, options)
@@ -305,10 +299,8 @@ end
 ---@param deadline number when the units that are still busy are interrupted, on the clock of `core.now`
 ---@return dozor.failover.Move[]
 function M.evacuate(deadline)
-  return move_units(
-    units.list(),
-    { cause = "shutdown", deadline = deadline, leaves = true, must_stop = true }
-  )
+  local options = { cause = "shutdown", deadline = deadline, leaves = true, must_stop = true }
+  return move_units(units.list(), options)
 end
 
 --- Runs the selector of each unit again, and moves the units for which it picks another node. `except` is the

@@ -92,7 +92,9 @@ end
 
 --- Publishes a change of `me`.
 function M.announce()
-  M.me.node, M.me.pid, M.me.serial = core.node(), coordinator.pid(), M.me.serial + 1
+  M.me.node = core.node()
+  M.me.pid = coordinator.pid()
+  M.me.serial = M.me.serial + 1
   note(M.me)
   M.broadcast("profile", M.me)
 end
@@ -120,25 +122,21 @@ function M.learn(profile)
   note(profile)
 end
 
---- Handles a `down` message. Returns true if it was about a peer.
+--- Handles a `down` message, if it is about a peer.
 function M.on_down(ref)
   local node = monitors[ref]
-  if not node then return false end
-  monitors[ref], M.others[node] = nil, nil
+  if not node then return end
+  monitors[ref] = nil
+  M.others[node] = nil
   M.notify()
-  return true
 end
 
 --- Exchanges profiles with a node. A node that has no coordinator yet greets this node when it starts one.
 ---@param node string
 ---@return boolean has_replied
 function M.greet(node)
-  local ok, profile = pcall(
-    process.call,
-    { name = coordinator.NAME, node = node },
-    { "greet", M.own_profile() },
-    "infinity"
-  )
+  local dest = { name = coordinator.NAME, node = node }
+  local ok, profile = pcall(process.call, dest, { "greet", M.own_profile() }, "infinity")
   if ok then coordinator.call("profile", profile) end
   return ok
 end
@@ -189,14 +187,8 @@ function M.nodes_with(name, accepts)
   if M.me.registrations[name] and accepts(M.me, M.me.registrations[name]) then nodes[1] = core.node() end
   for node, peer in pairs(M.others) do
     local registration = peer.registrations[name]
-    if
-      registration
-      and registration.kind == M.kinds[name]
-      and accepts(peer, registration)
-      and M.is_connected(peer)
-    then
-      nodes[#nodes + 1] = node
-    end
+    local is_same_kind = registration and registration.kind == M.kinds[name]
+    if is_same_kind and accepts(peer, registration) and M.is_connected(peer) then nodes[#nodes + 1] = node end
   end
   if #nodes > 1 then table.sort(nodes) end
   return nodes
@@ -242,8 +234,8 @@ end
 ---@return any
 function M.call(peer, operation, argument)
   local ok, reply = pcall(call, peer.pid, { operation, argument })
-  if not ok and (core.is_refusal(reply) or not LOST[reply.code]) then error(reply, 0) end
   if ok then return reply end
+  if core.is_refusal(reply) or not LOST[reply.code] then error(reply, 0) end
 end
 
 return M

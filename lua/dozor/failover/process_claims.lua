@@ -142,14 +142,13 @@ function M.watch(key)
   by_monitor[process.monitor(claim.requester)] = claim
 end
 
---- Handles a `down` message. Returns true if it was about a process that was granted a record.
+--- Handles a `down` message, if it is about a process that was granted a record.
 function M.on_down(ref, reason)
   local claim = by_monitor[ref]
-  if not claim then return false end
+  if not claim then return end
   by_monitor[ref] = nil
   local _, must_clean_up = claims.step(claim, "exit", reason)
   if must_clean_up then tasks.start(claims.release, claim) end
-  return true
 end
 
 local function is_process_claim(claim) return claim.kind == "process" end

@@ -16,8 +16,8 @@ local function fail(code, text, ...) error({ code = code, message = text:format(
 local function edit(key, fn)
   return process_claims.edit(key, function(_, record)
     return fn(record, function(new)
-      local save =
-        { "save", key = key, lease = record.lease, token = record.token, version = record.version + 1 }
+      local save = { "save", key = key, lease = record.lease, token = record.token }
+      save.version = record.version + 1
       save.value = new.value
       save.alarms = new.alarms
       save.alarm_at = new.alarm_at

@@ -31,9 +31,8 @@ local function withdraw(registration)
   me.registrations[registration.name] = nil
   peers.kinds[registration.name] = nil
   for _, peer in ipairs(peers.list()) do
-    if peer.registrations[registration.name] then
-      peers.kinds[registration.name] = peer.registrations[registration.name].kind
-    end
+    local theirs = peer.registrations[registration.name]
+    if theirs then peers.kinds[registration.name] = theirs.kind end
   end
   peers.announce()
 end
@@ -78,14 +77,13 @@ function M.watch(name)
   if registration then by_monitor[process.monitor(registration.supervisor)] = registration end
 end
 
---- Handles a `down` message. Returns true if it was about a local supervisor.
+--- Handles a `down` message, if it is about a local supervisor.
 function M.on_down(ref)
   local registration = by_monitor[ref]
-  if not registration then return false end
+  if not registration then return end
   by_monitor[ref] = nil
   withdraw(registration)
   units.on_supervisor_down(registration)
-  return true
 end
 
 --- Requests the start of a unit until the unit runs or has failed once, and returns the error of that
@@ -94,7 +92,7 @@ local function start_once(registration, id, on_pause)
   local key, failure = units.key(registration.name, id), nil
   while me.registrations[registration.name] == registration and not me.is_closed do
     local ok, outcome = pcall(directory.locate, "start", { name = registration.name, id = id })
-    failure = not ok and outcome.code ~= "noproc" and outcome or nil
+    if not ok and outcome.code ~= "noproc" then failure = outcome end
     if not ok or outcome.kind == "running" then break end
     scan.unstarted[key] = { cause = outcome.cause }
     if outcome.retry_in_ms then
@@ -187,14 +185,16 @@ end
 --- Starts the static units, and waits until each runs or has failed once. If a start has raised
 --- `invalid_spec`, returns that error.
 local function start_static(registration)
-  local ids = registration.kind == "units" and registration.order or { false }
+  local ids = registration.kind == "units" and registration.order or { false } -- false is the whole tree
   local left, done, spec_error = #ids, {}, nil
   for _, id in ipairs(ids) do
     tasks.start(function()
       local is_counted = false
       local function count(failure)
         if is_counted then return end
-        is_counted, left, spec_error = true, left - 1, spec_error or spec_error_in(failure)
+        is_counted = true
+        left = left - 1
+        spec_error = spec_error or spec_error_in(failure)
         if failure and not spec_error then failures.note_start(units.key(registration.name, id), failure) end
         if left == 0 then tasks.wake(done) end
       end
@@ -231,7 +231,8 @@ function M.ensure(registration)
   end
   ensuring = ensuring + 1
   local spec_error = start_static(registration)
-  ensuring, ensured_at = ensuring - 1, core.now()
+  ensuring = ensuring - 1
+  ensured_at = core.now()
   if M.refused[registration.name] then error(M.refused[registration.name], 0) end
   if not spec_error then return true end
   M.stop(registration.name)
@@ -251,10 +252,11 @@ function M.describe(name)
   local supervisors, has_template = {}, false
   for i, node in ipairs(peers.nodes_with(name)) do
     local registration = peers.get(node).registrations[name]
-    supervisors[i], has_template = registration.supervisor, registration.template ~= nil
+    supervisors[i] = registration.supervisor
+    has_template = registration.template ~= nil
   end
-  return supervisors[1]
-    and { kind = peers.kinds[name], supervisors = supervisors, has_template = has_template }
+  if #supervisors == 0 then return nil end
+  return { kind = peers.kinds[name], supervisors = supervisors, has_template = has_template }
 end
 
 return M

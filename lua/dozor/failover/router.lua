@@ -39,7 +39,8 @@ local function report_drop(address, count, cause)
   if core.now() - reported_at < REPORT_EVERY_MS then return end
   local fields = { address = address, dropped = unreported, cause = errors.reason_text(cause) }
   log.warn("dropped messages sent to an address", fields)
-  reported_at, unreported = core.now(), 0
+  reported_at = core.now()
+  unreported = 0
 end
 
 local function count(message, sign)
@@ -57,7 +58,7 @@ local function finish_flushes(route)
 end
 
 local function stall(route)
-  stalled[#stalled + 1] = not route.is_stalled and route or nil
+  if not route.is_stalled then stalled[#stalled + 1] = route end
   route.is_stalled = true
   if not is_stall_timer_set then process.send_after(STALLED_MS, core.self(), { type = "unstall" }) end
   is_stall_timer_set = true
@@ -71,8 +72,8 @@ local function prune_callers(route, outcome)
     if outcome and caller.deadline <= route.retry_at then
       local name, id = path.parse_address(route.address)
       local text = ("%s is not running: %s"):format(path.join(name, id), errors.reason_text(outcome.cause))
-      local err = { code = "child_start_failed", message = text, cause = outcome.cause }
-      err.supervisor_id, err.child_id = name, id
+      local err = { code = "child_start_failed", message = text, supervisor_id = name, child_id = id }
+      err.cause = outcome.cause
       core.reply_error(caller.from, err)
     elseif core.awaits(caller.from) then
       callers[#callers + 1] = caller
@@ -82,8 +83,10 @@ local function prune_callers(route, outcome)
 end
 
 local function set_state(route, state)
-  resolving = resolving + (state == "resolving" and 1 or 0) - (route.state == "resolving" and 1 or 0)
-  route.state, cache[route.address] = state, nil
+  if state == "resolving" then resolving = resolving + 1 end
+  if route.state == "resolving" then resolving = resolving - 1 end
+  route.state = state
+  cache[route.address] = nil
 end
 
 --- Requests the route from the coordinator, or removes the route if it has no messages and no callers.
@@ -105,13 +108,15 @@ local function deliver(route)
   while held and held[held.first] do
     local message = held[held.first]
     if not core.post(route.pid, message.is_cast, message.bytes) then return stall(route) end
-    held[held.first], held.first = nil, held.first + 1
+    held[held.first] = nil
+    held.first = held.first + 1
     count(message, -1)
   end
   if held then route.held = nil end
   if route.callers and not core.is_connected(route.pid) then return stall(route) end
   local callers = route.callers
-  route.callers, cache[route.address] = nil, route.pid
+  route.callers = nil
+  cache[route.address] = route.pid
   finish_flushes(route)
   for _, caller in ipairs(callers or {}) do
     process.reply(caller.from, route.pid)
@@ -120,22 +125,32 @@ end
 
 local function hold(route, message)
   local held = route.held or { first = 1, last = 0 }
-  route.held, held.last = held, held.last + 1
+  route.held = held
+  held.last = held.last + 1
   held[held.last] = message
 end
 
 --- Detaches a route from its process, which will return no more messages. The returned messages are older
 --- than the queued ones, so they go first.
 local function detach(route)
-  if route.monitor then process.demonitor(route.monitor) end
-  by_pid[route.pid], by_monitor[route.monitor or false] = nil, nil
+  if route.monitor then
+    process.demonitor(route.monitor)
+    by_monitor[route.monitor] = nil
+  end
+  by_pid[route.pid] = nil
   local returned, held = route.returned, route.held
-  route.pid, route.monitor, route.returned, route.lease = nil, nil, nil, nil
+  route.pid = nil
+  route.monitor = nil
+  route.returned = nil
+  route.lease = nil
   if returned then
     table.sort(returned, function(a, b) return a.number < b.number end)
-    returned.first, returned.last, route.held = 1, #returned, returned
-    for i = held and held.first or 1, held and held.last or 0 do
-      hold(route, held[i])
+    returned.first = 1
+    returned.last = #returned
+    route.held = returned
+    if held then
+      table.move(held, held.first, held.last, returned.last + 1, returned)
+      returned.last = returned.last + held.last - held.first + 1
     end
   end
   resolve(route)
@@ -191,9 +206,11 @@ local function on_flush(lease, from)
   local flush = { from = from, left = 0 }
   for _, route in pairs(routes) do
     if route.lease == lease then close(route) end
-    if route.lease == lease or lease == true and (route.held or route.returned) then
+    local has_messages = route.held or route.returned
+    if route.lease == lease or lease == true and has_messages then
       route.flushes = route.flushes or {}
-      route.flushes[#route.flushes + 1], flush.left = flush, flush.left + 1
+      route.flushes[#route.flushes + 1] = flush
+      flush.left = flush.left + 1
     end
   end
   if flush.left == 0 then process.reply(from, true) end
@@ -213,12 +230,11 @@ local function check()
   local messages, unresolved = 0, 0
   for address, route in pairs(routes) do
     local held, state = route.held, route.state
-    messages = messages + (held and held.last - held.first + 1 or 0) + #(route.returned or {})
-    unresolved = unresolved + (state == "resolving" and 1 or 0)
-    assert(
-      state and (state == "resolving" or state == "retrying") == not route.pid,
-      "a route must have a pid unless it is being resolved or retried"
-    )
+    if held then messages = messages + held.last - held.first + 1 end
+    if route.returned then messages = messages + #route.returned end
+    if state == "resolving" then unresolved = unresolved + 1 end
+    local is_detached = state == "resolving" or state == "retrying"
+    assert(state and is_detached == not route.pid, "only a resolving or retrying route may lack a pid")
     assert(not route.pid or by_pid[route.pid] == route, "a route must be indexed by its pid")
     assert(not cache[address] or state == "open" and not held, "a message must not overtake queued messages")
     assert(state ~= "open" or cache[address] or route.is_stalled, "an open route must be in use or stalled")
@@ -266,7 +282,7 @@ end
 --- Fails the waiting calls after a failed start. The senders of other messages would never learn of their
 --- loss, so the route keeps those messages and retries.
 local function on_failure(route, err, is_final)
-  err = type(err) == "table" and err or { code = "error", message = tostring(err) }
+  err = errors.as_table(err)
   for _, caller in ipairs(route.callers or {}) do
     core.reply_error(caller.from, err)
   end
@@ -295,17 +311,21 @@ function handlers.route(outcome)
   if outcome.kind == "no_child" then return on_failure(route, outcome.cause, true) end
   if outcome.kind == "running" then
     route.retry = nil
-    route.pid, route.worker, route.lease = outcome.pid, outcome.worker, outcome.lease
+    route.pid = outcome.pid
+    route.worker = outcome.worker
+    route.lease = outcome.lease
     route.monitor = process.monitor(route.pid)
-    by_pid[route.pid], by_monitor[route.monitor] = route, route
+    by_pid[route.pid] = route
+    by_monitor[route.monitor] = route
     set_state(route, "open")
     return deliver(route)
   end
   if not outcome.cause then return resolve(route) end
-  route.paused, route.retry_at = outcome, core.now() + math.max(outcome.retry_in_ms or 0, 0)
-  if (outcome.retry_in_ms or 0) <= 0 then route.retry_at = core.now() + ROUND_MS end
+  local retry_in_ms = outcome.retry_in_ms or 0
+  route.paused = outcome
+  route.retry_at = core.now() + (retry_in_ms > 0 and retry_in_ms or ROUND_MS)
   prune_callers(route, outcome)
-  local pause_ms = math.min(outcome.retry_in_ms or 0, ROUND_MS)
+  local pause_ms = math.min(retry_in_ms, ROUND_MS)
   process.send_after(pause_ms, core.self(), { type = "resume", address = route.address })
 end
 
@@ -313,10 +333,11 @@ function handlers.resume(timer) resolve(routes[timer.address]) end
 
 function handlers.returned(message)
   local route = by_pid[message.pid]
-  if not route then
-    return message.number > 0 and report_drop(message.pid, 1, "the destination node was lost")
+  if message.number == 0 then -- the marker
+    if route and route.state == "draining" then detach(route) end
+    return
   end
-  if message.number == 0 then return route.state == "draining" and detach(route) end
+  if not route then return report_drop(message.pid, 1, "the destination node was lost") end
   close(route)
   count(message, 1)
   route.returned = route.returned or {}
@@ -326,7 +347,8 @@ end
 function handlers.down(message)
   local route = by_monitor[message.ref]
   if not route then return end
-  by_monitor[message.ref], route.monitor = nil, nil
+  by_monitor[message.ref] = nil
+  route.monitor = nil
   if message.reason == "noconnection" then return detach(route) end
   set_state(route, "draining")
   send_marker(route)

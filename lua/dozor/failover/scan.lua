@@ -169,7 +169,8 @@ function M.missing()
     local request = request_for(key)
     if not request then return end
     local entry = missing[request.name] or { count = 0, first = {} }
-    missing[request.name], entry.count = entry, entry.count + 1
+    missing[request.name] = entry
+    entry.count = entry.count + 1
     if entry.count <= 20 then
       entry.first[entry.count] = { path = key, cause = (M.failure(key) or {}).cause }
     end

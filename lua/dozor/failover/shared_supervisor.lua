@@ -17,13 +17,10 @@ local M = {}
 -- ------------------------------------------------------------------------------------------------- ensure --
 
 local function child_info(spec, child)
-  local behavior = type(child.behavior) == "string" and child.behavior or nil
   local selector = child.node_selector or spec.node_selector or "hash"
-  return {
-    behavior = behavior,
-    is_hashed = selector == "hash",
-    is_temporary = child.restart == "temporary",
-  }
+  local info = { is_hashed = selector == "hash", is_temporary = child.restart == "temporary" }
+  if type(child.behavior) == "string" then info.behavior = child.behavior end
+  return info
 end
 
 local function is_independent(spec)
@@ -32,7 +29,8 @@ local function is_independent(spec)
 end
 
 local function kind_of(spec)
-  return is_independent(spec) and (spec.auto_shutdown or "never") == "never" and "units" or "tree"
+  if is_independent(spec) and (spec.auto_shutdown or "never") == "never" then return "units" end
+  return "tree"
 end
 
 --- Independent children of a shared supervisor have per-child restart limits by default, even if the whole
@@ -48,14 +46,14 @@ local function registration_of(spec, name, kind, supervisor)
   registration.has_shared_store = client.shared()
   registration.since = core.wall_ms()
   for i, child in ipairs(spec.children or {}) do
-    registration.order[i], registration.children[child.id] = child.id, child_info(spec, child)
+    registration.order[i] = child.id
+    registration.children[child.id] = child_info(spec, child)
   end
   registration.template = spec.child_template and child_info(spec, spec.child_template)
-  registration.idle_timeout = spec.idle_timeout ~= "infinity"
-      and spec.idle_timeout ~= math.huge
-      and spec.idle_timeout
-    or nil
-  registration.max_children, registration.rebalance = spec.max_children, spec.rebalance
+  local never_sleeps = spec.idle_timeout == "infinity" or spec.idle_timeout == math.huge
+  if not never_sleeps then registration.idle_timeout = spec.idle_timeout or nil end
+  registration.max_children = spec.max_children
+  registration.rebalance = spec.rebalance
   return registration
 end
 
@@ -70,17 +68,15 @@ function M.ensure(spec)
     invalid("name", "supervisor.ensure requires a name, which identifies the supervisor on all nodes")
   end
   if core.is_clustered() and not client.shared() then
-    invalid(
-      "store",
-      "in a cluster, supervisor.ensure requires a store that all nodes share: PostgreSQL "
-        .. "(--store postgresql://...), or the SQLite file of dozor up. Without one, use supervisor.start"
-    )
+    local text = "in a cluster, supervisor.ensure requires a store that all nodes share: PostgreSQL "
+      .. "(--store postgresql://...), or the SQLite file of dozor up. Without one, use supervisor.start"
+    invalid("store", text)
   end
   local coordinator_pid = coordinator.pid()
   if coordinator.call("is_ensured", name) then return name end
   local kind = kind_of(spec)
   if kind ~= "units" then default_to_per_child(spec) end
-  core.spawn_local_supervisor(spec, coordinator_pid, kind == "units" and "units" or "tree")
+  core.spawn_local_supervisor(spec, coordinator_pid, kind)
   local supervisor = core.result()
   local ok, is_new = pcall(coordinator.call, "ensure", registration_of(spec, name, kind, supervisor))
   if not ok or not is_new then process.stop(supervisor, "normal", "infinity") end
@@ -179,7 +175,8 @@ local function is_id(id) return type(id) == "string" and #id >= 1 and #id <= 255
 --- key could make the database reject a whole batch.
 local function on_unit(operation, shared, id, request)
   if id and not is_id(id) then check.fail("id", ID, id) end
-  request.name, request.id = shared.name, id
+  request.name = shared.name
+  request.id = id
   return coordinator.call("unit", { operation, request })
 end
 
@@ -192,14 +189,12 @@ function M.ensure_child(shared, id, with, is_manual)
   local is_saved, err = pcall(core.pack, with, "child")
   if not is_saved then
     local field = tostring(err.path):gsub("^child%.?", "")
-    invalid(
-      field,
-      "the child specs of a shared supervisor must work on any node, "
-        .. "so they cannot contain functions or behaviour tables; use a behaviour name"
-    )
+    local text = "the child specs of a shared supervisor must work on any node, "
+      .. "so they cannot contain functions or behaviour tables; use a behaviour name"
+    invalid(field, text)
   end
-  local ok, outcome =
-    pcall(on_unit, "start", shared, id, { always_on = true, with = with, is_manual = is_manual })
+  local request = { always_on = true, with = with, is_manual = is_manual }
+  local ok, outcome = pcall(on_unit, "start", shared, id, request)
   if ok then return outcome.pid, outcome.created == true end
   if outcome.code ~= "noproc" then error(outcome, 0) end
   local fields = { supervisor_id = shared.name, child_id = id, cause = "stopped manually" }

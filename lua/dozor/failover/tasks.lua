@@ -17,7 +17,10 @@ local idle = {} -- processes that have finished a task, each { pid, token }
 
 --- Runs `fn(a, b, c)` in a task. Does not wait. An error is logged.
 function M.start(fn, a, b, c)
-  queue[last + 1], queue[last + 2], queue[last + 3], queue[last + 4] = fn, a, b, c
+  queue[last + 1] = fn
+  queue[last + 2] = a
+  queue[last + 3] = b
+  queue[last + 4] = c
   last = last + 4
   local runner = idle[#idle]
   if not runner then return core.launch "@task" end
@@ -29,7 +32,10 @@ local function log_failure(err) log.error("a failover task failed", { cause = er
 
 local function run_next()
   local fn, a, b, c = queue[first], queue[first + 1], queue[first + 2], queue[first + 3]
-  queue[first], queue[first + 1], queue[first + 2], queue[first + 3] = nil, nil, nil, nil
+  queue[first] = nil
+  queue[first + 1] = nil
+  queue[first + 2] = nil
+  queue[first + 3] = nil
   first = first + 4
   if first > last then
     first, last = 1, 0
@@ -44,7 +50,8 @@ function M.run()
   local runner = { pid = core.self(), token = 0 }
   run_next()
   while #idle < MAX_IDLE do
-    runner.token, idle[#idle + 1] = await_token(), runner
+    runner.token = await_token()
+    idle[#idle + 1] = runner
     await_park(runner.token)
     result()
     run_next()

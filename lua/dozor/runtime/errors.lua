@@ -12,6 +12,12 @@ local M = {}
 ---@param fields? table
 function M.raise(code, message, fields) error(core.make_error(code, message, fields), 0) end
 
+--- Returns an error table unchanged, and converts any other raised value to one.
+function M.as_table(err)
+  if type(err) == "table" then return err end
+  return { code = "error", message = tostring(err) }
+end
+
 --- Formats an exit reason, followed by its chain of causes. For example, the cause of a supervisor's exit is
 --- the failure of its child.
 local function reason_text(reason)

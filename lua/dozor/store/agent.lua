@@ -48,10 +48,12 @@ local host_is_gone = false
 
 local function watch()
   watched = ffi.new("struct pollfd[?]", #sockets + 2)
-  for i = 1, #sockets + 2 do
-    watched[i - 1].fd = sockets[i] and sockets[i].fd or i == #sockets + 1 and host_fd or signal_fd
-    watched[i - 1].events = POLLIN
+  for i = 0, #sockets + 1 do
+    watched[i].events = POLLIN
+    if i < #sockets then watched[i].fd = sockets[i + 1].fd end
   end
+  watched[#sockets].fd = host_fd
+  watched[#sockets + 1].fd = signal_fd
 end
 
 --- Waits for input, and detects that the host has gone. A forked child of the host may keep the socket open,
@@ -62,9 +64,10 @@ local function poll(timeout_ms)
   local ready = C.poll(watched, count + 2, timeout_ms)
   if ready <= 0 then return false end
   if watched[count + 1].revents ~= 0 then
-    host_is_gone, ready = posix.signal_sender(signal_fd) == host_pid or host_is_gone, ready - 1
+    if posix.signal_sender(signal_fd) == host_pid then host_is_gone = true end
+    ready = ready - 1
   end
-  host_is_gone = host_is_gone or watched[count].revents ~= 0 or bit.band(watched[0].revents, POLLHUP) ~= 0
+  if watched[count].revents ~= 0 or bit.band(watched[0].revents, POLLHUP) ~= 0 then host_is_gone = true end
   return ready > 0 or host_is_gone
 end
 
@@ -76,7 +79,8 @@ local function write_to(socket, bytes)
   while left > 0 do
     local n = tonumber(C.write(socket.fd, at, left))
     if n > 0 then
-      at, left = at + n, left - n
+      at = at + n
+      left = left - n
     elseif ffi.errno() == EWOULDBLOCK then
       if C.poll(writable, 1, STUCK_MS) == 0 then return C.shutdown(socket.fd, 2) end
     elseif ffi.errno() ~= EINTR then
@@ -85,7 +89,7 @@ local function write_to(socket, bytes)
   end
 end
 
-local AVAILABLE = frame.wrap(buffer.encode {})
+local AVAILABLE = frame.encode {}
 
 --- Writes to every socket. The control socket is last, because its notification restarts pending children,
 --- whose workers must already know that the store is available.
@@ -98,7 +102,7 @@ end
 --- Sends a batch's results to its socket, or a failure or recovery of the store to all sockets. Returns false
 --- if the host has gone; the agent must then stop retrying, because another agent may be using the store.
 local function write(value)
-  local bytes = frame.wrap(buffer.encode(value))
+  local bytes = frame.encode(value)
   if value.message then
     notify_all(bytes)
     poll(0) -- the agent does not read while it retries, so check here whether the host has gone
@@ -115,7 +119,8 @@ local function read_some(socket)
   local room = socket.input:reserve(READ_BYTES)
   local n = tonumber(C.read(socket.fd, room, READ_BYTES))
   if n > 0 then socket.input:commit(n) end
-  return n > 0 or n < 0 and (ffi.errno() == EINTR or ffi.errno() == EWOULDBLOCK)
+  if n >= 0 then return n > 0 end
+  return ffi.errno() == EINTR or ffi.errno() == EWOULDBLOCK
 end
 
 --- The buffers for recvmsg(). A C pointer does not keep a buffer alive, so take_socket refers to each one.
@@ -126,9 +131,12 @@ local message = ffi.new "struct msghdr"
 --- Reads one byte from the control socket. The byte either carries a worker's socket, or is a probe that asks
 --- whether the store is available. Returns false if the control socket is closed.
 local function take_socket()
-  parts[0].bytes, parts[0].size = byte, 1
-  message.parts, message.part_count, message.control, message.control_size =
-    parts, 1, control, ffi.sizeof(control)
+  parts[0].bytes = byte
+  parts[0].size = 1
+  message.parts = parts
+  message.part_count = 1
+  message.control = control
+  message.control_size = ffi.sizeof(control)
   local n = tonumber(C.recvmsg(sockets[1].fd, message, 0))
   if n > 0 and message.control_size > 0 then
     local socket = { fd = control.fd, input = buffer.new() }
@@ -225,7 +233,8 @@ end
 local function maintain(engine, host)
   if not engine.maintain then return true end
   local ok, err = pcall(engine.maintain)
-  return ok or host.write(err) and not err.fatal
+  if ok then return true end
+  return host.write(err) and not err.fatal
 end
 
 --- Serves until the host has gone, then commits its last batches.
@@ -252,13 +261,7 @@ function M.serve(engine, host, input)
   end
 end
 
-local host = {
-  read = read,
-  write = write,
-  wait_readable = poll,
-  now_ms = posix.now_ms,
-  pause = posix.sleep,
-}
+local host = { read = read, write = write, wait_readable = poll, now_ms = posix.now_ms, pause = posix.sleep }
 
 -- ------------------------------------------------------------------------------------------------- leases --
 
@@ -273,7 +276,7 @@ local function serve_leases(engine, lease)
       if operation[1] == "enter" then lease = operation[2] end
       local ok, results = pcall(engine.commit, engine, { operation })
       if ok and operation[1] == "leave" and operation[2] == lease then lease = nil end
-      write_to(socket, frame.wrap(buffer.encode(ok and results or failure_of(results))))
+      write_to(socket, frame.encode(ok and results or failure_of(results)))
     end
     if poll(-1) and (host_is_gone or not read_some(socket)) then break end
   end
@@ -312,14 +315,12 @@ function M.main()
   host_pid, host_fd = settings.host_pid, posix.watch_parent(settings.host_pid)
   watch()
   local ok, engine = pcall(settings.backup and back_up or open, settings)
-  write_to(sockets[1], frame.wrap(buffer.encode(ok or failure_of(engine))))
+  write_to(sockets[1], frame.encode(ok or failure_of(engine)))
   if not ok or settings.backup then return end
   if settings.only_leases then
     serve_leases(engine, settings.lease)
   else
-    function engine.on_connect()
-      write_to(sockets[1], frame.wrap(buffer.encode { timeline = engine.timeline }))
-    end
+    function engine.on_connect() write_to(sockets[1], frame.encode { timeline = engine.timeline }) end
     if engine.is_ready and engine.timeline then engine.on_connect() end
     M.serve(engine, host, buffer.new())
   end

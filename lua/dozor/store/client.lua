@@ -11,7 +11,7 @@ local operations = require "dozor.store.operations"
 local runtime_settings = require "dozor.runtime.settings"
 local spawn = require "dozor.runtime.spawn"
 
-local M = {}
+local M = { directory = location.directory, file_name = location.file_name, shared = location.shared }
 
 local GONE = { noproc = true, call_failed = true } -- the errors of a call after the agent was killed
 local PAUSE_MS = 20
@@ -35,8 +35,6 @@ local describe_wait = core.describe_wait
 
 local has_agent = core.store ~= "memory" and not core.simulated
 local store -- the pid that receives batches: this worker's connection to the agent, or "$store"
-
-M.directory, M.file_name, M.shared = location.directory, location.file_name, location.shared
 
 --- The request to which "$store" replies with its current error.
 M.GET_ERROR = "?"
@@ -126,8 +124,9 @@ end
 --- Opens the store when the host starts, so that a failure is reported at once. Does nothing if the file's
 --- name may still change, or if another node has yet to create the file.
 function M.open_for_host()
-  local exists, is_settled = M.may_exist(), M.shared() or core.is_clustered()
-  if exists and (is_settled or core.store and not is_usable(core.store)) then return M.open() end
+  if not M.may_exist() then return end
+  local is_settled = M.shared() or core.is_clustered()
+  if is_settled or core.store and not is_usable(core.store) then return M.open() end
 end
 
 --- Returns why the store is unavailable, or nil if it is available or has not been started.
@@ -152,7 +151,8 @@ local function send_batch(message)
   local dest = store or start()
   store = dest
   local reply = send_and_wait(dest, message, "infinity")
-  return reply.pieces and fetch_pieces(dest, reply.pieces) or reply
+  if reply.pieces then return fetch_pieces(dest, reply.pieces) end
+  return reply
 end
 
 --- Sends a batch and returns the reply. Sends the batch again whenever the agent is killed.
@@ -216,14 +216,16 @@ end
 local function open_batch(queue)
   local batch = { count = 0, pids = {}, tokens = {}, age = 0, bytes = false, results = false, err = false }
   batch.opened_ms = core.boot_ms()
-  queue.waiting[#queue.waiting + 1], queue.open = batch, batch
+  queue.waiting[#queue.waiting + 1] = batch
+  queue.open = batch
   local sender = remove(queue.idle)
   if sender then await_wake(sender.pid, sender.token) end
   return batch
 end
 
 local function close_batch(queue)
-  queue.open.bytes, queue.open = queue.bytes:get(), nil
+  queue.open.bytes = queue.bytes:get()
+  queue.open = nil
 end
 
 local function age_batches(queue)
@@ -282,7 +284,8 @@ local function run_sender(queue)
     while queue.waiting[1] do
       deliver(queue, remove(queue.waiting, 1))
     end
-    me.token, queue.idle[#queue.idle + 1] = await_token(), me
+    me.token = await_token()
+    queue.idle[#queue.idle + 1] = me
     await_park(me.token, "infinity")
     result()
   end
@@ -438,11 +441,8 @@ local function run_lease_operation(operation)
     return send_and_wait(store, { encode(operation), 1, true }, LEASE_MS)
   end
   local name = "$store/leases"
-  return send_and_wait(
-    core.whereis_dest(name) and name or find_or_spawn("dozor.store.leases", name),
-    operation,
-    2 * LEASE_MS
-  )
+  if core.whereis_dest(name) then return send_and_wait(name, operation, 2 * LEASE_MS) end
+  return send_and_wait(find_or_spawn("dozor.store.leases", name), operation, 2 * LEASE_MS)
 end
 
 --- Makes one attempt at a lease operation, and waits at most 2 s. Never raises. Only one process of a host

@@ -45,10 +45,8 @@ end
 ---@param pipe { write: fun(self: table, bytes: string) }
 ---@return table
 function M.new(pipe)
-  return setmetatable(
-    { pipe = pipe, gathered = buffer.new(), callers = {}, in_flight = {}, first = 1, last = 0 },
-    M
-  )
+  local self = { pipe = pipe, gathered = buffer.new(), callers = {}, in_flight = {}, first = 1, last = 0 }
+  return setmetatable(self, M)
 end
 
 --- Sends the queued requests, if the agent can take more.
@@ -59,13 +57,15 @@ local function flush(self)
   end
   self.pipe:write(frame.wrap(self.gathered:get()))
   self.last = self.last + 1
-  self.in_flight[self.last], self.callers = self.callers, {}
+  self.in_flight[self.last] = self.callers
+  self.callers = {}
 end
 
 --- Sends each caller of the oldest batch the results of its operations.
 local function on_results(self, results)
   local callers, at = self.in_flight[self.first], 0
-  self.in_flight[self.first], self.first = nil, self.first + 1
+  self.in_flight[self.first] = nil
+  self.first = self.first + 1
   flush(self)
   for _, caller in ipairs(callers) do
     local part = table.move(results, at + 1, at + caller.count, 1, {})
@@ -139,10 +139,8 @@ M.behavior = {}
 
 function M.behavior.init()
   local uv = require "dozor.uv"
-  local ends, pipe, input =
-    assert(uv.socketpair("stream", nil, { nonblock = true }, { nonblock = true })),
-    uv.new_pipe(false),
-    buffer.new()
+  local ends = assert(uv.socketpair("stream", nil, { nonblock = true }, { nonblock = true }))
+  local pipe, input = uv.new_pipe(false), buffer.new()
   pipe:open(ends[1])
   local ok, cause = pcall(process.call, "$store", { connection = ends[2], pid = core.self() }, "infinity")
   if not ok then

@@ -44,6 +44,7 @@ end
 ---@field version number
 ---@field known any[]
 ---@field fields any the saved fields, or the whole state
+---@field is_upgraded? boolean the record was saved by an older version
 
 --- Raises if the bytes are not a record's value.
 ---@param value string
@@ -78,12 +79,8 @@ function M.refusal(key, saved, name, behavior)
   end
   local version = behavior.version or 1
   if saved.version <= version then return end
-  local text = ("%s was saved by version %s of the behaviour, but this node has version %s"):format(
-    key,
-    saved.version,
-    version
-  )
-  return { code = "saved_by_newer", message = text }
+  local text = "%s was saved by version %s of the behaviour, but this node has version %s"
+  return { code = "saved_by_newer", message = text:format(key, saved.version, version) }
 end
 
 --- Runs the behaviour's `upgrade` on a record of an older version.
@@ -131,8 +128,9 @@ function M.value(layout, state)
 end
 
 local function largest_field(layout, state)
+  if type(state) ~= "table" then return nil end
   local largest, most = nil, 0
-  for field, value in pairs(layout.picked or type(state) == "table" and state or {}) do
+  for field, value in pairs(layout.picked or state) do
     local bytes = #pack(value)
     if bytes > most then
       largest, most = tostring(field), bytes
@@ -152,21 +150,16 @@ function M.check_size(key, layout, state, value, has_warned)
     text = text:format(key, #value, field or "one value")
     errors.raise("too_large", text, { bytes = #value, field = field })
   end
-  log.warn(
-    "a saved state is large, and the whole state is rewritten on every change",
-    { record = key, bytes = #value, largest_field = field }
-  )
+  local fields = { record = key, bytes = #value, largest_field = field }
+  log.warn("a saved state is large, and the whole state is rewritten on every change", fields)
   return true
 end
 
 -- ---------------------------------------------------------------------------------------------- restoring --
 
 local function is_blank_value(value, id)
-  return not value
-    or value == 0
-    or value == ""
-    or value == id
-    or type(value) == "table" and next(value) == nil
+  if type(value) == "table" then return next(value) == nil end
+  return not value or value == 0 or value == "" or value == id
 end
 
 --- Whether a new state needs no record yet, because `init` will create the same state again: each durable
@@ -214,13 +207,13 @@ local function restore_fields(name, behavior, layout, state, saved)
   local known, picked = { unpack(layout.names) }, {}
   for _, field in ipairs(not saved.is_upgraded and saved.known or {}) do
     if not is_durable[field] then
-      known[#known + 1], picked[field] = field, fields[field]
+      known[#known + 1] = field
+      picked[field] = fields[field]
     end
   end
   if #known == #layout.names then return state, layout, is_complete end
-  return state,
-    { head = head_of(name, behavior.version or 1, known), names = layout.names, picked = picked },
-    is_complete
+  local head = head_of(name, behavior.version or 1, known)
+  return state, { head = head, names = layout.names, picked = picked }, is_complete
 end
 
 --- Returns the state's field of which the durable `field` is probably a misspelling, if there is one.
@@ -265,8 +258,9 @@ function M.restore(name, behavior, layout, state, saved, id)
     M.value(layout, state) -- raises unless the state is a table
     state, layout, is_complete = restore_fields(name, behavior, layout, state, saved)
   end
-  local is_safe = saved and is_complete and not saved.is_upgraded or not saved and is_blank(layout, state, id)
-  return state, layout, is_safe and M.value(layout, state) or nil
+  if saved and (saved.is_upgraded or not is_complete) then return state, layout, nil end
+  if not saved and not is_blank(layout, state, id) then return state, layout, nil end
+  return state, layout, M.value(layout, state)
 end
 
 return M

@@ -107,9 +107,8 @@ end
 --- crash in between does not cause a mismatch.
 local function set_up(store, db)
   local has_log = size_of(store.path .. "-wal") ~= nil
-  if
-    noted_stamp(store.lock) ~= NO_STAMP and not (has_log and has_stamp(store.fd, noted_stamp(store.lock)))
-  then
+  local noted = noted_stamp(store.lock)
+  if noted ~= NO_STAMP and not (has_log and has_stamp(store.fd, noted)) then
     note_stamp(store.lock, NO_STAMP)
     uv.fs_fdatasync(store.lock)
   end
@@ -129,11 +128,8 @@ end
 --- been opened before.
 local function refuse_truncated(path)
   if size_of(path) ~= 0 or size_of(path .. ".lock") == 0 then return end
-  fail(
-    true,
-    "%s: the file is empty but once had records. Restore a backup, or delete the file to start with no state",
-    path
-  )
+  local advice = "Restore a backup, or delete the file to start with no state"
+  fail(true, "%s: the file is empty but once had records. %s", path, advice)
 end
 
 local function refuse_foreign_log(store)
@@ -174,7 +170,8 @@ local function check_files(store)
   local log, leases = store.path .. "-wal", store.path .. "-leases"
   if not store.log then
     store.log = open(log, "r+")
-    store.log_stat, store.leases_stat = uv.fs_fstat(store.log), must(leases, uv.fs_stat(leases))
+    store.log_stat = uv.fs_fstat(store.log)
+    store.leases_stat = must(leases, uv.fs_stat(leases))
   end
   refuse_replaced(log, store.log_stat)
   refuse_replaced(leases, store.leases_stat)
@@ -236,7 +233,8 @@ local function open_records(store, settings)
   refuse_foreign_log(store)
   -- A replacement agent leaves the setup to its first commit, which is retried if the disk is full.
   if not settings.is_replacement then set_up(store, db) end
-  store.stat, store.stamp = uv.fs_fstat(store.fd), noted_stamp(store.lock)
+  store.stat = uv.fs_fstat(store.fd)
+  store.stamp = noted_stamp(store.lock)
   return db
 end
 
@@ -245,8 +243,9 @@ end
 function M.open(settings)
   if settings.only_leases then return open_leases(settings) end
   local path = settings.path
-  local store = { path = path, lock = lock(path .. ".lock", settings.shared), checked_ms = -math.huge }
-  store.lock_stat, store.log_size = uv.fs_fstat(store.lock), 0
+  local store = { path = path, log_size = 0, checked_ms = -math.huge }
+  store.lock = lock(path .. ".lock", settings.shared)
+  store.lock_stat = uv.fs_fstat(store.lock)
   local turn = settings.shared and create(path .. ".turn") or nil
   local db = in_turn(turn, path, open_records, store, settings)
   local engine, is_open = {}, true
@@ -268,8 +267,8 @@ function M.open(settings)
 
   function engine.commit(_, batch)
     check_log_size(store)
-    local ok, results =
-      pcall(in_turn, turn and not operations.only_reads(batch) and turn, path, db.commit, db, batch)
+    local needs_turn = turn and not operations.only_reads(batch)
+    local ok, results = pcall(in_turn, needs_turn and turn, path, db.commit, db, batch)
     if not ok then
       check_records_file(store) -- may raise a more specific error than SQLite's
       error(results, 0)

@@ -16,6 +16,10 @@ function M.wrap(bytes)
   return ffi.string(length, 4) .. bytes
 end
 
+--- Returns a frame that contains one value.
+---@return string
+function M.encode(value) return M.wrap(buffer.encode(value)) end
+
 --- Removes the next frame from the input and returns its bytes, or nil if the frame is incomplete.
 ---@param input string.buffer
 ---@return string?

@@ -30,7 +30,7 @@ local function send(state)
   if not state.request or not state.agent.is_ready then return end
   local operation = state.request.operation
   if operation[1] == "enter" then state.lease = operation[2] end
-  state.agent.pipe:write(frame.wrap(buffer.encode(operation)))
+  state.agent.pipe:write(frame.encode(operation))
 end
 
 --- Kills the agent. If it was ready, it is replaced at once, because only a running agent can end the lease
@@ -53,7 +53,8 @@ end
 
 function start_agent(state)
   local settings = location.settings()
-  settings.only_leases, settings.lease = true, state.lease
+  settings.only_leases = true
+  settings.lease = state.lease
   local ok, pipe, kill = pcall(location.start_agent, settings)
   if not ok then return finish(state, { message = pipe.message or tostring(pipe) }) end
   local agent, input = { pipe = pipe, kill = kill, started_ms = core.now() }, buffer.new()

@@ -1,9 +1,9 @@
 --- location.lua - where this host's store is, and how an agent for it is started.
 
 local core = require "dozor.core"
-local buffer = require "string.buffer"
 local frame = require "dozor.store.frame"
 local log = require "dozor.log"
+local runtime_settings = require "dozor.runtime.settings"
 
 local M = {}
 
@@ -50,23 +50,23 @@ end
 --- Returns the name of this host's SQLite file: the node's name, or the script's name outside a cluster. A
 --- script may join or leave a cluster, so the first call fixes the name.
 ---@return string
-function M.file_name() return require("dozor.runtime.settings").fixed("store_file", file_name) end
+function M.file_name() return runtime_settings.fixed("store_file", file_name) end
 
 --- Makes all later agents refuse a store with another id.
 ---@param id string
 function M.expect_id(id)
-  require("dozor.runtime.settings").fixed("store_id", function() return id end)
+  runtime_settings.fixed("store_id", function() return id end)
 end
 
 ---@return dozor.store.Settings
 function M.settings()
   local settings = { url = M.url(), prefix = core.store_prefix, flush = core.store_flush }
-  settings.id = require("dozor.runtime.settings").fixed "store_id"
-  settings.timeline = require("dozor.runtime.settings").get "store_timeline"
+  settings.id = runtime_settings.fixed "store_id"
+  settings.timeline = runtime_settings.get "store_timeline"
   if settings.url then return settings end
   settings.path = (M.shared_file() or M.directory() .. "/" .. M.file_name()) .. ".db"
   settings.shared = M.shared()
-  settings.path_without_node = not settings.shared and M.directory() .. "/" .. script_name() .. ".db" or nil
+  if not settings.shared then settings.path_without_node = M.directory() .. "/" .. script_name() .. ".db" end
   return settings
 end
 
@@ -142,7 +142,7 @@ function M.start_agent(settings)
   running[pid] = true
   log_lines(output, kill)
   settings.host_pid = uv.os_getpid()
-  pipe:write(frame.wrap(buffer.encode(settings)))
+  pipe:write(frame.encode(settings))
   return pipe, kill
 end
 

@@ -37,7 +37,9 @@ local function index(self, key, record)
 end
 
 local function delete(self, key)
-  self.records[key], self.waking[key], self.requests[key] = nil, nil, nil
+  self.records[key] = nil
+  self.waking[key] = nil
+  self.requests[key] = nil
 end
 
 local function first_page(rows)
@@ -55,12 +57,8 @@ function operations.store_id(self) return self.id end
 function operations.look_up(self, key)
   local record = self.records[key]
   if not record then return { token = 0, lease = false, mark = false } end
-  return {
-    token = record.token,
-    lease = existing_lease(self, record),
-    mark = record.mark,
-    last_lease = record.lease,
-  }
+  local lease = existing_lease(self, record)
+  return { token = record.token, lease = lease, mark = record.mark, last_lease = record.lease }
 end
 
 function operations.claim(self, key, lease, token_seen)
@@ -69,7 +67,9 @@ function operations.claim(self, key, lease, token_seen)
   record = record
     or { version = 0, value = false, alarms = false, alarm_at = false, mark = false, args = false }
   self.token = self.token + 1
-  self.records[key], record.lease, record.token = record, lease, self.token
+  self.records[key] = record
+  record.lease = lease
+  record.token = self.token
   return self.token
 end
 
@@ -104,9 +104,11 @@ end
 function operations.mark(self, key, lease, token, mark, args, clear_alarms)
   local record = held(self, key, lease, token)
   if not record then return false end
-  record.mark, record.args = mark or false, args or false
+  record.mark = mark or false
+  record.args = args or false
   if clear_alarms then
-    record.alarms, record.alarm_at = false, false
+    record.alarms = false
+    record.alarm_at = false
   end
   index(self, key, record)
   return true
@@ -145,14 +147,10 @@ function operations.list(self, after, before)
   local rows = {}
   for key, record in pairs(self.records) do
     if key > after and key < before then
-      rows[#rows + 1] = {
-        key = key,
-        lease = existing_lease(self, record),
-        mark = record.mark,
-        alarm_at = record.alarm_at,
-        value = record.value,
-        args = record.args,
-      }
+      local row = { key = key, mark = record.mark, alarm_at = record.alarm_at, value = record.value }
+      row.args = record.args
+      row.lease = existing_lease(self, record)
+      rows[#rows + 1] = row
     end
   end
   return first_page(rows)
@@ -165,7 +163,8 @@ function operations.prune(self, age_ms, now_ms)
   for key, requests in pairs(self.requests) do
     for id, request in pairs(requests) do
       if request.at < now_ms - age_ms then
-        requests[id], count = nil, count + 1
+        requests[id] = nil
+        count = count + 1
       end
     end
     if not next(requests) then self.requests[key] = nil end
@@ -181,7 +180,9 @@ end
 
 --- Deletes all records. Only this engine has the operation, which `dozor test` runs between tests.
 function operations.clear(self)
-  self.records, self.waking, self.requests = {}, {}, {}
+  self.records = {}
+  self.waking = {}
+  self.requests = {}
   return true
 end
 
@@ -192,13 +193,9 @@ function operations.enter(self, id, holder, alone)
 end
 
 function operations.renew(self, id, holder, cut)
-  local mine, leases = id and self.leases[id], {}
+  local mine = id and self.leases[id]
   if mine then self.leases[id] = { id = id, holder = holder, beat = mine.beat + 1, cut = cut or {} } end
-  for _, lease in pairs(self.leases) do
-    leases[#leases + 1] = lease
-  end
-  if #leases > 1 then table.sort(leases, function(a, b) return a.id < b.id end) end
-  return { renewed = mine and true or false, leases = leases }
+  return { renewed = mine and true or false, leases = util.sorted_values(self.leases, "id") }
 end
 
 function operations.expire(self, id, beat)

@@ -45,6 +45,8 @@
 ---   expire(id, beat)                  deletes the lease if its counter is still `beat`; true if it did
 ---   leave(id)                         true
 
+local util = require "dozor.runtime.util"
+
 local M = {}
 
 ---@alias dozor.store.Mark "always"|"stopped"|false
@@ -80,15 +82,7 @@ M.PAGE = 1000
 M.LOCKED = "locked"
 
 M.READS = { store_id = true, look_up = true, read = true, find_request = true, due = true, list = true }
-M.WRITES = {
-  claim = true,
-  save = true,
-  set_reply = true,
-  mark = true,
-  release = true,
-  erase = true,
-  prune = true,
-}
+M.WRITES = util.set_of { "claim", "save", "set_reply", "mark", "release", "erase", "prune" }
 M.LEASES = { enter = true, renew = true, expire = true, leave = true }
 
 --- Returns the key of an operation on one record.

@@ -41,10 +41,8 @@ local function compile_keyed(statement, prefix)
     arrays[n] = ("(SELECT $%d::%s[])"):format(n, TYPES[kind])
     columns[n] = { kind = kind, field = source == "" and n + 1 or name, of_request = source == "request." }
   end
-  local arguments = ("unnest(%s) WITH ORDINALITY AS n (%s, position)"):format(
-    table.concat(arrays, ", "),
-    table.concat(names, ", ")
-  )
+  local text = "unnest(%s) WITH ORDINALITY AS n (%s, position)"
+  local arguments = text:format(table.concat(arrays, ", "), table.concat(names, ", "))
   return { sql = expand(statement.sql, prefix, arguments), columns = columns }
 end
 
@@ -79,7 +77,8 @@ local function add_pages(jobs, name, list)
   local writes_records = not common.READS[name] and name ~= "set_reply"
   local page
   for i, operation in ipairs(list) do
-    if not page or #page == common.PAGE or writes_records and operation.key == list[i - 1].key then
+    local is_rewrite = page and writes_records and operation.key == list[i - 1].key
+    if not page or #page == common.PAGE or is_rewrite then
       page = { name = name }
       jobs[#jobs + 1] = page
     end
@@ -99,7 +98,8 @@ local function requests_of(saves)
 end
 
 local function keyed_transaction(self, name, page)
-  local compiled = self.keyed[name == "save" and page.has_ids and "save_with_ids" or name]
+  local has_ids = name == "save" and page.has_ids
+  local compiled = self.keyed[has_ids and "save_with_ids" or name]
   local statement = { compiled.sql }
   for i, column in ipairs(compiled.columns) do
     local rows = column.of_request and requests_of(page) or page
@@ -127,7 +127,8 @@ local function take_keyed(page, rows, results)
   if common.READS[name] then
     for _, row in ipairs(rows) do
       local place = page[row.position].place
-      results[place], row.position = row.reply or row, nil
+      results[place] = row.reply or row
+      row.position = nil
     end
   elseif rows[1] then
     local result = rows[1].token or true
@@ -139,7 +140,7 @@ end
 
 local integer = session.integer
 
-local function yes() return true end
+local function always_true() return true end
 
 --- Converts the rows of `renew` to its result. If there are no leases, there is one row, whose id is NULL.
 local function leases_of(rows)
@@ -158,7 +159,7 @@ local SINGLE = {
   prune = { parameters = integer, result = function(rows) return rows[1].count end },
   enter = {
     parameters = function(id, holder, is_alone) return integer(id), holder, boolean(is_alone) end,
-    result = yes,
+    result = always_true,
   },
   renew = {
     parameters = function(id, holder, cut) return integer(id), holder, common.join_ids(cut) end,
@@ -168,7 +169,7 @@ local SINGLE = {
     parameters = function(id, beat) return integer(id), integer(beat) end,
     result = function(rows) return #rows == 1 end,
   },
-  leave = { parameters = integer, result = yes },
+  leave = { parameters = integer, result = always_true },
 }
 
 local function single_transaction(self, name, operation)
@@ -192,8 +193,8 @@ local function jobs_of(self, batch, results)
       jobs[#jobs + 1] = { operation, name = name }
     elseif results[place] == nil then
       if name == "claim" and operation[4] == 0 then name = "insert" end
-      local list = lists[name] or {}
-      lists[name], list[#list + 1] = list, operation
+      lists[name] = lists[name] or {}
+      table.insert(lists[name], operation)
     end
   end
   for _, name in ipairs(ORDER) do
@@ -218,7 +219,8 @@ local function skip_locked(self, batch, results)
       self.suspects[operation.key] = nil
     end
     each_position(page, rows[1].positions, function(operation)
-      self.suspects[operation.key], results[operation.place] = true, common.LOCKED
+      self.suspects[operation.key] = true
+      results[operation.place] = common.LOCKED
     end)
   end
 end
@@ -286,7 +288,9 @@ local function find_latest_server(self, store, read_store)
     end)
     local found = ok and rows[1]
     if found and found.id == store.id and found.timeline > store.timeline then
-      self.session, other = other, self.session
+      local previous = self.session
+      self.session = other
+      other = previous
       store = found
     end
     other:close()

@@ -193,13 +193,11 @@ end
 function M:connect(server)
   self:close()
   local names, values = {}, {}
-  for name, value in pairs(DEFAULTS) do
-    names[#names + 1], values[#values + 1] = name, value
-  end
-  names[#names + 1], values[#values + 1] = "dbname", self.url
-  for name, value in pairs(server or {}) do
-    table.insert(names, name)
-    table.insert(values, value)
+  for _, options in ipairs { DEFAULTS, { dbname = self.url }, server } do -- later options take precedence
+    for name, value in pairs(options) do
+      table.insert(names, name)
+      table.insert(values, value)
+    end
   end
   self.connection = lib.PQconnectdbParams(libpq.strings(names), libpq.strings(values), 1)
   if lib.PQstatus(self.connection) ~= libpq.CONNECTION_OK then fail(self) end
@@ -207,7 +205,9 @@ function M:connect(server)
   self.prepared = nil
   local rows = self:run { { "SELECT pg_backend_pid()::bigint AS pid" } }
   local is_direct = rows[1] and rows[1].pid == lib.PQbackendPID(self.connection) -- a pooler invents a pid
-  self.prepared, self.prepared_count, self.planned_at = is_direct and {} or nil, 0, posix.now_ms()
+  self.prepared = is_direct and {} or nil
+  self.prepared_count = 0
+  self.planned_at = posix.now_ms()
 end
 
 local values = ffi.new("const char *[?]", MAX_PARAMETERS)
@@ -216,12 +216,17 @@ local formats = ffi.new("int[?]", MAX_PARAMETERS, BINARY)
 
 local function send(self, statement)
   for i = 2, #statement do
-    values[i - 2], lengths[i - 2] = statement[i] or nil, statement[i] and #statement[i] or 0
+    values[i - 2] = statement[i] or nil
+    lengths[i - 2] = statement[i] and #statement[i] or 0
   end
   local count, name = #statement - 1, self.prepared and self.prepared[statement[1]]
-  local is_sent = name
-      and lib.PQsendQueryPrepared(self.connection, name, count, values, lengths, formats, BINARY)
-    or lib.PQsendQueryParams(self.connection, statement[1], count, nil, values, lengths, formats, BINARY)
+  local connection = self.connection
+  local is_sent
+  if name then
+    is_sent = lib.PQsendQueryPrepared(connection, name, count, values, lengths, formats, BINARY)
+  else
+    is_sent = lib.PQsendQueryParams(connection, statement[1], count, nil, values, lengths, formats, BINARY)
+  end
   if is_sent == 0 then fail(self) end
 end
 

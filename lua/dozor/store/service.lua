@@ -75,34 +75,34 @@ local function start_agent(state)
     has_hung = is_silent_too_long(silent_ms)
     if has_hung then state.kill() end
   end)
-  local input, refused = buffer.new(), false
+  local input = buffer.new()
+  local phase = "opening" ---@type "opening"|"open"|"failed"
   local opened = process.await(function(done)
     state.pipe:read_start(function(failure, part)
-      if refused then return end -- it has ended after that
+      if phase == "failed" then return end -- the agent exits after it has failed to open the store
       if failure or not part then
-        if state.open then
+        if phase == "open" then
           log.warn "the store agent has exited unexpectedly; restarting it"
           core.exit { code = "store_unavailable", message = "the store agent has exited" }
         end
-        refused = true
+        phase = "failed"
         state.pipe:close()
         return done { message = "the store agent exited before opening the store", ended = true }
       end
       input:put(part)
       for bytes in frame.next, input do
         local value = buffer.decode(bytes)
-        if state.open then
+        if phase == "open" then
           on_frame(state, value)
         else
-          state.open = value == true
-          refused = not state.open
+          phase = value == true and "open" or "failed"
           done(value)
         end
       end
     end)
   end)
   timer:close()
-  if has_hung and not state.open then return start_agent(state) end
+  if has_hung and phase ~= "open" then return start_agent(state) end
   if opened ~= true then error(opened, 0) end
   on_frame(state, {})
 end
@@ -175,11 +175,8 @@ function M.handle_cast(cause, state)
     if cause.timeline ~= nil then return compare_timelines(state, cause.timeline) end
     return on_silence(state, cause)
   end
-  request.call(
-    core.events(),
-    request.EVENT,
-    { type = "store_unavailable", node_id = core.node(), cause = cause }
-  )
+  local event = { type = "store_unavailable", node_id = core.node(), cause = cause }
+  request.call(core.events(), request.EVENT, event)
 end
 
 --- Handles the connection's timer. Only a simulated host has its connection in this process.
@@ -232,8 +229,8 @@ function M.backup(file)
     end)
   end)
   local bytes = frame.next(input)
-  local reply = bytes and buffer.decode(bytes)
-    or { message = ("the backup process was killed; delete any leftover %s.partial-* files"):format(file) }
+  local killed = "the backup process was killed; delete any leftover %s.partial-* files"
+  local reply = bytes and buffer.decode(bytes) or { message = killed:format(file) }
   if reply ~= true then return ("cannot back up to %s: %s"):format(file, reply.message) end
 end
 

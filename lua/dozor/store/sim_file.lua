@@ -31,9 +31,7 @@ end
 ---@return any
 function M:add(value, flush)
   self:catch_up()
-  if core.sim_write(self.name, self.at, frame.wrap(buffer.encode(value)), flush) then
-    return self:catch_up()
-  end
+  if core.sim_write(self.name, self.at, frame.encode(value), flush) then return self:catch_up() end
 end
 
 --- Reads the new values, and returns false if the disk is broken.

@@ -149,8 +149,8 @@ local function fail(self, code, subject)
 end
 
 local function expand(self, sql)
-  sql = sql:gsub("%$([%u_]+)", FRAGMENTS):gsub("dozor_", self.prefix .. "_")
-  return sql
+  local text = sql:gsub("%$([%u_]+)", FRAGMENTS)
+  return (text:gsub("dozor_", self.prefix .. "_"))
 end
 
 local function quoted(text) return "'" .. text:gsub("'", "''") .. "'" end
@@ -363,8 +363,8 @@ function M.open(settings)
   }, M)
   local out = ffi.new "sqlite3 *[1]"
   local file = self.only_leases and ":memory:" or self.path
-  local code =
-    lib.sqlite3_open_v2(file, out, NOMUTEX + (settings.read_only and READONLY or READWRITE + CREATE), nil)
+  local mode = settings.read_only and READONLY or READWRITE + CREATE
+  local code = lib.sqlite3_open_v2(file, out, NOMUTEX + mode, nil)
   self.db = out[0]
   if code ~= OK then
     local _, err = pcall(fail, self, code)
@@ -415,7 +415,8 @@ local function transact(self, batch, results)
   local writes, leases = false, false
   for i = 1, #batch do
     local name = batch[i][1]
-    writes, leases = writes or common.WRITES[name], leases or common.LEASES[name] and batch[i][2]
+    if common.WRITES[name] then writes = true end
+    if common.LEASES[name] and batch[i][2] then leases = true end
   end
   self.claimed = nil
   change(self, "begin")

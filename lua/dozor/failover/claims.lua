@@ -25,10 +25,10 @@ M.on_remove = {}
 
 -- ---------------------------------------------------------------------------------------------- the table --
 
-local function count_unit(claim, change)
+local function count_unit(counts, claim, change)
   if claim.kind ~= "unit" then return end
   local name = claim.registration.name
-  unit_counts[name] = (unit_counts[name] or 0) + change
+  counts[name] = (counts[name] or 0) + change
 end
 
 --- Adds a new entry. No other entry may have its key.
@@ -36,12 +36,12 @@ end
 function M.add(claim)
   assert(not claims[claim.key], "a record must not be claimed twice")
   claims[claim.key] = claim
-  count_unit(claim, 1)
+  count_unit(unit_counts, claim, 1)
 end
 
 local function remove(claim)
   claims[claim.key] = nil
-  count_unit(claim, -1)
+  count_unit(unit_counts, claim, -1)
   M.removed = M.removed + 1
   tasks.wake(M.on_remove)
 end
@@ -51,6 +51,8 @@ end
 function M.get(key) return claims[key] end
 
 --- Iterates over the keys and their entries, in no particular order.
+---@return fun(claims: table, key: string?): string, any
+---@return table
 function M.each() return next, claims end
 
 --- Returns the entries for which `accepts` returns true, sorted by key.
@@ -83,10 +85,7 @@ function M.check()
   for key, claim in pairs(claims) do
     lifecycle.check(claim)
     assert(claim.key == key and claim.state ~= "gone", "an entry must be indexed by its key until it is gone")
-    if claim.kind == "unit" then
-      local name = claim.registration.name
-      counted[name] = (counted[name] or 0) + 1
-    end
+    count_unit(counted, claim, 1)
   end
   for name, count in pairs(unit_counts) do
     assert(count == (counted[name] or 0), "a supervisor's count must equal its number of units")

@@ -86,7 +86,7 @@ function M.end_turn(owner, id, receipt)
   local layout, value = owner.layout, owner.value
   if layout then value = value_of(layout, owner.state) end
   if value ~= owner.value or owner.has_new_alarms or id then
-    if layout then
+    if layout then ---@cast value string
       owner.has_warned = durable.check_size(owner.key, layout, owner.state, value, owner.has_warned)
     end
     if owner.key then save(owner, value, id, receipt) end

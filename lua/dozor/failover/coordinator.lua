@@ -12,7 +12,7 @@ local M = { NAME = "$coordinator" }
 --- Whether this node has a coordinator. It has none until it ensures a supervisor, uses an address or starts
 --- a durable process.
 ---@return boolean
-function M.runs() return core.alive_local(M.NAME) end
+function M.runs() return core.alive_local(M.NAME) == true end
 
 --- Returns the coordinator's pid, and starts the coordinator if necessary. It has a dedicated worker, so that
 --- user code cannot delay a lease renewal.
@@ -22,7 +22,7 @@ function M.pid(node)
   local pid = (not node or node == core.node()) and core.whereis_dest(M.NAME)
   if pid then return pid end
   local options = { name = M.NAME, node = node, own_worker = not core.simulated, timeout_ms = "infinity" }
-  local ok, result = pcall(spawn.hidden, "@coordinator", nil, options)
+  local ok, result = pcall(spawn.hidden, "@coordinator", nil, options) ---@type boolean, any
   if ok then return result end
   if result.code == "name_taken" then return result.owner end
   error(result, 0)

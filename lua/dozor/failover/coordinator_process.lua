@@ -75,10 +75,10 @@ local NO_SUCH_CHILD = { supervisor_not_found = true, child_not_found = true, nop
 --- Handles a router's request for a route, which is { address, router }. See router.lua for the reply.
 function waiting.route(route)
   local address, router = route[1], route[2]
-  local name, id = path.parse_address(address)
+  local name, id = path.parse_address(address) ---@type any, any the router has validated the address
   await_greeting()
   local request = { name = name, id = id, origin = me.node, token = nil }
-  local ok, outcome = pcall(directory.locate, "start", request)
+  local ok, outcome = pcall(directory.locate, "start", request) ---@type boolean, table
   if not ok then
     outcome = { kind = NO_SUCH_CHILD[outcome.code] and "no_child" or "failed", cause = outcome }
   end
@@ -388,13 +388,9 @@ end
 
 local function serve(operation, argument, from)
   local ok, result = pcall(operation, argument)
-  if from and ok then
-    process.reply(from, result)
-  elseif from then
-    core.reply_error(from, errors.as_table(result))
-  elseif not ok then
-    log.error("a failover operation failed", { cause = tostring(result) })
-  end
+  if from and ok then return process.reply(from, result) end
+  if from then return core.reply_error(from, errors.as_table(result)) end
+  if not ok then log.error("a failover operation failed", { cause = tostring(result) }) end
 end
 
 local function dispatch(message, from)

@@ -139,7 +139,7 @@ end
 --- Passes the request to the unit's directory node among `nodes`.
 local function delegate(operation, request, nodes)
   if request.is_delegated or #nodes == 0 then return { kind = "retry_later" } end
-  local peer = peers.get(core.rendezvous(request.id or request.name, nodes))
+  local peer = peers.get(assert(core.rendezvous(request.id or request.name, nodes)))
   request.is_delegated = true
   local ok, outcome = pcall(peers.call, peer, "locate", { operation, request })
   request.is_delegated = nil
@@ -257,7 +257,7 @@ end
 local LACKS_NODE = { no_available_node = true, noconnection = true }
 
 local function start_tree(name)
-  local ok, outcome = pcall(locate_unit, "start", { name = name, id = false })
+  local ok, outcome = pcall(locate_unit, "start", { name = name, id = false }) ---@type boolean, table
   if ok and outcome.kind == "running" then return { kind = "retry_later" } end -- its name has not arrived yet
   if ok then return outcome end
   if not LACKS_NODE[outcome.code] then error(outcome, 0) end

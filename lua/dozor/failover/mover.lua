@@ -68,6 +68,8 @@ local function no_node(message) return nil, { code = "no_available_node", messag
 
 --- Returns the node that the unit's selector picks among those that would start the unit, or nil and the
 --- cause.
+---@return string? node
+---@return any cause
 local function destination(unit, request, excluded)
   if unit.mode == "temporary" then return no_node "a temporary child is never restarted" end
   local cause
@@ -177,7 +179,7 @@ local function move_unit(unit, options)
   local readiness = await_ready(unit, request, node, options.deadline)
   if readiness == "changed" then return move_unit(unit, options) end
   if readiness == "busy" then return "busy" end
-  local ok, outcome = pcall(transfer, unit, request, node)
+  local ok, outcome = pcall(transfer, unit, request, node) ---@type boolean, table
   if not ok then return "failed", nil, outcome end
   local to = core.node_of(outcome.pid)
   if to == core.node() then return "no_node", nil, { cause = "placed on the same node again" } end

@@ -198,7 +198,7 @@ function M.refusal_of(pid, key, name, behavior)
   local value = peek(key)
   local refusal = value and durable.refusal(key, durable.decode(value), name, behavior)
   if not refusal then return nil end
-  local ok, err = pcall(await_load, pid)
+  local ok, err = pcall(await_load, pid) ---@type boolean, any
   if not ok and (err.code == "noproc" or err.code == "call_failed") then return refusal end
 end
 

@@ -34,6 +34,7 @@ local GREETING_MS = 1000
 ---@class dozor.failover.Profile what a node announces about itself
 ---@field node string
 ---@field pid dozor.Pid the node's coordinator
+---@field monitor? dozor.Ref this node's monitor of that coordinator
 ---@field serial integer is incremented by every change
 ---@field registrations table<string, dozor.failover.Registration> by name
 ---@field holder? string identifies the node in its lease, if the store is shared
@@ -50,7 +51,7 @@ local GREETING_MS = 1000
 
 --- This node's profile. Call `announce` after changing it.
 ---@type dozor.failover.Profile
-M.me = { serial = 0, registrations = {} }
+M.me = { serial = 0, registrations = {} } ---@diagnostic disable-line: missing-fields (set by `announce`)
 
 --- The other coordinators, by node id.
 ---@type table<string, dozor.failover.Profile>

@@ -85,7 +85,7 @@ end
 --- Claims and reads the record. A child that has just moved here may have to wait for its former node.
 local function acquire(claim)
   local seen, err = client.try("look_up", claim.key)
-  if not seen then return fail_unavailable(err.message) end
+  if not seen then return fail_unavailable(assert(err).message) end
   local is_free = not seen.lease or seen.lease == claim.lease
   local record, other_lease = claims.acquire(claim, is_free and seen.token or nil)
   local holder = other_lease and peers.holder_of(other_lease)
@@ -98,6 +98,8 @@ local function acquire(claim)
 end
 
 --- Adds an entry to the table of claims, and returns it with its record. Leaves no entry if it raises.
+---@return dozor.failover.ProcessClaim claim
+---@return any record
 local function open_claim(key, requester, job)
   local lease = M.await_lease()
   if not M.await_release(key) then fail_owned(key, "another process on this node") end

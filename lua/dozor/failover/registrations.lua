@@ -91,7 +91,8 @@ end
 local function start_once(registration, id, on_pause)
   local key, failure = units.key(registration.name, id), nil
   while me.registrations[registration.name] == registration and not me.is_closed do
-    local ok, outcome = pcall(directory.locate, "start", { name = registration.name, id = id })
+    local request = { name = registration.name, id = id }
+    local ok, outcome = pcall(directory.locate, "start", request) ---@type boolean, table
     if not ok and outcome.code ~= "noproc" then failure = outcome end
     if not ok or outcome.kind == "running" then break end
     scan.unstarted[key] = { cause = outcome.cause }

@@ -70,7 +70,7 @@ local function prune_callers(route, outcome)
   local callers = {}
   for _, caller in ipairs(route.callers or {}) do
     if outcome and caller.deadline <= route.retry_at then
-      local name, id = path.parse_address(route.address)
+      local name, id = path.parse_address(route.address) ---@type any, any validated by route_of
       local text = ("%s is not running: %s"):format(path.join(name, id), errors.reason_text(outcome.cause))
       local err = { code = "child_start_failed", message = text, supervisor_id = name, child_id = id }
       err.cause = outcome.cause
@@ -166,6 +166,8 @@ local function send_marker(route)
 end
 
 --- Returns the route of an address, which is created if necessary, or nil and an error.
+---@return table? route
+---@return any err
 local function route_of(address)
   if routes[address] then return routes[address] end
   if not path.parse_address(address) then

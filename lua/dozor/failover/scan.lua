@@ -63,7 +63,7 @@ local function unlisted(key)
 end
 
 local function start(key, request)
-  local ok, outcome = pcall(directory.locate, "start", request)
+  local ok, outcome = pcall(directory.locate, "start", request) ---@type boolean, table
   starting[key] = nil
   if ok and not outcome.retry_in_ms then return end_backoff(key) end
   if not me.registrations[request.name] or me.is_closed then return end

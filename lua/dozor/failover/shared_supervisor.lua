@@ -67,6 +67,7 @@ function M.ensure(spec)
   if name == nil then
     invalid("name", "supervisor.ensure requires a name, which identifies the supervisor on all nodes")
   end
+  ---@cast name string
   if core.is_clustered() and not client.shared() then
     local text = "in a cluster, supervisor.ensure requires a store that all nodes share: PostgreSQL "
       .. "(--store postgresql://...), or the SQLite file of dozor up. Without one, use supervisor.start"
@@ -186,7 +187,7 @@ end
 ---@return dozor.Pid pid
 ---@return boolean created
 function M.ensure_child(shared, id, with, is_manual)
-  local is_saved, err = pcall(core.pack, with, "child")
+  local is_saved, err = pcall(core.pack, with, "child") ---@type boolean, any
   if not is_saved then
     local field = tostring(err.path):gsub("^child%.?", "")
     local text = "the child specs of a shared supervisor must work on any node, "

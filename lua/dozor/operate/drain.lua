@@ -111,11 +111,11 @@ local function drain_children(client, sup, node, totals)
     if child.node_id == node.id and child.pid then ids[#ids + 1] = child.id end
   end)
   if #ids == 0 then return end
-  local observer = spawn.hidden(function()
+  local observer = assert(spawn.hidden(function()
     while true do
       client.out("  %s  %s of %s\n", sup.path, text.number(process.receive()), text.number(#ids))
     end
-  end)
+  end))
   process.link(observer)
   local job = { sup = sup.pid, path = sup.path, ids = ids, observer = observer }
   local moves = call_coordinator(coordinator.pid(node.id), "drain_children", job)

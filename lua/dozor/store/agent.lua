@@ -124,9 +124,8 @@ local function read_some(socket)
 end
 
 --- The buffers for recvmsg(). A C pointer does not keep a buffer alive, so take_socket refers to each one.
-local byte, control = ffi.new "char[1]", ffi.new "struct control"
-local parts = ffi.new "struct iovec[1]"
-local message = ffi.new "struct msghdr"
+local byte, parts = ffi.new "char[1]", ffi.new "struct iovec[1]"
+local control, message = ffi.new "struct control", ffi.new "struct msghdr" ---@type any, any
 
 --- Reads one byte from the control socket. The byte either carries a worker's socket, or is a probe that asks
 --- whether the store is available. Returns false if the control socket is closed.
@@ -314,7 +313,7 @@ function M.main()
   settings = buffer.decode(settings)
   host_pid, host_fd = settings.host_pid, posix.watch_parent(settings.host_pid)
   watch()
-  local ok, engine = pcall(settings.backup and back_up or open, settings)
+  local ok, engine = pcall(settings.backup and back_up or open, settings) ---@type boolean, any
   write_to(sockets[1], frame.encode(ok or failure_of(engine)))
   if not ok or settings.backup then return end
   if settings.only_leases then

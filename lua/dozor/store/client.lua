@@ -50,7 +50,7 @@ end
 --- Returns the process with this name, and spawns it if necessary.
 local function find_or_spawn(behavior, name, own_worker)
   local opts = { name = name, own_worker = own_worker, timeout_ms = "infinity" }
-  local ok, found = pcall(spawn.hidden, behavior, nil, opts)
+  local ok, found = pcall(spawn.hidden, behavior, nil, opts) ---@type boolean, any
   if ok then return found end
   if found.code == "name_taken" then return found.owner end
   error(found.reason or found, 0)
@@ -81,7 +81,7 @@ end
 --- meanwhile.
 function M.open()
   while not store do
-    local ok, found = pcall(start)
+    local ok, found = pcall(start) ---@type boolean, any
     if ok then
       store = found
     elseif GONE[found.code] then

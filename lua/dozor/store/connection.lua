@@ -90,7 +90,7 @@ end
 
 --- Handles a frame from the agent: a batch's results, { message = } if the store is unavailable, or an empty
 --- list when it is available again.
----@param value any[]|{ message: string }
+---@param value any[]|{ message: string, silent_ms: number? }
 function M:on_frame(value)
   if self.checks and not value.silent_ms then self.checks = 0 end
   self.cause = value.message

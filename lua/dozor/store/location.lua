@@ -7,19 +7,20 @@ local runtime_settings = require "dozor.runtime.settings"
 
 local M = {}
 
---- The first frame that an agent gets.
+--- How to open a store. This is the first frame that an agent gets.
 ---@class dozor.store.Settings
 ---@field url? string the URL, if the store is a PostgreSQL database
 ---@field path? string the path, if the store is an SQLite file
 ---@field shared? boolean other nodes use the same file
 ---@field path_without_node? string the file that this host would have outside a cluster
 ---@field prefix? string the prefix of the table names
----@field flush? boolean the host option `store_flush`
+---@field flush? boolean flush each commit, so that it survives a power failure and not only a crash
 ---@field is_replacement? boolean this agent replaces another one, so the store must exist
 ---@field id? string the id that the store must have
 ---@field timeline? integer the PostgreSQL server must be on this timeline or a later one
 ---@field backup? string the agent only copies the store to this file
----@field only_leases? boolean the agent serves lease operations
+---@field only_leases? boolean the agent serves only lease operations
+---@field read_only? boolean open an SQLite file for reading: a backup, or the store of another host
 ---@field lease? integer the lease that the host has entered through an earlier agent
 ---@field host_pid? integer
 

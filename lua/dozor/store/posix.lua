@@ -41,7 +41,7 @@ local SYS_PIDFD_OPEN = 434 -- the same on all architectures
 ---@return string
 function M.error_text(errno) return ffi.string(C.strerror(errno or ffi.errno())) end
 
-local clock = ffi.new "struct timespec"
+local clock = ffi.new "struct timespec" ---@type any
 
 ---@return number
 function M.now_ms()
@@ -57,7 +57,7 @@ function M.sleep(ms) C.poll(nil, 0, ms) end
 ---@param pid integer
 ---@return integer fd
 function M.watch_parent(pid)
-  local fd = tonumber(C.syscall(SYS_PIDFD_OPEN, ffi.cast("long", pid), ffi.cast("long", 0)))
+  local fd = tonumber(C.syscall(SYS_PIDFD_OPEN, ffi.cast("long", pid), ffi.cast("long", 0))) --[[@as integer]]
   if fd < 0 or C.getppid() == pid then return fd end
   C.close(fd)
   return -1

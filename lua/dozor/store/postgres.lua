@@ -347,7 +347,7 @@ function M:close() self.session:close() end
 
 --- Runs a batch. After any failure the engine reconnects, because the server may have become a standby. The
 --- first failure is not reported, because the loss of an idle connection is not an outage.
----@param batch any[][]
+---@param batch table[]
 ---@return any[] results
 function M:commit(batch)
   local results = {}

@@ -137,7 +137,7 @@ end
 ---@param on_frame fun(value: any) receives each value that the agent writes
 ---@return { write: fun(self: table, bytes: string) } pipe
 function M.start(on_frame)
-  local pid = spawn.hidden(function() agent.serve(open(), host_of(on_frame), buffer.new()) end)
+  local pid = assert(spawn.hidden(function() agent.serve(open(), host_of(on_frame), buffer.new()) end))
   process.link(pid)
   return { write = function(_, bytes) process.send(pid, bytes) end }
 end

@@ -305,7 +305,7 @@ function operations.renew(self, id, holder, cut)
   local renewed = id and change(self, "renew", id, holder, common.join_ids(cut)) == 1
   local leases = query(self, "leases")
   for _, lease in ipairs(leases) do
-    lease.cut = common.split_ids(lease.cut)
+    lease.cut = common.split_ids(lease.cut --[[@as string]])
   end
   return { renewed = renewed, leases = leases }
 end
@@ -337,16 +337,8 @@ function M:set_up()
   self.is_ready = true
 end
 
----@class dozor.store.SqliteSettings
----@field path string
----@field prefix? string the prefix of the table names; default "dozor"
----@field flush? boolean flush each commit; otherwise it survives a crash but not a power failure
----@field only_leases? boolean do not open the file that contains the records
----@field read_only? boolean set for a backup, or for the store of another host
----@field id? string the id that the store must have
-
 --- Opens the file, or creates it. The first commit calls `set_up`, unless the caller has done so.
----@param settings dozor.store.SqliteSettings
+---@param settings dozor.store.Settings
 function M.open(settings)
   local found, loaded = pcall(ffi.load, "libsqlite3.so.0")
   if not found then

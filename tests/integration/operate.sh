@@ -162,6 +162,55 @@ LUA
   expect out "this supervisor was started by a script on a"
 }
 
+# Each child's init waits for a file of its own, so the test decides when the drain goes on.
+start_gated_children() {
+  write behaviors/gated.lua <<'LUA'
+local dozor = require "dozor"
+local dir = os.getenv "XDG_RUNTIME_DIR"
+return {
+  init = function(id)
+    if dozor.node():find "^b@" then return {} end
+    io.open(dir .. "/starting-" .. id, "w"):close()
+    while not dozor.uv.fs_stat(dir .. "/go-" .. id) do dozor.sleep(10) end
+    return {}
+  end,
+  handle_call = function() return dozor.node() end,
+}
+LUA
+  rm -f "$work"/starting-* "$work"/go-*
+  start_cluster
+  run 0 "$dozor" shell --node a <<'LUA'
+function prefer_b(nodes) for _, node in ipairs(nodes) do if node.name == "b" then return node.id end end return nodes[1].id end
+function gated(id) return { id = id, behavior = "gated", args = { id }, start_timeout = 60000 } end
+dozor.supervisor.start { name = "gates", node_selector = prefer_b, children = { gated "x", gated "y" } }
+LUA
+}
+
+an_interrupted_drain_moves_no_more_children() {
+  start_gated_children
+  start drain "$dozor" drain b --node a
+  wait_until 10 test -e "$work/starting-x" || fail "the drain did not begin"
+  kill "$started"
+  wait_until 10 gone "$started" || fail "the command did not exit"
+  touch "$work/go-x" "$work/go-y"
+  run 0 "$dozor" call gates/x where
+  run 0 "$dozor" restart tariffs --node a # gives a drain that went on time to move y
+  run 0 "$dozor" call gates/y where
+  expect out "b@"
+}
+
+drain_finishes_if_the_node_is_lost_meanwhile() {
+  start_gated_children
+  run 0 "$dozor" move c-2 b
+  local b
+  b=$("$dozor" call c-2 pid)
+  start drain "$dozor" drain b --node a
+  wait_until 10 test -e "$work/starting-x" || fail "the drain did not begin"
+  kill -9 "$b"
+  touch "$work/go-x" "$work/go-y"
+  wait_until 10 says drain "gates  2 children moved off b" || fail "the drain did not report its moves"
+}
+
 the_events_of_one_node_are_followed() {
   start_cluster
   mkdir -m 700 "$work/a" "$work/a/dozor" && ln "$work"/dozor/a@*.sock "$work/a/dozor" # a is the one that answers
@@ -507,6 +556,8 @@ run_tests \
   commands_and_the_store_work_when_all_threads_are_busy \
   children_can_be_stopped_started_killed_moved_and_called \
   drain_moves_children_off_a_node \
+  an_interrupted_drain_moves_no_more_children \
+  drain_finishes_if_the_node_is_lost_meanwhile \
   children_with_duplicate_or_unusual_names_are_distinguished \
   supervisor_that_gave_up_is_shown_with_the_cause_and_can_be_restarted \
   stopped_or_killed_nodes_are_reported_immediately \

@@ -237,7 +237,6 @@ end
 
 waiting.rebalance = mover.rebalance
 waiting.missing = scan.missing
-waiting.drain_children = mover.drain_children
 waiting.failing = scan.failing
 immediate.retry_starts = record_edits.retry_starts
 

@@ -1,4 +1,4 @@
---- mover.lua - moves children to other nodes, for a shutdown and for `drain`, `move` and `rebalance`.
+--- mover.lua - moves units to other nodes, for a shutdown and for `drain`, `move` and `rebalance`.
 ---
 --- A unit moves in the job "move" or "restart" (lifecycle.lua), so a unit that is still starting moves only
 --- after its start is over. The new node is chosen first. The unit then gets ready (handover.lua) and stops,
@@ -7,13 +7,11 @@
 
 local core = require "dozor.core"
 local claims = require "dozor.failover.claims"
-local core_request = require "dozor.runtime.request"
 local directory = require "dozor.failover.directory"
 local handover = require "dozor.failover.handover"
 local log = require "dozor.log"
 local path = require "dozor.runtime.path"
 local peers = require "dozor.failover.peers"
-local process = require "dozor.process"
 local tasks = require "dozor.failover.tasks"
 local units = require "dozor.failover.units"
 
@@ -21,7 +19,6 @@ local M = {}
 
 local UNITS_AT_ONCE = 1000
 local SLOT_MS = 250 -- a move that takes longer no longer counts towards UNITS_AT_ONCE
-local PROGRESS_MS = 1000
 local STABLE_MS = 10000
 local REBALANCE_WAIT_MS = 3000
 local RECHECK_AFTER_MS = 100 -- the chosen node is consulted again if the unit took this long to get ready
@@ -36,7 +33,6 @@ local MOVED = { code = "shutdown", cause = "moved" }
 ---| "no_node" no other node accepts the child, for the reason `cause`
 ---| "busy" the child did not get ready in time
 ---| "failed" the unit was stopped, and has not started again yet because of `cause`
----| "stopped" like "failed", for a child that is not a unit, which stays stopped
 
 ---@class dozor.failover.Move
 ---@field kind dozor.failover.MoveKind
@@ -211,62 +207,33 @@ end
 
 directory.at_holder.restart = M.restart
 
--- ----------------------------------------------------------------------------- a child that is not a unit --
+-- --------------------------------------------------------------------------------------------- many units --
 
-local function pid_of(sup, id)
-  local ok, child = pcall(core_request.call, sup, core_request.CHILD, id)
-  if ok and child then return child.pid end
-end
-
---- Has a supervisor start its child on another node. Returns the kind of the move, its `to` and its `cause`.
----@return dozor.failover.MoveKind?, string?, dozor.Error?
-local function move_child(sup, id, child_path)
-  local ok, result = handover.restart_child(sup, id, pid_of(sup, id), child_path)
-  if ok then return "moved", core.node_of(result) end
-  if result.code == "child_not_found" then return "moved" end -- the child has exited in the meantime
-  if result.pinned then return "pinned" end
-  if result.code == "no_available_node" and pid_of(sup, id) then return "no_node", nil, result end
-  return "stopped", nil, result
-end
-
--- ------------------------------------------------------------------------------------------ many children --
-
---- Calls `move(item)` for each item, and returns the moves, sorted by path. At most `at_once` calls run at a
---- time, not counting those that have taken longer than `slot_ms`.
----@param move fun(item: any): dozor.failover.Move
----@param slot_ms? number default infinity
+--- Moves the units, and returns the moves, sorted by path.
+---@param options dozor.failover.MoveOptions
 ---@return dozor.failover.Move[]
-local function move_all(items, move, at_once, slot_ms)
-  local moves, left, all_done = {}, #items, {}
-  local function run(item, done)
-    local ok, result = pcall(move, item)
-    if ok and result.kind then table.insert(moves, result) end
+local function move_units(list, options)
+  local moves, left, all_done = {}, #list, {}
+  local function run(unit, done)
+    local ok, kind, to, cause = pcall(move_unit, unit, options)
+    if ok and kind then
+      local move = { kind = kind, path = unit.key, from = core.node(), to = to, cause = cause }
+      move.supervisor = path.escape(unit.registration.name)
+      table.insert(moves, move)
+    end
     left = left - 1
     tasks.wake(done)
     if left == 0 then tasks.wake(all_done) end
-    if not ok then error(result, 0) end
+    if not ok then error(kind, 0) end
   end
-  tasks.each(items, function(item)
+  tasks.each(list, function(unit)
     local done = {}
-    tasks.start(run, item, done)
-    tasks.wait(done, slot_ms)
-  end, at_once)
+    tasks.start(run, unit, done)
+    tasks.wait(done, SLOT_MS)
+  end, UNITS_AT_ONCE)
   if left > 0 then tasks.wait(all_done) end
   table.sort(moves, function(a, b) return a.path < b.path end)
   return moves
-end
-
-local function new_move(supervisor, child_path, kind, to, cause)
-  local from = core.node()
-  return { kind = kind, supervisor = supervisor, path = child_path, from = from, to = to, cause = cause }
-end
-
-local function move_units(list, options)
-  local function move(unit)
-    local supervisor = path.escape(unit.registration.name)
-    return new_move(supervisor, unit.key, move_unit(unit, options))
-  end
-  return move_all(list, move, UNITS_AT_ONCE, SLOT_MS)
 end
 
 --- Moves every unit that can run elsewhere off this node. The other units keep running.
@@ -274,27 +241,6 @@ end
 function M.drain()
   local deadline = core.now() + core.shutdown_timeout_ms
   return move_units(units.list(), { cause = "drain", deadline = deadline, leaves = true })
-end
-
---- Moves children that are not units off this node, one at a time, as their supervisor restarts them. If one
---- fails to start on its new node, the next might too, so the rest stay and are left out of the result.
---- `observer` is sent the number of finished moves about once a second.
----@param job { sup: dozor.Pid, path: string, ids: string[], observer: dozor.Pid }
----@return dozor.failover.Move[]
-function M.drain_children(job)
-  local finished, reported_at, has_failed = 0, core.now(), false
-  return move_all(job.ids, function(id)
-    if has_failed then return {} end
-    local child_path = path.join(job.path, id)
-    local move = new_move(job.path, child_path, move_child(job.sup, id, child_path))
-    has_failed = move.kind == "stopped"
-    finished = finished + 1
-    if core.now() - reported_at > PROGRESS_MS then
-      reported_at = core.now()
-      process.send(job.observer, finished)
-    end
-    return move
-  end, 1)
 end
 
 --- Stops every unit of this node, and starts it on another node where possible.

@@ -3,16 +3,19 @@
 
 local core = require "dozor.core"
 local change = require "dozor.operate.change"
-local coordinator = require "dozor.failover.coordinator"
+local child_path = require("dozor.runtime.path").join
 local find = require "dozor.operate.find"
+local handover = require "dozor.failover.handover"
 local nodes = require "dozor.operate.nodes"
 local process = require "dozor.process"
 local serve = require "dozor.operate.serve"
 local shared_view = require "dozor.operate.shared_view"
-local spawn = require "dozor.runtime.spawn"
+local supervisor = require "dozor.supervisor"
 local text = require "dozor.operate.text"
 
 local M = {}
+
+local PROGRESS_MS = 1000
 
 --- Returns the record of the node with this id or name, or refuses the command if that node is not up.
 local function node_named(word)
@@ -66,12 +69,6 @@ local function print_failed(client, moves)
   client.err("  for details: dozor why %s\n", text.quoted(first.path))
 end
 
-local function print_stopped(client, move)
-  client.err("dozor: %s is now stopped: %s\n", move.path, text.line(text.reason(move.cause)))
-  local node, path = text.short(move.from), text.quoted(move.path)
-  client.err("  to start it again: dozor undrain %s; dozor start %s\n", node, path)
-end
-
 --- Prints the result of draining some children, and counts them in `totals` as "moved", "pinned" or "left".
 local function print_drained(client, all, began, totals)
   for _, moves in ipairs(group(all, "from")) do
@@ -88,8 +85,6 @@ local function print_drained(client, all, began, totals)
       client.out("%s can run only on that node\n", subject)
     elseif first.kind == "no_node" then
       client.out("%s left running: %s\n", subject, change.why_no_node(first.cause))
-    elseif first.kind == "stopped" then
-      print_stopped(client, first)
     else
       print_failed(client, moves)
     end
@@ -104,23 +99,45 @@ local function drain_units(client, pid, node, totals)
   print_drained(client, change.patiently(client, node.name, drain, "dozor status"), began, totals)
 end
 
---- Moves the children of one supervisor that is not shared, and prints the progress.
+local function pid_of(sup, id)
+  local ok, child = pcall(supervisor.child, sup.pid, id)
+  if ok and child then return child.pid end
+end
+
+--- Has a supervisor that is not shared restart its child, which moves the child off a draining node.
+---@return dozor.failover.MoveKind, dozor.Error? cause
+local function move_child(sup, id, path)
+  local ok, err = handover.restart_child(sup.pid, id, pid_of(sup, id), path)
+  if ok or err.code == "child_not_found" then return "moved" end -- or it has exited in the meantime
+  if err.pinned then return "pinned" end
+  if err.code == "no_available_node" and pid_of(sup, id) then return "no_node", err end
+  return "failed", err
+end
+
+--- Moves the children of a supervisor that is not shared, one at a time. If one fails to start on its new
+--- node, the next might too, so the rest stay. This runs in the command's process, so that it ends with the
+--- command and survives the drained node.
 local function drain_children(client, sup, node, totals)
-  local began, ids = core.now(), {}
+  local began, ids, moves = core.now(), {}, {}
   pcall(find.each_child, sup.pid, function(child) -- the supervisor may have moved with its parent
     if child.node_id == node.id and child.pid then ids[#ids + 1] = child.id end
   end)
-  if #ids == 0 then return end
-  local observer = assert(spawn.hidden(function()
-    while true do
-      client.out("  %s  %s of %s\n", sup.path, text.number(process.receive()), text.number(#ids))
+  local reported_at = began
+  for i, id in ipairs(ids) do
+    local path = child_path(sup.path, id)
+    local kind, cause = move_child(sup, id, path)
+    if kind == "failed" then
+      client.err("dozor: %s is now stopped: %s\n", path, text.line(text.reason(cause)))
+      client.err("  to start it again: dozor undrain %s; dozor start %s\n", node.name, text.quoted(path))
+      totals.left = totals.left + 1
+      break
     end
-  end))
-  process.link(observer)
-  local job = { sup = sup.pid, path = sup.path, ids = ids, observer = observer }
-  local moves = call_coordinator(coordinator.pid(node.id), "drain_children", job)
-  process.unlink(observer)
-  process.kill(observer)
+    moves[i] = { kind = kind, supervisor = sup.path, path = path, from = node.id, cause = cause }
+    if core.now() - reported_at > PROGRESS_MS then
+      reported_at = core.now()
+      client.out("  %s  %s of %s\n", sup.path, text.number(i), text.number(#ids))
+    end
+  end
   print_drained(client, moves, began, totals)
 end
 

@@ -209,6 +209,18 @@ static void power(void *ctx, uint32_t host, bool on)
         *(on ? &run->switched_on : &run->switched_off) |= UINT64_C(1) << host;
 }
 
+static bool is_alone(void *ctx)
+{
+    const struct sim_node *self = ctx;
+    const struct sim_run *run = self->run;
+    for (size_t i = 0; i < run->options.up->node_count; i++) {
+        const struct sim_node *n = run->nodes[i];
+        if (n && n != self && !n->finished)
+            return false;
+    }
+    return run->switched_on == 0;
+}
+
 static void print_note(void *ctx, const char *text, size_t len)
 {
     (void)ctx;
@@ -255,6 +267,7 @@ static void set_up(struct sim_node *n)
         return;
     n->simulation.note = print_note;
     n->simulation.power = power;
+    n->simulation.is_alone = is_alone;
     n->simulation.logged = logged;
     sim_env_be_exact(&n->own);
 }

@@ -64,6 +64,8 @@ struct vm_simulation {
     uint32_t (*hangs)(void *ctx, bool *all);
     /* Starts or crashes another node once the calling process yields. NULL except in `dozor test`. */
     void (*power)(void *ctx, uint32_t host, bool on);
+    /* Whether no other node is running or about to start. NULL except in `dozor test`. */
+    bool (*is_alone)(void *ctx);
     /* Returns the log output since the buffer was last emptied. NULL except in `dozor test`. */
     struct buf *(*logged)(void *ctx);
 };
@@ -74,8 +76,7 @@ struct vm_module {
     void *function; /* if set, the module is this one function, called through vm_shared.call_function */
 };
 
-/* The operations that the failover code performs on a behaviour written in C. lua/dozor/failover/native.lua
- * has the same list. */
+/* The operations that the failover code performs on a behaviour written in C. */
 enum vm_native_step {
     NATIVE_INIT,
     NATIVE_CALL,

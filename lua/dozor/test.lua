@@ -7,7 +7,6 @@ local cluster = require "dozor.cluster"
 local json = require "dozor.json"
 local ports = require "dozor.runtime.ports"
 local process = require "dozor.process"
-local store = require "dozor.store.client"
 local util = require "dozor.runtime.util"
 
 local M = {}
@@ -173,7 +172,6 @@ end
 function M.start_node()
   need_simulator()
   join()
-  store.set_exclusive(false)
   for number = 2, 8 do
     if not record(number) then
       core.sim_power(number - 1, true)
@@ -194,7 +192,6 @@ function M.crash_node(node_id)
   if not number or number < 2 then check.fail("node_id", "a node returned by start_node()", node_id) end
   core.sim_power(number - 1, false)
   M.eventually(function() return not record(number) end)
-  store.set_exclusive(#cluster.nodes() == 1)
 end
 
 -- -------------------------------------------------------------------------------------- the outside world --

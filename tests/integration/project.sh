@@ -153,6 +153,23 @@ LUA
   done
 }
 
+simulated_time_costs_nothing_after_the_other_node_has_left() {
+  write behaviors/lamp.lua <<<'return { init = function() return {} end }'
+  write behaviors/quit.lua <<<'return { init = function() require("dozor").shutdown(0) return {} end }'
+  write leaves_test.lua <<'LUA'
+local dozor = require "dozor"
+local test = require "dozor.test"
+test("the lease needs no renewals", function()
+  dozor.supervisor.ensure { name = "site", children = { { id = "a", behavior = "lamp" } } }
+  pcall(dozor.spawn, "quit", {}, { node = test.start_node() })
+  test.eventually(function() return #dozor.cluster.nodes() == 1 end)
+  test.eventually(require("dozor.store.client").is_exclusive)
+  dozor.sleep(24 * 3600 * 1000)
+end)
+LUA
+  run 0 "$dozor" test leaves_test.lua
+}
+
 tests_skipped_by_a_host_shutdown_are_reported() {
   for last in "os.exit(0)" "require('dozor').shutdown(0)"; do
     write early_test.lua <<LUA
@@ -319,6 +336,7 @@ run_tests \
   a_failing_test_shows_the_line_and_both_values \
   test_can_start_and_crash_other_nodes \
   a_node_gets_its_lease_whenever_the_test_starts_it \
+  simulated_time_costs_nothing_after_the_other_node_has_left \
   every_worker_finds_modules_of_luarocks_and_of_the_scripts_own_path \
   tests_skipped_by_a_host_shutdown_are_reported \
   saved_state_is_cleared_between_tests

@@ -997,6 +997,10 @@ function core.sim_note(text) end
 ---@param is_on boolean
 function core.sim_power(host, is_on) end
 
+---Whether no other node is running or about to start. False except under `dozor test` with a simulated clock.
+---@return boolean
+function core.sim_is_alone() end
+
 ---The log output since the previous call. Only under `dozor test`.
 ---@return string?
 function core.sim_logged() end

@@ -191,7 +191,6 @@ local function clean_up(known)
   while core.simulated and #cluster.nodes() > 1 do
     process.sleep(10)
   end
-  store.set_exclusive(core.simulated == true)
   stop_shared()
   local supervisors = supervisor.list()
   for i = #supervisors, 1, -1 do
@@ -276,7 +275,6 @@ end
 ---@param ... string the test files
 function M.run(filter, ...)
   supervisor.ensure = ensure_everywhere
-  store.set_exclusive(core.simulated == true)
   for _, path in ipairs { ... } do
     load_tests(path)
   end

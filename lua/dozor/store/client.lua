@@ -407,14 +407,10 @@ function M.store_id() return M.call "store_id" end
 
 -- ------------------------------------------------------------------------------------------------- leases --
 
---- Whether no other node can use this host's store at the moment.
----@return boolean
-function M.is_exclusive() return not M.shared() or runtime_settings.get "is_store_exclusive" == true end
-
---- Declares whether this host is the only one that can use its shared store. Only the simulator's caller can
+--- Whether no other node can use this host's store at the moment. For a shared store, only the simulator can
 --- know that. An exclusive store needs no renewals and no scans, so simulated time passes at no cost.
----@param is_exclusive boolean
-function M.set_exclusive(is_exclusive) runtime_settings.set("is_store_exclusive", is_exclusive) end
+---@return boolean
+function M.is_exclusive() return not M.shared() or core.sim_is_alone() end
 
 --- Returns the latest PostgreSQL timeline that this host knows of, or 0. A promotion begins a new timeline.
 ---@return integer

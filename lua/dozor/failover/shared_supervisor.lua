@@ -68,13 +68,13 @@ function M.ensure(spec)
     invalid("name", "supervisor.ensure requires a name, which identifies the supervisor on all nodes")
   end
   ---@cast name string
+  if coordinator.runs() and coordinator.call("is_ensured", name) then return name end
   if core.is_clustered() and not client.shared() then
     local text = "in a cluster, supervisor.ensure requires a store that all nodes share: PostgreSQL "
       .. "(--store postgresql://...), or the SQLite file of dozor up. Without one, use supervisor.start"
     invalid("store", text)
   end
   local coordinator_pid = coordinator.pid()
-  if coordinator.call("is_ensured", name) then return name end
   local kind = kind_of(spec)
   if kind ~= "units" then default_to_per_child(spec) end
   core.spawn_local_supervisor(spec, coordinator_pid, kind)

@@ -354,8 +354,8 @@ end
 local function hold_renewed_lease()
   if not me.store then
     core.set_lease(0)
-    me.store_since = core.wall_ms()
     me.store = client.store_id()
+    me.store_since = core.wall_ms()
     tasks.start(watch_for_isolation)
   end
   local began = core.now()

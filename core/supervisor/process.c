@@ -408,9 +408,11 @@ static void on_request(struct thread *t, struct supervisor *s, const struct msg 
         sup_start_child(s->sup, now, save_request(s, m), m->data, m->len);
         return;
     }
-    if ((!ends_child(m) && m->code != REQ_RESTART_CHILD) || !id_of(m, &id, &len)) {
+    bool is_supported = ends_child(m) || m->code == REQ_RESTART_CHILD;
+    if (!is_supported || !id_of(m, &id, &len)) {
         proc_send_error(t, supervisor_pid(s), m->from, m->ref, ERR_ARGUMENT,
-                        id ? "a supervisor does not support this request" : "the child id must be a string");
+                        is_supported ? "the child id must be a string"
+                                     : "a supervisor does not support this request");
         return;
     }
     if (ends_child(m)) {

@@ -226,18 +226,6 @@ static int guests(struct service_parts *host, struct service_request *q)
     return OK;
 }
 
-/* The shutdown may stop the requester, so the reply goes out first. */
-static void shut_down(struct service_parts *host, struct thread *t, const struct msg *m)
-{
-    struct read r;
-    int64_t code = 0;
-    read_init(&r, m->data, m->len);
-    if (read_int(&r, &code))
-        code = 0;
-    proc_send_reply(t, m->to, m->from, m->ref, NULL, 0);
-    host_shutdown_begin(host->shutdown, t, (int)(code & 0xff));
-}
-
 static int add_hook(struct service_parts *host, struct service_request *q)
 {
     enum shutdown_step step = SHUTDOWN_HOOKS;
@@ -427,8 +415,6 @@ static void on_request(struct service_parts *host, struct thread *t, struct msg 
         supersede(host, t, m);
     else if (m->code == REQ_PROCESSES)
         ranking_request(host->sched, t, m);
-    else if (m->code == REQ_SHUTDOWN)
-        shut_down(host, t, m);
     else
         dispatch(host, t, m);
     msg_free(m);

@@ -35,7 +35,6 @@ enum request {
     REQ_GLOBAL_UNREGISTER,  /* name -> bool */
     REQ_GLOBAL_NAMES,       /* nil -> map name -> pid */
     REQ_SUPERVISORS,        /* nil -> list of pids of this node's supervisors */
-    REQ_SHUTDOWN,           /* exit code -> nil; the host stops gracefully */
     REQ_STATS_HOST,         /* nil -> statistics of workers, memory, links */
     /* nil, "units" or "last" -> nil: registers `from` for that step of the shutdown (host/shutdown.h).
      * Passing nil selects the step that runs the user's hooks. During that step, the host sends { type =
@@ -76,7 +75,6 @@ enum request {
     /* Messages between components of the core. */
     REQ_TICK = 96, /* NOTICE sent by delay_notice; `ref` identifies the timer */
     REQ_NODE_UP,   /* NOTICE to system processes; data: the node id; ref: the node's number */
-    REQ_SELECT,    /* to a selector's helper process: { nodes, child_id } -> node id */
     /* NOTICE to a supervisor, never sent to another host: the listed children ended when their worker was
      * lost. data: [reason, string of packed struct pid]; from: the child that was running, or none. */
     REQ_WORKER_LOST,

@@ -144,20 +144,6 @@ static void service_rejects_calls_and_stops_and_keeps_running(void **state)
     expect(f, REQ_CLUSTER_STATUS, "nil", "\"stopped\"");
 }
 
-static void shutdown_takes_an_exit_code_of_eight_bits(void **state)
-{
-    struct hosted *f = *state;
-    expect(f, REQ_SHUTDOWN, "259", "nil");
-    assert_int_equal(dz_host_wait(f->host), 3);
-}
-
-static void shutdown_without_a_number_exits_with_zero(void **state)
-{
-    struct hosted *f = *state;
-    expect(f, REQ_SHUTDOWN, "\"now\"", "nil");
-    assert_int_equal(dz_host_wait(f->host), 0);
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -169,8 +155,6 @@ int main(void)
         HOSTED(statistics_cover_workers_and_links),
         HOSTED(unknown_request_is_rejected),
         HOSTED(service_rejects_calls_and_stops_and_keeps_running),
-        HOSTED(shutdown_takes_an_exit_code_of_eight_bits),
-        HOSTED(shutdown_without_a_number_exits_with_zero),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -111,7 +111,7 @@ static void invalid_queries_still_get_a_reply(void **state)
     tree_ask(&w, REQ_CHILDREN, "{ from = 9007199254740992 }");
     tree_ask(&w, REQ_CHILD, "7");
     tree_ask(&w, REQ_CHILD, "nil");
-    tree_ask(&w, REQ_SHUTDOWN, "nil");
+    tree_ask(&w, REQ_LOG_LINES, "nil");
     tree_expect(&w, "#2 [];#3 [];#4 nil;#5 nil;#6 !bad_argument  ;");
     tree_fini(&w);
 }

@@ -9,6 +9,7 @@ local core = require "dozor.core"
 local claims = require "dozor.failover.claims"
 local directory = require "dozor.failover.directory"
 local handover = require "dozor.failover.handover"
+local lifecycle = require "dozor.failover.lifecycle"
 local log = require "dozor.log"
 local path = require "dozor.runtime.path"
 local peers = require "dozor.failover.peers"
@@ -87,6 +88,14 @@ local function destination(unit, request, excluded)
   return no_node "no other node can accept the child"
 end
 
+--- Ends the job and returns true if the process has exited while the job was choosing a node. The clean-up
+--- then decides whether the unit has finished.
+local function yield_to_exit(unit)
+  if lifecycle.has_process(unit) then return false end
+  units.end_job(unit)
+  return true
+end
+
 --- Begins the job again after a handover. Returns false if the process that got ready is no longer the unit's
 --- process, unless the deadline leaves no time for another attempt.
 local function resume_job(unit, job, pid, deadline)
@@ -122,8 +131,9 @@ end
 
 local function stop_for_move(unit) return units.stop(unit, not unit.id and MOVED or nil) end
 
---- Stops the unit, and lets the other node claim the record with its current token. The record is never free
---- in between, so no third node starts the unit. Ends the job. Raises if the unit does not run afterwards.
+--- Stops the unit, and lets the other node claim the record with its current token. The record is not free
+--- in between, so no third node starts the unit. If the other node fails, the record is released and any node
+--- may take it. Ends the job. Raises if the unit does not run afterwards.
 ---@return dozor.failover.Outcome
 local function transfer(unit, request, node)
   request.token = stop_for_move(unit)
@@ -159,6 +169,7 @@ local function move_unit(unit, options)
   if not units.begin_job(unit, "move") then return end
   local request = request_for(unit, options.cause)
   local node, cause = destination(unit, request, { [core.node()] = options.leaves })
+  if yield_to_exit(unit) then return move_unit(unit, options) end
   if not node and options.must_stop then
     stop_for_move(unit)
     return claims.release(unit)
@@ -182,15 +193,20 @@ local function move_unit(unit, options)
   return "moved", to
 end
 
---- Runs `restart_child` on the node that owns the unit.
+--- Runs `restart_child` on the node that owns the unit. With `request.to`, this is also `dozor move`.
 ---@param request dozor.failover.Request
 ---@return dozor.failover.Outcome
 function M.restart(request)
   local unit = units.find(request)
-  if not unit then return units.start(request) end
+  if not unit then
+    local outcome = units.start(request)
+    local must_move_on = outcome.kind == "running" and request.to and request.to ~= core.node()
+    return must_move_on and { kind = "retry_now" } or outcome
+  end
   if not units.begin_job(unit, "restart") then return { kind = "retry_now" } end
   local moving = request_for(unit, "restart_child", request.to)
   local node, cause = destination(unit, moving, {})
+  if yield_to_exit(unit) then return { kind = "retry_now" } end
   if node and node ~= core.node() then
     local readiness = await_ready(unit, moving, node, core.now() + core.shutdown_timeout_ms)
     if readiness == "changed" then return { kind = "retry_now" } end

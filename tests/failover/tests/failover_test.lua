@@ -235,6 +235,33 @@ test("a rebalance skips a child that stays busy", function()
   test.equal({ long().node, where(id) }, { b, b })
 end)
 
+test("a move does not revive a child that finishes while its new node is being chosen", function()
+  local b = test.start_node()
+  local function slowly(nodes)
+    dozor.sleep(500)
+    return nodes[1].id
+  end
+  local function spec(selector)
+    return { name = "rooms", children = { { id = "job", behavior = "room", restart = "transient", node_selector = selector } } }
+  end
+  S.ensure(spec(slowly))
+  on(b, "supervisor.ensure", spec())
+  wait_for_lease(b)
+  local pid = dozor.whereis(room "job")
+  local drain = begin_call(coordinator.NAME, { "drain", true })
+  dozor.stop(pid, "normal")
+  local moves = drain()
+  coordinator.call("drain", false)
+  test.equal(moves, {})
+  test.raises("noproc", where, "job")
+end)
+
+test("a move does not end on a node that has released the child since the look-up", function()
+  local b, c = three_nodes()
+  local request = { name = "rooms", id = "r1", to = c, is_manual = true }
+  test.equal(call_coordinator(b, "restart", request).kind, "retry_now")
+end)
+
 local function tree_on(node, selector)
   local children = {}
   for i, id in ipairs { "first", "second" } do children[i] = { id = id, behavior = "room", node_selector = selector } end

@@ -122,8 +122,19 @@ describe("program", function()
     contains(wrong({ command = "sleep 1000", ready = { line = "ready" }, ready_timeout_ms = 50 }).message, "not ready within 50 ms")
   end)
 
-  it("reads long output without newlines as fast as other output", function()
-    dozor.stop((start { command = "head -c 3000000 /dev/zero; echo; echo done; exec sleep 1000", ready = { line = "^done$" } }))
+  it("reads long output without newlines about as fast as other output", function()
+    -- Measures processor time, which a loaded machine does not stretch.
+    local function seconds_to_read(source)
+      local command = source .. " | head -c 3000000; echo; echo done; exec sleep 1000"
+      local began = os.clock()
+      local pid = start { command = command, ready = { line = "^done$" } }
+      local seconds = os.clock() - began
+      dozor.stop(pid)
+      return seconds
+    end
+    local lines = seconds_to_read("yes " .. ("x"):rep(79))
+    local unbroken = seconds_to_read "cat /dev/zero"
+    truthy(unbroken < 2 * lines + 0.1, ("%.3f s without newlines, %.3f s with them"):format(unbroken, lines))
   end)
 
   it("is killed with its process, and never runs alongside its replacement", function()

@@ -21,6 +21,26 @@ if(TARGET dozor-bin)
   include(${CMAKE_CURRENT_LIST_DIR}/browser/tests.cmake)
 endif()
 
+# Sets a property of those tests that exist in this build.
+function(dz_schedule property value)
+  foreach(test IN LISTS ARGN)
+    if(TEST ${test})
+      set_property(TEST ${test} PROPERTY ${property} ${value})
+    endif()
+  endforeach()
+endfunction()
+
+# A higher COST starts earlier. First come the tests that keep the cores busy, and so let fewer others run beside them.
+# The longest of the rest follow, so that none of them is left to run alone at the end.
+set(busy cluster/short integration/storm integration/storm_postgres)
+dz_schedule(PROCESSORS 2 ${busy})
+dz_schedule(COST 300 bench/quick)
+dz_schedule(COST 200 ${busy})
+dz_schedule(COST 100 integration/state_postgres integration/ensure integration/runaway spec/runaway integration/chaos
+  integration/partition integration/operate integration/operate_shared integration/state)
+# `cmake --install` writes to the build directory.
+dz_schedule(RESOURCE_LOCK install integration/embed integration/docs integration/tutorial)
+
 # The targets that `all` builds in a directory and below it.
 function(dz_targets_below out directory)
   get_property(targets DIRECTORY ${directory} PROPERTY BUILDSYSTEM_TARGETS)

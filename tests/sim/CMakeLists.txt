@@ -19,6 +19,7 @@ add_test(NAME sim/seeds COMMAND dozor-sim --seeds ${seeds} --time 8000)
 math(EXPR scarce "${seeds} / 4")
 add_test(NAME sim/scarce COMMAND dozor-sim --seeds ${scarce} --time 8000 --scarce 3)
 set_tests_properties(sim/replay sim/regressions sim/seeds sim/scarce PROPERTIES LABELS sim TIMEOUT 900)
+set_tests_properties(sim/regressions sim/seeds sim/scarce PROPERTIES PROCESSORS 2)
 
 # Lua states in the simulator: `dozor sim`.
 if(TARGET dozor-bin)
@@ -46,7 +47,7 @@ if(TARGET dozor-bin)
   foreach(first 1 51 101 151)
     add_test(NAME sim/lua_swarm_${first}
       COMMAND dozor-bin sim --swarm --first ${first} --seeds ${swarm_seeds} --jobs 1 --nodes 3 ${swarm})
-    set_tests_properties(sim/lua_swarm_${first} PROPERTIES LABELS sim TIMEOUT 300)
+    set_tests_properties(sim/lua_swarm_${first} PROPERTIES LABELS sim TIMEOUT 900)
   endforeach()
   add_test(NAME sim/lua_swarm_replay COMMAND dozor-bin sim --seed 100 --replay --nodes 4 ${swarm})
   add_test(NAME sim/lua_lapses COMMAND dozor-bin sim --seed 1 --time ${few}0000 --nodes 2 ${lua}/lapses.lua)

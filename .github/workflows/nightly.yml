@@ -1,0 +1,38 @@
+name: nightly
+
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  nightly:
+    name: ${{ matrix.job }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    strategy:
+      fail-fast: false
+      matrix:
+        job: [sim, swarm, tsan, fuzz, tidy, cluster]
+        include:
+          - job: fuzz
+            packages: clang libclang-rt-dev
+          - job: tidy
+            packages: clang-tidy
+    container:
+      image: debian:12
+      # The tests need a process 1 that reaps orphans, and the right to create network namespaces.
+      options: --init --privileged
+    steps:
+      - uses: actions/checkout@v4
+      - if: matrix.packages
+        run: apt-get update && apt-get install -y --no-install-recommends ${{ matrix.packages }}
+      - run: scripts/nightly ${{ matrix.job }}
+      - if: failure() && matrix.job == 'fuzz'
+        uses: actions/upload-artifact@v4
+        with:
+          name: fuzz-crashes
+          path: build/fuzz/tests/fuzz/crashes

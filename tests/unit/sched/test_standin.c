@@ -170,7 +170,9 @@ static void sleeping_worker_serves_a_loop_handed_to_it(void **state)
     uint64_t end = env_now_ms(&line.world.env) + DEADLINE_MS;
     while (atomic_load(&line.served_by_worker) < 10 && env_now_ms(&line.world.env) < end) {
         ring(&line);
-        for (int spins = 0; spins < 100000 && !atomic_load(&standin->by); spins++)
+        /* Limited by time, because each yield can take a whole time slice on a busy machine. */
+        uint64_t retry_at = env_now_ms(&line.world.env) + 20;
+        while (!atomic_load(&standin->by) && env_now_ms(&line.world.env) < retry_at)
             sched_yield();
         ring(&line);
     }

@@ -325,7 +325,8 @@ function Node:start(wait)
   args[#args + 1] = dozor.json.encode(self.opts.alone and {} or self.config)
   -- A private runtime directory hides this node from unrelated `dozor status` commands.
   local env = { "DOZOR_LEDGER=" .. self.world.ledger_path, "PATH=" .. (os.getenv "PATH" or ""), "XDG_RUNTIME_DIR=" .. self.world.dir,
-                "ASAN_OPTIONS=" .. table.concat({ os.getenv "ASAN_OPTIONS" or "", self.opts.asan_options }, ":") }
+                "ASAN_OPTIONS=" .. table.concat({ os.getenv "ASAN_OPTIONS" or "", self.opts.asan_options }, ":"),
+                "TSAN_OPTIONS=" .. (os.getenv "TSAN_OPTIONS" or "") }
   local command = program
   if self.place then -- nsenter execs the node, so the pid stays the same
     command = "nsenter"

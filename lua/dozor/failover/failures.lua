@@ -89,8 +89,9 @@ function M.note_alarm(failure) note(failure.path, failure.alarm, failure.cause).
 --- Whether the failure is resolved, by a success or a cancellation. False while the store is unavailable.
 local function is_over(entry, is_running)
   if entry.alarm then
+    local count = entry.count
     local record, err = client.try("read", entry.path)
-    if err then return false end
+    if err or entry.count ~= count then return false end -- the alarm may have failed again since the read
     local alarm = record and record.alarms and core.unpack(record.alarms)[entry.alarm]
     return not alarm or (alarm.tries or 0) < entry.count or record.mark == "stopped"
   end

@@ -12,7 +12,7 @@
 
 /* Counts the local threads that have not yet processed the loss of a node. */
 struct barrier {
-    struct list all; /* linked into sessions.barriers until the barrier times out */
+    struct list all; /* linked into sessions.barriers until the barrier passes or times out */
     struct sessions *sessions;
     uint32_t node;
     uint32_t left;

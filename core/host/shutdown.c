@@ -164,7 +164,8 @@ static void run_user_hook(struct host_shutdown *s, struct thread *t)
     requests_cancel(s->requests, s->hook_limit);
     while (s->waiting == 0 && next_hook(s, &s->hook))
         run_hook(s, t, s->hook);
-    if (s->waiting) /* without this timer, the step's own limit still applies */
+    /* A failure to start the hook's timer is ignored, because the shutdown step has its own time limit. */
+    if (s->waiting)
         (void)requests_open(s->requests, t, SHUTDOWN_HOOK_MS, on_hook_too_slow, s, &s->hook_limit);
 }
 

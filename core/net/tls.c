@@ -529,7 +529,7 @@ int tls_read(struct tls *t, struct buf *out, size_t max)
         out->len += (size_t)got;
         total += (size_t)got;
         if (SSL_pending(t->ssl) == 0 && t->in.left == 0)
-            return 0; /* skip the SSL_read that would find no input; it costs a third of a record's time */
+            return 0; /* no input is left, and even an SSL_read that finds nothing is expensive */
     }
     return 1;
 }

@@ -301,7 +301,8 @@ static void on_call_ended(struct thread *t, struct proc *p, struct msg *m)
         mail_abandoned(t, p, (struct ref){m->from, m->ref});
     struct msg *request = calls_remove(&p->calls, m->from, m->ref);
     if (request && request->kind == MSG_SPAWN) {
-        calls_add(&p->calls, request); /* fails after the exit, so the spawner can wait for the exit */
+        /* Put the request back, so that the spawner gets its error only after this process has exited. */
+        calls_add(&p->calls, request);
         process_begin_exit(t, p, t->rt->reasons[REASON_KILLED], PROC_NO_TERMINATE);
     } else {
         msg_free(request);

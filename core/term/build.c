@@ -219,7 +219,7 @@ static void head_of(struct build *b, uint32_t count, uint8_t fix, uint8_t wide)
 void build_array(struct build *b, uint32_t count)
 {
     if (count == 0)
-        build_raw(b, (const uint8_t *)TERM_EMPTY_LIST, 3); /* an empty list stays a list in JSON */
+        build_raw(b, (const uint8_t *)TERM_EMPTY_LIST, 3); /* so that its JSON is [] rather than {} */
     else
         head_of(b, count, 0x90, 0xdc);
 }

@@ -467,8 +467,8 @@ static inline bool takes_any_message(const struct rt *rt, const struct proc *p)
     return !p->role || (!(p->role & ROLE_LEAVING) && lease_allows(rt, p));
 }
 
-/* Pushes the first handler and its arguments before the coroutine is resumed, which saves a call of
- * turn_next. No error may be raised here, so this works only for messages that decode without allocating.
+/* Pushes the handler for the next message, and its arguments, before the coroutine is resumed. This avoids a
+ * call to turn_next. No error may be raised here, so this works only for messages that decode without allocating.
  * Returns the number of values pushed, or 0. */
 static int give_turn(struct vm *vm, struct co *co, struct proc *p)
 {

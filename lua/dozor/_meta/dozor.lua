@@ -183,10 +183,10 @@ function dozor.reply(from, value) end
 ---@return any NOREPLY
 function dozor.reply_error(from, err) end
 
----Rejects the message that the running handler was given, and the process keeps running. Write
----`return dozor.reject(err)`. In `handle_call`, the call raises `err`, as with `reply_error`. In
----`handle_cast` and `handle_info`, the error is logged as a warning. An `err` that is not a table is raised
----again, so a Lua error that `pcall` has caught still crashes the process. Does not wait.
+---Rejects the message being handled, without crashing the process. Use it as `return dozor.reject(err)`. In
+---`handle_call`, the caller's `dozor.call` raises `err`, as with `reply_error`. In `handle_cast` and
+---`handle_info`, the error is logged as a warning. If `err` is not a table, `reject` raises it, so an
+---ordinary Lua error that `pcall` has caught still crashes the process. Does not wait.
 ---@param err { code: string, message: string }|any such as an error of `dozor.check`
 ---@return any NOREPLY in `handle_call`, otherwise nothing
 function dozor.reject(err) end

@@ -210,8 +210,8 @@
 ---@field held? boolean true if the child was stopped by `stop_child`
 ---@field last_exit? any the child's last exit reason
 ---@field last_failure? any why the child's last restart failed
----The time at which the child went down, in ms since 1970. A restart that lasts less than a second does not
----reset this time.
+---The time at which the child went down, in ms since 1970. This time is not reset if the child is restarted
+---but exits again within a second.
 ---@field down_since? integer
 ---@field retry_in_ms? integer the time until a delayed restart, or until the next search for a node
 

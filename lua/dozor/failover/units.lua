@@ -492,8 +492,8 @@ local function await_outcome(unit, request)
   return outcome
 end
 
---- Returns the unit's process, and first starts the unit on this node if no node has it. Raises the error of
---- a failed start.
+--- Starts the unit on this node, unless this node already has it, and waits for the outcome. Raises the error
+--- of a failed start.
 ---@param request dozor.failover.Request
 ---@return dozor.failover.Outcome
 function M.start(request)

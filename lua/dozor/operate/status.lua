@@ -217,7 +217,8 @@ local function merge_group(total, group)
   return total
 end
 
---- Lists the notable supervisors of all nodes, with one entry for each shared supervisor.
+--- Merges the nodes' `notable` lists, which contain the supervisors with recent restarts or with children
+--- that are not running. A shared supervisor gets a single entry.
 ---@param replies { value: { notable: table[] } }[] modified in place, so call this function only once
 ---@return table[]
 local function merge_notable(replies)

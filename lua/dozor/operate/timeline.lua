@@ -11,7 +11,7 @@ function M.by_time(a, b)
   return a.seq < b.seq
 end
 
---- Returns the path of the supervisor of the event's child.
+--- Returns the supervisor's path for the child that the event is about.
 local function above(event) return (event.path:gsub("/[^/]*$", "")) end
 
 local function reason(value) return text.line(text.reason(value), 120) end

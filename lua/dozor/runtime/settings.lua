@@ -164,7 +164,7 @@ function M.renew(name, earlier)
   M.catch_up()
 end
 
-local CHECKSUM_PRIME = 2 ^ 45 - 55 -- small enough that a double holds each step exactly
+local CHECKSUM_PRIME = 2 ^ 45 - 55 -- small enough that all intermediate values are exact in a double
 local versions = {} -- "CHECKSUM PATH" of each module file that some worker of this node has loaded
 
 function apply.module(version) versions[version] = true end

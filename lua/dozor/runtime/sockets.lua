@@ -23,7 +23,7 @@ local SHUT_WR, F_SETFD, FD_CLOEXEC = 1, 2, ffi.new("int", 1)
 local CHUNK_BYTES = 65536 -- limits one library call, which would not return while the peer keeps up
 local CALLS_PER_TURN = 16 -- a process yields after this many library calls without a wait
 local OPERATION_COST = 1 / 16 -- counted as a fraction of a call, so that reads from `input` yield too
-local MAX_RECEIVE_BYTES = 256 * 1024 * 1024 -- limits "*l" and "*a", whose size the peer decides
+local MAX_RECEIVE_BYTES = 256 * 1024 * 1024 -- for receive "*l" and "*a", where the peer controls the size
 local WANTS = { wantread = READ, wantwrite = WRITE } -- LuaSec reports these instead of "timeout"
 
 local huge, min, now, current = math.huge, math.min, core.now, core.current

@@ -156,7 +156,8 @@ local function drop(i)
   watch()
 end
 
---- Puts complete batches into `input`, older sockets first, so that a repeated request follows the original.
+--- Puts complete batches into `input`, oldest socket first, so that a batch that was resent on a new socket
+--- comes after the original.
 local function gather(input)
   for i, socket in ipairs(sockets) do
     socket.is_ready = watched[i - 1].revents ~= 0

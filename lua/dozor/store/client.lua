@@ -441,7 +441,7 @@ local function run_lease_operation(operation)
   return send_and_wait(find_or_spawn("dozor.store.leases", name), operation, 2 * LEASE_MS)
 end
 
---- Makes one attempt at a lease operation, and waits at most 2 s. Never raises. Only one process of a host
+--- Makes one attempt at a lease operation, and waits at most 4 s. Never raises. Only one process of a host
 --- may call this function. An operation that has failed may still take effect.
 ---@param name "enter"|"renew"|"expire"|"leave" see operations.lua
 ---@param ... any the operation's arguments

@@ -79,7 +79,7 @@ local FRAGMENTS = {
 }
 
 local STATEMENTS = {
-  begin = "BEGIN", -- IMMEDIATE would lock both files
+  begin = "BEGIN", -- IMMEDIATE would lock the lease file as well as the record file
   lock = "UPDATE dozor_store SET token = token WHERE 0",
   lock_leases = "UPDATE dozor_lease SET beat = beat WHERE 0",
   commit = "COMMIT",

@@ -12,9 +12,12 @@
 ---        '---------------+-----------------+--> releasing -----> gone
 ---                                                        released
 ---
+--- The diagram omits `grant`, by which a process that already exists goes from `claimed` to `running`, and a
+--- crash that is reported while the child is still `starting`.
+---
 --- The event `fence`, the loss of this node's lease, can come in any state. A child that has a process
---- becomes `fenced`, and is gone when that process has exited. Any other child is gone at once. Nothing more
---- is written to its record, which names a lease that has ended and can therefore be claimed by any node.
+--- becomes `fenced`, and is gone when that process has exited. Any other child is gone at once. The record
+--- is not released. It names the lost lease, so any node can claim it once that lease has ended.
 ---
 --- A *job* is one task's exclusive use of a child, such as its start or a move. Other jobs and requests for
 --- the child's pid wait until it is over. A job does not hold up the events that report what the process has

@@ -98,9 +98,10 @@ enum msg_flag {
 enum owner_code {
     /* CALL; data: { id, message }, with named fields because crash reports show the data. */
     OWNER_REQUEST = 1,
-    OWNER_LOAD,  /* CAST: load the record from the store */
-    OWNER_TIMER, /* CAST: an alarm or the idle timeout is due */
-    OWNER_STAY,  /* CAST: switch the child to always-on mode */
+    OWNER_LOAD,   /* CAST: load the record from the store */
+    OWNER_TIMER,  /* CAST: an alarm or the idle timeout is due */
+    OWNER_STAY,   /* CAST: switch the child to always-on mode */
+    OWNER_COMMIT, /* CAST: commit the turns of the messages that were ahead of this one */
 };
 
 #define MSG_SMALL_ROOM 48u

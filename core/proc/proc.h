@@ -66,6 +66,7 @@ enum proc_role {
     ROLE_FINDABLE = 32, /* is stalled in `init`, and has a name for the deadlock detector (vm/activity.h) */
     /* When a caller stops waiting for its reply, the process gets the INFO { type = "abandoned", from = }. */
     ROLE_WATCHES_CALLERS = 64,
+    ROLE_UNSAVED = 128, /* has finished turns that must be saved before it can wait (vm/lib_group.c) */
 };
 
 /* The kinds of wait. A process has at most one wait at a time. The code that runs the process fills

@@ -4,7 +4,6 @@
 #include "base/assert.h"
 #include "base/err.h"
 #include "vm/error.h"
-#include "vm/lib_timer.h"
 #include "vm/unsent.h"
 
 static int make(lua_State *L)
@@ -30,7 +29,7 @@ static struct co *create(struct vm *vm)
         mem_free(co);
         return NULL;
     }
-    list_init(&co->timers);
+    list_init(&co->output.timers);
     list_init(&co->watched);
     list_push_back(&vm->cos, &co->all);
     return co;
@@ -63,8 +62,6 @@ void co_clear(struct co *co)
     }
     if (co->unsent)
         unsent_free(co);
-    if (co->held_msgs)
-        held_free(co);
     co->holds_outgoing = false;
     co->must_flush = false;
     co->retains = false;
@@ -83,6 +80,8 @@ void co_clear(struct co *co)
 void co_put(struct vm *vm, struct co *co)
 {
     ASSERT(!co->proc);
+    if (co->output.first)
+        output_free(vm, &co->output);
     co_clear(co);
     if (vm->pooled >= VM_POOL || !co_is_reusable(vm, co)) {
         co_drop(vm, co);
@@ -105,7 +104,7 @@ void co_empty_pool(struct vm *vm)
 
 void co_drop(struct vm *vm, struct co *co)
 {
-    timers_forget(vm, co);
+    output_free(vm, &co->output);
     if (co->proc)
         co->proc->kind_data = NULL;
     co_clear(co);

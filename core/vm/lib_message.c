@@ -54,14 +54,7 @@ static int flush_outgoing(lua_State *L)
     struct co *co = vm->running;
     co->holds_outgoing = false;
     co->must_flush = false;
-    if (held_flush(vm, co)) {
-        lua_pushboolean(L, true);
-        return 1;
-    }
-    co->unsent = co->held_msgs;
-    co->held_msgs = co->held_msgs->next;
-    unsent_wait(vm);
-    return wait_park(L);
+    return output_flush(L, vm, &co->output);
 }
 
 /* --- send and cast --- */
@@ -270,13 +263,6 @@ static int call_idle(lua_State *L, struct vm *vm, struct proc *idle, uint64_t ti
     return run_direct_call(L, vm, idle, m, shared, timeout);
 }
 
-static int not_sent(lua_State *L)
-{
-    lua_pushnil(L);
-    lua_pushboolean(L, false);
-    return 2;
-}
-
 /* Like vm_request, but for a call. core.call returns a simple reply directly, without core.result(). */
 static int call_local(lua_State *L, struct vm *vm, struct msg **take, uint64_t timeout)
 {
@@ -299,7 +285,7 @@ static int call_local(lua_State *L, struct vm *vm, struct msg **take, uint64_t t
     co->resume_with = RESUME_WITH_NOTHING;
     vm_wait_abandon(L);
     msg_free(*take);
-    return not_sent(L);
+    return wait_not_begun(L);
 }
 
 /* Calls `to`, or `named` if that is not NULL. `flags` is MSG_ADDRESSED or 0. `code` is OWNER_REQUEST or 0. */
@@ -328,20 +314,23 @@ static inline int send_call(lua_State *L, struct vm *vm, struct pid to, const st
 }
 
 /* call(dest, message, timeout_ms) -> the reply and true, or nothing if the caller must use result(). Returns
- * nil and false without sending anything if the third argument is a table of options, or if `dest` is an
- * address without a known route. */
+ * nil and false without sending anything if the third argument is a table of options, if `dest` is an
+ * address without a known route, or if a commit is due. */
 static int call(lua_State *L)
 {
     struct vm *vm = vm_state(L);
     struct pid to;
     struct named_dest n;
     bool remote = false;
-    if (!wait_allowed(L, vm))
+    if (!wait_allowed(L, vm)) {
+        if (wait_needs_commit(L, vm))
+            return wait_not_begun(L);
         vm_check_wait(L, "call");
+    }
     uint64_t timeout = CALL_TIMEOUT_NS;
     int given = lua_type(L, 3);
     if (given == LUA_TTABLE)
-        return not_sent(L);
+        return wait_not_begun(L);
     if (given > LUA_TNIL)
         timeout = vm_check_time(L, 3, "timeout_ms", CALL_TIMEOUT_NS);
     if (ident_known(vm, L, 1, &to))
@@ -351,7 +340,7 @@ static int call(lua_State *L)
         return send_call(L, vm, to, remote ? &n : NULL, timeout, 0, 0);
     }
     if (!address_route(L, vm, 1, &to))
-        return not_sent(L);
+        return wait_not_begun(L);
     vm->running->called_ns = vm->thread->now_ns;
     return send_call(L, vm, to, NULL, given > LUA_TNIL ? timeout : ADDRESS_TIMEOUT_NS, MSG_ADDRESSED, 0);
 }
@@ -372,7 +361,7 @@ static int call_with(lua_State *L)
     if (!address_is(L, 1))
         (void)check_target(L, vm, 1, &to, &n, &remote);
     else if (!address_route(L, vm, 1, &to))
-        return not_sent(L);
+        return wait_not_begun(L);
     return send_call(L, vm, to, remote ? &n : NULL, timeout, flags, code);
 }
 

@@ -185,6 +185,8 @@ static int spawn(lua_State *L)
     struct vm *vm = vm_state(L);
     struct spawn s = {0};
     uint8_t term[VM_FUNCTION_TERM], hash[BEHAVIOR_HASH];
+    if (wait_needs_commit(L, vm))
+        return wait_not_begun(L);
     vm_check_wait(L, "spawn");
     lua_settop(L, ARG_COUNT);
     if (lua_type(L, ARG_WHAT) == LUA_TSTRING) {

@@ -13,7 +13,7 @@
 
 struct send_timer {
     struct timer timer;
-    struct list held_msgs; /* entry in co.timers while the timer is held back */
+    struct list held; /* entry in output.timers while the timer is held back */
     uint64_t due_ns;
     struct map *owner; /* the map that contains this timer: vm.timers or inherited_timers */
     uint64_t num;
@@ -28,7 +28,7 @@ struct send_timer {
 static void delete (struct thread *t, struct send_timer *timer)
 {
     timer_stop(t, &timer->timer);
-    list_remove(&timer->held_msgs);
+    list_remove(&timer->held);
     map_remove(timer->owner, timer->num);
     msg_free(timer->msg);
     mem_free(timer);
@@ -92,20 +92,20 @@ static struct send_timer *make(lua_State *L, struct msg *m, struct named_dest n)
     return timer;
 }
 
-void timers_start_held(struct vm *vm, struct co *co)
+void timers_start_held(struct vm *vm, struct output *output)
 {
     struct list *node;
-    while ((node = list_pop_front(&co->timers)) != NULL) {
-        struct send_timer *timer = list_entry(node, struct send_timer, held_msgs);
+    while ((node = list_pop_front(&output->timers)) != NULL) {
+        struct send_timer *timer = list_entry(node, struct send_timer, held);
         if (timer_start(vm->thread, &timer->timer, timer->due_ns))
             delete (vm->thread, timer); /* out of memory: the message is dropped */
     }
 }
 
-void timers_forget(struct vm *vm, struct co *co)
+void timers_forget(struct vm *vm, struct output *output)
 {
-    while (!list_empty(&co->timers))
-        delete (vm->thread, list_entry(co->timers.next, struct send_timer, held_msgs));
+    while (!list_empty(&output->timers))
+        delete (vm->thread, list_entry(output->timers.next, struct send_timer, held));
 }
 
 /* Starts the timer, or holds it back until the state change is saved. Pushes the timer's ref. */
@@ -116,7 +116,7 @@ static int begin(lua_State *L, struct send_timer *timer, uint64_t delay, bool ho
     timer->owner = &vm->timers;
     timer->num = rt_next_ref(rt);
     timer_init(&timer->timer, fire);
-    list_init(&timer->held_msgs);
+    list_init(&timer->held);
     timer->due_ns = delay == TIME_FOREVER ? TIME_FOREVER : env_now_ns(rt->env) + delay;
     if (map_put(&vm->timers, timer->num, timer) ||
         (!holds_outgoing && timer_start(vm->thread, &timer->timer, timer->due_ns))) {
@@ -124,7 +124,7 @@ static int begin(lua_State *L, struct send_timer *timer, uint64_t delay, bool ho
         return vm_raise(L, ERR_NOMEM, "out of memory");
     }
     if (holds_outgoing) {
-        list_push_back(&vm->running->timers, &timer->held_msgs);
+        list_push_back(&vm->running->output.timers, &timer->held);
         vm->running->must_flush = !vm->running->retains;
     }
     vm_push_ref(L, (struct ref){vm->current->pid, timer->num});

@@ -6,15 +6,15 @@
 #ifndef VM_LIB_TIMER_H
 #define VM_LIB_TIMER_H
 
-struct co;
+struct output;
 struct thread;
 struct vm;
 struct vm_shared;
 
 /* If a durable process sets a timer while handling a message, the timer does not start until the state change
  * is saved. timers_start_held starts these timers, and timers_forget discards them. */
-void timers_start_held(struct vm *vm, struct co *co);
-void timers_forget(struct vm *vm, struct co *co);
+void timers_start_held(struct vm *vm, struct output *output);
+void timers_forget(struct vm *vm, struct output *output);
 void lib_timer_free(struct vm *vm);
 /* Moves the timers of a lost worker to the system thread. Call this function before the worker's processes
  * are ended. Call both functions on the system thread. */

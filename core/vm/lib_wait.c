@@ -19,7 +19,8 @@
 void vm_check_wait(lua_State *L, const char *call)
 {
     struct vm *vm = vm_state(L);
-    held_flush_before_wait(L, vm);
+    if (vm->current && !(vm->current->role & ROLE_UNSAVED))
+        held_flush_before_wait(L, vm);
     if (wait_allowed(L, vm))
         return;
     vm_push_error(L, ERR_CANNOTWAIT, "%s needs to wait, but %s", call,
@@ -480,8 +481,11 @@ static int wait_message(lua_State *L)
 static int receive(lua_State *L)
 {
     struct vm *vm = vm_state(L);
-    if (!wait_allowed(L, vm))
+    if (!wait_allowed(L, vm)) {
+        if (wait_needs_commit(L, vm))
+            return wait_not_begun(L);
         vm_check_wait(L, "receive");
+    }
     struct proc *p = vm->current;
     bool for_ever = stack_string(L, 1) == vm->infinity;
     uint64_t timeout = for_ever ? TIME_FOREVER : vm_check_time(L, 1, "timeout_ms", TIME_FOREVER);
@@ -490,11 +494,8 @@ static int receive(lua_State *L)
         if (lua_toboolean(L, -1))
             return 2;
     }
-    if (timeout == 0 && !process_must_heed_stop(p)) {
-        lua_pushnil(L);
-        lua_pushboolean(L, false);
-        return 2;
-    }
+    if (timeout == 0 && !process_must_heed_stop(p))
+        return wait_not_begun(L);
     wait_begin(vm, WAIT_MESSAGE, 0, PID_NONE, timeout)->resume_with = RESUME_WITH_MESSAGE;
     return wait_park(L);
 }

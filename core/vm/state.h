@@ -88,10 +88,17 @@ struct start_spawns {
 struct unsent {
     struct msg *msg;
     uint64_t until_ns;    /* for a CALL: the time at which the call times out */
-    struct unsent *next;  /* the next message in co.held_msgs */
+    struct unsent *next;  /* the next message in a struct output */
     bool of_another;      /* a REPLY to a call that another process received */
     struct named_dest to; /* if node_len is 0, msg->to is the destination */
     char text[];          /* storage for the strings of `to` */
+};
+
+/* The messages and timers that wait until a durable process has saved its state change. */
+struct output {
+    struct unsent *first; /* the oldest message */
+    struct unsent *last;
+    struct list timers; /* send_after timers that have not been started */
 };
 
 /* A coroutine that is either in the pool or assigned to a process. */
@@ -106,11 +113,11 @@ struct co {
     bool given;          /* the reply is on top of the coroutine's stack */
     bool ended;          /* the coroutine will never be resumed, because its process is exiting */
     bool read_again;     /* in PHASE_PREPARE: the behaviour's file has been checked for changes */
-    bool holds_outgoing; /* outgoing messages are held in `held_msgs` until the state change is saved */
-    bool must_flush; /* the messages in `held_msgs`, except replies, must be sent before the process waits */
-    bool retains;    /* a wait does not release the messages in `held_msgs` */
-    bool known;      /* the process obtained this coroutine from coroutine.running() and may resume it */
-    int request_idx; /* stack index of a request that is not encoded yet; 0: none */
+    bool holds_outgoing; /* outgoing messages are held in `output` until the state change is saved */
+    bool must_flush;     /* the messages in `output`, except replies, must be sent before the process waits */
+    bool retains;        /* a wait does not release the messages in `output` */
+    bool known;          /* the process obtained this coroutine from coroutine.running() and may resume it */
+    int request_idx;     /* stack index of a request that is not encoded yet; 0: none */
     uint32_t turns_left; /* turns (messages) left in the process's time slice */
     uint32_t sent;       /* messages sent since the process last started running */
     struct proc *proc;   /* the process that the coroutine runs; NULL while it is in the pool */
@@ -118,13 +125,11 @@ struct co {
     struct list all;
     struct pid from; /* the caller of the CALL being handled; `ref` is the call's ref */
     uint64_t ref;
-    struct msg *msg;          /* the CAST, SEND or notice being handled */
-    struct msg *held;         /* a message being decoded */
-    struct msg *seen;         /* for selective receive: the last message that was examined */
-    struct unsent *unsent;    /* the message that is waiting for room on a full link, or NULL */
-    struct unsent *held_msgs; /* messages held back until the state change is saved, oldest first */
-    struct unsent *held_msgs_last;
-    struct list timers; /* send_after timers that start when the state change is saved */
+    struct msg *msg;       /* the CAST, SEND or notice being handled */
+    struct msg *held;      /* a message being decoded */
+    struct msg *seen;      /* for selective receive: the last message that was examined */
+    struct unsent *unsent; /* the message that is waiting for room on a full link, or NULL */
+    struct output output;  /* what the running turn has sent while `holds_outgoing` is set */
     /* In PHASE_START: the processes that the start function has spawned, or NULL. */
     struct start_spawns *spawns;
     uint64_t token;     /* identifies the current WAIT_EVENT wait */

@@ -168,14 +168,24 @@ bool unsent_retry(struct vm *vm, struct co *co)
     return false;
 }
 
-void held_free(struct co *co)
+void output_free(struct vm *vm, struct output *output)
 {
     struct unsent *u;
-    while ((u = co->held_msgs) != NULL) {
-        co->held_msgs = u->next;
+    while ((u = output->first) != NULL) {
+        output->first = u->next;
         msg_free(u->msg);
         mem_free(u);
     }
+    timers_forget(vm, output);
+}
+
+void output_append(struct output *output, struct unsent *first, struct unsent *last)
+{
+    if (output->first)
+        output->last->next = first;
+    else
+        output->first = first;
+    output->last = last;
 }
 
 /* A call stays pending while its reply is held back, so the caller is notified if this process exits. */
@@ -183,18 +193,14 @@ static void append_held(struct co *co, struct unsent *u)
 {
     const struct msg *m = u->msg;
     u->of_another = m->kind == MSG_REPLY && !calls_find(&co->proc->calls, m->to, m->ref);
-    if (co->held_msgs)
-        co->held_msgs_last->next = u;
-    else
-        co->held_msgs = u;
-    co->held_msgs_last = u;
+    output_append(&co->output, u, u);
     co->must_flush = !co->retains;
 }
 
 void held_retain(struct co *co, bool on)
 {
     co->retains = on;
-    co->must_flush = !on && (co->held_msgs || !list_empty(&co->timers));
+    co->must_flush = !on && (co->output.first || !list_empty(&co->output.timers));
 }
 
 int held_add(lua_State *L, struct co *co, struct msg **take, const struct named_dest *n)
@@ -231,18 +237,23 @@ static bool send_held(struct vm *vm, struct co *co, struct unsent *u)
     return err != ERR_OVERLOADED || !remote;
 }
 
-bool held_flush(struct vm *vm, struct co *co)
+int output_flush(lua_State *L, struct vm *vm, struct output *output)
 {
+    struct co *co = vm->running;
     struct unsent *u;
-    while ((u = co->held_msgs) != NULL) {
-        if (!send_held(vm, co, u))
-            return false;
-        co->held_msgs = u->next;
+    while ((u = output->first) != NULL) {
+        output->first = u->next;
+        if (!send_held(vm, co, u)) {
+            co->unsent = u;
+            unsent_wait(vm);
+            return wait_park(L);
+        }
         msg_free(u->msg);
         mem_free(u);
     }
-    timers_start_held(vm, co);
-    return true;
+    timers_start_held(vm, output);
+    lua_pushboolean(L, true);
+    return 1;
 }
 
 void held_flush_before_wait(lua_State *L, struct vm *vm)
@@ -252,9 +263,9 @@ void held_flush_before_wait(lua_State *L, struct vm *vm)
         return;
     co->must_flush = false;
     bool has_room = true;
-    for (struct unsent **at = &co->held_msgs, *u; (u = *at) != NULL;) {
+    for (struct unsent **at = &co->output.first, *u; (u = *at) != NULL;) {
         if (u->msg->kind == MSG_REPLY) {
-            co->held_msgs_last = u;
+            co->output.last = u;
             at = &u->next;
             continue;
         }
@@ -267,5 +278,5 @@ void held_flush_before_wait(lua_State *L, struct vm *vm)
         unsent_push_refused(L);
         lua_error(L);
     }
-    timers_start_held(vm, co);
+    timers_start_held(vm, &co->output);
 }

@@ -43,13 +43,18 @@ static inline bool held_is_on(const struct vm *vm)
 /* Like held_add, for C callbacks: returns ERR_NOMEM instead of raising an error. The message may also be
  * the CALL of a request made by the callback. */
 int held_try_add(struct vm *vm, struct msg **take);
-/* Sends the held messages in order. Returns false if it stopped at a message whose link is full. */
-bool held_flush(struct vm *vm, struct co *co);
 /* Call before the running process waits. Sends the held messages, except replies: a reply acknowledges a
- * change, so only held_flush sends it. If a link is full, drops the rest and raises `overloaded`. */
+ * change, so only output_flush sends it. If a link is full, drops the rest and raises `overloaded`. */
 void held_flush_before_wait(lua_State *L, struct vm *vm);
 /* While `on` is set, held_flush_before_wait sends nothing. */
 void held_retain(struct co *co, bool on);
-void held_free(struct co *co);
+
+/* Appends the messages from `first` to `last`, which are linked by their `next`. */
+void output_append(struct output *output, struct unsent *first, struct unsent *last);
+/* Sends the messages in order, starts the timers, and pushes true. If a link is full, suspends the running
+ * process and pushes nothing; call it again then. The calling C function must return the result to Lua. */
+int output_flush(lua_State *L, struct vm *vm, struct output *output);
+/* Discards the messages and the timers. */
+void output_free(struct vm *vm, struct output *output);
 
 #endif

@@ -31,7 +31,20 @@ int wait_not_sent(lua_State *L, struct msg **take, int err);
 /* True if the running code may wait immediately. */
 static inline bool wait_allowed(lua_State *L, const struct vm *vm)
 {
-    return vm->running && vm->current && !vm->running->must_flush && lua_isyieldable(L);
+    return vm->running && vm->current && !vm->running->must_flush && !(vm->current->role & ROLE_UNSAVED) &&
+           lua_isyieldable(L);
+}
+/* True if the running code can wait once the process's finished turns are saved (lua/dozor/runtime/gate.lua). */
+static inline bool wait_needs_commit(lua_State *L, const struct vm *vm)
+{
+    return vm->running && vm->current && (vm->current->role & ROLE_UNSAVED) && lua_isyieldable(L);
+}
+/* Returns nil and false to Lua, which means that the function has done nothing. */
+static inline int wait_not_begun(lua_State *L)
+{
+    lua_pushnil(L);
+    lua_pushboolean(L, false);
+    return 2;
 }
 /* Suspends the running coroutine. A wait must have begun, or the process must be exiting. The calling C
  * function must return the result to Lua. */

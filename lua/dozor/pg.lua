@@ -9,6 +9,7 @@ local core = require "dozor.core"
 local check = require "dozor.check"
 local errors = require "dozor.runtime.errors"
 local ffi = require "ffi"
+local gate = require "dozor.runtime.gate"
 local io = require "dozor.runtime.io"
 local json = require "dozor.json"
 local libpq = require "dozor.runtime.libpq"
@@ -439,6 +440,7 @@ function Connection:query(sql, parameters, timeout_ms)
       'replace the queries with test.stub("postgres", { query = ... }), or run dozor test --real-time'
     error(failure("not_in_simulation", "tests and simulations have no network; " .. how), 0)
   end
+  gate.pass()
   parameters = parameters or {}
   local count = parameters.n or #parameters
   if count > 65535 then check.fail("parameters", "at most 65535 values", count) end

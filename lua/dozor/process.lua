@@ -5,6 +5,7 @@ local core = require "dozor.core"
 local check = require "dozor.check"
 local behaviors = require "dozor.runtime.behaviors"
 local errors = require "dozor.runtime.errors"
+local gate = require "dozor.runtime.gate"
 local log = require "dozor.log"
 local path = require "dozor.runtime.path"
 local ports = require "dozor.runtime.ports"
@@ -15,8 +16,8 @@ local util = require "dozor.runtime.util"
 local M = {}
 
 local type, pcall, huge = type, pcall, math.huge
-local core_spawn, spawn_result = core.spawn, core.spawn_result
-local core_call, core_receive, result = core.call, core.receive, core.result
+local core_spawn, spawn_result = gate.spawn, core.spawn_result
+local core_call, core_receive, result = gate.call, gate.receive, core.result
 local take, look, take_seen, wait_message, received =
   core.take, core.look, core.take_seen, core.wait_message, core.received
 
@@ -113,7 +114,10 @@ function M.spawn(what, args, opts)
     check.fail("what", WHAT, what)
   end
   if opts ~= nil then return spawn_with(what, args, opts) end
-  return core_spawn(what, args) or started(5000, spawn_result(0))
+  local pid, has_begun = core_spawn(what, args)
+  if pid then return pid end
+  if has_begun == false and gate.pass() then return M.spawn(what, args) end
+  return started(5000, spawn_result(0))
 end
 
 M.self = core.self
@@ -170,7 +174,10 @@ function M.call(dest, msg, options, extra)
   if extra ~= nil then check.fail("argument #4", "absent in call(dest, msg, options)", extra) end
   local reply, given = core_call(dest, msg, options)
   if given then return reply end
-  if given == false then return ports.address.call(dest, msg, options) end
+  if given == false then
+    if gate.pass() then return M.call(dest, msg, options) end
+    return ports.address.call(dest, msg, options)
+  end
   if is_address(dest) then return ports.address.finish(dest, msg, options) end
   return result(dest, options)
 end
@@ -243,6 +250,7 @@ function M.receive(timeout_ms, match)
   if match == nil then
     local msg, found = core_receive(timeout_ms)
     if found then return msg end
+    if found == false and gate.pass() then return M.receive(timeout_ms) end
     if found == false or not received() then return nil, "timeout" end
     return (take())
   end
@@ -391,6 +399,7 @@ end
 --- Kills a process without running its `terminate`. Its exit reason is "killed".
 ---@param dest dozor.Dest
 function M.kill(dest)
+  gate.pass()
   local pid = resolve_reachable(dest)
   if pid == nil and dest ~= nil then return end
   pid = pid or dest -- core.kill raises an error for an invalid `dest`

@@ -52,9 +52,8 @@ it("an acknowledged change survives a crash", function()
 end)
 
 it("a turn's messages are held back until its change is committed, and then sent in order", function()
-  local me, turns = dozor.self(), 0
+  local me = dozor.self()
   with(counter { handle_call = function(_, s, from)
-    turns = turns + 1
     s.n = s.n + 1
     dozor.send(me, "first")
     dozor.cast(me, "second")
@@ -69,7 +68,6 @@ it("a turn's messages are held back until its change is committed, and then sent
     end
     wait_until(function() return #store.held == 1 end)
     expect_no_message()
-    equal(turns, 1) -- the next turn has not begun either
     release()
     local heard = {}
     for i = 1, 6 do heard[i] = expect_message() end

@@ -7,13 +7,14 @@ local dozor = require "dozor"
 local durable = require "dozor.store.durable"
 local frame = require "dozor.store.frame"
 
-local store = { memory = require("dozor.store.memory").open(), held = {}, saves = 0 }
+local store = { memory = require("dozor.store.memory").open(), held = {}, saves = 0, look_ups = 0 }
 
 local pid = dozor.spawn({
   init = function() return {} end,
   handle_call = function(message, _, from)
     if message == "?" then return store.holds == "all" and "the disk is full" end
     local batch, is_held = frame.values(message[1]), store.holds == "all"
+    if batch[1][1] == "find_request" then store.look_ups = store.look_ups + 1 end -- counts round trips
     for _, operation in ipairs(batch) do
       store.saves = store.saves + (operation[1] == "save" and 1 or 0)
       is_held = is_held or operation[1] == store.holds

@@ -39,8 +39,9 @@ local function claimed(holder, key)
 end
 
 local function save(key, holder, token, version, value, id, reply)
-  local request = id and { id = id, reply = reply, at = core.wall_ms() }
-  return store.run { "save", key = key, lease = holder, token = token, version = version, value = value, request = request }
+  local operation = { "save", key = key, lease = holder, token = token, version = version, value = value }
+  operation.requests, operation.at = id and { id, reply }, core.wall_ms()
+  return store.run(operation)
 end
 
 --- The first save of a record, with alarms.
@@ -174,6 +175,19 @@ describe("a save", function()
     end)
     equal(at_once(4, function(i) return call("find_request", keys[i], "id\0") end), { false, "reply 2", false, "reply 4" })
     equal(call("find_request", keys[2], "id"), false)
+  end)
+
+  it("stores all its request ids, or none if it is rejected", function()
+    local holder = new_lease()
+    local keys = at_once(4, function(i)
+      local key, token = claimed(holder)
+      local operation = { "save", key = key, lease = holder, token = token + i % 2, version = 1, value = "v" }
+      operation.requests, operation.at = { "a", "a" .. i, "b", "b" .. i }, core.wall_ms()
+      equal(store.run(operation), i % 2 == 0)
+      return key
+    end)
+    local function replies(i) return store.call_all { { "find_request", keys[i], "a" }, { "find_request", keys[i], "b" } } end
+    equal(at_once(4, replies), { { false, false }, { "a2", "b2" }, { false, false }, { "a4", "b4" } })
   end)
 
   it("can have its reply replaced later", function()

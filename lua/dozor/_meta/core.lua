@@ -240,6 +240,42 @@ function core.retain_outgoing(is_on) end
 ---@return true? is_done
 function core.flush_outgoing() end
 
+-- ------------------------------------------------------------------------------ group commit: lib_group.c --
+
+---Whether this process will take another message right after this turn, instead of stopping or moving.
+---@return boolean
+function core.has_backlog() end
+
+---Appends a cast with the code OWNER_COMMIT to this process's mailbox, whatever the mailbox's limit is.
+function core.mark_backlog() end
+
+---Ends `hold_outgoing` without sending anything. The held messages and timers are kept, after those of earlier
+---turns, until `flush_sealed` or the end of the process.
+---@return integer messages the number of messages that this turn has held back
+---@return integer bytes their total size
+function core.seal_outgoing() end
+
+---Like `flush_outgoing`, for what `seal_outgoing` has kept. The running turn's messages stay held back.
+---@return true? is_done
+function core.flush_sealed() end
+
+---While this setting is on, `must_commit` returns true, and a wait raises `cannot_wait`.
+---@param is_on boolean
+function core.set_unsaved(is_on) end
+
+---Whether this process must commit its finished turns before it waits. False where Lua cannot wait.
+---@return boolean
+function core.must_commit() end
+
+---Whether this process depends on a lease that its node has lost.
+---@return boolean
+function core.is_fenced() end
+
+---The request ids of the calls among the first messages in this process's mailbox.
+---@param limit integer the number of messages to examine
+---@return string[]? ids nil if there are none
+function core.waiting_ids(limit) end
+
 -- ------------------------------------------------------------------------- waiting: lib_wait.c and wait.c --
 
 ---Ends the wait of a function that has parked, and returns the reply, if it was a wait for one. Raises the

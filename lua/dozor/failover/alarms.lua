@@ -63,7 +63,7 @@ local function fire(owner, name)
   alarm.at = core.wall_ms() + math.min(FIRST_PAUSE_MS * 2 ^ tries, LONGEST_PAUSE_MS)
   alarm.tries = tries + 1
   owner.has_new_alarms = true
-  commit.end_turn(owner)
+  commit.commit_turn(owner)
   local handle_info = owner.class.behavior.handle_info
   if not handle_info then -- newer code has set the alarm, so keep it until that code runs the child
     log.warn("an alarm was postponed", { alarm = name, cause = NO_HANDLER })
@@ -75,7 +75,7 @@ local function fire(owner, name)
   if owner.layout then core.hold_outgoing() end
   local state = handle_info({ type = "alarm", name = name }, owner.state)
   if state ~= nil then commit.take_state(owner, state, "handle_info") end
-  commit.end_turn(owner)
+  commit.commit_turn(owner)
   owner.firing = nil
 end
 
@@ -93,7 +93,7 @@ function M.on_timer(owner)
   if name and at <= core.wall_ms() then
     fire(owner, name)
   elseif owner.has_new_alarms then
-    commit.end_turn(owner)
+    commit.commit_turn(owner)
   elseif owner.idle_ms and owner.used_at + owner.idle_ms <= now() then
     sleep_unless_busy(owner)
   end

@@ -48,7 +48,7 @@ local FIRST_MESSAGE_MS = 1000 -- a unit that was just woken waits at least this 
 ---@field token? integer
 ---@field version? integer the record's version, which each save increments
 ---@field layout? dozor.store.Layout nil if the process is not durable
----@field value string|false|nil the encoded state at the last commit; a turn saves only if it differs
+---@field value string|false|nil the encoded state after the last turn; a turn saves only if it differs
 ---@field is_blank? boolean the record has no value, because the state is still the one from `init`
 ---@field has_warned? boolean the warning about a large state has been logged
 ---@field alarms? table<string, dozor.failover.Alarm>
@@ -58,6 +58,9 @@ local FIRST_MESSAGE_MS = 1000 -- a unit that was just woken waits at least this 
 ---@field timer_at? number when the timer expires, on the clock of `core.now`
 ---@field idle_ms? number nil if the process never goes to sleep
 ---@field used_at? number when the last turn ended
+---@field group? dozor.failover.Group
+---@field is_commit_queued? boolean OWNER_COMMIT is in the mailbox
+---@field receipts? table<string, string|false> the results of look-ups for the calls in the mailbox, by id
 ---@field deferred? dozor.failover.Deferred
 ---@field late_receipts? any[][] the store operations for the deferred calls that this turn has replied to
 local Owner = {}
@@ -132,7 +135,7 @@ local function load(self)
     behavior.restored(self.state)
     self.phase = nil
   end
-  if self.has_new_alarms then end_turn(self) end
+  if self.has_new_alarms then commit.commit_turn(self) end
   if grant.idle_ms then
     self.idle_ms = grant.idle_ms
     self.used_at = core.now() + math.max(0, FIRST_MESSAGE_MS - grant.idle_ms)
@@ -209,8 +212,8 @@ end
 local function finish_call(self, ...)
   local reply, state = ...
   if state ~= nil then take_state(self, state, "handle_call") end
-  end_turn(self)
-  if reply ~= nil or select("#", ...) > 0 then return reply end
+  if reply ~= nil or select("#", ...) > 0 then return end_turn(self, reply) end
+  commit.commit_turn(self)
 end
 
 --- Handles the messages that the core sends only to owners: a call with a request id, or the code of a cast.
@@ -220,6 +223,7 @@ local function on_owner_message(message, self, from)
     if not message.id then return true end -- see await_load
     return request_ids.handle_call(self, message.id, message.message, from)
   end
+  if message == C.OWNER_COMMIT then commit.on_end_of_backlog(self) end
   if message == C.OWNER_TIMER then alarms.on_timer(self) end
   if message == C.OWNER_STAY then self.idle_ms = nil end
 end
@@ -247,6 +251,7 @@ end
 local function wrap_terminate(terminate)
   return function(reason, self)
     alarms.on_exit(self, reason)
+    commit.on_exit(self)
     self.phase = "terminating"
     if terminate then return terminate(reason, self.state) end
   end
@@ -304,6 +309,9 @@ function M.cancel_alarm(name)
   alarms.check_name(name)
   return alarms.cancel(current "cancel_alarm", name)
 end
+
+--- See runtime/gate.lua.
+function M.commit_finished_turns() commit.commit_finished_turns(current "call") end
 
 --- See `dozor.fencing_token`.
 function M.fencing_token()

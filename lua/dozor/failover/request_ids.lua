@@ -20,6 +20,7 @@ local REPLY_NOT_SAVED = {
   message = "a call with this request id was already handled, but its reply was deferred and is not saved",
 }
 
+local LOOK_AHEAD = 1000 -- the number of waiting messages whose ids are looked up together
 local FIRST_SWEEP_AT = 64
 local ABANDONED_MS = 600000 -- a deferred call is kept at least this long, because its caller may retry
 
@@ -50,6 +51,7 @@ function Call:on_reply(ok, value)
   if not deferred or not deferred.calls[self] then return end
   deferred.calls[self] = nil
   deferred.count = deferred.count - 1
+  if owner.receipts then owner.receipts[self.id] = nil end
   owner.late_receipts = owner.late_receipts or {}
   table.insert(owner.late_receipts, { "set_reply", owner.key, self.id, self.receipt })
 end
@@ -106,12 +108,40 @@ local function finish(call, ...)
   elseif reply ~= core.NOREPLY then
     call:on_reply(true, reply)
   end
-  if call.is_error and not commit.has_changes(owner) then
-    commit.end_turn(owner)
-  else
-    commit.end_turn(owner, call.id, call.receipt or call:defer())
+  if call.is_error and not commit.has_changes(owner) then return commit.end_turn(owner, reply) end
+  return commit.end_turn(owner, reply, call.id, call.receipt or call:defer())
+end
+
+--- Looks up an id together with the ids of the calls in the mailbox, whose results go to `owner.receipts`.
+--- Returns the id's receipt, or false.
+local function look_up(owner, id)
+  commit.commit_finished_turns(owner) -- so that the store has every id that this process has handled
+  local ids = core.waiting_ids(LOOK_AHEAD)
+  if not ids then
+    if owner.receipts then owner.receipts = nil end
+    return client.call("find_request", owner.key, id)
   end
-  return reply
+  ids[#ids + 1] = id
+  local operations, receipts = {}, {}
+  for i = 1, #ids do
+    operations[i] = { "find_request", owner.key, ids[i] }
+  end
+  local results = client.call_all(operations)
+  for i = 1, #ids do
+    receipts[ids[i]] = results[i]
+  end
+  receipts[id] = nil
+  owner.receipts = receipts
+  return results[#ids]
+end
+
+--- Returns the id's receipt, or false. The result of a look-up is used only once, because the turn that uses
+--- it may save the id.
+local function find_receipt(owner, id)
+  local receipt = owner.receipts and owner.receipts[id]
+  if receipt == nil then return look_up(owner, id) end
+  owner.receipts[id] = nil
+  return receipt
 end
 
 --- Runs the turn for a call with a request id, unless the store has a receipt for that id. Returns the reply.
@@ -125,14 +155,11 @@ function M.handle_call(owner, id, message, from)
     return refuse(from, { code = "bad_argument", message = text })
   end
   local digest = core.digest(message)
-  local receipt = owner.key and client.call("find_request", owner.key, id)
-  if receipt then
-    if owner.idle_ms then owner.used_at = core.now() end
-    return replay(receipt, digest, owner.key, id, from)
-  end
+  local receipt = owner.key and find_receipt(owner, id)
+  core.hold_outgoing()
+  if receipt then return commit.end_turn(owner, replay(receipt, digest, owner.key, id, from)) end
   local call = { owner = owner, id = id, digest = digest, from = from, receipt = nil, is_error = nil }
   identified_calls[from] = setmetatable(call, Call)
-  core.hold_outgoing()
   return finish(call, owner.class.behavior.handle_call(message, owner.state, from))
 end
 

@@ -3,6 +3,7 @@
 --- (coroutine.resume, require, dofile).
 
 local core = require "dozor.core"
+require "dozor.runtime.gate" -- before any module captures the functions that it replaces
 local errors = require "dozor.runtime.errors"
 require "dozor.runtime.finalisers"
 require "dozor.runtime.output"

@@ -8,6 +8,7 @@
 local core = require "dozor.core"
 local errors = require "dozor.runtime.errors"
 local ffi = require "ffi"
+local gate = require "dozor.runtime.gate"
 local io = require "dozor.runtime.io"
 local util = require "dozor.runtime.util"
 
@@ -128,6 +129,7 @@ end
 
 --- Begins an operation. Returns the socket's state and the start time, which is 0 if there is no timeout.
 local function begin(sock)
+  gate.pass()
   calls = calls + OPERATION_COST
   yield_if_due()
   local state = use(sock)

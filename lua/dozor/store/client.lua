@@ -375,14 +375,21 @@ end
 ---@return any
 function M.call(name, ...) return M.run { name, ... } end
 
---- Like `run` for a list of operations, which share their round trips. Their results are ignored.
+--- Like `run` for a list of operations, which share their round trips. Returns their results, by index. Only
+--- the last result is always present: a batch is committed after earlier ones, but may be answered first.
 ---@param list any[][] at least one operation
+---@return any[]
 function M.call_all(list)
   if not has_senders then start_senders() end
+  local batches, places, results = {}, {}, {}
   for i = 1, #list - 1 do
-    enqueue(blocking, list[i], false, 0)
+    batches[i], places[i] = enqueue(blocking, list[i], false, 0)
   end
-  M.run(list[#list]) -- batches are committed in order
+  results[#list] = M.run(list[#list])
+  for i, batch in ipairs(batches) do
+    if batch.results then results[i] = batch.results[places[i]] end
+  end
+  return results
 end
 
 --- Like `call`, but returns nil and the error `store_unavailable` while the store is known to be unavailable.

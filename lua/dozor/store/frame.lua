@@ -32,8 +32,7 @@ function M.next(input)
 end
 
 --- The field names of dozor.store.Save. Each is encoded as its index in this list.
-local SAVE_FIELDS =
-  { "key", "lease", "token", "version", "value", "alarms", "alarm_at", "request", "id", "reply", "at" }
+local SAVE_FIELDS = { "key", "lease", "token", "version", "value", "alarms", "alarm_at", "requests", "at" }
 local OPTIONS = { dict = SAVE_FIELDS } ---@type any the type checker knows `buffer.new` only with a size
 
 --- Returns a buffer in which to encode operations for `values`.

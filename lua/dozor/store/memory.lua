@@ -80,7 +80,7 @@ end
 
 ---@param save dozor.store.Save
 local function run_save(self, save)
-  local key, version, request = save.key, save.version, save.request
+  local key, version, added = save.key, save.version, save.requests
   local record = held(self, key, save.lease, save.token)
   if not record or version ~= record.version + 1 and version ~= record.version then return false end
   record.version = version
@@ -88,10 +88,12 @@ local function run_save(self, save)
   record.alarms = save.alarms or false
   record.alarm_at = save.alarm_at or false
   index(self, key, record)
-  if not request then return true end
+  if not added then return true end
   local requests = self.requests[key] or {}
   self.requests[key] = requests
-  requests[request.id] = requests[request.id] or { reply = request.reply or "", at = request.at }
+  for i = 1, #added, 2 do
+    requests[added[i]] = requests[added[i]] or { reply = added[i + 1], at = save.at }
+  end
   return true
 end
 

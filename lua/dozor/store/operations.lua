@@ -21,7 +21,7 @@
 ---   release(key, lease, token)        true. If both match, clears the lease, and deletes an empty record
 ---   erase(key, lease, token)          deletes the record and its request ids if both match. True if the
 ---                                     record is gone, so that a repeat has the same result
----   find_request(key, id)             the saved reply ("" if it was saved without one), or false
+---   find_request(key, id)             the saved reply, or false
 ---   due(now_ms, after)                { key, mark } of the records after that key that name no existing
 ---                                     lease, and are marked "always", or have no mark and an alarm due
 ---   list(after, before)               { key, lease, mark, alarm_at, value, args } of the records between the
@@ -70,7 +70,8 @@ local M = {}
 ---@field value? string|false
 ---@field alarms? string|false
 ---@field alarm_at? integer|false
----@field request? { id: string, reply: string?, at: number } a request id to add, and the caller's time
+---@field requests? string[] the request ids to add, each followed by its reply
+---@field at? number the caller's time, with `requests`
 
 --- The version of the table format. An engine refuses a store with another version.
 M.FORMAT = 1

@@ -39,7 +39,7 @@ local function compile_keyed(statement, prefix)
     local n = #names + 1
     names[n] = name
     arrays[n] = ("(SELECT $%d::%s[])"):format(n, TYPES[kind])
-    columns[n] = { kind = kind, field = source == "" and n + 1 or name, of_request = source == "request." }
+    columns[n] = { kind = kind, field = source == "" and n + 1 or name }
   end
   local text = "unnest(%s) WITH ORDINALITY AS n (%s, position)"
   local arguments = text:format(table.concat(arrays, ", "), table.concat(names, ", "))
@@ -83,18 +83,22 @@ local function add_pages(jobs, name, list)
       jobs[#jobs + 1] = page
     end
     page[#page + 1] = operation
-    page.has_ids = page.has_ids or operation.request
+    page.has_ids = page.has_ids or operation.requests
   end
 end
 
-local NO_REQUEST = {}
-
-local function requests_of(saves)
-  local requests = {}
-  for i, save in ipairs(saves) do
-    requests[i] = save.request or NO_REQUEST
+--- Appends three parameters to the statement: the keys, ids and replies of the saves' requests.
+local function add_requests(statement, saves)
+  local rows = {}
+  for _, save in ipairs(saves) do
+    local requests = save.requests
+    for i = 1, requests and #requests or 0, 2 do
+      rows[#rows + 1] = { save.key, requests[i], requests[i + 1] }
+    end
   end
-  return requests
+  for column = 1, 3 do
+    statement[#statement + 1] = session.array("bytes", rows, column)
+  end
 end
 
 local function keyed_transaction(self, name, page)
@@ -102,9 +106,9 @@ local function keyed_transaction(self, name, page)
   local compiled = self.keyed[has_ids and "save_with_ids" or name]
   local statement = { compiled.sql }
   for i, column in ipairs(compiled.columns) do
-    local rows = column.of_request and requests_of(page) or page
-    statement[i + 1] = session.array(column.kind, rows, column.field)
+    statement[i + 1] = session.array(column.kind, page, column.field)
   end
+  if has_ids then add_requests(statement, page) end
   if common.READS[name] then return { statement } end
   -- A lost claim would give a record two owners, so only saves may use the server's asynchronous commit.
   local flushes = name ~= "locked" and (self.flush or not LAZY[name])

@@ -68,7 +68,7 @@ local SAVE_COLUMNS = ".key:bytes .lease:integer .token:integer .version:integer 
   .. ".alarm_at:integer"
 
 --- Statements for many keys. `columns` names the operation's arguments in order. A name after a dot is a
---- field instead, of the operation or of its `request`. $ARGUMENTS is the table `n` of these columns, with
+--- field of the operation instead. $ARGUMENTS is the table `n` of these columns, with
 --- each operation's `position`. A statement that reads returns a row with the position for each key that it
 --- finds. A statement that writes returns the positions that it has changed.
 M.KEYED = {
@@ -109,11 +109,13 @@ M.KEYED = {
     columns = SAVE_COLUMNS,
     sql = "WITH saved AS ($SAVE RETURNING position) SELECT $POSITIONS FROM saved",
   },
+  --- $8, $9 and $10 are the keys, ids and replies of the requests of all saves.
   save_with_ids = {
-    columns = SAVE_COLUMNS .. " request.id:bytes request.reply:bytes",
-    sql = [[WITH saved AS ($SAVE RETURNING position, n.key, n.id, n.reply),
-      noted AS (INSERT INTO dozor_request SELECT key, id, $NOW_MS, coalesce(reply, '') FROM saved
-        WHERE id IS NOT NULL ON CONFLICT DO NOTHING)
+    columns = SAVE_COLUMNS,
+    sql = [[WITH saved AS ($SAVE RETURNING position, n.key),
+      noted AS (INSERT INTO dozor_request SELECT key, id, $NOW_MS, reply
+        FROM unnest($8::bytea[], $9::bytea[], $10::bytea[]) q (key, id, reply)
+        WHERE (key IN (SELECT key FROM saved)) IS TRUE ON CONFLICT DO NOTHING)
       SELECT $POSITIONS FROM saved]],
   },
   set_reply = {

@@ -247,7 +247,7 @@ function operations.read(self, key) return query(self, "read", key)[1] or false 
 ---@param save dozor.store.Save
 local function run_save(self, save)
   local statement = self.statements.save or prepare(self, "save")
-  local key, value, alarms, request = save.key, save.value, save.alarms, save.request
+  local key, value, alarms, requests = save.key, save.value, save.alarms, save.requests
   lib.sqlite3_bind_blob(statement, 1, key, #key, STATIC)
   lib.sqlite3_bind_int64(statement, 2, save.lease)
   lib.sqlite3_bind_int64(statement, 3, save.token)
@@ -257,7 +257,10 @@ local function run_save(self, save)
   if save.alarm_at then lib.sqlite3_bind_int64(statement, 7, save.alarm_at) end
   finish(self, statement, lib.sqlite3_step(statement))
   if lib.sqlite3_changes(self.db) == 0 then return false end
-  if request then change(self, "add_request", key, request.id, request.at, request.reply or "") end
+  if not requests then return true end
+  for i = 1, #requests, 2 do
+    change(self, "add_request", key, requests[i], save.at, requests[i + 1])
+  end
   return true
 end
 

@@ -1,0 +1,135 @@
+/* lib_group.c - the core's part of group commit (lua/dozor/failover/commit.lua). It keeps the output of a
+ * durable process's finished turns until they are saved. That output belongs to the process, not to a
+ * coroutine, so it survives the crash of a later turn. */
+#include "base/alloc.h"
+#include "base/err.h"
+#include "proc/lease.h"
+#include "term/read.h"
+#include "vm/error.h"
+#include "vm/exit.h"
+#include "vm/lib.h"
+#include "vm/unsent.h"
+#include "vm/wait.h"
+
+static void delete_sealed(struct vm *vm, void *sealed)
+{
+    output_free(vm, sealed);
+    mem_free(sealed);
+}
+
+/* Returns the output of the process's unsaved turns, which is created on first use. */
+static struct output *sealed_of(lua_State *L, struct vm *vm, const struct proc *p)
+{
+    struct output *sealed = vm_at_end_find(vm, p, delete_sealed);
+    if (sealed)
+        return sealed;
+    sealed = mem_zalloc(1, sizeof *sealed);
+    if (!sealed || vm_at_end(vm, p->pid, delete_sealed, sealed)) {
+        mem_free(sealed);
+        vm_raise(L, ERR_NOMEM, "out of memory");
+        return NULL;
+    }
+    list_init(&sealed->timers);
+    return sealed;
+}
+
+/* has_backlog() -> true if the process will take another message right after this turn. A call stays pending
+ * until its turn is saved, so the limit on pending calls must leave room for the next one. */
+static int has_backlog(lua_State *L)
+{
+    const struct proc *p = vm_self(L);
+    bool is_leaving = (p->role & ROLE_LEAVING) || (p->flags & (PROC_STOP_MAILED | PROC_EXITING));
+    lua_pushboolean(L, mailbox_peek(&p->mail) && !is_leaving && process_may_take_call(p));
+    return 1;
+}
+
+/* mark_backlog(): appends OWNER_COMMIT to this process's mailbox, where it takes no room. */
+static int mark_backlog(lua_State *L)
+{
+    struct proc *p = vm_self(L);
+    struct msg *m = msg_new_must(MSG_CAST, NULL, 0);
+    m->to = p->pid;
+    m->code = OWNER_COMMIT;
+    mailbox_push(&p->mail, m);
+    return 0;
+}
+
+/* seal_outgoing() -> the number and the total size of the turn's held messages. Adds them and the turn's
+ * timers to the output of the unsaved turns, and stops holding messages back. */
+static int seal_outgoing(lua_State *L)
+{
+    struct vm *vm = vm_state(L);
+    struct co *co = vm->running;
+    struct output *sealed = sealed_of(L, vm, co->proc);
+    lua_Number count = 0;
+    lua_Number bytes = 0;
+    for (const struct unsent *u = co->output.first; u; u = u->next) {
+        count++;
+        bytes += u->msg->len;
+    }
+    if (co->output.first)
+        output_append(sealed, co->output.first, co->output.last);
+    co->output.first = NULL;
+    list_splice_back(&sealed->timers, &co->output.timers);
+    co->holds_outgoing = false;
+    co->must_flush = false;
+    lua_pushnumber(L, count);
+    lua_pushnumber(L, bytes);
+    return 2;
+}
+
+/* flush_sealed() -> the same as flush_outgoing(), for the output of the turns that have just been saved */
+static int flush_sealed(lua_State *L)
+{
+    struct vm *vm = vm_state(L);
+    return output_flush(L, vm, sealed_of(L, vm, vm->running->proc));
+}
+
+/* set_unsaved(on): while this is on, the process cannot wait. */
+static int set_unsaved(lua_State *L)
+{
+    struct proc *p = vm_self(L);
+    p->role = (uint8_t)(lua_toboolean(L, 1) ? p->role | ROLE_UNSAVED : p->role & ~ROLE_UNSAVED);
+    return 0;
+}
+
+/* must_commit() -> true if the running code could wait, were it not for the process's unsaved turns */
+static int must_commit(lua_State *L)
+{
+    lua_pushboolean(L, wait_needs_commit(L, vm_state(L)));
+    return 1;
+}
+
+/* is_fenced() -> true if the process is guarded by a lease that its node has lost */
+static int is_fenced(lua_State *L)
+{
+    lua_pushboolean(L, lease_is_lost(vm_rt(L), vm_self(L)));
+    return 1;
+}
+
+/* waiting_ids(limit) -> a list of the request ids among the first `limit` messages in the mailbox, or nothing
+ * if there are none */
+static int waiting_ids(lua_State *L)
+{
+    const struct proc *p = vm_self(L);
+    int limit = luaL_checkint(L, 1);
+    int count = 0;
+    for (const struct msg *m = mailbox_peek(&p->mail); m && limit > 0; m = msg_next(m), limit--) {
+        const char *id;
+        size_t len;
+        bool has_id = m->kind == MSG_CALL && m->code == OWNER_REQUEST;
+        if (!has_id || !read_find_string(m->data, m->len, "id", &id, &len))
+            continue;
+        if (count == 0)
+            lua_newtable(L);
+        lua_pushlstring(L, id, len);
+        lua_rawseti(L, -2, ++count);
+    }
+    return count > 0;
+}
+
+const luaL_Reg lib_group[] = {
+    {"has_backlog", has_backlog}, {"mark_backlog", mark_backlog}, {"seal_outgoing", seal_outgoing}, {"flush_sealed", flush_sealed},
+    {"set_unsaved", set_unsaved}, {"must_commit", must_commit},     {"is_fenced", is_fenced},
+    {"waiting_ids", waiting_ids}, {NULL, NULL},
+};

@@ -34,6 +34,7 @@ M.sections = {
     accounts("S3", "writes to one account", "hot_per_s", "/s", "HTTP writes, all to one account"),
     accounts("S4", "writes in the first 15 s of an empty database", "new_per_s", "/s"),
     accounts("S5", "writes with request ids", "once_per_s", "/s", "HTTP writes with idempotency keys"),
+    accounts("S6", "writes to one account with request ids", "hot_once_per_s", "/s"),
   },
   { name = "addresses",
     row("A1", "time of a local call to an address, relative to its pid", "slowdown", "times"),

@@ -91,6 +91,7 @@ function M.accounts(contender, scale)
     phase("read", "read", accounts)
     phase("once", "pay_once", accounts)
     phase("hot", "pay", 1)
+    phase("hot_once", "pay_once", 1)
     assert(load("sum", accounts, 0).sum == paid, "the balances do not add up to the payments")
     return figures
   end

@@ -129,3 +129,17 @@ dz_failover_mutant(blind_claim "two owners|${lost}" crash ${busy})
 dz_failover_mutant(blind_save "${lost}" store,partition,tangle ${long})
 dz_failover_mutant(no_guard "two owners|${lost}" freeze ${busy})
 dz_failover_mutant(lost_ids "an id is applied twice" crash ${busy})
+
+function(dz_group_mutant mistake broken faults)
+  dz_failover_mutant(${mistake} "${broken}" ${faults} ${busy})
+  set_tests_properties(sim/failover_mutant_${mistake} PROPERTIES ENVIRONMENT "MISTAKE=${mistake};SWARM=crowd")
+endfunction()
+dz_group_mutant(group_early_output "${lost}" crash,store)
+dz_group_mutant(group_open_gate "${lost}" crash,store)
+dz_group_mutant(group_lost_at_exit "a call fails" none)
+dz_group_mutant(group_stale_look_up "an id is applied twice" none)
+# A lease stops a unit before its save can be rejected, so this mistake needs the store that the spec controls.
+add_test(NAME sim/failover_mutant_group_rejected_output COMMAND dozor-mutant-17 run --store memory --log-level off
+  ${PROJECT_SOURCE_DIR}/tests/spec/run.lua ${PROJECT_SOURCE_DIR}/tests/spec/group_commit_spec.lua)
+set_tests_properties(sim/failover_mutant_group_rejected_output PROPERTIES LABELS sim TIMEOUT 120
+  ENVIRONMENT MISTAKE=group_rejected_output PASS_REGULAR_EXPRESSION "FAIL random histories.*seed [0-9]+")

@@ -165,6 +165,18 @@ static const struct replacement {
     /* Request ids do not outlive the process that saved them. */
     {"lost_ids", "dozor.store.memory", "self.token = self.token + 1",
      "self.token, self.requests[key] = self.token + 1, nil"},
+    /* The output of a group leaves before its save. */
+    {"group_early_output", "dozor.failover.commit", "group.state = \"saving\"",
+     "group.state = \"saving\" core.flush_sealed()"},
+    /* A handler waits although earlier turns are unsaved. */
+    {"group_open_gate", "dozor.failover.commit", "core.set_unsaved(true)", ""},
+    /* A turn that raises takes the earlier turns of its group with it. */
+    {"group_lost_at_exit", "dozor.failover.commit", "not core.is_fenced()", "false"},
+    /* The result of a look-up is used again after its id has been saved. */
+    {"group_stale_look_up", "dozor.failover.request_ids", "owner.receipts[id] = nil", ""},
+    /* The output of a group leaves although its save was rejected. */
+    {"group_rejected_output", "dozor.failover.commit", "if not result then return false end",
+     "if not result then core.flush_sealed() return false end"},
 };
 
 static const struct replacement *chosen(void)

@@ -65,10 +65,13 @@ local function begin_turn(state)
     verdict.fail("a change is lost", "%s begins a turn with %d, and %d was acknowledged", key, state.count, acknowledged)
   end
   if state.violation then verdict.fail(state.violation, "%s", key) end
+  state.earlier_count = state.count
 end
 
+--- A wait commits the earlier turns, so their changes count as acknowledged afterwards.
 local function work(state, ms)
   dozor.sleep(ms)
+  if state.earlier_count > (remembered()["count " .. state.key] or 0) then remember("count " .. state.key, state.earlier_count) end
   local last = remembered()["token " .. state.key]
   if state.token < last then
     verdict.fail("two owners", "%s resumes a turn with token %d after one with %d", state.key, state.token, last)
@@ -96,6 +99,11 @@ function endings.deferred_reply(_, _, from)
 end
 
 function endings.no_reply() end
+
+function endings.raise(state)
+  state.violation = UNSAVED
+  error "a planned crash in a crowd"
+end
 
 function endings.forwarded_error(_, _, from) return dozor.reply_error(from, select(2, pcall(dozor.call, "nobody", "hello"))) end
 

@@ -193,6 +193,27 @@ function features.backlog(key, client)
   count(key, {})
 end
 
+--- Makes several calls at once, so that their turns are committed together. Some of them share a request id.
+function features.crowd(key, client)
+  local name = next_name(client)
+  local once = { add = true, client = name, number = 1 }
+  local calls = {
+    function() count(key, {}) end,
+    function() count(key, { add = true }) end,
+    function() count(key, { add = true }) end,
+    function() count(key, { add = true, work_ms = random(100) }) end,
+    function() count(key, once, { id = name, is_repeat = true }) end,
+    function() count(key, once, { id = name, is_repeat = true }) end,
+    function() count(key, { add = true }, { id = next_name(client) }) end,
+  }
+  if specs.may_crash(supervisor_of(key)) then
+    table.insert(calls, function() count(key, { add = true, ending = "raise" }) end)
+  end
+  local monitors = {}
+  while #calls > 2 do monitors[select(2, dozor.spawn(table.remove(calls, random(#calls)), {}, { monitor = true }))] = true end
+  while next(monitors) do monitors[dozor.receive().ref] = nil end
+end
+
 --- Fills the mailbox, so that it is full when the alarm is due.
 function features.small_mailbox(key, client)
   basic.alarm(key, client, 300)

@@ -11,7 +11,7 @@ local FEATURES = {
   "monitor_before_raise", "group_before_raise",
   "helper", "ticking_helper",
   "slow_init", "failing_init", "start_timeout",
-  "long_handler", "backlog",
+  "long_handler", "backlog", "crowd",
   "small_mailbox", "max_children", "short_timeout",
   "spread_tree", "rival_supervisors",
   "new_child", "changed_strategy", "old_code",

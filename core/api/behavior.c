@@ -11,6 +11,7 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/err.h"
+#include "proc/deadline.h"
 #include "proc/handover.h"
 #include "proc/lease.h"
 #include "proc/links.h"
@@ -288,7 +289,7 @@ static void on_message(struct thread *t, struct c_process *c, struct msg *m)
     case MSG_CALL:
         if (m->code)
             process_refuse_request_id(t, &c->proc, m);
-        else
+        else if (!deadline_shed(t, &c->proc, m))
             on_call(t, c, m);
         return;
     case MSG_STOP:

@@ -5,6 +5,7 @@
 #include "base/err.h"
 #include "net/transport.h"
 #include "net/wire.h"
+#include "proc/deadline.h"
 #include "proc/names.h"
 
 enum whose {
@@ -33,6 +34,11 @@ uint64_t envelope_key(const struct msg *msg)
     uint64_t key = ((uint64_t)p.slot << 32 | p.gen) * 0x9e3779b97f4a7c15ull;
     key ^= key >> 32;
     return key ? key : 1;
+}
+
+static bool has_deadline_field(uint32_t kind, uint32_t flags)
+{
+    return kind == MSG_CALL && (flags & MSG_ADDRESSED);
 }
 
 /* --- encode --- */
@@ -78,13 +84,15 @@ static int put_name(struct buf *out, const char *name, size_t len)
 }
 
 int envelope_encode(struct buf *out, const struct envelope_ends *ends, const struct msg *msg,
-                    const char *name, size_t name_len)
+                    const char *name, size_t name_len, uint64_t now_ms)
 {
     ASSERT(!(msg->flags & MSG_HOST));
     int err = buf_reserve(out, HEAD + 32 + msg->len);
     uint32_t kind = msg->kind, flags = msg->flags & (MSG_FAILED | MSG_ADDRESSED);
     err = err ? err : buf_append_u32(out, kind << 24 | flags << 16 | msg->code);
     err = err ? err : buf_append_u64(out, msg->ref);
+    if (!err && has_deadline_field(kind, flags))
+        err = buf_append_u32(out, deadline_remaining_ms(msg, now_ms));
     err = err ? err : put_pid(out, ends, msg->from);
     err = err ? err : name ? put_name(out, name, name_len) : put_pid(out, ends, msg->to);
     return err ? err : buf_append(out, msg->data, msg->len);
@@ -210,6 +218,7 @@ int envelope_decode(const struct envelope_ends *ends, const uint8_t *data, size_
     uint8_t kind = wire_u8(&w), flags = wire_u8(&w);
     uint16_t code = wire_u16(&w);
     uint64_t ref = wire_u64(&w);
+    out->remaining_ms = has_deadline_field(kind, flags) ? wire_u32(&w) : 0;
     uint8_t whose = wire_u8(&w);
     out->msg = NULL;
     if (w.bad)

@@ -1,7 +1,9 @@
 /* envelope.h - the wire format of a message between processes of two nodes.
  * Threads: any; pure.
  *
- *     u8 frame, u8 kind, u8 flags, u16 code, u64 ref, from, to, payload (one term, or nothing)
+ *     u8 frame, u8 kind, u8 flags, u16 code, u64 ref, [u32 remaining], from, to, payload (one term, or nothing)
+ *
+ * Only a call to an address has `remaining`: the milliseconds until its deadline, or 0 if it has none.
  *
  * A pid on the sending or receiving node is encoded as three fields: the node (one byte), the slot (u32) and
  * the generation (u32). Any other pid is encoded in its string form. If the receiver is addressed by its
@@ -42,10 +44,11 @@ struct envelope_ends {
     uint32_t peer;
 };
 
-/* Appends the envelope of msg. If `name` is not NULL, it is sent in place of msg->to. Errors: ERR_NOMEM,
+/* Appends the envelope of msg. If `name` is not NULL, it is sent in place of msg->to. `now_ms` is used only
+ * if the message has a deadline. Errors: ERR_NOMEM,
  * ERR_TOOLARGE. */
 int envelope_encode(struct buf *out, const struct envelope_ends *ends, const struct msg *msg,
-                    const char *name, size_t name_len);
+                    const char *name, size_t name_len, uint64_t now_ms);
 
 struct envelope {
     struct msg *msg;  /* owned by the caller; msg->to is unset if the message is addressed by name */
@@ -53,6 +56,7 @@ struct envelope {
     size_t name_len;
     const uint8_t *payload;
     size_t payload_len;
+    uint32_t remaining_ms; /* 0 if the message has no deadline */
 };
 /* Decodes an envelope. `data` starts after the frame byte. If `block` is not NULL, the message takes
  * ownership of it (see net/transport.h); otherwise the bytes are copied. Returns ERR_FORMAT if the peer

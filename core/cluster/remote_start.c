@@ -76,7 +76,7 @@ static int send_spawn(struct remote_starts *r, struct thread *from, uint32_t nod
     struct buf buf;
     buf_init(&buf);
     int err = buf_append_u8(&buf, CLUSTER_SPAWN);
-    err = err ? err : envelope_encode(&buf, &ends, m, NULL, 0);
+    err = err ? err : envelope_encode(&buf, &ends, m, NULL, 0, 0);
     err = err ? err : routes_gather(r->routes, from, routes_get(r->routes, node), CLUSTER_KEY, &buf, 0);
     buf_fini(&buf);
     return err;

@@ -3,6 +3,7 @@
 #include <string.h>
 #include "base/assert.h"
 #include "base/err.h"
+#include "proc/deadline.h"
 #include "proc/process.h"
 #include "proc/send.h"
 
@@ -100,7 +101,8 @@ static int transmit(struct router *r, struct thread *from, const struct envelope
     buf = routes_borrow(r->routes, from, &spare);
     int err = buf_reserve(buf, m->len + ENVELOPE_ROOM);
     err = err ? err : buf_append_u8(buf, CLUSTER_MESSAGE);
-    err = err ? err : envelope_encode(buf, ends, m, name, name_len);
+    err =
+        err ? err : envelope_encode(buf, ends, m, name, name_len, m->expires_ms ? env_now_ms(r->rt->env) : 0);
     err =
         err ? err : routes_gather(r->routes, from, peer, envelope_key(m), buf, reserved ? SEND_RESERVED : 0);
     routes_give_back(buf, &spare);
@@ -275,6 +277,8 @@ int router_receive(struct router *r, const struct envelope_ends *ends, const uin
         e.msg = without_payload(r, &e, err);
     if (!e.msg)
         return 0;
+    if (e.remaining_ms)
+        deadline_set(e.msg, env_now_ms(r->rt->env), e.remaining_ms);
     atomic_fetch_add_explicit(&r->received, 1, memory_order_relaxed);
     if (!e.name) {
         deliver(r, e.msg);

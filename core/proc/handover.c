@@ -2,6 +2,7 @@
 
 #include "base/alloc.h"
 #include "base/err.h"
+#include "proc/deadline.h"
 #include "proc/request.h"
 #include "proc/send.h"
 #include "term/read.h"
@@ -126,6 +127,7 @@ void handover_sift(struct thread *t, struct proc *p)
 void handover_end(struct thread *t, struct proc *p)
 {
     restore(p);
+    deadline_excuse(t, p);
     reply_to_requester(t, p);
     mem_free(p->handover);
     p->handover = NULL;

@@ -1,5 +1,7 @@
 #include "proc/lease.h"
 
+#include "proc/deadline.h"
+
 #include "base/assert.h"
 
 /* The clock is read before the deadline. If this thread still sees the old, expired deadline, then lease_set
@@ -26,6 +28,7 @@ void lease_resume(struct thread *t, struct proc *p)
     if (!(p->role & ROLE_PAUSED))
         return;
     p->role &= (uint8_t)~ROLE_PAUSED;
+    deadline_excuse(t, p);
     list_remove(&p->run);
     process_enqueue(t, p);
 }

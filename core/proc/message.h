@@ -148,6 +148,8 @@ struct msg {
     uint8_t kind;  /* enum msg_kind */
     uint8_t flags; /* enum msg_flag */
     uint16_t code;
+    uint32_t expires_ms; /* a CALL to an address: when its caller stops waiting; 0: never (deadline.h) */
+    uint32_t sheds_ms;   /* with `expires_ms`: when the call has waited for half its timeout */
     const uint8_t *data; /* one term of `len` bytes, stored inline or in the blob */
     struct blob *blob;
     uint8_t bytes[];

@@ -66,6 +66,7 @@ struct thread {
     /* Cached time, updated once per scheduler round; accurate enough for timeouts, but not for
      * measurements. */
     uint64_t now_ns;
+    uint64_t overload_log_ms;   /* the earliest time of the next log line about shed calls (deadline.h) */
     void *sched;                /* struct worker */
     void *vm;                   /* struct vm, NULL on the system thread */
     _Atomic uint64_t lua_bytes; /* last measured size of this thread's Lua state; any thread may read it */

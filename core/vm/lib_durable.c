@@ -1,5 +1,6 @@
 /* lib_durable.c - Lua functions that support durable processes and leases (lua/dozor/failover). */
 #include "base/err.h"
+#include "proc/deadline.h"
 #include "proc/lease.h"
 #include "proc/links.h"
 #include "sched/round.h"
@@ -143,13 +144,23 @@ static int set_lease(lua_State *L)
     return 0;
 }
 
-/* is_quiet() -> true if this process has no unread messages, pending calls or links */
+/* is_quiet() -> true if this process has no unread messages or links, and no pending call other than the one
+ * that it is handling */
 static int is_quiet(lua_State *L)
 {
     struct proc *p = vm_self(L);
+    const struct co *co = vm_state(L)->running;
+    uint32_t own_calls = co && co->phase == PHASE_CALL && calls_find(&p->calls, co->from, co->ref);
     bool has_links = p->links && p->links->link_count > 0;
-    lua_pushboolean(L, !mailbox_peek(&p->mail) && p->calls.count == 0 && !has_links);
+    lua_pushboolean(L, !mailbox_peek(&p->mail) && p->calls.count == own_calls && !has_links);
     return 1;
+}
+
+/* excuse_delay(): see deadline_excuse in proc/deadline.h */
+static int excuse_delay(lua_State *L)
+{
+    deadline_excuse(vm_thread(L), vm_self(L));
+    return 0;
 }
 
 static int is_stopping(lua_State *L)
@@ -172,6 +183,7 @@ const luaL_Reg lib_durable[] = {{"guard", guard},
                                 {"boot_ms", boot_ms},
                                 {"set_lease", set_lease},
                                 {"is_quiet", is_quiet},
+                                {"excuse_delay", excuse_delay},
                                 {"is_stopping", is_stopping},
                                 {"random_id", random_id},
                                 {"pack", pack},

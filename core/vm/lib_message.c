@@ -2,6 +2,7 @@
  * C functions themselves, without a Lua wrapper. */
 
 #include "base/err.h"
+#include "proc/deadline.h"
 #include "proc/request.h"
 #include "sched/sched.h"
 #include "vm/activity.h"
@@ -273,6 +274,8 @@ static int call_local(lua_State *L, struct vm *vm, struct msg **take, uint64_t t
     struct co *co = wait_begin(vm, WAIT_REPLY, m->ref, m->to, timeout);
     co->resume_with = RESUME_WITH_REPLY;
     co->wait.addressed = addressed;
+    if (addressed)
+        deadline_set(m, env_now_ms(vm->shared->rt->env), timeout / 1000000u);
     activity_note_call(vm, co, addressed);
     if (pid_eq(m->to, m->from))
         activity_examine(vm, co->proc);

@@ -3,6 +3,7 @@
 
 #include "base/assert.h"
 #include "base/err.h"
+#include "proc/deadline.h"
 #include "proc/relay.h"
 #include "sched/sched.h"
 #include "vm/decode.h"
@@ -341,6 +342,8 @@ static bool deliver(lua_State *L, struct vm *vm, struct co *co, struct proc *p, 
         return false;
     }
     if (m->kind == MSG_CALL) {
+        if (deadline_shed(vm->thread, p, m))
+            return false;
         calls_add(&p->calls, m);
         wait_push_message(L, vm, p, m);
         return true;

@@ -7,6 +7,7 @@
 
 #include "base/assert.h"
 #include "base/err.h"
+#include "proc/deadline.h"
 #include "proc/handover.h"
 #include "proc/lease.h"
 #include "sched/sched.h"
@@ -235,6 +236,8 @@ static int push_call(lua_State *L, struct vm *vm, struct co *co, struct msg *m, 
 {
     struct proc *p = co->proc;
     struct ref from = {m->from, m->ref};
+    if (deadline_shed(vm->thread, p, m))
+        return 0;
     if (!process_may_take_call(p)) {
         process_refuse_call(vm->thread, p, m);
         return 0;
@@ -474,7 +477,7 @@ static int give_turn(struct vm *vm, struct co *co, struct proc *p)
 {
     struct msg *m = mailbox_peek(&p->mail);
     bool ready = m && (p->flags & PROC_STARTED) && p->kind_state && process_may_take_call(p) && !m->code &&
-                 takes_any_message(vm->thread->rt, p);
+                 !m->expires_ms && takes_any_message(vm->thread->rt, p);
     int handler = ready ? plain_handler(p->kind_state, m->kind) : LUA_NOREF;
     if (handler == LUA_NOREF)
         return 0;

@@ -133,6 +133,23 @@ it("the callers of a unit share a save, also if its handler takes no `from`", fu
   S.stop "plain"
 end)
 
+test("calls that have waited for an unavailable store are not refused as overloaded", function()
+  local child = start():block()
+  local address, replies = dozor.address(child.name, "only"), {}
+  child:go()
+  equal(dozor.call(address, READ), 0)
+  store.holds = "save"
+  child:call(ADD)
+  wait_until(function() return #store.held == 1 end)
+  for i = 1, 3 do
+    dozor.spawn(function() replies[i] = select(2, pcall(dozor.call, address, ADD, 2000)) end)
+  end
+  dozor.sleep(1100) -- the outage
+  store.release()
+  wait_until(function() return #replies == 3 end)
+  equal(replies, { 2, 3, 4 })
+end)
+
 test("a backlog of reads is answered without the store", function()
   local child = start():block()
   for _ = 1, 3 do child:call(READ) end

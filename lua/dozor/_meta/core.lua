@@ -726,9 +726,13 @@ function core.guard(generation) end
 ---exit by themselves; the caller must stop the other processes.
 function core.fence() end
 
----True if this process has no unread message, no unanswered call and no link.
+---True if this process has no unread message, no link, and no unanswered call but the one that it is handling.
 ---@return boolean
 function core.is_quiet() end
+
+---Declares that this process has been held up by something other than its own work. The time that calls have
+---spent in its mailbox so far does not count towards refusing them as `overloaded`.
+function core.excuse_delay() end
 
 ---True once the host has begun to shut down.
 ---@return boolean

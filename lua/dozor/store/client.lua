@@ -20,6 +20,7 @@ local WATCH_MS = 250 -- the period of watch_batches
 --- shared store that is about when the lease lapses, because a child that is moved during a slow commit must
 --- still reply to its call.
 local LATE_AGE = location.shared() and 9 or 2
+local OUTAGE_MS = 250 -- a batch that takes longer shows that the store was unavailable, not merely busy
 local LOCKED_PAUSE_MS = 200
 local LEASE_MS = 2000
 local BATCH_BYTES = 4 * 1024 * 1024
@@ -216,6 +217,7 @@ end
 local function open_batch(queue)
   local batch = { count = 0, pids = {}, tokens = {}, age = 0, bytes = false, results = false, err = false }
   batch.opened_ms = core.boot_ms()
+  batch.latency_ms = 0
   queue.waiting[#queue.waiting + 1] = batch
   queue.open = batch
   local sender = remove(queue.idle)
@@ -271,7 +273,8 @@ local function deliver(queue, batch)
     batch.err = { code = "store_unavailable", message = reply.cause }
   else
     batch.results = reply
-    latency:observe((core.boot_ms() - batch.opened_ms) / 1000)
+    batch.latency_ms = core.boot_ms() - batch.opened_ms
+    latency:observe(batch.latency_ms / 1000)
   end
   if batch.age >= LATE_AGE then queue.late = queue.late - 1 end
   remove(sent, sent[1] == batch and 1 or 2)
@@ -334,6 +337,7 @@ local function submit(queue, operation)
     result()
     core.set_interruptible(false)
   end
+  if batch.latency_ms > OUTAGE_MS then core.excuse_delay() end
   return batch, place
 end
 
@@ -351,6 +355,7 @@ local function retry_while_locked(operation)
     result()
     local batch, place = submit(blocking, operation)
     if batch.err then error(batch.err, 0) end
+    core.excuse_delay()
     if not is_locked(operation[1], batch.results[place]) then return batch.results[place] end
   end
 end

@@ -262,6 +262,36 @@ test("a move does not end on a node that has released the child since the look-u
   test.equal(call_coordinator(b, "restart", request).kind, "retry_now")
 end)
 
+for _, place in ipairs { "this node", "another node" } do
+  test("a child on " .. place .. " keeps answering at ten times its capacity, and recovers at once", function()
+    local b = three_nodes()
+    local child = room(id_on(place == "this node" and dozor.node() or b))
+    local outcomes, pending = { ok = 0, overloaded = 0, timeout = 0 }, 0
+    for _ = 1, 5000 do -- for 10 s, in which the child can handle 500 calls
+      pending = pending + 1
+      dozor.spawn(function()
+        local ok, err = pcall(dozor.call, child, { sleep = 20, add = 1 }, 1000)
+        local outcome = ok and "ok" or err.code
+        outcomes[outcome], pending = outcomes[outcome] + 1, pending - 1
+      end)
+      dozor.sleep(2)
+    end
+    dozor.sleep(1000)
+    test.equal({ pending, outcomes.timeout, outcomes.ok >= 450 }, { 0, 0, true })
+    test.equal(dozor.call(child, {}, 50).n, outcomes.ok)
+  end)
+end
+
+test("a call to an address is not started after its timeout, but a call to a pid is", function()
+  local b = three_nodes()
+  local child = room(id_on(b))
+  local pid = dozor.whereis(child)
+  dozor.cast(child, { sleep = 1000 })
+  test.raises("timeout", dozor.call, child, { add = 1 }, 100)
+  test.raises("timeout", dozor.call, pid, { add = 10 }, 100)
+  test.equal(dozor.call(child, {}).n, 10)
+end)
+
 local function tree_on(node, selector)
   local children = {}
   for i, id in ipairs { "first", "second" } do children[i] = { id = id, behavior = "room", node_selector = selector } end

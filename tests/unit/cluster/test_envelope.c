@@ -3,6 +3,9 @@
 #include "base/err.h"
 #include "cluster/envelope.h"
 #include "net/transport.h"
+#include "proc/deadline.h"
+
+#define NOW_MS 5000u
 
 static const uint8_t seven[] = {7};
 
@@ -53,7 +56,7 @@ static struct msg *message(enum msg_kind kind, struct pid from, struct pid to)
 static int carry(struct pair *p, const struct msg *m, const char *name, struct envelope *out, struct buf *buf)
 {
     buf_init(buf);
-    assert_int_equal(envelope_encode(buf, &p->from_a, m, name, name ? strlen(name) : 0), 0);
+    assert_int_equal(envelope_encode(buf, &p->from_a, m, name, name ? strlen(name) : 0, NOW_MS), 0);
     return envelope_decode(&p->at_b, buf->data, buf->len, NULL, out);
 }
 
@@ -92,7 +95,7 @@ static void decoded_message_reuses_its_receive_buffer(void **state)
     assert_int_equal(buf_reserve(&block, 1000), 0);
     block.len = NET_HEADROOM;
     struct msg *m = message(MSG_CAST, PID_NONE, (struct pid){p.from_a.peer, 8, 9});
-    assert_int_equal(envelope_encode(&block, &p.from_a, m, "counter", 7), 0);
+    assert_int_equal(envelope_encode(&block, &p.from_a, m, "counter", 7, NOW_MS), 0);
     const uint8_t *data = block.data + NET_HEADROOM, *last = block.data + block.len - 1;
     size_t len = block.len - NET_HEADROOM;
     assert_int_equal(envelope_decode(&p.at_b, data, len - 1, &block, &e), ERR_FORMAT);
@@ -226,6 +229,25 @@ static void the_key_depends_on_the_sender_only(void **state)
     msg_free(m);
 }
 
+static void a_deadline_travels_as_the_time_remaining(void **state)
+{
+    struct pair p;
+    struct envelope e;
+    struct buf buf;
+    (void)state;
+    begin(&p);
+    struct msg *m = message(MSG_CALL, (struct pid){0, 3, 5}, (struct pid){p.from_a.peer, 8, 9});
+    m->flags = MSG_ADDRESSED;
+    deadline_set(m, NOW_MS - 300, 1000);
+    assert_int_equal(carry(&p, m, NULL, &e, &buf), 0);
+    assert_int_equal(e.remaining_ms, 700);
+    assert_memory_equal(e.msg->data, seven, sizeof seven);
+    msg_free(e.msg);
+    msg_free(m);
+    buf_fini(&buf);
+    end(&p);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -233,6 +255,7 @@ int main(void)
         cmocka_unit_test(decoded_message_reuses_its_receive_buffer),
         cmocka_unit_test(pre_cluster_and_third_node_identities_are_preserved),
         cmocka_unit_test(destination_can_be_a_name),
+        cmocka_unit_test(a_deadline_travels_as_the_time_remaining),
         cmocka_unit_test(local_only_message_kinds_are_rejected),
         cmocka_unit_test(calls_links_and_monitors_require_a_sender),
         cmocka_unit_test(truncated_or_corrupted_envelopes_are_decoded_safely),

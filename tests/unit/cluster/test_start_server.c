@@ -392,7 +392,7 @@ static void duplicate_start_request_runs_once(void **state)
     buf_init(&frame);
     m->from = a->proc.pid;
     m->ref = START_REF | 9;
-    assert_int_equal(envelope_encode(&frame, &ends, m, NULL, 0), 0);
+    assert_int_equal(envelope_encode(&frame, &ends, m, NULL, 0, 0), 0);
     for (int i = 0; i < 2; i++)
         assert_int_equal(start_receive_spawn(server_of(&w, 1), &theirs, frame.data, frame.len), 0);
     world_settle(&w);
@@ -400,7 +400,7 @@ static void duplicate_start_request_runs_once(void **state)
     assert_int_equal(atomic_load(&w.hosts[1].runtime.rt.table.count), 1);
     m->ref = 9; /* not a valid ref for a remote start */
     buf_clear(&frame);
-    assert_int_equal(envelope_encode(&frame, &ends, m, NULL, 0), 0);
+    assert_int_equal(envelope_encode(&frame, &ends, m, NULL, 0, 0), 0);
     assert_int_equal(start_receive_spawn(server_of(&w, 1), &theirs, frame.data, frame.len), ERR_FORMAT);
     msg_free(m);
     buf_fini(&frame);

@@ -35,8 +35,9 @@ local TIMEOUT_MS = mix.is_graceful and 30000 or 15000 -- long enough to wait beh
 local function is_planned(err) return tostring(err):find "a planned crash" or tostring(err):find "changed in place" end
 
 --- Whether the run's faults, limits or planned crashes can make a call fail with this error.
-local function is_explained(err, key, message, options)
+local function is_explained(err, key, message, options, was_late)
   if is_stopping or err.code == options.expected then return true end
+  if err.code == "overloaded" and was_late and (options.timeout_ms or not mix.is_graceful) then return true end
   if err.code == "overloaded" then return mix.small_mailbox or mix.max_children end
   if not mix.is_graceful then return BY_FAULTS[err.code] end
   if err.code == "timeout" then return options.timeout_ms ~= nil end
@@ -56,7 +57,7 @@ function M.call(key, message, options)
   if result.code == "timeout" and dozor.now() < began + timeout_ms - 1 then
     verdict.fail("a call times out early", "%s after %d ms: %s", key, dozor.now() - began, tostring(result))
   end
-  if not is_explained(result, key, message, options) then
+  if not is_explained(result, key, message, options, dozor.now() - began > 0.45 * timeout_ms) then
     verdict.fail("a call fails", "%s (%s): %s", key, message.ending or message.work_ms and "slow" or "plain", tostring(result))
   end
   return nil, result

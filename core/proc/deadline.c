@@ -1,0 +1,72 @@
+#include "proc/deadline.h"
+
+#include "base/err.h"
+#include "base/log.h"
+#include "proc/send.h"
+
+#define LONGEST_MS   (1u << 30) /* keeps differences of 32-bit times unambiguous */
+#define LOG_EVERY_MS 10000u
+
+static int32_t ms_until(uint32_t time_ms, uint64_t now_ms)
+{
+    return (int32_t)(time_ms - (uint32_t)now_ms);
+}
+
+void deadline_set(struct msg *call, uint64_t now_ms, uint64_t timeout_ms)
+{
+    if (timeout_ms > LONGEST_MS)
+        return;
+    uint32_t expires_ms = (uint32_t)(now_ms + timeout_ms);
+    call->expires_ms = expires_ms ? expires_ms : 1;
+    call->sheds_ms = (uint32_t)(now_ms + timeout_ms / 2);
+}
+
+uint32_t deadline_remaining_ms(const struct msg *call, uint64_t now_ms)
+{
+    if (!call->expires_ms)
+        return 0;
+    int32_t remaining_ms = ms_until(call->expires_ms, now_ms);
+    return remaining_ms > 0 ? (uint32_t)remaining_ms : 1;
+}
+
+static bool has_waiting_call(const struct proc *p)
+{
+    const struct msg *m = mailbox_peek(&p->mail);
+    while (m && m->kind != MSG_CALL)
+        m = msg_next(m);
+    return m != NULL;
+}
+
+static void log_overload(struct thread *t, const struct proc *p, uint64_t now_ms)
+{
+    if (now_ms < t->overload_log_ms)
+        return;
+    t->overload_log_ms = now_ms + LOG_EVERY_MS;
+    log_warn(t->rt->log, "a child is overloaded, and refuses calls that it cannot answer in time",
+             LOG_IF("child", p->path), NULL);
+}
+
+bool deadline_shed_if_late(struct thread *t, struct proc *p, struct msg *call)
+{
+    uint64_t now_ms = env_now_ms(t->rt->env);
+    bool has_caller = !nodes_is_self(&t->rt->nodes, call->from.node) || table_find(&t->rt->table, call->from);
+    if (has_caller && ms_until(call->expires_ms, now_ms) >= 0) {
+        if (ms_until(call->sheds_ms, now_ms) >= 0 || !has_waiting_call(p))
+            return false;
+        log_overload(t, p, now_ms);
+    }
+    /* A caller whose timer is late may still be waiting, so even an expired call gets a reply. */
+    proc_send_error(
+        t, p->pid, call->from, call->ref, ERR_OVERLOADED,
+        "the child is overloaded: the call waited for more than half its timeout, and was not handled");
+    msg_free(call);
+    return true;
+}
+
+void deadline_excuse(struct thread *t, struct proc *p)
+{
+    uint64_t now_ms = env_now_ms(t->rt->env);
+    for (struct msg *m = mailbox_peek(&p->mail); m; m = msg_next(m))
+        if (m->expires_ms)
+            m->sheds_ms = (uint32_t)now_ms + deadline_remaining_ms(m, now_ms) / 2;
+}

@@ -1,0 +1,118 @@
+/* test_deadline.c - a call to an address is refused if the child could not answer it in time. */
+#include "proc/deadline.h"
+
+#include "stepped_runtime.h"
+
+struct scene {
+    struct stepped_runtime runtime;
+    struct thread *thread;
+    struct proc *caller;
+    struct proc *child;
+};
+
+static uint64_t now_ms(const struct scene *s)
+{
+    return env_now_ms(s->runtime.rt.env);
+}
+
+static void begin(struct scene *s)
+{
+    stepped_init(&s->runtime);
+    s->thread = &s->runtime.threads[1];
+    s->caller = &stepped_actor(&s->runtime, 1, 'a')->proc;
+    s->child = &stepped_actor(&s->runtime, 1, 'b')->proc;
+}
+
+/* Queues a message without making the child ready, so that it waits while time passes. */
+static void queue(struct scene *s, enum msg_kind kind, uint64_t timeout_ms)
+{
+    struct msg *m = msg_new_must(kind, NULL, 0);
+    m->from = s->caller->pid;
+    m->to = s->child->pid;
+    m->ref = 1;
+    if (kind == MSG_CALL)
+        deadline_set(m, now_ms(s), timeout_ms);
+    mailbox_push(&s->child->mail, m);
+}
+
+static bool sheds_next(struct scene *s)
+{
+    struct msg *m = mailbox_pop(&s->child->mail);
+    if (deadline_shed(s->thread, s->child, m))
+        return true;
+    msg_free(m);
+    return false;
+}
+
+static void a_late_call_is_refused_only_if_another_call_waits_behind_it(void **state)
+{
+    (void)state;
+    struct scene s;
+    begin(&s);
+    for (int i = 0; i < 3; i++)
+        queue(&s, MSG_CALL, 100);
+    queue(&s, MSG_CAST, 0);
+    stepped_pass_ms(&s.runtime, 50);
+    assert_false(sheds_next(&s));
+    stepped_pass_ms(&s.runtime, 1);
+    assert_true(sheds_next(&s));
+    assert_false(sheds_next(&s));
+    stepped_fini(&s.runtime);
+}
+
+static void a_call_is_not_started_after_its_deadline_or_without_its_caller(void **state)
+{
+    (void)state;
+    struct scene s;
+    begin(&s);
+    queue(&s, MSG_CALL, 100);
+    stepped_pass_ms(&s.runtime, 101);
+    assert_true(sheds_next(&s));
+    queue(&s, MSG_CALL, 100);
+    mailbox_peek(&s.child->mail)->from.gen += 2;
+    assert_true(sheds_next(&s));
+    stepped_fini(&s.runtime);
+}
+
+static void an_excused_delay_does_not_count_but_the_deadline_stays(void **state)
+{
+    (void)state;
+    struct scene s;
+    begin(&s);
+    queue(&s, MSG_CALL, 70);
+    for (int i = 0; i < 3; i++)
+        queue(&s, MSG_CALL, 100);
+    stepped_pass_ms(&s.runtime, 80);
+    deadline_excuse(s.thread, s.child);
+    assert_true(sheds_next(&s));
+    stepped_pass_ms(&s.runtime, 10);
+    assert_false(sheds_next(&s));
+    stepped_pass_ms(&s.runtime, 1);
+    assert_true(sheds_next(&s));
+    stepped_fini(&s.runtime);
+}
+
+static void the_remaining_time_survives_the_wrap_of_32_bits(void **state)
+{
+    (void)state;
+    struct msg call = {0};
+    uint64_t now = UINT32_MAX - 9;
+    deadline_set(&call, now, TIME_FOREVER / 1000000u);
+    assert_int_equal(deadline_remaining_ms(&call, now), 0);
+    deadline_set(&call, now, 100);
+    assert_int_equal(deadline_remaining_ms(&call, now + 30), 70);
+    assert_int_equal(deadline_remaining_ms(&call, now + 500), 1);
+    deadline_set(&call, now, 10);
+    assert_int_not_equal(deadline_remaining_ms(&call, now), 0);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_late_call_is_refused_only_if_another_call_waits_behind_it),
+        cmocka_unit_test(a_call_is_not_started_after_its_deadline_or_without_its_caller),
+        cmocka_unit_test(an_excused_delay_does_not_count_but_the_deadline_stays),
+        cmocka_unit_test(the_remaining_time_survives_the_wrap_of_32_bits),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

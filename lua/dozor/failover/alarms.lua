@@ -79,10 +79,23 @@ local function fire(owner, name)
   owner.firing = nil
 end
 
-local function sleep_unless_busy(owner)
+local function can_sleep(owner)
   local is_busy = owner.class.is_busy
-  if core.is_quiet() and not (is_busy and is_busy()) then core.exit_as "idle" end
-  owner.used_at = now()
+  return core.is_quiet() and not (is_busy and is_busy())
+end
+
+--- Handles a request to make room for another child (eviction.lua). Replies "sleeping", and ends the process,
+--- if its last turn was no later than `unused_since`.
+---@param owner dozor.failover.Owner
+---@param unused_since number on the clock of `core.now`
+---@param from dozor.From
+---@return number|"busy"|"never" reply the time of the last turn, or why the process cannot sleep
+function M.sleep_if_unused(owner, unused_since, from)
+  if not owner.idle_ms then return "never" end
+  if not can_sleep(owner) then return "busy" end
+  if owner.used_at > unused_since then return owner.used_at end
+  core.reply(from, "sleeping")
+  return core.exit_as "idle"
 end
 
 --- Handles the timer: fires an alarm that is due, or ends a process that has been idle for long enough.
@@ -95,7 +108,8 @@ function M.on_timer(owner)
   elseif owner.has_new_alarms then
     commit.commit_turn(owner)
   elseif owner.idle_ms and owner.used_at + owner.idle_ms <= now() then
-    sleep_unless_busy(owner)
+    if can_sleep(owner) then core.exit_as "idle" end
+    owner.used_at = now()
   end
   M.set_timer(owner)
 end

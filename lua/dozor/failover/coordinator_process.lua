@@ -156,7 +156,7 @@ immediate.alarm_failed = failures.note_alarm
 ---@field value string|false
 ---@field alarms string|false
 ---@field generation? integer the lease's generation, for `core.guard`; nil for a unit
----@field idle_ms? number the unit's idle timeout
+---@field idle_ms? number an on-demand unit's idle timeout, which may be infinite
 
 --- Gives a unit's process its record, by the unit's key.
 waiting.grant_unit = units.grant

@@ -56,7 +56,7 @@ local FIRST_MESSAGE_MS = 1000 -- a unit that was just woken waits at least this 
 ---@field firing? { name: string, tries: integer } the alarm whose turn is running
 ---@field timer? any
 ---@field timer_at? number when the timer expires, on the clock of `core.now`
----@field idle_ms? number nil if the process never goes to sleep
+---@field idle_ms? number nil if the process never goes to sleep; infinite if it does so only to make room
 ---@field used_at? number when the last turn ended
 ---@field group? dozor.failover.Group
 ---@field is_commit_queued? boolean OWNER_COMMIT is in the mailbox
@@ -136,11 +136,13 @@ local function load(self)
     self.phase = nil
   end
   if self.has_new_alarms then commit.commit_turn(self) end
-  if grant.idle_ms then
+  local would_lose_state = grant.idle_ms == math.huge and not self.layout
+  if grant.idle_ms and not would_lose_state then
     self.idle_ms = grant.idle_ms
     self.used_at = core.now() + math.max(0, FIRST_MESSAGE_MS - grant.idle_ms)
   end
   alarms.set_timer(self)
+  if not self.is_unit then core.excuse_delay() end -- calls reach a unit only after it has loaded
 end
 
 --- Reads a record's value without claiming the record. Returns nil if the store is slow.
@@ -216,10 +218,12 @@ local function finish_call(self, ...)
   commit.commit_turn(self)
 end
 
---- Handles the messages that the core sends only to owners: a call with a request id, or the code of a cast.
+--- Handles the messages that the core sends only to owners: a call with a request id, a request to
+--- sleep, or the code of a cast.
 local function on_owner_message(message, self, from)
   if not self.is_loaded then load(self) end
   if from then
+    if message.unused_since then return alarms.sleep_if_unused(self, message.unused_since, from) end
     if not message.id then return true end -- see await_load
     return request_ids.handle_call(self, message.id, message.message, from)
   end

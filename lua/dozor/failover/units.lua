@@ -7,6 +7,7 @@ local admission = require "dozor.failover.admission"
 local behaviors = require "dozor.runtime.behaviors"
 local claims = require "dozor.failover.claims"
 local core_request = require "dozor.runtime.request"
+local eviction = require "dozor.failover.eviction"
 local lease_driver = require "dozor.failover.lease_driver"
 local lifecycle = require "dozor.failover.lifecycle"
 local path = require "dozor.runtime.path"
@@ -29,6 +30,7 @@ local me = peers.me
 ---@field spec? dozor.ChildSpec of a child that was added at run time to a supervisor without a template
 ---@field record? dozor.store.Record read for the start, and kept until the first process asks for it
 ---@field idle_ms? number the idle timeout that the process was given
+---@field used_at? number a time at which an on-demand unit is known to have been used; see eviction.lua
 ---@field outcome? dozor.failover.Outcome why the start has failed, for all requests that waited for it
 
 ---@class dozor.failover.Request a request to find, start, restart or change a unit
@@ -183,7 +185,8 @@ function M.grant(key)
     if unit then terminate(unit, "superseded") end
     error({ code = "superseded", message = ("this node no longer owns %s"):format(key) }, 0)
   end
-  unit.idle_ms = unit.mode == "on_demand" and unit.registration.idle_timeout or nil
+  unit.idle_ms = nil
+  if unit.mode == "on_demand" then unit.idle_ms = unit.registration.idle_timeout or math.huge end
   return {
     lease = record.lease,
     token = record.token,
@@ -330,7 +333,12 @@ function M.refusal(request)
   end
   local limit = registration.max_children or MAX_CHILDREN
   if registration.template and claims.count_units(name) >= limit then
-    return refuse("overloaded", "is already running %d children of %s (max_children)", limit, name)
+    return refuse(
+      "overloaded",
+      "is already running %d children of %s (max_children), and none can sleep",
+      limit,
+      name
+    )
   end
 end
 
@@ -445,6 +453,7 @@ end
 local function run_start(unit, request)
   local ok, outcome = pcall(claim_and_start, unit, request)
   if not ok then outcome = { kind = "failed", cause = outcome } end
+  if not outcome and unit.mode == "on_demand" then eviction.add(unit) end
   if not outcome or lifecycle.has_process(unit) then return M.end_job(unit) end
   unit.outcome = outcome
   claims.release(unit)
@@ -503,6 +512,8 @@ function M.start(request)
   if request.only_if_running then return { kind = "absent" } end
   if claims.get(key) then return { kind = "retry_later" } end
   local refusal = M.refusal(request)
+  local is_full = refusal and refusal.code == "overloaded"
+  if is_full and eviction.make_room(request.name, key) then return M.start(request) end
   if refusal then return { kind = "declined", cause = refusal } end
   unit = add(key, request, "start")
   tasks.start(run_start, unit, request) -- the store may hang, and a fence must still end this request

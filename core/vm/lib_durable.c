@@ -65,11 +65,13 @@ static int start_path(lua_State *L)
 static int set_flag(lua_State *L, enum proc_flag flag)
 {
     struct proc *p = vm_self(L);
+    bool was_on = p->flags & flag;
     p->flags = (uint16_t)(lua_toboolean(L, 1) ? p->flags | flag : p->flags & ~flag);
-    return 0;
+    lua_pushboolean(L, was_on);
+    return 1;
 }
 
-/* set_interruptible(on): while this is on, a STOP ends the process even if a handler is still waiting. */
+/* set_interruptible(on) -> the previous setting. While this is on, a STOP ends the process even if a handler is still waiting. */
 static int set_interruptible(lua_State *L)
 {
     return set_flag(L, PROC_INTERRUPTIBLE);

@@ -225,6 +225,7 @@ local function deadline_after(timeout_ms)
 end
 
 local function receive_matching(timeout_ms, match)
+  gate.pass()
   local deadline = deadline_after(timeout_ms or "infinity")
   local last, number
   while true do
@@ -296,6 +297,7 @@ function M.call_all(dests, msg, timeout_ms, extra)
   if type(dests) ~= "table" then check.fail("dests", "a list of pids or names", dests) end
   if timeout_ms == nil then timeout_ms = is_address(dests[1]) and 15000 or 5000 end
   check.time("timeout_ms", timeout_ms)
+  gate.pass()
   local replies, failures, deadline = {}, {}, deadline_after(timeout_ms)
   local left, is_called, me = table.maxn(dests), {}, M.self()
   local finish ---@type function

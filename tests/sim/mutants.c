@@ -172,11 +172,11 @@ static const struct replacement {
     {"group_open_gate", "dozor.failover.commit", "core.set_unsaved(true)", ""},
     /* A turn that raises takes the earlier turns of its group with it. */
     {"group_lost_at_exit", "dozor.failover.commit", "not core.is_fenced()", "false"},
-    /* The result of a look-up is used again after its id has been saved. */
-    {"group_stale_look_up", "dozor.failover.request_ids", "owner.receipts[id] = nil", ""},
+    /* The result of a look-up is not updated when its id is saved. */
+    {"group_stale_look_up", "dozor.failover.request_ids", "update_look_ahead(owner, call.id, receipt)", ""},
     /* The output of a group leaves although its save was rejected. */
-    {"group_rejected_output", "dozor.failover.commit", "if not result then return false end",
-     "if not result then core.flush_sealed() return false end"},
+    {"group_rejected_output", "dozor.failover.commit", "group.state = \"rejected\"",
+     "group.state = \"rejected\" core.flush_sealed()"},
 };
 
 static const struct replacement *chosen(void)

@@ -200,6 +200,52 @@ for how, fail in pairs { raises = error, exits = dozor.exit } do
   end)
 end
 
+test("an exit signal during the save of a group does not cost its callers their replies", function()
+  local child, helper = start():block(), nil
+  dozor.cast(child.pid, turn(function() helper = dozor.spawn(dozor.sleep, { "infinity" }, { link = true }) end))
+  for _ = 1, 3 do child:call(ADD) end
+  store.holds = "save"
+  child:go()
+  wait_until(function() return #store.held == 1 end)
+  dozor.kill(helper)
+  wait_until(function() return #store.held == 2 end)
+  store.release()
+  equal({ child:await(), child:saved() }, { { 1, 2, 3 }, 3 })
+end)
+
+test("many repeats of one id share one look-up, and large replies are fetched one at a time", function()
+  local child = start():block()
+  for _ = 1, 100 do child:call(ADD, "same") end
+  equal({ child:run()[100], store.look_ups, child:saved() }, { 1, 1, 1 })
+  local large = turn(function(state) return ("x"):rep(5000) .. turns[ADD](state) end)
+  child:block()
+  for _, id in ipairs { "a", "b", "a", "b" } do child:call(large, id) end
+  local replies = child:run()
+  equal({ replies[3], replies[4], child:saved() }, { replies[1], replies[2], 3 })
+end)
+
+test("a reply that is too large to share a save is committed alone", function()
+  local child = start():block()
+  child:call(turn(function() return ("x"):rep(900 * 1024) end), "a")
+  child:call(turn(function() return ("x"):rep(15.5 * 1024 * 1024) end), "b")
+  local replies = child:run()
+  equal({ #replies[1], #replies[2] }, { 900 * 1024, 15.5 * 1024 * 1024 })
+end)
+
+test("the commit before a wait does not use up the timeout of that wait", function()
+  local child = start():block()
+  local slow = dozor.spawn { init = function() return {} end, handle_call = function() return dozor.sleep(2) or "done" end }
+  child:call(ADD)
+  child:call(turn(function() return dozor.call_all({ slow }, "work", 300)[slow] end))
+  store.holds = "save"
+  child:go()
+  wait_until(function() return #store.held == 1 end)
+  dozor.sleep(350) -- the outage
+  store.release()
+  equal(child:await(), { 1, "done" })
+  dozor.stop(slow)
+end)
+
 test("a state that cannot be saved fails only its own turn", function()
   local child = start():block()
   child:call(ADD)
@@ -221,6 +267,7 @@ local WAITS = {
   ["call with options"] = function() dozor.call(echo, 1, { timeout_ms = 1000 }) end,
   ["a coroutine's sleep"] = function() coroutine.wrap(dozor.sleep)(0) end,
   groups = function() dozor.groups.members "grouped" end,
+  ["coroutine.running"] = coroutine.running,
   info = function() dozor.info(echo) end,
   kill = function() dozor.kill "nobody" end,
   receive = function() dozor.receive(0) end,

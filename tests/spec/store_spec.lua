@@ -175,6 +175,7 @@ describe("a save", function()
     end)
     equal(at_once(4, function(i) return call("find_request", keys[i], "id\0") end), { false, "reply 2", false, "reply 4" })
     equal(call("find_request", keys[2], "id"), false)
+    equal({ call("find_request", keys[2], "id\0", 7), call("find_request", keys[2], "id\0", 6) }, { "reply 2", "" })
   end)
 
   it("stores all its request ids, or none if it is rejected", function()

@@ -249,8 +249,8 @@ function core.has_backlog() end
 ---Appends a cast with the code OWNER_COMMIT to this process's mailbox, whatever the mailbox's limit is.
 function core.mark_backlog() end
 
----Ends `hold_outgoing` without sending anything. The held messages and timers are kept, after those of earlier
----turns, until `flush_sealed` or the end of the process.
+---Ends `hold_outgoing` without sending anything. The held messages and timers are kept, after those of
+---earlier turns, until `flush_sealed` or the end of the process.
 ---@return integer messages the number of messages that this turn has held back
 ---@return integer bytes their total size
 function core.seal_outgoing() end
@@ -696,6 +696,7 @@ function core.start_path() end
 
 ---While this setting is on, a stop request ends this process during a wait, before its handler has returned.
 ---@param is_on boolean
+---@return boolean was_on
 function core.set_interruptible(is_on) end
 
 ---While this setting is on, a crash of this process does not count towards the restart intensity, and its
@@ -726,7 +727,7 @@ function core.guard(generation) end
 ---exit by themselves; the caller must stop the other processes.
 function core.fence() end
 
----True if this process has no unread message, no link, and no unanswered call but the one that it is handling.
+---True if this process has no unread message, no link, and no unanswered call but the running one.
 ---@return boolean
 function core.is_quiet() end
 

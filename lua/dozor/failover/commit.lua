@@ -30,7 +30,7 @@ local MAX_GROUP_BYTES = 1024 * 1024 -- of messages; a receipt is about as large 
 local MAX_GROUP_MS = 10 -- limits how long slow handlers delay the replies of earlier turns
 
 ---@class dozor.failover.Group finished turns that have not been saved yet
----@field state "open"|"saving"
+---@field state "open"|"saving"|"rejected"
 ---@field began number on the clock of `core.now`
 ---@field turns integer
 ---@field messages integer
@@ -184,7 +184,10 @@ local function commit_group(owner)
     core.set_unsaved(true)
     error(result, 0)
   end
-  if not result then return false end
+  if not result then
+    group.state = "rejected"
+    return false
+  end
   owner.group = nil
   repeat
   until core.flush_sealed()
@@ -205,12 +208,15 @@ function M.on_end_of_backlog(owner)
   M.commit_finished_turns(owner)
 end
 
---- Commits the group of a process that is exiting. The group is abandoned instead if the node has lost its
---- lease, or if the exit has interrupted the group's save. Its calls then fail when the process has exited.
+--- Commits the group of a process that is exiting, and repeats a save that the exit has interrupted. The
+--- group is abandoned instead if the node has lost its lease, or if the process has given up waiting for the
+--- store. Its calls then fail when the process has exited.
 ---@param owner dozor.failover.Owner
 function M.on_exit(owner)
   if not owner.group then return end
-  if owner.group.state == "open" and not core.is_fenced() then commit_group(owner) end
+  local has_given_up = core.set_interruptible(false)
+  local can_commit = owner.group.state ~= "rejected" and not has_given_up and not core.is_fenced()
+  if can_commit then pcall(commit_group, owner) end -- `terminate` must run even if the store cannot be opened
   owner.group = nil
   core.set_unsaved(false)
 end
@@ -235,7 +241,9 @@ end
 ---@param receipt? string saved with the id; see request_ids.lua
 function M.end_turn(owner, reply, id, receipt)
   local must_save = note_changes(owner) or id ~= nil
-  local can_open_group = must_save and owner.layout and owner.key
+  local is_large = receipt and #receipt > MAX_GROUP_BYTES -- the save might exceed the size of a message
+  if is_large then M.commit_finished_turns(owner) end
+  local can_open_group = must_save and owner.layout and owner.key and not is_large
   if not owner.group and not (can_open_group and has_backlog()) then
     commit_alone(owner, must_save, id, receipt)
     return reply

@@ -60,7 +60,7 @@ local FIRST_MESSAGE_MS = 1000 -- a unit that was just woken waits at least this 
 ---@field used_at? number when the last turn ended
 ---@field group? dozor.failover.Group
 ---@field is_commit_queued? boolean OWNER_COMMIT is in the mailbox
----@field receipts? table<string, string|false> the results of look-ups for the calls in the mailbox, by id
+---@field look_ahead? dozor.failover.LookAhead
 ---@field deferred? dozor.failover.Deferred
 ---@field late_receipts? any[][] the store operations for the deferred calls that this turn has replied to
 local Owner = {}

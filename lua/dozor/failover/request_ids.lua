@@ -21,6 +21,8 @@ local REPLY_NOT_SAVED = {
 }
 
 local LOOK_AHEAD = 1000 -- the number of waiting messages whose ids are looked up together
+local LOOK_AHEAD_BYTES = 4096 -- a larger receipt is fetched when its call is handled
+local TOO_LARGE = ""
 local FIRST_SWEEP_AT = 64
 local ABANDONED_MS = 600000 -- a deferred call is kept at least this long, because its caller may retry
 
@@ -39,6 +41,15 @@ Call.__index = Call
 ---@field count integer
 ---@field sweep_at integer the count at which abandoned calls are removed
 
+---@class dozor.failover.LookAhead the results of one look-up for the calls in an owner's mailbox
+---@field receipts table<string, string|false> by id; updated whenever the owner gives an id a receipt
+---@field calls integer how many of those calls have yet to be handled
+
+local function update_look_ahead(owner, id, receipt)
+  if not owner.look_ahead then return end
+  owner.look_ahead.receipts[id] = #receipt <= LOOK_AHEAD_BYTES and receipt or TOO_LARGE
+end
+
 --- Records the first reply to the call. Raises `bad_message` for a value that cannot be sent.
 ---@param ok boolean
 ---@param value any the reply, or the error
@@ -51,7 +62,7 @@ function Call:on_reply(ok, value)
   if not deferred or not deferred.calls[self] then return end
   deferred.calls[self] = nil
   deferred.count = deferred.count - 1
-  if owner.receipts then owner.receipts[self.id] = nil end
+  update_look_ahead(owner, self.id, self.receipt)
   owner.late_receipts = owner.late_receipts or {}
   table.insert(owner.late_receipts, { "set_reply", owner.key, self.id, self.receipt })
 end
@@ -109,39 +120,44 @@ local function finish(call, ...)
     call:on_reply(true, reply)
   end
   if call.is_error and not commit.has_changes(owner) then return commit.end_turn(owner, reply) end
-  return commit.end_turn(owner, reply, call.id, call.receipt or call:defer())
+  local receipt = call.receipt or call:defer()
+  update_look_ahead(owner, call.id, receipt)
+  return commit.end_turn(owner, reply, call.id, receipt)
 end
 
---- Looks up an id together with the ids of the calls in the mailbox, whose results go to `owner.receipts`.
+--- Looks up an id together with the ids of the calls in the mailbox, whose results go to `owner.look_ahead`.
 --- Returns the id's receipt, or false.
 local function look_up(owner, id)
   commit.commit_finished_turns(owner) -- so that the store has every id that this process has handled
+  if owner.look_ahead then owner.look_ahead = nil end
   local ids = core.waiting_ids(LOOK_AHEAD)
-  if not ids then
-    if owner.receipts then owner.receipts = nil end
-    return client.call("find_request", owner.key, id)
+  if not ids then return client.call("find_request", owner.key, id) end
+  local operations, receipts = {}, { [id] = false }
+  for _, other in ipairs(ids) do
+    if receipts[other] == nil then
+      receipts[other] = false
+      table.insert(operations, { "find_request", owner.key, other, LOOK_AHEAD_BYTES })
+    end
   end
-  ids[#ids + 1] = id
-  local operations, receipts = {}, {}
-  for i = 1, #ids do
-    operations[i] = { "find_request", owner.key, ids[i] }
-  end
+  table.insert(operations, { "find_request", owner.key, id })
   local results = client.call_all(operations)
-  for i = 1, #ids do
-    receipts[ids[i]] = results[i]
+  for i, operation in ipairs(operations) do
+    receipts[operation[3]] = results[i]
   end
-  receipts[id] = nil
-  owner.receipts = receipts
-  return results[#ids]
+  owner.look_ahead = { receipts = receipts, calls = #ids }
+  return receipts[id]
 end
 
---- Returns the id's receipt, or false. The result of a look-up is used only once, because the turn that uses
---- it may save the id.
+--- Returns the id's receipt, or false.
 local function find_receipt(owner, id)
-  local receipt = owner.receipts and owner.receipts[id]
+  local look_ahead = owner.look_ahead
+  local receipt = look_ahead and look_ahead.receipts[id]
   if receipt == nil then return look_up(owner, id) end
-  owner.receipts[id] = nil
-  return receipt
+  look_ahead.calls = look_ahead.calls - 1
+  if look_ahead.calls == 0 then owner.look_ahead = nil end
+  if receipt ~= TOO_LARGE then return receipt end
+  commit.commit_finished_turns(owner)
+  return client.call("find_request", owner.key, id)
 end
 
 --- Runs the turn for a call with a request id, unless the store has a receipt for that id. Returns the reply.

@@ -3,7 +3,7 @@
 --- (coroutine.resume, require, dofile).
 
 local core = require "dozor.core"
-require "dozor.runtime.gate" -- before any module captures the functions that it replaces
+local gate = require "dozor.runtime.gate" -- before any module captures the functions that it replaces
 local errors = require "dozor.runtime.errors"
 require "dozor.runtime.finalisers"
 require "dozor.runtime.output"
@@ -172,11 +172,15 @@ function coroutine.wrap(fn)
 end
 
 --- Libraries use coroutines as table keys, so a coroutine that this function has returned is never reused for
---- another process.
+--- another process. A library may also be about to suspend the process with `coroutine.yield`, which is a
+--- wait.
 ---@diagnostic disable-next-line: duplicate-set-field
 function coroutine.running()
   local co, is_main = running()
-  if core.note_coroutine() then roles[co] = PROCESS end
+  if core.note_coroutine() then
+    roles[co] = PROCESS
+    gate.pass()
+  end
   return co, is_main
 end
 

@@ -3,8 +3,8 @@
 --- on a turn that could still be lost.
 ---
 --- This module replaces the functions of `dozor.core` that begin a wait, so boot.lua loads it first. Code
---- that acts before it waits, such as a write to a socket, must call `pass` itself. If a wait bypasses the
---- gate, the core raises `cannot_wait`.
+--- that acts or starts a timeout before it waits, such as a write to a socket, must call `pass` itself. If a
+--- wait bypasses the gate, the core raises `cannot_wait`.
 
 local core = require "dozor.core"
 local ports = require "dozor.runtime.ports"

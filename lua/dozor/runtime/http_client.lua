@@ -4,6 +4,7 @@
 local core = require "dozor.core"
 local check = require "dozor.check"
 local errors = require "dozor.runtime.errors"
+local gate = require "dozor.runtime.gate"
 local io = require "dozor.runtime.io"
 local settings = require "dozor.runtime.settings"
 local util = require "dozor.runtime.util"
@@ -260,6 +261,7 @@ local function redirect(request, status, location)
 end
 
 local function send(request)
+  gate.pass()
   local deadline = core.now() + request.timeout_ms
   for redirects = 0, request.max_redirects do
     local status, head, body, location = transfer(request, deadline)

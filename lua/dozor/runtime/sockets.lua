@@ -530,6 +530,7 @@ end
 
 --- Replaces socket.select, and also supports descriptors above 1023.
 local function select_sockets(readers, writers, seconds)
+  gate.pass()
   local lists = { [READ] = readers or {}, [WRITE] = writers or {} }
   local deadline = huge
   if seconds and seconds >= 0 then deadline = now() + seconds * 1000 end

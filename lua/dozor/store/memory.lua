@@ -1,7 +1,7 @@
 --- memory.lua - the engine that keeps records in the host's memory: they outlive processes, but not the host.
 --- See operations.lua.
 
-local PAGE = require("dozor.store.operations").PAGE
+local common = require "dozor.store.operations"
 local util = require "dozor.runtime.util"
 
 local M = {}
@@ -44,7 +44,7 @@ end
 
 local function first_page(rows)
   table.sort(rows, function(a, b) return a.key < b.key end)
-  for i = #rows, PAGE + 1, -1 do
+  for i = #rows, common.PAGE + 1, -1 do
     rows[i] = nil
   end
   return rows
@@ -129,9 +129,9 @@ function operations.erase(self, key, lease, token)
   return self.records[key] == nil
 end
 
-function operations.find_request(self, key, id)
+function operations.find_request(self, key, id, max_bytes)
   local request = self.requests[key] and self.requests[key][id]
-  return request and request.reply or false
+  return request and common.limit_reply(request.reply, max_bytes) or false
 end
 
 function operations.due(self, now_ms, after)

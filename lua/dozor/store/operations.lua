@@ -21,7 +21,7 @@
 ---   release(key, lease, token)        true. If both match, clears the lease, and deletes an empty record
 ---   erase(key, lease, token)          deletes the record and its request ids if both match. True if the
 ---                                     record is gone, so that a repeat has the same result
----   find_request(key, id)             the saved reply, or false
+---   find_request(key, id, max_bytes)  the saved reply, or false; "" if it is longer than `max_bytes`
 ---   due(now_ms, after)                { key, mark } of the records after that key that name no existing
 ---                                     lease, and are marked "always", or have no mark and an alarm due
 ---   list(after, before)               { key, lease, mark, alarm_at, value, args } of the records between the
@@ -85,6 +85,14 @@ M.LOCKED = "locked"
 M.READS = { store_id = true, look_up = true, read = true, find_request = true, due = true, list = true }
 M.WRITES = util.set_of { "claim", "save", "set_reply", "mark", "release", "erase", "prune" }
 M.LEASES = { enter = true, renew = true, expire = true, leave = true }
+
+--- Returns the result of `find_request` for a row with this reply.
+---@param reply string
+---@param max_bytes? integer|false
+function M.limit_reply(reply, max_bytes)
+  if max_bytes and #reply > max_bytes then return "" end
+  return reply
+end
 
 --- Returns the key of an operation on one record.
 ---@param operation any[]|dozor.store.Save

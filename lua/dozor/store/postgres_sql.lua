@@ -85,9 +85,10 @@ M.KEYED = {
         WHERE r.key = n.key LIMIT 1) found]],
   },
   find_request = {
-    columns = "key:bytes id:bytes",
+    columns = "key:bytes id:bytes max_bytes:integer",
     sql = [[SELECT position, found.* FROM $ARGUMENTS,
-      LATERAL (SELECT reply FROM dozor_request q WHERE q.key = n.key AND q.id = n.id LIMIT 1) found]],
+      LATERAL (SELECT CASE WHEN length(reply) > max_bytes THEN '' ELSE reply END AS reply
+        FROM dozor_request q WHERE q.key = n.key AND q.id = n.id LIMIT 1) found]],
   },
   --- The lock on the counter makes claims commit in the order of their tokens. With a sequence, a slow claim
   --- could insert a key with a smaller token than that of a record that was deleted meanwhile. A claim must

@@ -284,9 +284,9 @@ function operations.erase(self, key, lease, token)
   return true
 end
 
-function operations.find_request(self, key, id)
+function operations.find_request(self, key, id, max_bytes)
   local row = query(self, "find_request", key, id)[1]
-  return row and row.reply or false
+  return row and common.limit_reply(row.reply, max_bytes) or false
 end
 
 function operations.due(self, now_ms, after) return query(self, "due", now_ms, after) end

@@ -246,6 +246,20 @@ test("the commit before a wait does not use up the timeout of that wait", functi
   dozor.stop(slow)
 end)
 
+test("alarms count towards the size of a record, and fail only the turn that sets too many", function()
+  local function set_alarms(first, last)
+    return turn(function()
+      for i = first, last do dozor.set_alarm(("x"):rep(200) .. i, 1e9) end
+      return true
+    end)
+  end
+  local child = start():block()
+  child:call(set_alarms(1, 4000))
+  child:call(set_alarms(4001, 5000))
+  equal(child:run(), { true, "call_failed" })
+  equal(S.child(child.name, "only").last_exit.code, "too_large")
+end)
+
 test("a state that cannot be saved fails only its own turn", function()
   local child = start():block()
   child:call(ADD)

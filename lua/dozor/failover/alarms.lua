@@ -33,14 +33,8 @@ local function next_alarm(owner)
   return first, at
 end
 
---- Sets the timer for the next alarm or the idle timeout, unless the timer is set for an earlier time.
----@param owner dozor.failover.Owner
-function M.set_timer(owner)
-  local name, at = next_alarm(owner)
-  local delay_ms = math.huge
-  if name then delay_ms = math.min(at - core.wall_ms(), LONGEST_TIMER_MS) end
-  if owner.idle_ms then delay_ms = math.min(delay_ms, owner.used_at + owner.idle_ms - now()) end
-  if delay_ms == math.huge then return end
+--- Sets the timer, unless it is set for an earlier time.
+local function wake_within(owner, delay_ms)
   delay_ms = math.max(delay_ms, 0)
   if owner.timer then
     if owner.timer_at <= now() + delay_ms then return end
@@ -48,6 +42,17 @@ function M.set_timer(owner)
   end
   owner.timer = core.notify_owner(core.self(), TIMER, delay_ms)
   owner.timer_at = now() + delay_ms
+end
+
+local function delay_until(at) return math.min(at - core.wall_ms(), LONGEST_TIMER_MS) end
+
+--- Sets the timer for the next alarm or the idle timeout.
+---@param owner dozor.failover.Owner
+function M.set_timer(owner)
+  local name, at = next_alarm(owner)
+  local delay_ms = name and delay_until(at) or math.huge
+  if owner.idle_ms then delay_ms = math.min(delay_ms, owner.used_at + owner.idle_ms - now()) end
+  if delay_ms < math.huge then wake_within(owner, delay_ms) end
 end
 
 local function report_failure(owner, name, count, cause)
@@ -193,7 +198,8 @@ function M.set(owner, name, at)
   if owner.phase == "restoring" and owner.alarms[name] then return end -- this alarm may have woken the child
   owner.alarms[name] = { at = math.max(math.ceil(at), 0) }
   owner.has_new_alarms = true
-  if owner.is_loaded then M.set_timer(owner) end
+  owner.has_added_alarm = true
+  if owner.is_loaded then wake_within(owner, delay_until(owner.alarms[name].at)) end
 end
 
 --- Returns true if the alarm was set.

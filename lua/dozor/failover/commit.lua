@@ -16,6 +16,7 @@
 local core = require "dozor.core"
 local client = require "dozor.store.client"
 local durable = require "dozor.store.durable"
+local errors = require "dozor.runtime.errors"
 local log = require "dozor.log"
 local util = require "dozor.runtime.util"
 
@@ -25,6 +26,7 @@ local retain_outgoing, flush_outgoing, has_backlog =
   core.retain_outgoing, core.flush_outgoing, core.has_backlog
 local now, value_of = core.now, durable.value
 
+local ALARM_BYTES = 16
 local MAX_GROUP_COUNT = 1000 -- of turns, and of messages
 local MAX_GROUP_BYTES = 1024 * 1024 -- of messages; a receipt is about as large as its reply
 local MAX_GROUP_MS = 10 -- limits how long slow handlers delay the replies of earlier turns
@@ -65,6 +67,19 @@ function M.has_changes(owner)
   return value_of(owner.layout, owner.state) ~= owner.value
 end
 
+--- Raises `too_large` if the alarms and the state together exceed the limit of a record. An alarm counts with
+--- a fixed size, so that postponing one never makes a record too large.
+local function check_alarms(owner, value)
+  local count, bytes = 0, value and #value or 0
+  for name in pairs(owner.alarms) do
+    count = count + 1
+    bytes = bytes + #name + ALARM_BYTES
+  end
+  if bytes <= durable.MAX_BYTES then return end
+  local text = "the saved state of %s and its %d alarms are %d bytes; the limit is 1 MiB"
+  errors.raise("too_large", text:format(owner.key, count, bytes), { bytes = bytes })
+end
+
 --- Updates `owner.value` at the end of a turn. Returns true if the state or the alarms have changed. Raises
 --- if the state cannot be saved.
 local function note_changes(owner)
@@ -73,6 +88,10 @@ local function note_changes(owner)
   if value == owner.value and not owner.has_new_alarms then return false end
   if layout then ---@cast value string
     owner.has_warned = durable.check_size(owner.key, layout, owner.state, value, owner.has_warned)
+  end
+  if owner.alarms and (owner.has_added_alarm or value ~= owner.value) then
+    check_alarms(owner, value)
+    owner.has_added_alarm = nil
   end
   owner.value = value
   owner.is_blank = false

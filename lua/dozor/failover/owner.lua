@@ -53,6 +53,7 @@ local FIRST_MESSAGE_MS = 1000 -- a unit that was just woken waits at least this 
 ---@field has_warned? boolean the warning about a large state has been logged
 ---@field alarms? table<string, dozor.failover.Alarm>
 ---@field has_new_alarms? boolean the alarms differ from those in the record
+---@field has_added_alarm? boolean the running turn has set an alarm, so the record may have grown
 ---@field firing? { name: string, tries: integer } the alarm whose turn is running
 ---@field timer? any
 ---@field timer_at? number when the timer expires, on the clock of `core.now`

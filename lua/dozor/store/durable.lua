@@ -13,6 +13,7 @@ local M = {}
 
 local pack = core.pack
 local WARN_BYTES, MAX_BYTES = 64 * 1024, 1024 * 1024
+M.MAX_BYTES = MAX_BYTES
 
 local function is_list_of_names(value)
   if type(value) ~= "table" or #value == 0 then return false end

@@ -100,6 +100,8 @@ end
 
 function endings.no_reply() end
 
+function endings.kill() dozor.kill(dozor.self()) end
+
 function endings.raise(state)
   state.violation = UNSAVED
   error "a planned crash in a crowd"

@@ -209,6 +209,7 @@ function features.crowd(key, client)
   }
   if specs.may_crash(supervisor_of(key)) then
     table.insert(calls, function() count(key, { add = true, ending = "raise" }) end)
+    if not mix.is_graceful then table.insert(calls, function() count(key, { work_ms = 1, ending = "kill" }) end) end
   end
   local monitors = {}
   while #calls > 2 do monitors[select(2, dozor.spawn(table.remove(calls, random(#calls)), {}, { monitor = true }))] = true end

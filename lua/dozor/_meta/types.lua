@@ -188,7 +188,8 @@
 ---A child goes to sleep after this long without a message. Valid only for `supervisor.ensure` with a
 ---`child_template`. The default is "infinity".
 ---@field idle_timeout? dozor.Time
----The maximum number of children that one node may run. Valid only for `supervisor.ensure` with a
+---The maximum number of children that one node may run. At the limit, the child that has been idle longest
+---goes to sleep to make room, if it is durable or `idle_timeout` is set. Valid only for `supervisor.ensure` with a
 ---`child_template`. The default is 100000.
 ---@field max_children? integer
 ---Redistributes the children across the nodes 10 s after the set of nodes last changed. Valid only for
@@ -517,7 +518,7 @@
 ---| "noproc" The process does not exist. For an address: the child is stopped.
 ---| "not_in_simulation" The operation is not available under `dozor test` or `dozor sim`.
 ---| "out_of_memory" An allocation failed, or a worker exceeded `worker_memory_mb`.
----| "overloaded" A mailbox, a queue or a send buffer is full, or a node has reached `max_children`.
+---| "overloaded" A mailbox, queue, buffer or node is full, or a child could not answer in time.
 ---| "owned_elsewhere" Another process owns this child's saved state.
 ---The external program run by the `program` behaviour has failed. Field: `exit_code` or `signal`.
 ---| "program_ended"

@@ -3,6 +3,7 @@
 #include "base/alloc.h"
 #include "base/err.h"
 #include "proc/deadline.h"
+#include "proc/delay.h"
 #include "proc/request.h"
 #include "proc/send.h"
 #include "term/read.h"
@@ -134,6 +135,15 @@ void handover_end(struct thread *t, struct proc *p)
     p->role &= (uint8_t)~ROLE_LEAVING;
 }
 
+void handover_expire(struct thread *t, struct proc *p, uint64_t ref)
+{
+    if (!p->handover || p->handover->ref != ref || (p->flags & (PROC_STOP_MAILED | PROC_EXITING)))
+        return;
+    handover_end(t, p);
+    if (mailbox_peek(&p->mail))
+        process_ready(t, p);
+}
+
 struct mailbox *handover_aside(const struct proc *p)
 {
     return &p->handover->aside;
@@ -184,6 +194,9 @@ static int take_request(struct thread *t, struct proc *p, const struct msg *m)
     h->requester = m->from;
     h->ref = m->ref;
     h->group = read_group(t->rt, m);
+    int64_t limit_ms;
+    if (read_find_int(m->data, m->len, "limit_ms", &limit_ms) && limit_ms >= 0)
+        delay_notice(t, p->pid, REQ_END_HANDOVER, m->ref, (uint64_t)limit_ms);
     if (h->state == HANDOVER_SERVING || h->state == HANDOVER_HOLDING)
         h->state = holds ? HANDOVER_HOLDING : HANDOVER_SERVING;
     return OK;

@@ -12,7 +12,7 @@
  *  - calls from the group that moves with it, which cannot get ready or stop without the replies;
  *  - when it is told to stop, the calls and casts that were sent to its pid.
  *
- * REQ_HAND_OVER is { mode =, root = }. The group consists of the descendants of the supervisor `root`. If
+ * REQ_HAND_OVER is { mode =, root =, limit_ms = }. The group consists of the descendants of the supervisor `root`. If
  * `root` is true or on another node, it consists of the processes that other nodes supervise.
  *
  *   "serve"    While the process has deferred calls, it goes on taking all messages, because a reply may
@@ -21,7 +21,8 @@
  *              the earlier ones are answered.
  *   "cancel"   The process takes all messages again.
  *
- * A later request replaces an earlier one. A process that runs a function has no turns, so it is always
+ * With `limit_ms`, the handover cancels itself after that time, because the requester may have been killed or
+ * cut off. A later request replaces an earlier one. A process that runs a function has no turns, so it is always
  * ready. A supervisor replies false. */
 #ifndef PROC_HANDOVER_H
 #define PROC_HANDOVER_H
@@ -35,6 +36,8 @@ void handover_request(struct thread *t, struct proc *p, struct msg *m);
 void handover_sift(struct thread *t, struct proc *p);
 /* Ends the handover of a process that has ROLE_LEAVING, and returns its messages to the mailbox. */
 void handover_end(struct thread *t, struct proc *p);
+/* Cancels the handover if `ref` is its latest request, unless the process is stopping. */
+void handover_expire(struct thread *t, struct proc *p, uint64_t ref);
 /* Returns the messages that a process with ROLE_LEAVING has set aside. */
 struct mailbox *handover_aside(const struct proc *p);
 

@@ -275,6 +275,25 @@ static void on_request(struct thread *t, struct proc *p, struct msg *m)
     msg_free(m);
 }
 
+static void on_notice(struct thread *t, struct proc *p, struct msg *m)
+{
+    switch (m->code) {
+    case REQ_BREAK_OFF:
+        on_break_off(t, p, m);
+        break;
+    case REQ_END_HANDOVER:
+        handover_expire(t, p, m->ref);
+        break;
+    case REQ_END_ORPHAN:
+        process_kill_orphan(t, p);
+        break;
+    default:
+        process_mail(t, p, m);
+        return;
+    }
+    msg_free(m);
+}
+
 /* The call may still be in the mailbox. The notice is queued after it, so the process sees the call first. */
 static void mail_abandoned(struct thread *t, struct proc *p, struct ref from)
 {
@@ -464,15 +483,7 @@ void process_deliver(struct thread *t, struct proc *p, struct msg *m)
         on_request(t, p, m);
         break;
     case MSG_NOTICE:
-        if (m->code != REQ_BREAK_OFF && m->code != REQ_END_ORPHAN) {
-            process_mail(t, p, m);
-            break;
-        }
-        if (m->code == REQ_BREAK_OFF)
-            on_break_off(t, p, m);
-        else
-            process_kill_orphan(t, p);
-        msg_free(m);
+        on_notice(t, p, m);
         break;
     case MSG_SPAWN: /* the slot is already in use, so this SPAWN is invalid */
     case MSG_NODE_LOST:

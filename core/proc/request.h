@@ -84,6 +84,7 @@ enum request {
     /* NOTICE to any process: handle the STOP in the mailbox now. Either half of the STOP's timeout has
      * elapsed, or the process is still waiting for a reply (ref) from the STOP's sender. */
     REQ_BREAK_OFF,
+    REQ_END_HANDOVER, /* NOTICE to any process: the time limit of its REQ_HAND_OVER `ref` has passed */
     REQ_END_ORPHAN, /* NOTICE to any process: its supervisor is gone, and its shutdown timeout has expired */
     /* To a listener: nil -> nil, after the listener has stopped accepting and its connections have ended. As
      * a NOTICE to a connection: respond to the requests already received, then close. */

@@ -14,6 +14,7 @@ local M = {}
 
 local SERVE_MS = 1000
 local FIRST_HOLD_MS, LONGEST_HOLD_MS = 500, 8000
+local STOP_WITHIN_MS = 5000 -- a process that has not been stopped this long after the deadline carries on
 local LAST_ROUND_MS = 100 -- the minimum timeout, so that a request at the deadline can still get a reply
 
 ---@class dozor.failover.Handover
@@ -25,7 +26,8 @@ local function time_left(handover) return math.max(handover.deadline - core.now(
 
 --- Returns "ready", "busy" or "supervisor". A process that has exited is ready.
 local function request_handover(handover, pid, mode, timeout_ms)
-  local options = { mode = mode, root = handover.root }
+  local options =
+    { mode = mode, root = handover.root, limit_ms = math.ceil(time_left(handover)) + STOP_WITHIN_MS }
   local ok, reply = pcall(request.call, pid, request.HAND_OVER, options, timeout_ms)
   if ok then return reply and "ready" or "supervisor" end
   return reply.code == "timeout" and "busy" or "ready"

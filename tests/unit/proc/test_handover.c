@@ -4,6 +4,8 @@
 #include "proc/request.h"
 #include "stepped_runtime.h"
 
+#define LIMIT_MS 1000
+
 /* 'a' is the process that moves. 'k' asks it to get ready, and 'c' calls it. */
 struct fixture {
     struct stepped_runtime runtime;
@@ -25,7 +27,8 @@ static void ask(struct fixture *s, const char *mode)
     struct build b;
     buf_init(&buf);
     build_init(&b, &buf);
-    build_map(&b, 1);
+    build_map(&b, 2);
+    build_kint(&b, "limit_ms", LIMIT_MS);
     build_kstring(&b, "mode", mode);
     assert_int_equal(build_done(&b), 0);
     struct msg *m = msg_new_copy(MSG_REQUEST, buf.data, buf.len);
@@ -109,12 +112,31 @@ static void a_process_with_a_deferred_call_serves_or_holds_until_the_caller_has_
     stepped_fini(&s.runtime);
 }
 
+static void a_handover_that_nobody_completes_ends_after_the_limit_of_its_latest_request(void **state)
+{
+    (void)state;
+    struct fixture s;
+    fixture_init(&s);
+    ask(&s, "serve");
+    stepped_turn(&s.runtime);
+    stepped_pass_ms(&s.runtime, LIMIT_MS / 2);
+    ask(&s, "serve");
+    cast(&s, 1, MSG_ADDRESSED);
+    stepped_turn(&s.runtime);
+    stepped_pass_ms(&s.runtime, LIMIT_MS - 1);
+    stepped_expect(&s.runtime, "k reply true;k reply true;");
+    stepped_pass_ms(&s.runtime, 1);
+    stepped_expect(&s.runtime, "a cast 1;");
+    stepped_fini(&s.runtime);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_process_handles_what_was_sent_to_its_pid_and_returns_the_rest),
         cmocka_unit_test(a_cancelled_handover_keeps_the_order_of_the_messages),
         cmocka_unit_test(a_process_with_a_deferred_call_serves_or_holds_until_the_caller_has_left),
+        cmocka_unit_test(a_handover_that_nobody_completes_ends_after_the_limit_of_its_latest_request),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -151,6 +151,25 @@ static void overflow(void *ctx, struct thread *t, struct pid pid)
         emit_overflow(host, t, pid);
 }
 
+static void overloaded(void *ctx, struct thread *t, const struct proc *p)
+{
+    struct host *host = ctx;
+    struct buf buf;
+    struct build b;
+    log_warn(host->rt.log, "a child is overloaded, and refuses calls that it cannot answer in time",
+             LOG_IF("child", p->path), NULL);
+    buf_init(&buf);
+    build_init(&b, &buf);
+    build_map(&b, 3);
+    build_kstring(&b, "type", "child_overloaded");
+    build_key(&b, "pid");
+    build_pid_of(&b, &host->rt.nodes, p->pid);
+    build_kstring(&b, "who", p->path);
+    if (build_done(&b) == OK)
+        events_emit(t, buf.data, buf.len);
+    buf_fini(&buf);
+}
+
 static void release(void *ctx, struct thread *t, struct pid owner, const uint8_t *functions, size_t len)
 {
     (void)ctx;
@@ -183,6 +202,7 @@ static void fill_ports(struct host *host)
     p->thread_message = thread_message;
     p->release = release;
     p->overflow = overflow;
+    p->overloaded = overloaded;
     p->child_path = child_path;
     p->crashed = process_ended;
     cluster_fill_ports(host->cluster.cluster, p);

@@ -1,11 +1,10 @@
 #include "proc/deadline.h"
 
 #include "base/err.h"
-#include "base/log.h"
 #include "proc/send.h"
 
-#define LONGEST_MS   (1u << 30) /* keeps differences of 32-bit times unambiguous */
-#define LOG_EVERY_MS 10000u
+#define LONGEST_MS      (1u << 30) /* keeps differences of 32-bit times unambiguous */
+#define REPORT_EVERY_MS 5000u
 
 static int32_t ms_until(uint32_t time_ms, uint64_t now_ms)
 {
@@ -37,13 +36,13 @@ static bool has_waiting_call(const struct proc *p)
     return m != NULL;
 }
 
-static void log_overload(struct thread *t, const struct proc *p, uint64_t now_ms)
+static void report_overload(struct thread *t, const struct proc *p, uint64_t now_ms)
 {
-    if (now_ms < t->overload_log_ms)
+    const struct ports *ports = &t->rt->ports;
+    if (now_ms < t->overload_due_ms || !ports->overloaded)
         return;
-    t->overload_log_ms = now_ms + LOG_EVERY_MS;
-    log_warn(t->rt->log, "a child is overloaded, and refuses calls that it cannot answer in time",
-             LOG_IF("child", p->path), NULL);
+    t->overload_due_ms = now_ms + REPORT_EVERY_MS;
+    ports->overloaded(ports->ctx, t, p);
 }
 
 bool deadline_shed_if_late(struct thread *t, struct proc *p, struct msg *call)
@@ -53,7 +52,7 @@ bool deadline_shed_if_late(struct thread *t, struct proc *p, struct msg *call)
     if (has_caller && ms_until(call->expires_ms, now_ms) >= 0) {
         if (ms_until(call->sheds_ms, now_ms) >= 0 || !has_waiting_call(p))
             return false;
-        log_overload(t, p, now_ms);
+        report_overload(t, p, now_ms);
     }
     /* A caller whose timer is late may still be waiting, so even an expired call gets a reply. */
     proc_send_error(

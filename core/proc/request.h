@@ -103,6 +103,6 @@ enum event_use {
 #define EVENT_TYPES                                                                                          \
     "supervisor_started", "supervisor_stopped", "child_started", "child_stopped", "child_restarted",         \
         "child_migrated", "child_pending", "node_failure_detected", "node_up", "node_down",                  \
-        "mailbox_overflow", "long_turn", "worker_stuck", "operator", "store_unavailable"
+        "mailbox_overflow", "child_overloaded", "long_turn", "worker_stuck", "operator", "store_unavailable"
 
 #endif

@@ -66,7 +66,7 @@ struct thread {
     /* Cached time, updated once per scheduler round; accurate enough for timeouts, but not for
      * measurements. */
     uint64_t now_ns;
-    uint64_t overload_log_ms;   /* the earliest time of the next log line about shed calls (deadline.h) */
+    uint64_t overload_due_ms;   /* the earliest time of the next report of refused calls (deadline.h) */
     void *sched;                /* struct worker */
     void *vm;                   /* struct vm, NULL on the system thread */
     _Atomic uint64_t lua_bytes; /* last measured size of this thread's Lua state; any thread may read it */
@@ -130,6 +130,8 @@ struct ports {
     void (*child_path)(void *ctx, struct pid pid, struct buf *out);
     /* Reports that a full mailbox rejected a message. The implementation limits the rate of reports. */
     void (*overflow)(void *ctx, struct thread *t, struct pid pid);
+    /* Reports that a child is refusing calls (deadline.h). May be NULL. */
+    void (*overloaded)(void *ctx, struct thread *t, const struct proc *proc);
     /* Called when a process exits, with its exit reason. May be NULL. */
     void (*crashed)(void *ctx, struct thread *t, struct proc *proc, struct blob *reason);
 };

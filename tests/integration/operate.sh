@@ -454,6 +454,23 @@ LUA
   run 0 "$dozor" kill app/x --node "local-$started"
 }
 
+status_and_the_log_name_an_overloaded_child() {
+  write behaviors/slow.lua <<<'return { init = function() return {} end, handle_call = function() return require("dozor").sleep(20) end }'
+  write crowd.lua <<'LUA'
+local dozor = require "dozor"
+dozor.supervisor.ensure { name = "gates", child_template = { behavior = "slow" } }
+for _ = 1, 50 do
+  dozor.spawn(function()
+    while true do pcall(dozor.call, dozor.address("gates", "north"), "enter", 400) end
+  end)
+end
+LUA
+  start crowd "$dozor" run "$work/crowd.lua"
+  wait_until 20 says crowd "cannot answer in time child=gates/north" || fail "the log does not name the child"
+  wait_until 10 tells "gates/north  is overloaded" status --node "local-$started" || fail "status does not name the child"
+  run 1 "$dozor" status --node "local-$started"
+}
+
 status_and_the_log_name_the_child_that_blocks_a_worker() {
   write behaviors/blocker.lua <<LUA
 return { init = function() return 0 end, handle_cast = function(how)
@@ -539,6 +556,7 @@ nodes_lists_the_members_and_their_status() {
 }
 
 run_tests \
+  status_and_the_log_name_an_overloaded_child \
   status_and_the_log_name_the_child_that_blocks_a_worker \
   an_ended_root_is_remembered_until_it_runs_again \
   an_error_table_is_shown_with_its_contents \

@@ -475,6 +475,7 @@
 ---| "node_up" A node has joined, or is reachable again. Fields: `node_id`, `incarnation`, `reason`.
 ---| "node_down" A node has left or is lost. Fields: `node_id`, `incarnation`, `reason`.
 ---| "mailbox_overflow" A full mailbox has dropped messages. Fields: `pid`, `messages`, `bytes`, `dropped`.
+---| "child_overloaded" A child is refusing calls that it cannot answer in time. Fields: `pid`, `who`.
 ---A long-running handler is blocking its worker. Fields: `worker`, `pid`, `who`, `turn_ms`, `traceback`.
 ---| "long_turn"
 ---A worker could not be interrupted, and its processes have been ended. Fields: `worker`, `pid`, `who`,

@@ -17,6 +17,7 @@ local util = require "dozor.runtime.util"
 local M = {}
 
 local QUERY_MS = 1400 -- the time budget of one query
+local OVERLOAD_MS = 10000 -- how long an overload is reported; its event is repeated twice as often
 local EXAMPLES = 3 -- how many children are named for each status
 
 local function history(types, since)
@@ -330,6 +331,7 @@ function M.summary()
     if is_notable then found.notable[#found.notable + 1] = entry end
   end)
   found.fullest = M.processes({ by = "mailbox", limit = 1 }).list[1]
+  found.overloads = history({ "child_overloaded" }, core.wall_ms() - OVERLOAD_MS)
   found.lost = lost_nodes()
   found.ended = recent_ends()
   found.store = store_error()

@@ -66,6 +66,15 @@ local function check_mailbox(add, process)
   add(weight, subject, text.plural(process.mailbox, "message") .. " waiting", "dozor ps")
 end
 
+local function check_overloads(add, events)
+  local seen = {}
+  for _, event in ipairs(events) do
+    local who = event.who or event.pid
+    if not seen[who] then add(MAILBOX_FULL, who, "is overloaded, and refuses calls", "dozor ps") end
+    seen[who] = true
+  end
+end
+
 local function check_workers(add, node, found)
   for _, turn in ipairs(found.long_turns) do
     local form = "has been blocking a worker on %s for %s; other processes on that worker are waiting"
@@ -95,6 +104,7 @@ local function check_node(add, node, found)
     add(GAVE_UP, node, text.line(err.message, 160), "dozor logs")
   end
   check_mailbox(add, found.fullest)
+  check_overloads(add, found.overloads)
 end
 
 local function check_lost(add, lost)

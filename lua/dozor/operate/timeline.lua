@@ -75,6 +75,7 @@ local FORMATS = {
     return e.pid,
       ("mailbox full at %s, %s dropped"):format(text.plural(e.messages, "message"), text.number(e.dropped))
   end,
+  child_overloaded = function(e) return e.who or e.pid, "is overloaded, and refuses calls" end,
   long_turn = function(e) return e.who or e.pid or "?", "is blocking its worker in a slow callback" end,
   worker_stuck = function(e)
     return "worker " .. tostring(e.worker),

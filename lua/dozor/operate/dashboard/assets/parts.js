@@ -25,6 +25,7 @@ const OF_STATE = {
   sleeping: 'sleep', absent: 'sleep', failing: 'bad', missing: 'wait', unreachable: 'bad', unknown: 'warn',
   node_up: 'fine', node_down: 'bad', supervisor_started: 'start', supervisor_stopped: 'stop', child_started: 'start', child_stopped: 'stop',
   child_restarted: 'turn', child_migrated: 'move', child_pending: 'wait', process_crashed: 'bad', mailbox_overflow: 'warn',
+  child_overloaded: 'warn',
   long_turn: 'warn', worker_stuck: 'bad', store_unavailable: 'bad', operator: 'hand'
 }
 

@@ -119,7 +119,7 @@ function immediate.forget_registration(name)
   if not me.registrations[name] then peers.kinds[name] = nil end
 end
 
-function immediate.refusal(request) return { cause = units.refusal(request) } end
+function waiting.refusal(request) return { cause = units.refusal_of_move(request) } end
 
 waiting.start = units.start
 waiting.change = units.change

@@ -342,6 +342,16 @@ function M.refusal(request)
   end
 end
 
+--- Like `refusal`, for a unit that is about to move here. Waits while it makes room for the unit, unless the
+--- move is only for balance.
+---@param request dozor.failover.Request
+---@return dozor.Error?
+function M.refusal_of_move(request)
+  local refusal = M.refusal(request)
+  if not refusal or refusal.code ~= "overloaded" or request.cause == "rebalance" then return refusal end
+  if not eviction.make_room(request.name, M.key(request.name, request.id)) then return refusal end
+end
+
 --- Returns the cause of a failed start, if that cause means that another node might succeed.
 local function declining_cause(err)
   while type(err) == "table" do

@@ -292,6 +292,13 @@ test("a call to an address is not started after its timeout, but a call to a pid
   test.equal(dozor.call(child, {}).n, 10)
 end)
 
+test("a drain makes room on nodes that are full of idle children", function()
+  local b = three_nodes { max_children = 2 }
+  spread(30)
+  local moves = call_coordinator(b, "drain", true)
+  test.equal({ #moves, moves[1].kind, moves[2].kind }, { 2, "moved", "moved" })
+end)
+
 local function tree_on(node, selector)
   local children = {}
   for i, id in ipairs { "first", "second" } do children[i] = { id = id, behavior = "room", node_selector = selector } end

@@ -60,7 +60,7 @@ local function log_start(path, cause)
   if log_lines <= MAX_LOG_LINES then
     log.error("a child failed to start", { child = path, cause = errors.reason_text(cause) })
   elseif log_lines == MAX_LOG_LINES + 1 then
-    log.error "more children failed to start; further failures are not logged (see dozor status)"
+    log.error "more children failed to start; further failures are not logged for 5 s (see dozor status)"
   end
 end
 

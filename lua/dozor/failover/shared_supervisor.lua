@@ -71,7 +71,8 @@ function M.ensure(spec)
   if coordinator.runs() and coordinator.call("is_ensured", name) then return name end
   if core.is_clustered() and not client.shared() then
     local text = "in a cluster, supervisor.ensure requires a store that all nodes share: PostgreSQL "
-      .. "(--store postgresql://...), or the SQLite file of dozor up. Without one, use supervisor.start"
+      .. "(--store postgresql://...), or the SQLite file of dozor up. A directory under dozor run, and "
+      .. "the memory store, are never shared. Without a shared store, use supervisor.start"
     invalid("store", text)
   end
   local coordinator_pid = coordinator.pid()

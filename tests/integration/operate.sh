@@ -193,7 +193,7 @@ an_interrupted_drain_moves_no_more_children() {
   kill "$started"
   wait_until 10 gone "$started" || fail "the command did not exit"
   touch "$work/go-x" "$work/go-y"
-  run 0 "$dozor" call gates/x where
+  wait_until 10 tells "a@" call gates/x where || fail "the first child did not start"
   run 0 "$dozor" restart tariffs --node a # gives a drain that went on time to move y
   run 0 "$dozor" call gates/y where
   expect out "b@"

@@ -189,8 +189,8 @@
 ---`child_template`. The default is "infinity".
 ---@field idle_timeout? dozor.Time
 ---The maximum number of children that one node may run. At the limit, the child that has been idle longest
----goes to sleep to make room, if it is durable or `idle_timeout` is set. Valid only for `supervisor.ensure` with a
----`child_template`. The default is 100000.
+---goes to sleep to make room, if it is durable or `idle_timeout` is set. Valid only for `supervisor.ensure`
+---with a `child_template`. The default is 100000.
 ---@field max_children? integer
 ---Redistributes the children across the nodes 10 s after the set of nodes last changed. Valid only for
 ---`supervisor.ensure`.

@@ -83,8 +83,8 @@ function dozor.send(dest, msg) end
 ---
 ---A call to an address finds or starts the child, and waits while the child is moving or restarting. Without
 ---the `retry` or `id` option, the call fails with `call_failed` if the child's node is lost before the child
----replies. The call fails with `overloaded`, and is not handled, if it has spent more than half its timeout in
----the child's mailbox and other calls are waiting behind it.
+---replies. The call fails with `overloaded`, and is not handled, if it has spent more than half its timeout
+---in the child's mailbox and other calls are waiting behind it.
 ---
 ---Raises `timeout`, `noproc`, `noconnection`, `overloaded`, `unhandled_call` and `call_failed` (with
 ---`reason`). Raises `bad_argument` if a process calls itself. A call to an address can also raise

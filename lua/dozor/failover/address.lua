@@ -33,6 +33,14 @@ end
 --- The errors which guarantee that the call was not handled.
 local NOT_HANDLED = { deadlock = true, overloaded = true }
 
+--- Raises `call_failed` in place of an error that would wrongly suggest that an earlier attempt was not
+--- handled.
+local function check_retry_error(err, address)
+  if not NOT_HANDLED[err.code] then return end
+  local message = "the call was interrupted, and its retry failed: " .. err.message
+  errors.raise("call_failed", message, { dest = address, reason = err })
+end
+
 --- Raises the error of an attempt, unless the call may be retried. `repeats` is the number of retries left,
 --- or false if the call is not safe to repeat. The limit keeps a call that crashes its node from crashing
 --- every node. A call cannot cause the loss of a lease, so a retry after `fenced` is not counted.
@@ -56,10 +64,7 @@ local function after_failure(err, address, timeout_ms, repeats, may_have_run)
     local message = "the connection to the node was lost before the reply arrived"
     errors.raise("call_failed", message, { dest = address, reason = "noconnection" })
   end
-  if may_have_run and NOT_HANDLED[err.code] then
-    local message = "the call was interrupted, and its retry failed: " .. err.message
-    errors.raise("call_failed", message, { dest = address, reason = err })
-  end
+  if may_have_run then check_retry_error(err, address) end
   err.dest = address
   error(err, 0)
 end
@@ -71,6 +76,7 @@ local function call_slowly(address, message, timeout_ms, deadline, has_id, repea
     local request = { address = address, gone = gone, deadline = deadline }
     core.describe_wait("route", address)
     local is_found, pid = pcall(send, core.router(), request, math.max(deadline - now(), 0))
+    if not is_found and may_have_run then check_retry_error(pid, address) end
     if not is_found then after_failure(pid, address, timeout_ms, false, may_have_run) end
     if now() >= deadline and timeout_ms > 0 then fail_timeout(address, timeout_ms) end
     if is_found then

@@ -299,6 +299,19 @@ test("a drain makes room on nodes that are full of idle children", function()
   test.equal({ #moves, moves[1].kind, moves[2].kind }, { 2, "moved", "moved" })
 end)
 
+test("a retry that finds no room fails with call_failed, because the first attempt may have been handled", function()
+  local b = test.start_node()
+  S.ensure { name = "rooms", child_template = { behavior = "room" }, max_children = 1 }
+  wait_for_lease(b)
+  local id = id_on(b)
+  S.ensure_child("rooms", "always on") -- takes the place of an idle child
+  S.restart_child("rooms", "always on", dozor.node())
+  local call = begin_call(room(id), { sleep = 1000 }, { id = "1" })
+  test.equal(where "always on", dozor.node())
+  test.crash_node(b)
+  test.equal(call(), "call_failed")
+end)
+
 local function tree_on(node, selector)
   local children = {}
   for i, id in ipairs { "first", "second" } do children[i] = { id = id, behavior = "room", node_selector = selector } end

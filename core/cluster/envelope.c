@@ -5,7 +5,6 @@
 #include "base/err.h"
 #include "net/transport.h"
 #include "net/wire.h"
-#include "proc/deadline.h"
 #include "proc/names.h"
 
 enum whose {
@@ -83,6 +82,12 @@ static int put_name(struct buf *out, const char *name, size_t len)
     return err ? err : buf_append(out, name, len);
 }
 
+static int put_deadline(struct buf *out, struct deadline deadline)
+{
+    int err = buf_append_u32(out, deadline.remaining_ms);
+    return err ? err : buf_append_u32(out, deadline.patience_ms);
+}
+
 int envelope_encode(struct buf *out, const struct envelope_ends *ends, const struct msg *msg,
                     const char *name, size_t name_len, uint64_t now_ms)
 {
@@ -92,7 +97,7 @@ int envelope_encode(struct buf *out, const struct envelope_ends *ends, const str
     err = err ? err : buf_append_u32(out, kind << 24 | flags << 16 | msg->code);
     err = err ? err : buf_append_u64(out, msg->ref);
     if (!err && has_deadline_field(kind, flags))
-        err = buf_append_u32(out, deadline_remaining_ms(msg, now_ms));
+        err = put_deadline(out, deadline_get(msg, now_ms));
     err = err ? err : put_pid(out, ends, msg->from);
     err = err ? err : name ? put_name(out, name, name_len) : put_pid(out, ends, msg->to);
     return err ? err : buf_append(out, msg->data, msg->len);
@@ -218,7 +223,11 @@ int envelope_decode(const struct envelope_ends *ends, const uint8_t *data, size_
     uint8_t kind = wire_u8(&w), flags = wire_u8(&w);
     uint16_t code = wire_u16(&w);
     uint64_t ref = wire_u64(&w);
-    out->remaining_ms = has_deadline_field(kind, flags) ? wire_u32(&w) : 0;
+    out->deadline = (struct deadline){0};
+    if (has_deadline_field(kind, flags)) {
+        out->deadline.remaining_ms = wire_u32(&w);
+        out->deadline.patience_ms = wire_u32(&w);
+    }
     uint8_t whose = wire_u8(&w);
     out->msg = NULL;
     if (w.bad)

@@ -1,9 +1,9 @@
 /* envelope.h - the wire format of a message between processes of two nodes.
  * Threads: any; pure.
  *
- *     u8 frame, u8 kind, u8 flags, u16 code, u64 ref, [u32 remaining], from, to, payload (one term, or nothing)
+ *     u8 frame, u8 kind, u8 flags, u16 code, u64 ref, [deadline], from, to, payload (one term, or nothing)
  *
- * Only a call to an address has `remaining`: the milliseconds until its deadline, or 0 if it has none.
+ * Only a call to an address has a deadline, which consists of the two u32 fields of struct deadline.
  *
  * A pid on the sending or receiving node is encoded as three fields: the node (one byte), the slot (u32) and
  * the generation (u32). Any other pid is encoded in its string form. If the receiver is addressed by its
@@ -12,6 +12,7 @@
 #define CLUSTER_ENVELOPE_H
 
 #include "base/buf.h"
+#include "proc/deadline.h"
 #include "proc/message.h"
 #include "proc/rt.h"
 
@@ -56,7 +57,7 @@ struct envelope {
     size_t name_len;
     const uint8_t *payload;
     size_t payload_len;
-    uint32_t remaining_ms; /* 0 if the message has no deadline */
+    struct deadline deadline;
 };
 /* Decodes an envelope. `data` starts after the frame byte. If `block` is not NULL, the message takes
  * ownership of it (see net/transport.h); otherwise the bytes are copied. Returns ERR_FORMAT if the peer

@@ -11,21 +11,30 @@ static int32_t ms_until(uint32_t time_ms, uint64_t now_ms)
     return (int32_t)(time_ms - (uint32_t)now_ms);
 }
 
-void deadline_set(struct msg *call, uint64_t now_ms, uint64_t timeout_ms)
+struct deadline deadline_of_timeout(uint64_t timeout_ms, uint64_t remaining_ms)
 {
-    if (timeout_ms > LONGEST_MS)
-        return;
-    uint32_t expires_ms = (uint32_t)(now_ms + timeout_ms);
-    call->expires_ms = expires_ms ? expires_ms : 1;
-    call->sheds_ms = (uint32_t)(now_ms + timeout_ms / 2);
+    if (timeout_ms > LONGEST_MS || remaining_ms > LONGEST_MS)
+        return (struct deadline){0};
+    return (struct deadline){remaining_ms ? (uint32_t)remaining_ms : 1, (uint32_t)(timeout_ms / 2)};
 }
 
-uint32_t deadline_remaining_ms(const struct msg *call, uint64_t now_ms)
+void deadline_set(struct msg *call, uint64_t now_ms, struct deadline deadline)
+{
+    if (!deadline.remaining_ms)
+        return;
+    uint32_t expires_ms = (uint32_t)now_ms + deadline.remaining_ms;
+    call->expires_ms = expires_ms ? expires_ms : 1;
+    call->sheds_ms = (uint32_t)now_ms + deadline.patience_ms;
+}
+
+struct deadline deadline_get(const struct msg *call, uint64_t now_ms)
 {
     if (!call->expires_ms)
-        return 0;
+        return (struct deadline){0};
     int32_t remaining_ms = ms_until(call->expires_ms, now_ms);
-    return remaining_ms > 0 ? (uint32_t)remaining_ms : 1;
+    int32_t patience_ms = ms_until(call->sheds_ms, now_ms);
+    return (struct deadline){remaining_ms > 0 ? (uint32_t)remaining_ms : 1,
+                             patience_ms > 0 ? (uint32_t)patience_ms : 0};
 }
 
 static bool has_waiting_call(const struct proc *p)
@@ -62,10 +71,8 @@ bool deadline_shed_if_late(struct thread *t, struct proc *p, struct msg *call)
     return true;
 }
 
-void deadline_excuse(struct thread *t, struct proc *p)
+void deadline_excuse(struct proc *p)
 {
-    uint64_t now_ms = env_now_ms(t->rt->env);
     for (struct msg *m = mailbox_peek(&p->mail); m; m = msg_next(m))
-        if (m->expires_ms)
-            m->sheds_ms = (uint32_t)now_ms + deadline_remaining_ms(m, now_ms) / 2;
+        m->sheds_ms = m->expires_ms;
 }

@@ -15,10 +15,17 @@
 
 #include "proc/proc.h"
 
-/* Gives a call a deadline. A timeout of more than 12 days counts as none. */
-void deadline_set(struct msg *call, uint64_t now_ms, uint64_t timeout_ms);
-/* Returns the time until the call's deadline, which is at least 1, or 0 if the call has no deadline. */
-uint32_t deadline_remaining_ms(const struct msg *call, uint64_t now_ms);
+/* A call's times, relative to now. */
+struct deadline {
+    uint32_t remaining_ms; /* until its caller stops waiting; 0: the call has no deadline */
+    uint32_t patience_ms;  /* until it is refused if another call waits behind it */
+};
+
+/* Returns the deadline of a call that has `remaining_ms` of its timeout left, because the rest was spent while
+ * the child was starting or moving. A timeout of more than 12 days counts as none. */
+struct deadline deadline_of_timeout(uint64_t timeout_ms, uint64_t remaining_ms);
+void deadline_set(struct msg *call, uint64_t now_ms, struct deadline deadline);
+struct deadline deadline_get(const struct msg *call, uint64_t now_ms);
 
 bool deadline_shed_if_late(struct thread *t, struct proc *p, struct msg *call);
 /* Call after taking a call from the mailbox. If the call must not be started, fails it with `overloaded`,
@@ -29,7 +36,7 @@ static inline bool deadline_shed(struct thread *t, struct proc *p, struct msg *c
 }
 
 /* Call when a process has been held up by something other than its own work, such as an unavailable store.
- * The calls in its mailbox are then treated as if they had just arrived, with the time that they have left. */
-void deadline_excuse(struct thread *t, struct proc *p);
+ * The calls that are in its mailbox now are then refused only if their callers stop waiting. */
+void deadline_excuse(struct proc *p);
 
 #endif

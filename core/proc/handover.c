@@ -128,7 +128,7 @@ void handover_sift(struct thread *t, struct proc *p)
 void handover_end(struct thread *t, struct proc *p)
 {
     restore(p);
-    deadline_excuse(t, p);
+    deadline_excuse(p);
     reply_to_requester(t, p);
     mem_free(p->handover);
     p->handover = NULL;

@@ -28,7 +28,7 @@ void lease_resume(struct thread *t, struct proc *p)
     if (!(p->role & ROLE_PAUSED))
         return;
     p->role &= (uint8_t)~ROLE_PAUSED;
-    deadline_excuse(t, p);
+    deadline_excuse(p);
     list_remove(&p->run);
     process_enqueue(t, p);
 }

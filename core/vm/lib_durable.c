@@ -161,7 +161,7 @@ static int is_quiet(lua_State *L)
 /* excuse_delay(): see deadline_excuse in proc/deadline.h */
 static int excuse_delay(lua_State *L)
 {
-    deadline_excuse(vm_thread(L), vm_self(L));
+    deadline_excuse(vm_self(L));
     return 0;
 }
 

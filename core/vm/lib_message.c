@@ -264,6 +264,16 @@ static int call_idle(lua_State *L, struct vm *vm, struct proc *idle, uint64_t ti
     return run_direct_call(L, vm, idle, m, shared, timeout);
 }
 
+#define ARG_WHOLE_TIMEOUT 6 /* of call_with */
+
+static void set_deadline(lua_State *L, struct vm *vm, struct msg *m, uint64_t timeout_ns)
+{
+    uint64_t remaining_ms = timeout_ns / 1000000u;
+    lua_Number whole_ms = lua_tonumber(L, ARG_WHOLE_TIMEOUT);
+    uint64_t timeout_ms = whole_ms > 0 && whole_ms < UINT32_MAX ? (uint64_t)whole_ms : remaining_ms;
+    deadline_set(m, env_now_ms(vm->shared->rt->env), deadline_of_timeout(timeout_ms, remaining_ms));
+}
+
 /* Like vm_request, but for a call. core.call returns a simple reply directly, without core.result(). */
 static int call_local(lua_State *L, struct vm *vm, struct msg **take, uint64_t timeout)
 {
@@ -275,7 +285,7 @@ static int call_local(lua_State *L, struct vm *vm, struct msg **take, uint64_t t
     co->resume_with = RESUME_WITH_REPLY;
     co->wait.addressed = addressed;
     if (addressed)
-        deadline_set(m, env_now_ms(vm->shared->rt->env), timeout / 1000000u);
+        set_deadline(L, vm, m, timeout);
     activity_note_call(vm, co, addressed);
     if (pid_eq(m->to, m->from))
         activity_examine(vm, co->proc);
@@ -348,9 +358,9 @@ static int call(lua_State *L)
     return send_call(L, vm, to, NULL, given > LUA_TNIL ? timeout : ADDRESS_TIMEOUT_NS, MSG_ADDRESSED, 0);
 }
 
-/* call_with(dest, message, timeout_ms, identified, addressed) -> the same results as call(). If `identified`
+/* call_with(dest, message, timeout_ms, identified, addressed, whole_timeout_ms) -> the same results as call(). If `identified`
  * is true, the message is { id =, message = }. If `addressed` is true, `dest` is an address or the pid that
- * an address was resolved to. */
+ * an address was resolved to. `whole_timeout_ms` is given if `timeout_ms` is what remains of it. */
 static int call_with(lua_State *L)
 {
     struct vm *vm = vm_state(L);

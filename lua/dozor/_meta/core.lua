@@ -191,9 +191,10 @@ function core.call(dest, msg, timeout_ms) end
 ---@param timeout_ms? dozor.Time default 5000
 ---@param has_request_id? boolean `msg` is `{ id =, message = }`, for the wrapper in failover/owner.lua
 ---@param is_addressed? boolean `dest` is an address, or the pid that an address has led to
+---@param whole_timeout_ms? number the timeout of a call to an address, if only `timeout_ms` of it remains
 ---@return any reply
 ---@return boolean? has_reply
-function core.call_with(dest, msg, timeout_ms, has_request_id, is_addressed) end
+function core.call_with(dest, msg, timeout_ms, has_request_id, is_addressed, whole_timeout_ms) end
 
 ---Replies to a call. May yield.
 ---@param from dozor.From
@@ -731,8 +732,8 @@ function core.fence() end
 ---@return boolean
 function core.is_quiet() end
 
----Declares that this process has been held up by something other than its own work. The time that calls have
----spent in its mailbox so far does not count towards refusing them as `overloaded`.
+---Declares that this process has been held up by something other than its own work. The calls that are in its
+---mailbox now are then not refused as `overloaded`.
 function core.excuse_delay() end
 
 ---True once the host has begun to shut down.

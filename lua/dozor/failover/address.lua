@@ -24,8 +24,8 @@ local function fail_timeout(dest, timeout_ms)
 end
 
 --- Returns the reply and true, or nil and false if nothing was sent.
-local function send(dest, message, timeout_ms, has_id, by_address)
-  local reply, has_reply = call_with(dest, message, timeout_ms, has_id, by_address)
+local function send(dest, message, timeout_ms, has_id, by_address, whole_timeout_ms)
+  local reply, has_reply = call_with(dest, message, timeout_ms, has_id, by_address, whole_timeout_ms)
   if has_reply ~= nil then return reply, has_reply end
   return result(dest, timeout_ms), true
 end
@@ -80,7 +80,8 @@ local function call_slowly(address, message, timeout_ms, deadline, has_id, repea
     if not is_found then after_failure(pid, address, timeout_ms, false, may_have_run) end
     if now() >= deadline and timeout_ms > 0 then fail_timeout(address, timeout_ms) end
     if is_found then
-      local ok, reply, has_reply = pcall(send, pid, message, math.max(deadline - now(), 0), has_id, true)
+      local remaining_ms = math.max(deadline - now(), 0)
+      local ok, reply, has_reply = pcall(send, pid, message, remaining_ms, has_id, true, timeout_ms)
       if ok and has_reply then return reply end
       gone = nil
       if not ok then

@@ -282,6 +282,22 @@ for _, place in ipairs { "this node", "another node" } do
   end)
 end
 
+test("the time that calls have waited for a move does not count towards their refusal", function()
+  local b, c = three_nodes()
+  local id, replies = id_on(b), 0
+  dozor.cast(room(id), { sleep = 1500 })
+  dozor.spawn(S.restart_child, { "rooms", id, c })
+  dozor.sleep(10)
+  for _ = 1, 40 do
+    dozor.spawn(function()
+      dozor.call(room(id), { sleep = 10 }, 2000)
+      replies = replies + 1
+    end)
+  end
+  dozor.sleep(2000)
+  test.equal(replies, 40)
+end)
+
 test("a call to an address is not started after its timeout, but a call to a pid is", function()
   local b = three_nodes()
   local child = room(id_on(b))

@@ -238,9 +238,10 @@ static void a_deadline_travels_as_the_time_remaining(void **state)
     begin(&p);
     struct msg *m = message(MSG_CALL, (struct pid){0, 3, 5}, (struct pid){p.from_a.peer, 8, 9});
     m->flags = MSG_ADDRESSED;
-    deadline_set(m, NOW_MS - 300, 1000);
+    deadline_set(m, NOW_MS - 300, deadline_of_timeout(1000, 1000));
     assert_int_equal(carry(&p, m, NULL, &e, &buf), 0);
-    assert_int_equal(e.remaining_ms, 700);
+    assert_int_equal(e.deadline.remaining_ms, 700);
+    assert_int_equal(e.deadline.patience_ms, 200);
     assert_memory_equal(e.msg->data, seven, sizeof seven);
     msg_free(e.msg);
     msg_free(m);

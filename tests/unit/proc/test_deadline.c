@@ -31,7 +31,7 @@ static void queue(struct scene *s, enum msg_kind kind, uint64_t timeout_ms)
     m->to = s->child->pid;
     m->ref = 1;
     if (kind == MSG_CALL)
-        deadline_set(m, now_ms(s), timeout_ms);
+        deadline_set(m, now_ms(s), deadline_of_timeout(timeout_ms, timeout_ms));
     mailbox_push(&s->child->mail, m);
 }
 
@@ -83,9 +83,9 @@ static void an_excused_delay_does_not_count_but_the_deadline_stays(void **state)
     for (int i = 0; i < 3; i++)
         queue(&s, MSG_CALL, 100);
     stepped_pass_ms(&s.runtime, 80);
-    deadline_excuse(s.thread, s.child);
+    deadline_excuse(s.child);
     assert_true(sheds_next(&s));
-    stepped_pass_ms(&s.runtime, 10);
+    stepped_pass_ms(&s.runtime, 20);
     assert_false(sheds_next(&s));
     stepped_pass_ms(&s.runtime, 1);
     assert_true(sheds_next(&s));
@@ -97,13 +97,14 @@ static void the_remaining_time_survives_the_wrap_of_32_bits(void **state)
     (void)state;
     struct msg call = {0};
     uint64_t now = UINT32_MAX - 9;
-    deadline_set(&call, now, TIME_FOREVER / 1000000u);
-    assert_int_equal(deadline_remaining_ms(&call, now), 0);
-    deadline_set(&call, now, 100);
-    assert_int_equal(deadline_remaining_ms(&call, now + 30), 70);
-    assert_int_equal(deadline_remaining_ms(&call, now + 500), 1);
-    deadline_set(&call, now, 10);
-    assert_int_not_equal(deadline_remaining_ms(&call, now), 0);
+    deadline_set(&call, now, deadline_of_timeout(TIME_FOREVER / 1000000u, TIME_FOREVER / 1000000u));
+    assert_int_equal(deadline_get(&call, now).remaining_ms, 0);
+    deadline_set(&call, now, deadline_of_timeout(120, 100));
+    assert_int_equal(deadline_get(&call, now + 30).remaining_ms, 70);
+    assert_int_equal(deadline_get(&call, now + 30).patience_ms, 30);
+    assert_int_equal(deadline_get(&call, now + 500).remaining_ms, 1);
+    deadline_set(&call, now, deadline_of_timeout(10, 10));
+    assert_int_not_equal(deadline_get(&call, now).remaining_ms, 0);
 }
 
 int main(void)

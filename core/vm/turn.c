@@ -247,7 +247,7 @@ static int push_call(lua_State *L, struct vm *vm, struct co *co, struct msg *m, 
         return 0;
     }
     calls_add(&p->calls, m);
-    if (h->handle_call == LUA_NOREF) {
+    if (h->handle_call == LUA_NOREF && !m->code) {
         refuse_call(vm, p, m->from, m->ref);
         return 0;
     }

@@ -204,10 +204,12 @@ describe("a child of a template", function()
         wait_until(function() return dozor.now() > used_at end)
       end
       add(address "d", 1)
-      equal(ids_of(name), { "a", "b", "d" })
-      equal({ add(address "c", 1), ids_of(name) }, { 2, { "a", "c", "d" } })
+      wait_asleep(name, "c")
+      equal({ ids_of(name), add(address "c", 1) }, { { "a", "b", "d" }, 2 })
+      wait_asleep(name, "b")
       for i = 1, 200 do equal(add(address("made-up " .. i), 0), 0) end
-      equal({ add(address "a", 1), #ids_of(name) }, { 3, 3 })
+      equal(add(address "a", 1), 3)
+      wait_until(function() return #ids_of(name) <= 3 end)
     end)
   end)
 
@@ -221,8 +223,40 @@ describe("a child of a template", function()
       equal(ids_of(name), { "always on", "busy", "linked" })
       dozor.send(busy, "go")
       equal(add(address "busy", 0), 1)
-      equal({ add(address "new", 1), ids_of(name) }, { 1, { "always on", "linked", "new" } })
+      equal(add(address "new", 1), 1)
+      wait_asleep(name, "busy")
       dozor.send(helper, "done")
+    end)
+  end)
+
+  it("gets its alarm promptly although more alarms are due than max_children", function()
+    with(tills { max_children = 5 }, function(name, address)
+      local at = require("dozor.core").wall_ms() + 300
+      for i = 1, 30 do dozor.call(address("c" .. i), { "alarm", { "due", { at = at } } }) end
+      wait_until(function()
+        for i = 1, 30 do
+          if #store.saved(name .. "/c" .. i).fields.rings == 0 then return false end
+        end
+        return true
+      end)
+    end)
+  end)
+
+  it("makes room although it has no handle_call, and its terminate is slow", function()
+    local me, is_released = dozor.self(), false
+    dozor.behaviors.register("listener", {
+      durable = true,
+      init = function(id) return { id = id } end,
+      handle_cast = function(_, state) dozor.send(me, state.id) end,
+      terminate = function() wait_until(function() return is_released end) end,
+    })
+    with({ child_template = { behavior = "listener" }, max_children = 1 }, function(_, address)
+      for _, id in ipairs { "a", "b" } do
+        dozor.cast(address(id), "tell")
+        equal(expect_message(), id)
+      end
+      raises("unhandled_call", dozor.call, address "b", "get", { id = "1" })
+      is_released = true
     end)
   end)
 

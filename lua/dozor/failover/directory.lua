@@ -109,7 +109,8 @@ end
 --- Offers a free unit to one node after another, until a node does not decline it.
 ---@return dozor.failover.Outcome
 local function place(request)
-  local declined, cause, load_error = {}, nil, nil
+  local declined, expects_room = {}, false
+  local cause, load_error
   while me.registrations[request.name] do
     local node, selector_error = M.choose(request, declined)
     local profile = node and peers.get(node)
@@ -121,9 +122,11 @@ local function place(request)
     if outcome.kind ~= "declined" then return outcome end
     declined[profile.node] = true
     load_error = load_error or outcome.load_error
+    expects_room = expects_room or outcome.expects_room
     request.token = nil -- the node may have claimed the record before it declined
     if outcome.cause.code ~= "no_available_node" then cause = outcome.cause end
   end
+  if expects_room then return { kind = "retry_later" } end
   if cause and cause.code == "overloaded" then error(cause, 0) end
   if load_error then error(load_error, 0) end
   if me.is_closed and not next(peers.others) then

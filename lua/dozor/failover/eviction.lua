@@ -7,7 +7,6 @@
 
 local core = require "dozor.core"
 local claims = require "dozor.failover.claims"
-local lifecycle = require "dozor.failover.lifecycle"
 local process = require "dozor.process"
 local tasks = require "dozor.failover.tasks"
 
@@ -19,7 +18,8 @@ local REPLY_MS = 1000 -- an idle child replies at once, unless a message has jus
 local FIRST_MESSAGE_MS = 1000 -- how long a child that was just woken may wait for its first message
 
 local heaps = {} -- a supervisor's name -> its heap, which is built when the limit is first reached
-local in_progress = {} -- key -> a condition, while room is being made for that child
+local in_progress = {} -- a supervisor's name -> { count, ended } of the searches for an idle child
+local woken_at = {} -- a supervisor's name -> when the start of one of its children last began or ended
 
 local function precedes(a, b) return a.used_at < b.used_at or a.used_at == b.used_at and a.key < b.key end
 
@@ -62,11 +62,16 @@ local function heap_of(name)
   return heap
 end
 
+--- Records that the start of a unit has begun.
+---@param name string the supervisor
+function M.note_start(name) woken_at[name] = core.now() end
+
 --- Records that an on-demand unit has started.
 ---@param unit dozor.failover.Unit
 function M.add(unit)
   unit.used_at = core.now()
   local name = unit.registration.name
+  woken_at[name] = unit.used_at
   local heap = heaps[name]
   if not heap then return end
   push(heap, unit)
@@ -92,26 +97,16 @@ local function request_sleep(unit, unused_since)
   return reply
 end
 
---- Waits until the node has released a unit that has gone to sleep. If the unit has just become always on, it
---- gets a new process instead.
-local function await_release(unit, pid)
-  while unit.state ~= "gone" and (unit.pid == pid or not lifecycle.has_process(unit)) do
-    tasks.wait(unit.changed)
-  end
-end
-
 local function evict_one(name)
-  local heap, busy, attempts = heap_of(name), {}, 0
-  local sleeper, pid
-  while heap[1] and not sleeper and attempts < MAX_ATTEMPTS do
+  local heap, busy, attempts, has_room = heap_of(name), {}, 0, false
+  while heap[1] and not has_room and attempts < MAX_ATTEMPTS do
     local unit = pop(heap)
     if is_candidate(unit) then
       attempts = attempts + 1
-      pid = unit.pid
       local unused_since = attempts <= EXACT_ATTEMPTS and heap[1] and heap[1].used_at or math.huge
       local reply = request_sleep(unit, unused_since)
       if reply == "sleeping" then
-        sleeper = unit
+        has_room = true
       elseif reply == "busy" then
         table.insert(busy, unit)
       elseif reply ~= "never" then
@@ -124,23 +119,31 @@ local function evict_one(name)
     unit.used_at = core.now()
     push(heap, unit)
   end
-  if sleeper then await_release(sleeper, pid) end
-  return sleeper ~= nil
-end
-
---- Puts one idle child of the supervisor to sleep, and waits until this node has released it. Returns true if
---- the start should be tried again, and false if no child is idle. Starts of the same child take turns.
----@param name string the supervisor
----@param key string the child that needs the room
----@return boolean
-function M.make_room(name, key)
-  if in_progress[key] then return tasks.wait(in_progress[key]) end
-  local done = {}
-  in_progress[key] = done
-  local has_room = evict_one(name)
-  in_progress[key] = nil
-  tasks.wake(done)
   return has_room
 end
+
+--- Puts one idle child of the supervisor to sleep, and returns false if there is none. Does not wait for the
+--- child's `terminate` or for the store, so the node may briefly have more children than the limit.
+---@param name string the supervisor
+---@return boolean
+function M.make_room(name)
+  local searches = in_progress[name] or { count = 0, ended = {} }
+  if searches.count > 0 and not heap_of(name)[1] then -- other starts have taken all the candidates
+    tasks.wait(searches.ended)
+    return false
+  end
+  in_progress[name] = searches
+  searches.count = searches.count + 1
+  local has_room = evict_one(name)
+  searches.count = searches.count - 1
+  if has_room then M.note_start(name) end
+  tasks.wake(searches.ended)
+  return has_room
+end
+
+--- Whether a child of the supervisor has been woken so recently that it will probably be idle soon.
+---@param name string
+---@return boolean
+function M.expects_room(name) return core.now() - (woken_at[name] or -math.huge) < FIRST_MESSAGE_MS end
 
 return M

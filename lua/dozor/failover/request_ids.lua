@@ -170,6 +170,7 @@ function M.handle_call(owner, id, message, from)
     local text = "options.id: the called process is not durable, so it cannot remember request ids"
     return refuse(from, { code = "bad_argument", message = text })
   end
+  if not owner.class.behavior.handle_call then return refuse(from, M.UNHANDLED_CALL) end
   local digest = core.digest(message)
   local receipt = owner.key and find_receipt(owner, id)
   core.hold_outgoing()

@@ -54,7 +54,7 @@ local me = peers.me
 ---| "running" the unit has a process: `pid`, `worker`, `lease` and `created`
 ---| "done" the change has been made
 ---| "absent" the unit is not running, and the request was not to start it
----| "declined" this node cannot run the unit, but another node might: `cause` and `load_error`
+---| "declined" this node cannot run the unit, but another might: `cause`, `load_error` and `expects_room`
 ---| "paused" the unit is waiting for its next restart: `retry_in_ms` and `cause`
 ---| "unplaced" every node has declined the unit: `retry_in_ms` and `cause`
 ---| "retry_now" the record has changed hands, so look it up again
@@ -70,6 +70,7 @@ local me = peers.me
 ---@field created? boolean this request has started the unit
 ---@field retry_in_ms? number
 ---@field cause? any
+---@field expects_room? boolean the node is at `max_children`, but a child will probably be idle soon
 ---@field load_error? dozor.Error the behaviour's file does not load; raised if no other node starts the unit
 
 --- Returns the key of a unit's record, which is the unit's path.
@@ -349,7 +350,7 @@ end
 function M.refusal_of_move(request)
   local refusal = M.refusal(request)
   if not refusal or refusal.code ~= "overloaded" or request.cause == "rebalance" then return refusal end
-  if not eviction.make_room(request.name, M.key(request.name, request.id)) then return refusal end
+  if not eviction.make_room(request.name) then return refusal end
 end
 
 --- Returns the cause of a failed start, if that cause means that another node might succeed.
@@ -514,8 +515,9 @@ end
 --- Starts the unit on this node, unless this node already has it, and waits for the outcome. Raises the error
 --- of a failed start.
 ---@param request dozor.failover.Request
+---@param has_room? boolean whether another child has gone to sleep for this one; nil if that was not tried
 ---@return dozor.failover.Outcome
-function M.start(request)
+function M.start(request, has_room)
   local key = M.key(request.name, request.id)
   local unit = get(key)
   if unit then return await_outcome(unit, request) end
@@ -523,8 +525,15 @@ function M.start(request)
   if claims.get(key) then return { kind = "retry_later" } end
   local refusal = M.refusal(request)
   local is_full = refusal and refusal.code == "overloaded"
-  if is_full and eviction.make_room(request.name, key) then return M.start(request) end
-  if refusal then return { kind = "declined", cause = refusal } end
+  if is_full and has_room == nil then return M.start(request, eviction.make_room(request.name)) end
+  if refusal and not (is_full and has_room) then
+    return {
+      kind = "declined",
+      cause = refusal,
+      expects_room = is_full and eviction.expects_room(request.name),
+    }
+  end
+  eviction.note_start(request.name)
   unit = add(key, request, "start")
   tasks.start(run_start, unit, request) -- the store may hang, and a fence must still end this request
   local outcome = await_outcome(unit, request)

@@ -328,6 +328,13 @@ test("a retry that finds no room fails with call_failed, because the first attem
   test.equal(call(), "call_failed")
 end)
 
+test("a burst of casts to more children than max_children is delivered", function()
+  three_nodes { max_children = 2 }
+  for i = 1, 100 do dozor.cast(room("r" .. i), { add = 1 }) end
+  dozor.sleep(10000)
+  for i = 1, 100 do test.equal(dozor.call(room("r" .. i), {}).n, 1) end
+end)
+
 local function tree_on(node, selector)
   local children = {}
   for i, id in ipairs { "first", "second" } do children[i] = { id = id, behavior = "room", node_selector = selector } end

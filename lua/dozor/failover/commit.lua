@@ -67,15 +67,26 @@ function M.has_changes(owner)
   return value_of(owner.layout, owner.state) ~= owner.value
 end
 
---- Raises `too_large` if the alarms and the state together exceed the limit of a record. An alarm counts with
---- a fixed size, so that postponing one never makes a record too large.
-local function check_alarms(owner, value)
-  local count, bytes = 0, value and #value or 0
+--- Returns the size of a record with this value, and the number of its alarms. An alarm counts with a fixed
+--- size, so that postponing one never makes a record too large.
+---@param owner dozor.failover.Owner that has alarms
+---@param value? string|false
+---@return integer bytes
+---@return integer count
+function M.size_with_alarms(owner, value)
+  local bytes, count = value and #value or 0, 0
   for name in pairs(owner.alarms) do
-    count = count + 1
     bytes = bytes + #name + ALARM_BYTES
+    count = count + 1
   end
-  if bytes <= durable.MAX_BYTES then return end
+  return bytes, count
+end
+
+--- Raises `too_large` if the alarms and the state together exceed the limit. A record that an earlier version
+--- of dozor has saved may already be larger, and must be able to shrink.
+local function check_alarms(owner, value)
+  local bytes, count = M.size_with_alarms(owner, value)
+  if bytes <= math.max(durable.MAX_BYTES, owner.loaded_bytes or 0) then return end
   local text = "the saved state of %s and its %d alarms are %d bytes; the limit is 1 MiB"
   errors.raise("too_large", text:format(owner.key, count, bytes), { bytes = bytes })
 end

@@ -53,6 +53,7 @@ local FIRST_MESSAGE_MS = 1000 -- a unit that was just woken waits at least this 
 ---@field has_warned? boolean the warning about a large state has been logged
 ---@field alarms? table<string, dozor.failover.Alarm>
 ---@field has_new_alarms? boolean the alarms differ from those in the record
+---@field loaded_bytes? integer the size of a record with alarms when it was loaded
 ---@field has_added_alarm? boolean the running turn has set an alarm, so the record may have grown
 ---@field firing? { name: string, tries: integer } the alarm whose turn is running
 ---@field timer? any
@@ -129,7 +130,10 @@ local function load(self)
   self.value = grant.value -- a unit that is not durable leaves the value as it is
   self.is_blank = not grant.value
   if self.class.layout then restore_state(self, grant.value) end
-  if grant.alarms then alarms.restore(self, core.unpack(grant.alarms)) end
+  if grant.alarms then
+    alarms.restore(self, core.unpack(grant.alarms))
+    self.loaded_bytes = commit.size_with_alarms(self, grant.value)
+  end
   self.is_loaded = true
   if grant.value and self.layout and behavior.restored then
     self.phase = "restoring"

@@ -129,7 +129,7 @@ static int waiting_ids(lua_State *L)
 }
 
 const luaL_Reg lib_group[] = {
-    {"has_backlog", has_backlog}, {"mark_backlog", mark_backlog}, {"seal_outgoing", seal_outgoing}, {"flush_sealed", flush_sealed},
-    {"set_unsaved", set_unsaved}, {"must_commit", must_commit},     {"is_fenced", is_fenced},
-    {"waiting_ids", waiting_ids}, {NULL, NULL},
+    {"has_backlog", has_backlog},   {"mark_backlog", mark_backlog}, {"seal_outgoing", seal_outgoing},
+    {"flush_sealed", flush_sealed}, {"set_unsaved", set_unsaved},   {"must_commit", must_commit},
+    {"is_fenced", is_fenced},       {"waiting_ids", waiting_ids},   {NULL, NULL},
 };

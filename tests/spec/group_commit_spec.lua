@@ -296,6 +296,15 @@ local WAITS = {
   http = function() pcall(dozor.http.request, { url = "http://127.0.0.1:1/" }) end,
 }
 
+local has_luasocket, socket = pcall(require, "socket")
+if has_luasocket then
+  WAITS["a datagram, which need not wait,"] = function()
+    local udp = socket.udp()
+    udp:sendto("x", "127.0.0.1", 9)
+    udp:close()
+  end
+end
+
 for name, wait in pairs(WAITS) do
   test(name .. " commits the earlier turns first, but not the running one", function()
     local child = start():block()

@@ -100,7 +100,7 @@ function M.sleep_if_unused(owner, unused_since, from)
   if not can_sleep(owner) then return "busy" end
   if owner.used_at > unused_since then return owner.used_at end
   core.reply(from, "sleeping")
-  return core.exit_as "idle"
+  core.exit_as "idle" ---@diagnostic disable-line: missing-return (it never returns)
 end
 
 --- Handles the timer: fires an alarm that is due, or ends a process that has been idle for long enough.

@@ -122,7 +122,7 @@ local function place(request)
     if outcome.kind ~= "declined" then return outcome end
     declined[profile.node] = true
     load_error = load_error or outcome.load_error
-    expects_room = expects_room or outcome.expects_room
+    if outcome.expects_room then expects_room = true end
     request.token = nil -- the node may have claimed the record before it declined
     if outcome.cause.code ~= "no_available_node" then cause = outcome.cause end
   end

@@ -1,4 +1,4 @@
--- D2: 1,000 durable processes with messages waiting; each turn changes the state, so the next turn waits for a commit.
+-- D2: 1,000 durable processes with messages waiting; each turn changes the state, and a process's turns share commits.
 local dozor = require "dozor"
 local bench = require "bench"
 local EACH = bench.scaled(tonumber((...)) or 1)(30)

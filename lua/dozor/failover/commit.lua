@@ -209,8 +209,7 @@ local function commit_group(owner)
   local was_retaining = retain_outgoing(true)
   local ok, result = pcall(write_group, owner, group)
   retain_outgoing(was_retaining)
-  if not ok then -- for example, a coroutine was resumed where Lua cannot wait. A save can be repeated.
-    group.state = "open"
+  if not ok then -- for example, a coroutine was resumed where Lua cannot wait
     core.set_unsaved(true)
     error(result, 0)
   end
@@ -253,9 +252,16 @@ end
 
 -- ------------------------------------------------------------------------------------------ ending a turn --
 
+--- Repeats a save that an error has interrupted. No turn may join its group, because the first attempt may
+--- still be committed, and must then have the same contents.
+local function finish_interrupted_save(owner)
+  if owner.group.state == "saving" then M.commit_finished_turns(owner) end
+end
+
 --- Ends a turn, and waits until it and all earlier turns are committed and their messages are sent.
 ---@param owner dozor.failover.Owner
 function M.commit_turn(owner)
+  if owner.group then finish_interrupted_save(owner) end
   local must_save = note_changes(owner)
   if not owner.group then return commit_alone(owner, must_save) end
   join_group(owner, must_save)
@@ -270,6 +276,7 @@ end
 ---@param id? string the call's request id
 ---@param receipt? string saved with the id; see request_ids.lua
 function M.end_turn(owner, reply, id, receipt)
+  if owner.group then finish_interrupted_save(owner) end
   local must_save = note_changes(owner) or id ~= nil
   local is_large = receipt and #receipt > MAX_GROUP_BYTES -- the save might exceed the size of a message
   if is_large then M.commit_finished_turns(owner) end

@@ -71,7 +71,8 @@ static int set_flag(lua_State *L, enum proc_flag flag)
     return 1;
 }
 
-/* set_interruptible(on) -> the previous setting. While this is on, a STOP ends the process even if a handler is still waiting. */
+/* set_interruptible(on) -> the previous setting. While this is on, a STOP ends the process even if a handler
+ * is still waiting. */
 static int set_interruptible(lua_State *L)
 {
     return set_flag(L, PROC_INTERRUPTIBLE);

@@ -358,9 +358,10 @@ static int call(lua_State *L)
     return send_call(L, vm, to, NULL, given > LUA_TNIL ? timeout : ADDRESS_TIMEOUT_NS, MSG_ADDRESSED, 0);
 }
 
-/* call_with(dest, message, timeout_ms, identified, addressed, whole_timeout_ms) -> the same results as call(). If `identified`
- * is true, the message is { id =, message = }. If `addressed` is true, `dest` is an address or the pid that
- * an address was resolved to. `whole_timeout_ms` is given if `timeout_ms` is what remains of it. */
+/* call_with(dest, message, timeout_ms, identified, addressed, whole_timeout_ms) -> the same results as
+ * call(). If `identified` is true, the message is { id =, message = }. If `addressed` is true, `dest` is an
+ * address or the pid that an address was resolved to. `whole_timeout_ms` is given if `timeout_ms` is what
+ * remains of it. */
 static int call_with(lua_State *L)
 {
     struct vm *vm = vm_state(L);

@@ -21,8 +21,8 @@ struct deadline {
     uint32_t patience_ms;  /* until it is refused if another call waits behind it */
 };
 
-/* Returns the deadline of a call that has `remaining_ms` of its timeout left, because the rest was spent while
- * the child was starting or moving. A timeout of more than 12 days counts as none. */
+/* Returns the deadline of a call that has `remaining_ms` of its timeout left, because the rest was spent
+ * while the child was starting or moving. A timeout of more than 12 days counts as none. */
 struct deadline deadline_of_timeout(uint64_t timeout_ms, uint64_t remaining_ms);
 void deadline_set(struct msg *call, uint64_t now_ms, struct deadline deadline);
 struct deadline deadline_get(const struct msg *call, uint64_t now_ms);

@@ -12,8 +12,8 @@
  *  - calls from the group that moves with it, which cannot get ready or stop without the replies;
  *  - when it is told to stop, the calls and casts that were sent to its pid.
  *
- * REQ_HAND_OVER is { mode =, root =, limit_ms = }. The group consists of the descendants of the supervisor `root`. If
- * `root` is true or on another node, it consists of the processes that other nodes supervise.
+ * REQ_HAND_OVER is { mode =, root =, limit_ms = }. The group consists of the descendants of the supervisor
+ * `root`. If `root` is true or on another node, it consists of the processes that other nodes supervise.
  *
  *   "serve"    While the process has deferred calls, it goes on taking all messages, because a reply may
  *              depend on one of them. The reply is true when the process is ready.
@@ -22,8 +22,8 @@
  *   "cancel"   The process takes all messages again.
  *
  * With `limit_ms`, the handover cancels itself after that time, because the requester may have been killed or
- * cut off. A later request replaces an earlier one. A process that runs a function has no turns, so it is always
- * ready. A supervisor replies false. */
+ * cut off. A later request replaces an earlier one. A process that runs a function has no turns, so it is
+ * always ready. A supervisor replies false. */
 #ifndef PROC_HANDOVER_H
 #define PROC_HANDOVER_H
 

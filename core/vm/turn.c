@@ -471,8 +471,8 @@ static inline bool takes_any_message(const struct rt *rt, const struct proc *p)
 }
 
 /* Pushes the handler for the next message, and its arguments, before the coroutine is resumed. This avoids a
- * call to turn_next. No error may be raised here, so this works only for messages that decode without allocating.
- * Returns the number of values pushed, or 0. */
+ * call to turn_next. No error may be raised here, so this works only for messages that decode without
+ * allocating. Returns the number of values pushed, or 0. */
 static int give_turn(struct vm *vm, struct co *co, struct proc *p)
 {
     struct msg *m = mailbox_peek(&p->mail);

@@ -34,7 +34,7 @@ static inline bool wait_allowed(lua_State *L, const struct vm *vm)
     return vm->running && vm->current && !vm->running->must_flush && !(vm->current->role & ROLE_UNSAVED) &&
            lua_isyieldable(L);
 }
-/* True if the running code can wait once the process's finished turns are saved (lua/dozor/runtime/gate.lua). */
+/* True if the running code can wait once the process's finished turns are saved (runtime/gate.lua). */
 static inline bool wait_needs_commit(lua_State *L, const struct vm *vm)
 {
     return vm->running && vm->current && (vm->current->role & ROLE_UNSAVED) && lua_isyieldable(L);

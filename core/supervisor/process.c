@@ -485,36 +485,6 @@ static void on_stop(struct thread *t, struct supervisor *s, const struct msg *m,
     sup_stop(s->sup, now, requester, m->data, m->len);
 }
 
-/* Calls the node's coordinator (lua/dozor/failover/coordinator_process.lua), which replies when every node
- * that still has a lease is connected. */
-static void await_lost_leases(struct thread *t, struct supervisor *s, struct pid coordinator)
-{
-    static const uint8_t operation[] = "\x91\xb1"
-                                       "await_lost_leases";
-    struct msg *m = msg_new_must(MSG_CALL, NULL, sizeof operation - 1);
-    memcpy(m->bytes, operation, m->len);
-    s->leases_ref = rt_next_ref(t->rt);
-    m->from = supervisor_pid(s);
-    m->to = coordinator;
-    m->ref = s->leases_ref;
-    int err = proc_send(t, &m);
-    if (err)
-        proc_send_error(t, coordinator, supervisor_pid(s), s->leases_ref, err, NULL);
-    msg_free(m);
-}
-
-/* A guest may keep running as long as its node has a lease (proc/lease.h), so its restart waits for that
- * lease to end. */
-static void on_node_lost(struct thread *t, struct supervisor *s, uint32_t node, uint64_t now)
-{
-    static const char name[] = "$coordinator";
-    bool has_guests = s->guarded && lease_is_needed(t->rt);
-    struct pid coordinator = has_guests ? rt_whereis_local(t->rt, name, sizeof name - 1) : PID_NONE;
-    if (!pid_is_none(coordinator) && sup_hold_starts(s->sup, node))
-        await_lost_leases(t, s, coordinator);
-    sup_node_lost(s->sup, now, node);
-}
-
 void supervisor_on_message(struct thread *t, struct supervisor *s, const struct msg *m)
 {
     uint64_t now = supervisor_now(s);
@@ -546,7 +516,8 @@ void supervisor_on_message(struct thread *t, struct supervisor *s, const struct 
         handle_parent_exit(t, s, m);
         break;
     case MSG_NODE_LOST:
-        on_node_lost(t, s, (uint32_t)m->ref, now);
+        starts_await_guests(t, s, (uint32_t)m->ref);
+        sup_node_lost(s->sup, now, (uint32_t)m->ref);
         break;
     case MSG_NOTICE:
         if (m->code == REQ_TICK && m->ref != 0)

@@ -5,6 +5,7 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/err.h"
+#include "proc/lease.h"
 #include "proc/links.h"
 #include "proc/send.h"
 
@@ -461,7 +462,35 @@ static bool is_declined(const uint8_t *error, size_t len)
     return declined;
 }
 
-static void start_failed(struct supervisor *s, const struct sup_child *c, const struct msg *m)
+/* Calls the node's coordinator (lua/dozor/failover/coordinator_process.lua), which replies when every node
+ * that still has a lease is connected. */
+static void await_lost_leases(struct thread *t, struct supervisor *s, struct pid coordinator)
+{
+    static const uint8_t operation[] = "\x91\xb1"
+                                       "await_lost_leases";
+    struct msg *m = msg_new_must(MSG_CALL, NULL, sizeof operation - 1);
+    memcpy(m->bytes, operation, m->len);
+    s->leases_ref = rt_next_ref(t->rt);
+    m->from = supervisor_pid(s);
+    m->to = coordinator;
+    m->ref = s->leases_ref;
+    int err = proc_send(t, &m);
+    if (err)
+        proc_send_error(t, coordinator, supervisor_pid(s), s->leases_ref, err, NULL);
+    msg_free(m);
+}
+
+void starts_await_guests(struct thread *t, struct supervisor *s, uint32_t node)
+{
+    static const char name[] = "$coordinator";
+    bool has_guests = s->guarded && lease_is_needed(t->rt);
+    struct pid coordinator = has_guests ? rt_whereis_local(t->rt, name, sizeof name - 1) : PID_NONE;
+    if (!pid_is_none(coordinator) && sup_hold_starts(s->sup, node))
+        await_lost_leases(t, s, coordinator);
+}
+
+static void start_failed(struct thread *t, struct supervisor *s, const struct sup_child *c,
+                         const struct msg *m)
 {
     bool timed_out = ran_out_of_time(c, m);
     struct sup_failure failure = {.code = timed_out ? ERR_TIMEOUT : code_of(m)};
@@ -496,6 +525,10 @@ static void start_failed(struct supervisor *s, const struct sup_child *c, const 
         const struct blob *superseded = s->driver->rt->reasons[REASON_SUPERSEDED];
         sup_exit_signal(s->sup, supervisor_now(s), superseded->data, superseded->len);
     }
+    /* The child may have started although no reply has arrived. */
+    bool is_unanswered = failure.code == ERR_NOCONNECTION || failure.code == ERR_TIMEOUT;
+    if (is_unanswered && !nodes_is_self(&s->driver->rt->nodes, c->target.node))
+        starts_await_guests(t, s, c->target.node);
     sup_start_failed(s->sup, supervisor_now(s), m->ref, &failure);
 }
 
@@ -609,7 +642,7 @@ void starts_on_reply(struct thread *t, struct supervisor *s, const struct msg *m
             break;
         }
         msg_free(take_end(s, m->from));
-        start_failed(s, sup_starting(s->sup, m->ref), m);
+        start_failed(t, s, sup_starting(s->sup, m->ref), m);
     }
 }
 

@@ -49,6 +49,10 @@ if(TARGET dozor-bin)
       COMMAND dozor-bin sim --swarm --first ${first} --seeds ${swarm_seeds} --jobs 1 --nodes 3 ${swarm})
     set_tests_properties(sim/lua_swarm_${first} PROPERTIES LABELS sim TIMEOUT 900)
   endforeach()
+  # Trees that span nodes, under one-way partitions, in which a start may succeed although its reply never arrives.
+  add_test(NAME sim/lua_swarm_guests COMMAND dozor-bin sim --first 261 --seeds ${swarm_seeds} --jobs 1 --faults tangle --nodes 3
+    --time 12000 --calm 40000 ${lua}/swarm.lua)
+  set_tests_properties(sim/lua_swarm_guests PROPERTIES LABELS sim TIMEOUT 900 ENVIRONMENT SWARM=spread_tree)
   add_test(NAME sim/lua_swarm_replay COMMAND dozor-bin sim --seed 100 --replay --nodes 4 ${swarm})
   add_test(NAME sim/lua_lapses COMMAND dozor-bin sim --seed 1 --time ${few}0000 --nodes 2 ${lua}/lapses.lua)
   add_test(NAME sim/lua_broken COMMAND dozor-bin sim --seed 1 --faults none --nodes 2 ${lua}/broken.lua)

@@ -509,7 +509,8 @@ typedef struct dz_call_options {
      * is not durable rejects ids with bad_argument. */
     const char *id;
     /* Marks the call as safe to repeat. If the child's node is lost before the reply arrives, the call is
-     * sent once more, within the same timeout. A call whose handler failed is never sent again. */
+     * sent again, within the same timeout, unless another node that it was sent to is still down. A call
+     * whose handler failed is never sent again. */
     bool retry;
 } dz_call_options;
 

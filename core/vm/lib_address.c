@@ -190,6 +190,16 @@ static int called_at(lua_State *L)
     return 1;
 }
 
+/* last_callee() -> the pid that the running process has called in its last wait */
+static int last_callee(lua_State *L)
+{
+    const struct co *co = vm_state(L)->running;
+    if (!co)
+        return 0;
+    vm_push_pid(L, co->wait.target);
+    return 1;
+}
+
 const luaL_Reg lib_address[] = {
     {"launch", launch},
     {"router", router},
@@ -200,5 +210,6 @@ const luaL_Reg lib_address[] = {
     {"abandon_calls", abandon_calls},
     {"worker_of", worker_of},
     {"called_at", called_at},
+    {"last_callee", last_callee},
     {NULL, NULL},
 };

@@ -71,7 +71,6 @@ end
 --- node that has been signalled may cause. Any status but the expected one fails the test.
 local function api(run, user, method, path, json, status)
   local began = dozor.now()
-  run.pending[user] = began
   while true do
     run.turn = run.turn + 1
     local node = run.nodes[run.turn % 3 + 1]
@@ -80,7 +79,6 @@ local function api(run, user, method, path, json, status)
       { method = method, url = node.url .. path, json = json, headers = { authorization = "Bearer " .. token_of(user) } })
     if ok then
       truthy(response.status == (status or 200), ("%s %s: %d %s"):format(method, path, response.status, response.body))
-      run.pending[user] = nil
       run.requests = run.requests + 1
       run.slowest_ms = math.max(run.slowest_ms, dozor.now() - began)
       return response.json
@@ -126,26 +124,12 @@ local function let_orders_flow(run)
   wait_until(function() return run.finished >= goal end, WAIT_MS)
 end
 
---- A call is retried only once, so a request may fail if two nodes are killed while it is in progress.
-local function wait_for_requests_before(run, time)
-  wait_until(function()
-    for _, began in pairs(run.pending) do
-      if began <= time then return false end
-    end
-    return true
-  end, WAIT_MS)
-end
-
 local function restart(run, node, signal)
-  if signal == "sigkill" then wait_for_requests_before(run, run.killed_at) end
   run.away = node
   node.handle:kill(signal)
   wait_until(function() return node.exit end, WAIT_MS)
   equal(node.exit, signal == "sigkill" and { 0, 9 } or { 0, 0 })
-  if signal == "sigkill" then
-    run.killed_at = dozor.now()
-    let_orders_flow(run)
-  end
+  if signal == "sigkill" then let_orders_flow(run) end
   start_node(node)
   wait_for(node)
   run.away = nil
@@ -236,8 +220,8 @@ end
 
 it("sells no seat twice, loses no cent and sends no 5xx, while nodes are killed and updated", function()
   local db = require("dozor.pg").new(DATABASE)
-  local run = { nodes = start_nodes(), phase = "load", orders = {}, pending = {}, signals = { sigkill = 0, sigterm = 0 },
-    turn = 0, requests = 0, visits = 0, finished = 0, slowest_ms = 0, killed_at = -math.huge }
+  local run = { nodes = start_nodes(), phase = "load", orders = {}, signals = { sigkill = 0, sigterm = 0 },
+    turn = 0, requests = 0, visits = 0, finished = 0, slowest_ms = 0 }
   for id, event in pairs(EVENTS) do api(run, "admin", "PUT", "/admin/events/" .. id, event) end
   for _ = 1, CLIENTS do dozor.spawn(function() client(run) end, {}, { link = true }) end
 

@@ -670,6 +670,10 @@ function core.worker_of(pid) end
 ---@return integer
 function core.called_at() end
 
+---The pid that this process has just called. Valid only until its next wait.
+---@return dozor.Pid
+function core.last_callee() end
+
 -- ---------------------------------------------------------------- durable state and leases: lib_durable.c --
 
 ---Serializes a value as a message. Raises `bad_message` if the value cannot be sent.

@@ -19,8 +19,8 @@
 
 ---@class dozor.CallOptions
 ---@field timeout_ms? dozor.Time the total time limit for all attempts
----Marks the call as safe to repeat. If the child's node is lost, the call is sent once more. Valid only for
----calls to an address.
+---Marks the call as safe to repeat. If the child's node is lost, the call is sent again, unless another node
+---that it was sent to is still down. Valid only for calls to an address.
 ---@field retry? boolean
 ---1 to 255 bytes; implies `retry`. If a durable process receives the same id again within 24 hours, it
 ---returns the saved reply instead of handling the call again. The same id with a different message raises

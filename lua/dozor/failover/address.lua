@@ -3,6 +3,7 @@
 
 local core = require "dozor.core"
 local check = require "dozor.check"
+local cluster = require "dozor.cluster"
 local coordinator = require "dozor.failover.coordinator"
 local errors = require "dozor.runtime.errors"
 local path = require "dozor.runtime.path"
@@ -41,56 +42,102 @@ local function check_retry_error(err, address)
   errors.raise("call_failed", message, { dest = address, reason = err })
 end
 
---- Raises the error of an attempt, unless the call may be retried. `repeats` is the number of retries left,
---- or false if the call is not safe to repeat. The limit keeps a call that crashes its node from crashing
---- every node. A call cannot cause the loss of a lease, so a retry after `fenced` is not counted.
----@param may_have_run? boolean an earlier attempt was interrupted
----@return integer|false repeats
----@return boolean? may_have_run
-local function after_failure(err, address, timeout_ms, repeats, may_have_run)
+---@class dozor.failover.Call a call to an address that needs the router, or another attempt
+---@field address dozor.Address
+---@field message any
+---@field timeout_ms number
+---@field deadline number
+---@field has_id boolean
+---@field is_repeatable boolean
+---@field interruption? "fenced"|"stopped"|"lost" why an earlier attempt, which may have run, has ended
+---@field lost? string the id of that attempt's node, if the node was lost
+
+---@return dozor.failover.Call
+local function new_call(address, message, timeout_ms, began, has_id, is_repeatable)
+  return {
+    address = address,
+    message = message,
+    timeout_ms = timeout_ms,
+    deadline = began + timeout_ms,
+    has_id = has_id,
+    is_repeatable = is_repeatable,
+  }
+end
+
+local function interruption_of(err)
+  if err.interrupted == "fenced" then return "fenced" end
+  if err.code == "noconnection" then return "lost" end
+  if err.interrupted or err.code == "call_failed" and STOPPED[err.reason] then return "stopped" end
+end
+
+local function is_up(node)
+  local record = cluster.node(node)
+  return record ~= nil and record.status == "up"
+end
+
+--- Records an interruption, and returns true if the call may be sent again. The call itself may have crashed
+--- its node, and must not crash every node. It therefore has one retry, which it regains when the lost node
+--- is back. A call cannot cause the loss of a lease, so a retry after `fenced` is not counted.
+---@param call dozor.failover.Call
+local function take_retry(call, interruption)
+  if interruption == "fenced" then
+    call.interruption = call.interruption or interruption
+    return true
+  end
+  local node = core.node_of(core.last_callee())
+  local is_back = call.lost and (call.lost == node or is_up(call.lost))
+  if call.interruption and call.interruption ~= "fenced" and not is_back then return false end
+  call.interruption = interruption
+  call.lost = interruption == "lost" and node or nil
+  return true
+end
+
+--- Raises the error of an attempt, unless the call may be sent again.
+---@param call dozor.failover.Call
+local function after_failure(call, err, is_repeatable)
+  local address = call.address
   if type(err) ~= "table" then error(err, 0) end
   if core.is_refusal(err) then -- the handler sent this error, so do not interpret its code
     err.dest = address
     err.is_reply = true
     error(err, 0)
   end
-  if err.code == "noproc" then return repeats, may_have_run end -- no process has begun to handle the call
-  if err.code == "timeout" then fail_timeout(address, timeout_ms) end
-  local is_lost = err.code == "noconnection"
-  local was_stopped = err.code == "call_failed" and STOPPED[err.reason]
-  local is_interrupted = is_lost or err.interrupted or was_stopped
-  if repeats and err.interrupted == "fenced" then return repeats, true end
-  if is_interrupted and repeats and repeats > 0 then return repeats - 1, true end
-  if is_lost then
+  if err.code == "noproc" then return end -- no process has begun to handle the call
+  if err.code == "timeout" then fail_timeout(address, call.timeout_ms) end
+  local interruption = interruption_of(err)
+  if interruption and is_repeatable and take_retry(call, interruption) then return end
+  if interruption == "lost" then
     local message = "the connection to the node was lost before the reply arrived"
     errors.raise("call_failed", message, { dest = address, reason = "noconnection" })
   end
-  if may_have_run then check_retry_error(err, address) end
+  if call.interruption then check_retry_error(err, address) end
   err.dest = address
   error(err, 0)
 end
 
 --- Gets the address's pid from the router and calls that pid, repeating until there is a reply.
-local function call_slowly(address, message, timeout_ms, deadline, has_id, repeats, may_have_run)
+---@param call dozor.failover.Call
+local function call_slowly(call)
+  local address, timeout_ms, deadline = call.address, call.timeout_ms, call.deadline
   local gone -- the pid that the last attempt could not reach
   while true do
     local request = { address = address, gone = gone, deadline = deadline }
     core.describe_wait("route", address)
     local is_found, pid = pcall(send, core.router(), request, math.max(deadline - now(), 0))
-    if not is_found and may_have_run then check_retry_error(pid, address) end
+    if not is_found and call.interruption then check_retry_error(pid, address) end
     if not is_found and core.is_refusal(pid) then -- the router's error concerns the child's start
       pid.dest = address
       error(pid, 0)
     end
-    if not is_found then after_failure(pid, address, timeout_ms, false, may_have_run) end
+    if not is_found then after_failure(call, pid, false) end
     if now() >= deadline and timeout_ms > 0 then fail_timeout(address, timeout_ms) end
     if is_found then
       local remaining_ms = math.max(deadline - now(), 0)
-      local ok, reply, has_reply = pcall(send, pid, message, remaining_ms, has_id, true, timeout_ms)
+      local ok, reply, has_reply = pcall(send, pid, call.message, remaining_ms, call.has_id, true, timeout_ms)
       if ok and has_reply then return reply end
       gone = nil
       if not ok then
-        repeats, may_have_run = after_failure(reply, address, timeout_ms, repeats, may_have_run)
+        after_failure(call, reply, call.is_repeatable)
         if reply.code ~= "noconnection" then gone = pid end -- a disconnected process may be alive
       end
     end
@@ -125,8 +172,7 @@ end
 ---@param options? dozor.Time|dozor.CallOptions
 function M.call(dest, message, options)
   if type(options) ~= "table" then
-    local timeout_ms = limit(options, TIMEOUT_MS)
-    return call_slowly(dest, message, timeout_ms, now() + timeout_ms, false, false)
+    return call_slowly(new_call(dest, message, limit(options, TIMEOUT_MS), now(), false, false))
   end
   check_options(options, dest)
   local has_id = options.id ~= nil
@@ -135,15 +181,12 @@ function M.call(dest, message, options)
     return (send(dest, message, limit(options.timeout_ms, PID_TIMEOUT_MS), has_id))
   end
   local timeout_ms = limit(options.timeout_ms, TIMEOUT_MS)
-  local repeats = (has_id or options.retry) and 1 or false
-  local deadline = now() + timeout_ms
+  local began = now()
   local ok, reply, has_reply = pcall(send, dest, message, timeout_ms, has_id, true)
   if ok and has_reply then return reply end
-  local may_have_run
-  if not ok then
-    repeats, may_have_run = after_failure(reply, dest, timeout_ms, repeats)
-  end
-  return call_slowly(dest, message, timeout_ms, deadline, has_id, repeats, may_have_run)
+  local call = new_call(dest, message, timeout_ms, began, has_id, has_id or options.retry == true)
+  if not ok then after_failure(call, reply, call.is_repeatable) end
+  return call_slowly(call)
 end
 
 --- Completes a `dozor.call` to an address that the core's fast path has sent, after the caller has resumed.
@@ -151,9 +194,9 @@ end
 function M.finish(address, message, timeout_ms)
   local ok, reply = pcall(result)
   if ok then return reply end
-  timeout_ms = limit(timeout_ms, TIMEOUT_MS)
-  after_failure(reply, address, timeout_ms, false)
-  return call_slowly(address, message, timeout_ms, core.called_at() + timeout_ms, false, false)
+  local call = new_call(address, message, limit(timeout_ms, TIMEOUT_MS), core.called_at(), false, false)
+  after_failure(call, reply, false)
+  return call_slowly(call)
 end
 
 --- Implements `dozor.whereis` for an address.

@@ -173,6 +173,47 @@ local function begin_call(address, message, options)
   end
 end
 
+--- Makes a long call with retry, crashes its node, runs `between`, and crashes the node of the retry. Returns the outcome.
+local function outcome_of_two_crashes(between)
+  local b, c = three_nodes()
+  local outcomes = {}
+  for i = 1, 30 do
+    if where("r" .. i) == b then outcomes[i] = begin_call(room("r" .. i), { defer = true }, { retry = true, timeout_ms = 120000 }) end
+  end
+  test.crash_node(b)
+  for i, outcome in pairs(outcomes) do
+    if where("r" .. i) == c then
+      between(b)
+      test.crash_node(c)
+      where("r" .. i)
+      dozor.sleep(1000)
+      dozor.call(room("r" .. i), { post = true })
+      return outcome()
+    end
+  end
+end
+
+test("a call with retry is not sent to a third node while the first two are down", function()
+  test.equal(outcome_of_two_crashes(function() end), "call_failed")
+end)
+
+test("a call regains its retry when the lost node has rejoined", function()
+  test.equal(outcome_of_two_crashes(function(lost) test.equal(test.start_node(), lost) end), "news")
+end)
+
+test("a call with retry survives repeated crashes of one node", function()
+  local b = three_nodes { children = { { id = "x", behavior = "room", node_selector = { node = "node-2@127.0.0.1:4002" } } } }
+  local outcome = begin_call(room "x", { defer = true }, { retry = true, timeout_ms = 120000 })
+  for _ = 1, 3 do
+    test.crash_node(b)
+    test.equal(test.start_node(), b)
+    test.equal(where "x", b)
+    dozor.sleep(1000)
+  end
+  dozor.call(room "x", { post = true })
+  test.equal(outcome(), "news")
+end)
+
 local function shut_down(node) dozor.cast(dozor.spawn("agent", {}, { node = node }), { "shutdown", 0 }) end
 
 local MOVES = {

@@ -49,7 +49,8 @@ local UNCHECKED_BYTES = 64 * 1024 -- measuring the state is slow, so it is skipp
 --- The history is saved as `state.workflow.dozor_history`, which `dozor.query` leaves out.
 ---
 --- A state's metatable holds what is not saved: the `helper`, the callers of "await" in
---- `awaiting`, the `mover` that waits for the running step, and `moving_until`.
+--- `awaiting`, the `mover` that waits for the running step, `moving_until`, and the record's size in `bytes`,
+--- which is measured at most once for each step.
 local unsaved = getmetatable
 
 local function last_step(workflow) return workflow.dozor_history.steps[#workflow.dozor_history.steps] end
@@ -63,8 +64,12 @@ local function check_room(state, value, name, copies)
   if not is_plain then
     return text --[[@as table]]
   end
-  if #flow.canonical(state, name, -32) + copies * #text <= MAX_BYTES then return nil end
-  return refusal("too_large", "%s does not fit into the workflow's record, whose limit is 1 MiB", name)
+  local runtime = unsaved(state)
+  runtime.bytes = runtime.bytes or #flow.canonical(state, name, -32)
+  if runtime.bytes + copies * #text > MAX_BYTES then
+    return refusal("too_large", "%s does not fit into the workflow's record, whose limit is 1 MiB", name)
+  end
+  runtime.bytes = runtime.bytes + copies * #text
 end
 
 --- Returns the state without its history.
@@ -84,6 +89,7 @@ local function assign(state, fields)
   if fields.workflow ~= nil then
     error("run has set the field 'workflow' of the state, which is reserved", 0)
   end
+  unsaved(state).bytes = nil
   for field in pairs(state) do
     if field ~= "workflow" then state[field] = nil end
   end
@@ -320,10 +326,7 @@ local function signal(state, name, value, is_call)
   if state.workflow and has_ended(state) then
     return refusal("already_finished", "the signal '%s' has come after the end of the workflow", name)
   end
-  local err = check_room(state, { name, value }, "value", 1)
-  if err then return err end
-  state.workflow = state.workflow or { dozor_history = { signals = {} } }
-  local workflow = state.workflow
+  local workflow = state.workflow or { dozor_history = { signals = {} } }
   local step = workflow.status == "waiting" and last_step(workflow)
   local is_awaited = step and step.kind == "wait" and step.name == name
   -- An enqueued signal cannot be sent again, and a running workflow may be about to take it.
@@ -331,7 +334,11 @@ local function signal(state, name, value, is_call)
   if #workflow.dozor_history.signals >= MAX_SIGNALS and not is_exempt then
     return refusal("too_many_signals", "100 signals are already waiting, so '%s' was not accepted", name)
   end
-  table.insert(workflow.dozor_history.signals, { name = name, value = value == nil or value, at = now() })
+  local entry = { name = name, value = value == nil or value, at = now() }
+  local err = check_room(state, entry, "value", 1)
+  if err then return err end
+  state.workflow = workflow
+  table.insert(workflow.dozor_history.signals, entry)
   if not has_started(state) then process.set_alarm(ALARM, EARLY_SIGNAL_MS) end
   if not is_awaited then return nil end
   workflow.status = "running"

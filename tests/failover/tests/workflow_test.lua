@@ -281,6 +281,20 @@ test("an enqueued message never fails, and early signals are dropped after a day
   test.equal(dozor.count "orders", 1)
 end)
 
+test("signals are refused once they fill the record together", function()
+  start(function(flow)
+    flow.wait "go"
+    flow.wait "never"
+  end)
+  await()
+  local large = { signal = "other", value = ("x"):rep(250000) }
+  for _ = 1, 3 do dozor.call(order(), large) end
+  test.raises("too_large", dozor.call, order(), large)
+  dozor.call(order(), { signal = "go" })
+  test.equal(await().workflow.step, "never")
+  test.raises("too_large", dozor.call, order(), large)
+end)
+
 test("keep_ms forgets a finished workflow, whose id can then start again with new keys", function()
   start(function(flow) return flow.step("key", function(key) return key end) end)
   local first = await().workflow.result

@@ -45,6 +45,7 @@ local UNCHECKED_BYTES = 64 * 1024 -- measuring the state is slow, so it is skipp
 ---@field steps dozor.workflow.Step[]
 ---@field result_bytes? integer about the size of all results
 ---@field signals { name: string, value: any, at: number }[] those that no `flow.wait` has taken yet
+---@field forgets_at_end? true "forget" has arrived
 
 --- The history is saved as `state.workflow.dozor_history`, which `dozor.query` leaves out.
 ---
@@ -288,7 +289,9 @@ requests["end"] = function(state, request, keep_ms)
       log.warn("a step's error has ended a workflow", { step = workflow.step, cause = request.value })
     end
   end
-  return suspend(state, request.status, keep_ms and now() + keep_ms)
+  local reply = suspend(state, request.status, keep_ms and now() + keep_ms)
+  if workflow.dozor_history.forgets_at_end then process.forget() end
+  return reply
 end
 
 function requests.bug(_, request) error(request.error, 0) end
@@ -364,14 +367,22 @@ local function retry(state)
   process.set_alarm(ALARM, 0)
 end
 
---- Handles `start`, `signal` and "retry". Returns an error if the message is refused.
+--- Deletes the workflow, but lets it reach its end first.
+local function forget(state, is_call)
+  if is_call and not has_started(state) then return NOT_STARTED end
+  if not has_started(state) or has_ended(state) then return process.forget() end
+  state.workflow.dozor_history.forgets_at_end = true
+end
+
+--- Handles `start`, `signal`, "retry" and "forget". Returns an error if the message is refused.
 local function handle(state, message, version, is_call)
   if message == "retry" then return retry(state) end
+  if message == "forget" then return forget(state, is_call) end
   if type(message) == "table" and message.start ~= nil then return start(state, message.start, version) end
   if type(message) == "table" and message.signal ~= nil then
     return signal(state, message.signal, message.value, is_call)
   end
-  local text = 'a workflow takes { start = }, { signal =, value = }, "get", "await" and "retry"'
+  local text = 'a workflow takes { start = }, { signal =, value = }, "get", "await", "retry" and "forget"'
   return refusal("bad_argument", text)
 end
 

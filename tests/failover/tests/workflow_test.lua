@@ -295,6 +295,44 @@ test("signals are refused once they fill the record together", function()
   test.raises("too_large", dozor.call, order(), large)
 end)
 
+for _, ending in ipairs { "done", "failed" } do
+  test("forget waits until the workflow is " .. ending .. ", also through sleep and a kill", function()
+    start(function(flow)
+      flow.wait "go"
+      flow.step("slow", function() dozor.sleep(500) end)
+      flow.enqueue("note", STOCK, "last")
+      if ending == "failed" then flow.fail "declined" end
+    end)
+    dozor.enqueue(order(), "forget")
+    test.eventually(function() return dozor.count "orders" == 1 and not dozor.whereis(order()) end)
+    dozor.call(order(), { signal = "go" })
+    dozor.sleep(100)
+    test.expect_crash "killed"
+    dozor.kill(dozor.whereis(order()))
+    test.eventually(function() return dozor.count "orders" == 0 end)
+    test.eventually(function() return dozor.call(STOCK, "get").notes[1] end)
+    test.equal(dozor.call(STOCK, "get").notes, { "last" })
+    test.raises("not_started", get)
+  end)
+end
+
+test("forget deletes an ended workflow at once, answers a pending await, and leaves nothing before a start", function()
+  start(function(flow, state) state.slept = flow.step("slow", function() dozor.sleep(500) return true end) end)
+  dozor.call(order(), "forget")
+  test.equal(await(), { slept = true, workflow = { status = "done" } })
+  test.equal(dozor.count "orders", 0)
+  dozor.call(order(), { start = {} })
+  ended()
+  test.equal(dozor.count "orders", 1) -- the new workflow has not inherited the message
+  test.equal(dozor.call(order(), "forget").slept, true)
+  test.equal(dozor.count "orders", 0)
+  test.raises("not_started", dozor.call, order(), "forget")
+  dozor.enqueue(order(), { signal = "early" })
+  test.eventually(function() return dozor.count "orders" == 1 end)
+  dozor.enqueue(order(), "forget")
+  test.eventually(function() return dozor.count "orders" == 0 end)
+end)
+
 test("keep_ms forgets a finished workflow, whose id can then start again with new keys", function()
   start(function(flow) return flow.step("key", function(key) return key end) end)
   local first = await().workflow.result

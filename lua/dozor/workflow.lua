@@ -482,7 +482,8 @@ return function(definition)
     end
     if err then return process.reply_error(from, err) end
     if message == "await" then return await(state, from) end
-    return view_of(state)
+    -- A reply is saved with its request id, and would keep a copy of the state after "forget".
+    return message ~= "get" or view_of(state)
   end
 
   function M.handle_cast(message, state)

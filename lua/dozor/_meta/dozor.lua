@@ -244,9 +244,9 @@ function dozor.count(supervisor, where, options) end
 ---- `"retry"` ends the pause before a retry, or gives the step that has ended the workflow another attempt.
 ---- `"forget"` deletes the workflow as `dozor.forget` does: at once if it has ended, and otherwise at its end.
 ---
----`start`, `signal` and `"forget"` can also be enqueued. Calls fail with `not_started`, `already_finished`,
----`too_many_signals`, `too_large` and `bad_argument`. `dozor.workflow` itself raises `bad_argument`, and does
----not wait.
+---All but `"get"` and `"await"` reply with true, and can also be enqueued. Calls fail with `not_started`,
+---`already_finished`, `too_many_signals`, `too_large` and `bad_argument`. `dozor.workflow` itself raises
+---`bad_argument`, and does not wait.
 ---@param definition dozor.WorkflowDefinition
 ---@return dozor.Behavior
 function dozor.workflow(definition) end

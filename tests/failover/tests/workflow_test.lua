@@ -75,7 +75,7 @@ test("a workflow runs its steps, shows its state at each, and deletes its histor
     flow.enqueue("note", STOCK, "paid")
     return "shipped"
   end, { cents = 5 })
-  test.equal(started, { cents = 5, workflow = { status = "running" } })
+  test.equal(started, true)
   test.equal(await(), { cents = 5, taken = 1, status = "held", workflow = { status = "waiting", step = "card" } })
   test.equal(dozor.call(order(), { start = { cents = 9 } }).cents, 5)
   dozor.sleep(5000)
@@ -324,7 +324,7 @@ test("forget deletes an ended workflow at once, answers a pending await, and lea
   dozor.call(order(), { start = {} })
   ended()
   test.equal(dozor.count "orders", 1) -- the new workflow has not inherited the message
-  test.equal(dozor.call(order(), "forget").slept, true)
+  test.equal(dozor.call(order(), "forget"), true)
   test.equal(dozor.count "orders", 0)
   test.raises("not_started", dozor.call, order(), "forget")
   dozor.enqueue(order(), { signal = "early" })

@@ -2,8 +2,11 @@
 --- operate/test_runner.lua.
 
 local core = require "dozor.core"
+local behaviors = require "dozor.runtime.behaviors"
 local check = require "dozor.check"
 local cluster = require "dozor.cluster"
+local http = require "dozor.http"
+local http_json = require "dozor.runtime.http_json"
 local json = require "dozor.json"
 local ports = require "dozor.runtime.ports"
 local process = require "dozor.process"
@@ -200,10 +203,9 @@ local RESPONSE_FIELDS = { status = true, headers = true, body = true, json = tru
 
 local unescaped = util.percent_decode
 
---- Adds the fields that a request to `http_server` has, so that `dozor.http.routes` can be a handler.
-local function parse_url(request)
-  local authority, path, query = request.url:match "^%a+://([^/?#]*)([^?#]*)%??([^#]*)"
-  request.host = authority:match "[^@]*$"
+--- Adds the fields that `http_server` derives from a path with its query.
+local function parse_target(request, target)
+  local path, query = target:match "^([^?#]*)%??([^#]*)"
   request.path = path == "" and "/" or unescaped(path)
   request.raw_path = path:find "%%" and path or nil
   request.query = {}
@@ -211,6 +213,21 @@ local function parse_url(request)
     request.query[unescaped(name)] = unescaped(value)
   end
   return request
+end
+
+--- Adds the fields that a request to `http_server` has, so that `dozor.http.routes` can be a handler.
+local function parse_url(request)
+  local authority, target = request.url:match "^%a+://([^/?#]*)(.*)"
+  request.host = authority:match "[^@]*$"
+  return parse_target(request, target)
+end
+
+local function lower_headers(headers)
+  local lowered = {}
+  for name, value in pairs(headers or {}) do
+    lowered[name:lower()] = type(value) == "number" and tostring(value) or value
+  end
+  return lowered
 end
 
 local function is_response(reply)
@@ -227,10 +244,7 @@ local function response_of(reply)
   if type(reply) == "string" then reply = { body = reply } end
   if type(reply) ~= "table" then check.fail("the result of handler", "a table or a string", reply) end
   if not is_response(reply) then reply = { json = reply } end
-  local headers, body = {}, reply.json
-  for name, value in pairs(reply.headers or {}) do
-    headers[name:lower()] = type(value) == "number" and tostring(value) or value
-  end
+  local headers, body = lower_headers(reply.headers), reply.json
   if body == nil and type(reply.body) == "table" then body = reply.body end
   if body ~= nil then
     headers["content-type"] = headers["content-type"] or "application/json"
@@ -266,6 +280,81 @@ function M.stub(module, value)
     check.fail("value", "a table or a function", value)
   end
   replace(module, value)
+end
+
+-- ------------------------------------------------------------------------------------------------- routes --
+
+local REQUEST_OPTIONS = { "headers", "body", "json", "args", "timeout_ms" }
+
+--- The responses that core/serve/response.c sends when a handler has not replied.
+local NOT_FOUND = { status = 404, body = "Not Found\n" }
+local CRASHED = { status = 500, body = "Internal Server Error\n" }
+local RESPONSE_TO_ERROR = {
+  unhandled_call = NOT_FOUND,
+  too_large = { status = 413, body = "Content Too Large\n" },
+  overloaded = { status = 503, body = "Service Unavailable\n" },
+}
+
+local function json_of(headers, body)
+  if not http_json.is_json(headers["content-type"]) then return nil end
+  local ok, value = pcall(json.decode, body)
+  if ok then return value end
+end
+
+--- Returns the request that `http_server` would pass to the behaviour.
+local function build_request(behavior, line, options)
+  local method, target = tostring(line):match "^(%u+) (/%S*)$"
+  if not method then check.fail("request", 'a method and a path, as in "GET /orders?after=7"', line) end
+  if options.body ~= nil and (type(options.body) ~= "string" or options.json ~= nil) then
+    check.fail("options.body", "a string, or omitted when options.json is set", options.body)
+  end
+  local request = { method = method, headers = lower_headers(options.headers), body = options.body or "" }
+  if options.json ~= nil then
+    request.headers["content-type"] = request.headers["content-type"] or "application/json"
+    request.body = json.encode(options.json)
+  end
+  local is_router = http_json.routers[behaviors.get(behavior).handle_call]
+  if not is_router then request.json = json_of(request.headers, request.body) end
+  return parse_target(request, target)
+end
+
+--- Converts a handler's reply to what a client of `http_server` would receive.
+local function client_response(reply)
+  if reply == nil then reply = http.response(NOT_FOUND) end
+  if type(reply) ~= "table" or reply[true] ~= "response" then reply = http.response { body = reply } end
+  local headers, body = lower_headers(reply.headers), reply.body
+  if body ~= nil then
+    local is_text = type(body) == "string"
+    local content_type = is_text and "text/plain; charset=utf-8" or "application/json"
+    headers["content-type"] = headers["content-type"] or content_type
+    body = is_text and body or core.json_encode_lossy(body)
+  end
+  return { status = reply.status, headers = headers, body = body or "", json = json_of(headers, body) }
+end
+
+--- Sends one request to a behaviour, as `http_server` would. See _meta/test.lua.
+---@param behavior string
+---@param line string
+---@param options? dozor.TestRequestOptions
+---@return dozor.TestResponse
+function M.request(behavior, line, options)
+  check.text("behavior", behavior)
+  options = check.options("options", options, REQUEST_OPTIONS)
+  local request = build_request(behavior, line, options)
+  local args = util.append({}, options.args or {})
+  args[#args + 1] = { pid = process.self(), peer = "127.0.0.1:1" }
+  local connection = process.spawn(behavior, args)
+  local ok, reply = pcall(process.call, connection, request, options.timeout_ms or EVENTUALLY_MS)
+  if not ok and reply.code == "timeout" and not core.is_refusal(reply) then
+    process.kill(connection)
+    error(reply, 0)
+  end
+  if not ok then reply = http.response(RESPONSE_TO_ERROR[reply.code] or CRASHED) end
+  local is_open = type(reply) == "table"
+    and reply[true] == "response"
+    and (reply.stream or reply.status == 101)
+  if not is_open then pcall(process.stop, connection) end -- it may have crashed
+  return client_response(reply)
 end
 
 return setmetatable(M, {

@@ -270,3 +270,57 @@ describe("a schema", function()
     contains(raises("bad_argument", http.routes, { ["POST /"] = { schema = {}, handler = print } }).message, "unknown key 'schema'")
   end)
 end)
+
+describe("test.request", function()
+  local test = require "dozor.test"
+  local function echo(request) return { request.path, request.raw_path or false, request.query, request.headers.key, request.json } end
+  local function answering(...)
+    local count, reply = select("#", ...), ...
+    return function() return unpack({ reply }, 1, count) end
+  end
+  dozor.behaviors.register("spec_plain", { init = function(name) return { name } end,
+    handle_call = function(request, state) return { state[1], request.json } end })
+  dozor.behaviors.register("spec_routed", server { handle_call = http.routes {
+    errors = { gone = 410 },
+    ["POST /echo/:name"] = echo,
+    ["GET /text"] = answering "hello",
+    ["GET /number"] = answering(7),
+    ["GET /false"] = answering(false),
+    ["GET /status"] = answering { status = "paid" },
+    ["GET /nil"] = answering(nil),
+    ["GET /nothing"] = answering(),
+    ["GET /created"] = answering(http.response { status = 201, headers = { Location = "/7" }, body = { id = 7 } }),
+    ["GET /empty"] = answering(http.response { status = 204 }),
+    ["GET /gone"] = raising { code = "gone" },
+    ["GET /crash"] = raising "a bug",
+  } })
+
+  it("returns what a client of http_server gets", function()
+    local cases = {
+      { "spec_plain", "POST /", { json = { a = 1 } } },
+      { "spec_routed", "POST /echo/a%2Fb?x=1&y=c+d", { json = { 1, 2 }, headers = { Key = "k" } } },
+      { "spec_routed", "POST /echo/a", { body = "{", headers = { ["Content-Type"] = "application/json" } } },
+      { "spec_routed", "PUT /text" },
+    }
+    for path in ("text number false status nil nothing created empty gone crash unknown"):gmatch "%a+" do
+      cases[#cases + 1] = { "spec_routed", "GET /" .. path }
+    end
+    for _, case in ipairs(cases) do
+      local behavior, line, options = case[1], case[2], case[3] or {}
+      local pid = dozor.spawn("http_server", { { port = 0, behavior = behavior, args = { "first" } } })
+      local url = "http://127.0.0.1:" .. dozor.behaviors.get("http_server").port(pid) .. line:match "/.*"
+      local real = http.request { method = line:match "%u+", url = url, json = options.json, body = options.body, headers = options.headers }
+      dozor.stop(pid)
+      options.args = { "first" }
+      local got = test.request(behavior, line, options)
+      local function view(r) return { line, r.status, r.body, r.json, r.headers["content-type"], r.headers.location } end
+      equal(view(got), view(real))
+    end
+  end)
+
+  it("rejects a request without a method, and raises a timeout", function()
+    contains(raises("bad_argument", test.request, "spec_routed", "/text").message, "a method and a path")
+    dozor.behaviors.register("spec_silent", server { handle_call = answering(dozor.NOREPLY) })
+    raises("timeout", test.request, "spec_silent", "GET /", { timeout_ms = 10 })
+  end)
+end)

@@ -5,19 +5,13 @@ local test = require "dozor.test"
 
 local HOUR_MS = 3600 * 1000
 
---- Calls the API as http_server does. Streams are cast to the calling process.
-local function api(method, path, json, headers, query)
-  local body = json and dozor.json.encode(json) or ""
-  local request =
-    { method = method, path = path, query = query or {}, headers = headers or {}, body = body, json = json }
-  return dozor.call(dozor.spawn("api", { { pid = dozor.self() } }), request, 20000)
-end
+local function api(request, json, headers) return test.request("api", request, { json = json, headers = headers }) end
 
 local function post(text, key)
-  return api("POST", "/customers/ann/events", { text = text }, { ["idempotency-key"] = key })
+  return api("POST /customers/ann/events", { text = text }, { ["idempotency-key"] = key })
 end
 
-local function receipts(query) return api("GET", "/customers/ann/receipts", nil, nil, query) end
+local function receipts(after) return api("GET /customers/ann/receipts" .. (after and "?after=" .. after or "")).json end
 
 --- Starts the service with the customer "ann". Returns the receiver's state, which a test can read and change.
 local function start()
@@ -31,7 +25,7 @@ local function start()
   end)
   package.loaded.main = nil -- each test starts its own supervisors
   require "main"
-  test.equal(api("PUT", "/customers/ann", { url = "https://ann.example/hook" }).accepted, 0)
+  test.equal(api("PUT /customers/ann", { url = "https://ann.example/hook" }).json.accepted, 0)
   return world
 end
 
@@ -40,15 +34,15 @@ test("events are delivered in order after an outage, and their receipts are list
   world.status = 503
   for n = 1, 120 do
     texts[n] = "event " .. n
-    test.equal(post(texts[n]).body, { id = n })
+    test.equal(post(texts[n]).json, { id = n })
   end
   test.equal(receipts().receipts, {})
   world.status = 204
   dozor.sleep(HOUR_MS)
   test.equal(world.received, texts)
-  local rest = receipts { after = receipts().next }
+  local rest = receipts(receipts().next)
   test.equal({ #rest.receipts, rest.receipts[1].state.event, rest.next }, { 20, 101 })
-  test.equal(api("GET", "/customers/ben/receipts").receipts, {})
+  test.equal(api("GET /customers/ben/receipts").json.receipts, {})
 end)
 
 test("a repeated request with the same key adds no event", function()
@@ -89,7 +83,7 @@ test("a pending event goes to the customer's new URL", function()
   world.status = 404
   post "paid"
   test.eventually(function() return #world.requests == 1 end)
-  api("PUT", "/customers/ann", { url = "https://ann.example/new" })
+  api("PUT /customers/ann", { url = "https://ann.example/new" })
   test.eventually(function() return #world.requests == 2 end)
   test.equal(world.requests[2].url, "https://ann.example/new")
 end)
@@ -109,18 +103,18 @@ end)
 
 test("bad requests are refused", function()
   start()
-  test.equal(api("POST", "/customers/ben/events", { text = "paid" }).status, 404)
-  test.equal(api("POST", "/customers/ann/events").status, 400)
-  test.equal(api("GET", "/customers/a b").status, 400)
-  test.equal(api("PUT", "/customers/ann", { url = "http://ann.example/" }).status, 400)
-  test.equal(api("PUT", "/customers/ann", { url = 7 }).status, 400)
-  test.equal(receipts({ after = "not a cursor" }).status, 400)
+  test.equal(api("POST /customers/ben/events", { text = "paid" }).status, 404)
+  test.equal(api("POST /customers/ann/events").status, 400)
+  test.equal(api("GET /customers/a%20b").status, 400)
+  test.equal(api("PUT /customers/ann", { url = "http://ann.example/" }).status, 400)
+  test.equal(api("PUT /customers/ann", { url = 7 }).status, 400)
+  test.equal(api("GET /customers/ann/receipts?after=nonsense").status, 400)
   test.equal(post("paid", "").status, 400)
 end)
 
 test("the feed shows each receipt", function()
   start()
-  test.equal(api("GET", "/customers/ann/feed").stream, true)
+  test.equal(api("GET /customers/ann/feed").headers["content-type"], "text/event-stream")
   post "paid"
   assert(dozor.receive(5000):find '^data: .*"event":1')
 end)

@@ -43,6 +43,18 @@ function test.start_node() end
 ---@param node_id string the result of `start_node`
 function test.crash_node(node_id) end
 
+---Sends one request to a behaviour as `http_server` would, without a socket, and returns the response that a
+---client would get. Each request has a new process, which is stopped afterwards. If that process crashes, the
+---status is 500. After a streaming response the process keeps running, and its chunks arrive in the caller's
+---mailbox. The server's own limits, such as `max_message_bytes`, do not apply.
+---
+---Raises `timeout` and `bad_argument`. Also works in scripts run by `dozor sim`. Waits.
+---@param behavior string the name that the server's option `behavior` has
+---@param request string a method and a path, as in "GET /orders?after=7"
+---@param options? dozor.TestRequestOptions
+---@return dozor.TestResponse
+function test.request(behavior, request, options) end
+
 ---Handles every `dozor.http.request` on all nodes until the test ends. If `test.http` is called outside a
 ---test, the handler applies to every test in the file. Waits.
 ---

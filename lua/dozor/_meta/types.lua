@@ -438,6 +438,21 @@
 ---@field json? any the decoded body, if the content type is JSON and the body is valid JSON
 ---@field url string the final URL, after any redirects
 
+---The options of `test.request`.
+---@class dozor.TestRequestOptions
+---@field headers? table<string, string|number>
+---@field body? string
+---@field json? any sent as the body, with the content type application/json
+---@field args? any[] the server's option `args`
+---@field timeout_ms? dozor.Time default 60000
+
+---The result of `test.request`.
+---@class dozor.TestResponse
+---@field status integer
+---@field headers table<string, string|string[]> the behaviour's headers and `content-type`, in lower case
+---@field body string
+---@field json? any the decoded body, if its content type is JSON
+
 ---The request that the handler of `test.http` receives.
 ---@class dozor.TestRequest : dozor.Request
 ---@field url string

@@ -28,3 +28,12 @@ test("a page keeps its count when its node is lost", function()
   test.crash_node(node)
   test.equal(dozor.call(news, "count", { retry = true }), 1)
 end)
+
+test("a repeated request counts once, and an invalid one gets the field's name", function()
+  dozor.supervisor.ensure "pages"
+  local visit = { json = { visitor = "Ann" }, headers = { ["idempotency-key"] = "first" } }
+  test.equal(test.request("web", "POST /news", visit).status, 200)
+  test.request("web", "POST /news", visit)
+  test.equal(test.request("web", "GET /news/count").json, { count = 1 })
+  test.equal(test.request("web", "POST /news", { json = { visitor = 7 } }).json.field, "visitor")
+end)

@@ -549,6 +549,27 @@ drained_node_keeps_its_durable_children_without_a_shared_store() {
   wait_until 20 answers 42 meters/c-1 0 --node a || fail "it does not go on from its record"
 }
 
+# The query must first commit the child's earlier turn, and both are the first operations on the child's worker.
+a_query_in_a_backlog_can_be_the_first_use_of_the_store() {
+  write first/main.lua <<'LUA'
+local dozor = require "dozor"
+dozor.behaviors.register("counter", {
+  durable = true,
+  init = function() return { n = 0 } end,
+  handle_cast = function(message, state) state.n = state.n + (message == "add" and 10 or dozor.count "counters") end,
+  handle_call = function(_, state) return state.n end,
+})
+dozor.supervisor.ensure { name = "counters", child_template = { behavior = "counter" } }
+local counter = dozor.address("counters", "a")
+dozor.cast(counter, "add")
+dozor.cast(counter, "count")
+print("the reply is " .. dozor.call(counter, "get"))
+dozor.shutdown()
+LUA
+  run 0 "$dozor" run --store memory "$work/first/main.lua"
+  expect out "the reply is 11"
+}
+
 many_processes_open_a_new_store_at_once() {
   write crowd/main.lua <<'LUA'
 local dozor = require "dozor"
@@ -645,4 +666,5 @@ run_tests \
   shared_file_being_created_is_not_mistaken_for_a_truncated_one \
   drained_node_keeps_its_durable_children_without_a_shared_store \
   many_processes_open_a_new_store_at_once \
+  a_query_in_a_backlog_can_be_the_first_use_of_the_store \
   frozen_agent_is_reported_as_a_store_outage

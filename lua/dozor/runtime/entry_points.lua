@@ -109,6 +109,9 @@ return function(internals)
   --- Routes a worker's messages to addresses.
   function internals.router() require("dozor.failover.router").run() end
 
+  --- Starts the processes that send a worker's operations to the store.
+  function internals.store_senders() require("dozor.store.client").start_senders() end
+
   --- Looks for deadlocks among the given stalled processes, and breaks them.
   function internals.deadlock(pids) require("dozor.runtime.deadlock").examine(pids) end
 

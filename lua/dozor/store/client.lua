@@ -229,7 +229,11 @@ local function wake(batch)
   end
 end
 
+--- The first batch launches the senders. Its caller does not wait for that, because a wait can be interrupted
+--- by a kill, and may itself need the senders to commit the caller's finished turns (runtime/gate.lua).
 local function open_batch(queue)
+  if not has_senders then core.launch "@store_senders" end
+  has_senders = true
   local batch = { count = 0, pids = {}, tokens = {}, age = 0, bytes = false, results = false, err = false }
   batch.opened_ms = core.boot_ms()
   batch.latency_ms = 0
@@ -309,18 +313,13 @@ local function run_sender(queue)
   end
 end
 
---- Starts the senders from a separate process, because the caller may be killed halfway through.
-local function start_senders()
-  has_senders = true
-  local ok, err = pcall(spawn.hidden, function()
-    define_metrics()
-    spawn.hidden(watch_batches)
-    for _, queue in ipairs { blocking, blocking, fail_fast, fail_fast } do -- two batches in flight per queue
-      spawn.hidden(function() run_sender(queue) end)
-    end
-  end)
-  has_senders = ok
-  if not ok then error(err, 0) end
+--- The body of the process "@store_senders", which starts this worker's senders.
+function M.start_senders()
+  define_metrics()
+  spawn.hidden(watch_batches)
+  for _, queue in ipairs { blocking, blocking, fail_fast, fail_fast } do -- two batches in flight per queue
+    spawn.hidden(function() run_sender(queue) end)
+  end
 end
 
 --- Adds an operation to the open batch, whose reply wakes `pid`. Returns the batch and the operation's index
@@ -339,10 +338,6 @@ end
 --- Queues the operation and waits. Returns its batch, which then has results or an error, and its index in
 --- the batch.
 local function submit(queue, operation)
-  if not has_senders then
-    operation = buffer.decode(encode(operation)) -- the caller may reuse its table during the wait
-    start_senders()
-  end
   local token = await_token()
   local batch, place = enqueue(queue, operation, self(), token)
   while not batch.results and not batch.err do
@@ -400,7 +395,6 @@ function M.call(name, ...) return M.run { name, ... } end
 ---@param timeout_ms number
 ---@return any
 function M.run_within(operation, timeout_ms)
-  if not has_senders then start_senders() end
   local deadline = core.now() + timeout_ms
   repeat
     local token = await_token()
@@ -422,7 +416,6 @@ end
 ---@param list any[][] at least one operation
 ---@return any[]
 function M.call_all(list)
-  if not has_senders then start_senders() end
   local batches, places, results = {}, {}, {}
   for i = 1, #list - 1 do
     batches[i], places[i] = enqueue(blocking, list[i], false, 0)

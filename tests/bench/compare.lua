@@ -59,6 +59,9 @@ end
 local VERSIONS = {
   ["Node.js"] = "node -p process.versions.node",
   ["Node.js + pg"] = [[node -p 'require("pg"), process.versions.node + " + " + require("pg/package.json").version']],
+  Restate = [[node -p 'require("@restatedev/restate-server/package.json").version + " with SDK "
+    + require("@restatedev/restate-sdk/package.json").version']],
+  workerd = [[node -p 'require("workerd").version']],
   OTP = [[erl -noshell -eval '{ok, V} = file:read_file(filename:join([code:root_dir(), releases,
     erlang:system_info(otp_release), "OTP_VERSION"])), io:put_chars(V), halt().']],
   nginx = "nginx -v 2>&1 | grep -o 'nginx/[0-9.]*' | cut -d/ -f2",
@@ -69,23 +72,24 @@ END]]):format(dozor.uv.exepath()),
 
 local versions, missing = {}, {}
 
-local function is_installed(name)
+local function is_available(name, options)
   if not versions[name] and not missing[name] then
     local url = name == "PostgreSQL" and trials.postgres()
-    versions[name] = url and output_of(("psql -XAtc 'SHOW server_version' '%s' | cut -d' ' -f1"):format(url))
+    local version = url and output_of(("psql -XAtc 'SHOW server_version' '%s' | cut -d' ' -f1"):format(url))
       or VERSIONS[name] and output_of(VERSIONS[name])
-    missing[name] = not versions[name]
-    if missing[name] then print(("left out: %s is not installed"):format(name)) end
+    missing[name] = not version and "is not installed" or trials.obstacle(name, options.scale)
+    versions[name] = not missing[name] and version or nil
+    if missing[name] then print(("left out: %s %s"):format(name, missing[name])) end
   end
   return not missing[name]
 end
 
---- Returns dozor and every installed rival that a row of this trial refers to.
+--- Returns dozor and every available rival that a row of this trial refers to.
 local function contenders_of(trial, options)
   local list, seen = { { name = "dozor", dozor = dozor.uv.exepath() } }, {}
   if options.against then return { list[1], { name = "other build", dozor = options.against } } end
   for _, row in ipairs(rows.all) do
-    if row.trial == trial and row.rival and not seen[row.rival] and is_installed(row.rival) then
+    if row.trial == trial and row.rival and not seen[row.rival] and is_available(row.rival, options) then
       list[#list + 1], seen[row.rival] = { name = row.rival }, true
     end
   end
@@ -123,8 +127,9 @@ local function main(options)
     trials = {},
   }
   local tried, failures = {}, 0
+  local shown = {}
   for _, row in ipairs(choose_rows(options)) do
-    if not tried[row.trial] and (not rows.trials[row.trial].needs_postgres or is_installed "PostgreSQL") then
+    if not tried[row.trial] and (not rows.trials[row.trial].needs_postgres or is_available("PostgreSQL", options)) then
       local ok, samples = pcall(run_trial, row.trial, options)
       tried[row.trial], results.trials[row.trial] = true, ok and samples or nil
       if not ok then
@@ -132,7 +137,9 @@ local function main(options)
         print(("FAILED: %s: %s"):format(row.trial, tostring(samples)))
       end
     end
-    if results.trials[row.trial] then print(report.line(row, results, options.against and "other build")) end
+    local adds_nothing = shown[row.id .. row.name] and (options.against or missing[row.rival]) -- it differs only in its rival
+    if results.trials[row.trial] and not adds_nothing then print(report.line(row, results, options.against and "other build")) end
+    shown[row.id .. row.name] = true
   end
   trials.close()
   if options.publish then report.publish(results, options.only ~= nil) end

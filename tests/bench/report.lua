@@ -72,7 +72,21 @@ local function markdown(head, body)
   return table.concat(lines, "\n")
 end
 
+local function ratio_cell(ratio) return ratio and ratio < 1 and "**" .. times(ratio) .. "**" or times(ratio) end
+
+--- Builds a table with a column for each rival. It shows only medians, so that it stays narrow.
+local function side_by_side_table(section, results)
+  local body = {}
+  for _, row in ipairs(section) do
+    local ours, theirs, ratio = evaluate(row, results)
+    if row.rival == section.rivals[1] then body[#body + 1] = { row.id, row.name, amount(ours, row.unit) } end
+    table.insert(body[#body], amount(theirs, row.unit) .. (ratio and " (" .. ratio_cell(ratio) .. ")" or ""))
+  end
+  return markdown({ "row", "measure", "dozor", unpack(section.rivals) }, body)
+end
+
 local function section_table(section, results)
+  if section.rivals then return side_by_side_table(section, results) end
   local body, rival, is_mixed = {}, section[1].rival, false
   for _, row in ipairs(section) do is_mixed = is_mixed or row.rival ~= rival end
   for i, row in ipairs(section) do
@@ -80,7 +94,7 @@ local function section_table(section, results)
     body[i] = { row.id, row.name, with_range(ours, row.unit) }
     if rival then
       body[i][4] = (is_mixed and row.rival .. ": " or "") .. with_range(theirs, row.unit)
-      body[i][5] = ratio and ratio < 1 and "**" .. times(ratio) .. "**" or times(ratio)
+      body[i][5] = ratio_cell(ratio)
     end
   end
   return markdown({ "row", "measure", "dozor", is_mixed and "rival" or rival, rival and "ratio" }, body)

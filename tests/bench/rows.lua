@@ -23,6 +23,16 @@ local function accounts(id, name, figure, unit, short)
   return row(id, name, figure, unit, PG, { trial = "S", short = short })
 end
 
+--- Returns a section in which each measure has a row for each rival. Its table has a column for each rival instead.
+local function side_by_side(name, trial, rivals, measures)
+  local section = { name = name, rivals = rivals }
+  for _, measure in ipairs(measures) do
+    local id, title, figure = unpack(measure)
+    for _, rival in ipairs(rivals) do table.insert(section, row(id, title, figure, "/s", rival, { trial = trial })) end
+  end
+  return section
+end
+
 --- Returns the section that has the same rows for each backlog.
 local function backlogs(names)
   local section = { name = "backlogs" }
@@ -53,6 +63,14 @@ M.sections = {
     accounts("S6", "writes to one account with request ids", "hot_once_per_s", "/s"),
     row("S7", "transfers, counted when the credit is saved", "per_s", "/s", PG),
   },
+  side_by_side("rivals", "R", { PG, "Restate", "workerd" }, {
+    { "R1", "writes", "write_per_s" },
+    { "R2", "writes with request ids", "once_per_s" },
+    { "R3", "reads", "read_per_s" },
+    { "R4", "writes to one account", "hot_per_s" },
+    { "R5", "writes to one account with request ids", "hot_once_per_s" },
+    { "R6", "transfers, counted when the credit is saved", "transfer_per_s" },
+  }),
   { name = "addresses",
     row("A1", "time of a local call to an address, relative to its pid", "slowdown", "times"),
     row("A2", "waking sleeping children, 64 callers", "wakes_per_s", "/s"),
@@ -179,6 +197,7 @@ M.sections = {
 M.trials = {
   S = { run = trials.accounts, needs_postgres = true },
   S7 = { run = trials.transfers, needs_postgres = true },
+  R = { run = trials.rivals, needs_postgres = true },
   A1 = { run = trials.program("a1", { workers = 1 }) },
   A2 = { run = trials.on_postgres "a2", needs_postgres = true },
   A3 = slow_on_postgres(trials.on_postgres "a3"),

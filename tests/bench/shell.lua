@@ -83,10 +83,12 @@ function M.start(command, pattern)
 end
 
 --- Starts a server that prints "PORT n", calls fn(pid, port), stops the server, and returns the result of fn.
-function M.with_server(command, fn)
-  local server, port = M.start(command, "PORT (%d+)\n")
+---@param options? { pattern?: string, is_gentle?: boolean } another pattern that captures the port; see `stop`
+function M.with_server(command, fn, options)
+  options = options or {}
+  local server, port = M.start(command, options.pattern or "PORT (%d+)\n")
   local ok, result = pcall(fn, server.pid, port)
-  M.stop(server)
+  M.stop(server, options.is_gentle)
   if not ok then error(result, 0) end
   return result
 end

@@ -71,64 +71,154 @@ local function with_database(fn)
   return figures
 end
 
--- Trials
+-- The accounts service
 
---- Starts the accounts service on an empty database, and calls fn(port, url).
+---@class bench.Service
+---@field load fun(kind: string, accounts: integer, seconds: number): table<string, number> runs accounts/load.c
+---@field is_settled? fun(sum: number): boolean true once all credits are saved; absent if they are saved before the reply
+
+local RIVAL_ACCOUNTS = 5000 -- workerd keeps three files open for each
+
+local function load_on(port)
+  return function(kind, accounts, seconds) return shell.figures { accounts_load(), port, accounts, seconds, kind } end
+end
+
+local function empty_directory(name)
+  shell.run { "sh", "-c", 'rm -rf "$0" && mkdir "$0"', work .. "/" .. name }
+  return work .. "/" .. name
+end
+
+--- Restate tries to connect out, so its server, its service and its clients run in a network namespace that has only loopback.
+local function isolated(...) return { "unshare", "--map-root-user", "--net", "--pid", "--kill-child", ... } end
+
+local function with_restate(fn)
+  return shell.with_server(isolated("node", here .. "/accounts/restate.js", empty_directory "restate"), function(pid, port)
+    local function inside(...) return { "nsenter", "--target", pid, "--user", "--net", "--preserve-credentials", ... } end
+    local function load(kind, accounts, seconds)
+      return shell.figures(inside(accounts_load(), port, accounts, seconds, kind, "restate"))
+    end
+    local function is_settled(sum)
+      local query = '{"query": "SELECT sum(CAST(value_utf8 AS bigint)) AS sum FROM state"}'
+      local reply = shell.run(inside("curl", "-fsS", "--json", query, "http://127.0.0.1:9070/query"))
+      return dozor.json.decode(reply).rows[1].sum == sum
+    end
+    return fn { load = load, is_settled = is_settled }
+  end, { is_gentle = true })
+end
+
+local function with_workerd(fn)
+  local program = shell.run({ "node", "-p", 'require("workerd").default' }):match "[^\n]+"
+  local command = {
+    "setpriv", "--pdeathsig", "KILL", program, "serve", here .. "/accounts/workerd.capnp",
+    "--directory-path", "data=" .. empty_directory "workerd", "--control-fd", 1,
+  }
+  return shell.with_server(command, function(_, port) return fn { load = load_on(port) } end, { pattern = '"port":(%d+)}' })
+end
+
+--- Returns the reason why an installed rival cannot run on this machine, if there is one.
+function M.obstacle(name, scale)
+  if name == "Restate" and not shell.try(isolated("sh", "-c", "ip link set lo up && command -v nsenter && command -v curl")) then
+    return "needs unshare, nsenter, ip and curl, and permission to create a network namespace"
+  end
+  if name == "workerd" then
+    local needed = 3 * math.ceil(RIVAL_ACCOUNTS * scale) + 200
+    local limit = tonumber((shell.run { "sh", "-c", "ulimit -n" }))
+    if limit < needed then return ("needs %d open files, but the limit is %d; raise `ulimit -H -n`"):format(needed, limit) end
+  end
+end
+
+--- Starts the accounts service with an empty store, and calls fn.
+---@param fn fun(service: bench.Service): table
 local function with_accounts(contender, fn)
+  if contender.name == "Restate" then return with_restate(fn) end
+  if contender.name == "workerd" then return with_workerd(fn) end
   return with_database(function(url)
     local command = contender.dozor and dozor_run(contender, "--store", url, here .. "/accounts/main.lua")
       or { "node", here .. "/accounts/server.js", url }
-    return shell.with_server(command, function(_, port) return fn(port, url) end)
+    local function is_settled() return sql(url, "SELECT 1 FROM dozor_message LIMIT 1") == "" end
+    return shell.with_server(command, function(_, port)
+      return fn { load = load_on(port), is_settled = contender.dozor and is_settled }
+    end)
   end)
 end
 
---- The accounts service. The first load fills the empty database; each later one follows a warm-up.
+--- Measures writes and reads, each after a warm-up. Returns the figures, and the balances after checking them.
+---@param paid number the sum of the balances at the start
+local function measure_requests(service, accounts, scale, paid)
+  local figures = {}
+  local function load(kind, count, seconds)
+    local found = service.load(kind, count, seconds * scale)
+    if kind:find "^pay" then paid = paid + found.requests end
+    return found
+  end
+  local function phase(name, kind, count)
+    load(kind, count, 0.3)
+    local found = load(kind, count, 2)
+    figures[name .. "_per_s"] = found.per_s
+    figures[name .. "_p99_ms"] = found.p99_ms
+  end
+  phase("write", "pay", accounts)
+  phase("read", "read", accounts)
+  phase("once", "pay_once", accounts)
+  phase("hot", "pay", 1)
+  phase("hot_once", "pay_once", 1)
+  local balances = load("sum", accounts, 0)
+  assert(balances.sum == paid, "the balances do not add up to the payments")
+  return figures, balances
+end
+
+--- Returns the transfers per second, after a warm-up. dozor and Restate reply when the debit is saved, so the clock runs on until
+--- the last credit is saved too.
+---@param before table<string, number> the result of the load `sum`
+local function measure_transfers(service, accounts, scale, before)
+  local weighted = before.weighted
+  local function transfer(seconds)
+    local began = dozor.now()
+    local found = service.load("transfer", accounts, seconds * scale)
+    while service.is_settled and not service.is_settled(before.sum) do
+      assert(dozor.now() - began < 90000, "some credits were never saved")
+      dozor.sleep(20)
+    end
+    weighted = weighted + found.weighted
+    return found.requests / (dozor.now() - began) * 1000
+  end
+  transfer(1)
+  local per_s = transfer(5)
+  local after = service.load("sum", accounts, 0)
+  assert(after.sum == before.sum, "the transfers have changed the sum of the balances")
+  assert(after.weighted == weighted, "the balances do not match the transfers")
+  return per_s
+end
+
+-- Trials
+
+--- The accounts service. The first load fills the empty database.
 function M.accounts(contender, scale)
   local accounts = math.ceil(10000 * scale)
-  return with_accounts(contender, function(port)
-    local figures, paid = {}, 0
-    local function load(kind, count, seconds)
-      local found = shell.figures { accounts_load(), port, count, seconds * scale, kind }
-      if kind:find "^pay" then paid = paid + found.requests end
-      return found
-    end
-    local function phase(name, kind, count)
-      load(kind, count, 0.3)
-      local found = load(kind, count, 2)
-      figures[name .. "_per_s"], figures[name .. "_p99_ms"] = found.per_s, found.p99_ms
-    end
-    figures.new_per_s = load("pay", accounts, 15).per_s
-    phase("write", "pay", accounts)
-    phase("read", "read", accounts)
-    phase("once", "pay_once", accounts)
-    phase("hot", "pay", 1)
-    phase("hot_once", "pay_once", 1)
-    assert(load("sum", accounts, 0).sum == paid, "the balances do not add up to the payments")
+  return with_accounts(contender, function(service)
+    local first = service.load("pay", accounts, 15 * scale)
+    local figures = measure_requests(service, accounts, scale, first.requests)
+    figures.new_per_s = first.per_s
     return figures
   end)
 end
 
---- Transfers between the accounts. dozor replies when the debit is saved, so the clock runs on until the last credit is saved too.
 function M.transfers(contender, scale)
-  return with_accounts(contender, function(port, url)
-    local function load(kind, seconds)
-      return shell.figures { accounts_load(), port, math.ceil(10000 * scale), seconds * scale, kind }
-    end
-    load("fund", 0)
-    local function transfer(seconds)
-      local before, began = load("sum", 0), dozor.now()
-      local found = load("transfer", seconds)
-      while contender.dozor and sql(url, "SELECT 1 FROM dozor_message LIMIT 1") ~= "" do
-        assert(dozor.now() - began < 90000, "some credits were never saved")
-        dozor.sleep(20)
-      end
-      local took_ms, after = dozor.now() - began, load("sum", 0)
-      assert(after.sum == before.sum, "the transfers have changed the sum of the balances")
-      assert(after.weighted == before.weighted + found.weighted, "the balances do not match the transfers")
-      return found.requests / took_ms * 1000
-    end
-    transfer(1)
-    return { per_s = transfer(5) }
+  local accounts = math.ceil(10000 * scale)
+  return with_accounts(contender, function(service)
+    service.load("fund", accounts, 0)
+    return { per_s = measure_transfers(service, accounts, scale, service.load("sum", accounts, 0)) }
+  end)
+end
+
+--- The loads of `accounts` and `transfers` in one trial with fewer accounts, because workerd is slow to create them.
+function M.rivals(contender, scale)
+  local accounts = math.ceil(RIVAL_ACCOUNTS * scale)
+  return with_accounts(contender, function(service)
+    local funds = service.load("fund", accounts, 0).sum
+    local figures, balances = measure_requests(service, accounts, scale, funds)
+    figures.transfer_per_s = measure_transfers(service, accounts, scale, balances)
+    return figures
   end)
 end
 

@@ -1,9 +1,10 @@
-/* load.c - HTTP load for the accounts service: load PORT ACCOUNTS SECONDS read|pay|pay_once|transfer|fund|sum
+/* load.c - HTTP load for the accounts service: load PORT ACCOUNTS SECONDS read|pay|pay_once|transfer|fund|sum [restate]
  * Each of 64 connections sends a request for a random account, and the next one when it has the response.
  * `pay_once` adds an Idempotency-Key. `transfer` moves one cent to another random account.
  * `fund` pays into every account once, and `sum` reads every account once, whatever SECONDS is.
  * The result `weighted` is the sum of each account's number times its balance. After `transfer`, it is the
  * amount by which that sum must have changed.
+ * With `restate`, each URL ends with the name of a handler, as Restate's ingress requires.
  * Fails: on any response but 200 with a balance. */
 #include <arpa/inet.h>
 #include <netinet/in.h>
@@ -30,6 +31,7 @@ struct client {
 
 static double latencies[MAX_SAMPLES];
 static long accounts, transferred;
+static bool is_restate;
 
 static void fail(const char *what, const char *detail)
 {
@@ -60,7 +62,7 @@ static void open_client(struct client *c, int port, int epoll)
 static void send_request(struct client *c, const char *kind, long account)
 {
     char request[512], key[64] = "", body[64] = "";
-    const char *route = "";
+    const char *route = is_restate ? "/pay" : "";
     int len;
     if (strcmp(kind, "pay_once") == 0)
         snprintf(key, sizeof key, "Idempotency-Key: %08lx%08lx%08lx\r\n", random(), random(), random());
@@ -80,8 +82,8 @@ static void send_request(struct client *c, const char *kind, long account)
                        "Content-Type: application/json\r\nContent-Length: %zu\r\n\r\n%s",
                        account, route, key, strlen(body), body);
     else
-        len = snprintf(request, sizeof request, "GET /accounts/%ld HTTP/1.1\r\nHost: localhost\r\n\r\n",
-                       account);
+        len = snprintf(request, sizeof request, "GET /accounts/%ld%s HTTP/1.1\r\nHost: localhost\r\n\r\n",
+                       account, is_restate ? "/balance" : "");
     c->account = account;
     c->sent_at = now_s();
     if (send(c->fd, request, (size_t)len, 0) != len)
@@ -116,8 +118,9 @@ static int compare_doubles(const void *a, const void *b)
 int main(int argc, char **argv)
 {
     static struct client clients[CONNECTIONS];
-    if (argc != 5)
-        fail("usage:", "load PORT ACCOUNTS SECONDS read|pay|pay_once|transfer|fund|sum");
+    is_restate = argc == 6 && strcmp(argv[5], "restate") == 0;
+    if (argc != 5 && !is_restate)
+        fail("usage:", "load PORT ACCOUNTS SECONDS read|pay|pay_once|transfer|fund|sum [restate]");
     const char *kind = argv[4];
     bool is_sum = strcmp(kind, "sum") == 0;
     bool visits_all = is_sum || strcmp(kind, "fund") == 0;

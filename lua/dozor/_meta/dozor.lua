@@ -242,7 +242,7 @@ function dozor.count(supervisor, where, options) end
 ---- `"get"` replies with the state. Its field `workflow` is a `dozor.WorkflowStatus`.
 ---- `"await"` replies with the state when the workflow next stands still, or is about to move.
 ---- `"retry"` ends the pause before a retry, or gives the step that has ended the workflow another attempt.
----- `"forget"` deletes the workflow as `dozor.forget` does: at once if it has ended, and otherwise at its end.
+---- `"forget"` deletes the workflow like `dozor.forget`: at once if it has ended, and otherwise at its end.
 ---
 ---All but `"get"` and `"await"` reply with true, and can also be enqueued. Calls fail with `not_started`,
 ---`already_finished`, `too_many_signals`, `too_large` and `bad_argument`. `dozor.workflow` itself raises

@@ -9,7 +9,14 @@ local util = require "dozor.runtime.util"
 
 local M = {}
 
-local DEFAULTS = { invalid_input = 400, id_conflict = 422, overloaded = 503, timeout = 504 }
+local DEFAULTS = {
+  invalid_input = 400,
+  not_started = 404,
+  already_finished = 409,
+  id_conflict = 422,
+  overloaded = 503,
+  timeout = 504,
+}
 local LOG_EVERY_MS = 10000
 
 --- These replace dozor's own messages, which name pids, nodes and records.

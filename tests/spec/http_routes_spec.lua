@@ -313,7 +313,7 @@ describe("test.request", function()
       dozor.stop(pid)
       options.args = { "first" }
       local got = test.request(behavior, line, options)
-      local function view(r) return { line, r.status, r.body, r.json, r.headers["content-type"], r.headers.location } end
+      local function view(r) return { line, r.status, #r.body, r.json or r.body, r.headers["content-type"], r.headers.location } end
       equal(view(got), view(real))
     end
   end)

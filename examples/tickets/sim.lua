@@ -71,32 +71,27 @@ sim.check("every payment that a customer has seen was charged", function()
   return true
 end)
 
---- Calls the API as http_server does.
-local function api(user, method, path, json)
+local function api(user, request, json)
   local headers = { authorization = "Bearer " .. token.issue(user) }
-  local request = { method = method, path = path, query = {}, headers = headers, body = "", json = json }
-  local connection = dozor.spawn("api", { { pid = dozor.self() } })
-  local response = dozor.call(connection, request, 60000)
-  dozor.stop(connection)
-  return response
+  return test.request("api", request, { headers = headers, json = json }).json or {}
 end
 
 local function visit()
   local user = dozor.crypto.hex_encode(dozor.crypto.random_bytes(8))
   local event = math.random(3) == 1 and "club" or "hall"
   local id = user .. ".first"
-  api("admin", "PUT", "/admin/events/" .. event, EVENTS[event])
+  api("admin", "PUT /admin/events/" .. event, EVENTS[event])
   if math.random(4) == 1 then -- the erasure races with the order and its payment
     dozor.spawn(function()
       dozor.sleep(math.random(0, 300))
-      pcall(api, user, "DELETE", "/me")
+      pcall(api, user, "DELETE /me")
     end)
   end
-  api(user, "PUT", "/me/orders/first", { event = event, seats = math.random(3), email = "ann@example.org" })
+  api(user, "PUT /me/orders/first", { event = event, seats = math.random(3), email = "ann@example.org" })
   if math.random(8) == 1 then return end
   local card = math.random(8) == 1 and "declined" or event .. "/" .. id
   for _ = 1, math.random(2) do
-    local order = api(user, "PUT", "/me/orders/first/payment", { card = card })
+    local order = api(user, "PUT /me/orders/first/payment", { card = card })
     if order.status == "paid" then sim.remember(id, order.cents) end
   end
 end

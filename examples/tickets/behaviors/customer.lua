@@ -3,32 +3,33 @@
 
 local dozor = require "dozor"
 
+local CANCEL = { signal = "payment", value = "cancel" }
+
 local M = { durable = true }
 
 function M.init() return { status = "active" } end
 
+--- Cancels the orders that have no payment yet. An order is deleted at its end, so no seat or cent is lost.
+local function erase_orders(after)
+  local where = { { "customer", "=", dozor.child_id() } }
+  local rows, cursor = dozor.query("orders", { where = where, after = after })
+  for _, row in ipairs(rows) do
+    local order = dozor.address("orders", row.id)
+    if row.state.workflow.status ~= "done" then dozor.enqueue(order, CANCEL) end
+    dozor.enqueue(order, "forget")
+  end
+  if cursor then erase_orders(cursor) end
+end
+
 --- Takes { order = address, start = } or "erase".
 function M.handle_call(msg, customer, from)
   if msg == "erase" then
+    if customer.status == "active" then erase_orders() end
     customer.status = "erased"
-    dozor.set_alarm("erase", 0)
     return customer
   end
   if customer.status == "erased" then return dozor.reply_error(from, { code = "erased" }) end
   return dozor.call(msg.order, { start = msg.start }, { retry = true })
-end
-
---- Runs until no order is left. An order is deleted only after its end, so that no seat or payment is lost.
-function M.handle_info()
-  local rows = dozor.query("orders", { where = { { "customer", "=", dozor.child_id() } } })
-  for _, row in ipairs(rows) do
-    if row.state.workflow.status == "done" or row.state.workflow.status == "failed" then
-      dozor.supervisor.forget_child("orders", row.id)
-    elseif row.state.status == "held" then
-      dozor.enqueue(dozor.address("orders", row.id), { signal = "payment", value = "cancel" })
-    end
-  end
-  if #rows > 0 then dozor.set_alarm("erase", 1000) end
 end
 
 return M

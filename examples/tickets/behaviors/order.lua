@@ -13,10 +13,8 @@ local function collect_payment(flow, order)
   if payment == "cancel" then return "cancelled" end
   order.status = "charging"
   -- The attempts never end, because only the payment API knows whether a failed one has taken the money.
-  order.paid_at = flow.step(
-    "charge",
-    function(key) return services.charge(payment.card, order.cents, key) end
-  )
+  local function charge(key) return services.charge(payment.card, order.cents, key) end
+  order.paid_at = flow.step("charge", charge)
   return order.paid_at and "paid" or "declined"
 end
 

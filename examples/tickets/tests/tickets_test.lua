@@ -4,41 +4,35 @@ local dozor = require "dozor"
 local test = require "dozor.test"
 local token = require "token"
 
+require "main" -- each test gets new supervisors and an empty store
+
 local MINUTE_MS = 60 * 1000
 local HOUR_MS = 60 * MINUTE_MS
 
---- Calls the API as http_server does. Returns the response's body and status.
-local function send(bearer, method, path, json, query)
+--- Returns the response's decoded body and its status.
+local function send(bearer, request, json)
   local headers = { authorization = bearer and "Bearer " .. bearer }
-  local request = { method = method, path = path, query = query or {}, headers = headers, json = json }
-  request.body = json and dozor.json.encode(json) or ""
-  local response = dozor.call(dozor.spawn("api", { { pid = dozor.self() } }), request, MINUTE_MS)
-  if type(response.status) == "number" then return response.body, response.status end
-  return response, 200
+  local response = test.request("api", request, { headers = headers, json = json })
+  return response.json, response.status
 end
 
 local function api(user, ...) return send(token.issue(user), ...) end
 local function status_of(_, status) return status end
 
 local function hold(user, name, seats)
-  return api(
-    user,
-    "PUT",
-    "/me/orders/" .. name,
-    { event = "gala", seats = seats, email = user .. "@a.example" }
-  )
+  return api(user, "PUT /me/orders/" .. name, { event = "gala", seats = seats, email = user .. "@a.example" })
 end
 
 local function pay(user, name, card)
-  return api(user, "PUT", "/me/orders/" .. name .. "/payment", { card = card or "valid" })
+  return api(user, "PUT /me/orders/" .. name .. "/payment", { card = card or "valid" })
 end
 
-local function get(user, name) return api(user, "GET", "/me/orders/" .. name) end
+local function get(user, name) return api(user, "GET /me/orders/" .. name) end
 
 --- Returns the free and the sold seats, once the durable messages have arrived.
 local function seats()
   dozor.sleep(2000)
-  local event = send(nil, "GET", "/events").items[1]
+  local event = send(nil, "GET /events").items[1]
   return { free = event.free, sold = event.sold }
 end
 
@@ -60,9 +54,7 @@ local function start()
     dozor.sleep(world.delay_ms)
     return { status = world.failing[service] and 500 or 200, json = replies[key] }
   end)
-  package.loaded.main = nil -- each test starts its own supervisors
-  require "main"
-  api("admin", "PUT", "/admin/events/gala", { title = "Gala", seats = 30, price = 1500 })
+  api("admin", "PUT /admin/events/gala", { title = "Gala", seats = 30, price = 1500 })
   return world
 end
 
@@ -73,7 +65,7 @@ test("an order holds its seats, charges the card and sends a receipt", function(
   test.equal(pay("ann", "a").status, "paid")
   test.equal(seats(), { free = 28, sold = 2 })
   test.equal({ world.charges, world.mails }, { { 3000 }, { "You have paid 30.00 EUR for 2 x gala." } })
-  test.equal(api("admin", "GET", "/admin/revenue").items, { { id = "gala", sold = 2, cents = 3000 } })
+  test.equal(api("admin", "GET /admin/revenue").items, { { id = "gala", sold = 2, cents = 3000 } })
 end)
 
 test("repeated requests hold and charge once", function()
@@ -81,7 +73,7 @@ test("repeated requests hold and charge once", function()
   test.equal(hold("ann", "a", 2), (hold("ann", "a", 2)))
   test.equal(pay("ann", "a"), (pay("ann", "a")))
   test.equal(status_of(pay("ann", "a", "another card")), 422)
-  api("admin", "PUT", "/admin/events/gala", { title = "Gala", seats = 30, price = 1500 })
+  api("admin", "PUT /admin/events/gala", { title = "Gala", seats = 30, price = 1500 })
   test.equal({ seats(), world.charges }, { { free = 28, sold = 2 }, { 3000 } })
 end)
 
@@ -159,13 +151,13 @@ test("a customer lists only their own orders, newest first, in pages and without
   hold("bob", "b", 1)
   world.failing.charges = true
   pay("ann", "a25", "card-4242")
-  local first = api("ann", "GET", "/me/orders")
-  local second = api("ann", "GET", "/me/orders", nil, { after = first.next })
+  local first = api("ann", "GET /me/orders")
+  local second = api("ann", "GET /me/orders?after=" .. first.next)
   test.equal({ #first.items, first.items[1].name }, { 20, "a25" })
   test.equal({ #second.items, second.items[5].name, second.next }, { 5, "a1" })
   assert(not dozor.json.encode(first):find "card%-4242")
   test.equal(status_of(get("bob", "a1")), 404)
-  test.equal(dozor.json.encode(api("eve", "GET", "/me/orders")), '{"items":[]}')
+  test.equal(dozor.json.encode(api("eve", "GET /me/orders")), '{"items":[]}')
 end)
 
 test("the administrator sees the orders that have been unpaid for a minute", function()
@@ -175,9 +167,9 @@ test("the administrator sees the orders that have been unpaid for a minute", fun
   pay("ann", "paid")
   dozor.sleep(MINUTE_MS + 2000)
   hold("ann", "recent", 1)
-  local unpaid = api("admin", "GET", "/admin/unpaid").items
+  local unpaid = api("admin", "GET /admin/unpaid").items
   test.equal({ #unpaid, unpaid[1].name }, { 1, "old" })
-  test.equal(status_of(api("ann", "GET", "/admin/unpaid")), 403)
+  test.equal(status_of(api("ann", "GET /admin/unpaid")), 403)
 end)
 
 test("the nightly report counts an order on the day of its payment", function()
@@ -200,13 +192,24 @@ test("an erasure cancels a hold, waits for a charge, and keeps the revenue", fun
   hold("bob", "other", 4)
   world.failing.charges = true
   pay("ann", "charging")
-  test.equal(status_of(api("ann", "DELETE", "/me")), 202)
+  test.equal(status_of(api("ann", "DELETE /me")), 202)
   dozor.sleep(10000)
   test.equal({ status_of(get("ann", "held")), get("ann", "charging").status }, { 404, "charging" })
   world.failing.charges = false
   dozor.sleep(MINUTE_MS)
   test.equal({ dozor.count "orders", get("bob", "other").status }, { 1, "held" })
   test.equal({ seats(), world.charges }, { { free = 24, sold = 2 }, { 3000 } })
+end)
+
+test("an erasure finds more orders than one page has, and can be repeated", function()
+  start()
+  for n = 1, 130 do
+    hold("ann", "a" .. n, 1)
+  end
+  api("ann", "DELETE /me")
+  api("ann", "DELETE /me")
+  test.eventually(function() return dozor.count "orders" == 0 end)
+  test.equal({ seats().free, dozor.count "orders" }, { 30, 0 })
 end)
 
 test("no order survives an erasure, whether it comes just before, just after or again", function()
@@ -220,7 +223,7 @@ test("no order survives an erasure, whether it comes just before, just after or 
     end)
   end
   dozor.sleep(10)
-  api("ann", "DELETE", "/me")
+  api("ann", "DELETE /me")
   dozor.sleep(10000)
   test.equal(statuses, { [200] = true, [410] = true })
   test.equal({ status_of(hold("ann", "a1", 1)), status_of(pay("ann", "a1")) }, { 410, 404 })
@@ -230,7 +233,7 @@ end)
 test("a bad request gets a 400 that names the field, and leaves no record", function()
   start()
   local function refusal(name, json)
-    local body, status = api("ann", "PUT", "/me/orders/" .. name, json)
+    local body, status = api("ann", "PUT /me/orders/" .. name, json)
     return status .. " " .. (body.field or body.code)
   end
   test.equal(refusal("a", { event = "gala", seats = 9, email = "a@a.example" }), "400 seats")
@@ -248,19 +251,19 @@ end)
 test("a missing, forged or expired token gets a 401, and leaves no record", function()
   start()
   local order = { event = "gala", seats = 1, email = "a@a.example" }
-  local guest = send(nil, "POST", "/guests").token
-  test.equal(status_of(send(guest, "GET", "/me/orders")), 200)
-  test.equal(status_of(send(nil, "PUT", "/me/orders/a", order)), 401)
-  test.equal(status_of(send(guest:gsub("^%w+", "admin"), "PUT", "/me/orders/a", order)), 401)
-  test.equal(status_of(send(guest:gsub("%.%d", ".9", 1), "DELETE", "/me")), 401)
+  local guest = send(nil, "POST /guests").token
+  test.equal(status_of(send(guest, "GET /me/orders")), 200)
+  test.equal(status_of(send(nil, "PUT /me/orders/a", order)), 401)
+  test.equal(status_of(send(guest:gsub("^%w+", "admin"), "PUT /me/orders/a", order)), 401)
+  test.equal(status_of(send(guest:gsub("%.%d", ".9", 1), "DELETE /me")), 401)
   dozor.sleep(25 * HOUR_MS)
-  test.equal(status_of(send(guest, "PUT", "/me/orders/a", order)), 401)
+  test.equal(status_of(send(guest, "PUT /me/orders/a", order)), 401)
   test.equal(records(), { events = 1, orders = 0, customers = 0 })
 end)
 
 test("the stream shows each change of the free seats", function()
   start()
-  send(nil, "GET", "/seats")
+  send(nil, "GET /seats")
   hold("ann", "a", 2)
   assert(dozor.receive(1000):find '"free":28')
   pay("ann", "a", "declined")

@@ -34,7 +34,8 @@ local EFFECTS = { "call", "cast", "count", "enqueue", "query", "send" }
 ---@param fn function
 ---@return any
 function M.rehearse(ms, on_effect, fn, ...)
-  local me, api, replaced = core.current(), package.loaded.dozor, {}
+  local me = core.current() ---@type dozor.Pid|false|nil
+  local api, replaced = package.loaded.dozor, {}
   local function replace(module, name, stand_in)
     local real = module[name]
     replaced[#replaced + 1] = { module = module, name = name, real = real }

@@ -214,6 +214,11 @@ no older record remains"
   run 1 "$dozor" state upgrade meters --node a
   expect out "b has version 1 of meter, not version 2"
   expect out "the child runs version 1 on b"
+  run 0 "$dozor" shell --node a <<<'dozor.supervisor.ensure_child("meters", "new") dozor.supervisor.restart_child("meters", "new", dozor.node())'
+  run 0 "$dozor" call meters/new 1
+  run 1 "$dozor" move meters/new b # b cannot read what version 2 has saved
+  expect err "meters/new did not start on b"
+  lua 'dozor.supervisor.forget_child("meters", "new")'
   touch "$work/new-b"
   echo "-- b" >>"$work/behaviors/meter.lua"
   run 0 "$dozor" reload meter

@@ -99,16 +99,18 @@ local function report_failure(client, target, node, err)
   end
 end
 
---- Restarts the child, on `node` if one is given, and prints the outcome. Returns true if it started.
+--- Restarts the child, on `node` if one is given, and prints the outcome. Returns true if it started there.
 local function restart_child(client, target, node)
   local began = core.now()
   local ok, result = pcall(shared_view.restart_child, target, node)
-  if ok then
-    print_running(client, target.path, result, began)
-  else
+  if not ok then
     report_failure(client, target, node, result)
+    return false
   end
-  return ok
+  print_running(client, target.path, result, began)
+  if not node or process.node_of(result) == node then return true end
+  client.err("dozor: %s did not start on %s, whose log may have the cause\n", target.path, text.short(node))
+  return false
 end
 M.restart_child = restart_child
 

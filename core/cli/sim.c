@@ -173,6 +173,13 @@ static int parse_swarm(void *ctx, const char *value, struct buf *why)
     return OK;
 }
 
+static int parse_no_rollback(void *ctx, const char *value, struct buf *why)
+{
+    (void)value, (void)why;
+    ((struct sim *)ctx)->run.skips_rollback = true;
+    return OK;
+}
+
 static int parse_one(void *ctx, const char *value, struct buf *why)
 {
     struct sim *sim = ctx;
@@ -197,6 +204,8 @@ static const struct cli_option sim_options[] = {
     {"--upgrade", "OLD_DIR",
      "start with the code in OLD_DIR, upgrade each node to the current directory's code, and roll back",
      parse_upgrade},
+    {"--no-rollback", NULL, "with --upgrade, stay on the new code, for example because it raises a version",
+     parse_no_rollback},
     {"--nodes", "N", "treat the file as a script and run it on this many nodes", parse_nodes},
     {"--behaviors", "DIR", "also search this directory for behaviours (may be repeated)", parse_behaviors},
     {"--jobs", "N", "number of parallel runs (default: one per core)", parse_jobs},
@@ -395,6 +404,8 @@ static int begin(struct sim *sim, const char *path)
         return cli_fail(EXIT_USAGE, "--replay requires --seed");
     if (sim->run.trace && !sim->single)
         return cli_fail(EXIT_USAGE, "--trace requires --seed");
+    if (sim->run.skips_rollback && !sim->old_dir)
+        return cli_fail(EXIT_USAGE, "--no-rollback requires --upgrade");
     if (access(path, R_OK) != 0)
         return cli_fail(EXIT_FAILED, "%s: %s", path, strerror(errno));
     code = read_cluster(sim, path);

@@ -701,10 +701,15 @@ static void deploy(struct sim_run *run, const char *name, const struct sim_code 
 /* The time of the storm is divided evenly among the combinations of old and new nodes. */
 static void upgrade_and_roll_back(struct sim_run *run)
 {
-    uint64_t pause_ms = run->options.storm_ms / (2 * run->options.up->node_count + 1);
+    size_t deployments = run->options.skips_rollback ? 1 : 2;
+    uint64_t pause_ms = run->options.storm_ms / (deployments * run->options.up->node_count + 1);
+    /* An old node declines a record of a newer version, and a new node then starts the child. */
+    if (run->options.skips_rollback)
+        crashes_expect(&run->crashes, "saved_by_newer");
     go_on(run, SIM_STORM, pause_ms);
     deploy(run, "upgrade", run->options.new_code, pause_ms);
-    deploy(run, "rollback", run->options.old_code, pause_ms);
+    if (!run->options.skips_rollback)
+        deploy(run, "rollback", run->options.old_code, pause_ms);
 }
 
 static void play(struct sim_run *run)

@@ -5,7 +5,7 @@
  * Fails:   if a check is violated, the run fails with a message.
  * A run has four phases: storm (faults are injected), calm (the faults have healed), settled (the checks of
  * dozor.sim must pass) and end (every host is stopped gracefully). With --upgrade, the storm includes a
- * rolling upgrade and its rollback. */
+ * rolling upgrade, and normally its rollback. */
 #ifndef CLI_SIM_RUN_H
 #define CLI_SIM_RUN_H
 
@@ -40,6 +40,7 @@ struct sim_options {
     const struct string_list *behaviors;
     const char *dir;                            /* the directory of the script or of the config */
     const struct sim_code *old_code, *new_code; /* NULL without --upgrade; both list the same nodes */
+    bool skips_rollback;
     /* For sim_run_alone: */
     const char *code;
     const struct string_list *args;

@@ -67,7 +67,7 @@ an_alarm_that_the_old_code_cannot_handle_is_reported() {
   version new "M.remind_ms = 86400000 function M.handle_info() end"
   upgrade 1 --seed 1 --faults none
   expect out "(old code, after the rollback): an alarm is lost: orders/o"
-  expect out "the old behaviour 'order' has no handle_info"
+  expect out "the behaviour 'order' has no handle_info"
   version old "function M.handle_info() end"
   version new "M.remind_ms = 86400000 function M.handle_info() end" 'name = "carts"'
   upgrade 1 --seed 1 --faults none
@@ -82,7 +82,7 @@ a_child_that_only_the_new_spec_lists_is_reported_only_if_it_has_an_alarm() {
   upgrade 0 --seed 1 --faults none
   version new "M.remind_ms = 86400000 function M.handle_info() end" "$new"
   upgrade 1 --seed 1 --faults none
-  expect out "an alarm is lost: jobs/new: no supervisor of the old code has this child"
+  expect out "an alarm is lost: jobs/new: no supervisor has this child"
 }
 
 a_crash_of_the_new_code_is_reported_with_its_child() {
@@ -100,6 +100,62 @@ a_sleeping_record_that_the_old_code_cannot_read_is_reported() {
   expect out "(old code, after the rollback): a record cannot be read: "
   expect out "orders/o"
   expect out "was saved by version 2"
+}
+
+a_new_version_is_rehearsed_without_the_rollback() {
+  version old "" 'id = "17"'
+  version new "M.version = 2" 'id = "17"'
+  upgrade 0 --no-rollback --seeds 4
+  version old "M.version = 3" "pause_ms = 60000"
+  version new "M.version = 2" "pause_ms = 60000"
+  upgrade 1 --no-rollback --seed 1 --faults none
+  expect out "(new code, after the upgrade): a record cannot be read: "
+  run 2 "$dozor" sim --no-rollback --nodes 2 main.lua
+  expect err "--no-rollback requires --upgrade"
+}
+
+# workflow_version DIR VERSION STEP: writes a service whose workflows wait for a while, and send each note exactly once.
+workflow_version() {
+  write "$1/behaviors/order.lua" <<LUA
+local dozor = require "dozor"
+return dozor.workflow { version = $2, run = function(flow, order)
+  local notes = dozor.address("notes", "all")
+  $3
+  flow.call("hold", notes, "held")
+  flow.sleep("pause", 3000)
+  flow.enqueue("confirm", notes, "confirmed")
+  order.version = flow.version
+end }
+LUA
+  write "$1/behaviors/notes.lua" <<'LUA'
+local function note(name, counts) counts[name] = counts[name] + 1 end
+return { durable = true, init = function() return { checked = 0, held = 0, confirmed = 0 } end,
+  handle_cast = note, handle_call = function(name, counts) return true, note(name, counts) end }
+LUA
+  write "$1/main.lua" <<'LUA'
+local dozor = require "dozor"
+dozor.supervisor.ensure { name = "orders", child_template = { behavior = "order" }, idle_timeout = 100 }
+dozor.supervisor.ensure { name = "notes", child_template = { behavior = "notes" } }
+dozor.sim.check("every workflow has taken the steps of its version once", function()
+  local counts, all = dozor.query("notes")[1].state, dozor.count "orders"
+  local old, new = dozor.count("orders", { { "version", "=", 1 } }), dozor.count("orders", { { "version", "=", 2 } })
+  local is_exact = old + new == all and counts.held == all and counts.confirmed == all and counts.checked == new
+  return is_exact and old > 0 and new > 0, ("%d old, %d new, %s"):format(old, new, dozor.json.encode(counts))
+end)
+while dozor.sim.phase() == "storm" do
+  dozor.spawn(function() pcall(dozor.call, dozor.address("orders", dozor.unique_id()), { start = {} }, { retry = true }) end)
+  dozor.sleep(200)
+end
+LUA
+}
+
+a_workflow_with_a_new_step_needs_a_new_version() {
+  workflow_version old 1 ""
+  workflow_version new 2 'if flow.version >= 2 then flow.call("check", notes, "checked") end'
+  upgrade 0 --no-rollback --seeds 4 --time 20000 --calm 60000
+  workflow_version new 2 'flow.call("check", notes, "checked")'
+  upgrade 1 --no-rollback --seed 1 --faults none
+  expect out "history_mismatch"
 }
 
 each_version_uses_its_own_config_and_modules() {
@@ -135,5 +191,7 @@ run_tests \
   a_child_that_only_the_new_spec_lists_is_reported_only_if_it_has_an_alarm \
   a_crash_of_the_new_code_is_reported_with_its_child \
   a_sleeping_record_that_the_old_code_cannot_read_is_reported \
+  a_new_version_is_rehearsed_without_the_rollback \
+  a_workflow_with_a_new_step_needs_a_new_version \
   each_version_uses_its_own_config_and_modules \
   a_bad_old_directory_is_rejected

@@ -1,4 +1,4 @@
---- upgrade_records.lua - the last check of `dozor sim --upgrade`. After the rollback, the old code must be
+--- upgrade_records.lua - the last check of `dozor sim --upgrade`. The code that runs in the end must be
 --- able to start the child of every record in the store, and to handle its alarms.
 
 local core = require "dozor.core"
@@ -36,19 +36,19 @@ local function check_alarm(row, pid)
   local name = pid and (process.info(pid) or {}).behavior
   local behavior = name and behaviors.get(name)
   if type(behavior) == "table" and not behavior.handle_info then
-    fail("an alarm is lost", row.key, ("the old behaviour '%s' has no handle_info"):format(name))
+    fail("an alarm is lost", row.key, ("the behaviour '%s' has no handle_info"):format(name))
   elseif row.alarm_at < core.wall_ms() - OVERDUE_MS then
     fail("an alarm is lost", row.key, "it is overdue, and nothing has woken the child")
   end
 end
 
---- Checks that the record's child can start. A record that no old spec lists fails only if it has an alarm.
+--- Checks that the record's child can start. A record that no spec lists fails only if it has an alarm.
 local function check_record(row)
   local ok, result = pcall(start, row.key) ---@type boolean, any
   if ok then
     if row.alarm_at then check_alarm(row, result) end
   elseif UNLISTED[result.code] then
-    if row.alarm_at then fail("an alarm is lost", row.key, "no supervisor of the old code has this child") end
+    if row.alarm_at then fail("an alarm is lost", row.key, "no supervisor has this child") end
   elseif result.code ~= "overloaded" then -- max_children limits how many records can be checked
     fail("a record cannot be read", row.key, result)
   end
@@ -82,7 +82,7 @@ end
 --- Registers the check for this node.
 function M.check()
   local is_done = false
-  sim.check("the old code can use every record", function()
+  sim.check("the code can use every record", function()
     if not is_done and is_responsible() then check_records() end
     is_done = true
   end)

@@ -91,7 +91,7 @@
 ---@field call fun(name: string, address: dozor.Address, msg: any): any
 ---@field enqueue fun(name: string, address: dozor.Address, msg: any) `dozor.enqueue`, exactly once
 ---@field sleep fun(name: string, ms: number) survives everything; the child may go to sleep meanwhile
----Returns the value of the next signal with this name, or nil after the timeout.
+---Returns the value of the next signal with this name, or nil after the timeout. A negative time counts as 0.
 ---@field wait fun(name: string, timeout_ms: number?): any
 ---@field fail fun(error: any) ends the workflow as failed; never returns, and `pcall` cannot catch it
 

@@ -174,6 +174,13 @@ local function check_duration(argument, ms)
   end
 end
 
+--- A negative time counts as 0, because it is usually the time until a deadline that has passed.
+local function time_to_wait(argument, ms)
+  if type(ms) == "number" and ms < 0 then return 0 end
+  check_duration(argument, ms)
+  return ms
+end
+
 --- Converts the error of a call to the fields of the request "finish".
 local function failure_of_call(err)
   local is_repeat_error = err.code == "call_failed" and err.is_reply
@@ -226,12 +233,11 @@ local function new_flow(replay, id)
   end
 
   function flow.sleep(name, ms)
-    check_duration("ms", ms)
-    run_step(replay, { kind = "sleep", name = name, timeout_ms = ms })
+    run_step(replay, { kind = "sleep", name = name, timeout_ms = time_to_wait("ms", ms) })
   end
 
   function flow.wait(name, timeout_ms)
-    if timeout_ms ~= nil then check_duration("timeout_ms", timeout_ms) end
+    if timeout_ms ~= nil then timeout_ms = time_to_wait("timeout_ms", timeout_ms) end
     return run_step(replay, { kind = "wait", name = name, timeout_ms = timeout_ms })
   end
 

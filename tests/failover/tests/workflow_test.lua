@@ -483,6 +483,17 @@ test("a workflow fails after 1,000 steps", function()
   test.equal({ state.workflow.error.code, #saved().workflow.dozor_history.steps }, { "too_many_steps", 1000 })
 end)
 
+test("a deadline that has passed ends a sleep or a wait at once, but an earlier signal is still taken", function()
+  start(function(flow, state)
+    flow.wait "go"
+    flow.sleep("late", -5)
+    state.values = { flow.wait("early", -5), flow.wait("absent", -5) == nil }
+  end)
+  dozor.call(order(), { signal = "early", value = 7 })
+  dozor.call(order(), { signal = "go" })
+  test.equal(ended(nil, 1000).values, { 7, true })
+end)
+
 test("a wrong step is a bug that names the argument", function()
   test.expect_crash "must be"
   test.expect_crash "inside the step"

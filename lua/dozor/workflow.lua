@@ -286,7 +286,7 @@ requests["end"] = function(state, request, keep_ms)
     workflow.error = request.value
     workflow.failures = nil
     if request.is_uncaught and workflow.dozor_history.steps[2] then -- the earlier steps have not been undone
-      log.warn("a step's error has ended a workflow", { step = workflow.step, cause = request.value })
+      log.warn("an error has ended a workflow halfway", { step = workflow.step, cause = request.value })
     end
   end
   local reply = suspend(state, request.status, keep_ms and now() + keep_ms)

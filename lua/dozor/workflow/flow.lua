@@ -87,7 +87,7 @@ local function check_all_used(replay, what)
   report_bug(replay, "history_mismatch", text, what, replay.history.steps[first].name)
 end
 
----@param is_uncaught? true the value is a step's error that `run` has not caught
+---@param is_uncaught? true the value is an error that `run` has not handled
 local function finish_run(replay, status, value, is_uncaught)
   check_all_used(replay, "its end")
   local request = { [M.REQUEST] = "end", state = replay.state, status = status, value = value }
@@ -144,7 +144,7 @@ local function run_step(replay, fields, attempt)
   check_all_used(replay, ("the step '%s'"):format(fields.name))
   if index > MAX_STEPS then
     local text = "a workflow can have at most 1000 steps; continue in another workflow"
-    finish_run(replay, "failed", { code = "too_many_steps", message = text })
+    finish_run(replay, "failed", { code = "too_many_steps", message = text }, true)
   end
   fields[M.REQUEST] = "begin"
   fields.index = index

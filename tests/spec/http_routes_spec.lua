@@ -99,7 +99,7 @@ describe("errors", function()
     equal({ respond(raising { code = "gone", message = { "secret" } }, { gone = 410 }) }, { 410, { code = "gone" } })
   end)
 
-  it("blames the client for an invalid id or cursor", function()
+  it("blames the client for an invalid id, cursor or limit", function()
     local function address(request) return dozor.address("orders", request.params.name) end
     local invalid_name = { code = "invalid_input", field = "name", message = "name must have 1 to 255 bytes, and no NUL byte" }
     equal({ respond(address, nil, "/a\0b") }, { 400, invalid_name })
@@ -108,6 +108,9 @@ describe("errors", function()
       { 400, { code = "invalid_input", message = "the request id must have 1 to 255 bytes" } })
     equal({ respond(function() dozor.check.fail("options.after", "a cursor", "junk") end) },
       { 400, { code = "invalid_input", message = "the cursor is not valid" } })
+    equal({ respond(function() dozor.query("orders", { limit = 5000 }) end) },
+      { 400, { code = "invalid_input", field = "limit", message = "limit must be an integer from 1 to 1000" } })
+    contains(raises("bad_argument", dozor.address, "orders", "a\0b").message, 'got "a\\0b"')
   end)
 
   it("does not blame the client for any other invalid argument", function()

@@ -66,6 +66,9 @@ end
 --- that is not even a string is a bug in the route, such as a misspelt parameter or a missing schema.
 local function blame_client(err, request)
   if err.argument == "options.after" then return M.invalid_input "the cursor is not valid" end
+  if err.argument == "options.limit" then
+    return M.invalid_input("limit must be " .. err.expected, "limit")
+  end
   if err.field then return M.invalid_input(("the value for %s is not valid"):format(err.field), err.field) end
   local is_string = type(err.got) == "string" and (err.got == "a string" or err.got:sub(1, 1) == '"')
   if not is_string then return err end

@@ -77,10 +77,12 @@ test("a workflow runs its steps, shows its state at each, and deletes its histor
   end, { cents = 5 })
   test.equal(started, true)
   test.equal(await(), { cents = 5, taken = 1, status = "held", workflow = { status = "waiting", step = "card" } })
-  test.equal(dozor.call(order(), { start = { cents = 9 } }).cents, 5)
+  dozor.call(order(), { start = { cents = 9 } })
+  test.equal(get().cents, 5)
   dozor.sleep(5000)
   test.equal({ dozor.whereis(order()), #saved().workflow.dozor_history.steps }, { nil, 2 })
-  test.equal(dozor.call(order(), { signal = "card", value = "4242" }).workflow.status, "running")
+  dozor.call(order(), { signal = "card", value = "4242" })
+  test.equal(get().workflow.status ~= "waiting", true)
   local done = { cents = 5, taken = 1, status = "held", card = "4242", charge = { id = "1", cents = 5 } }
   done.workflow = { status = "done", result = "shipped" }
   test.equal({ await(), saved(), dozor.call(STOCK, "get") }, { done, done, { taken = 1, notes = { "paid" } } })

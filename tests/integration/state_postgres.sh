@@ -74,6 +74,28 @@ a_slow_statement_gets_through() {
   counted_without_gaps count
 }
 
+a_query_waits_through_an_outage_until_its_timeout() {
+  ask "CREATE DATABASE paused"
+  write query.lua <<'LUA'
+local dozor = require "dozor"
+local admin = require("dozor.pg").new(arg[1])
+local function allow(is_allowed) admin:query(("ALTER DATABASE paused ALLOW_CONNECTIONS %s"):format(is_allowed)) end
+dozor.supervisor.ensure { name = "counters", child_template = { behavior = "counter" } }
+assert(dozor.count "counters" == 0)
+allow(false)
+admin:query "SELECT pg_terminate_backend(pid, 5000) FROM pg_stat_activity WHERE datname = 'paused'"
+local me = dozor.self()
+dozor.spawn(function() dozor.send(me, dozor.count "counters") end, {}, { link = true })
+print("short: " .. select(2, pcall(dozor.count, "counters", nil, { timeout_ms = 1000 })).code)
+allow(true)
+print("long: " .. dozor.receive(15000))
+dozor.shutdown()
+LUA
+  run 0 "$dozor" run --store "${POSTGRES/\/postgres\?//paused?}" "$work/query.lua" "$POSTGRES"
+  expect out "short: store_unavailable"
+  expect out "long: 0"
+}
+
 has_said() { [ "$(grep -c "$1" "$work/counting.log")" -ge "$2" ]; }
 is_read_only() { ask "ALTER ROLE dozor SET default_transaction_read_only = $1"; }
 
@@ -305,6 +327,7 @@ run_tests \
   locked_row_blocks_only_its_own_process_even_with_a_new_agent \
   locked_table_is_reported_as_the_cause_of_an_outage \
   a_slow_statement_gets_through \
+  a_query_waits_through_an_outage_until_its_timeout \
   old_and_new_agents_wait_for_a_read_only_server \
   node_is_not_ready_until_its_database_is_available \
   a_url_may_list_a_standby_first \

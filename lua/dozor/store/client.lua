@@ -10,6 +10,7 @@ local log = require "dozor.log"
 local operations = require "dozor.store.operations"
 local runtime_settings = require "dozor.runtime.settings"
 local spawn = require "dozor.runtime.spawn"
+local util = require "dozor.runtime.util"
 
 local M = { directory = location.directory, file_name = location.file_name, shared = location.shared }
 
@@ -544,19 +545,29 @@ function M.inspect(name, ...)
   return reply[1]
 end
 
---- Runs the operation `query` or `count` on a connection for queries, if the store is a database. Returns nil
---- after `query.timeout_ms`, and raises `store_unavailable`.
+--- Runs the operation `query` or `count` on a connection for queries, if the store is a database. Like a
+--- save, it waits through an outage. After `query.timeout_ms` it raises `store_unavailable` if an attempt has
+--- failed, and otherwise returns nil.
 ---@param name "query"|"count"
 ---@param query dozor.store.Query
 ---@return table?
 function M.query(name, query)
   if not has_agent then return M.run_within({ name, query }, query.timeout_ms) end
   M.open()
-  local ok, reply =
-    pcall(run_aside, "queries", { name, query }, query.timeout_ms + WATCH_MS, query.timeout_ms)
-  if not ok and reply.code == "timeout" then return nil end
-  if not ok or reply[1] == nil then error(core.make_error("store_unavailable", reply.message), 0) end
-  if not reply[1].has_timed_out then return reply[1] end
+  local deadline, left_ms, cause = core.now() + query.timeout_ms, query.timeout_ms, nil
+  repeat
+    local attempt = util.merge({}, query)
+    attempt.timeout_ms = left_ms
+    local ok, reply = pcall(run_aside, "queries", { name, attempt }, left_ms + WATCH_MS, left_ms)
+    local found = ok and reply[1]
+    if found and not found.has_timed_out then return found end
+    if found or reply.code == "timeout" then break end
+    cause = reply.message
+    core.sleep(math.min(WATCH_MS, left_ms))
+    result()
+    left_ms = math.floor(deadline - core.now())
+  until left_ms <= 0
+  if cause then error(core.make_error("store_unavailable", cause), 0) end
 end
 
 local BUILD_MS = 24 * 3600 * 1000

@@ -84,7 +84,8 @@ describe("errors", function()
   end)
 
   it("has defaults, which can be changed and removed", function()
-    for code, status in pairs { invalid_input = 400, not_started = 404, already_finished = 409, id_conflict = 422, overloaded = 503, timeout = 504 } do
+    for code, status in pairs { invalid_input = 400, not_started = 404, already_finished = 409, id_conflict = 422, overloaded = 503,
+      noconnection = 503, store_unavailable = 503, timeout = 504 } do
       equal((respond(raising { code = code })), status)
       equal((respond(raising { code = code }, { [code] = 429 })), 429)
       raises(code, respond, raising { code = code, message = "m" }, { [code] = false })
@@ -111,6 +112,20 @@ describe("errors", function()
     equal({ respond(function() dozor.query("orders", { limit = 5000 }) end) },
       { 400, { code = "invalid_input", field = "limit", message = "limit must be an integer from 1 to 1000" } })
     contains(raises("bad_argument", dozor.address, "orders", "a\0b").message, 'got "a\\0b"')
+  end)
+
+  it("answers 503 if a call has failed because its node was lost, but not after a crash", function()
+    local lost = raising { code = "call_failed", reason = "noconnection" }
+    local status, body = respond(lost)
+    equal({ status, body.code, (respond(lost, { call_failed = 502 })) }, { 503, "noconnection", 502 })
+    raises("call_failed", respond, raising { code = "call_failed", message = "a crash", reason = { code = "error" } })
+  end)
+
+  it("names the field of the body that is not a valid id", function()
+    serving({ ["POST /"] = function(request) return dozor.address("events", request.json.event) end }, function(send)
+      local status, body = send("POST", "/", '{"event": "a\\u0000b", "seats": 1}')
+      equal({ status, body.field }, { 400, "event" })
+    end)
   end)
 
   it("does not blame the client for any other invalid argument", function()

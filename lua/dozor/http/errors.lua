@@ -15,6 +15,8 @@ local DEFAULTS = {
   already_finished = 409,
   id_conflict = 422,
   overloaded = 503,
+  noconnection = 503,
+  store_unavailable = 503,
   timeout = 504,
 }
 local LOG_EVERY_MS = 10000
@@ -22,7 +24,9 @@ local LOG_EVERY_MS = 10000
 --- These replace dozor's own messages, which name pids, nodes and records.
 local MESSAGES = {
   id_conflict = "the request id was already used for a different request",
+  noconnection = "a server was lost, and the request may or may not have taken effect",
   overloaded = "the service is overloaded; try again later",
+  store_unavailable = "the database is unavailable; try again later",
   timeout = "the request timed out, and may still take effect",
 }
 
@@ -52,9 +56,10 @@ function M.invalid_input(message, field)
   return setmetatable({ code = "invalid_input", message = message, field = field }, error_meta)
 end
 
---- Returns the name of a path or query parameter that `dozor.address` rejects as an id.
+--- Returns the name of a parameter, or of a field of the body, that `dozor.address` rejects as an id.
 local function invalid_id_in(request)
-  for _, values in ipairs { request.params, request.query } do
+  local is_object = type(request.json) == "table" and request.json[1] == nil
+  for _, values in ipairs { request.params, request.query, is_object and request.json or nil } do
     for _, name in ipairs(util.sorted_keys(values)) do
       local value = values[name]
       if type(value) == "string" and (value == "" or #value > 255 or value:find "%z") then return name end
@@ -106,6 +111,10 @@ local function string_or_nil(value) return type(value) == "string" and value or 
 function M.describe(statuses, err, request)
   if type(err) ~= "table" then return nil end
   if err.code == "bad_argument" then err = blame_client(err, request) end
+  local has_lost_node = err.code == "call_failed" and err.reason == "noconnection"
+  if has_lost_node and statuses.call_failed == nil then
+    err = { code = "noconnection", message = err.message }
+  end
   local status = statuses[err.code]
   if not status then return nil end
   local body = { code = err.code, message = MESSAGES[err.code] }

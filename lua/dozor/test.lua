@@ -296,7 +296,8 @@ local RESPONSE_TO_ERROR = {
 }
 
 local function json_of(headers, body)
-  if not http_json.is_json(headers["content-type"]) then return nil end
+  local content_type = headers["content-type"]
+  if type(content_type) == "table" or not http_json.is_json(content_type) then return nil end
   local ok, value = pcall(json.decode, body)
   if ok then return value end
 end
@@ -319,7 +320,7 @@ local function build_request(behavior, line, options)
 end
 
 --- Converts a handler's reply to what a client of `http_server` would receive.
-local function client_response(reply)
+local function client_response(reply, method)
   if reply == nil then reply = http.response(NOT_FOUND) end
   if type(reply) ~= "table" or reply[true] ~= "response" then reply = http.response { body = reply } end
   local headers, body = lower_headers(reply.headers), reply.body
@@ -329,6 +330,7 @@ local function client_response(reply)
     headers["content-type"] = headers["content-type"] or content_type
     body = is_text and body or core.json_encode_lossy(body)
   end
+  if method == "HEAD" or reply.status == 204 or reply.status == 304 then body = nil end
   return { status = reply.status, headers = headers, body = body or "", json = json_of(headers, body) }
 end
 
@@ -354,7 +356,7 @@ function M.request(behavior, line, options)
     and reply[true] == "response"
     and (reply.stream or reply.status == 101)
   if not is_open then pcall(process.stop, connection) end -- it may have crashed
-  return client_response(reply)
+  return client_response(reply, request.method)
 end
 
 return setmetatable(M, {

@@ -319,6 +319,7 @@ describe("test.request", function()
       { "spec_routed", "POST /echo/a%2Fb?x=1&y=c+d", { json = { 1, 2 }, headers = { Key = "k" } } },
       { "spec_routed", "POST /echo/a", { body = "{", headers = { ["Content-Type"] = "application/json" } } },
       { "spec_routed", "PUT /text" },
+      { "spec_routed", "HEAD /created" },
     }
     for path in ("text number false status nil nothing created empty gone crash unknown"):gmatch "%a+" do
       cases[#cases + 1] = { "spec_routed", "GET /" .. path }

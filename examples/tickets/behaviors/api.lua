@@ -23,8 +23,6 @@ local function authenticate(request)
   if #name > 64 or name:find "[^%w_-]" then invalid("name", "name must be 1 to 64 of A-Z a-z 0-9 _ -") end
 end
 
-local function customer_of(request) return dozor.address("customers", request.user) end
-
 --- The client names its order, so that it can repeat any request. The prefix keeps customers apart.
 local function order_of(request) return dozor.address("orders", request.user .. "." .. request.params.name) end
 
@@ -32,6 +30,13 @@ local function order_of(request) return dozor.address("orders", request.user .. 
 local function view(state)
   state.workflow = nil
   return state
+end
+
+--- Waits until the order stands still, and returns it.
+local function outcome(request)
+  local order = dozor.call(order_of(request), "await", RETRY)
+  if order.workflow.status == "failed" then error(order.workflow.error) end
+  return view(order)
 end
 
 --- Returns one page of a query, with each state converted by `show`, or else by `view`.
@@ -59,14 +64,14 @@ local function place_order(request)
   order.name = request.params.name
   order.customer = request.user
   order.created_at = os.time()
-  dozor.call(customer_of(request), { order = order_of(request), start = order }, RETRY)
-  return view(dozor.call(order_of(request), "await", RETRY))
+  dozor.call(order_of(request), { start = order }, RETRY)
+  return outcome(request)
 end
 
 local function pay(request)
   local signal = { signal = "payment", value = { card = request.json.card } }
   dozor.call(order_of(request), signal, { id = "payment" }) -- a repeat succeeds, even after the order's end
-  return view(dozor.call(order_of(request), "await", RETRY))
+  return outcome(request)
 end
 
 local function list_orders(request)
@@ -75,7 +80,8 @@ local function list_orders(request)
 end
 
 local function erase(request)
-  return http.response { status = 202, body = dozor.call(customer_of(request), "erase", RETRY) }
+  local customer = dozor.address("customers", request.user)
+  return http.response { status = 202, body = dozor.call(customer, "erase", RETRY) }
 end
 
 -- The administrator

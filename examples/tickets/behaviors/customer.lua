@@ -1,5 +1,5 @@
---- customer.lua - starts and erases one customer's orders. Because one process does both, an erasure cannot
---- miss a new order, and a late or repeated request cannot bring an erased order back.
+--- customer.lua - erases one customer's orders. A new order reports here once it has been saved, so either
+--- the erasure finds that order, or the order finds that its customer has been erased.
 
 local dozor = require "dozor"
 
@@ -21,15 +21,15 @@ local function erase_orders(after)
   if cursor then erase_orders(cursor) end
 end
 
---- Takes { order = address, start = } or "erase".
-function M.handle_call(msg, customer, from)
-  if msg == "erase" then
-    if customer.status == "active" then erase_orders() end
+--- Takes { new_order = id } or "erase".
+function M.handle_call(msg, customer)
+  if msg == "erase" and customer.status == "active" then
+    erase_orders()
     customer.status = "erased"
-    return customer
+  elseif msg.new_order and customer.status == "erased" then
+    dozor.enqueue(dozor.address("orders", msg.new_order), "forget")
   end
-  if customer.status == "erased" then return dozor.reply_error(from, { code = "erased" }) end
-  return dozor.call(msg.order, { start = msg.start }, { retry = true })
+  return customer
 end
 
 return M

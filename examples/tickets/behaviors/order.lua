@@ -19,6 +19,8 @@ local function collect_payment(flow, order)
 end
 
 local function run(flow, order)
+  local customer = flow.call("check", dozor.address("customers", order.customer), { new_order = flow.id })
+  if customer.status == "erased" then flow.fail { code = "erased" } end
   local event = dozor.address("events", order.event)
   order.cents = flow.call("hold", event, { hold = order.seats }) or nil
   order.status = order.cents and "held" or "sold_out"

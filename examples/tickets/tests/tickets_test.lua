@@ -212,6 +212,16 @@ test("an erasure finds more orders than one page has, and can be repeated", func
   test.equal({ seats().free, dozor.count "orders" }, { 30, 0 })
 end)
 
+test("an order that is saved only after the erasure deletes itself, and holds no seat", function()
+  start()
+  api("ann", "DELETE /me")
+  dozor.enqueue(
+    dozor.address("orders", "ann.late"),
+    { start = { customer = "ann", event = "gala", seats = 2 } }
+  )
+  test.equal({ seats().free, dozor.count "orders" }, { 30, 0 })
+end)
+
 test("no order survives an erasure, whether it comes just before, just after or again", function()
   start()
   local statuses = {}

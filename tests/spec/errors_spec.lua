@@ -33,8 +33,8 @@ describe("core.make_error", function()
     equal(tostring(err), "there:1: timeout: later")
   end)
 
-  it("turns an unknown code into bad_argument, and does not format the message", function()
-    equal(core.make_error("no_such_code", "text").code, "bad_argument")
+  it("keeps a code that only Lua uses, and does not format the message", function()
+    equal(core.make_error("no_such_code", "text").code, "no_such_code")
     equal(core.make_error("timeout", "a %d %s text").message, "a %d %s text")
   end)
 

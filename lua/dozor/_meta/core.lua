@@ -784,8 +784,8 @@ function core.gateway() end
 
 -- ------------------------------------------------------------------------------------ errors: lib_error.c --
 
----Creates an error table like those of the core, with the line of the user's code in `where`. A code that is
----not in core/base/err.h becomes `bad_argument`, unless `fields.code` overrides it.
+---Creates an error table like those of the core, with the line of the user's code in `where`. The code need
+---not be in core/base/err.h.
 ---@param code string
 ---@param message string
 ---@param fields? table copied into the error

@@ -336,17 +336,17 @@ end
 
 --- Sends one request to a behaviour, as `http_server` would. See _meta/test.lua.
 ---@param behavior string
----@param line string
+---@param request string
 ---@param options? dozor.TestRequestOptions
 ---@return dozor.TestResponse
-function M.request(behavior, line, options)
+function M.request(behavior, request, options)
   check.text("behavior", behavior)
   options = check.options("options", options, REQUEST_OPTIONS)
-  local request = build_request(behavior, line, options)
+  local message = build_request(behavior, request, options)
   local args = util.append({}, options.args or {})
   args[#args + 1] = { pid = process.self(), peer = "127.0.0.1:1" }
   local connection = process.spawn(behavior, args)
-  local ok, reply = pcall(process.call, connection, request, options.timeout_ms or EVENTUALLY_MS)
+  local ok, reply = pcall(process.call, connection, message, options.timeout_ms or EVENTUALLY_MS)
   if not ok and reply.code == "timeout" and not core.is_refusal(reply) then
     process.kill(connection)
     error(reply, 0)
@@ -356,7 +356,7 @@ function M.request(behavior, line, options)
     and reply[true] == "response"
     and (reply.stream or reply.status == 101)
   if not is_open then pcall(process.stop, connection) end -- it may have crashed
-  return client_response(reply, request.method)
+  return client_response(reply, message.method)
 end
 
 return setmetatable(M, {

@@ -435,6 +435,11 @@ uint64_t dz_context_delivery_attempt(dz_context *context)
     return context && context->call ? context->call->attempt : 0;
 }
 
+uint64_t dz_context_delivery_enqueued_at(dz_context *context)
+{
+    return context && context->call ? context->call->enqueued_at_ms : 0;
+}
+
 int dz_context_forget(dz_context *context)
 {
     struct action a;

@@ -783,9 +783,10 @@ DZ_API int dz_context_enqueue(dz_context *context, const char *address, const dz
  * cast, and in other callbacks. The id is unique and never changes, so it can be an idempotency key for another
  * service. The string is valid until the callback returns. The first attempt is 1. If the callback fails, the
  * message is tried again after 1 s, doubling up to 1 h. Any other result, including DZ_UNHANDLED, consumes the
- * message. */
+ * message. `enqueued_at` is when the message was saved, in milliseconds since 1970 by the database's clock. */
 DZ_API const char *dz_context_delivery_id(dz_context *context);
 DZ_API uint64_t dz_context_delivery_attempt(dz_context *context);
+DZ_API uint64_t dz_context_delivery_enqueued_at(dz_context *context);
 /* Deletes this child's saved state, alarms and always-on mark when the callback's turn is committed, as
  * dozor.forget does. The reply and the enqueued messages still go out, and the process then ends with the reason
  * "idle". Errors: bad_argument (not in the `call`, `cast` or `info` callback of a durable behaviour),

@@ -27,6 +27,13 @@ static inline void mailbox_push(struct mailbox *m, struct msg *msg)
         m->head = msg;
     m->tail = msg;
 }
+static inline void mailbox_push_front(struct mailbox *m, struct msg *msg)
+{
+    msg_set_next(msg, m->head);
+    m->head = msg;
+    if (!m->tail)
+        m->tail = msg;
+}
 /* Removes and returns the oldest message, or NULL if the mailbox is empty. */
 static inline struct msg *mailbox_pop(struct mailbox *m)
 {

@@ -105,6 +105,7 @@ enum owner_code {
     /* CAST: read the durable messages from the store. A process has at most one of these *hints* in its
      * mailbox, where it takes no room, and only a durable process gets any. */
     OWNER_DELIVER,
+    OWNER_RESUME, /* CAST: continue with the alarms and durable messages; it goes to the front of the mailbox */
 };
 
 #define MSG_SMALL_ROOM 48u

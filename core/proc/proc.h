@@ -238,7 +238,10 @@ static inline void process_mail(struct thread *t, struct proc *p, struct msg *m)
         }
         p->has_hint = true;
     }
-    mailbox_push(&p->mail, m);
+    if (m->code == OWNER_RESUME && m->kind == MSG_CAST)
+        mailbox_push_front(&p->mail, m);
+    else
+        mailbox_push(&p->mail, m);
     if (p->state == PROC_WAITING && p->wait->kind == WAIT_MESSAGE && process_receives(p, m))
         process_wake(t, p);
     else if (p->state == PROC_IDLE)

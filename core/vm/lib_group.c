@@ -43,6 +43,23 @@ static int has_backlog(lua_State *L)
     return 1;
 }
 
+/* has_mail() -> true if a call or a message is waiting in the mailbox, apart from the owner's own casts */
+static int has_mail(lua_State *L)
+{
+    const struct msg *m = mailbox_peek(&vm_self(L)->mail);
+    while (m && m->kind == MSG_CAST && m->code)
+        m = msg_next(m);
+    lua_pushboolean(L, m != NULL);
+    return 1;
+}
+
+/* describe_turn(code): reports the running turn of an owner's cast as that of this enum owner_code. */
+static int describe_turn(lua_State *L)
+{
+    vm_state(L)->running->msg->code = (uint16_t)luaL_checkint(L, 1);
+    return 0;
+}
+
 /* mark_backlog(): appends OWNER_COMMIT to this process's mailbox, where it takes no room. */
 static int mark_backlog(lua_State *L)
 {
@@ -136,9 +153,8 @@ static int waiting_ids(lua_State *L)
 }
 
 const luaL_Reg lib_group[] = {
-    {"has_backlog", has_backlog},     {"mark_backlog", mark_backlog},
-    {"seal_outgoing", seal_outgoing}, {"flush_sealed", flush_sealed},
-    {"set_unsaved", set_unsaved},     {"must_commit", must_commit},
-    {"is_fenced", is_fenced},         {"waiting_ids", waiting_ids},
-    {"is_holding", is_holding},       {NULL, NULL},
+    {"has_backlog", has_backlog},   {"mark_backlog", mark_backlog},   {"seal_outgoing", seal_outgoing},
+    {"flush_sealed", flush_sealed}, {"set_unsaved", set_unsaved},     {"must_commit", must_commit},
+    {"is_fenced", is_fenced},       {"waiting_ids", waiting_ids},     {"is_holding", is_holding},
+    {"has_mail", has_mail},         {"describe_turn", describe_turn}, {NULL, NULL},
 };

@@ -116,9 +116,11 @@ static void read_delivery(lua_State *L, int index, struct vm_native_call *call)
 {
     lua_getfield(L, index, "id");
     lua_getfield(L, index, "attempt");
-    call->delivery_id = lua_tostring(L, -2);
-    call->attempt = (uint64_t)lua_tointeger(L, -1);
-    lua_pop(L, 2);
+    lua_getfield(L, index, "enqueued_at");
+    call->delivery_id = lua_tostring(L, -3);
+    call->attempt = (uint64_t)lua_tointeger(L, -2);
+    call->enqueued_at_ms = (uint64_t)lua_tonumber(L, -1);
+    lua_pop(L, 3);
 }
 
 /* run_native(step, argument, token, name | from | delivery | version) -> the callback's result code, the value
@@ -173,6 +175,7 @@ static int constants(lua_State *L)
     lua_newtable(L);
     EXPORT(SPAWN_LINK), EXPORT(SPAWN_MONITOR), EXPORT(SPAWN_HIDDEN), EXPORT(SPAWN_OWN_WORKER);
     EXPORT(OWNER_LOAD), EXPORT(OWNER_TIMER), EXPORT(OWNER_STAY), EXPORT(OWNER_COMMIT), EXPORT(OWNER_DELIVER);
+    EXPORT(OWNER_RESUME);
     EXPORT(NATIVE_INIT), EXPORT(NATIVE_CALL), EXPORT(NATIVE_CAST), EXPORT(NATIVE_INFO);
     EXPORT(NATIVE_TERMINATE), EXPORT(NATIVE_SAVE), EXPORT(NATIVE_RESTORE), EXPORT(NATIVE_UPGRADE);
     EXPORT(NATIVE_END_TURN), EXPORT(NATIVE_AWAITS_REPLY), EXPORT(NATIVE_NO_REPLY), EXPORT(NATIVE_UNHANDLED);

@@ -145,8 +145,8 @@ static int send_after(lua_State *L)
 }
 
 /* notify_owner(pid, code [, delay_ms]) -> a timer if `delay_ms` is given. Sends a cast with this enum
- * owner_code. OWNER_TIMER and OWNER_DELIVER are flagged MSG_ADDRESSED, so that an error in their handlers
- * does not count as a crash of the child. */
+ * owner_code. Those that run alarms and durable messages are flagged MSG_ADDRESSED, so that an error in
+ * their handlers does not count as a crash of the child. */
 static int notify_owner(lua_State *L)
 {
     static const uint8_t nil[] = {0xc0};
@@ -158,7 +158,7 @@ static int notify_owner(lua_State *L)
     memcpy(m->bytes, nil, sizeof nil);
     m->to = to;
     m->code = code;
-    m->flags |= code == OWNER_TIMER || code == OWNER_DELIVER ? MSG_ADDRESSED : 0;
+    m->flags |= code == OWNER_TIMER || code == OWNER_DELIVER || code == OWNER_RESUME ? MSG_ADDRESSED : 0;
     if (!lua_isnoneornil(L, 3))
         return begin(L, make(L, m, (struct named_dest){0}), delay, false);
     (void)proc_send(vm_thread(L), &m);

@@ -105,9 +105,10 @@ struct vm_native_call {
     const char *name; /* for NATIVE_INIT: the behaviour's name */
     struct ref from;  /* for NATIVE_CALL: the caller */
     uint32_t version; /* for NATIVE_UPGRADE: the version of the stored record */
-    /* For NATIVE_CAST: the id and the attempt of a durable message, or NULL and 0. */
+    /* For NATIVE_CAST: the id, the attempt and the time of a durable message, or NULL and zeros. */
     const char *delivery_id;
     uint64_t attempt;
+    uint64_t enqueued_at_ms;
     uint64_t token; /* the fencing token; 0: unchanged */
     /* On entry, contains the argument. On return, contains an array of results, or an error message. The
      * buffer may be empty in both cases. */

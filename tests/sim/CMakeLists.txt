@@ -40,6 +40,8 @@ if(TARGET dozor-bin)
   add_test(NAME sim/lua_ledgers COMMAND dozor-bin sim --seeds ${few} ${lua}/ledgers.lua)
   add_test(NAME sim/lua_rooms COMMAND dozor-bin sim --seeds ${few} --nodes 2 ${lua}/rooms.lua)
   add_test(NAME sim/lua_transfers COMMAND dozor-bin sim --seeds ${few} --nodes 3 --time 15000 --calm 45000 ${lua}/transfers.lua)
+  set(progress --nodes 3 --time 10000 --calm 110000 ${lua}/progress.lua)
+  add_test(NAME sim/lua_progress COMMAND dozor-bin sim --swarm --seeds ${few} ${progress})
   set(swarm --time 20000 --calm 40000 ${lua}/swarm.lua)
   set(swarm_seeds 50)
   if(DOZOR_SANITIZE OR DOZOR_COVERAGE)
@@ -59,7 +61,7 @@ if(TARGET dozor-bin)
   add_test(NAME sim/lua_broken COMMAND dozor-bin sim --seed 1 --faults none --nodes 2 ${lua}/broken.lua)
   add_test(NAME sim/lua_stuck COMMAND dozor-bin sim --seed 1 --faults none --nodes 1 ${lua}/stuck.lua)
   set(tests sim/lua_refused sim/lua_servers sim/lua_tree sim/lua_replay sim/lua_watch sim/lua_bank_careful sim/lua_bank sim/lua_ledgers sim/lua_rooms
-    sim/lua_transfers sim/lua_swarm_replay sim/lua_lapses sim/lua_broken sim/lua_stuck)
+    sim/lua_transfers sim/lua_progress sim/lua_swarm_replay sim/lua_lapses sim/lua_broken sim/lua_stuck)
   set_tests_properties(${tests} PROPERTIES LABELS sim TIMEOUT 300)
   # The planted mistakes: what is said of them, and that the run can be played again.
   set_tests_properties(sim/lua_bank PROPERTIES PASS_REGULAR_EXPRESSION "no money is made and none is lost: [0-9]+ in 3 accounts")
@@ -155,6 +157,13 @@ dz_queue_mutant(queue_no_skip "${repeated}" none)
 dz_queue_mutant(queue_no_scan "has not handled a message" crash,store)
 dz_queue_mutant(queue_overtaking "${repeated}" none)
 dz_queue_mutant(queue_no_retry "has not handled a message" none)
+
+dz_queue_mutant(alarm_overtaking "an alarm overtakes a message" none)
+dz_queue_mutant(needless_start "a forgotten state comes back" none)
+set_tests_properties(sim/failover_mutant_alarm_overtaking PROPERTIES ENVIRONMENT "MISTAKE=alarm_overtaking;SWARM=deadline")
+set_tests_properties(sim/failover_mutant_needless_start PROPERTIES ENVIRONMENT "MISTAKE=needless_start;SWARM=forget")
+dz_failover_mutant(progress_no_pause "healthy work is served in time" none ${progress})
+dz_failover_mutant(progress_retries_first "healthy work is served in time" none ${progress})
 
 # A lease stops a unit before its save can be rejected, so this mistake needs the store that the spec controls.
 add_test(NAME sim/failover_mutant_group_rejected_output COMMAND dozor-mutant-17 run --store memory --log-level off

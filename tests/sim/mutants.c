@@ -183,13 +183,21 @@ static const struct replacement {
     /* The save of a turn does not delete the message that the turn has handled. */
     {"queue_kept_message", "dozor.store.memory", "if save.handled or save.parked", "if save.parked"},
     /* After a hint, a receiver does not skip the messages that it has already handled. */
-    {"queue_no_skip", "dozor.failover.inbox", "inbox.must_read = true --", "inbox.next = 1 --"},
+    {"queue_no_skip", "dozor.failover.inbox", "owner.inbox.has_hint = true", "owner.inbox.next = 1"},
     /* No scan repeats a lost hint. */
     {"queue_no_scan", "dozor.failover.scan", "new_source(\"due_messages\", 500, true),", ""},
     /* A message overtakes an earlier one of its sender that has failed. */
     {"queue_overtaking", "dozor.failover.inbox", "if message.is_behind then", "if false then"},
     /* A message that has failed is not tried again. */
     {"queue_no_retry", "dozor.failover.scan", "new_source(\"due_retries\", 500, true),", ""},
+    /* An alarm fires without a look at the messages that were enqueued before its time. */
+    {"alarm_overtaking", "dozor.failover.agenda", "choice and after or NEVER", "choice and -NEVER or NEVER"},
+    /* A stale hint starts a child that has no messages. */
+    {"needless_start", "dozor.failover.units", "if not request.only_for_work or", "if true or"},
+    /* A new process runs its failing work before the calls that the crash has returned. */
+    {"progress_no_pause", "dozor.failover.pauses", "if streak.resumes_at > now then", "if false then"},
+    /* Retries go before the fresh work that is waiting. */
+    {"progress_retries_first", "dozor.failover.agenda", "agenda.cutoff or time, time", "0, time"},
 };
 
 static const struct replacement *chosen(void)

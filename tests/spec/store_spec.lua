@@ -109,7 +109,7 @@ describe("a claim", function()
     equal(call("look_up", key), { token = token, lease = holder, last_lease = holder, mark = false })
     equal(call("read", key), {
       lease = holder, token = token, version = 0, value = false, alarms = false, alarm_at = false, mark = false, args = false,
-      has_messages = false,
+      has_messages = false, has_postponed = false,
     })
   end)
 
@@ -259,6 +259,7 @@ describe("a mark", function()
     equal(call("mark", key, holder, token, "always", "args", false), true)
     local record = { lease = holder, token = token, version = 1, value = "v", alarms = "alarms", alarm_at = 5, mark = "always", args = "args" }
     record.has_messages = false
+    record.has_postponed = false
     equal(call("read", key), record)
     equal(call("look_up", key).mark, "always")
     equal(call("mark", key, holder, token, false, false, true), true)
@@ -463,7 +464,8 @@ describe("messages", function()
     equal({ ids(page.ready), page.retries }, { { "a", "b" }, {} })
     local first = page.ready[1]
     equal(first, { seq = first.seq, id = "a", sender = sender.key, body = "body a", is_json = false, attempts = 0, cause = false,
-      is_behind = false })
+      is_behind = false, retry_at = false, enqueued_at = first.enqueued_at })
+    truthy(math.abs(first.enqueued_at - core.wall_ms()) < 60000)
     equal({ call("read", receiver.key).has_messages, call("read", sender.key).has_messages }, { true, false })
     equal({ call("count_messages", receiver.key), call("last_message", receiver.key).seq }, { 2, page.ready[2].seq })
     equal({ call("count_messages", sender.key), call("last_message", sender.key).seq }, { 0, 0 })
@@ -493,7 +495,7 @@ describe("messages", function()
     equal(ids(receiver.read(200).retries), { "b1", "a1", "a2" })
     equal(due("due_retries", 150, receiver.key), { { key = receiver.key, at = 100 } })
     equal(call("find_message", receiver.key, a1.seq), { seq = a1.seq, id = "a1", sender = ann.key, body = "body a1", is_json = false,
-      attempts = 1, cause = "cause é", retry_at = 200, next_seq = a2.seq, next_id = "a2" })
+      attempts = 1, cause = "cause é", retry_at = 200, next_seq = a2.seq, next_id = "a2", enqueued_at = a1.enqueued_at })
     equal({ call("find_message", receiver.key, a2.seq).next_seq, call("find_message", ann.key, a2.seq) }, { false, false })
 
     local listed = store.inspect("list_messages", core.wall_ms(), true, receiver.key, 0, receiver.key .. "\0")
@@ -506,9 +508,25 @@ describe("messages", function()
     truthy(totals.count >= 5 and totals.oldest.age_ms >= listed[1].age_ms)
 
     receiver.save { retries_now = true }
-    equal(#receiver.read(0).retries, 3)
+    equal(#receiver.read(core.wall_ms()).retries, 3)
     receiver.save { handled = { a1.seq, "a1", b1.seq, "b1" }, parked = { parking(a2, 0, 0) } }
     equal({ ids(receiver.read().retries), ids(receiver.read().ready) }, { { "a2" }, { "a3 behind", "b2" } })
+  end)
+
+  it("that are postponed become due before those that have failed, the oldest first", function()
+    local ann, bob, cid, receiver = new_owner(), new_owner(), new_owner(), new_owner()
+    ann.send(receiver, "a")
+    bob.send(receiver, "b")
+    cid.send(receiver, "c")
+    local a, b, c = unpack(receiver.read().ready)
+    local now_ms = core.wall_ms()
+    receiver.save { parked = { parking(a, 1, now_ms + 1), parking(b, 0, now_ms + 3), parking(c, 0, now_ms + 2) } }
+    local function flags() return { call("read", receiver.key).has_messages, call("read", receiver.key).has_postponed } end
+    equal({ flags(), receiver.read(now_ms).retries }, { { true, true }, {} })
+    receiver.save { resumes = true }
+    equal({ flags(), ids(receiver.read(now_ms).retries) }, { { true, false }, { "b", "c" } })
+    receiver.save { retries_now = true }
+    equal(ids(receiver.read(now_ms).retries), { "b", "c", "a" })
   end)
 
   it("are read in pages, and a large body is fetched separately", function()

@@ -247,6 +247,15 @@ function core.flush_outgoing() end
 ---@return boolean
 function core.has_backlog() end
 
+---Whether anything but an owner's own casts is waiting in this process's mailbox. It also works in
+---`terminate`.
+---@return boolean
+function core.has_mail() end
+
+---Makes reports describe the running turn, which must be that of an owner's cast, as an alarm or a message.
+---@param code integer OWNER_TIMER or OWNER_DELIVER
+function core.describe_turn(code) end
+
 ---Appends a cast with the code OWNER_COMMIT to this process's mailbox, whatever the mailbox's limit is.
 function core.mark_backlog() end
 

@@ -103,6 +103,7 @@
 ---@class dozor.Delivery
 ---@field id string is unique and never changes, so it can be an idempotency key for another service
 ---@field attempt integer 1 at first; an attempt that a kill or a lost node has ended may not be counted
+---@field enqueued_at integer when the message was saved, in milliseconds since 1970 by the database's clock
 
 ---When an alarm fires: after a delay in ms, at a time in ms since 1970, or on a schedule. A time in the past
 ---is due now. `cron` has five fields (minute, hour, day of the month, month, day of the week), as in

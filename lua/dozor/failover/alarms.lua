@@ -1,5 +1,6 @@
 --- alarms.lua - the alarms and the idle timeout of an owner (owner.lua). Both share one timer of the process.
---- Alarms are part of the record, so commit.lua saves them with the state.
+--- Alarms are part of the record, so commit.lua saves them with the state. agenda.lua decides when a due
+--- alarm fires.
 
 local core = require "dozor.core"
 local check = require "dozor.check"
@@ -16,6 +17,7 @@ local M = {}
 local TIMER = core.constants().OWNER_TIMER
 local LONGEST_TIMER_MS = 600000 -- limits how late an alarm fires after the wall clock has been changed
 local NO_HANDLER = "this node's code of the behaviour has no handle_info"
+local NO_ALARMS = {}
 local now = core.now
 
 ---@class dozor.failover.Alarm
@@ -24,20 +26,27 @@ local now = core.now
 ---@field cron? string the schedule of an alarm that repeats
 ---@field zone? string the time zone of `cron`
 
---- Returns the name and the time of the alarm that fires next.
-local function next_alarm(owner)
-  if not owner.alarms then return nil end
+--- Returns the name and the time of the earliest alarm that has failed, or of the earliest that has not.
+---@param owner dozor.failover.Owner
+---@param has_failed boolean
+---@return string? name
+---@return number at infinite if there is no such alarm
+function M.earliest(owner, has_failed)
   local first, at = nil, math.huge
-  for name, alarm in pairs(owner.alarms) do
-    if alarm.at < at or alarm.at == at and name < first then
-      first, at = name, alarm.at
+  for name, alarm in pairs(owner.alarms or NO_ALARMS) do
+    local is_earlier = alarm.at < at or alarm.at == at and name < first
+    if is_earlier and (alarm.tries ~= nil) == has_failed then
+      first = name
+      at = alarm.at
     end
   end
   return first, at
 end
 
 --- Sets the timer, unless it is set for an earlier time.
-local function wake_within(owner, delay_ms)
+---@param owner dozor.failover.Owner
+---@param delay_ms number
+function M.wake_within(owner, delay_ms)
   delay_ms = math.max(delay_ms, 0)
   if owner.timer then
     if owner.timer_at <= now() + delay_ms then return end
@@ -52,10 +61,9 @@ local function delay_until(at) return math.min(at - core.wall_ms(), LONGEST_TIME
 --- Sets the timer for the next alarm or the idle timeout.
 ---@param owner dozor.failover.Owner
 function M.set_timer(owner)
-  local name, at = next_alarm(owner)
-  local delay_ms = name and delay_until(at) or math.huge
+  local delay_ms = owner.alarm_at and delay_until(owner.alarm_at) or math.huge
   if owner.idle_ms then delay_ms = math.min(delay_ms, owner.used_at + owner.idle_ms - now()) end
-  if delay_ms < math.huge then wake_within(owner, delay_ms) end
+  if delay_ms < math.huge then M.wake_within(owner, delay_ms) end
 end
 
 local function report_failure(owner, name, count, cause)
@@ -76,7 +84,9 @@ end
 --- The commit of the turn removes the alarm, or moves it to the next time of its schedule. `on_exit`
 --- postpones it if the turn fails. A turn that kills its host saves nothing, so an alarm that may have done
 --- that is postponed before its turn.
-local function fire(owner, name)
+---@param owner dozor.failover.Owner
+---@param name string
+function M.fire(owner, name)
   local alarm, handle_info = owner.alarms[name], owner.class.behavior.handle_info
   local firing = { name = name, retry = postponed(alarm) }
   local is_suspect = alarm.tries or alarm.at <= (owner.crashed_before or -1)
@@ -101,7 +111,7 @@ end
 
 local function can_sleep(owner)
   local is_busy = owner.class.is_busy
-  return core.is_quiet() and not (is_busy and is_busy())
+  return not owner.agenda and core.is_quiet() and not (is_busy and is_busy())
 end
 
 --- Handles a request to make room for another child (eviction.lua). Replies "sleeping", and ends the process,
@@ -118,20 +128,12 @@ function M.sleep_if_unused(owner, unused_since, from)
   core.exit_as "idle" ---@diagnostic disable-line: missing-return (it never returns)
 end
 
---- Handles the timer: fires an alarm that is due, or ends a process that has been idle for long enough.
+--- Ends a process that has been idle for long enough.
 ---@param owner dozor.failover.Owner
-function M.on_timer(owner)
-  owner.timer = nil
-  local name, at = next_alarm(owner)
-  if name and at <= core.wall_ms() then
-    fire(owner, name)
-  elseif owner.has_new_alarms then
-    commit.commit_turn(owner)
-  elseif owner.idle_ms and owner.used_at + owner.idle_ms <= now() then
-    if can_sleep(owner) then core.exit_as "idle" end
-    owner.used_at = now()
-  end
-  M.set_timer(owner)
+function M.sleep_if_idle(owner)
+  if not owner.idle_ms or owner.used_at + owner.idle_ms > now() then return end
+  if can_sleep(owner) then core.exit_as "idle" end
+  owner.used_at = now()
 end
 
 local function save_failure(owner, firing)
@@ -270,7 +272,7 @@ function M.set(owner, name, alarm, cause)
   owner.has_new_alarms = true
   owner.has_added_alarm = true
   if alarm.tries then report_failure(owner, name, alarm.tries, cause) end
-  if owner.is_loaded then wake_within(owner, delay_until(alarm.at)) end
+  if owner.is_loaded then M.wake_within(owner, delay_until(alarm.at)) end
 end
 
 ---@param owner dozor.failover.Owner

@@ -4,6 +4,7 @@
 ---
 --- The operations on one record run one at a time, because a claim replaces the token that the others need.
 
+local core = require "dozor.core"
 local client = require "dozor.store.client"
 local lifecycle = require "dozor.failover.lifecycle"
 local peers = require "dozor.failover.peers"
@@ -16,6 +17,7 @@ local me = peers.me
 
 ---@class dozor.failover.ClaimedRecord: dozor.store.Record
 ---@field follows_crash? boolean the last process may have died in a turn without saving that failure
+---@field read_at number the record was read no earlier than this, in Unix ms
 
 --- The exit reasons of a process that has run its `terminate` outside any turn.
 local ORDERLY_EXITS = { idle = true, normal = true, shutdown = true }
@@ -132,8 +134,10 @@ local function compare_and_set(claim, seen_token, was_released)
       seen_token = seen.token
       was_released = not seen.last_lease
     end
+    local read_at = core.wall_ms()
     local record = client.call("claim", claim.key, claim.lease, seen_token)
     if record then
+      record.read_at = read_at
       if not was_released then record.follows_crash = true end
       return record
     end

@@ -142,6 +142,7 @@ local operation = { "save", key = "", lease = 0, token = 0, version = 0 }
 local function new_operation(change)
   local fields = { "save", handled = change.handled, parked = change.parked }
   fields.retries_now = change.retries_now
+  fields.resumes = change.resumes
   fields.discards = change.discards
   fields.unmarks = change.unmarks
   return fields
@@ -361,7 +362,10 @@ function M.end_delivery(owner, message, successor)
   handled[#handled + 1] = message.seq
   handled[#handled + 1] = message.id
   group.handled = handled
-  group.parked = successor and { successor } -- an earlier successor in this group is this message
+  local parked = group.parked
+  if parked and parked[#parked].seq == message.seq then table.remove(parked) end -- it was the last successor
+  if successor then parked = util.append(parked or {}, { successor }) end
+  group.parked = parked and parked[1] and parked
   if is_full or owner.is_forgetting then commit_now(owner) end
 end
 

@@ -17,6 +17,7 @@ local lease_driver = require "dozor.failover.lease_driver"
 local log = require "dozor.log"
 local mover = require "dozor.failover.mover"
 local path = require "dozor.runtime.path"
+local pauses = require "dozor.failover.pauses"
 local peers = require "dozor.failover.peers"
 local process = require "dozor.process"
 local process_claims = require "dozor.failover.process_claims"
@@ -73,12 +74,13 @@ end
 --- The start errors that a retry cannot fix. `noproc` means that the child is stopped.
 local NO_SUCH_CHILD = { supervisor_not_found = true, child_not_found = true, noproc = true }
 
---- Handles a router's request for a route, which is { address, router }. See router.lua for the reply.
+--- Handles a router's request for a route, which is { address, router, is_only_hint }.
+--- See router.lua for the reply.
 function waiting.route(route)
   local address, router = route[1], route[2]
   local name, id = path.parse_address(address) ---@type any, any the router has validated the address
   await_greeting()
-  local request = { name = name, id = id, origin = me.node, token = nil }
+  local request = { name = name, id = id, origin = me.node, only_for_work = route[3], token = nil }
   local ok, outcome = pcall(directory.locate, "start", request) ---@type boolean, table
   if not ok then
     outcome = { kind = NO_SUCH_CHILD[outcome.code] and "no_child" or "failed", cause = outcome }
@@ -148,6 +150,14 @@ end
 
 immediate.watch_owner = process_claims.watch
 immediate.watch_supervisor = registrations.watch
+
+--- Handles the report of an owner that exits with alarms or durable messages on its agenda.
+---@param report dozor.failover.ExitReport
+function immediate.work_interrupted(report)
+  if report.has_failed then pauses.note_failure(report.key, report.has_mail) end
+  if report.has_work then units.note_work(report.key) end
+end
+
 immediate.alarm_failed = failures.note_alarm
 
 ---@class dozor.failover.Grant: dozor.failover.ClaimedRecord a claimed record, as it is given to its process
@@ -156,6 +166,7 @@ immediate.alarm_failed = failures.note_alarm
 ---@field was_stopped? boolean the unit is started by hand, so its messages need not wait for a retry
 ---@field generation? integer the lease's generation, for `core.guard`; nil for a unit
 ---@field idle_ms? number an on-demand unit's idle timeout, which may be infinite
+---@field pause_ms? number how long the alarms and the durable messages must wait; see pauses.lua
 
 --- Gives a unit's process its record.
 waiting.grant_unit = units.grant

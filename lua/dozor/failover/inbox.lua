@@ -1,8 +1,10 @@
---- inbox.lua - delivers durable messages to an owner (owner.lua).
+--- inbox.lua - reads and handles the durable messages of an owner (owner.lua). agenda.lua decides when.
 ---
 --- OWNER_DELIVER is only a hint. The owner commits its finished turns and then reads a page of its messages
 --- from the store, so it never reads one that it has handled. Each message is a turn, whose save deletes the
---- message. The turns form a group (commit.lua), and give way to the mailbox after SLICE_MS.
+--- message. The turns form a group (commit.lua).
+---
+--- A message is *fresh* unless it has failed in its handler, or is behind one that has.
 
 local core = require "dozor.core"
 local client = require "dozor.store.client"
@@ -16,19 +18,60 @@ local M = {}
 
 local DELIVER = core.constants().OWNER_DELIVER
 local PAGE, LAST_SEQ = operations.MESSAGE_PAGE, parking.LAST_SEQ
-local SLICE_MS = 10
+local NEVER = math.huge
 local NO_HANDLER =
   { action = "postpone", cause = "the receiver's behaviour has no handle_cast", is_misdirected = true }
 
----@class dozor.failover.Inbox exists while an owner has a page of messages, or must read another one
----@field messages dozor.store.Message[]
----@field next integer the index of the next message to handle
----@field are_retries boolean the messages are parked, and the one after the first PAGE is not to be handled
----@field must_read boolean read again after this page
+---@class dozor.failover.Message: dozor.store.Message
+---@field due_at number `enqueued_at`, or the time of the read if the store's clock is ahead of that
+---@field successor? dozor.failover.Message the next message of its lane
+
+---@class dozor.failover.Inbox a page of an owner's messages. The times are in Unix ms.
+---@field fresh dozor.failover.Message[]
+---@field next integer the index of the next fresh message
+---@field retries dozor.failover.Message[][] the lanes that have failed and are due, the earliest first
+---@field read_at number the page covers the messages that were committed by this time
+---@field rest_at number no fresh message that did not fit into the page was enqueued before this time
+---@field must_read boolean the store may have messages that are due and are not in the page
+---@field has_hint? boolean a hint has arrived since the read
+---@field suspect_seq? number the messages up to this one may have killed the last process
 ---@field pass? { after: integer, last: table? } see `read_page`
+
+---@return dozor.failover.Inbox
+local function new_inbox(read_at, must_read)
+  return { fresh = {}, next = 1, retries = {}, read_at = read_at, rest_at = NEVER, must_read = must_read }
+end
+
+local function can_receive(owner)
+  local is_durable_unit = owner.is_unit and owner.layout
+  return is_durable_unit and owner.class.behavior.handle_cast
+end
 
 --- Makes the owner read its messages after those that are in its mailbox.
 function M.hint() core.notify_owner(core.self(), DELIVER) end
+
+--- Takes over what a new process's record says about its messages.
+---@param owner dozor.failover.Owner
+---@param grant dozor.failover.Grant
+function M.load(owner, grant)
+  if not can_receive(owner) then
+    if grant.has_messages then M.hint() end
+    return
+  end
+  if grant.was_stopped then
+    commit.change_messages(owner, { retries_now = true })
+  elseif grant.has_postponed then
+    commit.change_messages(owner, { resumes = true })
+  end
+  if grant.has_messages then
+    owner.inbox = new_inbox(-NEVER, true)
+    owner.inbox.suspect_seq = grant.follows_crash and NEVER or nil
+  elseif (owner.alarm_at or NEVER) <= grant.read_at then
+    owner.inbox = new_inbox(grant.read_at, false) -- the alarm that has woken the child needs no further read
+  end
+end
+
+-- ------------------------------------------------------------------------------------------------ reading --
 
 --- Messages are not committed in the order of `seq`, so a read must start from the first ready message. With
 --- a large backlog that would walk over the deleted ones again and again. A *pass* therefore continues from
@@ -40,40 +83,135 @@ local function read_page(key, pass)
   return client.call("read_messages", key, core.wall_ms(), pass.after, pass.last.seq, pass.last.horizon)
 end
 
---- Parks the messages whose sender has a lane, and returns the others.
-local function park_blocked(owner, ready)
-  local free, parked = {}, {}
-  for _, message in ipairs(ready) do
-    if message.is_behind then
-      parked[#parked + 1] = parking.behind(message)
-    else
-      free[#free + 1] = message
-    end
+local function earliest_of(messages)
+  local earliest = NEVER
+  for _, message in ipairs(messages) do
+    earliest = math.min(earliest, message.due_at)
   end
-  if parked[1] then commit.change_messages(owner, { parked = parked }) end
-  return free
+  return earliest
 end
 
---- Reads the next page. Ready messages and retries take turns, and never share a page, because handling the
---- last message of a lane changes which ready messages are behind it.
----@return dozor.failover.Inbox
-local function refill(owner, previous)
+--- Adds the lanes that are due to the page. The row after the first PAGE is only a successor. Returns the
+--- last message of each lane that is complete, by sender.
+local function add_lanes(inbox, rows)
+  local last_of, lane = {}, nil
+  for i = 1, math.min(#rows, PAGE) do
+    local message, following = rows[i], rows[i + 1]
+    if not lane and message.attempts == 0 then
+      lane = inbox.fresh
+    elseif not lane then
+      lane = {}
+      table.insert(inbox.retries, lane)
+    end
+    table.insert(lane, message)
+    if following and following.sender == message.sender then
+      message.successor = following
+    else
+      last_of[message.sender] = message
+      lane = nil
+    end
+  end
+  if #inbox.fresh == PAGE then inbox.rest_at = earliest_of(inbox.fresh) end
+  return last_of
+end
+
+--- Adds the ready messages to the page, and parks those whose sender has a lane.
+local function add_ready(owner, inbox, rows, last_of)
+  local parked = {}
+  for _, message in ipairs(rows) do
+    if message.is_behind then
+      table.insert(parked, parking.behind(message))
+      local last = last_of[message.sender]
+      if last and not last.successor then
+        last.successor = message
+        inbox.rest_at = math.min(inbox.rest_at, message.due_at)
+      end
+    else
+      table.insert(inbox.fresh, message)
+    end
+  end
+  if #rows == PAGE then inbox.rest_at = math.min(inbox.rest_at, earliest_of(rows)) end
+  if parked[1] then commit.change_messages(owner, { parked = parked }) end
+end
+
+local function last_seq_of(messages)
+  local seq = 0
+  for _, message in ipairs(messages) do
+    seq = math.max(seq, message.seq)
+  end
+  return seq
+end
+
+--- Replaces the owner's page with a new one. Waits for the store.
+---@param owner dozor.failover.Owner
+---@param time number the current time
+function M.read(owner, time)
   commit.commit_finished_turns(owner)
-  local pass = previous and previous.pass
+  local previous = owner.inbox or new_inbox(-NEVER, true)
+  local pass = not previous.fresh[previous.next] and previous.pass or nil
+  local inbox = new_inbox(pass and previous.read_at or time, true)
   local page = read_page(owner.key, pass)
   local ready = page.ready
-  local has_had_retries = previous and previous.are_retries
-  if page.retries[1] and not (ready[1] and has_had_retries) then
-    return { messages = page.retries, next = 1, are_retries = true, must_read = true, pass = pass }
+  for _, messages in ipairs { ready, page.retries } do
+    for _, message in ipairs(messages) do
+      message.due_at = math.min(message.enqueued_at, time)
+    end
   end
-  local inbox = { messages = ready, next = 1, are_retries = false }
+  add_ready(owner, inbox, ready, add_lanes(inbox, page.retries))
   inbox.must_read = #ready == PAGE or pass ~= nil or page.retries[1] ~= nil
   if #ready == PAGE then
     inbox.pass = pass and { after = ready[PAGE].seq, last = pass.last } or { after = 0 }
+  elseif pass then
+    inbox.rest_at = -NEVER
   end
-  inbox.messages = park_blocked(owner, ready)
-  return inbox
+  inbox.suspect_seq = previous.suspect_seq
+  if inbox.suspect_seq == NEVER then inbox.suspect_seq = last_seq_of(inbox.fresh) end
+  owner.inbox = inbox
 end
+
+--- Whether the owner has a message to handle, or must read its messages.
+---@param owner dozor.failover.Owner
+---@return boolean
+function M.has_work(owner)
+  local inbox = owner.inbox
+  if not inbox then return false end
+  return inbox.must_read or inbox.fresh[inbox.next] ~= nil or inbox.retries[1] ~= nil
+end
+
+--- Whether the page has a fresh message that was enqueued up to this time.
+---@param owner dozor.failover.Owner
+---@param time number
+---@return boolean
+function M.has_fresh(owner, time)
+  local inbox = owner.inbox
+  if not inbox then return false end
+  for i = inbox.next, #inbox.fresh do
+    if inbox.fresh[i].due_at <= time then return true end
+  end
+  return false
+end
+
+--- Whether the store may have a fresh message that was enqueued up to this time, and is not in the page.
+---@param owner dozor.failover.Owner
+---@param time number not in the future
+---@param is_strict boolean also count a message whose hint has not arrived
+---@return boolean
+function M.may_have_unread(owner, time, is_strict)
+  if not can_receive(owner) then return false end
+  local inbox = owner.inbox
+  if not inbox or inbox.rest_at <= time then return true end
+  return inbox.read_at < time and (is_strict or inbox.has_hint == true)
+end
+
+--- Returns when the page's earliest retry became due, or infinity if it has none.
+---@param owner dozor.failover.Owner
+---@return number
+function M.retry_at(owner)
+  local lane = owner.inbox and owner.inbox.retries[1]
+  return lane and lane[1].retry_at or NEVER
+end
+
+-- ----------------------------------------------------------------------------------------------- handling --
 
 local function body_of(owner, message)
   local bytes = message.body
@@ -88,19 +226,38 @@ local function body_of(owner, message)
 end
 
 --- Runs the turn of one message. An attempt that might kill the host is counted before it begins.
-local function handle(owner, inbox, message)
-  if owner.follows_crash or message.attempts > 0 then
+local function handle(owner, message)
+  if message.attempts > 0 or message.seq <= (owner.inbox.suspect_seq or 0) then
     commit.change_messages(owner, { parked = { parking.failed(message, message.cause or nil) } })
   end
   owner.delivering = message
   local body = body_of(owner, message)
   core.hold_outgoing()
-  local delivery = { id = message.id, attempt = message.attempts + 1 }
+  local delivery = { id = message.id, attempt = message.attempts + 1, enqueued_at = message.enqueued_at }
   local state = owner.class.behavior.handle_cast(body, owner.state, delivery)
   if state ~= nil then commit.take_state(owner, state, "handle_cast") end
-  local following = inbox.are_retries and inbox.messages[inbox.next]
-  local has_successor = following and following.sender == message.sender
-  commit.end_delivery(owner, message, has_successor and parking.promoted(following.seq, following.id) or nil)
+  local successor = message.successor
+  commit.end_delivery(owner, message, successor and parking.promoted(successor.seq, successor.id))
+end
+
+--- Handles the page's next fresh message.
+---@param owner dozor.failover.Owner
+function M.handle_fresh(owner)
+  local inbox = assert(owner.inbox)
+  inbox.next = inbox.next + 1
+  handle(owner, inbox.fresh[inbox.next - 1])
+end
+
+--- Handles the page's earliest retry. The messages behind it are then fresh, and come next.
+---@param owner dozor.failover.Owner
+function M.handle_retry(owner)
+  local inbox = assert(owner.inbox)
+  local lane = table.remove(inbox.retries, 1)
+  local last = lane[#lane]
+  inbox.fresh = table.move(inbox.fresh, inbox.next, #inbox.fresh, #lane + 1, lane)
+  inbox.next = 1
+  if last.successor then inbox.rest_at = math.min(inbox.rest_at, last.successor.due_at) end
+  M.handle_fresh(owner)
 end
 
 --- Applies an edit to the owner's messages. Returns false if there was nothing to change.
@@ -108,39 +265,25 @@ end
 ---@param edit dozor.failover.Edit
 ---@return boolean
 function M.edit(owner, edit)
+  local is_outdated = edit.action == "postpone" and can_receive(owner) -- the child has started since
   commit.commit_finished_turns(owner)
   owner.inbox = nil
-  local change = parking.change_for(owner.key, edit)
-  if not change then return false end
-  commit.change_messages(owner, change)
-  M.hint()
-  return true
+  local change = not is_outdated and parking.change_for(owner.key, edit)
+  if change then commit.change_messages(owner, change) end
+  if change or can_receive(owner) then M.hint() end
+  return change and true or false
 end
 
-local function is_exhausted(inbox) return inbox.next > math.min(#inbox.messages, PAGE) end
-
---- Handles OWNER_DELIVER.
+--- Notes that the store may have new messages. Postpones them if the behaviour has no handler.
 ---@param owner dozor.failover.Owner
 function M.on_hint(owner)
-  if not owner.is_unit then return end -- delivery.lua reports that such a child cannot receive
-  if not owner.class.behavior.handle_cast then return M.edit(owner, NO_HANDLER) end
-  local inbox = owner.inbox
-  if inbox and not is_exhausted(inbox) then
-    inbox.must_read = true -- the hint may also stand for a new message
-  else
-    inbox = refill(owner, inbox)
-    owner.inbox = inbox
+  if can_receive(owner) then
+    owner.inbox = owner.inbox or new_inbox(-NEVER, true)
+    owner.inbox.must_read = true
+    owner.inbox.has_hint = true
+  elseif owner.is_unit and owner.layout then -- delivery.lua reports that any other child cannot receive
+    M.edit(owner, NO_HANDLER)
   end
-  local ends_at = core.now() + SLICE_MS
-  while not is_exhausted(inbox) and core.now() <= ends_at do
-    inbox.next = inbox.next + 1
-    handle(owner, inbox, inbox.messages[inbox.next - 1])
-  end
-  local is_done = is_exhausted(inbox)
-  if is_done and not inbox.are_retries and owner.follows_crash then owner.follows_crash = nil end
-  if is_done and not inbox.must_read then owner.inbox = nil end
-  commit.commit_unless_backlog(owner)
-  if owner.inbox then M.hint() end
 end
 
 --- Saves the failure of a message whose turn the exit of the process has interrupted.

@@ -1,12 +1,13 @@
 --- owner.lua - wraps the callbacks of an *owner*: a durable process, or a unit of a shared supervisor. The
 --- wrapper loads the record, and runs each turn so that its changes are committed before its messages leave
 --- (commit.lua). alarms.lua, request_ids.lua and inbox.lua run the turns for alarms, for calls with a request
---- id and for durable messages.
+--- id and for durable messages. agenda.lua orders the alarms and the messages.
 --- Other behaviours are not wrapped, so they pay nothing for any of this.
 ---
 --- The core stores an `Owner` as the state of the process. The behaviour's own state is a field of it.
 
 local core = require "dozor.core"
+local agenda = require "dozor.failover.agenda"
 local alarms = require "dozor.failover.alarms"
 local client = require "dozor.store.client"
 local commit = require "dozor.failover.commit"
@@ -59,9 +60,9 @@ local PEEK_MS = 500
 ---@field sent? { bytes: integer, [integer]: string } the messages that the running turn has enqueued
 ---@field is_forgetting? boolean the running turn has called `dozor.forget`
 ---@field is_listed? boolean the unit is listed in its supervisor's spec
+---@field agenda? dozor.failover.Agenda
 ---@field inbox? dozor.failover.Inbox
 ---@field delivering? dozor.store.Message the message whose turn is running
----@field follows_crash? boolean the first page of messages may contain one that has killed the last process
 ---@field crashed_before? number an alarm that was due by this time may have killed the last process
 ---@field has_warned? boolean the warning about a large state has been logged
 ---@field alarms? table<string, dozor.failover.Alarm>
@@ -159,17 +160,13 @@ local function load(self)
     self.phase = nil
   end
   if self.has_new_alarms then commit.commit_turn(self) end
-  if grant.was_stopped then commit.change_messages(self, { retries_now = true }) end
-  if grant.has_messages or grant.was_stopped then
-    self.follows_crash = grant.follows_crash
-    inbox.hint()
-  end
+  inbox.load(self, grant)
   local would_lose_state = grant.idle_ms == math.huge and not self.layout
   if grant.idle_ms and not would_lose_state then
     self.idle_ms = grant.idle_ms
     self.used_at = core.now() + math.max(0, coordinator.FIRST_MESSAGE_MS - grant.idle_ms)
   end
-  alarms.set_timer(self)
+  agenda.start(self, grant.pause_ms)
   if not self.is_unit then core.excuse_delay() end -- calls reach a unit only after it has loaded
 end
 
@@ -271,8 +268,8 @@ local function on_owner_message(message, self, from)
     return request_ids.handle_call(self, message, from)
   end
   if message == C.OWNER_COMMIT then commit.on_end_of_backlog(self) end
-  if message == C.OWNER_DELIVER then inbox.on_hint(self) end
-  if message == C.OWNER_TIMER then alarms.on_timer(self) end
+  if message == C.OWNER_DELIVER or message == C.OWNER_RESUME then agenda.on_hint(self) end
+  if message == C.OWNER_TIMER then agenda.on_timer(self) end
   if message == C.OWNER_STAY then self.idle_ms = nil end
 end
 
@@ -298,9 +295,7 @@ end
 
 local function wrap_terminate(terminate)
   return function(reason, self)
-    local can_save = commit.on_exit(self)
-    alarms.on_exit(self, reason, can_save)
-    if can_save then inbox.on_exit(self, reason) end
+    agenda.on_exit(self, reason, commit.on_exit(self))
     self.phase = "terminating"
     if terminate then return terminate(reason, self.state) end
   end

@@ -12,13 +12,14 @@ local M = { LAST_SEQ = 2 ^ 53 - 1 }
 
 local FIRST_PAUSE_MS, LONGEST_PAUSE_MS = 1000, 3600000
 --- An attempt that reaches no handler is cheap and harmless, and a deployment may fix its cause at any time.
-local LONGEST_UNREACHED_MS = 30000
+local LONGEST_POSTPONEMENT_MS = 30000
 local MAX_CAUSE_BYTES = 500
 
 ---@class dozor.failover.Change the fields of a save (dozor.store.Save) that change the record's own messages
 ---@field handled? any[]
 ---@field parked? dozor.store.Parking[]
 ---@field retries_now? boolean
+---@field resumes? boolean
 ---@field discards? boolean
 
 ---@class dozor.failover.Edit a request to change a receiver's messages
@@ -30,24 +31,41 @@ local MAX_CAUSE_BYTES = 500
 
 --- Returns when an alarm or a message is tried again after this many failed attempts, in Unix ms.
 ---@param attempts integer
----@param longest_ms? number default: an hour
 ---@return integer
-function M.retry_at(attempts, longest_ms)
-  local pause_ms = math.min(FIRST_PAUSE_MS * 2 ^ (attempts - 1), longest_ms or LONGEST_PAUSE_MS)
+function M.retry_at(attempts)
+  local pause_ms = math.min(FIRST_PAUSE_MS * 2 ^ (attempts - 1), LONGEST_PAUSE_MS)
   return math.ceil(core.wall_ms() + pause_ms)
 end
+
+local function text_of(cause) return util.to_utf8(errors.reason_text(cause):sub(1, MAX_CAUSE_BYTES)) end
 
 --- Parks a message after a failed attempt, or before an attempt that might fail without a trace.
 ---@param message dozor.store.Message
 ---@param cause? any
----@param longest_ms? number
 ---@return dozor.store.Parking
-function M.failed(message, cause, longest_ms)
+function M.failed(message, cause)
   local attempts = message.attempts + 1
-  local parking = { seq = message.seq, id = message.id, attempts = attempts }
-  parking.retry_at = M.retry_at(attempts, longest_ms)
-  if cause ~= nil then parking.cause = util.to_utf8(errors.reason_text(cause):sub(1, MAX_CAUSE_BYTES)) end
+  local parking = { seq = message.seq, id = message.id, attempts = attempts, retry_at = M.retry_at(attempts) }
+  if cause ~= nil then parking.cause = text_of(cause) end
   return parking
+end
+
+--- Parks a message that cannot reach its handler. That is not an attempt. The pause is as long as the message
+--- has waited, so it doubles too.
+---@param message dozor.store.Message
+---@param edit dozor.failover.Edit
+---@return dozor.store.Parking
+local function postponed(message, edit)
+  local now_ms = core.wall_ms()
+  local pause_ms = math.min(math.max(now_ms - message.enqueued_at, FIRST_PAUSE_MS), LONGEST_POSTPONEMENT_MS)
+  return {
+    seq = message.seq,
+    id = message.id,
+    attempts = message.attempts,
+    retry_at = math.ceil(now_ms + pause_ms),
+    cause = text_of(edit.cause),
+    misdirected_at = edit.is_misdirected and now_ms or nil,
+  }
 end
 
 --- Parks a message behind an earlier one of its sender.
@@ -57,19 +75,18 @@ function M.behind(message) return { seq = message.seq, id = message.id, attempts
 
 --- Makes a parked message the first of its lane.
 ---@return dozor.store.Parking
-function M.promoted(seq, id) return { seq = seq, id = id, attempts = 0, retry_at = 0 } end
+function M.promoted(seq, id) return { seq = seq, id = id, attempts = 0, retry_at = seq } end
 
 local edits = {}
 
---- Counts a failed attempt for the first due message of each sender, and parks the others behind it.
+--- Postpones the first due message of each sender, and parks the others behind it.
 function edits.postpone(key, edit)
   local page = client.call("read_messages", key, core.wall_ms(), 0, M.LAST_SEQ)
   local parked, has_failed = {}, {}
   for _, list in ipairs { page.retries, page.ready } do
     for _, message in ipairs(list) do
       if not has_failed[message.sender] and not message.is_behind then
-        parked[#parked + 1] = M.failed(message, edit.cause, LONGEST_UNREACHED_MS)
-        parked[#parked].misdirected_at = edit.is_misdirected and core.wall_ms() or nil
+        parked[#parked + 1] = postponed(message, edit)
       elseif list == page.ready then
         parked[#parked + 1] = M.behind(message)
       end

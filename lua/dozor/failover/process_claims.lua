@@ -8,6 +8,7 @@ local client = require "dozor.store.client"
 local core_request = require "dozor.runtime.request"
 local lease_driver = require "dozor.failover.lease_driver"
 local lifecycle = require "dozor.failover.lifecycle"
+local pauses = require "dozor.failover.pauses"
 local peers = require "dozor.failover.peers"
 local process = require "dozor.process"
 local tasks = require "dozor.failover.tasks"
@@ -123,6 +124,7 @@ function M.grant(request)
   lifecycle.end_job(claim)
   process.cast(me.pid, { "watch_owner", request.key })
   record.generation = core.lease_generation()
+  record.pause_ms = pauses.before_work(request.key, record.follows_crash)
   return record
 end
 

@@ -10,6 +10,8 @@
 --- router sends a *marker* along the same path as the messages. Once the marker has come back, so have all
 --- unhandled messages, and they can be resent in their original order. A route lasts only as long as its
 --- process, so a sleeping child uses no memory here.
+---
+--- A route's `hint` is "new" until the coordinator has been asked for the route, and then "submitted".
 
 local core = require "dozor.core"
 local coordinator = require "dozor.failover.coordinator"
@@ -94,13 +96,15 @@ end
 local function resolve(route)
   if route.paused then route.paused = nil end
   if route.state then prune_callers(route) end
-  if not (route.held or route.callers or route.has_hint) then
+  if not (route.held or route.callers or route.hint) then
     set_state(route, nil)
     routes[route.address] = nil
     return finish_flushes(route)
   end
   set_state(route, "resolving")
-  process.cast(coordinator_pid, { "route", { route.address, me } })
+  if route.hint then route.hint = "submitted" end
+  local is_only_hint = not (route.held or route.callers) or nil
+  process.cast(coordinator_pid, { "route", { route.address, me, is_only_hint } })
 end
 
 --- Sends an open route's queued messages, and then replies to its callers with the pid.
@@ -114,8 +118,8 @@ local function deliver(route)
     count(message, -1)
   end
   if held then route.held = nil end
-  if route.has_hint then
-    route.has_hint = nil
+  if route.hint then
+    route.hint = nil
     core.post(route.pid, true) -- a hint
   end
   if route.callers and not core.is_connected(route.pid) then return stall(route) end
@@ -213,7 +217,7 @@ function handlers.hint(message)
   for _, address in ipairs(message.addresses) do
     local route = routes[address] or resolving < MAX_HINTED and route_of(address)
     if route then
-      route.has_hint = true
+      route.hint = "new"
       advance(route)
     end
   end
@@ -324,7 +328,8 @@ end
 
 function handlers.route(outcome)
   local route = routes[outcome.address]
-  if route.has_hint and outcome.kind ~= "running" then route.has_hint = nil end -- the scan takes over
+  local keeps_hint = outcome.kind == "running" or outcome.kind == "absent" and route.hint == "new"
+  if route.hint and not keeps_hint then route.hint = nil end -- the scan takes over
   if outcome.kind == "failed" then return on_failure(route, outcome.cause, false) end
   if outcome.kind == "no_child" then return on_failure(route, outcome.cause, true) end
   if outcome.kind == "running" then
@@ -357,7 +362,7 @@ function handlers.returned(message)
   end
   if not message.bytes then -- a hint
     if not route then return end
-    route.has_hint = true
+    route.hint = "new"
     return close(route)
   end
   if not route then return report_drop(message.pid, 1, "the destination node was lost") end

@@ -11,6 +11,7 @@ local eviction = require "dozor.failover.eviction"
 local lease_driver = require "dozor.failover.lease_driver"
 local lifecycle = require "dozor.failover.lifecycle"
 local path = require "dozor.runtime.path"
+local pauses = require "dozor.failover.pauses"
 local peers = require "dozor.failover.peers"
 local tasks = require "dozor.failover.tasks"
 
@@ -31,6 +32,7 @@ local me = peers.me
 ---@field record? dozor.store.Record read for the start, and kept until the first process asks for it
 ---@field is_durable? boolean
 ---@field has_before_move? boolean
+---@field has_work? boolean the last process has left alarms or messages that are due
 ---@field idle_ms? number the idle timeout that the process was given
 ---@field used_at? number a time at which an on-demand unit is known to have been used; see eviction.lua
 ---@field outcome? dozor.failover.Outcome why the start has failed, for all requests that waited for it
@@ -46,6 +48,7 @@ local me = peers.me
 ---@field with? any[]|dozor.ChildSpec the arguments or the spec of a child that is added at run time
 ---@field is_manual? boolean start the unit even if it is marked as stopped
 ---@field only_if_running? boolean do not start the unit
+---@field only_for_work? boolean start an on-demand unit only if it has a durable message or a due alarm
 ---@field change? "terminate"|"stop"|"forget" for the operation "change"
 ---@field to? string the only node that may start the unit
 ---@field origin? string the node that made the request
@@ -196,11 +199,13 @@ function M.grant(request)
   unit.has_owner = true
   unit.is_durable = request[2].is_durable
   if request[2].has_before_move then unit.has_before_move = true end
+  unit.has_work = nil
   unit.idle_ms = nil
   if unit.mode == "on_demand" then unit.idle_ms = unit.registration.idle_timeout or math.huge end
   local grant = record --[[@as dozor.failover.Grant]]
   grant.idle_ms = unit.idle_ms
   grant.keep_ids_ms = unit.registration.keep_ids_ms
+  grant.pause_ms = pauses.before_work(key, unit.has_run)
   grant.is_listed = is_static(unit) or nil
   grant.was_stopped = record.mark == "stopped" and unit.is_durable or nil
   return grant
@@ -224,11 +229,22 @@ local function has_finished(unit)
   return M.is_registered(unit) and not unit.registration.is_stopping
 end
 
+--- Records that a unit's process is exiting although some of its alarms or messages are due.
+---@param key string
+function M.note_work(key)
+  local unit = get(key)
+  if unit and unit.mode ~= "temporary" then unit.has_work = true end
+end
+
 --- The job that follows an exit which no other job has asked for, for example when the child goes to sleep.
+--- A child that has left work starts again at once. If that start fails, the scan repeats and reports it.
 local function clean_up(unit)
   local has_mark_to_change = is_static(unit) or unit.mark
   if has_mark_to_change and has_finished(unit) then mark_finished(unit) end
   claims.release(unit)
+  if unit.has_work then
+    pcall(M.start, { name = unit.registration.name, id = unit.id, only_for_work = true })
+  end
 end
 
 local function on_exit(unit, reason)
@@ -453,6 +469,13 @@ local function dynamic_start_value(unit, request)
   M.fail(request, "child_not_found", "is not a child of its supervisor")
 end
 
+--- A hint or a scan may be older than the turn that has handled its work. A start would then have effects of
+--- its own: `init` may set an alarm, and so bring back a child that has been forgotten.
+local function is_needless(request, record)
+  if not request.only_for_work or record.mark or record.has_messages then return false end
+  return (record.alarm_at or math.huge) > core.wall_ms()
+end
+
 --- Returns an outcome only if the start has not succeeded. A static unit is marked before its start, so that
 --- a failed start is retried. A dynamic child is marked afterwards, so that a failed start leaves no trace.
 local function claim_and_start(unit, request)
@@ -465,6 +488,7 @@ local function claim_and_start(unit, request)
     save_mode(unit, request)
     return submit(unit, request)
   end
+  if is_needless(request, record) then return { kind = "absent" } end
   local with = dynamic_start_value(unit, request)
   if not unit.registration.template then unit.spec = with end
   unit.mode = mode_of(unit, request)
@@ -540,7 +564,11 @@ end
 function M.start(request, has_room)
   local key = M.key(request.name, request.id)
   local unit = get(key)
-  if unit then return await_outcome(unit, request) end
+  if unit then
+    local outcome = await_outcome(unit, request)
+    local was_needless = outcome == unit.outcome and outcome.kind == "absent" -- for an earlier request
+    return was_needless and { kind = "retry_now" } or outcome
+  end
   if request.only_if_running then return { kind = "absent" } end
   if claims.get(key) then return { kind = "retry_later" } end
   local refusal = M.refusal(request)

@@ -208,11 +208,12 @@ function M.waiting_text(count, is_partial)
   return ("%s%s waiting"):format(is_partial and "at least " or "", subject)
 end
 
---- Returns "has failed 3 times: CAUSE".
+--- Returns "has failed 3 times: CAUSE", or "cannot be delivered: CAUSE".
 ---@param message { attempts: integer, cause: string|false|nil }
 ---@param most? integer the maximum length of the cause
 function M.failure_text(message, most)
   local cause = message.cause and ": " .. text.line(message.cause, most) or ""
+  if message.attempts == 0 then return "cannot be delivered" .. cause end
   return ("has failed %s%s"):format(text.plural(message.attempts, "time"), cause)
 end
 

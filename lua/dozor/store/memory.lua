@@ -60,7 +60,9 @@ end
 
 function operations.read(self, key)
   if not self.records[key] then return false end
-  return util.merge({ has_messages = self.queue:has_ready(key) }, self.records[key])
+  local record = { has_messages = self.queue:count_messages(key) > 0 }
+  record.has_postponed = self.queue:has_postponed(key)
+  return util.merge(record, self.records[key])
 end
 
 function operations.claim(self, key, lease, token_seen)
@@ -90,7 +92,7 @@ local function run_save(self, save)
   local record = held(self, key, save.lease, save.token)
   if not record or version ~= record.version + 1 and version ~= record.version then return false end
   if version == record.version then return true end
-  if save.handled or save.parked or save.retries_now then
+  if save.handled or save.parked or save.retries_now or save.resumes then
     if not self.queue:change(save) then return false end
   end
   if save.sent then self.queue:send(save) end

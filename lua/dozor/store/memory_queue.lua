@@ -108,6 +108,17 @@ local function park(receiver, parking)
   append(receiver.lanes[message.sender], message)
 end
 
+local function make_due(receiver, includes_failed)
+  for _, lane in pairs(receiver.lanes) do
+    local head = lane.first
+    if head.attempts == 0 then
+      head.retry_at = head.seq
+    elseif includes_failed then
+      head.retry_at = common.LONG_AGO_MS
+    end
+  end
+end
+
 --- Applies a save's changes to its own messages. Changes nothing, and returns false, if one of them is gone.
 ---@param save dozor.store.Save
 ---@return boolean
@@ -122,22 +133,28 @@ function M:change(save)
   for _, parking in ipairs(parked) do
     park(receiver, parking)
   end
-  for _, lane in pairs(save.retries_now and receiver.lanes or {}) do
-    lane.first.retry_at = 0
-  end
+  if save.retries_now or save.resumes then make_due(receiver, save.retries_now) end
   if receiver.count == 0 then self.receivers[save.key] = nil end
   return true
 end
 
 -- -------------------------------------------------------------------------------------------------- reads --
 
-function M:has_ready(key) return receiver_of(self, key).ready.first ~= nil end
+function M:has_postponed(key)
+  for _, lane in pairs(receiver_of(self, key).lanes) do
+    local head = lane.first
+    if head.attempts == 0 and (head.retry_at or 0) > head.seq then return true end
+  end
+  return false
+end
 
 local function to_deliver(message)
   local row = { seq = message.seq, id = message.id, sender = message.sender, attempts = message.attempts }
   row.body = #message.body <= common.INLINE_BYTES and message.body
   row.is_json = false
+  row.enqueued_at = math.floor(message.at)
   row.cause = message.cause or false
+  row.retry_at = message.retry_at or false
   return row
 end
 
@@ -181,7 +198,6 @@ function M:find_message(key, seq)
   if not message then return false end
   local row, following = to_deliver(message), message.list ~= receiver.ready and message.next or {}
   row.body = message.body
-  row.retry_at = message.retry_at or false
   row.next_seq = following.seq or false
   row.next_id = following.id or false
   return row

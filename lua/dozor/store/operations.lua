@@ -38,7 +38,9 @@
 ---
 --- A message belongs to the key of its receiver, which need not have a record. It is *ready* or *parked*. The
 --- parked messages of one sender to one receiver form a *lane*, and only the first of them has a `retry_at`.
---- Saves add, park and delete messages.
+--- Saves add, park and delete messages. `attempts` counts only those that have reached the handler. A lane
+--- whose first message has had none is either *postponed*, or has that message's `seq` as its `retry_at`.
+--- Such lanes are therefore due before any that has failed, and the oldest comes first.
 ---
 ---   enqueue(key, id, body, request_id, now_ms)
 ---                                     adds a message without a sender, unless the receiver has had one with
@@ -98,7 +100,8 @@ local M = {}
 ---@field alarm_at integer|false
 ---@field mark dozor.store.Mark
 ---@field args string|false
----@field has_messages boolean some messages are ready
+---@field has_messages boolean ready or parked
+---@field has_postponed boolean some lane is postponed
 
 ---@class dozor.store.Save replaces a record's value and alarms
 ---@field [1] "save"
@@ -115,6 +118,7 @@ local M = {}
 ---@field handled? any[] the messages to delete, each as its seq and its id
 ---@field parked? dozor.store.Parking[] no message may be listed twice, or also in `handled`
 ---@field retries_now? boolean make every lane due; not together with `handled` or `parked`
+---@field resumes? boolean like `retries_now`, for the postponed lanes
 ---@field discards? boolean an operator has deleted the messages in `handled`; only for queue_check.lua
 ---@field unmarks? boolean clear the mark and the arguments
 ---@field at? number the caller's time, with `requests` or `sent`
@@ -135,11 +139,12 @@ local M = {}
 ---@field sender string the sender's key; equal to `id` if the message has no sender
 ---@field body string|false false if it is longer than INLINE_BYTES; see `find_message`
 ---@field is_json boolean the body is JSON text from another program, and not a packed value
+---@field enqueued_at integer Unix ms
 ---@field attempts integer
 ---@field cause string|false
+---@field retry_at integer|false
 ---@field is_behind? boolean the message is ready, but its sender has a lane
----@field retry_at? integer|false only from `find_message`, like the next two
----@field next_seq? integer|false the next message in the lane
+---@field next_seq? integer|false the next message in the lane; only from `find_message`, like `next_id`
 ---@field next_id? string|false
 
 ---@class dozor.store.ListedMessage
@@ -183,6 +188,7 @@ M.PAGE = 1000
 
 M.MESSAGE_PAGE = 100
 M.INLINE_BYTES = 4096
+M.LONG_AGO_MS = 10 ^ 12 -- the `retry_at` that `retries_now` gives a failed message; greater than any `seq`
 M.MAX_COUNTED = 100000
 M.EXAMPLES = 20
 M.KEEP_IDS_MS = 24 * 3600 * 1000

@@ -70,6 +70,7 @@ M.SCHEMA = {
   -- Every head is parked. That condition hides the index from the statements for one receiver, which omit it.
   [[CREATE INDEX IF NOT EXISTS dozor_message_retry ON dozor_message (retry_at, receiver)
     WHERE is_parked AND $IS_HEAD]],
+  "CREATE INDEX IF NOT EXISTS dozor_message_postponed ON dozor_message (receiver) WHERE $IS_POSTPONED",
   -- The join makes the view read-only.
   [[CREATE OR REPLACE VIEW dozor_state AS SELECT supervisor, id, header::jsonb ->> 0 AS behavior,
     (header::jsonb ->> 1)::numeric AS version, state, updated_at
@@ -156,15 +157,18 @@ M.FRAGMENTS = {
   IS_SAVED = "(key IN (SELECT key FROM saved)) IS TRUE",
   IN_LANE = "attempts IS NOT NULL",
   IS_HEAD = "retry_at IS NOT NULL",
+  IS_POSTPONED = "attempts = 0 AND retry_at > seq",
   FAILING = [[dozor_message WHERE is_parked AND $IS_HEAD AND (cause IS NOT NULL OR attempts >= 2)
     ORDER BY retry_at]],
   OF_RECEIVER = "m.is_parked IN (false, true) AND m.receiver = n.key",
   ROW_ID = "(SELECT ctid FROM dozor_message m WHERE $OF_RECEIVER AND m.seq = n.seq AND m.id = n.id LIMIT 1)",
   SAME_LANE = "dozor_message l WHERE l.attempts IS NOT NULL AND l.receiver = n.key AND l.sender = m.sender",
-  SUMMARY = "seq, id, sender, coalesce(attempts, 0) AS attempts, cause",
-  DELIVERY = "$SUMMARY, is_json, CASE WHEN length(body) <= $INLINE_BYTES THEN body END AS body",
+  SUMMARY = "seq, id, sender, coalesce(attempts, 0) AS attempts, cause, retry_at",
+  ENQUEUED_AT = "floor(extract(epoch FROM created_at) * 1000)::bigint AS enqueued_at",
+  DELIVERY = [[$SUMMARY, $ENQUEUED_AT, is_json,
+    CASE WHEN length(body) <= $INLINE_BYTES THEN body END AS body]],
   AGE_MS = "(extract(epoch FROM now() - created_at) * 1000)::bigint AS age_ms",
-  LISTING = "receiver AS key, $SUMMARY, $AGE_MS, retry_at",
+  LISTING = "receiver AS key, $SUMMARY, $AGE_MS",
   NEXT_OWNER = "SELECT always_on_lease FROM dozor_record WHERE always_on_lease",
   NEXT_RECEIVER = "SELECT receiver FROM dozor_message WHERE NOT is_parked AND receiver",
 }
@@ -184,7 +188,11 @@ M.KEYED = {
     columns = "key:bytes",
     sql = [[SELECT position, found.* FROM $ARGUMENTS,
       LATERAL (SELECT lease, token, version, header, state::text, alarms, alarm_at, mark, args,
-          EXISTS (SELECT FROM dozor_message WHERE NOT is_parked AND receiver = n.key OFFSET 0) AS has_messages
+          EXISTS (SELECT FROM dozor_message WHERE NOT is_parked AND receiver = n.key OFFSET 0)
+            OR EXISTS (SELECT FROM dozor_message WHERE receiver = n.key AND $IS_HEAD OFFSET 0)
+            AS has_messages,
+          EXISTS (SELECT FROM dozor_message WHERE receiver = n.key AND $IS_POSTPONED OFFSET 0)
+            AS has_postponed
         FROM dozor_record r WHERE r.key = n.key LIMIT 1) found]],
   },
   find_request = {
@@ -215,7 +223,7 @@ M.KEYED = {
   find_message = {
     columns = "key:bytes wanted:integer",
     sql = [[SELECT position, m.*, following.* FROM $ARGUMENTS,
-      LATERAL (SELECT $SUMMARY, is_json, body, retry_at FROM dozor_message m
+      LATERAL (SELECT $SUMMARY, $ENQUEUED_AT, is_json, body FROM dozor_message m
         WHERE $OF_RECEIVER AND seq = wanted LIMIT 1) m
       LEFT JOIN LATERAL (SELECT seq AS next_seq, id AS next_id FROM $SAME_LANE AND l.seq > m.seq
         ORDER BY seq LIMIT 1) following ON true]],
@@ -352,8 +360,15 @@ M.SAVE_PARTS = {
   {
     field = "retries_now",
     columns = ".key:bytes",
-    AFTER = [[, hastened AS (UPDATE dozor_message SET retry_at = 0
-      WHERE receiver = ANY (ARRAY(SELECT key FROM $ARGUMENTS WHERE $IS_SAVED)) AND retry_at > 0)]],
+    AFTER = [[, hastened AS (UPDATE dozor_message
+      SET retry_at = CASE WHEN attempts = 0 THEN seq ELSE $LONG_AGO_MS END
+      WHERE receiver = ANY (ARRAY(SELECT key FROM $ARGUMENTS WHERE $IS_SAVED)) AND $IS_HEAD)]],
+  },
+  {
+    field = "resumes",
+    columns = ".key:bytes",
+    AFTER = [[, resumed AS (UPDATE dozor_message SET retry_at = seq
+      WHERE receiver = ANY (ARRAY(SELECT key FROM $ARGUMENTS WHERE $IS_SAVED)) AND $IS_POSTPONED)]],
   },
   {
     field = "unmarks",

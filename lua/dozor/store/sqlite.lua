@@ -174,6 +174,7 @@ function operations.read(self, key)
   local record = query(self, "read", key)[1]
   if not record then return false end
   record.has_messages = record.has_messages == 1
+  record.has_postponed = record.has_postponed == 1
   return query_sql.with_value(record)
 end
 
@@ -227,6 +228,7 @@ local function save_extras(self, save)
     add_message(self, sent[i], key, sent[i + 1], sent[i + 2], save.at)
   end
   if save.retries_now then change(self, "retry_now", key) end
+  if save.resumes then change(self, "resume", key) end
   if save.unmarks then change(self, "mark", key, save.lease, save.token) end
 end
 
@@ -259,7 +261,7 @@ local function run_save(self, save)
   finish(self, statement, lib.sqlite3_step(statement))
   if lib.sqlite3_changes(self.db) == 0 then return is_repeat(self, save) end
   local adds_rows = save.requests or save.sent
-  local has_flags = save.retries_now or save.unmarks
+  local has_flags = save.retries_now or save.resumes or save.unmarks
   if adds_rows or changes_messages or has_flags then save_extras(self, save) end
   return true
 end

@@ -31,6 +31,7 @@ CREATE INDEX IF NOT EXISTS dozor_request_expiry ON dozor_request (expires_at);
 CREATE INDEX IF NOT EXISTS dozor_message_lane ON dozor_message (receiver, sender, seq) WHERE $IN_LANE;
 CREATE INDEX IF NOT EXISTS dozor_message_head ON dozor_message (receiver, retry_at) WHERE $IS_HEAD;
 CREATE INDEX IF NOT EXISTS dozor_message_retry ON dozor_message (retry_at, receiver) WHERE $IS_HEAD;
+CREATE INDEX IF NOT EXISTS dozor_message_postponed ON dozor_message (receiver) WHERE $IS_POSTPONED;
 CREATE VIEW IF NOT EXISTS dozor_state AS SELECT supervisor, id, json_extract(header, '$[0]') AS behavior,
   json_extract(header, '$[1]') AS version, state, datetime(updated_at, 'unixepoch') AS updated_at
   FROM dozor_record WHERE header IS NOT NULL;
@@ -72,13 +73,15 @@ M.FRAGMENTS = {
   NO_REQUESTS = "NOT EXISTS (SELECT 1 FROM dozor_request q WHERE q.key = r.key)",
   IN_LANE = "attempts IS NOT NULL",
   IS_HEAD = "retry_at IS NOT NULL",
+  IS_POSTPONED = "attempts = 0 AND retry_at > seq",
+  POSTPONED = "dozor_message INDEXED BY dozor_message_postponed",
   IS_FAILING = "$IS_HEAD AND (cause IS NOT NULL OR attempts >= 2)",
   LANES = "dozor_message INDEXED BY dozor_message_lane WHERE $IN_LANE",
   MESSAGE = "is_parked IN (0, 1) AND receiver = ?1 AND seq = ?2",
   NEXT_IN_LANE = "FROM $LANES AND receiver = ?1 AND sender = m.sender AND seq > ?2 ORDER BY seq LIMIT 1",
-  SUMMARY = "seq, id, sender, coalesce(attempts, 0) AS attempts, cause",
-  DELIVERY = "$SUMMARY, iif(length(body) <= $INLINE_BYTES, body, NULL) AS body",
-  LISTING = "receiver AS key, $SUMMARY, ?1 - created_at AS age_ms, retry_at",
+  SUMMARY = "seq, id, sender, coalesce(attempts, 0) AS attempts, cause, retry_at",
+  DELIVERY = "$SUMMARY, created_at AS enqueued_at, iif(length(body) <= $INLINE_BYTES, body, NULL) AS body",
+  LISTING = "receiver AS key, $SUMMARY, ?1 - created_at AS age_ms",
 }
 
 M.STATEMENTS = {
@@ -102,7 +105,8 @@ M.STATEMENTS = {
     VALUES (?1, ?2, ?3, CAST(?4 AS TEXT), CAST(?5 AS TEXT)) ON CONFLICT DO NOTHING]],
   claim = "UPDATE dozor_record SET lease = ?2, token = ?3 WHERE key = ?1 AND token = ?4",
   read = [[SELECT lease, token, version, header, state, alarms, alarm_at, mark, args,
-    EXISTS (SELECT 1 FROM dozor_message WHERE is_parked = 0 AND receiver = ?1) AS has_messages
+    EXISTS (SELECT 1 FROM dozor_message WHERE is_parked IN (0, 1) AND receiver = ?1) AS has_messages,
+    EXISTS (SELECT 1 FROM $POSTPONED WHERE receiver = ?1 AND $IS_POSTPONED) AS has_postponed
     FROM dozor_record WHERE key = ?1]],
   save = [[UPDATE dozor_record SET version = ?4, updated_at = ?5, header = ?6, state = ?7, size = ?8,
     alarms = ?9, alarm_at = ?10 WHERE $HELD AND version = ?4 - 1]],
@@ -135,8 +139,9 @@ M.STATEMENTS = {
   delete_message = "DELETE FROM dozor_message WHERE $MESSAGE",
   park_message = [[UPDATE dozor_message SET is_parked = 1, attempts = ?3, retry_at = ?4,
     cause = CAST(?5 AS TEXT) WHERE $MESSAGE]],
-  retry_now = [[UPDATE dozor_message INDEXED BY dozor_message_head SET retry_at = 0
-    WHERE receiver = ?1 AND retry_at > 0]],
+  retry_now = [[UPDATE dozor_message INDEXED BY dozor_message_head
+    SET retry_at = iif(attempts = 0, seq, $LONG_AGO_MS) WHERE receiver = ?1 AND $IS_HEAD]],
+  resume = "UPDATE $POSTPONED SET retry_at = seq WHERE receiver = ?1 AND $IS_POSTPONED",
   ready_messages = [[SELECT $DELIVERY,
       EXISTS (SELECT 1 FROM $LANES AND receiver = ?1 AND sender = m.sender) AS is_behind
     FROM dozor_message m WHERE is_parked = 0 AND receiver = ?1 AND seq > ?2 AND seq <= ?3
@@ -145,7 +150,7 @@ M.STATEMENTS = {
     WHERE receiver = ?1 AND retry_at <= ?2 ORDER BY retry_at LIMIT $MESSAGE_PAGE]],
   lane = "SELECT $DELIVERY FROM $LANES AND receiver = ?1 AND sender = ?2 ORDER BY seq LIMIT ?3",
   last_message = "SELECT max(seq) AS seq FROM dozor_message WHERE is_parked = 0 AND receiver = ?1",
-  find_message = [[SELECT $SUMMARY, body, retry_at, (SELECT seq $NEXT_IN_LANE) AS next_seq,
+  find_message = [[SELECT $SUMMARY, created_at AS enqueued_at, body, (SELECT seq $NEXT_IN_LANE) AS next_seq,
     (SELECT id $NEXT_IN_LANE) AS next_id FROM dozor_message m WHERE $MESSAGE]],
   count_messages = "SELECT count(*) AS count FROM dozor_message WHERE is_parked IN (0, 1) AND receiver = ?1",
   list_messages = [[SELECT $LISTING FROM dozor_message

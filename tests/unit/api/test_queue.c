@@ -1,4 +1,5 @@
 /* test_queue.c - durable messages, forget and group commit in the C API. */
+#include <time.h>
 #include "ledger.h"
 
 #define A   "<@posts/a>"
@@ -84,12 +85,18 @@ static int post_call(dz_context *context, void *state, dz_reader *message, dz_fr
     return err;
 }
 
+enum { SETS_ALARM = 777 }; /* a ledger whose first message has this number sets an alarm */
+static _Atomic uint64_t last_enqueued_at;
+
 static int post_cast(dz_context *context, void *state, dz_reader *message)
 {
     const char *id = dz_context_delivery_id(context);
     uint64_t attempt = dz_context_delivery_attempt(context);
     char text[64];
     int err = act(context, state, message);
+    if (!err && int_field(message, "n") == SETS_ALARM && ((struct ledger *)state)->sum == SETS_ALARM)
+        err = dz_context_set_alarm(context, "expire", 0);
+    last_enqueued_at = dz_context_delivery_enqueued_at(context);
     if (attempt == 1 && int_field(message, "fail_once")) {
         snprintf(failed_id, sizeof failed_id, "%s", id);
         return dz_context_fail(context, -1, "asked to fail");
@@ -101,6 +108,16 @@ static int post_cast(dz_context *context, void *state, dz_reader *message)
     dz_builder *b = dz_builder_new();
     dz_builder_string(b, text);
     err = err ? err : dz_context_cast(context, dz_host_whereis(dz_context_host(context), "recorder"), b);
+    dz_builder_delete(b);
+    return err;
+}
+
+static int post_info(dz_context *context, void *state, dz_reader *message)
+{
+    (void)message;
+    dz_builder *b = dz_builder_new();
+    dz_builder_int(b, ((struct ledger *)state)->sum);
+    int err = dz_context_cast(context, dz_host_whereis(dz_context_host(context), "recorder"), b);
     dz_builder_delete(b);
     return err;
 }
@@ -143,6 +160,7 @@ static int post_setup(void **state)
                                .init = post_init,
                                .call = post_call,
                                .cast = post_cast,
+                               .info = post_info,
                                .terminate = post_terminate,
                                .free_state = ledger_free,
                                .save = post_save,
@@ -238,6 +256,7 @@ static void bad_input_in_a_callback_fails_only_that_function(void **state)
     assert_int_equal(dz_context_forget(NULL), ERR_ARGUMENT);
     assert_null(dz_context_delivery_id(NULL));
     assert_int_equal(dz_context_delivery_attempt(NULL), 0);
+    assert_int_equal(dz_context_delivery_enqueued_at(NULL), 0);
 }
 
 static void an_unfit_sender_or_receiver_fails_the_turn(void **state)
@@ -308,11 +327,21 @@ static void an_error_in_a_backlog_discards_only_its_own_turn(void **state)
     expect_report(f, BEFORE + 2, "\"grouped\"");
 }
 
+static void an_alarm_fires_after_the_messages_that_were_enqueued_before_it(void **state)
+{
+    struct hosted *f = *state;
+    uint64_t before_s = (uint64_t)time(NULL);
+    assert_int_equal(call_number(f, A, "{ n = 777, copies = 300 }"), SETS_ALARM);
+    expect_report(f, 301, "233100");
+    assert_in_range(last_enqueued_at / 1000, before_s, (uint64_t)time(NULL) + 1);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         POST_TEST(a_message_is_committed_with_its_turn_or_not_at_all),
         POST_TEST(one_turn_can_enqueue_thousands_of_messages),
+        POST_TEST(an_alarm_fires_after_the_messages_that_were_enqueued_before_it),
         POST_TEST(a_failed_delivery_is_repeated_with_the_same_id),
         POST_TEST(a_program_enqueues_once_for_each_id),
         POST_TEST(bad_input_from_a_program_is_refused),

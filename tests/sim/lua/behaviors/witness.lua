@@ -2,6 +2,7 @@
 --- child checks the guarantees that an owner can see, against the notes of the whole run.
 
 local dozor = require "dozor"
+local store = require "dozor.store.client"
 local verdict = require "verdict"
 
 local remember, remembered, random = dozor.sim.remember, dozor.sim.remembered, math.random
@@ -80,8 +81,8 @@ local function work(state, ms)
   end
 end
 
-local function set_alarm(state, name, delay_ms)
-  dozor.set_alarm(name, delay_ms)
+local function set_alarm(state, name, when)
+  dozor.set_alarm(name, when)
   state.alarms[name] = true
 end
 
@@ -156,6 +157,7 @@ function M.handle_call(message, state, from)
     state.applied[message.client] = message.number
   end
   if message.alarm then set_alarm(state, message.alarm, message.delay_ms) end
+  if message.deadline then set_alarm(state, "after " .. message.deadline.after, { at = message.deadline.at }) end
   if message.helper_ms then state.helper = dozor.spawn(dozor.sleep, { message.helper_ms }, { link = true }) end
   if message.enqueue then enqueue(state, message.enqueue) end
   if message.add then state.count = state.count + 1 end
@@ -193,7 +195,19 @@ function M.handle_cast(message, state, delivery)
   if message.crash then error "a planned crash in a cast" end
 end
 
+--- A crash during an attempt makes a message a failed one, which holds up no alarm.
+local function has_failed_message(key)
+  for _, message in ipairs(store.call("list_messages", 0, true, key, 0, key .. "\0")) do
+    if message.attempts > 0 and message.sender == message.id then return true end
+  end
+  return false
+end
+
 local function on_alarm(state, name)
+  local sender = name:match "^after (.*%d)$"
+  if sender and not state.received[sender] and not has_failed_message(state.key) then
+    verdict.fail("an alarm overtakes a message", "%s has not handled the message of %s", state.key, sender)
+  end
   if not state.alarms[name] and name ~= "init" and name ~= "restored" then
     verdict.fail("an alarm comes twice", "%s has handled %s", state.key, name)
   end

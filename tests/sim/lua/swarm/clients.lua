@@ -262,6 +262,16 @@ function features.outside_message(_, client)
   enqueue_twice(M.address_of(witness), { sender = sender, number = 1 }, sender, witness)
 end
 
+--- Sets an alarm for a time at which a message has already been committed, behind one that is slow.
+function features.deadline(_, client)
+  local witness, sender = pick(specs.receivers), nil
+  for _, failure in ipairs { "slow", false } do
+    sender = next_name(client)
+    if not pcall(dozor.enqueue, M.address_of(witness), { sender = sender, number = 1, failure = failure }) then return end
+  end
+  count(witness, { deadline = { at = dozor.wall_ms(), after = sender } })
+end
+
 function features.forget(_, client)
   local sender, witness = next_name(client), pick(specs.receivers)
   enqueue_twice(M.address_of("memos/" .. random(2)), { sender = sender, witness = M.address_of(witness) }, sender, witness)

@@ -15,7 +15,7 @@ local FEATURES = {
   "small_mailbox", "max_children", "short_timeout",
   "spread_tree", "rival_supervisors",
   "new_child", "changed_strategy", "old_code",
-  "enqueue", "failing_message", "message_backlog", "outside_message", "forget", "workflow",
+  "enqueue", "failing_message", "message_backlog", "outside_message", "deadline", "forget", "workflow",
 }
 local PERCENT = 35 -- the percentage of seeds that enable a given feature
 

@@ -1,0 +1,162 @@
+--- agenda.lua - decides in which order an owner (owner.lua) runs its due alarms (alarms.lua) and its durable
+--- messages (inbox.lua). An alarm or a message that has failed is a *retry*, and any other is *fresh*.
+---
+---   1. An alarm fires only after the fresh messages that were enqueued up to its time.
+---   2. After a retry, and in a new process, the fresh work that is waiting goes before the next retry.
+---   3. Retries run in the order of their times, and before fresh work that has arrived later.
+---   4. The work runs in slices, and the mailbox gets as much time as each slice has taken.
+---   5. After a crash, the work may pause for the mail that the crash has returned (pauses.lua).
+
+local core = require "dozor.core"
+local alarms = require "dozor.failover.alarms"
+local commit = require "dozor.failover.commit"
+local coordinator = require "dozor.failover.coordinator"
+local inbox = require "dozor.failover.inbox"
+local process = require "dozor.process"
+
+local M = {}
+
+local C = core.constants()
+local SLICE_MS = 10
+local NEVER = math.huge
+local now = core.now
+
+---@class dozor.failover.Agenda exists while an owner has work that is due, or is pausing
+---@field cutoff? number the fresh work up to this time goes before the next retry; nil stands for now
+---@field paused_until? number on the clock of `core.now`
+---@field resume_timer? any
+
+---@class dozor.failover.ExitReport
+---@field key string
+---@field has_failed boolean the turn of an alarm or a durable message has ended the process
+---@field has_mail boolean
+---@field has_work boolean other alarms or messages are due
+
+local function has_due_alarm(owner) return (owner.alarm_at or NEVER) <= core.wall_ms() end
+
+local function has_work(owner) return inbox.has_work(owner) or has_due_alarm(owner) end
+
+--- Returns what must run next, apart from fresh messages: an alarm's name, true for the retry of a message,
+--- or nil. The second result is the time up to which fresh messages go first.
+local function choose(owner, cutoff, time)
+  local message_at = inbox.retry_at(owner)
+  if (owner.alarm_at or NEVER) > time then return message_at < NEVER or nil, cutoff end
+  local fresh, fresh_at = alarms.earliest(owner, false)
+  local failed, failed_at = alarms.earliest(owner, true)
+  if failed_at > time then failed_at = NEVER end
+  local has_retry = math.min(failed_at, message_at) < NEVER
+  if fresh_at <= (has_retry and cutoff or time) then return fresh, fresh_at end
+  if failed_at < message_at then return failed, math.max(failed_at, cutoff) end
+  return has_retry or nil, cutoff
+end
+
+local function fire(owner, agenda, name)
+  local is_retry = owner.alarms[name].tries
+  core.describe_turn(C.OWNER_TIMER)
+  alarms.fire(owner, name)
+  if is_retry then agenda.cutoff = nil end
+end
+
+--- Runs one turn, or reads a page of messages. Returns "turn", "read", or "end" if the slice must end.
+local function step(owner, agenda)
+  local time = core.wall_ms()
+  agenda.cutoff = math.min(agenda.cutoff or time, time) -- the clock may have been set back
+  local choice, after = choose(owner, agenda.cutoff, time)
+  if inbox.has_fresh(owner, choice and after or NEVER) then
+    inbox.handle_fresh(owner)
+    return "turn"
+  end
+  local is_alarm = type(choice) == "string"
+  local may_have_more = inbox.has_work(owner)
+  if choice then may_have_more = inbox.may_have_unread(owner, after, is_alarm) end
+  if may_have_more then
+    inbox.read(owner, time)
+    return "read"
+  end
+  if is_alarm then fire(owner, agenda, choice) end
+  if choice ~= true then return "end" end
+  inbox.handle_retry(owner)
+  agenda.cutoff = nil
+  return "turn"
+end
+
+--- Runs a slice, and returns how long its turns have taken. A slice reads at most twice without a turn, which
+--- is enough unless every page consists of messages that must be parked.
+local function run_slice(owner, agenda)
+  local began, reads = now(), 0
+  core.describe_turn(C.OWNER_DELIVER)
+  repeat
+    local result = step(owner, agenda)
+    if result == "read" then
+      reads = reads + 1
+      if reads == 1 then began = now() end
+    end
+  until result == "end" or reads == 2 or now() > began + SLICE_MS
+  return now() - began
+end
+
+--- Runs a slice, and arranges for the next one. That begins after the messages that are now in the mailbox,
+--- or earlier if they take longer than this slice did.
+local function work(owner)
+  local agenda = owner.agenda or {}
+  owner.agenda = agenda
+  if (agenda.paused_until or 0) > now() then return alarms.wake_within(owner, agenda.paused_until - now()) end
+  if agenda.resume_timer then core.cancel_timer(agenda.resume_timer) end
+  agenda.resume_timer = nil
+  if owner.has_new_alarms then commit.commit_turn(owner) end -- a luv callback has changed them
+  local took_ms = run_slice(owner, agenda)
+  commit.commit_unless_backlog(owner)
+  if not has_work(owner) then
+    owner.agenda = nil
+    owner.inbox = nil
+  elseif core.has_mail() then
+    agenda.resume_timer = core.notify_owner(core.self(), C.OWNER_RESUME, math.max(took_ms, SLICE_MS))
+  end
+  if inbox.has_work(owner) then inbox.hint() end
+  alarms.set_timer(owner)
+end
+
+--- Begins the work of a process that has loaded its record.
+---@param owner dozor.failover.Owner
+---@param pause_ms? number
+function M.start(owner, pause_ms)
+  if pause_ms then owner.agenda = { paused_until = now() + pause_ms } end
+  if pause_ms then return alarms.wake_within(owner, pause_ms) end
+  if inbox.has_work(owner) then inbox.hint() end
+  alarms.set_timer(owner)
+end
+
+--- Handles OWNER_DELIVER and OWNER_RESUME. Either may stand for a new message.
+---@param owner dozor.failover.Owner
+function M.on_hint(owner)
+  inbox.on_hint(owner)
+  work(owner)
+end
+
+--- Handles OWNER_TIMER.
+---@param owner dozor.failover.Owner
+function M.on_timer(owner)
+  owner.timer = nil
+  if owner.agenda or owner.has_new_alarms or has_work(owner) then return work(owner) end
+  alarms.sleep_if_idle(owner)
+  alarms.set_timer(owner)
+end
+
+--- Saves the failure of the alarm or the message whose turn the exit has interrupted, and tells the
+--- coordinator what the next process must know.
+---@param owner dozor.failover.Owner
+---@param reason any
+---@param can_save boolean
+function M.on_exit(owner, reason, can_save)
+  local has_failed = (owner.firing or owner.delivering) ~= nil
+  local resume_timer = owner.agenda and owner.agenda.resume_timer
+  if resume_timer then core.cancel_timer(resume_timer) end
+  alarms.on_exit(owner, reason, can_save)
+  if can_save then inbox.on_exit(owner, reason) end
+  if not owner.key or not (has_failed or owner.is_forgetting and has_work(owner)) then return end
+  local report = { key = owner.key, has_failed = has_failed, has_mail = core.has_mail() }
+  report.has_work = has_work(owner)
+  process.cast(coordinator.NAME, { "work_interrupted", report })
+end
+
+return M

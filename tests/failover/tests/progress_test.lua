@@ -1,0 +1,180 @@
+--- progress_test.lua - failing or slow work does not starve healthy work. Run: dozor test tests/failover
+
+local dozor = require "dozor"
+local store = require "dozor.store.client"
+local test = require "dozor.test"
+
+local S = dozor.supervisor
+
+local function desk(id) return dozor.address("desks", id or "a") end
+local function waiting(id) return store.call("count_messages", "desks/" .. (id or "a")) end
+
+--- Returns how long it takes until the condition is true.
+local function time_until(condition)
+  local began = dozor.now()
+  while not condition() and dozor.now() - began < 60000 do dozor.sleep(10) end
+  return dozor.now() - began
+end
+
+local function at_most(value, limit) test.equal(value <= limit and limit or value, limit) end
+
+local counts = {} -- the attempts of each job that has a name
+
+--- A job is a table with the optional fields `name`, `ms`, `failures`, `forgets`, `alarms` (jobs by name) and `sends` (jobs to
+--- enqueue for the same desk).
+local function run(job, state)
+  if job.name then counts[job.name] = (counts[job.name] or 0) + 1 end
+  if job.ms then dozor.sleep(job.ms) end
+  if job.failures and counts[job.name] <= job.failures then error "a planned crash" end
+  for name, alarm in pairs(job.alarms or {}) do
+    state.alarms[name] = alarm
+    dozor.set_alarm(name, alarm.delay_ms or 0)
+  end
+  for _, sent in ipairs(job.sends or {}) do dozor.enqueue(desk(dozor.child_id()), sent) end
+  if job.forgets then dozor.forget() end
+end
+
+dozor.behaviors.register("desk", {
+  durable = true,
+  init = function(id)
+    if id == "billed" then dozor.set_alarm("bill", 3600000) end
+    return { alarms = {} }
+  end,
+  handle_call = function(job, state) return true, run(job, state) end,
+  handle_cast = run,
+  handle_info = function(alarm, state) run(state.alarms[alarm.name], state) end,
+})
+
+local function desks(spec, start)
+  for name in pairs(counts) do counts[name] = nil end
+  spec = spec or {}
+  spec.name = "desks"
+  spec.child_template = not spec.children and { behavior = "desk" } or nil
+  start = start or S.ensure
+  start(spec)
+end
+
+local function failing(count, ms, failures)
+  local jobs = {}
+  for i = 1, count do jobs["bad " .. i] = { name = "bad " .. i, ms = ms, failures = failures } end
+  return jobs
+end
+
+local function copies(count, job)
+  local jobs = {}
+  for i = 1, count do jobs[i] = job end
+  return jobs
+end
+
+local function longest_call(count)
+  local longest = 0
+  for _ = 1, count do
+    local began = dozor.now()
+    dozor.call(desk(), {})
+    longest = math.max(longest, dozor.now() - began)
+    dozor.sleep(330)
+  end
+  return longest
+end
+
+test("a call, a message and an alarm each wait for at most one attempt of 20 failing messages", function()
+  test.expect_crash "a planned crash"
+  desks()
+  for _, job in pairs(failing(20, 500, 5)) do dozor.enqueue(desk(), job) end
+  at_most(longest_call(30), 600)
+  dozor.enqueue(desk(), { name = "message" })
+  at_most(time_until(function() return counts.message end), 800)
+  dozor.call(desk(), { alarms = { alarm = { name = "alarm", delay_ms = 1000 } } })
+  at_most(time_until(function() return counts.alarm end), 1800)
+  test.equal(waiting(), 20)
+  test.eventually(function() return dozor.sleep(1000) or waiting() == 0 end, 200000)
+end)
+
+test("failing alarms let calls through to a child of supervisor.start", function()
+  test.expect_crash "a planned crash"
+  desks({ children = { { id = "a", behavior = "desk" } } }, S.start)
+  dozor.call(desk(), { alarms = failing(20, 500, 5) })
+  at_most(longest_call(30), 600)
+  test.equal(counts["bad 20"] ~= nil, true)
+end)
+
+test("retries that are due follow each other without waiting for the scan", function()
+  test.expect_crash "a planned crash"
+  desks()
+  for _, job in pairs(failing(50, nil, 2)) do dozor.enqueue(desk(), job) end
+  at_most(time_until(function() return waiting() == 0 end), 6000)
+end)
+
+test("a steady stream of healthy messages does not starve a retry", function()
+  test.expect_crash "a planned crash"
+  desks()
+  dozor.enqueue(desk(), { name = "flaky", failures = 1 })
+  local function send_another() return dozor.enqueue(desk(), { ms = 15 }) or counts.flaky == 2 end
+  at_most(time_until(send_another), 4000)
+  test.eventually(function() return waiting() == 0 end)
+end)
+
+test("messages get half the time of a child that is overloaded with calls", function()
+  desks()
+  dozor.call(desk(), { sends = copies(200, { ms = 10 }) })
+  local answered, is_over = 0, false
+  for _ = 1, 200 do
+    dozor.spawn(function()
+      while not is_over and dozor.call(desk(), { ms = 10 }) do answered = answered + 1 end
+    end)
+  end
+  at_most(time_until(function() return waiting() == 0 end), 4500)
+  is_over = true
+  test.equal(answered >= 180, true)
+  dozor.sleep(3000)
+end)
+
+test("a child that forgets itself for each message works off its backlog at once", function()
+  desks()
+  dozor.call(desk(), { sends = copies(100, { forgets = true }) })
+  at_most(time_until(function() return waiting() == 0 end), 500)
+end)
+
+test("a hint that arrives after its message has been handled does not bring back a forgotten child", function()
+  desks()
+  dozor.enqueue(desk "billed", { forgets = true })
+  test.eventually(function() return waiting "billed" == 0 end)
+  require("dozor.failover.router").hint { desk "billed" }
+  dozor.sleep(2000)
+  test.equal({ dozor.count "desks", store.call("read", "desks/billed") }, { 0, false })
+end)
+
+test("a call that arrives together with a stale hint starts the child", function()
+  desks()
+  require("dozor.failover.router").hint { desk "billed" }
+  test.equal(dozor.call(desk "billed", {}, 100), true)
+end)
+
+test("a supervisor at max_children delays no alarm of another supervisor", function()
+  desks { max_children = 4, idle_timeout = 100 }
+  S.ensure { name = "others", child_template = { behavior = "desk" }, idle_timeout = 100 }
+  local at = dozor.wall_ms() + 120000
+  local function set_alarm(address, job, late_ms)
+    job.delay_ms = at + late_ms - dozor.wall_ms()
+    dozor.call(address, { alarms = { go = job } })
+  end
+  for i = 1, 60 do set_alarm(desk("d" .. i), { name = "render", ms = 500 }, 0) end
+  set_alarm(dozor.address("others", "o"), { name = "offer" }, 2000)
+  dozor.sleep(at + 2000 - dozor.wall_ms())
+  at_most(time_until(function() return counts.offer end), 1100)
+  test.equal(counts.render < 40, true)
+  test.eventually(function() return counts.render == 60 end, 120000)
+end)
+
+test("an alarm costs one read of the messages, and none if it has woken its child", function()
+  desks { idle_timeout = 5000 }
+  local call, reads = store.call, 0
+  function store.call(name, ...)
+    if name == "read_messages" then reads = reads + 1 end
+    return call(name, ...)
+  end
+  dozor.call(desk(), { alarms = { awake = { name = "awake", delay_ms = 1000 }, asleep = { name = "asleep", delay_ms = 60000 } } })
+  dozor.sleep(62000)
+  store.call = call
+  test.equal({ counts.awake, counts.asleep, reads }, { 1, 1, 1 })
+end)

@@ -3,8 +3,10 @@
 --- Every node with a lease scans the store once a second and whenever a lease ends, and starts
 --- the units for which it is the directory node.
 ---
---- Each *source* of work is scanned on its own, and has a limited number of starts under way. A large backlog
---- therefore takes bounded memory, and delays neither the other sources nor the starts that calls ask for.
+--- Each *source* of work is scanned on its own, and has a limited number of starts under way for each
+--- supervisor. A pass never waits for that limit. It leaves the rest of such a supervisor's rows to a
+--- *feeder*, which does wait. A large backlog therefore takes bounded memory, and delays neither the other
+--- sources, nor the other supervisors, nor the starts that calls ask for.
 
 local core = require "dozor.core"
 local claims = require "dozor.failover.claims"
@@ -31,21 +33,19 @@ local me = peers.me
 ---@class dozor.failover.Source
 ---@field operation string see store/operations.lua
 ---@field delivers? boolean the keys are those of receivers
----@field limit integer the maximum number of starts under way
+---@field limit integer the maximum number of starts under way for one supervisor
+---@field shares table<string|false, dozor.failover.Share> by supervisor; false for unknown receivers
+---@field state "idle"|"scanning"|"repeating" "repeating" if another pass must follow the current one
+
+---@class dozor.failover.Share the starts that one source makes for one supervisor
+---@field name string|false
 ---@field under_way integer
 ---@field room table a condition that is signalled when more starts may begin
----@field state "idle"|"scanning"|"repeating" "repeating" if another pass must follow the current one
+---@field has_feeder boolean
 
 ---@return dozor.failover.Source
 local function new_source(operation, limit, delivers)
-  return {
-    operation = operation,
-    limit = limit,
-    delivers = delivers,
-    under_way = 0,
-    room = {},
-    state = "idle",
-  }
+  return { operation = operation, limit = limit, delivers = delivers, shares = {}, state = "idle" }
 end
 
 local ALWAYS_ON = new_source("due_always_on", 4000)
@@ -72,7 +72,7 @@ local function request_for(key)
   local ids = path.split(key)
   local kind = peers.kinds[ids[1]]
   if kind == "units" and #ids == 2 or kind == "tree" and #ids == 1 then
-    return { name = ids[1], id = ids[2] or false }
+    return { name = ids[1], id = ids[2] or false, only_for_work = true }
   end
 end
 
@@ -105,27 +105,47 @@ local function start(key, request, source)
   back_off(key, outcome.code == "child_not_found" and unlisted(key) or outcome, source)
 end
 
+---@param source dozor.failover.Source
+---@return dozor.failover.Share
+local function share_of(source, request)
+  local name = request and request.name or false
+  source.shares[name] = source.shares[name] or { name = name, under_way = 0, room = {}, has_feeder = false }
+  return source.shares[name]
+end
+
+--- Whether the source may begin another start. It leaves half of `max_children` to the calls.
+local function has_room(source, share)
+  local registration = me.registrations[share.name]
+  local max_children = registration and registration.max_children or math.huge
+  return share.under_way < math.min(source.limit, math.ceil(max_children / 2))
+end
+
 local function run_job(key, request, source)
   local ok, err = pcall(source.delivers and delivery.deliver or start, key, request, source)
+  local share = share_of(source, request)
   starting[key] = nil
-  source.under_way = source.under_way - 1
-  tasks.wake(source.room)
+  share.under_way = share.under_way - 1
+  tasks.wake(share.room)
   if not ok then error(err, 0) end
 end
 
---- Waits until the source may begin another start. It leaves half of `max_children` to the calls.
-local function await_room(source, registration)
-  local limit = source.limit
-  local max_children = registration and registration.max_children
-  if max_children then limit = math.min(limit, math.ceil(max_children / 2)) end
-  while source.under_way >= limit do
-    tasks.wait(source.room)
+--- Begins the start for a row, unless one is under way or its last failure is too recent. Waits for room.
+local function begin_job(source, share, key, request)
+  local backoff = not source.delivers and backoffs[key]
+  if starting[key] or backoff and backoff.retry_at > core.now() then return end
+  starting[key] = true
+  while not has_room(source, share) do
+    tasks.wait(share.room)
   end
+  share.under_way = share.under_way + 1
+  tasks.start(run_job, key, request, source)
 end
 
---- Calls `visit(rows)` for each page of the source's work, until it returns true.
-local function each_page(source, visit)
-  local now_ms, last = core.wall_ms(), { at = -1, key = "" }
+local BEFORE_FIRST = { at = -1, key = "" }
+
+--- Calls `visit(rows)` for each page of the source's work after the row `last`, until it returns true.
+local function each_page(source, last, visit)
+  local now_ms = core.wall_ms()
   repeat
     local rows = client.scan(source.operation, now_ms, last.at, last.key)
     last = rows[#rows]
@@ -158,24 +178,38 @@ local function is_mine(source, key, directories)
   return core.rendezvous(key, directories[false]) == core.node()
 end
 
-local function scan_once(source)
-  local still_failing = {}
-  each_page(source, function(rows)
+--- Calls `visit(row, request)` for each row after `last` that this node must act on.
+local function each_own_row(source, last, visit)
+  each_page(source, last, function(rows)
     local directories = {}
     for _, row in ipairs(rows) do
-      local key = row.key
-      local is_responsible, request = is_mine(source, key, directories)
-      local backoff = is_responsible and not source.delivers and backoffs[key]
-      if backoff then still_failing[key] = true end
-      local is_paused = backoff and backoff.retry_at > core.now()
-      if is_responsible and not starting[key] and not is_paused then
-        starting[key] = true
-        await_room(source, request and me.registrations[request.name])
-        source.under_way = source.under_way + 1
-        tasks.start(run_job, key, request, source)
-      end
+      local is_responsible, request = is_mine(source, row.key, directories)
+      if is_responsible then visit(row, request) end
     end
     return not is_ready(me)
+  end)
+end
+
+--- Begins the starts of one supervisor, after the row `last`, as fast as it has room for them.
+local function feed(source, share, last)
+  local ok, err = pcall(each_own_row, source, last, function(row, request)
+    if share_of(source, request) == share then begin_job(source, share, row.key, request) end
+  end)
+  share.has_feeder = false
+  if not ok then error(err, 0) end
+end
+
+local function scan_once(source)
+  local still_failing, previous = {}, BEFORE_FIRST
+  each_own_row(source, BEFORE_FIRST, function(row, request)
+    local share = share_of(source, request)
+    if backoffs[row.key] and not source.delivers then still_failing[row.key] = true end
+    if not share.has_feeder and not has_room(source, share) then
+      share.has_feeder = true
+      tasks.start(feed, source, share, previous)
+    end
+    if not share.has_feeder then begin_job(source, share, row.key, request) end
+    previous = row
   end)
   return still_failing
 end
@@ -312,7 +346,7 @@ function M.missing()
       entry.first[entry.count] = { path = key, cause = (M.failure(key) or {}).cause }
     end
   end
-  each_page(ALWAYS_ON, function(rows)
+  each_page(ALWAYS_ON, BEFORE_FIRST, function(rows)
     for _, row in ipairs(rows) do
       add(row.key)
     end

@@ -323,7 +323,8 @@ local function start(state, input, version)
   process.set_alarm(ALARM, 0)
 end
 
-local function signal(state, name, value, is_call)
+---@param enqueued_at? number an enqueued signal counts from this time, however late it is handled
+local function signal(state, name, value, is_call, enqueued_at)
   if type(name) ~= "string" then return refusal("bad_argument", "signal must be the name of a flow.wait") end
   if is_call and not has_started(state) then return NOT_STARTED end
   if state.workflow and has_ended(state) then
@@ -337,7 +338,7 @@ local function signal(state, name, value, is_call)
   if #workflow.dozor_history.signals >= MAX_SIGNALS and not is_exempt then
     return refusal("too_many_signals", "100 signals are already waiting, so '%s' was not accepted", name)
   end
-  local entry = { name = name, value = value == nil or value, at = now() }
+  local entry = { name = name, value = value == nil or value, at = enqueued_at or now() }
   local err = check_room(state, entry, "value", 1)
   if err then return err end
   state.workflow = workflow
@@ -375,12 +376,12 @@ local function forget(state, is_call)
 end
 
 --- Handles `start`, `signal`, "retry" and "forget". Returns an error if the message is refused.
-local function handle(state, message, version, is_call)
+local function handle(state, message, version, is_call, enqueued_at)
   if message == "retry" then return retry(state) end
   if message == "forget" then return forget(state, is_call) end
   if type(message) == "table" and message.start ~= nil then return start(state, message.start, version) end
   if type(message) == "table" and message.signal ~= nil then
-    return signal(state, message.signal, message.value, is_call)
+    return signal(state, message.signal, message.value, is_call, enqueued_at)
   end
   local text = 'a workflow takes { start = }, { signal =, value = }, "get", "await", "retry" and "forget"'
   return refusal("bad_argument", text)
@@ -486,8 +487,8 @@ return function(definition)
     return message ~= "get" or view_of(state)
   end
 
-  function M.handle_cast(message, state)
-    local err = handle(state, message, version, false)
+  function M.handle_cast(message, state, delivery)
+    local err = handle(state, message, version, false, delivery and delivery.enqueued_at)
     if err then process.reject(err) end
   end
 

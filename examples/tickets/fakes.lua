@@ -16,7 +16,10 @@ function entry.init() return {} end
 function entry.handle_call(body, state)
   if next(state) then return state end -- the key has been used before
   if body.card and body.card ~= "declined" then body.paid_at = os.time() end
-  return body, body
+  for field, value in pairs(body) do
+    state[field] = value
+  end
+  return state
 end
 
 --- Returns the status and the body of the response.

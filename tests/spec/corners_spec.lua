@@ -127,6 +127,22 @@ describe("behaviours", function()
     dozor.stop(dozor.spawn { init = init, emit = init, exit = init, wait = init, terminate = init, terminated = init })
   end)
 
+  it("are refused for a misspelling of any field, but not for ordinary names", function()
+    local init, list = function() return {} end, { { "n" } }
+    for field, case in pairs {
+      upgarde = { "upgrade", init }, pugrade = { "upgrade", init }, Upgrade = { "upgrade", init }, restore = { "restored", init },
+      beforeMove = { "before_move", init }, verison = { "version", 2 }, indices = { "indexes", list }, index = { "indexes", list },
+      durabel = { "durable", true }, jti = { "jit", false },
+    } do
+      contains(raises("bad_argument", dozor.spawn, { init = init, [field] = case[2] }), ("did you mean '%s'"):format(case[1]))
+    end
+    dozor.stop(dozor.spawn {
+      init = init, update = init, degrade = init, store = init, stored = init, restart = init, index = init, before_save = init,
+      session = 1, versions = { 1, 2 }, duration = 5, hit = true, job = true,
+    })
+    dozor.stop(dozor.spawn { init = init, restored = init, restore = init })
+  end)
+
   it("cannot be registered again with a different table", function()
     dozor.behaviors.register("corner", server {})
     equal(raises("name_taken", dozor.behaviors.register, "corner", server {}).name, "corner")

@@ -192,6 +192,39 @@ it("a callback cannot replace a state that has a list of durable fields", functi
   end)
 end)
 
+it("with durable = true, no callback can replace a state that is a table", function()
+  local M = { durable = true, init = function() return { balance = 100 } end }
+  function M.handle_call(msg, account)
+    if msg == "refuse" then return nil, "insufficient funds" end
+    if msg == "replace" then return true, { balance = 0 } end
+    account.balance = account.balance + msg
+    return account.balance, account
+  end
+  function M.handle_cast() return true end
+  function M.handle_info() return {} end
+  with(M, function(child)
+    equal(child.ask(5), 105)
+    contains(raises("call_failed", child.ask, "refuse").reason.message, "handle_call returned a string as the new state")
+    contains(raises("call_failed", dozor.call, child.pid(), "replace", { id = "r" }).reason.message, "returned a table")
+    for _, send in ipairs { dozor.cast, dozor.send } do
+      local pid = child.pid()
+      send(pid, "anything")
+      wait_until(function() return child.pid() ~= pid end)
+    end
+    equal(child.ask(0), 105)
+  end)
+end)
+
+it("upgrade cannot replace a state that is a table with another kind of value", function()
+  with(counter { version = 2, upgrade = function() return true end }, function(child)
+    S.stop_child(child.sup, "only")
+    local key, older = child.name .. "/only", { behavior = child.name, version = 1, known = { "n" }, fields = { n = 7 } }
+    store.put(key, older)
+    contains(tostring(raises("child_start_failed", S.restart_child, child.sup, "only")), "upgrade returned a boolean")
+    equal(store.saved(key).fields, { n = 7 })
+  end)
+end)
+
 it("durable = true saves the whole state, whatever it is", function()
   with({ durable = true, init = function() return 1 end, handle_call = function(msg, s) return s, s + msg end }, function(child)
     equal(child.ask(4), 1)
@@ -597,7 +630,10 @@ it("with durable = true the saved state is merged into init's, even if upgrade r
 end)
 
 it("a state that would be too deeply nested to load is refused when it is saved", function()
-  with({ durable = true, init = function() return {} end, handle_call = function(grows, s) return true, grows and { s } or s end }, function(child)
+  with({ durable = true, init = function() return {} end, handle_call = function(grows, s)
+    if grows then s.inner = { s.inner } end
+    return true
+  end }, function(child)
     raises("call_failed", function()
       while true do child.ask(true) end
     end)

@@ -71,6 +71,11 @@ describe("_meta", function()
     end
   end)
 
+  it("declares exactly the fields that a behaviour can have", function()
+    local sorted_keys = require("dozor.runtime.util").sorted_keys
+    equal(sorted_keys(fields_of "dozor.Behavior"), sorted_keys(require("dozor.runtime.behaviors").FIELDS))
+  end)
+
   it("declares the fields that records have at run time", function()
     local pid = dozor.spawn(probe(), {}, { name = "spec_meta", link = true })
     local sup = dozor.supervisor.start { children = { { id = "a", behavior = "worker" } } }

@@ -6,10 +6,10 @@ local M = { durable = true, indexes = { { "customer", "event" } } }
 
 function M.init() return {} end
 
-function M.handle_cast(receipt)
+function M.handle_cast(receipt, state)
   dozor.set_alarm("expire", 3 * 24 * 3600 * 1000)
   dozor.groups.send("feed/" .. receipt.customer, receipt)
-  return receipt -- the new state
+  for field, value in pairs(receipt) do state[field] = value end
 end
 
 function M.handle_info() dozor.forget() end

@@ -165,8 +165,8 @@
 ---@field indexes? string[][]
 ---The fields of the state to save, or true for the whole state. A handler's reply and outgoing messages are
 ---sent only after its state changes have been saved. The process needs a named root supervisor and an
----explicit child id. With a list of fields, callbacks must change the state in place: returning another
----value as the new state is an error.
+---explicit child id. If the state is a table, callbacks must change it in place: returning another value as
+---the new state is an error.
 ---@field durable? true|string[]
 ---Runs after the saved fields have replaced those from `init`. Use this callback to resume unfinished work.
 ---@field restored? fun(state: any)

@@ -45,17 +45,16 @@ local MAX_GROUP_MS = 10 -- limits how long slow handlers delay the replies of ea
 ---@field unmarks? boolean
 ---@field late_receipts? any[][]
 
---- Adopts the state that a callback has returned. A state with a list of durable fields changes only in
---- place, so that the result of a callback's last statement cannot replace the record by accident.
+--- Adopts the state that a callback has returned. A durable state that is a table changes only in place, so
+--- that a result such as that of `return nil, "refused"` cannot replace the record by accident.
 ---@param owner dozor.failover.Owner
 ---@param state any not nil
 ---@param callback string the name of the callback, for the error message
 function M.take_state(owner, state, callback)
-  local has_field_list = owner.layout and owner.layout.names
-  if has_field_list and not rawequal(state, owner.state) then
+  if owner.class.changes_in_place and type(owner.state) == "table" and not rawequal(state, owner.state) then
     local fn = debug.getinfo(owner.class.behavior[callback], "S")
-    local text = "%s:%d: %s returned a %s as the new state, but a state with a list of durable fields can "
-      .. "only be changed in place; return nothing instead"
+    local text = "%s:%d: %s returned a %s as the new state, but a durable state that is a table can "
+      .. "only be changed in place; return nothing instead, or use dozor.reject to refuse a call"
     error(text:format(fn.short_src, fn.linedefined, callback, type(state)), 0)
   end
   owner.state = state

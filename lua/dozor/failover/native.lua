@@ -88,7 +88,7 @@ end
 ---@return table
 function M.wrap(name, is_unit)
   local behavior = behavior_of(name, core.describe_native(name), is_unit)
-  local callbacks = owner.wrap(name, behavior, is_unit, awaits_reply)
+  local callbacks = owner.wrap(name, behavior, is_unit, { is_busy = awaits_reply })
   local wrapped = {}
   for key, callback in pairs(callbacks) do
     wrapped[key] = function(...) return end_turn(callback(...)) end

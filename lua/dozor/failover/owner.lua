@@ -37,6 +37,7 @@ local PEEK_MS = 500
 ---@field layout? dozor.store.Layout nil if the behaviour is not durable
 ---@field traits dozor.failover.Traits
 ---@field is_busy? fun(): boolean returns true to keep an idle unit awake
+---@field changes_in_place boolean no callback may replace a state that is a table
 
 ---@class dozor.failover.Owner
 ---@field state any the behaviour's own state
@@ -119,7 +120,7 @@ local function decode(self, value)
   local saved = durable.decode(value)
   local refusal = durable.refusal(self.key, saved, class.name, class.behavior)
   if refusal then return nil, refusal end
-  return durable.upgrade(saved, class.behavior)
+  return durable.upgrade(saved, class.behavior, class.changes_in_place and type(self.state) == "table")
 end
 
 local function restore_state(self, value)
@@ -305,11 +306,12 @@ end
 ---@param name string
 ---@param behavior table
 ---@param is_unit boolean
----@param is_busy? fun(): boolean returns true to keep an idle unit awake
+---@param native? { is_busy: fun(): boolean } for a behaviour in C, whose callbacks return copies of the state
 ---@return table
-function M.wrap(name, behavior, is_unit, is_busy)
+function M.wrap(name, behavior, is_unit, native)
   local is_durable = behavior.durable ~= nil
-  local class = { name = name, behavior = behavior, is_busy = is_busy }
+  local class = { name = name, behavior = behavior, is_busy = native and native.is_busy }
+  class.changes_in_place = is_durable and not native
   class.traits = { is_durable = is_durable, has_before_move = behavior.before_move ~= nil }
   if is_durable then class.layout = durable.layout(name, behavior) end
   return {

@@ -15,8 +15,22 @@ local M = { public = {} }
 
 local CALLBACKS = { "init", "handle_call", "handle_cast", "handle_info", "terminate" }
 M.CALLBACKS = CALLBACKS
-local SETTINGS = { version = "number", jit = "boolean", before_move = "function" }
-local is_callback = util.set_of(CALLBACKS)
+
+--- Every field of a behaviour that dozor reads, with its type. store/durable.lua checks the lists.
+local FIELDS = {
+  before_move = "function",
+  restored = "function",
+  upgrade = "function",
+  version = "number",
+  jit = "boolean",
+  durable = "list",
+  indexes = "list",
+}
+for _, name in ipairs(CALLBACKS) do
+  FIELDS[name] = "function"
+end
+M.FIELDS = FIELDS
+local FIELD_NAMES = util.sorted_keys(FIELDS)
 
 local registered = {} -- name -> table or function registered in this state
 local compiled = {} -- name -> what the file returned
@@ -39,11 +53,36 @@ local function is_spec(value)
 end
 M.is_spec = is_spec
 
---- Returns the callback that `field` is probably a misspelling of. A field that resembles a defined callback,
---- such as `emit` next to `init`, is not a misspelling.
-local function misspelled_callback(field, behavior)
-  local best, distance = check.nearest(field, CALLBACKS)
-  if field:find("^handle_") or distance <= 2 and behavior[best] == nil then return best end
+local function initials(name) return (name:gsub("([^_])[^_]*", "%1")) end
+
+local function sorted_letters(name)
+  local letters = { name:byte(1, -1) }
+  table.sort(letters)
+  return string.char(unpack(letters))
+end
+
+--- How many edits may separate a misspelling from the known name. Other initials suggest another word, as in
+--- `session` and `version`, or `before_save` and `before_move`.
+local function edits_allowed(word, known)
+  if #word == #known and sorted_letters(word) == sorted_letters(known) then return 2 end -- swapped letters
+  local edits = #known > 3 and 2 or 1
+  return initials(word) == initials(known) and edits or edits - 1
+end
+
+local function could_be_value_of(known, value)
+  if FIELDS[known] ~= "list" then return type(value) == FIELDS[known] end
+  return type(value) == "table" and rawget(value, 1) ~= nil or known == "durable" and value == true
+end
+
+--- Returns the known field that `field` is probably a misspelling of. A behaviour may have fields of its own,
+--- so this requires that the known field is absent, and that the value would suit it: neither `emit` next to
+--- `init` nor a function named `index` is a misspelling.
+local function misspelt_field(field, behavior)
+  local value, word = behavior[field], field:lower()
+  if type(value) == "function" and field:find "^handle_" then return (check.nearest(field, CALLBACKS)) end
+  local known, distance = check.nearest(word, FIELD_NAMES)
+  if behavior[known] ~= nil or not could_be_value_of(known, value) then return nil end
+  return distance <= edits_allowed(word, known) and known or nil
 end
 
 --- Calls `report` with an error for each problem in a behaviour table.
@@ -56,29 +95,23 @@ function M.check_behavior(what, behavior, report)
     if not ok then report(err) end
   end
   for field, value in pairs(behavior) do
-    if is_callback[field] then
-      if type(value) ~= "function" then try(wrong_type, field, "a function", value) end
-    elseif type(field) == "string" and type(value) == "function" then
-      local near = misspelled_callback(field, behavior)
-      if near then
-        try(
-          fail_invalid,
-          ("unknown callback '%s'; did you mean '%s'?"):format(field, near),
-          field,
-          near,
-          field
-        )
-      end
-    elseif type(field) == "string" and behavior.durable == nil then
-      local near, distance = check.nearest(field, { "durable" })
-      if distance <= 2 and field:find "^du" then
-        try(fail_invalid, ("unknown field '%s'; did you mean '%s'?"):format(field, near), field, near, field)
-      end
+    local known = type(field) == "string" and not FIELDS[field] and misspelt_field(field, behavior)
+    if known then
+      local noun = type(value) == "function" and "callback" or "field"
+      try(
+        fail_invalid,
+        ("unknown %s '%s'; did you mean '%s'?"):format(noun, field, known),
+        field,
+        known,
+        field
+      )
     end
   end
-  for field, wanted in pairs(SETTINGS) do
-    local value = behavior[field]
-    if value ~= nil and type(value) ~= wanted then try(wrong_type, field, "a " .. wanted, value) end
+  for _, field in ipairs(FIELD_NAMES) do
+    local value, wanted = behavior[field], FIELDS[field]
+    if value ~= nil and wanted ~= "list" and type(value) ~= wanted then
+      try(wrong_type, field, "a " .. wanted, value)
+    end
   end
   if behavior.init == nil then try(wrong_type, "init", "a function", nil) end
   if behavior.durable ~= nil or behavior.indexes ~= nil then try(ports.owner.check, behavior) end

@@ -81,9 +81,6 @@ function M.check(what, behavior)
   if behavior.indexes ~= nil then check_indexes(what, behavior) end
   local version = behavior.version
   if type(version) == "number" and version - version ~= 0 then wrong("version", "a finite number") end
-  for _, field in ipairs { "restored", "upgrade" } do
-    if behavior[field] ~= nil and type(behavior[field]) ~= "function" then wrong(field, "a function") end
-  end
 end
 
 ---@class dozor.store.Saved
@@ -155,10 +152,16 @@ end
 
 --- Runs the behaviour's `upgrade` on a record of an older version.
 ---@param saved dozor.store.Saved
+---@param needs_table? boolean the current version's state is a table, so any other result is an accident
 ---@return dozor.store.Saved
-function M.upgrade(saved, behavior)
+function M.upgrade(saved, behavior, needs_table)
   if saved.version >= (behavior.version or 1) then return saved end
   local upgraded = behavior.upgrade and behavior.upgrade(saved.fields, saved.version)
+  if needs_table and upgraded ~= nil and type(upgraded) ~= "table" then
+    local fn = debug.getinfo(behavior.upgrade, "S")
+    local text = "%s:%d: upgrade returned a %s, but the state is a table; return a table or nothing"
+    error(text:format(fn.short_src, fn.linedefined, type(upgraded)), 0)
+  end
   if upgraded ~= nil then saved.fields = upgraded end
   saved.is_upgraded = true
   return saved

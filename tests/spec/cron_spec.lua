@@ -44,6 +44,17 @@ describe("a cron expression", function()
     end
   end)
 
+  it("can be one of the nicknames of crontab(5)", function()
+    for nickname, first in pairs {
+      ["@hourly"] = "2026-03-04 06:00", ["@daily"] = "2026-03-05 00:00", ["@midnight"] = "2026-03-05 00:00",
+      ["@weekly"] = "2026-03-08 00:00", ["@monthly"] = "2026-04-01 00:00", ["@yearly"] = "2027-01-01 00:00",
+      ["@annually"] = "2027-01-01 00:00",
+    } do
+      fires(nickname, nil, "2026-03-04 05:06", { first })
+    end
+    fires("@daily", "Europe/Prague", "2026-03-04 05:06", { "2026-03-04 23:00" })
+  end)
+
   it("matches the day of the month or the weekday, unless one of them begins with *", function()
     fires("0 0 13 * fri", nil, "2026-01-08 00:00", { "2026-01-09 00:00", "2026-01-13 00:00", "2026-01-16 00:00" })
     fires("0 0 */2 * fri", nil, "2026-01-01 00:00", { "2026-01-09 00:00", "2026-01-23 00:00" })
@@ -63,7 +74,7 @@ describe("a cron expression", function()
 
   it("is refused with an error that names the field", function()
     for argument, expressions in pairs {
-      cron = { "", "* * * *", "0 * * * * *", "@daily", 5 },
+      cron = { "", "* * * *", "0 * * * * *", "@reboot", "@daily *", 5 },
       ["the minute in cron"] = { "60 * * * *", "5-1 * * * *", "*/0 * * * *", "*/60 * * * *", "5/2 * * * *", "1, * * * *", "0x1 * * * *" },
       ["the hour in cron"] = { "0 24 * * *", "0 -1 * * *", "0 mon * * *", "0 1-2-3 * * *", "0 1.5 * * *" },
       ["the day of the month in cron"] = { "0 0 0 * *", "0 0 32 * *", "0 0 L * *", "0 0 30 2 *", "0 0 31 apr,jun *" },

@@ -107,7 +107,8 @@
 
 ---When an alarm fires: after a delay in ms, at a time in ms since 1970, or on a schedule. A time in the past
 ---is due now. `cron` has five fields (minute, hour, day of the month, month, day of the week), as in
----"0 3 * * mon-fri". `zone` is an IANA name such as "Europe/Prague"; the default is "UTC".
+---"0 3 * * mon-fri", or is one of "@hourly", "@daily", "@weekly", "@monthly" and "@yearly". `zone` is an
+---IANA name such as "Europe/Prague"; the default is "UTC".
 ---
 ---An alarm that retries the process's own work can say how often that has failed, and why. `dozor status`
 ---then reports it like an alarm whose handler has failed that often.

@@ -137,6 +137,7 @@ end
 ---@param owner dozor.failover.Owner
 function M.on_timer(owner)
   owner.timer = nil
+  if not has_due_alarm(owner) then alarms.correct_schedules(owner) end
   if owner.agenda or owner.has_new_alarms or has_work(owner) then return work(owner) end
   alarms.sleep_if_idle(owner)
   alarms.set_timer(owner)

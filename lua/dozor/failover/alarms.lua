@@ -16,6 +16,7 @@ local M = {}
 
 local TIMER = core.constants().OWNER_TIMER
 local LONGEST_TIMER_MS = 600000 -- limits how late an alarm fires after the wall clock has been changed
+local CLOCK_SKEW_MS = 30000 -- a clock that is behind by less than this does not repeat a scheduled run
 local NO_HANDLER = "this node's code of the behaviour has no handle_info"
 local NO_ALARMS = {}
 local now = core.now
@@ -79,6 +80,25 @@ end
 --- Returns an alarm for the schedule's first time after now, so the times that have been missed are skipped.
 local function scheduled(expression, zone)
   return { at = cron.next(cron.parse(expression, zone), core.wall_ms()), cron = expression, zone = zone }
+end
+
+--- Moves back each alarm that is later than its schedule's next time, as it is after the wall clock has been
+--- ahead. A retry keeps its pause.
+---@param owner dozor.failover.Owner
+function M.correct_schedules(owner)
+  local wall_ms = core.wall_ms()
+  for name, alarm in pairs(owner.alarms or NO_ALARMS) do
+    local due_by = alarm.tries and parking.retry_at(alarm.tries) or wall_ms
+    if alarm.cron and alarm.at > due_by + CLOCK_SKEW_MS then
+      local has_zone, schedule = pcall(cron.parse, alarm.cron, alarm.zone) -- `fire` reports a missing zone
+      if has_zone and alarm.at > cron.next(schedule, wall_ms + CLOCK_SKEW_MS) then
+        local at = math.max(cron.next(schedule, wall_ms), due_by)
+        log.warn("an alarm was later than its schedule, and was moved", { alarm = name, ms = alarm.at - at })
+        alarm.at = at
+        owner.has_new_alarms = true
+      end
+    end
+  end
 end
 
 --- The commit of the turn removes the alarm, or moves it to the next time of its schedule. `on_exit`
@@ -181,6 +201,7 @@ function M.restore(owner, saved)
     saved[name] = alarm
   end
   owner.alarms = saved
+  M.correct_schedules(owner)
 end
 
 -- ------------------------------------------------------------------ set_alarm, get_alarm and cancel_alarm --

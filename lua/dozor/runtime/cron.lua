@@ -48,6 +48,16 @@ local WEEKDAY = {
   names = { "sun", "mon", "tue", "wed", "thu", "fri", "sat", "sun" },
 }
 
+local NICKNAMES = {
+  ["@yearly"] = "0 0 1 1 *",
+  ["@annually"] = "0 0 1 1 *",
+  ["@monthly"] = "0 0 1 * *",
+  ["@weekly"] = "0 0 * * 0",
+  ["@daily"] = "0 0 * * *",
+  ["@midnight"] = "0 0 * * *",
+  ["@hourly"] = "0 * * * *",
+}
+
 local function fail_field(field, expected, text)
   check.fail(("the %s in cron"):format(field.label), expected, text)
 end
@@ -105,9 +115,9 @@ local function has_date(schedule)
   return false
 end
 
---- Parses "MINUTE HOUR DAY MONTH WEEKDAY". As in crontab(5), if neither DAY nor WEEKDAY begins with `*`, only
---- one of the two has to match. Raises `bad_argument`, which names the invalid field. A schedule contains
---- functions, so save the two strings instead of the schedule.
+--- Parses "MINUTE HOUR DAY MONTH WEEKDAY", or a nickname such as "@daily". As in crontab(5), if neither DAY
+--- nor WEEKDAY begins with `*`, only one of the two has to match. Raises `bad_argument`, which names the
+--- invalid field. A schedule contains functions, so save the two strings instead of the schedule.
 ---@param expression string such as "0 3 * * mon-fri"
 ---@param zone? string an IANA name, such as "Europe/Prague"; default "UTC"
 ---@return dozor.cron.Schedule
@@ -116,10 +126,12 @@ function M.parse(expression, zone)
   for word in (type(expression) == "string" and expression or ""):gmatch "%S+" do
     words[#words + 1] = word
   end
+  if #words == 1 and NICKNAMES[words[1]:lower()] then return M.parse(NICKNAMES[words[1]:lower()], zone) end
   if #words ~= 5 then
     check.fail(
       "cron",
-      'five fields (minute, hour, day of the month, month, day of the week), as in "0 3 * * *"',
+      'five fields (minute, hour, day of the month, month, day of the week), as in "0 3 * * *", or one of '
+        .. "@hourly, @daily, @weekly, @monthly and @yearly",
       expression
     )
   end

@@ -147,6 +147,30 @@ test("a saved alarm without a schedule keeps its time, and gets the schedule fro
   test.equal(times(fired), { utc(first + 5 * MINUTE), utc(first + 30 * MINUTE) })
 end)
 
+test("a time that was saved while the clock was ahead is corrected when the child starts", function()
+  local _, fired = start()
+  local first = next_hour()
+  tell { clock = dozor.wall_ms() + 30 * DAY, set = HOURLY }
+  tell { clock = false }
+  restart()
+  sleep_until(first + MINUTE)
+  test.equal({ dozor.whereis(job), times(fired) }, { nil, { utc(first) } })
+end)
+
+test("a running child returns to its schedule when the clock is set back, but a small step repeats no run", function()
+  local _, fired = start { name = "jobs", children = { { id = "a", behavior = "job" } } }
+  local first = next_hour()
+  tell { clock = dozor.wall_ms() + 30 * DAY, set = HOURLY }
+  tell { clock = false }
+  sleep_until(first + 5000)
+  test.equal(times(fired), { utc(first) })
+  tell { clock = dozor.wall_ms() - 20000 }
+  restart()
+  dozor.sleep(5 * MINUTE)
+  tell { clock = false }
+  test.equal({ #fired, tell().alarm.at }, { 1, first + HOUR })
+end)
+
 test("an invalid schedule raises an error that names the field, and leaves the alarm as it is", function()
   start()
   local alarm = tell({ set = HOURLY }).alarm

@@ -9,9 +9,11 @@
 #include "base/decimal.h"
 #include "base/err.h"
 #include "term/read.h"
+#include "term/secret.h"
 
 #define MAX_NAME 64
 #define MAX_HOST 255
+#define MAX_SEARCHED 4096u /* bytes of a string that are searched for credentials; the rest is not shown */
 
 /* --- validation --- */
 
@@ -199,7 +201,8 @@ bool term_is_ref(const char *s, size_t len)
 
 enum redaction {
     REDACT_NOTHING,
-    REDACT_CREDENTIALS, /* the values of keys that name a credential */
+    REDACT_CREDENTIALS, /* the values of keys that name a credential, and the credentials inside strings */
+    REDACT_PARAMETERS,  /* in a field named `query`: also the values of keys such as `key` */
     REDACT_HEADERS,     /* in a field named `headers`: all values, except those of harmless headers */
 };
 
@@ -269,10 +272,9 @@ static void put_escape(struct out *o, char c)
         put(o, text, (size_t)snprintf(text, sizeof text, "\\%03u", (unsigned)(unsigned char)c));
 }
 
-static void put_quoted(struct out *o, const char *s, size_t len)
+static void put_escaped(struct out *o, const char *s, size_t len)
 {
     const char *end = s + len;
-    put(o, "\"", 1);
     while (s < end && !o->cut) {
         const char *from = s;
         while (s < end && is_plain(*s))
@@ -281,6 +283,27 @@ static void put_quoted(struct out *o, const char *s, size_t len)
         if (s < end)
             put_escape(o, *s++);
     }
+}
+
+static void put_redacted(struct out *o, const char *s, size_t len)
+{
+    size_t left = len < MAX_SEARCHED ? len : MAX_SEARCHED, from, to;
+    for (; secret_find(s, left, &from, &to); s += to, left -= to) {
+        put_escaped(o, s, from);
+        put_text(o, SECRET_MARK);
+    }
+    put_escaped(o, s, left);
+    if (len > MAX_SEARCHED)
+        put_text(o, "...");
+}
+
+static void put_quoted(struct out *o, const char *s, size_t len)
+{
+    put(o, "\"", 1);
+    if (o->redaction == REDACT_NOTHING)
+        put_escaped(o, s, len);
+    else
+        put_redacted(o, s, len);
     put(o, "\"", 1);
 }
 
@@ -376,60 +399,86 @@ static int print_key(struct out *o, struct read *r, unsigned depth)
     return err;
 }
 
-/* An allowlist is used, because a header with any other name may carry a credential. */
-static bool is_harmless_header(const char *key, size_t len)
+static bool is_word(const char *s, size_t len, const char *word)
 {
-    /* clang-format off */
-    static const char *const names[] = {
-        "accept", "accept-encoding", "accept-language", "cache-control", "connection", "content-encoding",
-        "content-length", "content-type", "expect", "host", "if-modified-since", "if-none-match", "origin",
-        "range", "traceparent", "transfer-encoding", "upgrade", "user-agent", "x-forwarded-for",
-        "x-forwarded-host", "x-forwarded-proto", "x-request-id",
-    };
-    /* clang-format on */
-    for (size_t i = 0; i < sizeof names / sizeof names[0]; i++)
-        if (strlen(names[i]) == len && ascii_casecmp(names[i], key, len) == 0)
+    return len == strlen(word) && memcmp(s, word, len) == 0;
+}
+
+static bool mentions(const char *s, size_t len, const char *word)
+{
+    for (size_t i = 0, n = strlen(word); i + n <= len; i++)
+        if (ascii_casecmp(s + i, word, n) == 0)
             return true;
     return false;
 }
 
-/* Detects credentials outside a table of headers, such as a copied header, a query parameter or a JSON
- * field. */
-static bool ends_like_credential(const char *key, size_t len)
+/* True if the body of an HTTP message is JSON or a form. In any other body, names do not reveal the
+ * credentials. */
+static bool has_named_values(struct read headers, const char *body, size_t len)
 {
-    static const char *const endings[] = {"authorization", "cookie",  "password", "secret",
-                                          "token",         "api-key", "api_key",  "apikey"};
-    for (size_t i = 0; i < sizeof endings / sizeof endings[0]; i++) {
-        size_t n = strlen(endings[i]);
-        if (n <= len && ascii_casecmp(endings[i], key + len - n, n) == 0)
-            return true;
-    }
-    return false;
+    size_t size = (size_t)(headers.end - headers.at), n;
+    const char *type;
+    if (read_find_string(headers.at, size, "content-encoding", &type, &n) ||
+        !read_find_string(headers.at, size, "content-type", &type, &n))
+        return false;
+    if (mentions(type, n, "multipart/"))
+        return false;
+    if (mentions(type, n, "json"))
+        return memchr(body, '{', len) || memchr(body, '[', len);
+    return mentions(type, n, "x-www-form-urlencoded") && memchr(body, '=', len);
 }
 
-static int print_pair(struct out *o, struct read *r, unsigned depth)
+/* Prints the field `body` of `map`, which is an HTTP message if it also has `headers`. */
+static int print_body(struct out *o, struct read *r, struct read map, unsigned depth)
+{
+    struct read headers, after = *r;
+    const char *body;
+    size_t len;
+    char size[32];
+    if (read_string(&after, &body, &len) || len == 0 ||
+        !read_find(map.at, (size_t)(map.end - map.at), "headers", &headers) ||
+        has_named_values(headers, body, len))
+        return print_value(o, r, depth);
+    put(o, size, (size_t)snprintf(size, sizeof size, "<%zu bytes>", len));
+    *r = after;
+    return 0;
+}
+
+static bool is_secret(enum redaction redaction, const char *key, size_t len)
+{
+    if (redaction == REDACT_HEADERS)
+        return secret_is_header(key, len);
+    return redaction == REDACT_PARAMETERS ? secret_is_parameter(key, len) : secret_is_field(key, len);
+}
+
+static int print_pair(struct out *o, struct read *r, struct read map, unsigned depth)
 {
     struct read at_key = *r;
     enum redaction outer = o->redaction;
     const char *key;
     size_t len;
     int err = print_key(o, r, depth);
-    if (err)
+    if (err || o->cut)
         return err;
     if (outer == REDACT_NOTHING || read_string(&at_key, &key, &len))
         return print_value(o, r, depth);
-    if (outer == REDACT_HEADERS ? !is_harmless_header(key, len) : ends_like_credential(key, len)) {
-        put_text(o, "<redacted>");
+    if (is_secret(outer, key, len)) {
+        put_text(o, SECRET_MARK);
         return read_skip(r, NULL, NULL);
     }
-    if (len == strlen("headers") && memcmp(key, "headers", len) == 0)
+    if (is_word(key, len, "body"))
+        return print_body(o, r, map, depth);
+    if (is_word(key, len, "headers"))
         o->redaction = REDACT_HEADERS;
+    if (is_word(key, len, "query"))
+        o->redaction = REDACT_PARAMETERS;
     err = print_value(o, r, depth);
     o->redaction = outer;
     return err;
 }
 
-static int print_table(struct out *o, struct read *r, const struct value *head, unsigned depth)
+/* `whole` is the table's position, and `r` is at its first item. */
+static int print_table(struct out *o, struct read *r, struct read whole, const struct value *head, unsigned depth)
 {
     if (depth == TERM_MAX_DEPTH)
         return ERR_TOODEEP;
@@ -437,7 +486,7 @@ static int print_table(struct out *o, struct read *r, const struct value *head, 
     for (uint32_t i = 0; i < head->as.count && !o->cut; i++) {
         if (i > 0)
             put(o, ", ", 2);
-        int err = head->type == TERM_MAP ? print_pair(o, r, depth + 1) : print_value(o, r, depth + 1);
+        int err = head->type == TERM_MAP ? print_pair(o, r, whole, depth + 1) : print_value(o, r, depth + 1);
         if (err)
             return err;
     }
@@ -450,13 +499,14 @@ static int print_table(struct out *o, struct read *r, const struct value *head, 
 static int print_value(struct out *o, struct read *r, unsigned depth)
 {
     struct value v;
+    struct read whole = *r;
     if (o->cut)
         return 0;
     int err = read_next(r, &v);
     if (err)
         return err;
     if (is_table(&v))
-        return print_table(o, r, &v, depth);
+        return print_table(o, r, whole, &v, depth);
     put_scalar(o, &v);
     return 0;
 }
@@ -503,7 +553,7 @@ size_t term_reason_text(const uint8_t *data, size_t len, char *out, size_t cap)
     if (!read_find_string(data, len, "code", &s, &slen)) {
         bool has_message =
             read_find(data, len, "code", &r) && read_find_string(data, len, "message", &s, &slen);
-        return has_message ? copy_text(s, slen, out, cap) : term_print(data, len, out, cap);
+        return has_message ? copy_text(s, slen, out, cap) : term_print_redacted(data, len, out, cap);
     }
     if (slen == 5 && memcmp(s, "error", 5) == 0) {
         const char *message;
@@ -555,7 +605,7 @@ static void put_error(struct out *o, const uint8_t *data, size_t len, unsigned d
             put_if_new(o, s, n);
             return;
         }
-        put_if_new(o, text, term_print(data, len, text, sizeof text));
+        put_if_new(o, text, term_print_redacted(data, len, text, sizeof text));
         return;
     }
     bool plain = code_len == 5 && memcmp(code, "error", 5) == 0;

@@ -23,13 +23,13 @@ bool term_is_ref(const char *s, size_t len);
 /* Formats a value in Lua-like syntax for logs and events: {1, 2, code = "x"}. Writes at most `cap` bytes,
  * including the terminating zero; truncated output ends with "...". Returns the length written. */
 size_t term_print(const uint8_t *data, size_t len, char *out, size_t cap);
-/* Like term_print, but omits values that may be credentials: those of keys such as `password`, and those of
- * all HTTP headers that are not known to be harmless. */
+/* Like term_print, but omits values that may be credentials: see secret.h. Of an HTTP message's body that is
+ * neither JSON nor a form, only the size is shown. */
 size_t term_print_redacted(const uint8_t *data, size_t len, char *out, size_t cap);
 
 /* Formats the short form of an exit reason, as used in events. A string is written unchanged. A table is
  * represented by its `code`. If the code is "error" or is not a string, the table's `message` is used
- * instead. Anything else is formatted by term_print. Returns the length written. */
+ * instead. Anything else is formatted by term_print_redacted. Returns the length written. */
 size_t term_reason_text(const uint8_t *data, size_t len, char *out, size_t cap);
 /* True if the error only reports that a process or the host was shut down. */
 bool term_is_by_shutdown(const uint8_t *data, size_t len);

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/log.h"
+#include "term/secret.h"
 #include "vm/lib.h"
 #include "vm/release.h"
 #include "vm/state.h"
@@ -73,6 +74,22 @@ static int log_line(lua_State *L)
     return 1;
 }
 
+/* redact(text) -> the text without its credentials; see secret_find */
+static int redact(lua_State *L)
+{
+    size_t len, from, to;
+    const char *text = luaL_checklstring(L, 1, &len);
+    luaL_Buffer out;
+    luaL_buffinit(L, &out);
+    for (; secret_find(text, len, &from, &to); text += to, len -= to) {
+        luaL_addlstring(&out, text, from);
+        luaL_addstring(&out, SECRET_MARK);
+    }
+    luaL_addlstring(&out, text, len);
+    luaL_pushresult(&out);
+    return 1;
+}
+
 /* Each instance of cjson has its own userdata, which release.c must ignore. cjson.new is therefore replaced
  * with this function. */
 static int open_cjson(lua_State *L)
@@ -84,4 +101,4 @@ static int open_cjson(lua_State *L)
     return 1;
 }
 
-const luaL_Reg lib_log[] = {{"log", log_line}, {"open_cjson", open_cjson}, {NULL, NULL}};
+const luaL_Reg lib_log[] = {{"log", log_line}, {"redact", redact}, {"open_cjson", open_cjson}, {NULL, NULL}};

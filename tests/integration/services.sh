@@ -71,6 +71,16 @@ package.path = ... .. "/?.lua;" .. package.path
 local port = dozor.behaviors.get("http_server").port(dozor.spawn("http_server", { { port = 0, behavior = "page" } }))
 local headers = "Cookie: s3cret\r\nX-Auth-Token: s3cret\r\nX-Pin: s3cret\r\nHost: shown\r\n\r\n"
 require("client").connect(port):send("GET /?access_token=s3cret HTTP/1.1\r\n" .. headers):ended()
+for type, body in pairs {
+  ["application/json"] = '{"password": "s3cret", "user": "ann"}',
+  ["application/x-www-form-urlencoded"] = "user=bob&user%5Bpassword%5D=s3cret",
+  ["text/xml"] = "<pin>s3cret</pin>",
+} do
+  dozor.http.request { method = "POST", url = ("http://127.0.0.1:%d/?key=s3cret"):format(port), headers = { ["content-type"] = type }, body = body }
+end
+dozor.behaviors.register("raiser", { init = function() return {} end, handle_call = function(msg) error(msg) end })
+pcall(dozor.call, dozor.spawn "raiser", { password = "s3cret", request = { method = "POST", headers = {}, body = "s3cret" } })
+pcall(dozor.call, dozor.spawn "raiser", { text = '{"token": "s3cret"}' })
 pcall(dozor.call, dozor.spawn "page", { copied = { Authorization = "s3cret" }, headers = { pin = "s3cret" }, item = "tea" })
 dozor.shutdown(0)
 LUA
@@ -78,6 +88,10 @@ LUA
   expect err "cookie = <redacted>"
   expect err shown
   expect err tea
+  expect err ann
+  expect err "user=bob"
+  expect err "body = <17 bytes>"
+  expect err "request = <an HTTP request>"
   ! says err s3cret || fail "the log has the secret"
 }
 

@@ -827,6 +827,12 @@ function core.json_encode_lossy(value) end
 ---@return any
 function core.json_decode(text) end
 
+---Returns JSON, a form, a URL or Lua source with `<redacted>` in place of each credential that has a name
+---such as `password`.
+---@param text string
+---@return string
+function core.redact(text) end
+
 ---Creates a new instance of the lua-cjson module.
 ---@return table
 function core.open_cjson() end

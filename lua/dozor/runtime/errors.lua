@@ -79,6 +79,7 @@ local function source_of(value, depth)
   if kind == "number" or kind == "boolean" then return tostring(value) end
   if kind ~= "table" then return "<" .. kind .. ">" end
   if next(value) == nil then return "{}" end
+  if rawget(value, "method") and rawget(value, "headers") then return "<an HTTP request>" end
   if depth == 0 then return "{...}" end
   local items, fields, more = {}, {}, false
   for key, field in next, value do
@@ -114,7 +115,7 @@ function M.reason(err, traceback, brief)
     end
     if reason.message == nil then reason.message = own_text(err) end
     local has_no_text = reason.message == nil and type(reason.code) ~= "string"
-    if has_no_text and not brief then reason.message = source_of(err, 2) end
+    if has_no_text and not brief then reason.message = core.redact(source_of(err, 2)) end
   elseif type(err) == "string" or type(err) == "number" then
     reason.message = tostring(err)
   else

@@ -1,2 +1,2 @@
-dz_unit_test(term term build fault read digest json state_json fields fields_owned)
+dz_unit_test(term term build fault read digest json state_json secret fields fields_owned)
 dz_fault_test(term fault fields_owned)

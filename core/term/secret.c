@@ -1,0 +1,192 @@
+#include "term/secret.h"
+
+#include <string.h>
+
+#include "base/ascii.h"
+
+/* clang-format off */
+static const char *const words[] = {
+    "password", "passwd", "passphrase", "pwd", "secret", "token", "authorization", "cookie", "credential",
+    "apikey", "api_key", "api-key", "privatekey", "private_key", "accesskey", "access_key", NULL,
+};
+static const char *const parameters[] = {"key", "code", "sig", "signature", "pass", "pin", "otp", NULL};
+static const char *const harmless_headers[] = {
+    "accept", "accept-encoding", "accept-language", "cache-control", "connection", "content-encoding",
+    "content-length", "content-type", "expect", "host", "if-modified-since", "if-none-match", "origin",
+    "range", "traceparent", "transfer-encoding", "upgrade", "user-agent", "x-forwarded-for",
+    "x-forwarded-host", "x-forwarded-proto", "x-request-id", NULL,
+};
+/* clang-format on */
+
+static bool is_in(int c, const char *set)
+{
+    return c != 0 && strchr(set, c);
+}
+
+static int hex_byte(const char *s)
+{
+    static const char digits[] = "0123456789abcdef";
+    const char *high = memchr(digits, ascii_lower(s[0]), 16), *low = memchr(digits, ascii_lower(s[1]), 16);
+    return high && low ? (int)((high - digits) * 16 + (low - digits)) : -1;
+}
+
+/* Returns the character at *at in lower case, and moves past it. The escapes of URLs and JSON are decoded. */
+static int take(const char **at, const char *end)
+{
+    const char *s = *at;
+    size_t escape = *s == '%' ? 3 : end - s >= 4 && memcmp(s, "\\u00", 4) == 0 ? 6 : 0;
+    int c = escape && (size_t)(end - s) >= escape ? hex_byte(s + escape - 2) : -1;
+    *at += c < 0 ? 1 : escape;
+    return ascii_lower(c < 0 ? *s : (char)c);
+}
+
+/* Returns the position after `word` if the text begins with it, or NULL. */
+static const char *after_word(const char *at, const char *end, const char *word)
+{
+    for (; *word; word++)
+        if (at == end || take(&at, end) != *word)
+            return NULL;
+    return at;
+}
+
+static bool begins_with_any(const char *at, const char *end, const char *const *list)
+{
+    for (; *list; list++)
+        if (after_word(at, end, *list))
+            return true;
+    return false;
+}
+
+static bool is_listed(const char *name, size_t len, const char *const *list)
+{
+    for (; *list; list++)
+        if (strlen(*list) == len && ascii_casecmp(*list, name, len) == 0)
+            return true;
+    return false;
+}
+
+bool secret_is_field(const char *name, size_t len)
+{
+    for (size_t i = 0; i < len; i++)
+        if (begins_with_any(name + i, name + len, words))
+            return true;
+    return false;
+}
+
+bool secret_is_parameter(const char *name, size_t len)
+{
+    return is_listed(name, len, parameters) || secret_is_field(name, len);
+}
+
+bool secret_is_header(const char *name, size_t len)
+{
+    return !is_listed(name, len, harmless_headers);
+}
+
+/* --- credentials in a text --- */
+
+static const char *skip_until(const char *at, const char *end, const char *stops)
+{
+    while (at < end && !is_in(*at, stops))
+        at++;
+    return at;
+}
+
+/* Skips the quoted string or the pair of brackets that begins at `at`. If it is not closed, returns `end`. */
+static const char *skip_enclosed(const char *at, const char *end)
+{
+    size_t depth = 0;
+    char quote = 0;
+    do {
+        char c = *at++;
+        if (quote && c == '\\' && at < end)
+            at++;
+        else if (quote)
+            quote = c == quote ? 0 : quote;
+        else if (is_in(c, "\"'"))
+            quote = c;
+        else if (is_in(c, "{["))
+            depth++;
+        else if (is_in(c, "}]"))
+            depth--;
+    } while (at < end && (quote || depth > 0));
+    return at;
+}
+
+/* In JSON and Lua a value without quotes ends at a comma. Elsewhere a comma may be part of the password. */
+static const char *end_of_value(const char *at, const char *end, bool is_source)
+{
+    if (at < end && *at == '\\') /* inside a string of other JSON, whose end is not known */
+        return end;
+    if (at < end && is_in(*at, "\"'{["))
+        return skip_until(skip_enclosed(at, end), end, is_source ? ",;}) \r\n" : ",}&\r\n");
+    return skip_until(at, end, is_source ? ",;}\r\n" : "&\r\n");
+}
+
+/* Moves *at past the name that begins there, and the `=` or `:` after it. Returns the end of the value, or
+ * NULL if no value follows. */
+static const char *read_assignment(const char **at, const char *end)
+{
+    bool is_quoted = false;
+    for (int last = 0; *at < end;) {
+        const char *next = *at;
+        int c = take(&next, end);
+        if (c == '=' || c == ':') {
+            *at = next;
+            while (*at < end && is_in(**at, " \t\r\n"))
+                ++*at;
+            return end_of_value(*at, end, is_quoted || (c == '=' && last == ' '));
+        }
+        if (is_in(c, ",;&?{}"))
+            break;
+        is_quoted |= is_in(**at, "\"'");
+        last = c;
+        *at = next;
+    }
+    return NULL;
+}
+
+/* Moves *at, which follows "://", to the password if the URL has one. Returns the password's end, or NULL. */
+static const char *read_user(const char **at, const char *end)
+{
+    const char *stop = skip_until(*at, end, "/ \"'"), *colon = skip_until(*at, stop, ":");
+    while (stop > colon && stop[-1] != '@')
+        stop--;
+    if (stop == colon)
+        return NULL;
+    *at = colon + 1;
+    return stop - 1;
+}
+
+static bool begins_with_parameter(const char *at, const char *end)
+{
+    for (const char *const *name = parameters; *name; name++) {
+        const char *after = after_word(at, end, *name);
+        if (after && after < end && *after == '=')
+            return true;
+    }
+    return false;
+}
+
+bool secret_find(const char *text, size_t len, size_t *from, size_t *to)
+{
+    const char *end = text + len;
+    for (const char *at = text; at < end;) {
+        const char *value_end = NULL;
+        bool is_parameter = (at == text || is_in(at[-1], "?&")) && begins_with_parameter(at, end);
+        if (is_parameter || begins_with_any(at, end, words)) {
+            value_end = read_assignment(&at, end);
+        } else if (end - at >= 3 && memcmp(at, "://", 3) == 0) {
+            at += 3;
+            value_end = read_user(&at, end);
+        } else {
+            at++;
+        }
+        if (value_end) {
+            *from = (size_t)(at - text);
+            *to = (size_t)(value_end - text);
+            return true;
+        }
+    }
+    return false;
+}

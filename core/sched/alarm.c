@@ -106,16 +106,6 @@ void alarm_long_turn(struct thread *t, uint32_t worker, struct pid pid, uint64_t
     buf_fini(&buf);
 }
 
-void alarm_ended(struct thread *t, struct pid pid, const char *path, enum reason reason,
-                 const char *traceback)
-{
-    char text[PID_TEXT_MAX];
-    format(t, pid, text);
-    log_error(t->rt->log,
-              reason == REASON_RUNAWAY ? "runaway process killed" : "process killed: out of memory",
-              "process", text, "traceback", traceback ? traceback : "", LOG_IF("child", path), NULL);
-}
-
 void alarm_worker_lost(struct thread *t, uint32_t worker, struct pid pid, enum reason reason, uint32_t count)
 {
     struct buf buf;

@@ -17,9 +17,6 @@ bool alarm_identify(struct rt *rt, struct pid pid, char out[ALARM_WHO_MAX]);
  * and NULL for an unknown `traceback`. */
 void alarm_long_turn(struct thread *t, uint32_t worker, struct pid pid, uint64_t age_ms,
                      const char *traceback);
-/* Reports that a process was terminated with the reason runaway or out_of_memory. `path` may be NULL. */
-void alarm_ended(struct thread *t, struct pid pid, const char *path, enum reason reason,
-                 const char *traceback);
 /* Reports the loss of a worker that had `count` processes. `pid` is the process that was running, or
  * PID_NONE. Call it on the system thread only. */
 void alarm_worker_lost(struct thread *t, uint32_t worker, struct pid pid, enum reason reason, uint32_t count);

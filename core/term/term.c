@@ -11,8 +11,8 @@
 #include "term/read.h"
 #include "term/secret.h"
 
-#define MAX_NAME 64
-#define MAX_HOST 255
+#define MAX_NAME     64
+#define MAX_HOST     255
 #define MAX_SEARCHED 4096u /* bytes of a string that are searched for credentials; the rest is not shown */
 
 /* --- validation --- */
@@ -478,7 +478,8 @@ static int print_pair(struct out *o, struct read *r, struct read map, unsigned d
 }
 
 /* `whole` is the table's position, and `r` is at its first item. */
-static int print_table(struct out *o, struct read *r, struct read whole, const struct value *head, unsigned depth)
+static int print_table(struct out *o, struct read *r, struct read whole, const struct value *head,
+                       unsigned depth)
 {
     if (depth == TERM_MAX_DEPTH)
         return ERR_TOODEEP;

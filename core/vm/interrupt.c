@@ -130,10 +130,7 @@ static void end_turn(lua_State *L, struct vm *vm, struct proc *p)
         return;
     }
     process_begin_exit(vm->thread, p, rt->reasons[REASON_RUNAWAY], PROC_NO_TERMINATE);
-    report_to_test(vm, p, "an endless loop", rt->reasons[REASON_RUNAWAY]);
-    traceback_push(L, L, NULL, 0);
-    alarm_ended(vm->thread, pid, p->path, REASON_RUNAWAY, lua_tostring(L, -1));
-    lua_pop(L, 1);
+    report_killed(L, vm, p, REASON_RUNAWAY);
 }
 
 static void handle_requests(lua_State *L, struct vm *vm)

@@ -2,9 +2,8 @@
 
 #include <string.h>
 
-#include "sched/alarm.h"
 #include "sched/sched.h"
-#include "vm/traceback.h"
+#include "vm/report.h"
 
 void memory_init(struct memory *h, void (*arm)(struct vm *vm))
 {
@@ -182,12 +181,7 @@ static void end_victim(lua_State *L, struct vm *vm)
     for (uint32_t i = 0; i < MEMORY_EATERS; i++)
         if (pid_eq(vm->memory.eaters[i].pid, pid))
             vm->memory.eaters[i].bytes = 0;
-    if (p == current)
-        traceback_push(L, L, NULL, 0);
-    else
-        lua_pushnil(L);
-    alarm_ended(vm->thread, pid, p->path, REASON_OUT_OF_MEMORY, lua_tostring(L, -1));
-    lua_pop(L, 1);
+    report_killed(L, vm, p, REASON_OUT_OF_MEMORY);
 }
 
 void memory_relieve(lua_State *L, struct vm *vm)

@@ -13,7 +13,9 @@
 #include "term/term.h"
 #include "vm/activity.h"
 #include "vm/crashes.h"
+#include "vm/encode.h"
 #include "vm/state.h"
+#include "vm/traceback.h"
 
 static const char *name_of(const struct handlers *h)
 {
@@ -57,13 +59,44 @@ static const char *place_of(const struct co *co)
     return callback ? callback : "a plain process";
 }
 
-/* Formats the message whose handler raised the error. Writes "" if no message was being handled. */
+struct writing {
+    lua_State *from;
+    int idx;
+    struct msg *request;
+};
+
+static int write_bytes(lua_State *L)
+{
+    struct writing *w = lua_touserdata(L, 1);
+    lua_pushvalue(w->from, w->idx);
+    lua_xmove(w->from, L, 1);
+    struct blob *blob = encode_blob(L, -1, "message", ENCODE_LOSSY);
+    msg_set_blob(w->request, blob);
+    blob_unref(blob);
+    return 0;
+}
+
+void report_keep_request(lua_State *L, struct vm *vm, const struct proc *p, struct pid from, uint64_t ref)
+{
+    struct co *caller = vm->caller;
+    struct msg *m = p ? calls_find(&p->calls, from, ref) : NULL;
+    if (!caller || !caller->request_idx || !m)
+        return;
+    struct writing w = {caller->L, caller->request_idx, m};
+    caller->request_idx = 0;
+    if (lua_cpcall(L, write_bytes, &w))
+        lua_pop(L, 1);
+}
+
+/* Formats the message that the coroutine is handling. Writes "" if there is none, or it is dozor's own. */
 static void print_message(const struct co *co, char *out, size_t cap)
 {
-    const struct msg *m = co->msg;
+    const struct msg *m = co ? co->msg : NULL;
     out[0] = '\0';
-    if (co->phase == PHASE_CALL)
+    if (co && co->phase == PHASE_CALL)
         m = calls_find(&co->proc->calls, co->from, co->ref);
+    else if (m && co->phase == PHASE_CAST && m->code)
+        return;
     if (m && m->len)
         term_print_redacted(m->data, m->len, out, cap);
 }
@@ -148,34 +181,40 @@ static void store_event(struct vm *vm, const struct proc *p, const struct log_fi
     proc_send_must(vm->thread, m);
 }
 
-static void report(struct vm *vm, struct proc *p, const char *where, const char *message,
-                   const struct blob *reason, bool may_log)
+struct failure {
+    const char *title; /* the text of the log line; NULL: the failure only counts against a test */
+    const char *where;
+    const struct co *co; /* has the message that was being handled; may be NULL */
+    const struct blob *reason;
+    const char *traceback; /* NULL: the reason has the traceback */
+};
+
+static void report(struct vm *vm, struct proc *p, const struct failure *f)
 {
     struct rt *rt = vm->shared->rt;
     struct handlers *h = p->kind_state ? p->kind_state : &vm->plain;
+    const struct blob *reason = f->reason;
     char pid[PID_TEXT_MAX], parent[PID_TEXT_MAX], attempt[12], name[NAME_BYTES_MAX + 1] = "";
-    char text[1024], traceback[2048], source[256];
-    bool is_terminating = p->flags & PROC_TERMINATING;
-    /* While the host is shutting down, errors caused by other processes stopping are expected. They are
-     * reported only if they occur in `terminate`. */
-    if (atomic_load(&rt->is_stopping) && !is_terminating && term_is_by_shutdown(reason->data, reason->len))
-        return;
-    bool logs = may_log && !(p->flags & PROC_SCRIPT) && admit(vm, h);
-    if (!logs && !vm->shared->crashes)
+    char message[512], text[1024], traceback[2048], source[256];
+    if (!f->title && !vm->shared->crashes)
         return;
     pid[pid_format(&rt->nodes, p->pid, pid)] = '\0';
     process_describe_child(&rt->nodes, p, parent, attempt);
     if (!names_find_by_pid(&rt->names, p->pid, name))
         name[0] = '\0';
+    print_message(f->co, message, sizeof message);
     term_error_text(reason->data, reason->len, text, sizeof text);
-    term_traceback(reason->data, reason->len, traceback, sizeof traceback);
+    if (f->traceback)
+        snprintf(traceback, sizeof traceback, "%s", f->traceback);
+    else
+        term_traceback(reason->data, reason->len, traceback, sizeof traceback);
     vm_source_line(traceback, source, sizeof source);
     struct log_field fields[] = {
         {"child", p->path ? p->path : "", false},
         {"process", pid, false},
         {"name", name, false},
         {"behavior", name_of(h), false},
-        {"in", where, false},
+        {"in", f->where, false},
         {"message", message, false},
         {"reason", text, false},
         {"source", source, false},
@@ -183,12 +222,24 @@ static void report(struct vm *vm, struct proc *p, const char *where, const char 
         {"attempt", attempt, true},
         {"traceback", traceback, false},
     };
-    if (logs)
+    if (f->title)
         store_event(vm, p, fields, sizeof fields / sizeof fields[0]);
     size_t count = drop_empty(fields, sizeof fields / sizeof fields[0]);
-    if (logs)
-        log_write(rt->log, LOG_ERROR, "process crashed", fields, count);
+    if (f->title)
+        log_write(rt->log, LOG_ERROR, f->title, fields, count);
     crashes_add(vm->shared->crashes, reason, fields, count);
+}
+
+static void report_error(struct vm *vm, struct proc *p, struct failure f, bool may_log)
+{
+    /* While the host is shutting down, errors caused by other processes stopping are expected. They are
+     * reported only if they occur in `terminate`. */
+    if (atomic_load(&vm->shared->rt->is_stopping) && !(p->flags & PROC_TERMINATING) &&
+        term_is_by_shutdown(f.reason->data, f.reason->len))
+        return;
+    if (may_log && !(p->flags & PROC_SCRIPT) && admit(vm, p->kind_state ? p->kind_state : &vm->plain))
+        f.title = "process crashed";
+    report(vm, p, &f);
 }
 
 void report_lost_state(struct vm *vm, struct co *co, const char *type)
@@ -221,18 +272,38 @@ void report_dropped(struct vm *vm, const struct proc *p, const struct msg *m)
 
 void report_crash(struct vm *vm, struct co *co, const struct blob *reason)
 {
-    char message[512];
-    print_message(co, message, sizeof message);
-    bool is_internal = co->phase == PHASE_CAST && co->msg && co->msg->code;
-    report(vm, co->proc, place_of(co), is_internal ? "" : message, reason, true);
+    report_error(vm, co->proc, (struct failure){.where = place_of(co), .co = co, .reason = reason}, true);
 }
 
 void report_callback(struct vm *vm, struct proc *p, const struct blob *reason)
 {
-    report(vm, p, "a callback", "", reason, true);
+    report_error(vm, p, (struct failure){.where = "a callback", .reason = reason}, true);
 }
 
 void report_to_test(struct vm *vm, struct proc *p, const char *where, const struct blob *reason)
 {
-    report(vm, p, where, "", reason, false);
+    report_error(vm, p, (struct failure){.where = where, .reason = reason}, false);
+}
+
+void report_killed(lua_State *L, struct vm *vm, struct proc *p, enum reason reason)
+{
+    bool is_running = p == vm->current;
+    const struct co *co = is_running ? vm->running : p->kind_data;
+    if (co && co->proc != p)
+        co = NULL;
+    if (co && co->phase == PHASE_CALL && is_running)
+        report_keep_request(L, vm, p, co->from, co->ref);
+    if (is_running)
+        traceback_push(L, L, NULL, 0);
+    else
+        lua_pushnil(L);
+    struct failure f = {
+        .title = reason == REASON_RUNAWAY ? "runaway process killed" : "process killed: out of memory",
+        .where = co ? place_of(co) : "a callback",
+        .co = co,
+        .reason = vm->shared->rt->reasons[reason],
+        .traceback = lua_tostring(L, -1),
+    };
+    report(vm, p, &f);
+    lua_pop(L, 1);
 }

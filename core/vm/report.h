@@ -5,7 +5,9 @@
 #ifndef VM_REPORT_H
 #define VM_REPORT_H
 
+#include <lua.h>
 #include <stddef.h>
+#include "proc/rt.h"
 
 struct blob;
 struct co;
@@ -26,8 +28,14 @@ void report_dropped(struct vm *vm, const struct proc *p, const struct msg *m);
 void report_crash(struct vm *vm, struct co *co, const struct blob *reason);
 void report_callback(struct vm *vm, struct proc *p, const struct blob *reason);
 /* Counts a crash against the running test or simulation (crashes.h) without logging it. This is for failures
- * that a supervisor or the watchdog logs. */
+ * that a supervisor logs. */
 void report_to_test(struct vm *vm, struct proc *p, const char *where, const struct blob *reason);
+/* Reports, like a crash, that the hook on `L` has killed a process with REASON_RUNAWAY or
+ * REASON_OUT_OF_MEMORY. */
+void report_killed(lua_State *L, struct vm *vm, struct proc *p, enum reason reason);
+/* Encodes a pending call from `from` whose request was passed on the stack, so that a crash report can show
+ * the request. If memory runs out, the call's message stays empty. `p` may be NULL. */
+void report_keep_request(lua_State *L, struct vm *vm, const struct proc *p, struct pid from, uint64_t ref);
 
 /* Copies to `out` the source line at the traceback's first location. Writes "" if there is no such line. Any
  * thread. */

@@ -491,39 +491,6 @@ static int give_turn(struct vm *vm, struct co *co, struct proc *p)
     return begin_given(vm, co, p, process_take(p));
 }
 
-/* --- requests that were passed on the stack --- */
-
-struct writing {
-    lua_State *from;
-    int idx;
-    struct msg *request;
-};
-
-static int write_bytes(lua_State *L)
-{
-    struct writing *w = lua_touserdata(L, 1);
-    lua_pushvalue(w->from, w->idx);
-    lua_xmove(w->from, L, 1);
-    struct blob *blob = encode_blob(L, -1, "message", ENCODE_LOSSY);
-    msg_set_blob(w->request, blob);
-    blob_unref(blob);
-    return 0;
-}
-
-/* Encodes a pending call from `from` whose request was passed on the stack, so that a crash report can show
- * the request. If memory runs out, the call's message stays empty. */
-static void write_request(struct vm *vm, const struct proc *p, struct pid from, uint64_t ref)
-{
-    struct co *caller = vm->caller;
-    struct msg *m = p ? calls_find(&p->calls, from, ref) : NULL;
-    if (!caller || !caller->request_idx || !m)
-        return;
-    struct writing w = {caller->L, caller->request_idx, m};
-    caller->request_idx = 0;
-    if (lua_cpcall(vm->L, write_bytes, &w))
-        lua_pop(vm->L, 1);
-}
-
 /* --- running processes --- */
 
 /* Called when a coroutine has yielded and is still assigned to its process. If the process made a direct
@@ -559,7 +526,7 @@ static void resume(struct vm *vm, struct co *co, int values)
     ASSERT(status != 0);
     if (status != LUA_YIELD) {
         if (vm->caller && co->phase == PHASE_CALL)
-            write_request(vm, co->proc, co->from, co->ref);
+            report_keep_request(vm->L, vm, co->proc, co->from, co->ref);
         vm_exit_crash(vm, co);
         return;
     }
@@ -699,7 +666,7 @@ bool turn_call_direct(struct vm *vm, struct proc *p, struct msg *call, bool shar
         out_of_memory(vm, p);
     }
     if (!self->wait->woken)
-        write_request(vm, vm_process(vm, self->wait->target), self->pid, self->wait->ref);
+        report_keep_request(vm->L, vm, vm_process(vm, self->wait->target), self->pid, self->wait->ref);
     return end_nested(vm, caller, around);
 }
 

@@ -229,7 +229,28 @@ LUA
   expect out "reason	killed"
 }
 
+a_runaway_is_reported_with_its_message() {
+  write spin.lua <<'LUA'
+local dozor = require "dozor"
+local function spin() while true do end end
+dozor.behaviors.register("spinner", { init = function() return {} end, handle_call = spin })
+dozor.supervisor.start { name = "top", children = { { id = "a", name = "a", behavior = "spinner" } } }
+dozor.sleep(0)
+pcall(dozor.call, "a", { campaign = "winter", password = "s3cret" }) -- a direct call, whose message is not encoded
+print "ended"
+dozor.sleep "infinity"
+LUA
+  export XDG_RUNTIME_DIR="$work"
+  start spin "$dozor" run --max-turn-ms 300 "$work/spin.lua"
+  wait_until 20 says spin ended || fail "the call has not ended"
+  wait_until 10 grep -q "runaway process killed child=top/a .*winter" "$work/spin.log" || fail "the log lacks the message"
+  run 0 "$dozor" why top/a
+  expect out winter
+  ! says spin s3cret && ! says out s3cret || fail "the password is shown"
+}
+
 run_tests \
+  a_runaway_is_reported_with_its_message \
   eight_lost_workers_end_the_host_with_70 \
   runaway_script_exits_with_1 \
   sigterm_gracefully_stops_a_host_with_a_stuck_worker \

@@ -109,20 +109,6 @@ static void worker_loss_reports_the_reason_and_process_count(void **state)
     told_fini(&t);
 }
 
-static void terminated_process_is_logged_without_an_event(void **state)
-{
-    (void)state;
-    struct told t;
-    told_init(&t);
-    alarm_ended(&t.runtime.threads[0], PID_NONE, "shop/a", REASON_RUNAWAY, "trace");
-    assert_string_equal(t.line, "error runaway process killed process= traceback=trace child=shop/a");
-    alarm_ended(&t.runtime.threads[0], PID_NONE, NULL, REASON_OUT_OF_MEMORY, NULL);
-    assert_string_equal(t.line, "error process killed: out of memory process= traceback=");
-    stepped_turn(&t.runtime);
-    assert_int_equal(t.events, 0);
-    told_fini(&t);
-}
-
 static void alarm_is_logged_without_an_event_hub(void **state)
 {
     (void)state;
@@ -142,7 +128,6 @@ int main(void)
         cmocka_unit_test(long_turn_emits_an_event_and_a_log_line),
         cmocka_unit_test(unknown_fields_are_left_empty),
         cmocka_unit_test(worker_loss_reports_the_reason_and_process_count),
-        cmocka_unit_test(terminated_process_is_logged_without_an_event),
         cmocka_unit_test(alarm_is_logged_without_an_event_hub),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

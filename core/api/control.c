@@ -23,15 +23,23 @@ bool control_folder(char *out, size_t size, bool make)
 {
     struct stat st;
     const char *dir = getenv("XDG_RUNTIME_DIR");
+    int len;
     if (dir && dir[0] == '/')
-        snprintf(out, size, "%s/dozor", dir);
+        len = snprintf(out, size, "%s/dozor", dir);
     else if (geteuid() == 0)
-        snprintf(out, size, "/run/dozor");
+        len = snprintf(out, size, "/run/dozor");
     else
-        snprintf(out, size, "/tmp/dozor-%u", (unsigned)geteuid());
+        len = snprintf(out, size, "/tmp/dozor-%u", (unsigned)geteuid());
+    if ((size_t)len >= size) { /* the truncated path might be another cluster's */
+        errno = ENAMETOOLONG;
+        return false;
+    }
     if (make && mkdir(out, 0700) && errno != EEXIST)
         return false;
-    return lstat(out, &st) == 0 && S_ISDIR(st.st_mode) && st.st_uid == geteuid() && (st.st_mode & 077) == 0;
+    if (lstat(out, &st))
+        return false;
+    errno = EPERM;
+    return S_ISDIR(st.st_mode) && st.st_uid == geteuid() && (st.st_mode & 077) == 0;
 }
 
 /* Returns a socket that listens at `path`, or -1 if a running node uses that path or an error occurs. The
@@ -137,12 +145,12 @@ int control_open(struct control *c, struct dz_host *host, uv_loop_t *loop, bool 
     if (c->fd < 0) {
         int err = has_folder && errno == EEXIST ? ERR_EXIST : ERR_IO;
         const char *why =
-            has_folder ? strerror(errno) : "the directory cannot be created or is not private to this user";
-        const char *text = "cannot create the control socket";
-        if (!has_folder && access(folder, F_OK) == 0) /* another user may have created it first */
-            log_warn(&host->core.log, text, "folder", folder, "why", why, NULL);
-        else /* this is normal on a read-only file system */
-            log_debug(&host->core.log, text, "folder", folder, "why", why, NULL);
+            !has_folder && errno == EPERM ? "the directory is not private to this user" : strerror(errno);
+        log_warn(
+            &host->core.log,
+            "cannot create the control socket, so no command can reach this node; set XDG_RUNTIME_DIR to "
+            "a writable directory with a short path, for the node and for the commands",
+            "folder", folder, "why", why, NULL);
         return err;
     }
     c->spare = open("/dev/null", O_RDONLY | O_CLOEXEC);

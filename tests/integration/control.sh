@@ -434,8 +434,37 @@ socket_directory_that_is_not_private_is_reported() {
   expect err "cannot create the control socket"
 }
 
+node_without_a_socket_warns_once() {
+  local directory long
+  long="$work/$(printf 'x%.0s' {1..90})"
+  mkdir "$long"
+  write idle.lua <<<'return'
+  for directory in /proc/none "$long"; do
+    run 0 env XDG_RUNTIME_DIR="$directory" "$dozor" run "$work/idle.lua"
+    [ "$(grep -c "warn .*control socket.*set XDG_RUNTIME_DIR" "$work/err.log")" = 1 ] || fail "no warning for $directory"
+  done
+}
+
+# Root searches /tmp/dozor-* among other places; for another user this test passes trivially.
+commands_stay_in_a_private_runtime_directory() {
+  local other
+  other="$(mktemp -d /tmp/dozor-test.XXXXXX)"
+  start_shop
+  wait_until 10 test -S "$work/dozor/$node.sock" || fail "there is no socket"
+  ln -s "$work/dozor/$node.sock" "$other/"
+  env XDG_RUNTIME_DIR="$work/empty" "$dozor" status >"$work/private.log" 2>&1
+  env XDG_RUNTIME_DIR="$work/empty" "$dozor" tree --node "$node" >>"$work/private.log" 2>&1
+  env XDG_RUNTIME_DIR=/run/user/0 "$dozor" tree --node "$node" >"$work/login.log" 2>&1
+  rm -r "$other"
+  expect private "no node is running on this machine with XDG_RUNTIME_DIR=$work/empty"
+  expect private "no node $node is running"
+  [ "$(id -u)" != 0 ] || expect login "till"
+}
+
 run_tests \
   socket_directory_that_is_not_private_is_reported \
+  node_without_a_socket_warns_once \
+  commands_stay_in_a_private_runtime_directory \
   commands_query_a_running_node \
   lua_is_evaluated_in_a_running_node \
   evaluated_code_does_not_affect_other_processes \

@@ -51,7 +51,9 @@ local function print_all_silent(request, nodes)
   end
   if #nodes == 0 then
     local hint = uv.getuid() ~= 0 and " as this user; use sudo to reach a system service" or ""
-    M.print_error("no node is running on this machine%s", hint)
+    local directory = running.private_directory()
+    local scope = directory and " with XDG_RUNTIME_DIR=" .. directory or ""
+    M.print_error("no node is running on this machine%s%s", scope, hint)
   end
 end
 

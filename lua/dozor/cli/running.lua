@@ -186,14 +186,21 @@ local function find(folders)
   return here
 end
 
---- Returns the nodes whose sockets are in `folder`. For root, searches the directories of all users if
---- `folder` has no node, or none whose cluster includes `wanted`.
+--- Returns XDG_RUNTIME_DIR if somebody has chosen it. A login sets it to a directory in /run/user.
+---@return string?
+function M.private_directory()
+  local directory = os.getenv "XDG_RUNTIME_DIR" or ""
+  if directory:find "^/" and not directory:find "^/run/user/%d+/?$" then return directory end
+end
+
+--- Returns the nodes whose sockets are in `folder`. For root without a private directory, searches the
+--- directories of all users if `folder` has no node, or none whose cluster includes `wanted`.
 ---@param folder string
 ---@param wanted? string
 ---@return dozor.cli.Running[]
 function M.find(folder, wanted)
   local own = find { folder }
-  if ffi.C.geteuid() ~= 0 then return own end
+  if ffi.C.geteuid() ~= 0 or M.private_directory() then return own end
   for _, node in ipairs(own) do
     if not wanted or M.is_called(node.name, wanted) or M.knows(node, wanted) then return own end
   end

@@ -461,7 +461,21 @@ commands_stay_in_a_private_runtime_directory() {
   [ "$(id -u)" != 0 ] || expect login "till"
 }
 
+calls_and_shell_input_are_recorded_without_credentials() {
+  start_shop
+  run 0 "$dozor" call till get
+  "$dozor" call till '{ add = -700, password = "s3cret" }' >/dev/null 2>&1
+  printf 'account = {\n  token =\n"s3cret", owner = "ann" }\n' | run 0 "$dozor" shell
+  run 0 "$dozor" events
+  expect out "ran: call shop/till get"
+  expect out "ran: call shop/till { add = -700, password = <redacted> }"
+  expect out 'account = { token = <redacted>, owner = "ann" }'
+  run 0 "$dozor" events --json
+  ! says out s3cret || fail "an event has the secret"
+}
+
 run_tests \
+  calls_and_shell_input_are_recorded_without_credentials \
   socket_directory_that_is_not_private_is_reported \
   node_without_a_socket_warns_once \
   commands_stay_in_a_private_runtime_directory \

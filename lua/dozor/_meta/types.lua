@@ -648,7 +648,8 @@
 ---A worker could not be interrupted, and its processes have been ended. Fields: `worker`, `pid`, `who`,
 ---`reason`, `processes`.
 ---| "worker_stuck"
----| "operator" An operator has made a change with a `dozor` command. Fields: `user`, `command`, `target`.
+---| "operator" An operator has run a `dozor` command that can change something. Fields: `user`, `command`,
+---`target`, and `input` for `call` and `shell`.
 ---| "store_unavailable" A node cannot use its store. Fields: `node_id`, `cause`.
 
 ---@alias dozor.ErrorCode

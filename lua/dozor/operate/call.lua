@@ -95,6 +95,7 @@ function M.call(client)
   if not dest then
     serve.refuse("%s is not running; see dozor why %s", target.path, text.quoted(target.path))
   end
+  client.audit("call", target.path, client.words[2])
   local ok, reply = pcall(process.call, dest, message)
   if not ok then
     client.err("dozor: %s%s\n", target.path, failure_text(reply))

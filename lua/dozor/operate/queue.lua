@@ -118,10 +118,10 @@ end
 
 function actions.discard(client, path, id)
   local message = read(path, id)
+  client.audit("queue discard", path .. " " .. id)
   if not edit(path, { action = "discard", seq = message.seq, id = message.id }) then
     error(("message %s was handled or discarded meanwhile"):format(id), 0)
   end
-  client.audit("queue discard", path .. " " .. id)
   if not client.options.json then client.out "discarded " end
   print_message(client, message)
 end

@@ -10,6 +10,7 @@ local printable = require("dozor.operate.text").printable
 
 local REQUEST_MS, WRITE_MS = 10000, 5000
 local FRAME_BYTES, CHUNK_BYTES = 65536, 32768
+local INPUT_BYTES = 2000
 local CLEAR = "\27[H\27[2J"
 
 local M = {}
@@ -79,7 +80,7 @@ end
 ---@field err fun(template: string, ...: any) prints to standard error
 ---@field screen fun(text: string) replaces the contents of the terminal
 ---@field json fun(value: any) prints a value as one line of JSON
----@field audit fun(command: string, target: string) records the operator's action as an event
+---@field audit fun(command: string, target: string, input: string?) see M.audit
 ---@field prompt fun(text: string) prompts the user for a line
 ---@field complete fun(text: string) replies to a completion request (frame `c`)
 ---@field read fun(timeout_ms?: number|"infinity"): string, string waits for the client's next frame
@@ -129,13 +130,17 @@ function M.run(client)
   return 2
 end
 
---- Records an operator's command as an event.
-function M.audit(user, command, target)
-  request.call(
-    core.events(),
-    request.EVENT,
-    { type = "operator", user = user, command = command, target = target }
-  )
+--- Records an operator's command as an event. Call it before the change, because the command's process ends
+--- when its client disconnects.
+---@param user string
+---@param command string
+---@param target? string
+---@param input? string the Lua source that the operator has typed; it is recorded without its credentials
+function M.audit(user, command, target, input)
+  input = input and core.redact(input)
+  if input and #input > INPUT_BYTES then input = input:sub(1, INPUT_BYTES) .. "..." end
+  local event = { type = "operator", user = user, command = command, target = target, input = input }
+  request.call(core.events(), request.EVENT, event)
 end
 
 function M.error_text(err) return tostring(type(err) == "table" and err.message or err) end
@@ -198,7 +203,7 @@ function M.serve(fd)
   function client.prompt(text) connection.write("p", text) end
   function client.complete(text) connection.write("c", text) end
   function client.json(value) client.out(json_line(value)) end
-  function client.audit(command, target) M.audit(client.options.user or "somebody", command, target) end
+  function client.audit(...) M.audit(client.options.user or "somebody", ...) end
   connection.write("x", tostring(execute(client)))
 end
 

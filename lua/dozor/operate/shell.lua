@@ -155,7 +155,9 @@ function M.shell(client)
     local line = read_line(client, worker)
     if not line and #lines == 0 then break end
     lines[#lines + 1] = line
-    local reply = run_line(client, me, worker, table.concat(lines, "\n"), not line)
+    local source = table.concat(lines, "\n")
+    if source:find "%S" and compile(source) then client.audit("shell", core.node(), source) end
+    local reply = run_line(client, me, worker, source, not line)
     failed = failed or reply.failed or reply.ended
     if reply.ended then
       client.err "the shell process exited; continuing in a new process (variables were lost)\n"

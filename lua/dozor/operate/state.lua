@@ -248,12 +248,12 @@ function actions.forget(client, path)
     serve.refuse(form, path, messages.waiting_text(waiting), text.quoted(path))
   end
   must_exist(record, path)
+  client.audit("state forget", path)
   if target and target.unit then
     supervisor.forget_child(target.unit.name, target.unit.id)
   else
     change(record, "erase", { path = path })
   end
-  client.audit("state forget", path)
   client.out("deleted the saved state of %s\n", path)
   messages.print_left(client.out, path, waiting)
 end
@@ -267,8 +267,8 @@ function actions.mv(client, from, to)
   resting_child(to)
   local record = must_exist(record_of(client, from, target), from)
   local waiting = messages.count(from)
-  change(record, "move_record", { from = from, to = to })
   client.audit("state mv", from .. " " .. to)
+  change(record, "move_record", { from = from, to = to })
   client.out("%s will start with the saved state of %s\n", to, from)
   messages.print_left(client.out, from, waiting)
 end
@@ -282,8 +282,8 @@ function actions.adopt(client, path, behavior)
     is_known = is_known or reply.value
   end
   if not is_known then serve.refuse("no node has a behaviour '%s'", behavior) end
-  local former = change(record, "adopt", { key = path, behavior = behavior })
   client.audit("state adopt", path .. " " .. behavior)
+  local former = change(record, "adopt", { key = path, behavior = behavior })
   client.out("%s now belongs to the behaviour %s; it was saved by %s\n", path, behavior, former)
 end
 
@@ -315,6 +315,7 @@ function actions.backup(client, file)
   if there and (there.size > 0 or there.type ~= "file") then
     serve.refuse("%s already exists; a backup never overwrites a file", file)
   end
+  client.audit("state backup", file)
   local failure = require("dozor.store.service").backup(file)
   if failure then serve.refuse("%s", failure) end
   client.out("saved to " .. file .. "\n")

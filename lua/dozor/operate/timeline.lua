@@ -82,7 +82,10 @@ local FORMATS = {
       "abandoned because it was stuck" .. (e.who and " in " .. e.who or "")
   end,
   store_unavailable = function(e) return text.short(e.node_id), "cannot save state: " .. e.cause end,
-  operator = function(e) return e.user, "ran: " .. e.command .. (e.target and " " .. e.target or "") end,
+  operator = function(e)
+    local input = e.input and " " .. text.line((e.input:gsub("%s+", " ")), 200) or ""
+    return e.user, "ran: " .. e.command .. (e.target and " " .. e.target or "") .. input
+  end,
 }
 
 --- Event types that are not shown, because another event reports the same fact.

@@ -35,6 +35,7 @@ function M.dashboard(client)
   local address, server =
     dashboard.listen("127.0.0.1:" .. port, "dashboard", { { key = key, server = process.self() } })
   stop_on_exit(server)
+  client.audit("dashboard", address)
   local warning = "Anyone with this URL can view and control the cluster until you press Ctrl-C."
   client.out("http://%s/?key=%s\n%s\n", address, key, warning)
   require("dozor.operate.nodes").query("pulse", process.self())

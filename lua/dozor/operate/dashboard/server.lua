@@ -36,7 +36,7 @@ local function run(command, words, options)
   function client.json(value) values[#values + 1] = value end
   function client.out(...) output[#output + 1] = text.format(...) end
   client.err = client.out
-  function client.audit(what, target) serve.audit("the dashboard", what, target) end
+  function client.audit(...) serve.audit("the dashboard", ...) end
   local ok, result = pcall(serve.run, client)
   if not ok then client.out(serve.error_text(result) .. "\n") end
   return { values = values, text = table.concat(output), ok = ok and result == 0 }

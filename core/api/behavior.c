@@ -356,7 +356,7 @@ static void log_crash(struct thread *t, struct c_process *c)
     term_error_text(p->exit->data, p->exit->len, reason, sizeof reason);
     process_describe_child(&t->rt->nodes, p, parent, attempt);
     log_error(t->rt->log, "process crashed", "process", pid, "behavior", c->instance.behavior->name, "reason",
-              reason, "supervisor", parent, "attempt", attempt, LOG_IF("child", p->path), NULL);
+              reason, "supervisor", parent, LOG_NUMBER("attempt", attempt), LOG_IF("child", p->path), NULL);
 }
 
 static void end(struct thread *t, struct c_process *c)

@@ -60,7 +60,8 @@ void log_fields(const struct log *log, enum log_level level, const char *text, .
         if (!name)
             break;
         const char *value = va_arg(args, const char *);
-        fields[count++] = (struct log_field){.name = name, .value = value ? value : ""};
+        bool is_number = *name == '#' && value && *value && !value[strspn(value, "0123456789")];
+        fields[count++] = (struct log_field){name + (*name == '#'), value ? value : "", is_number};
         if (!value)
             break;
     }
@@ -72,6 +73,7 @@ void log_fields(const struct log *log, enum log_level level, const char *text, .
 struct line {
     struct buf buf;
     int err;
+    char node[LOG_NODE_MAX]; /* the writer, or "" */
 };
 
 static void put(struct line *l, const char *s, size_t len)
@@ -195,7 +197,7 @@ static void text_line(struct line *l, bool terminal, const char *text, const str
         const char *value = fields[i].value ? fields[i].value : "";
         if (terminal && is_long(value))
             continue;
-        put(l, " ", 1);
+        put_text(l, *l->node && strcmp(fields[i].name, "node") == 0 ? " _" : " ");
         put_escaped(l, fields[i].name, false, false);
         put(l, "=", 1);
         if (needs_quotes(value))
@@ -203,15 +205,20 @@ static void text_line(struct line *l, bool terminal, const char *text, const str
         else
             put_escaped(l, value, false, false);
     }
+    if (*l->node) {
+        put_text(l, " node=");
+        put_escaped(l, l->node, false, false);
+    }
     for (size_t i = 0; terminal && i < count; i++)
         if (fields[i].value && is_long(fields[i].value))
             put_block(l, fields[i].name, fields[i].value);
 }
 
-/* Every JSON line has the keys time, level and text. A field with one of these names is prefixed with "_". */
+/* A field with the name of a key that every JSON line has is prefixed with "_". */
 static bool is_reserved(const char *name)
 {
-    return strcmp(name, "time") == 0 || strcmp(name, "level") == 0 || strcmp(name, "text") == 0;
+    return strcmp(name, "time") == 0 || strcmp(name, "level") == 0 || strcmp(name, "text") == 0 ||
+           strcmp(name, "node") == 0;
 }
 
 static void json_line(struct line *l, uint64_t ms, enum log_level level, const char *text,
@@ -238,15 +245,34 @@ static void json_line(struct line *l, uint64_t ms, enum log_level level, const c
         else
             put_quoted(l, fields[i].value ? fields[i].value : "", true);
     }
+    if (*l->node) {
+        put_text(l, ",\"node\":");
+        put_quoted(l, l->node, true);
+    }
     put(l, "}", 1);
 }
 
-int log_format_line(struct buf *out, bool json, uint64_t wall_ms, enum log_level level, const char *text,
+void log_fd_set_node(struct log_fd *to, const char *node)
+{
+    pthread_mutex_lock(&to->lock);
+    snprintf(to->node, sizeof to->node, "%s", node);
+    pthread_mutex_unlock(&to->lock);
+}
+
+static void copy_node(struct line *l, struct log_fd *to)
+{
+    pthread_mutex_lock(&to->lock);
+    memcpy(l->node, to->node, sizeof l->node);
+    pthread_mutex_unlock(&to->lock);
+}
+
+int log_format_line(struct buf *out, struct log_fd *to, enum log_level level, const char *text,
                     const struct log_field *fields, size_t count)
 {
     struct line l = {.buf = *out};
-    if (json)
-        json_line(&l, wall_ms, level, text, fields, count);
+    copy_node(&l, to);
+    if (to->json)
+        json_line(&l, env_wall_ms(to->env), level, text, fields, count);
     else
         text_line(&l, false, text, fields, count);
     *out = l.buf;
@@ -280,12 +306,13 @@ static void write_out(const struct log_fd *to, const uint8_t *data, size_t len)
     }
 }
 
-static void write_line(const struct log_fd *to, enum log_level level, const char *text,
+static void write_line(struct log_fd *to, enum log_level level, const char *text,
                        const struct log_field *fields, size_t count)
 {
     struct line l = {.err = 0};
     uint64_t ms = env_wall_ms(to->env);
     buf_init(&l.buf);
+    copy_node(&l, to);
     if (to->json) {
         json_line(&l, ms, level, text, fields, count);
     } else {
@@ -299,7 +326,7 @@ static void write_line(const struct log_fd *to, enum log_level level, const char
 }
 
 /* Logs how many lines were dropped while the reader was not keeping up. */
-static void report_dropped(const struct log_fd *to)
+static void report_dropped(struct log_fd *to)
 {
     char count[24];
     size_t dropped = to->queue ? log_queue_take_dropped(to->queue) : 0;
@@ -313,12 +340,12 @@ static void report_dropped(const struct log_fd *to)
 static void fd_sink(void *ctx, enum log_level level, const char *text, const struct log_field *fields,
                     size_t count)
 {
-    const struct log_fd *to = ctx;
+    struct log_fd *to = ctx;
     report_dropped(to);
     write_line(to, level, text, fields, count);
 }
 
-void log_fd_end(const struct log_fd *to)
+void log_fd_end(struct log_fd *to)
 {
     if (to->queue)
         log_queue_make_room(to->queue);

@@ -7,11 +7,14 @@
 #ifndef BASE_LOG_H
 #define BASE_LOG_H
 
+#include <pthread.h>
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include "base/buf.h"
 #include "base/env.h"
+
+#define LOG_NODE_MAX 328 /* bytes of a node id, with its terminating zero */
 
 struct log_queue;
 
@@ -33,7 +36,7 @@ struct log {
 };
 
 /* A sink that writes text lines to a file descriptor:
- * "12:34:56.789 info  link closed peer=a@127.0.0.1:1 reason=eof".
+ * "12:34:56.789 info  link closed peer=a@127.0.0.1:1 reason=eof node=b@127.0.0.1:2".
  * On a terminal the level is coloured, and long values are printed on separate lines. */
 struct log_fd {
     int fd;
@@ -41,18 +44,22 @@ struct log_fd {
     bool terminal; /* set by log_init_fd; the environment variables NO_COLOR and CLICOLOR_FORCE override it */
     const struct env *env;
     struct log_queue *queue; /* if NULL, the calling thread writes the line itself */
+    pthread_mutex_t lock;    /* guards `node` */
+    char node[LOG_NODE_MAX]; /* see log_fd_set_node */
 };
+/* Ends each later line with the field `node`, which names its writer. */
+void log_fd_set_node(struct log_fd *to, const char *node);
 void log_init_fd(struct log *log, struct log_fd *to, enum log_level level);
 /* Logs how many lines were dropped because the reader was too slow. Call this at shutdown, when there may be
  * no later log line to report the count. */
-void log_fd_end(const struct log_fd *to);
+void log_fd_end(struct log_fd *to);
 /* Logs the fatal error that ends the program, regardless of the log level. In text format, writes the message
  * and the unmodified traceback. In JSON format, writes one line at level error. `traceback` may be "". */
 void log_fd_failure(struct log_fd *to, const char *what, const char *traceback);
 
 /* Appends the line that the standard sink would write, without the newline. The text format also omits the
  * time and level. Returns 0 or ERR_NOMEM. */
-int log_format_line(struct buf *out, bool json, uint64_t wall_ms, enum log_level level, const char *text,
+int log_format_line(struct buf *out, struct log_fd *to, enum log_level level, const char *text,
                     const struct log_field *fields, size_t count);
 
 /* Appends the entry in human-readable form: without time and level, and with long values on separate
@@ -70,6 +77,10 @@ void log_fields(const struct log *log, enum log_level level, const char *text, .
 
 /* A field that is left out if `value` is NULL. It must be the last field. */
 #define LOG_IF(name, value) (value) ? (name) : NULL, (value)
+
+/* A field whose value is a number in decimal digits, which a JSON log does not quote. Any other value, such as
+ * "infinity", remains a string. */
+#define LOG_NUMBER(name, value) "#" name, (value)
 
 #define log_debug(log, ...) log_fields(log, LOG_DEBUG, __VA_ARGS__)
 #define log_info(log, ...)  log_fields(log, LOG_INFO, __VA_ARGS__)

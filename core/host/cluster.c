@@ -212,6 +212,7 @@ static void opened(void *ctx, int err, uint16_t port)
     } else {
         snprintf(c->node_id, sizeof c->node_id, "%s@%s:%u", s->node_name, s->host,
                  s->port ? (unsigned)s->port : (unsigned)port);
+        log_fd_set_node(c->log_to, c->node_id);
         err = start_cluster(c, s, &why);
         snprintf(c->why, sizeof c->why, "%s", why ? why : err_text(err));
     }

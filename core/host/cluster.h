@@ -27,6 +27,7 @@ enum host_cluster_state { CLUSTER_OFF, CLUSTER_JOINING, CLUSTER_ON, CLUSTER_LEAV
 
 struct host_cluster {
     struct rt *rt;
+    struct log_fd *log_to;
     struct sched *sched;
     struct cluster *cluster;
     struct requests *requests;

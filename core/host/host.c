@@ -40,8 +40,7 @@ static void log_to_program(void *ctx, enum log_level level, const char *text, co
     struct host *host = ctx;
     struct buf line;
     buf_init(&line);
-    int err = log_format_line(&line, host->settings.log_format, env_wall_ms(&host->env), level, text, fields,
-                              count);
+    int err = log_format_line(&line, &host->log_to, level, text, fields, count);
     if (!err && buf_append_u8(&line, 0) == OK)
         host->log_line(host->log_ctx, log_level_name(level), (const char *)line.data);
     buf_fini(&line);
@@ -50,7 +49,12 @@ static void log_to_program(void *ctx, enum log_level level, const char *text, co
 static int init_log(struct host *host, const struct host_setup *setup)
 {
     enum log_level level = (enum log_level)host->settings.log_level;
-    host->log_to = (struct log_fd){.fd = setup->log_fd, .json = host->settings.log_format, .env = &host->env};
+    host->log_to = (struct log_fd){.fd = setup->log_fd,
+                                   .json = host->settings.log_format,
+                                   .env = &host->env,
+                                   .lock = PTHREAD_MUTEX_INITIALIZER};
+    if (host->log_to.json) /* every JSON line has the same keys; in text, this id would only be noise */
+        log_fd_set_node(&host->log_to, LOCAL_NODE_ID);
     if (host->driven)
         return OK;
     host->log_line = setup->log_line;
@@ -450,6 +454,7 @@ static int init_services(struct host *host)
     driver_init(&host->driver, &host->rt, &ports);
     requests_init(&host->requests);
     host->cluster.rt = &host->rt;
+    host->cluster.log_to = &host->log_to;
     host->cluster.sched = &host->sched;
     host->cluster.requests = &host->requests;
     host_cluster_init(&host->cluster);

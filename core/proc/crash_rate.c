@@ -26,6 +26,6 @@ void crash_rate_report(struct crash_rate *r, const struct log *log, const char *
         return;
     snprintf(count, sizeof count, "%u", (unsigned)r->left_out);
     r->left_out = 0;
-    log_error(log, "too many crashes; further reports are suppressed", "behavior", behavior, "left_out",
-              count, NULL);
+    log_error(log, "too many crashes; further reports are suppressed", "behavior", behavior,
+              LOG_NUMBER("left_out", count), NULL);
 }

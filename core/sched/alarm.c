@@ -70,7 +70,7 @@ static void report_long_turn(struct thread *t, uint32_t worker, struct pid pid, 
     format(t, pid, text);
     snprintf(age, sizeof age, "%llu", (unsigned long long)age_ms);
     log_warn(t->rt->log, "a process has been running for a long time without waiting", field, who, "process",
-             text, "ms", age, "traceback",
+             text, LOG_NUMBER("ms", age), "traceback",
              traceback ? traceback : "unavailable (the thread is in C code or a system call)", NULL);
 }
 
@@ -124,5 +124,5 @@ void alarm_worker_lost(struct thread *t, uint32_t worker, struct pid pid, enum r
     snprintf(processes, sizeof processes, "%u", count);
     log_error(t->rt->log,
               reason == REASON_OUT_OF_MEMORY ? "worker lost: out of memory" : "worker lost: thread is stuck",
-              field, who, "running", text, "processes", processes, NULL);
+              field, who, "running", text, LOG_NUMBER("processes", processes), NULL);
 }

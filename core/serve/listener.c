@@ -261,7 +261,7 @@ static void cut_off(struct thread *t, struct listener *l)
         return;
     snprintf(count, sizeof count, "%u", (unsigned)l->connections.count);
     log_warn(t->rt->log, "closing the remaining connections: the server's shutdown timeout expired",
-             "address", l->options->address, "connections", count, NULL);
+             "address", l->options->address, LOG_NUMBER("connections", count), NULL);
     for (uint32_t it = 0; next_connection(l, &it, &pid);)
         proc_send_signal(t, MSG_KILL, l->proc.pid, pid, 0, NULL);
 }

@@ -611,7 +611,7 @@ void info_log_end(struct supervisor *s)
     if (s->failed_restarts.left_out == 0)
         return;
     log_error(log_of(s), "too many failed restarts; further reports are suppressed", "supervisor", s->id,
-              "left_out", number(s->failed_restarts.left_out, UINT64_MAX, count), NULL);
+              LOG_NUMBER("left_out", number(s->failed_restarts.left_out, UINT64_MAX, count)), NULL);
     s->failed_restarts.left_out = 0;
 }
 
@@ -635,16 +635,17 @@ static void restart_failed(struct supervisor *s, const struct sup_logged_error *
     char traceback[2 * TEXT_MAX], child[TEXT_MAX], left[24];
     term_traceback(t->reason, t->len, traceback, sizeof traceback);
     log_error(log_of(s), "restart failed", "supervisor", s->id, "child", path_for_log(s, t->child_id, child),
-              "reason", reason, "restarts_left", number(t->restarts_left, INTENSITY_UNLIMITED, left),
-              "traceback", traceback, NULL);
+              "reason", reason,
+              LOG_NUMBER("restarts_left", number(t->restarts_left, INTENSITY_UNLIMITED, left)), "traceback",
+              traceback, NULL);
 }
 
 static void child_pauses(struct supervisor *s, const struct sup_logged_error *t, const char *reason)
 {
     char child[TEXT_MAX], pause[24];
     log_warn(log_of(s), "child is restarting too often; pausing its restarts", "supervisor", s->id, "child",
-             path_for_log(s, t->child_id, child), "pause_ms", number(t->pause_ms, TIME_INFINITY, pause),
-             "cause", reason, NULL);
+             path_for_log(s, t->child_id, child),
+             LOG_NUMBER("pause_ms", number(t->pause_ms, TIME_INFINITY, pause)), "cause", reason, NULL);
 }
 
 void info_log_error(struct supervisor *s, const struct sup_logged_error *t)
@@ -666,9 +667,9 @@ void info_log_error(struct supervisor *s, const struct sup_logged_error *t)
         return;
     }
     log_error(log_of(s), "supervisor is giving up", "supervisor", s->id, "reason", "max_restarts_exceeded",
-              "max_restarts", number(spec->max_restarts, INTENSITY_UNLIMITED, most), "within_ms",
-              number(spec->within_ms, TIME_INFINITY, within), "child", path_for_log(s, t->child_id, child),
-              "cause", reason, NULL);
+              LOG_NUMBER("max_restarts", number(spec->max_restarts, INTENSITY_UNLIMITED, most)),
+              LOG_NUMBER("within_ms", number(spec->within_ms, TIME_INFINITY, within)), "child",
+              path_for_log(s, t->child_id, child), "cause", reason, NULL);
 }
 
 void info_log_event(struct supervisor *s, const struct sup_event *e)
@@ -692,6 +693,7 @@ void info_log_kill(struct supervisor *s, const struct sup_stop_action *a)
     char text[PID_TEXT_MAX], child[TEXT_MAX], allowed[24];
     pid_format(&s->driver->rt->nodes, a->pid, text);
     log_warn(log_of(s), "child did not exit within its shutdown_timeout and was killed", "supervisor", s->id,
-             "child", path_for_log(s, a->child_id, child), "process", text, "shutdown_timeout",
-             c ? number(c->spec->shutdown_ms, TIME_INFINITY, allowed) : "", NULL);
+             "child", path_for_log(s, a->child_id, child), "process", text,
+             LOG_NUMBER("shutdown_timeout", c ? number(c->spec->shutdown_ms, TIME_INFINITY, allowed) : ""),
+             NULL);
 }

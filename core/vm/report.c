@@ -169,8 +169,12 @@ static void store_event(struct vm *vm, const struct proc *p, const struct log_fi
     build_kstring(&b, "type", "process_crashed");
     build_key(&b, "pid");
     build_pid_of(&b, &rt->nodes, p->pid);
-    for (size_t i = 0; i < count; i++)
-        build_kstring(&b, fields[i].name, fields[i].value);
+    for (size_t i = 0; i < count; i++) {
+        if (fields[i].is_json && *fields[i].value)
+            build_kint(&b, fields[i].name, atoll(fields[i].value));
+        else
+            build_kstring(&b, fields[i].name, fields[i].is_json ? NULL : fields[i].value);
+    }
     struct msg *m = build_done(&b) ? NULL : msg_new_copy(MSG_NOTICE, buf.data, buf.len);
     buf_fini(&buf);
     if (!m)

@@ -16,7 +16,10 @@ local MAX_TABLE_BYTES = 8192 -- approximate; a larger table is truncated
 local function shown(name, value)
   local kind = type(value)
   if kind == "string" then return value, false end
-  if kind == "cdata" then return (excerpt.as_text(value):gsub("^(%-?%d+)U?LL$", "%1")), false end
+  if kind == "cdata" then
+    local text, count = excerpt.as_text(value):gsub("^(%-?%d+)U?LL$", "%1")
+    return text, count > 0
+  end
   if kind == "number" and value - value ~= 0 then return tostring(value), false end
   if kind == "number" or kind == "boolean" or value == core.json_null then
     return core.json_encode(value), true

@@ -474,7 +474,34 @@ calls_and_shell_input_are_recorded_without_credentials() {
   ! says out s3cret || fail "an event has the secret"
 }
 
+json_log_names_its_node_and_is_shown_as_text() {
+  local port
+  port="$(free_port 2)"
+  local a="a@127.0.0.1:$port" b="b@127.0.0.1:$((port + 1))"
+  write paid.lua <<'LUA'
+local dozor = require "dozor"
+dozor.behaviors.register("doomed", { init = function() return {} end, handle_cast = function(msg) error(msg) end })
+dozor.supervisor.start { children = { { id = "stays", behavior = "counter" } } }
+local spec = { restart_intensity = { max_restarts = 0, within_ms = 1000 }, children = { { id = "x", name = "x", behavior = "doomed" } } }
+dozor.supervisor.start(spec)
+dozor.cast("x", "boom")
+dozor.log.info("paid\nin full", { cents = 12, order = { 1 }, who = "ann b" })
+dozor.sleep "infinity"
+LUA
+  start a "$dozor" run --log-format json --node "$a" "$work/paid.lua"
+  wait_until 10 says a '"max_restarts":0,"within_ms":1000' || fail "the numbers are missing"
+  write stay.lua <<<'require("dozor").sleep "infinity"'
+  start b "$dozor" run --node "$b" --seeds "$a" "$work/stay.lua"
+  wait_until 10 says a "\"peer\":\"$b\",\"reason\":\"joined\",\"node\":\"$a\"" || fail "a does not name both nodes"
+  wait_until 10 says b "node up peer=$a reason=joined node=$b" || fail "b does not name both nodes"
+  run 0 "$dozor" logs --node a
+  expect out "info  paid\\nin full cents=12 order=[1] who=\"ann b\" node=$a"
+  run 0 "$dozor" logs a
+  ! says out cents || fail "the name of its writer makes a line match"
+}
+
 run_tests \
+  json_log_names_its_node_and_is_shown_as_text \
   calls_and_shell_input_are_recorded_without_credentials \
   socket_directory_that_is_not_private_is_reported \
   node_without_a_socket_warns_once \

@@ -56,13 +56,46 @@ local function merge(replies, since_ms)
   return all
 end
 
+local HEAD = { time = true, level = true, text = true }
+
+local function field_text(value)
+  if type(value) == "string" and value:find '^[^%c "=\\]+$' then return value end
+  return core.json_encode_lossy(value)
+end
+
+--- Converts a line that a node has logged as JSON to the text format. Returns any other line as it is.
+---@param line string
+---@return string
+function M.readable(line)
+  local clock = line:match '^{"time":"[%d-]+T([%d:.]+)Z"'
+  if not clock then return line end
+  local ok, entry = pcall(core.json_decode, line)
+  if not ok then return line end
+  local names, position = {}, {}
+  for name in pairs(entry) do
+    if not HEAD[name] then
+      names[#names + 1] = name
+      position[name] = line:find("," .. core.json_encode_lossy(name) .. ":", 1, true) or #line
+    end
+  end
+  table.sort(names, function(a, b) return position[a] < position[b] end)
+  local function one_line(words)
+    return (words:gsub("%c", function(c) return field_text(c):sub(2, -2) end))
+  end
+  local parts = { ("%s %-5s %s"):format(clock, entry.level, one_line(entry.text)) }
+  for i, name in ipairs(names) do
+    parts[i + 1] = one_line(name) .. "=" .. field_text(entry[name])
+  end
+  return table.concat(parts, " ")
+end
+
 local function show_lines(client, entries, several)
   local lines = {}
   for i, entry in ipairs(entries) do
     if client.options.json then
       lines[i] = text.json { node = entry.node, line = entry.line }
     else
-      lines[i] = (several and text.short(entry.node) .. " | " or "") .. entry.line .. "\n"
+      lines[i] = (several and text.short(entry.node) .. " | " or "") .. M.readable(entry.line) .. "\n"
     end
   end
   if #lines > 0 then client.out(table.concat(lines)) end

@@ -714,7 +714,9 @@ local function contains_word(line, word)
   return false
 end
 
+--- Ignores the field that names the line's writer, because a child may have the same name as a node.
 function M.contains_any(line, words)
+  line = line:gsub(" node=%S+$", ""):gsub(',"node":"[^"]*"}$', "")
   for _, word in ipairs(words) do
     if contains_word(line, word) then return true end
   end

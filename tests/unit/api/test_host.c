@@ -321,7 +321,7 @@ static void embedder_can_receive_the_log_lines(void **state)
             assert_non_null(strstr(seen.all, "warn|a line key=\"two words\""));
     }
     assert_non_null(strstr(seen.last, "\"text\":\"a line\""));
-    assert_non_null(strstr(seen.last, "\"key\":\"two words\"}"));
+    assert_non_null(strstr(seen.last, "\"key\":\"two words\",\"node\":\"local@127.0.0.1:0\"}"));
     assert_int_equal(seen.count, 2);
 }
 

@@ -47,6 +47,25 @@ static void close_log(struct fixture *f)
     close(f->pipe[0]);
 }
 
+static void a_line_names_its_node_and_keeps_numbers(void **state)
+{
+    (void)state;
+    static const char *const expected[] = {
+        "12:34:56.789 info  x ms=12 limit=infinity id=7 _node=b node=a@h:1\n",
+        "{\"time\":\"2023-11-15T12:34:56.789Z\",\"level\":\"info\",\"text\":\"x\",\"ms\":12,"
+        "\"limit\":\"infinity\",\"id\":\"7\",\"_node\":\"b\",\"node\":\"a@h:1\"}\n",
+    };
+    for (int json = 0; json < 2; json++) {
+        struct fixture f;
+        open_log(&f, LOG_INFO, json);
+        log_fd_set_node(&f.to, "a@h:1");
+        log_info(&f.log, "x", LOG_NUMBER("ms", "12"), LOG_NUMBER("limit", "infinity"), "id", "7", "node", "b",
+                 NULL);
+        assert_string_equal(written(&f), expected[json]);
+        close_log(&f);
+    }
+}
+
 static void a_line_has_time_level_text_and_fields(void **state)
 {
     (void)state;
@@ -135,8 +154,8 @@ static void truncated_json_becomes_a_string(void **state)
     struct buf out;
     buf_init(&out);
     memset(huge, '1', sizeof huge - 1);
-    assert_int_equal(log_format_line(&out, true, 0, LOG_INFO, "", &(struct log_field){"n", huge, true}, 1),
-                     0);
+    struct log_fd to = {.json = true, .env = &(struct env){.wall_ms = fixed_wall_ms}};
+    assert_int_equal(log_format_line(&out, &to, LOG_INFO, "", &(struct log_field){"n", huge, true}, 1), 0);
     assert_int_equal(buf_append_u8(&out, 0), 0);
     assert_non_null(strstr((const char *)out.data, "11...\"}"));
     buf_fini(&out);
@@ -260,6 +279,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_line_has_time_level_text_and_fields),
+        cmocka_unit_test(a_line_names_its_node_and_keeps_numbers),
         cmocka_unit_test(ambiguous_values_are_quoted),
         cmocka_unit_test(control_bytes_cannot_forge_a_second_line),
         cmocka_unit_test(utf8_passes_and_other_bytes_are_escaped),

@@ -256,6 +256,7 @@ function queries.log(params)
   end
   for i, line in ipairs(util.last(all, ROWS)) do
     lines[i] = require("dozor.json").decode(line)
+    lines[i].line = require("dozor.operate.history").readable(lines[i].line)
   end
   return { lines = lines, count = #all }
 end

@@ -5,7 +5,7 @@ local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
 local check = require "dozor.check"
 local cluster = require "dozor.cluster"
-local http = require "dozor.http"
+local http_client = require "dozor.runtime.http_client"
 local http_json = require "dozor.runtime.http_json"
 local json = require "dozor.json"
 local ports = require "dozor.runtime.ports"
@@ -286,15 +286,6 @@ end
 
 local REQUEST_OPTIONS = { "headers", "body", "json", "args", "timeout_ms" }
 
---- The responses that core/serve/response.c sends when a handler has not replied.
-local NOT_FOUND = { status = 404, body = "Not Found\n" }
-local CRASHED = { status = 500, body = "Internal Server Error\n" }
-local RESPONSE_TO_ERROR = {
-  unhandled_call = NOT_FOUND,
-  too_large = { status = 413, body = "Content Too Large\n" },
-  overloaded = { status = 503, body = "Service Unavailable\n" },
-}
-
 local function json_of(headers, body)
   local content_type = headers["content-type"]
   if type(content_type) == "table" or not http_json.is_json(content_type) then return nil end
@@ -302,36 +293,49 @@ local function json_of(headers, body)
   if ok then return value end
 end
 
---- Returns the request that `http_server` would pass to the behaviour.
-local function build_request(behavior, line, options)
-  local method, target = tostring(line):match "^(%u+) (/%S*)$"
-  if not method then check.fail("request", 'a method and a path, as in "GET /orders?after=7"', line) end
+--- Returns the bytes that a client would send.
+local function write_request(line, options)
+  if not tostring(line):find "^%u+ /%S*$" then
+    check.fail("request", 'a method and a path, as in "GET /orders?after=7"', line)
+  end
   if options.body ~= nil and (type(options.body) ~= "string" or options.json ~= nil) then
     check.fail("options.body", "a string, or omitted when options.json is set", options.body)
   end
-  local request = { method = method, headers = lower_headers(options.headers), body = options.body or "" }
+  local headers, body = http_client.read_headers(options.headers), options.body or ""
   if options.json ~= nil then
-    request.headers["content-type"] = request.headers["content-type"] or "application/json"
-    request.body = json.encode(options.json)
+    headers["content-type"] = headers["content-type"] or "application/json"
+    body = json.encode(options.json)
   end
-  local is_router = http_json.routers[behaviors.get(behavior).handle_call]
-  if not is_router then request.json = json_of(request.headers, request.body) end
-  return parse_target(request, target)
+  headers.host = headers.host or "127.0.0.1"
+  headers["content-length"] = body ~= "" and #body or nil
+  local lines =
+    { line:gsub("[\128-\255]", function(c) return ("%%%02X"):format(c:byte()) end) .. " HTTP/1.1" }
+  for _, name in ipairs(util.sorted_keys(headers)) do
+    lines[#lines + 1] = name .. ": " .. headers[name]
+  end
+  return table.concat(lines, "\r\n") .. "\r\n\r\n" .. body
 end
 
---- Converts a handler's reply to what a client of `http_server` would receive.
-local function client_response(reply, method)
-  if reply == nil then reply = http.response(NOT_FOUND) end
-  if type(reply) ~= "table" or reply[true] ~= "response" then reply = http.response { body = reply } end
-  local headers, body = lower_headers(reply.headers), reply.body
-  if body ~= nil then
-    local is_text = type(body) == "string"
-    local content_type = is_text and "text/plain; charset=utf-8" or "application/json"
-    headers["content-type"] = headers["content-type"] or content_type
-    body = is_text and body or core.json_encode_lossy(body)
+local function read_response(bytes)
+  local status, head, body = bytes:match "^HTTP/1%.1 (%d+)(.-)\r\n\r\n(.*)$"
+  local headers = http_client.parse_head(head)
+  for _, name in ipairs { "date", "connection", "content-length" } do -- the server's own
+    headers[name] = nil
   end
-  if method == "HEAD" or reply.status == 204 or reply.status == 304 then body = nil end
-  return { status = reply.status, headers = headers, body = body or "", json = json_of(headers, body) }
+  return { status = tonumber(status), headers = headers, body = body, json = json_of(headers, body) }
+end
+
+--- Passes a request to a new process. Returns the process, whether it has replied, and its reply or error.
+local function call_handler(behavior, message, options)
+  local args = util.append({}, options.args or {})
+  args[#args + 1] = { pid = process.self(), peer = "127.0.0.1:1" }
+  local connection = process.spawn(behavior, args)
+  local ok, reply = pcall(process.call, connection, message, options.timeout_ms or EVENTUALLY_MS)
+  if not ok and reply.code == "timeout" and not core.is_refusal(reply) then
+    process.kill(connection)
+    error(reply, 0)
+  end
+  return connection, ok, reply
 end
 
 --- Sends one request to a behaviour, as `http_server` would. See _meta/test.lua.
@@ -342,21 +346,15 @@ end
 function M.request(behavior, request, options)
   check.text("behavior", behavior)
   options = check.options("options", options, REQUEST_OPTIONS)
-  local message = build_request(behavior, request, options)
-  local args = util.append({}, options.args or {})
-  args[#args + 1] = { pid = process.self(), peer = "127.0.0.1:1" }
-  local connection = process.spawn(behavior, args)
-  local ok, reply = pcall(process.call, connection, message, options.timeout_ms or EVENTUALLY_MS)
-  if not ok and reply.code == "timeout" and not core.is_refusal(reply) then
-    process.kill(connection)
-    error(reply, 0)
-  end
-  if not ok then reply = http.response(RESPONSE_TO_ERROR[reply.code] or CRASHED) end
-  local is_open = type(reply) == "table"
-    and reply[true] == "response"
-    and (reply.stream or reply.status == 101)
+  local bytes = write_request(request, options)
+  local is_router = http_json.routers[behaviors.get(behavior).handle_call] == true
+  local function respond(ok, reply) return core.http_respond(bytes, is_router, core.pack(reply), not ok) end
+  local message, is_refusal = core.http_parse(bytes, is_router)
+  if is_refusal then return read_response((respond(true, message))) end
+  local connection, ok, reply = call_handler(behavior, message, options)
+  local response, is_open = respond(ok, reply)
   if not is_open then pcall(process.stop, connection) end -- it may have crashed
-  return client_response(reply, message.method)
+  return read_response(response)
 end
 
 return setmetatable(M, {

@@ -1,4 +1,5 @@
 --- http_routes_spec.lua - what dozor.http.routes does around a route: `before`, `errors` and the validation of bodies.
+--- Covers: core/vm/lib_http.c
 
 local dozor = require "dozor"
 
@@ -309,6 +310,7 @@ describe("test.request", function()
     ["GET /nothing"] = answering(),
     ["GET /created"] = answering(http.response { status = 201, headers = { Location = "/7" }, body = { id = 7 } }),
     ["GET /empty"] = answering(http.response { status = 204 }),
+    ["GET /upgrade"] = answering(http.response { status = 101 }),
     ["GET /gone"] = raising { code = "gone" },
     ["GET /crash"] = raising "a bug",
   } })
@@ -318,6 +320,10 @@ describe("test.request", function()
       { "spec_plain", "POST /", { json = { a = 1 } } },
       { "spec_routed", "POST /echo/a%2Fb?x=1&y=c+d", { json = { 1, 2 }, headers = { Key = "k" } } },
       { "spec_routed", "POST /echo/a", { body = "{", headers = { ["Content-Type"] = "application/json" } } },
+      { "spec_plain", "POST /", { body = "{", headers = { ["Content-Type"] = "application/json" } } },
+      { "spec_plain", "FETCH /" },
+      { "spec_routed", "POST /echo/a?=1&x", { json = {} } },
+      { "spec_routed", "GET /upgrade" },
       { "spec_routed", "PUT /text" },
       { "spec_routed", "HEAD /created" },
     }

@@ -837,6 +837,24 @@ function core.redact(text) end
 ---@return table
 function core.open_cjson() end
 
+-- ------------------------------------------------------------------- the HTTP server in tests: lib_http.c --
+
+---Parses a whole request as `http_server` does.
+---@param request string
+---@param skips_json boolean
+---@return any value the handler's message, or the response with which the server refuses the request
+---@return boolean is_refusal
+function core.http_parse(request, skips_json) end
+
+---Writes the response that `http_server` sends for a reply. A streamed body is not chunked.
+---@param request string
+---@param skips_json boolean
+---@param reply string the result of `core.pack`
+---@param has_failed boolean the reply is an error
+---@return string response
+---@return boolean is_open a stream or a WebSocket follows
+function core.http_respond(request, skips_json, reply, has_failed) end
+
 -- ----------------------------------------------------------------------------- cryptography: lib_crypto.c --
 
 ---`dozor.crypto.sha256`.

@@ -46,8 +46,8 @@ function test.crash_node(node_id) end
 ---Sends one request to a behaviour as `http_server` would, without a socket, and returns the response that a
 ---client would get. Each request has a new process, which is stopped afterwards. If that process crashes, the
 ---status is 500. After a streaming response the process keeps running, and its chunks arrive in the caller's
----mailbox. The server's own limits, such as `max_message_bytes`, do not apply, and WebSockets are not
----supported.
+---mailbox. The request is parsed, and may be refused, by the server's own code. The server's options, such as
+---`max_message_bytes`, do not apply, and WebSockets are not supported.
 ---
 ---Raises `timeout` and `bad_argument`. Also works in scripts run by `dozor sim`. Waits.
 ---@param behavior string the name that the server's option `behavior` has

@@ -68,6 +68,7 @@ local function read_headers(given)
   headers["content-length"] = nil -- libcurl computes it from the body
   return headers
 end
+M.read_headers = read_headers
 
 local function read_count(options, name, default)
   local value = options[name]
@@ -160,6 +161,7 @@ local function parse_head(head)
   end
   return headers
 end
+M.parse_head = parse_head
 
 --- The headers of a response whose body libcurl has already dechunked and decompressed.
 local function decoded_headers(request, status, head, body)

@@ -53,10 +53,18 @@ static int has_mail(lua_State *L)
     return 1;
 }
 
-/* describe_turn(code): reports the running turn of an owner's cast as that of this enum owner_code. */
+/* describe_turn(code, bytes): makes reports show the running turn of an owner's cast as that of this enum
+ * owner_code, with this encoded message. If memory runs out, they show no message. */
 static int describe_turn(lua_State *L)
 {
-    vm_state(L)->running->msg->code = (uint16_t)luaL_checkint(L, 1);
+    struct msg *m = vm_state(L)->running->msg;
+    size_t len;
+    const char *bytes = luaL_checklstring(L, 2, &len);
+    m->code = (uint16_t)luaL_checkint(L, 1);
+    blob_unref(m->blob);
+    m->blob = blob_new((const uint8_t *)bytes, len);
+    m->data = m->blob ? m->blob->data : m->bytes;
+    m->len = m->blob ? m->blob->len : 0;
     return 0;
 }
 

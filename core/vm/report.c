@@ -95,7 +95,7 @@ static void print_message(const struct co *co, char *out, size_t cap)
     out[0] = '\0';
     if (co && co->phase == PHASE_CALL)
         m = calls_find(&co->proc->calls, co->from, co->ref);
-    else if (m && co->phase == PHASE_CAST && m->code)
+    else if (m && co->phase == PHASE_CAST && m->code && !m->blob) /* see describe_turn */
         return;
     if (m && m->len)
         term_print_redacted(m->data, m->len, out, cap);

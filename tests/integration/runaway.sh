@@ -249,7 +249,23 @@ LUA
   ! says spin s3cret && ! says out s3cret || fail "the password is shown"
 }
 
+a_runaway_in_a_durable_message_is_reported_with_that_message() {
+  write spin.lua <<'LUA'
+local dozor = require "dozor"
+local function spin(job) while job.campaign do end end
+dozor.behaviors.register("spinner", { durable = true, init = function() return {} end, handle_cast = spin })
+dozor.supervisor.ensure { name = "top", child_template = { behavior = "spinner" } }
+dozor.enqueue(dozor.address("top", "a"), {})
+dozor.enqueue(dozor.address("top", "a"), { campaign = "winter", password = "s3cret" })
+dozor.sleep "infinity"
+LUA
+  start spin "$dozor" run --store memory --max-turn-ms 300 "$work/spin.lua"
+  wait_until 20 grep -q "runaway process killed child=top/a .*in=handle_cast .*winter" "$work/spin.log" || fail "the log lacks the message"
+  ! says spin s3cret || fail "the password is shown"
+}
+
 run_tests \
+  a_runaway_in_a_durable_message_is_reported_with_that_message \
   a_runaway_is_reported_with_its_message \
   eight_lost_workers_end_the_host_with_70 \
   runaway_script_exits_with_1 \

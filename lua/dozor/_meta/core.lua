@@ -254,7 +254,8 @@ function core.has_mail() end
 
 ---Makes reports describe the running turn, which must be that of an owner's cast, as an alarm or a message.
 ---@param code integer OWNER_TIMER or OWNER_DELIVER
-function core.describe_turn(code) end
+---@param bytes string the serialized message
+function core.describe_turn(code, bytes) end
 
 ---Appends a cast with the code OWNER_COMMIT to this process's mailbox, whatever the mailbox's limit is.
 function core.mark_backlog() end

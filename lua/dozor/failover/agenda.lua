@@ -16,7 +16,7 @@ local process = require "dozor.process"
 
 local M = {}
 
-local C = core.constants()
+local RESUME = core.constants().OWNER_RESUME
 local SLICE_MS = 10
 local NEVER = math.huge
 local now = core.now
@@ -52,7 +52,6 @@ end
 
 local function fire(owner, agenda, name)
   local is_retry = owner.alarms[name].tries
-  core.describe_turn(C.OWNER_TIMER)
   alarms.fire(owner, name)
   if is_retry then agenda.cutoff = nil end
 end
@@ -84,7 +83,6 @@ end
 --- is enough unless every page consists of messages that must be parked.
 local function run_slice(owner, agenda)
   local began, reads = now(), 0
-  core.describe_turn(C.OWNER_DELIVER)
   repeat
     local result = step(owner, agenda)
     if result == "read" then
@@ -110,7 +108,7 @@ local function work(owner)
     owner.agenda = nil
     owner.inbox = nil
   elseif core.has_mail() then
-    agenda.resume_timer = core.notify_owner(core.self(), C.OWNER_RESUME, math.max(took_ms, SLICE_MS))
+    agenda.resume_timer = core.notify_owner(core.self(), RESUME, math.max(took_ms, SLICE_MS))
   end
   if inbox.has_work(owner) then inbox.hint() end
   alarms.set_timer(owner)

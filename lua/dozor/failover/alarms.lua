@@ -108,6 +108,8 @@ end
 ---@param name string
 function M.fire(owner, name)
   local alarm, handle_info = owner.alarms[name], owner.class.behavior.handle_info
+  local message = { type = "alarm", name = name }
+  core.describe_turn(TIMER, core.pack(message))
   local firing = { name = name, retry = postponed(alarm) }
   local is_suspect = alarm.tries or alarm.at <= (owner.crashed_before or -1)
   if is_suspect or not handle_info then
@@ -124,7 +126,7 @@ function M.fire(owner, name)
   owner.alarms[name] = alarm.cron and scheduled(alarm.cron, alarm.zone)
   owner.has_new_alarms = true
   if owner.layout then core.hold_outgoing() end
-  local state = handle_info({ type = "alarm", name = name }, owner.state)
+  local state = handle_info(message, owner.state)
   if state ~= nil then commit.take_state(owner, state, "handle_info") end
   commit.commit_turn(owner)
 end

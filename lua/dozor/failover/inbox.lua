@@ -221,6 +221,7 @@ local function body_of(owner, message)
     if not whole then core.exit_as "superseded" end
     bytes = whole.body
   end
+  core.describe_turn(DELIVER, message.is_json and core.pack(bytes) or bytes)
   if message.is_json then return json.decode(bytes) end
   return core.unpack(bytes)
 end

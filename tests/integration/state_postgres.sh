@@ -29,6 +29,13 @@ hold() { # hold SQL: runs it in a transaction that stays open until `commit`
 }
 commit() { echo "COMMIT;" >&9; exec 9>&-; }
 
+# operate.lua URL PREFIX OPERATIONS: commits one batch, and prints its first result.
+write operate.lua <<'LUA'
+local engine = require("dozor.store.postgres").open { url = arg[1], prefix = arg[2] }
+io.stderr:write "connected\n"
+print("result: " .. tostring(engine:commit(assert(loadstring("return {" .. arg[3] .. "}"))())[1]))
+LUA
+
 counted_without_gaps() { grep "^$1 " "$work/counting.log" | awk '$2 != NR { exit 1 }' || fail "a count is missing, or came twice"; }
 
 database_leases_end_with_their_hosts() { leases_end_with_their_hosts "$POSTGRES" --store-prefix leases; }
@@ -295,11 +302,6 @@ LUA
 
 # The statistics date from when all messages had one receiver. auto_explain reports the buffers of each statement in a notice.
 scans_and_reads_take_few_buffers_whatever_the_tables_contain() {
-  write operate.lua <<'LUA'
-local engine = require("dozor.store.postgres").open { url = arg[1], prefix = "large" }
-io.stderr:write "connected\n"
-engine:commit(assert(loadstring("return {" .. arg[2] .. "}"))())
-LUA
   local rows="FROM generate_series(1, 30000) n" key="convert_to('s/' || n, 'UTF8')"
   ask "$("$dozor" state schema --store-prefix large)
     ALTER TABLE large_record SET (autovacuum_enabled = off); ALTER TABLE large_message SET (autovacuum_enabled = off);
@@ -311,7 +313,7 @@ LUA
   takes_fewer_buffers() { # takes_fewer_buffers LIMIT OPERATIONS
     local explain="-c auto_explain.log" buffers
     PGOPTIONS="-c session_preload_libraries=auto_explain ${explain}_min_duration=0 ${explain}_analyze=on ${explain}_buffers=on
-      ${explain}_level=notice" run 0 "$dozor" run "$work/operate.lua" "$POSTGRES" "$2"
+      ${explain}_level=notice" run 0 "$dozor" run "$work/operate.lua" "$POSTGRES" large "$2"
     buffers="$(sed '1,/^connected/d' "$work/err.log" | tr '=' ' ' | awk '/^  Buffers: shared/ { n += $4 + $6 } END { print n + 0 }')"
     [ "$buffers" -gt 0 ] && [ "$buffers" -lt "$1" ] || fail "$buffers buffers for $2"
   }
@@ -321,7 +323,43 @@ LUA
   takes_fewer_buffers 40 '{ "due_always_on", 0, 2, "s/9990" }'
 }
 
+# The synchronous standby does not exist, so only a commit with synchronous_commit = local returns.
+nothing_is_acknowledged_before_the_standby_has_it() {
+  local operate=("$dozor" run "$work/operate.lua" "$POSTGRES" waits) name waiting
+  local save='"save", lease = 1, token = 1, version = 1'
+  local -A repeats=(
+    [save]="{ $save, key = 'saved', requests = { 'id', 'reply' } }"
+    [reply]='{ "find_request", "saved", "id" }'
+    [enqueue]='{ "enqueue", "saved", "message", "body", "id", 0 }'
+    [erase]='{ "erase", "erased", 1, 1 }'
+  )
+  standbys() { ask "ALTER SYSTEM SET synchronous_standby_names = '$1'" && ask "SELECT pg_reload_conf()" >/dev/null; }
+  waiters() { ask "SELECT $1 FROM pg_stat_activity WHERE wait_event = 'SyncRep'"; }
+  has_waiters() { [ "$(waiters "count(*)")" = "$1" ]; }
+  ask "$("$dozor" state schema --store-prefix waits)
+    INSERT INTO waits_record (key, lease, token) SELECT key::bytea, 1, 1 FROM unnest('{saved, erased, cancelled}'::text[]) key;
+    SELECT setval('waits_token', 1)" >/dev/null
+  standbys absent
+  PGOPTIONS="-c synchronous_commit=local" run 0 "${operate[@]}" "${repeats[save]}, ${repeats[enqueue]}, ${repeats[erase]}"
+  PGOPTIONS="-c client_min_messages=error" start cancelled "${operate[@]}" "{ $save, key = 'cancelled' }"
+  wait_until 20 has_waiters 1 || fail "a save does not wait for the standby"
+  waiting="$(waiters pid)"
+  ask "SELECT pg_cancel_backend($waiting)" >/dev/null
+  wait_until 20 has_ended "$waiting" && wait_until 20 has_waiters 1 || fail "a cancelled wait is not repeated"
+  says cancelled result && fail "a save is acknowledged after a cancelled wait"
+  for name in "${!repeats[@]}"; do start "$name" "${operate[@]}" "${repeats[$name]}"; done
+  wait_until 20 has_waiters 5 || fail "a repeat does not wait for the standby"
+  run 0 "${operate[@]}" '{ "find_request", "saved", "new id" }'
+  expect out "result: false"
+  standbys ""
+  for name in cancelled save enqueue erase; do
+    wait_until 20 says "$name" "result: true" || fail "$name is not acknowledged"
+  done
+  wait_until 20 says reply "result: reply" || fail "the reply is not found"
+}
+
 run_tests \
+  nothing_is_acknowledged_before_the_standby_has_it \
   database_leases_end_with_their_hosts \
   a_lease_is_not_renewed_on_another_timeline \
   locked_row_blocks_only_its_own_process_even_with_a_new_agent \

@@ -13,6 +13,9 @@ void PQfinish(PGconn *);
 int PQstatus(const PGconn *);
 char *PQerrorMessage(const PGconn *);
 int PQbackendPID(PGconn *);
+typedef void (*PQnoticeReceiver)(void *, const PGresult *);
+PQnoticeReceiver PQsetNoticeReceiver(PGconn *, PQnoticeReceiver, void *);
+char *PQresultErrorMessage(const PGresult *);
 int PQsendPrepare(PGconn *, const char *, const char *, int, const unsigned *);
 int PQsendQueryPrepared(PGconn *, const char *, int, const char *const *, const int *, const int *, int);
 int PQsendQueryParams(PGconn *, const char *, int, const unsigned *, const char *const *, const int *,
@@ -64,6 +67,7 @@ local M = {
   -- field codes for PQresultErrorField
   DIAG_SQLSTATE = ("C"):byte(),
   DIAG_MESSAGE_PRIMARY = ("M"):byte(),
+  DIAG_SOURCE_FUNCTION = ("R"):byte(),
 }
 
 local RTLD_LAZY = 1

@@ -70,7 +70,7 @@
 --- The other engines run on the caller's machine.
 ---
 --- Every operation can be repeated safely; the repeat of a successful claim is refused, and its caller looks
---- the record up again.
+--- the record up again. The result of a repeat, and a reply from `find_request`, are as durable as a write.
 ---
 --- A lease has an `id`, an opaque `holder`, a renewal counter `beat`, and `cut`, the ids of the leases whose
 --- holders it cannot reach.

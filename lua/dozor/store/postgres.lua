@@ -39,7 +39,7 @@ local ORDER = {
   "count_messages",
 }
 --- A lost claim would give a record two owners, so only these may use the server's asynchronous commit.
-local FOLLOWS_SERVER = { save = true, set_reply = true, enqueue = true }
+local FOLLOWS_SERVER = util.set_of { "save", "has_version", "find_request", "set_reply", "enqueue" }
 local IS_LAZY = { insert = true, locked = true, locked_messages = true } -- the claim flushes the insert
 local CHANGES_NO_RECORD = { set_reply = true, enqueue = true, locked_messages = true }
 local NO_RECORD = { token = 0, lease = false, mark = false }
@@ -194,7 +194,7 @@ local function keyed_transaction(self, name, page)
   local compiled = self.keyed[name]
   local statement = compiled and add_arrays({ compiled.sql }, compiled.columns, page)
     or save_statement(self, page)
-  if common.READS[name] or name == "has_version" then
+  if common.READS[name] and name ~= "find_request" then -- that one writes if it finds a reply; see $CONFIRM
     return { { self.settings.scan }, statement, is_frequent = true }
   end
   return { { self.settings.write, commit_mode(self, name) }, statement, is_frequent = true }

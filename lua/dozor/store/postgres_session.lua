@@ -122,6 +122,23 @@ end
 
 local function fail(self) error(failure(ffi.string(lib.PQerrorMessage(self.connection))), 0) end
 
+--- The server reports a commit as successful although its wait for the synchronous standby was cancelled, and
+--- only adds a warning. The warning is recognized by its origin, because its text may be translated.
+local STANDBY_WAIT = "SyncRepWaitForLSN"
+local cancelled_wait -- the text of that warning, until the next connection
+local notice_receiver -- `on_notice` as a C function
+
+local function on_notice(_, notice)
+  io.stderr:write(ffi.string(lib.PQresultErrorMessage(notice)))
+  local origin = lib.PQresultErrorField(notice, libpq.DIAG_SOURCE_FUNCTION)
+  if origin == nil or ffi.string(origin) ~= STANDBY_WAIT then return end
+  cancelled_wait = ffi.string(lib.PQresultErrorField(notice, libpq.DIAG_MESSAGE_PRIMARY))
+end
+
+--- PQgetResult may call `on_notice`, and LuaJIT allows no callbacks from compiled code.
+local function next_result(self) return (lib.PQgetResult(self.connection)) end
+jit.off(next_result)
+
 --- Rejects a malformed URL before libpq can leak its password in an error message. libpq quotes the parts of
 --- a URL that it cannot parse, and mistakes parts of a password with an @ or a / for the host, the port or
 --- the database.
@@ -142,6 +159,7 @@ function M.new(url)
   local loaded, err = libpq.load()
   if not loaded then error({ message = err, fatal = true }, 0) end
   lib = loaded
+  notice_receiver = notice_receiver or ffi.cast("PQnoticeReceiver", on_notice)
   check_url(url)
   return setmetatable({ url = url }, M)
 end
@@ -205,6 +223,8 @@ function M:connect(server)
   self.connection = lib.PQconnectdbParams(libpq.strings(names), libpq.strings(values), 1)
   if lib.PQstatus(self.connection) ~= libpq.CONNECTION_OK then fail(self) end
   if lib.PQenterPipelineMode(self.connection) == 0 then fail(self) end
+  lib.PQsetNoticeReceiver(self.connection, notice_receiver, nil)
+  cancelled_wait = nil
   self.prepared = nil
   local rows = self:run { { "SELECT pg_backend_pid()::bigint AS pid" } }
   local is_direct = rows[1] and rows[1].pid == lib.PQbackendPID(self.connection) -- a pooler invents a pid
@@ -235,7 +255,7 @@ end
 
 --- Returns the rows or the error of the next statement, or nil if the statement was skipped after an error.
 local function receive(self)
-  local result = lib.PQgetResult(self.connection)
+  local result = next_result(self)
   if result == nil then fail(self) end
   local status, outcome = lib.PQresultStatus(result), nil
   if status == libpq.TUPLES_OK or status == libpq.COMMAND_OK then
@@ -250,7 +270,7 @@ local function receive(self)
     outcome.sqlstate = ffi.string(state)
   end
   lib.PQclear(result)
-  lib.PQclear(lib.PQgetResult(self.connection)) -- NULL ends each statement's results
+  lib.PQclear(next_result(self)) -- NULL ends each statement's results
   return outcome
 end
 
@@ -264,10 +284,14 @@ local function receive_transaction(self, count)
   for _ = 1, count do
     outcome = receive(self) or outcome
   end
-  local result = lib.PQgetResult(self.connection) -- any result but PIPELINE_SYNC means a failed commit
+  local result = next_result(self) -- any result but PIPELINE_SYNC means a failed commit
   local status = lib.PQresultStatus(result)
   lib.PQclear(result)
   if status ~= libpq.PIPELINE_SYNC then fail(self) end
+  if cancelled_wait then -- treated like a connection that was lost during the commit
+    self:close()
+    error(failure(cancelled_wait), 0)
+  end
   return outcome
 end
 

@@ -4,6 +4,10 @@
 --- writes returns at most 2 KB, which fits in the server's send buffer. The server therefore commits before
 --- it sends anything, and a node that has lost its network holds no locks. Statements always use an index to
 --- find their rows, whatever the statistics say, because a table can fill long before it is analysed.
+---
+--- A visible row is not always durable: its commit may have been interrupted while it waited for the disk or
+--- for a synchronous standby. A statement whose result acknowledges a row that it has only found therefore
+--- evaluates $CONFIRM. That is a write, so its commit waits until everything before it is durable.
 
 local common = require "dozor.store.operations"
 local query_sql = require "dozor.store.query_sql"
@@ -129,7 +133,7 @@ M.INDEX_STATE =
 --- Transaction-local settings, which are sent before a statement.
 M.SETTINGS = {
   --- $1: "flush" if the commit must reach the disk, whatever the server's default is; "lazy" if it need not.
-  write = [[SELECT set_config('lock_timeout', '250', true), $INDEXES_ONLY, CASE $1::text
+  write = [[SELECT set_config('lock_timeout', '250', true), $INDEXES_ONLY, $SEND_WARNINGS, CASE $1::text
     WHEN 'flush' THEN $FLUSH WHEN 'lazy' THEN set_config('synchronous_commit', 'off', true) END]],
   scan = "SELECT $INDEXES_ONLY",
   query = "SELECT set_config('statement_timeout', $1::text, true), set_config('jit', 'off', true)",
@@ -146,6 +150,11 @@ M.FRAGMENTS = {
     set_config('enable_sort', 'off', true), set_config('jit', 'off', true)]],
   FLUSH = [[CASE WHEN current_setting('synchronous_commit') = 'off'
     THEN set_config('synchronous_commit', 'on', true) END]],
+  --- postgres_session.lua needs the warning about a commit that has not waited for the standby.
+  SEND_WARNINGS = [[CASE WHEN current_setting('client_min_messages') = 'error'
+    THEN set_config('client_min_messages', 'warning', true) END]],
+  --- Always true. A shared row lock is written to the log, but leaves no dead row and blocks no other node.
+  CONFIRM = "((SELECT count(*) FROM (SELECT FROM dozor_store FOR KEY SHARE) locked) >= 0)",
   HELD = "r.key = n.key AND r.lease = n.lease AND r.token = n.token",
   POSITIONS = "string_agg(int2send(position::smallint), '') AS positions",
   LEASE = "(SELECT l.id FROM dozor_lease l WHERE l.id = r.lease)",
@@ -189,7 +198,7 @@ M.KEYED = {
   },
   find_request = {
     columns = "key:bytes id:bytes max_bytes:integer",
-    sql = [[SELECT position, found.* FROM $ARGUMENTS,
+    sql = [[SELECT position, found.*, $CONFIRM AS is_confirmed FROM $ARGUMENTS,
       LATERAL (SELECT CASE WHEN length(reply) > max_bytes THEN '' ELSE reply END AS reply
         FROM dozor_request q WHERE q.key = n.key AND q.id = n.id LIMIT 1) found]],
   },
@@ -247,16 +256,17 @@ M.KEYED = {
   --- Tells a save that was repeated from one that was rejected.
   has_version = {
     columns = ".key:bytes .lease:integer .token:integer .version:integer",
-    sql = [[SELECT $POSITIONS FROM $ARGUMENTS
+    sql = [[SELECT $POSITIONS, $CONFIRM AS is_confirmed FROM $ARGUMENTS
       WHERE EXISTS (SELECT FROM dozor_record r WHERE $HELD AND r.version = n.version OFFSET 0)]],
   },
   enqueue = {
     columns = "key:bytes id:bytes body:bytes request_id:bytes",
     sql = [[WITH noted AS (INSERT INTO dozor_request
         SELECT decode('00', 'hex') || key, request_id, $NOW_MS + $KEEP_IDS_MS, id FROM $ARGUMENTS
-        ON CONFLICT DO NOTHING RETURNING reply)
-      INSERT INTO dozor_message (receiver, sender, id, body) SELECT key, id, id, body FROM $ARGUMENTS
-        WHERE (id IN (SELECT reply FROM noted)) IS TRUE]],
+        ON CONFLICT DO NOTHING RETURNING reply),
+      added AS (INSERT INTO dozor_message (receiver, sender, id, body) SELECT key, id, id, body
+        FROM $ARGUMENTS WHERE (id IN (SELECT reply FROM noted)) IS TRUE)
+      SELECT EXISTS (SELECT FROM noted) OR $CONFIRM AS is_confirmed]],
   },
   set_reply = {
     columns = "key:bytes id:bytes reply:bytes",
@@ -284,7 +294,8 @@ M.KEYED = {
     sql = [[WITH erased AS (DELETE FROM dozor_record r USING $ARGUMENTS
         WHERE $HELD RETURNING position, n.key),
       ids AS (DELETE FROM dozor_request q USING erased WHERE q.key = erased.key)
-      SELECT $POSITIONS FROM (SELECT position FROM erased UNION ALL SELECT position FROM $ARGUMENTS
+      SELECT $POSITIONS, EXISTS (SELECT FROM erased) OR $CONFIRM AS is_confirmed
+      FROM (SELECT position FROM erased UNION ALL SELECT position FROM $ARGUMENTS
         WHERE NOT EXISTS (SELECT FROM dozor_record r WHERE r.key = n.key OFFSET 0)) gone]],
   },
   --- Finds the records that another session has locked.

@@ -358,7 +358,23 @@ nothing_is_acknowledged_before_the_standby_has_it() {
   wait_until 20 says reply "result: reply" || fail "the reply is not found"
 }
 
+a_server_that_hides_its_timeline_is_used_with_one_warning() {
+  local url="${POSTGRES/\/postgres\?//hidden?}"
+  ask "CREATE ROLE guest LOGIN" && ask "CREATE DATABASE hidden OWNER guest"
+  psql -q "$url" -c "REVOKE EXECUTE ON FUNCTION pg_current_wal_lsn() FROM PUBLIC"
+  POSTGRES="${url/dozor@/guest@}" counting dozor
+  kill -9 $(agents_of "$host")
+  goes_on counting || fail "it does not go on"
+  [ "$(grep -c "timeline cannot be read" "$work/counting.log")" = 1 ] || fail "there is not one warning"
+  psql -q "$url" -c "ALTER FUNCTION pg_current_wal_lsn RENAME TO replaced;
+    CREATE FUNCTION pg_catalog.pg_current_wal_lsn() RETURNS pg_lsn LANGUAGE plpgsql AS
+      'BEGIN RAISE object_not_in_prerequisite_state; END'"
+  run 0 "$dozor" run --store "$url" "$work/orders.lua"
+  expect err "timeline cannot be read"
+}
+
 run_tests \
+  a_server_that_hides_its_timeline_is_used_with_one_warning \
   nothing_is_acknowledged_before_the_standby_has_it \
   database_leases_end_with_their_hosts \
   a_lease_is_not_renewed_on_another_timeline \

@@ -78,7 +78,7 @@
 ---   enter(id, holder, alone)          true. `alone` first deletes all other leases
 ---   renew(id, holder, cut)            { renewed, leases = { { id, holder, beat, cut }, ... } }, by id. With
 ---                                     id false it only reads. The renewed lease may show its old values.
----                                     PostgreSQL adds the server's `timeline`
+---                                     PostgreSQL adds the server's `timeline`, if the server reveals it
 ---   expire(id, beat)                  deletes the lease if its counter is still `beat`; true if it did
 ---   leave(id)                         true
 

@@ -14,6 +14,7 @@ local M = {}
 M.__index = M
 
 local UNDEFINED_TABLE, NOT_ALLOWED, CANCELLED = "42P01", "42501", "57014"
+local WRONG_STATE = "55000"
 local CONFLICTS = { ["55P03"] = true, ["40P01"] = true, ["40001"] = true } -- lock timeout, deadlock, snapshot
 local CONFLICTS_MS = 2000 -- conflicts that last longer are reported as a failure
 --- The classes of errors that one operation's data can cause: a bad value, a constraint, a limit, a trigger.
@@ -66,9 +67,10 @@ local function compile_arguments(description, offset)
   return columns, text:format(table.concat(arrays, ", "), table.concat(names, ", "))
 end
 
-local function compile_keyed(statement, prefix)
+local function compile_keyed(statement, prefix, own)
   local columns, arguments = compile_arguments(statement.columns, 0)
-  return { sql = expand(statement.sql, prefix, { ARGUMENTS = arguments }), columns = columns }
+  local text = expand(statement.sql, prefix, util.merge({ ARGUMENTS = arguments }, own))
+  return { sql = text, columns = columns }
 end
 
 --- Compiles the statement for saves that have the fields in the set `fields`.
@@ -89,10 +91,10 @@ local function compile_save(fields, prefix)
   return { sql = expand(sql.SAVE.sql, prefix, pieces), columns = columns, parts = parts }
 end
 
-local function compile_all(statements, compile, prefix)
+local function compile_all(statements, compile, prefix, own)
   local compiled = {}
   for name, statement in pairs(statements) do
-    compiled[name] = compile(statement, prefix)
+    compiled[name] = compile(statement, prefix, own)
   end
   return compiled
 end
@@ -591,26 +593,43 @@ local function create_tables(self)
   transact(self, transaction)
 end
 
---- Switches to the writable server with the latest timeline, and returns its row of the store's table. This
---- is needed because an old primary may still accept writes after a standby was promoted, and libpq picks the
---- first writable server.
-local function find_latest_server(self, store, read_store)
+--- Sets `self.timeline`, or clears it if the server refuses to reveal it, and compiles the statements that
+--- depend on it. Some servers refuse with the same code as a standby does.
+local function learn_timeline(self)
+  local outcome = self.session:run { { expand(sql.TIMELINE, self.prefix) } }
+  local is_refused = outcome.is_permanent
+    or outcome.sqlstate == WRONG_STATE and not transact(self, { { sql.IS_STANDBY } })[1].is_standby
+  local is_news = not self.id or self.timeline
+  if is_refused and is_news and not self.role then
+    local text = "the server's timeline cannot be read, so dozor cannot tell an old primary from a new one (%s)\n"
+    io.stderr:write(text:format(outcome.message))
+  end
+  self.timeline = not is_refused and rows_or_raise(outcome)[1].timeline
+  local own = util.merge({}, is_refused and sql.WITHOUT_TIMELINES or {})
+  self.keyed = compile_all(sql.KEYED, compile_keyed, self.prefix, own)
+  self.single = compile_all(sql.SINGLE, expand, self.prefix, own)
+end
+
+local function is_on_old_timeline(self) return self.timeline and self.timeline < self.min_timeline end
+
+--- Switches to the writable server that has this store and the latest timeline. This is needed because an old
+--- primary may still accept writes after a standby was promoted, and libpq picks the first writable server.
+local function find_latest_server(self, store_id)
   for _, server in ipairs(self.session:later_servers()) do
     local other = session.new(self.session.url)
-    local ok, rows = pcall(function()
+    local function read(text) return rows_or_raise(other:run { { expand(text, self.prefix) } })[1] end
+    local ok, timeline = pcall(function()
       other:connect(server)
-      return other:run(read_store)
+      return read(sql.STORE).id == store_id and read(sql.TIMELINE).timeline
     end)
-    local found = ok and rows[1]
-    if found and found.id == store.id and found.timeline > store.timeline then
+    if ok and timeline and timeline > self.timeline then
       local previous = self.session
       self.session = other
       other = previous
-      store = found
+      self.timeline = timeline
     end
     other:close()
   end
-  return store
 end
 
 --- Connects and checks the store. Missing tables are created only if this host has not used the store before.
@@ -626,20 +645,20 @@ local function connect(self)
   local store = rows_or_raise(outcome)[1] or {}
   common.check_format("PostgreSQL", store.format)
   common.check_id("PostgreSQL", store.id, self.id)
-  store = find_latest_server(self, store, read_store)
-  if store.timeline < self.min_timeline then
+  learn_timeline(self)
+  if self.timeline then find_latest_server(self, store.id) end
+  if is_on_old_timeline(self) then
     local text = "PostgreSQL: the server is on timeline %d, but the cluster has moved on to timeline %d; "
       .. "stop the old primary, and make sure that the URL leads to the new one"
-    error({ message = text:format(store.timeline, self.min_timeline), fatal = false }, 0)
+    error({ message = text:format(self.timeline, self.min_timeline), fatal = false }, 0)
   end
   if not store.has_function and not self.id then -- fails if the role may not create functions
     local create = expand(sql.ENQUEUE_FUNCTION, self.prefix)
     self.session:run { { expand(sql.SCHEMA_LOCK, self.prefix) }, { create } }
   end
   self.id = store.id
-  self.timeline = store.timeline
   self.is_ready = true
-  if self.on_connect then self.on_connect() end
+  if self.on_connect and self.timeline then self.on_connect() end
 end
 
 --- Opens the engine and tries to connect. Raises only fatal errors; if the database is down, each commit
@@ -650,11 +669,10 @@ function M.open(settings)
   local self = setmetatable({
     session = session.new(settings.url),
     prefix = prefix,
+    role = settings.role,
     flush = settings.flush,
     id = settings.id,
     min_timeline = settings.timeline or 0,
-    keyed = compile_all(sql.KEYED, compile_keyed, prefix),
-    single = compile_all(sql.SINGLE, expand, prefix),
     settings = compile_all(sql.SETTINGS, expand, prefix),
     raise_token = expand(sql.RAISE_TOKEN, prefix),
     saves = {},
@@ -678,7 +696,7 @@ function M:commit(batch)
     operation.place = place
   end
   self.min_timeline = math.max(self.min_timeline, batch[1].timeline or 0)
-  local is_current = self.is_ready and self.timeline >= self.min_timeline
+  local is_current = self.is_ready and not is_on_old_timeline(self)
   if is_current and pcall(apply, self, batch, results) then return results end
   self.is_ready = false
   connect(self)

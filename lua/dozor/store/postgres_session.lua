@@ -8,6 +8,7 @@ local buffer = require "string.buffer"
 local libpq = require "dozor.runtime.libpq"
 local new_table = require "table.new"
 local posix = require "dozor.store.posix"
+local util = require "dozor.runtime.util"
 
 local M = {}
 M.__index = M
@@ -118,6 +119,18 @@ end
 
 local function failure(text, fatal)
   return { message = "PostgreSQL: " .. text:gsub("%s+", " "):gsub(" $", ""), fatal = fatal or false }
+end
+
+--- The errors that may pass by themselves, by class: a lost connection, a server that is read-only, starting,
+--- stopping or short of resources, a conflict with another session, and an I/O error.
+local TRANSIENT = util.set_of { "08", "25", "40", "53", "55", "57", "58" }
+local CONFIGURED_LIMIT = "53400"
+
+local function server_failure(text, sqlstate)
+  local outcome = failure(text)
+  outcome.sqlstate = sqlstate
+  outcome.is_permanent = not TRANSIENT[sqlstate:sub(1, 2)] or sqlstate == CONFIGURED_LIMIT
+  return outcome
 end
 
 local function fail(self) error(failure(ffi.string(lib.PQerrorMessage(self.connection))), 0) end
@@ -266,8 +279,8 @@ local function receive(self)
       lib.PQclear(result)
       fail(self)
     end
-    outcome = failure(ffi.string(lib.PQresultErrorField(result, libpq.DIAG_MESSAGE_PRIMARY)))
-    outcome.sqlstate = ffi.string(state)
+    local text = ffi.string(lib.PQresultErrorField(result, libpq.DIAG_MESSAGE_PRIMARY))
+    outcome = server_failure(text, ffi.string(state))
   end
   lib.PQclear(result)
   lib.PQclear(next_result(self)) -- NULL ends each statement's results
@@ -305,7 +318,7 @@ end
 --- Runs statements in one transaction. A statement is a list of its SQL and its parameters. If this function
 --- raises, the session must reconnect.
 ---@param transaction (string|false)[][]
----@return table outcome the rows of the last statement, or { message =, sqlstate = }
+---@return table outcome the rows of the last statement, or { message =, sqlstate =, is_permanent = }
 function M:run(transaction)
   send_transaction(self, transaction)
   return receive_transaction(self, #transaction)

@@ -118,8 +118,13 @@ M.SCHEMA_LOCK = [[SELECT pg_advisory_xact_lock(hashtext('dozor_store'))::text,
 
 M.ENCODING = "SELECT current_setting('server_encoding') AS name"
 
-M.STORE = [[SELECT format, id, $TIMELINE_NUMBER AS timeline,
-  to_regproc('dozor_enqueue') IS NOT NULL AS has_function FROM dozor_store]]
+M.STORE = "SELECT format, id, to_regproc('dozor_enqueue') IS NOT NULL AS has_function FROM dozor_store"
+
+M.TIMELINE = "SELECT $TIMELINE_NUMBER AS timeline"
+M.IS_STANDBY = "SELECT pg_is_in_recovery() AS is_standby"
+
+--- The fragments for a server that refuses the functions in $TIMELINE.
+M.WITHOUT_TIMELINES = { TIMELINE = "''::text", TIMELINE_NUMBER = "NULL::bigint", FIRST_TOKEN = "0::bigint" }
 
 --- Makes all later tokens greater than $1. The margin keeps this from undoing a concurrent nextval().
 M.RAISE_TOKEN = "SELECT setval('dozor_token', $1::bigint + 1000000) FROM dozor_token WHERE last_value <= $1"
@@ -162,6 +167,7 @@ M.FRAGMENTS = {
   NOW_MS = "(SELECT (extract(epoch FROM now()) * 1000)::bigint)",
   TIMELINE = "left(pg_walfile_name(pg_current_wal_lsn()), 8)",
   TIMELINE_NUMBER = "('x' || $TIMELINE)::bit(32)::bigint",
+  FIRST_TOKEN = "(least($TIMELINE_NUMBER, 8191) - 1) << 40",
   IS_SAVED = "(key IN (SELECT key FROM saved)) IS TRUE",
   IN_LANE = "attempts IS NOT NULL",
   IS_HEAD = "retry_at IS NOT NULL",
@@ -246,8 +252,7 @@ M.KEYED = {
   --- the leases: its snapshot may be older than the lease that it would take the record from.
   claim = {
     columns = "key:bytes lease:integer token:integer",
-    sql = [[WITH next AS MATERIALIZED (SELECT nextval('dozor_token') AS token,
-        (least($TIMELINE_NUMBER, 8191) - 1) << 40 AS floor),
+    sql = [[WITH next AS MATERIALIZED (SELECT nextval('dozor_token') AS token, $FIRST_TOKEN AS floor),
       claimed AS (UPDATE dozor_record r SET lease = n.lease, token = (SELECT token FROM next) FROM $ARGUMENTS
         WHERE r.key = n.key AND r.token = n.token AND n.token < (SELECT token FROM next WHERE token > floor)
         RETURNING position)

@@ -204,7 +204,28 @@ LUA
   gets ann '{ "first", "second" }'
 }
 
+the_sql_function_writes_to_the_store_in_its_own_schema() {
+  opens_store() { run 0 "$dozor" run --store "${POSTGRES/dozor@/$1@}" --store-prefix own /dev/stdin <<<'require("dozor.store.client").store_id()'; }
+  billing_enqueues() { run 0 psql "${POSTGRES/dozor@/billing@}" -c "SELECT \"Shop\".own_enqueue('boxes', 'ann', '1', '$1')"; }
+  ask 'CREATE ROLE "Shop" LOGIN; CREATE ROLE billing LOGIN; CREATE SCHEMA AUTHORIZATION "Shop"; CREATE SCHEMA AUTHORIZATION billing'
+  opens_store Shop
+  opens_store billing
+  ask 'GRANT USAGE ON SCHEMA "Shop" TO billing; GRANT INSERT ON "Shop".own_message, "Shop".own_request TO billing'
+  billing_enqueues first
+  ask 'ALTER FUNCTION "Shop".own_enqueue SET search_path = "$user", public' # as version 0.2 has created it
+  opens_store Shop
+  billing_enqueues second
+  is "2|0" 'SELECT (SELECT count(*) FROM "Shop".own_message), count(*) FROM billing.own_message' || fail "a message is misdirected"
+  ask 'ALTER FUNCTION "Shop".own_enqueue OWNER TO dozor'
+  opens_store Shop
+  says err "out of date" && fail "a current function is reported"
+  ask 'ALTER FUNCTION "Shop".own_enqueue RESET search_path'
+  opens_store Shop
+  expect err "own_enqueue is missing or out of date"
+}
+
 run_tests \
+  the_sql_function_writes_to_the_store_in_its_own_schema \
   a_save_that_commits_during_a_backlog_keeps_its_order \
   sql_messages_are_delivered_after_their_commit_in_any_order \
   a_late_message_degrades_the_status_and_a_large_backlog_hides_no_failure \

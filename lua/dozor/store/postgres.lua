@@ -632,6 +632,19 @@ local function find_latest_server(self, store_id)
   end
 end
 
+--- `pg_dump --table` omits functions, an earlier version may have created another one, and a schema can be
+--- renamed.
+local function repair_function(self)
+  local check = { expand(sql.HAS_ENQUEUE_FUNCTION, self.prefix), expand(sql.ENQUEUE_BODY, self.prefix) }
+  if transact(self, { check })[1].is_current then return end
+  local create = { expand(sql.ENQUEUE_FUNCTION, self.prefix) }
+  local outcome = self.session:run { { expand(sql.SCHEMA_LOCK, self.prefix) }, create }
+  if not outcome.is_permanent then return rows_or_raise(outcome) end
+  local text = "the SQL function %s_enqueue is missing or out of date; "
+    .. "ask an administrator to run `dozor state schema | psql` (%s)\n"
+  io.stderr:write(text:format(self.prefix, outcome.message))
+end
+
 --- Connects and checks the store. Missing tables are created only if this host has not used the store before.
 local function connect(self)
   self.session:connect()
@@ -652,10 +665,7 @@ local function connect(self)
       .. "stop the old primary, and make sure that the URL leads to the new one"
     error({ message = text:format(self.timeline, self.min_timeline), fatal = false }, 0)
   end
-  if not store.has_function and not self.id then -- fails if the role may not create functions
-    local create = expand(sql.ENQUEUE_FUNCTION, self.prefix)
-    self.session:run { { expand(sql.SCHEMA_LOCK, self.prefix) }, { create } }
-  end
+  if not self.id and not self.role then repair_function(self) end
   self.id = store.id
   self.is_ready = true
   if self.on_connect and self.timeline then self.on_connect() end

@@ -14,9 +14,8 @@ local query_sql = require "dozor.store.query_sql"
 
 local M = {}
 
---- `pg_dump --table` omits functions, so a host creates this one whenever it is missing.
-M.ENQUEUE_FUNCTION = [[CREATE OR REPLACE FUNCTION dozor_enqueue(supervisor text, child_id text, message jsonb,
-    request_id text DEFAULT NULL) RETURNS void LANGUAGE plpgsql SET search_path FROM CURRENT AS $$
+--- The body of `dozor_enqueue`.
+M.ENQUEUE_BODY = [[
   DECLARE
     receiver_key bytea := convert_to(replace(replace(supervisor, '%', '%25'), '/', '%2F') || '/'
       || replace(replace(child_id, '%', '%25'), '/', '%2F'), 'UTF8');
@@ -38,7 +37,23 @@ M.ENQUEUE_FUNCTION = [[CREATE OR REPLACE FUNCTION dozor_enqueue(supervisor text,
     END IF;
     INSERT INTO dozor_message (receiver, sender, id, is_json, body)
       VALUES (receiver_key, message_id, message_id, true, convert_to(message::text, 'UTF8'));
-  END $$]]
+  END]]
+
+--- Creates the function in the schema of the tables, and makes that schema its search path. The creator's own
+--- path would not do, because "$user" in it means another schema for each caller.
+M.ENQUEUE_FUNCTION = [[DO $do$ DECLARE own_path text := current_setting('search_path');
+  BEGIN
+    PERFORM set_config('search_path', relnamespace::regnamespace || ', pg_temp', true) FROM $MESSAGE_TABLE;
+    CREATE OR REPLACE FUNCTION dozor_enqueue(supervisor text, child_id text, message jsonb,
+      request_id text DEFAULT NULL) RETURNS void LANGUAGE plpgsql SET search_path FROM CURRENT
+      AS $body$]] .. M.ENQUEUE_BODY .. [[$body$;
+    PERFORM set_config('search_path', own_path, true);
+  END $do$]]
+
+--- $1 is the function's body.
+M.HAS_ENQUEUE_FUNCTION = [[SELECT EXISTS (SELECT FROM pg_proc, $MESSAGE_TABLE AND pronamespace = relnamespace
+  AND proname = 'dozor_enqueue' AND prosrc = $1::text
+  AND 'search_path=' || relnamespace::regnamespace || ', pg_temp' = ANY (proconfig)) AS is_current]]
 
 --- `dozor state schema` prints these statements for administrators who create the tables themselves.
 M.SCHEMA = {
@@ -118,7 +133,7 @@ M.SCHEMA_LOCK = [[SELECT pg_advisory_xact_lock(hashtext('dozor_store'))::text,
 
 M.ENCODING = "SELECT current_setting('server_encoding') AS name"
 
-M.STORE = "SELECT format, id, to_regproc('dozor_enqueue') IS NOT NULL AS has_function FROM dozor_store"
+M.STORE = "SELECT format, id FROM dozor_store"
 
 M.TIMELINE = "SELECT $TIMELINE_NUMBER AS timeline"
 M.IS_STANDBY = "SELECT pg_is_in_recovery() AS is_standby"
@@ -160,6 +175,7 @@ M.FRAGMENTS = {
     THEN set_config('client_min_messages', 'warning', true) END]],
   --- Always true. A shared row lock is written to the log, but leaves no dead row and blocks no other node.
   CONFIRM = "((SELECT count(*) FROM (SELECT FROM dozor_store FOR KEY SHARE) locked) >= 0)",
+  MESSAGE_TABLE = "pg_class c WHERE c.oid = 'dozor_message'::regclass",
   HELD = "r.key = n.key AND r.lease = n.lease AND r.token = n.token",
   POSITIONS = "string_agg(int2send(position::smallint), '') AS positions",
   LEASE = "(SELECT l.id FROM dozor_lease l WHERE l.id = r.lease)",

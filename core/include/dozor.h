@@ -530,8 +530,9 @@ DZ_API int dz_host_call_address(dz_host *host, const char *address, const dz_bui
  * `id` is NULL, or 1 to 255 bytes. A message with the same id for the same receiver within 24 hours is not
  * enqueued again. The request fails with timeout (the message may still be delivered, so repeat it with the
  * same id), bad_argument (this node knows that the child cannot receive durable messages) or call_failed (the
- * database has rejected the message). Errors: bad_argument (an invalid address or id), too_large (more than
- * 1 MiB), overloaded, closed, the builder's error. */
+ * database has rejected the message; or the id was used for a different message, and the error's `code` is
+ * "id_conflict"). Errors: bad_argument (an invalid address or id), too_large (more than 1 MiB), overloaded,
+ * closed, the builder's error. */
 DZ_API int dz_host_enqueue(dz_host *host, const char *address, const dz_builder *message, uint64_t timeout_ms,
                            const char *id, dz_done done, void *ctx);
 

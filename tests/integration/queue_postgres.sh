@@ -39,14 +39,14 @@ sql_messages_are_delivered_after_their_commit_in_any_order() {
   hold "SELECT dozor_enqueue('boxes', 'ann', '{\"n\": 0}')"
   finish ROLLBACK
   hold "SELECT dozor_enqueue('boxes', 'ann', '{\"n\": 1}')"
-  ask "SELECT dozor_enqueue('boxes', 'ann', '{\"n\": 2}', 'once'), dozor_enqueue('boxes', 'ann', '{\"n\": 3}', 'once'),
+  ask "SELECT dozor_enqueue('boxes', 'ann', '{\"n\": 2}', 'once'), dozor_enqueue('boxes', 'ann', '{\"n\": 2.0}', 'once'),
     dozor_enqueue('boxes', 'a/b%2F', '{\"\$bytes\": \"AA==\"}', 'once')" >/dev/null
   gets ann "{ 2 }"
   ask "SELECT dozor_enqueue('<boxes', 'ann', '1')" >/dev/null
   sees "unknown receiver" queue ls "<boxes"
   run 0 "$dozor" queue discard "<boxes/ann" "$(first_id "<boxes")"
   gets a%2Fb%252F '{ { ["$bytes"] = "AA==" } }'
-  ask "SELECT dozor_enqueue('boxes', 'ann', '{\"n\": 4}', 'once')" >/dev/null
+  ask "SELECT dozor_enqueue('boxes', 'ann', '{\"n\": 2}', 'once')" >/dev/null
   finish COMMIT # just after a scan, which is the worst time
   local began="${EPOCHREALTIME/[.,]/}"
   becomes "[2, 1]" "SELECT state -> 'got' FROM dozor_state WHERE id = 'ann'"
@@ -63,6 +63,7 @@ sql_messages_are_delivered_after_their_commit_in_any_order() {
     refused "child_id must be 1 to 255 bytes" "'boxes', $value, '1'"
     [ "$value" = NULL ] || refused "request_id must be NULL, or 1 to 255 bytes" "'boxes', 'ann', '1', $value"
   done
+  refused "id_conflict: the request id 'once' was already used" "'boxes', 'ann', '{\"n\": 3}', 'once'"
   refused "message must not be NULL" "'boxes', 'ann', NULL"
   refused "message must be at most 1 MiB" "'boxes', 'ann', to_jsonb(repeat('x', 1048575))"
   refused "message must be nested less than 60" "'boxes', 'ann', (repeat('[', 61) || repeat(']', 61))::jsonb"
@@ -214,6 +215,7 @@ the_sql_function_writes_to_the_store_in_its_own_schema() {
   billing_enqueues first
   ask 'ALTER FUNCTION "Shop".own_enqueue SET search_path = "$user", public' # as version 0.2 has created it
   opens_store Shop
+  billing_enqueues second
   billing_enqueues second
   is "2|0" 'SELECT (SELECT count(*) FROM "Shop".own_message), count(*) FROM billing.own_message' || fail "a message is misdirected"
   ask 'ALTER FUNCTION "Shop".own_enqueue OWNER TO dozor'

@@ -541,6 +541,17 @@ describe("messages", function()
     equal({ ids(ready), ready[1].sender, call("find_request", receiver.key, "same") }, { { "m1", "m5" }, "m1", false })
   end)
 
+  it("without a sender conflict if both have a digest, and the digests differ", function()
+    local receiver = new_owner()
+    local function enqueue(id, request_id, digest) return call("enqueue", receiver.key, id, "body", request_id, core.wall_ms(), digest) end
+    local digests = { 2 ^ 53 - 1, 2 ^ 53 - 2, 2 ^ 53 - 1 }
+    equal(at_once(3, function(i) return enqueue("m" .. i, "a", digests[i]) end), { true, "id_conflict", true })
+    equal({ enqueue("m4", "a", 0), enqueue("m5", "a", digests[1]), enqueue("m6", "a", false) }, { "id_conflict", true, true })
+    equal({ enqueue("m7", "b", false), enqueue("m8", "b", 1) }, { true, true })
+    equal(at_once(2, function() return enqueue("resent", "c", 1) end), { true, true })
+    equal(ids(receiver.read().ready), { "m1", "m7", "resent" })
+  end)
+
   it("make each of their receivers due once", function()
     local sender, folder, sent, expected = new_owner(), new_folder(), {}, {}
     for i = 1, 1200 do

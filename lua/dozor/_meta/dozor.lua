@@ -192,7 +192,7 @@ function dozor.cast(dest, msg) end
 ---Raises `bad_argument` for a receiver that this node knows to be unfit, and in `init`, `upgrade`, `restored`
 ---and `terminate` of a durable process. Raises `bad_message` for a value that cannot be sent, and `too_large`
 ---for a message over 1 MiB or for more than 16 MiB in one turn. After a `timeout` the message may still be
----delivered.
+---delivered. A message with an `id` can raise `id_conflict`.
 ---@param address dozor.Address
 ---@param msg any
 ---@param options? dozor.EnqueueOptions not allowed in a durable handler, which needs none

@@ -33,7 +33,8 @@
 ---The options of `dozor.enqueue` outside a durable handler.
 ---@class dozor.EnqueueOptions
 ---1 to 255 bytes. A message with the same id for the same receiver within 24 hours is not enqueued again.
----These ids are separate from those of calls, and `forget_child` keeps them.
+---The same id with a different message raises `id_conflict`. These ids are separate from those of calls, and
+---`forget_child` keeps them.
 ---@field id? string
 ---@field timeout_ms? dozor.Time how long to wait for the commit; default 15000
 

@@ -6,6 +6,7 @@ local check = require "dozor.check"
 local client = require "dozor.store.client"
 local coordinator = require "dozor.failover.coordinator"
 local errors = require "dozor.runtime.errors"
+local operations = require "dozor.store.operations"
 local path = require "dozor.runtime.path"
 local process = require "dozor.process"
 local router = require "dozor.failover.router"
@@ -120,10 +121,15 @@ function M.send(address, message, options)
   local key, body = encode(address, message)
   local id = process.unique_id()
   M.before_save()
-  local operation = { "enqueue", key, id, body, request_id or id, core.wall_ms() }
-  local is_saved = client.run_within(operation, timeout_ms == "infinity" and math.huge or timeout_ms)
-  if is_saved then return router.hint { address } end
-  if is_saved == false then
+  local digest = request_id and core.digest(message) or false
+  local operation = { "enqueue", key, id, body, request_id or id, core.wall_ms(), digest }
+  local result = client.run_within(operation, timeout_ms == "infinity" and math.huge or timeout_ms)
+  if result == true then return router.hint { address } end
+  if result == operations.ID_CONFLICT then
+    local text = ("the request id %q was already used for a different message to %s"):format(request_id, key)
+    errors.raise("id_conflict", text, { id = request_id })
+  end
+  if result == false then
     errors.raise(
       "store_unavailable",
       "the database has rejected the message; see the log",

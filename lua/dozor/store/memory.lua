@@ -146,10 +146,12 @@ function operations.find_request(self, key, id, max_bytes)
   return request and common.limit_reply(request.reply, max_bytes) or false
 end
 
-function operations.enqueue(self, key, id, body, request_id, now_ms)
-  if add_request(self, common.enqueue_key(key), request_id, "", now_ms + common.KEEP_IDS_MS) then
-    self.queue:add(key, id, id, body, now_ms)
+function operations.enqueue(self, key, id, body, request_id, now_ms, digest)
+  local ids_key, receipt = common.enqueue_key(key), common.enqueue_receipt(digest)
+  if not add_request(self, ids_key, request_id, receipt, now_ms + common.KEEP_IDS_MS) then
+    return common.repeated_enqueue(self.requests[ids_key][request_id].reply, digest)
   end
+  self.queue:add(key, id, id, body, now_ms)
   return true
 end
 

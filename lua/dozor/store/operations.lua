@@ -40,9 +40,10 @@
 --- parked messages of one sender to one receiver form a *lane*, and only the first of them has a `retry_at`.
 --- Saves add, park and delete messages.
 ---
----   enqueue(key, id, body, request_id, now_ms)
+---   enqueue(key, id, body, request_id, now_ms, digest?)
 ---                                     adds a message without a sender, unless the receiver has had one with
----                                     that request id. True, unless the database has rejected the data
+---                                     that request id. True; ID_CONFLICT if that message had another digest;
+---                                     false if the database has rejected the data
 ---   read_messages(key, now_ms, after, last, horizon?)
 ---                                     { ready, retries }, two lists of dozor.store.Message: the first
 ---                                     MESSAGE_PAGE ready messages with after < seq <= last, and the first
@@ -192,6 +193,7 @@ M.MAX_TEXT_BYTES = 512 -- a query treats a longer string as absent
 
 --- The result of a write to a record that another database session has locked. client.lua retries the write.
 M.LOCKED = "locked"
+M.ID_CONFLICT = "id_conflict"
 
 local function set_of_words(text)
   local set = {}
@@ -212,6 +214,22 @@ M.LEASES = set_of_words "enter renew expire leave"
 ---@param key string
 ---@return string
 function M.enqueue_key(key) return "\0" .. key end
+
+--- Returns what is saved as the reply of an `enqueue`'s request id. The first byte names the kind of digest:
+--- 1 for that of a packed value, and 2 for that of JSON, which PostgreSQL's `dozor_enqueue` computes.
+---@param digest? integer|false
+---@return string
+function M.enqueue_receipt(digest) return digest and ("\1%d"):format(digest) or "" end
+
+--- Returns the result of an `enqueue` whose request id has been saved before. Digests of different kinds
+--- cannot be compared, and version 0.2 saved none, so such messages count as equal.
+---@param saved string the receipt of the first message
+---@param digest? integer|false
+---@return true|string
+function M.repeated_enqueue(saved, digest)
+  local receipt = M.enqueue_receipt(digest)
+  return saved == receipt or saved:byte() ~= receipt:byte() or M.ID_CONFLICT
+end
 
 --- Returns the columns `supervisor` and `id` of the view of saved state.
 ---@param key string

@@ -44,7 +44,7 @@ local FOLLOWS_SERVER = util.set_of { "save", "has_version", "find_request", "set
 local IS_LAZY = { insert = true, locked = true, locked_messages = true } -- the claim flushes the insert
 local CHANGES_NO_RECORD = { set_reply = true, enqueue = true, locked_messages = true }
 local NO_RECORD = { token = 0, lease = false, mark = false }
-local DEFAULT_RESULTS = { release = true, set_reply = true, enqueue = true, look_up = NO_RECORD }
+local DEFAULT_RESULTS = { release = true, set_reply = true, look_up = NO_RECORD }
 local TYPES = { bytes = "bytea", integer = "bigint", text = "text", boolean = "boolean" }
 
 -- --------------------------------------------------------------------------------------------- statements --
@@ -255,6 +255,23 @@ local function take_saves(self, page, rows, results)
     if not results[save.place] then missed[#missed + 1] = save end
   end
   take_keyed(missed, transact(self, keyed_transaction(self, "has_version", missed)), results)
+end
+
+--- An `enqueue` that has added nothing is a repeat. If its request id has just expired, it gets no result, and
+--- is tried again.
+local function take_enqueues(self, page, rows, results)
+  each_position(page, rows[1].positions, function(enqueue) results[enqueue.place] = true end)
+  local repeats = {}
+  for _, enqueue in ipairs(page) do
+    if not results[enqueue.place] then
+      repeats[#repeats + 1] = { "find_request", common.enqueue_key(enqueue.key), enqueue[5], of = enqueue }
+    end
+  end
+  if not repeats[1] then return end
+  for _, row in ipairs(transact(self, keyed_transaction(self, "find_request", repeats))) do
+    local enqueue = repeats[row.position].of
+    results[enqueue.place] = common.repeated_enqueue(row.reply, enqueue[7])
+  end
 end
 
 --- Gives each successful claim the record that was read after it. If the token was too small, as after a
@@ -504,6 +521,7 @@ end
 local function take_results(self, job, outcomes, results)
   local rows = outcomes[job.last]
   if job.name == "save" then return take_saves(self, job, rows, results) end
+  if job.name == "enqueue" then return take_enqueues(self, job, rows, results) end
   if job.name == "claim" then
     return take_claims(self, job, rows[1], rows_or_raise(outcomes[job.reading]), results)
   end
@@ -704,6 +722,7 @@ function M:commit(batch)
   for place, operation in ipairs(batch) do
     operation.key = common.key_of(operation)
     operation.place = place
+    if operation[1] == "enqueue" then operation.receipt = common.enqueue_receipt(operation[7]) end
   end
   self.min_timeline = math.max(self.min_timeline, batch[1].timeline or 0)
   local is_current = self.is_ready and not is_on_old_timeline(self)

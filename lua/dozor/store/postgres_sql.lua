@@ -14,12 +14,15 @@ local query_sql = require "dozor.store.query_sql"
 
 local M = {}
 
---- The body of `dozor_enqueue`.
+--- The body of `dozor_enqueue`. See `enqueue_receipt` in operations.lua. The hash is the same for equal JSON,
+--- whatever the order of its keys or the spelling of its numbers.
 M.ENQUEUE_BODY = [[
   DECLARE
     receiver_key bytea := convert_to(replace(replace(supervisor, '%', '%25'), '/', '%2F') || '/'
       || replace(replace(child_id, '%', '%25'), '/', '%2F'), 'UTF8');
     message_id bytea := convert_to(gen_random_uuid()::text, 'UTF8');
+    ids_key bytea := decode('00', 'hex') || receiver_key;
+    receipt bytea;
     problem text := CASE
       WHEN coalesce(octet_length(supervisor), 0) NOT BETWEEN 1 AND 255
         THEN 'supervisor must be 1 to 255 bytes'
@@ -31,9 +34,17 @@ M.ENQUEUE_BODY = [[
   BEGIN
     IF problem IS NOT NULL THEN RAISE invalid_parameter_value USING MESSAGE = problem; END IF;
     IF request_id IS NOT NULL THEN
-      INSERT INTO dozor_request VALUES (decode('00', 'hex') || receiver_key, convert_to(request_id, 'UTF8'),
-        $NOW_MS + $KEEP_IDS_MS, '') ON CONFLICT DO NOTHING;
-      IF NOT FOUND THEN RETURN; END IF;
+      receipt := decode('02', 'hex') || int8send(jsonb_hash_extended(message, 0));
+      INSERT INTO dozor_request
+        VALUES (ids_key, convert_to(request_id, 'UTF8'), $NOW_MS + $KEEP_IDS_MS, receipt) ON CONFLICT DO NOTHING;
+      IF NOT FOUND THEN
+        IF NOT has_table_privilege('dozor_request', 'SELECT') THEN RETURN; END IF;
+        PERFORM FROM dozor_request WHERE key = ids_key AND id = convert_to(request_id, 'UTF8')
+          AND substr(reply, 1, 1) = substr(receipt, 1, 1) AND reply <> receipt;
+        IF NOT FOUND THEN RETURN; END IF;
+        RAISE unique_violation USING MESSAGE = format(
+          'id_conflict: the request id %L was already used for a different message', request_id);
+      END IF;
     END IF;
     INSERT INTO dozor_message (receiver, sender, id, is_json, body)
       VALUES (receiver_key, message_id, message_id, true, convert_to(message::text, 'UTF8'));
@@ -280,14 +291,17 @@ M.KEYED = {
     sql = [[SELECT $POSITIONS, $CONFIRM AS is_confirmed FROM $ARGUMENTS
       WHERE EXISTS (SELECT FROM dozor_record r WHERE $HELD AND r.version = n.version OFFSET 0)]],
   },
+  --- Returns only the positions of new messages. `find_request` then compares and confirms the others.
   enqueue = {
-    columns = "key:bytes id:bytes body:bytes request_id:bytes",
-    sql = [[WITH noted AS (INSERT INTO dozor_request
-        SELECT decode('00', 'hex') || key, request_id, $NOW_MS + $KEEP_IDS_MS, id FROM $ARGUMENTS
-        ON CONFLICT DO NOTHING RETURNING reply),
-      added AS (INSERT INTO dozor_message (receiver, sender, id, body) SELECT key, id, id, body
-        FROM $ARGUMENTS WHERE (id IN (SELECT reply FROM noted)) IS TRUE)
-      SELECT EXISTS (SELECT FROM noted) OR $CONFIRM AS is_confirmed]],
+    columns = "key:bytes id:bytes body:bytes request_id:bytes .receipt:bytes",
+    sql = [[WITH firsts AS (SELECT DISTINCT ON (key, request_id) decode('00', 'hex') || key AS ids_key, *
+        FROM $ARGUMENTS ORDER BY key, request_id, position),
+      noted AS (INSERT INTO dozor_request SELECT ids_key, request_id, $NOW_MS + $KEEP_IDS_MS, receipt
+        FROM firsts ON CONFLICT DO NOTHING RETURNING key, id),
+      fresh AS (SELECT * FROM firsts WHERE ((ids_key, request_id) IN (SELECT key, id FROM noted)) IS TRUE),
+      added AS (INSERT INTO dozor_message (receiver, sender, id, body)
+        SELECT key, id, id, body FROM fresh ORDER BY position)
+      SELECT $POSITIONS FROM fresh]],
   },
   set_reply = {
     columns = "key:bytes id:bytes reply:bytes",

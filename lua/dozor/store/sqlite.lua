@@ -329,12 +329,12 @@ function operations.build_index(self, index)
   return true
 end
 
-function operations.enqueue(self, key, id, body, request_id, now_ms)
-  if
-    change(self, "add_request", common.enqueue_key(key), request_id, now_ms + common.KEEP_IDS_MS, "") == 1
-  then
-    add_message(self, key, id, id, body, now_ms)
+function operations.enqueue(self, key, id, body, request_id, now_ms, digest)
+  local ids_key, receipt = common.enqueue_key(key), common.enqueue_receipt(digest)
+  if change(self, "add_request", ids_key, request_id, now_ms + common.KEEP_IDS_MS, receipt) == 0 then
+    return common.repeated_enqueue(query(self, "find_request", ids_key, request_id)[1].reply, digest)
   end
+  add_message(self, key, id, id, body, now_ms)
   return true
 end
 

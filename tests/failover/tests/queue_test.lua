@@ -108,7 +108,9 @@ test("outside a durable handler, enqueue waits for the commit, and a repeated id
   test.equal(waiting "boxes/b", 1)
   await_empty "boxes/b"
   S.forget_child("boxes", "b")
-  dozor.enqueue(box "b", { name = "repeat" }, { id = "x" })
+  dozor.enqueue(box "b", { { "sleep", 100 }, name = "first" }, { id = "x" })
+  local _, err = pcall(dozor.enqueue, box "b", { name = "another" }, { id = "x" })
+  test.equal({ err.code, err.id }, { "id_conflict", "x" })
   dozor.enqueue(box "c", { name = "other receiver" }, { id = "x" })
   dozor.call(box "b", {}, { id = "x" })
   dozor.sleep(10)

@@ -69,10 +69,13 @@ sql_messages_are_delivered_after_their_commit_in_any_order() {
   refused "message must be nested less than 60" "'boxes', 'ann', (repeat('[', 61) || repeat(']', 61))::jsonb"
 
   hold "SELECT dozor_enqueue('boxes', 'bob', '{\"n\": 1}', 'held')"
+  local server_log="${POSTGRES#*host=}/server.log" logged
+  logged="$(wc -l <"$server_log")"
+  has_met_a_lock() { awk -v from="$logged" 'NR > from && /lock timeout/ { found = 1 } END { exit !found }' "$server_log"; }
   write enqueue.lua <<<'dozor.enqueue(dozor.address("boxes", "bob"), { n = 2 }, { id = "held" })'
   timeout 20 "$dozor" shell <"$work/enqueue.lua" >"$work/enqueue.log" 2>&1 9>&- &
   local enqueue=$!
-  becomes t "SELECT count(*) > 0 FROM pg_locks WHERE NOT granted"
+  wait_until 20 has_met_a_lock || fail "the enqueue does not meet the lock"
   saves ann
   saves bob
   kill -0 "$enqueue" || fail "the enqueue has not waited for the other transaction"
@@ -226,7 +229,37 @@ the_sql_function_writes_to_the_store_in_its_own_schema() {
   expect err "own_enqueue is missing or out of date"
 }
 
+locked_request_ids_delay_only_their_own_messages() {
+  write held.lua <<'LUA'
+local dozor = require "dozor"
+dozor.supervisor.ensure { name = "boxes", child_template = { behavior = "box" } }
+local me, ann = dozor.self(), dozor.address("boxes", "ann")
+dozor.call(ann, {})
+for n = 1, 101 do -- the last id is free, but shares its batch with the others
+  dozor.spawn(function()
+    dozor.enqueue(dozor.address("boxes", "bob"), { n = n }, { id = "event " .. n, timeout_ms = "infinity" })
+    dozor.send(me, n)
+  end, {}, { link = true })
+end
+assert(dozor.receive(15000) == 101)
+for n = 1, 50 do dozor.call(ann, { set = { cents = n } }) end
+print("short: " .. select(2, pcall(dozor.enqueue, dozor.address("boxes", "bob"), {}, { id = "event 1", timeout_ms = 50 })).code)
+for _ = 1, 100 do assert(dozor.receive(15000)) end
+print "all are enqueued"
+dozor.sleep "infinity"
+LUA
+  create_tables held
+  hold "SELECT count(held_enqueue('boxes', 'bob', '{}', 'event ' || n)) FROM generate_series(1, 100) n"
+  start host "$dozor" run --store "$POSTGRES" --store-prefix held "$work/held.lua" 9>&-
+  wait_until 20 says host "short: timeout" || fail "the saves and the free id have waited for the locked ids"
+  finish ROLLBACK
+  wait_until 20 says host "all are enqueued" || fail "the messages are not enqueued"
+  becomes 101 "SELECT jsonb_array_length(state -> 'got') FROM held_state WHERE id = 'bob'"
+  ! says host store_unavailable || fail "the whole store counts as unavailable"
+}
+
 run_tests \
+  locked_request_ids_delay_only_their_own_messages \
   the_sql_function_writes_to_the_store_in_its_own_schema \
   a_save_that_commits_during_a_backlog_keeps_its_order \
   sql_messages_are_delivered_after_their_commit_in_any_order \

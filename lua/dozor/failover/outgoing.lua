@@ -123,7 +123,7 @@ function M.send(address, message, options)
   M.before_save()
   local digest = request_id and core.digest(message) or false
   local operation = { "enqueue", key, id, body, request_id or id, core.wall_ms(), digest }
-  local result = client.run_within(operation, timeout_ms == "infinity" and math.huge or timeout_ms)
+  local result = client.enqueue(operation, timeout_ms == "infinity" and math.huge or timeout_ms)
   if result == true then return router.hint { address } end
   if result == operations.ID_CONFLICT then
     local text = ("the request id %q was already used for a different message to %s"):format(request_id, key)

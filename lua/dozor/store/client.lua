@@ -22,7 +22,7 @@ local WATCH_MS = 250 -- the period of watch_batches
 --- still reply to its call.
 local LATE_AGE = location.shared() and 9 or 2
 local OUTAGE_MS = 250 -- a batch that takes longer shows that the store was unavailable, not merely busy
-local LOCKED_PAUSE_MS = 200
+local LOCKED_PAUSE_MS, LONGEST_LOCKED_PAUSE_MS = 200, 1000
 local LEASE_MS = 2000
 local SCAN_MS = 5000 -- the first timeout of a scan; it doubles with each attempt
 local INSPECT_MS = 30000
@@ -391,25 +391,18 @@ end
 ---@return any
 function M.call(name, ...) return M.run { name, ... } end
 
---- Like `run`, but gives up after the timeout, and then returns nil. The operation may still be committed.
----@param operation any[]
----@param timeout_ms number
----@return any
-function M.run_within(operation, timeout_ms)
-  local deadline = core.now() + timeout_ms
-  repeat
-    local token = await_token()
-    local batch, place = enqueue(blocking, operation, self(), token)
-    while not batch.results and not batch.err do
-      describe_wait "store"
-      await_park(token, math.max(deadline - core.now(), 0))
-      if not pcall(result) then return nil end
-    end
-    if batch.err then error(batch.err, 0) end
-    if not is_locked(operation[1], batch.results[place]) then return batch.results[place] end
-    core.sleep(LOCKED_PAUSE_MS)
-    result()
-  until core.now() >= deadline
+--- Like `run`, but may return LOCKED. It gives up at the deadline, and then returns nil. The operation may
+--- still be committed.
+local function run_until(operation, deadline)
+  local token = await_token()
+  local batch, place = enqueue(blocking, operation, self(), token)
+  while not batch.results and not batch.err do
+    describe_wait "store"
+    await_park(token, math.max(deadline - core.now(), 0))
+    if not pcall(result) then return nil end
+  end
+  if batch.err then error(batch.err, 0) end
+  return batch.results[place]
 end
 
 --- Like `run` for a list of operations, which share their round trips. Returns their results, by index. Only
@@ -532,6 +525,32 @@ function M.scan(name, ...)
   end
 end
 
+--- Runs an `enqueue` operation. Returns nil after the timeout; the message may still be committed.
+---
+--- If another database session has locked a request id, all messages of that batch are retried one by one on
+--- another connection, where they delay no saves. If that connection fails, they return to the batches.
+---@param operation any[]
+---@param timeout_ms number
+---@return boolean|string|nil
+function M.enqueue(operation, timeout_ms)
+  local deadline, pause_ms = core.now() + timeout_ms, PAUSE_MS
+  local value = run_until(operation, deadline)
+  while value == operations.LOCKED do
+    core.sleep(math.max(math.min(pause_ms, deadline - core.now()), 0))
+    result()
+    pause_ms = math.min(2 * pause_ms, LONGEST_LOCKED_PAUSE_MS)
+    local left_ms = math.min(deadline - core.now(), INSPECT_MS)
+    if left_ms <= 0 then return nil end
+    local ok, reply = pcall(run_aside, "enqueues", operation, SCAN_MS, left_ms)
+    if ok and reply[1] ~= nil then
+      value = reply[1]
+    elseif core.now() < deadline then
+      value = run_until(operation, deadline)
+    end
+  end
+  return value
+end
+
 --- Like `try`, for the listings of operators. With PostgreSQL they have their own connections.
 ---@param name string
 ---@param ... any
@@ -552,7 +571,7 @@ end
 ---@param query dozor.store.Query
 ---@return table?
 function M.query(name, query)
-  if not has_agent then return M.run_within({ name, query }, query.timeout_ms) end
+  if not has_agent then return run_until({ name, query }, core.now() + query.timeout_ms) end
   M.open()
   local deadline, left_ms, cause = core.now() + query.timeout_ms, query.timeout_ms, nil
   repeat

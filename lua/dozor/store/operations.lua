@@ -191,7 +191,8 @@ M.REEXAMINE_MS = 3600 * 1000 -- see `purge_records`
 M.QUERY_BYTES = 16 * 1024 * 1024 -- the values of a page take no more than this
 M.MAX_TEXT_BYTES = 512 -- a query treats a longer string as absent
 
---- The result of a write to a record that another database session has locked. client.lua retries the write.
+--- The result of a write to a record that another database session has locked, and of an `enqueue` in a batch
+--- with a locked request id. client.lua retries the operation.
 M.LOCKED = "locked"
 M.ID_CONFLICT = "id_conflict"
 

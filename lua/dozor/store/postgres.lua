@@ -16,6 +16,7 @@ M.__index = M
 local UNDEFINED_TABLE, NOT_ALLOWED, CANCELLED = "42P01", "42501", "57014"
 local WRONG_STATE = "55000"
 local CONFLICTS = { ["55P03"] = true, ["40P01"] = true, ["40001"] = true } -- lock timeout, deadlock, snapshot
+local LOCK_TIMEOUT = "250ms"
 local CONFLICTS_MS = 2000 -- conflicts that last longer are reported as a failure
 --- The classes of errors that one operation's data can cause: a bad value, a constraint, a limit, a trigger.
 local DATA_ERRORS = { ["22"] = true, ["23"] = true, ["54"] = true, P0 = true }
@@ -192,6 +193,13 @@ local function commit_mode(self, name)
   return FOLLOWS_SERVER[name] and not self.flush and "default" or "flush"
 end
 
+--- An `enqueue` waits for any open transaction that has inserted its request id, and such a row is not visible
+--- to `skip_locked`. It therefore gives up almost at once; see client.enqueue.
+local function lock_timeout(name, page)
+  if name ~= "enqueue" then return LOCK_TIMEOUT end
+  return #page == 1 and "1ms" or "10ms" -- a page is expensive to retry, so it sits out a brief lock
+end
+
 local function keyed_transaction(self, name, page)
   local compiled = self.keyed[name]
   local statement = compiled and add_arrays({ compiled.sql }, compiled.columns, page)
@@ -199,7 +207,8 @@ local function keyed_transaction(self, name, page)
   if common.READS[name] and name ~= "find_request" then -- that one writes if it finds a reply; see $CONFIRM
     return { { self.settings.scan }, statement, is_frequent = true }
   end
-  return { { self.settings.write, commit_mode(self, name) }, statement, is_frequent = true }
+  local settings = { self.settings.write, commit_mode(self, name), lock_timeout(name, page) }
+  return { settings, statement, is_frequent = true }
 end
 
 --- Calls visit(operation) for each position that a statement has returned.
@@ -368,7 +377,7 @@ local function single_transaction(self, name, operation)
   local statement = { self.single[name], SINGLE[name].parameters(unpack(operation, 2)) }
   if common.LEASES[name] then return { { self.settings.lease }, statement } end
   if common.READS[name] then return { { self.settings.scan }, statement } end
-  return { { self.settings.write, "lazy" }, statement }
+  return { { self.settings.write, "lazy", LOCK_TIMEOUT }, statement }
 end
 
 -- ------------------------------------------------------------------------------------ queries and indexes --
@@ -455,16 +464,13 @@ end
 
 --- Gives the result LOCKED to the writes whose records or messages another session has locked, so that the
 --- other writes can proceed. Only the keys in `self.suspects` are checked: those of statements that have had
---- a conflict. An `enqueue` waits for a row that is not visible yet, so it can only be tried alone.
+--- a conflict.
 local function skip_locked(self, batch, results)
   local suspects = {}
   for place, operation in ipairs(batch) do
-    if results[place] == nil and common.WRITES[operation[1]] and self.suspects[operation.key] then
-      if operation[1] == "enqueue" then
-        operation.is_alone = true
-      else
-        suspects[#suspects + 1] = operation
-      end
+    local changes_record = common.WRITES[operation[1]] and operation[1] ~= "enqueue"
+    if results[place] == nil and changes_record and self.suspects[operation.key] then
+      suspects[#suspects + 1] = operation
     end
   end
   for _, operation in ipairs(batch) do
@@ -537,9 +543,12 @@ end
 local function take_failure(self, job, failure, results)
   local first = job[1]
   if CONFLICTS[failure.sqlstate] then
-    if first.is_alone and job.name == "enqueue" then results[first.place] = common.LOCKED end
     for _, operation in ipairs(SINGLE[job.name] and {} or job) do
-      self.suspects[operation.key] = true
+      if job.name == "enqueue" then
+        results[operation.place] = common.LOCKED
+      else
+        self.suspects[operation.key] = true
+      end
     end
     return
   end
@@ -553,7 +562,7 @@ local function take_failure(self, job, failure, results)
   results[first.place] = false
 end
 
---- Runs the jobs. Returns the error of a conflict, if there was one.
+--- Runs the jobs. Returns the error of a conflict that has left a job without results.
 local function attempt(self, jobs, results)
   local outcomes, conflict = self.session:run_all(transactions_of(self, jobs)), nil
   for _, job in ipairs(jobs) do
@@ -563,7 +572,7 @@ local function attempt(self, jobs, results)
     end
     if failure then
       take_failure(self, job, failure, results)
-      if CONFLICTS[failure.sqlstate] then conflict = failure end
+      if CONFLICTS[failure.sqlstate] and job.name ~= "enqueue" then conflict = failure end
     else
       take_results(self, job, outcomes, results)
     end

@@ -164,7 +164,8 @@ M.INDEX_STATE =
 --- Transaction-local settings, which are sent before a statement.
 M.SETTINGS = {
   --- $1: "flush" if the commit must reach the disk, whatever the server's default is; "lazy" if it need not.
-  write = [[SELECT set_config('lock_timeout', '250', true), $INDEXES_ONLY, $SEND_WARNINGS, CASE $1::text
+  --- $2: the lock timeout.
+  write = [[SELECT set_config('lock_timeout', $2::text, true), $INDEXES_ONLY, $SEND_WARNINGS, CASE $1::text
     WHEN 'flush' THEN $FLUSH WHEN 'lazy' THEN set_config('synchronous_commit', 'off', true) END]],
   scan = "SELECT $INDEXES_ONLY",
   query = "SELECT set_config('statement_timeout', $1::text, true), set_config('jit', 'off', true)",

@@ -11,7 +11,7 @@ local process = require "dozor.process"
 
 local M = {}
 
----@alias dozor.store.Role "leases"|"scans"|"queries"|"listings"|"indexes"
+---@alias dozor.store.Role "leases"|"scans"|"queries"|"listings"|"indexes"|"enqueues"
 
 --- How many agents each role may have, and how long an agent without work is kept.
 local ROLES = {
@@ -20,6 +20,7 @@ local ROLES = {
   queries = { agents = 4, idle_ms = 60000 },
   listings = { agents = 2, idle_ms = 60000 },
   indexes = { agents = 1, idle_ms = 1000 },
+  enqueues = { agents = 1, idle_ms = 60000 },
 }
 
 --- The time that a new agent has to connect. This may take longer than an operation, because a URL can list

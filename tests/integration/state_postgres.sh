@@ -81,7 +81,7 @@ a_slow_statement_gets_through() {
   counted_without_gaps count
 }
 
-a_query_waits_through_an_outage_until_its_timeout() {
+a_query_waits_through_an_outage_but_not_after_a_permanent_error() {
   ask "CREATE DATABASE paused"
   write query.lua <<'LUA'
 local dozor = require "dozor"
@@ -96,11 +96,14 @@ dozor.spawn(function() dozor.send(me, dozor.count "counters") end, {}, { link = 
 print("short: " .. select(2, pcall(dozor.count, "counters", nil, { timeout_ms = 1000 })).code)
 allow(true)
 print("long: " .. dozor.receive(15000))
+require("dozor.pg").new(arg[2]):query "ALTER TABLE dozor_record RENAME header TO renamed"
+print("rejected: " .. select(2, pcall(dozor.count, "counters", nil, { timeout_ms = "infinity" })).message)
 dozor.shutdown()
 LUA
-  run 0 "$dozor" run --store "${POSTGRES/\/postgres\?//paused?}" "$work/query.lua" "$POSTGRES"
+  run 0 "$dozor" run --store "${POSTGRES/\/postgres\?//paused?}" "$work/query.lua" "$POSTGRES" "${POSTGRES/\/postgres\?//paused?}"
   expect out "short: store_unavailable"
   expect out "long: 0"
+  expect out 'rejected: PostgreSQL: column "header" does not exist'
 }
 
 has_said() { [ "$(grep -c "$1" "$work/counting.log")" -ge "$2" ]; }
@@ -381,7 +384,7 @@ run_tests \
   locked_row_blocks_only_its_own_process_even_with_a_new_agent \
   locked_table_is_reported_as_the_cause_of_an_outage \
   a_slow_statement_gets_through \
-  a_query_waits_through_an_outage_until_its_timeout \
+  a_query_waits_through_an_outage_but_not_after_a_permanent_error \
   old_and_new_agents_wait_for_a_read_only_server \
   node_is_not_ready_until_its_database_is_available \
   a_url_may_list_a_standby_first \

@@ -566,7 +566,7 @@ end
 
 --- Runs the operation `query` or `count` on a connection for queries, if the store is a database. Like a
 --- save, it waits through an outage. After `query.timeout_ms` it raises `store_unavailable` if an attempt has
---- failed, and otherwise returns nil.
+--- failed, and otherwise returns nil. It raises at once after a failure that a retry cannot fix.
 ---@param name "query"|"count"
 ---@param query dozor.store.Query
 ---@return table?
@@ -582,6 +582,7 @@ function M.query(name, query)
     if found and not found.has_timed_out then return found end
     if found or reply.code == "timeout" then break end
     cause = reply.message
+    if reply.fatal or reply.is_permanent then break end
     core.sleep(math.min(WATCH_MS, left_ms))
     result()
     left_ms = math.floor(deadline - core.now())

@@ -58,16 +58,16 @@ end
 
 --- Kills the agent. A lease agent that was ready is replaced at once, because only a running agent can end
 --- the lease when the host dies. Otherwise the next operation starts a new agent.
-local function drop_agent(state, slot, cause)
+local function drop_agent(state, slot, cause, is_fatal)
   local must_replace = state.role == "leases" and slot.agent.is_ready
   close_agent(slot)
-  finish(state, slot, { message = cause })
+  finish(state, slot, { message = cause, fatal = is_fatal })
   if must_replace and not slot.agent then start_agent(state, slot) end
 end
 
 local function on_frame(state, slot, value)
   if slot.agent.is_ready then return finish(state, slot, value) end
-  if value ~= true then return drop_agent(state, slot, value.message) end
+  if value ~= true then return drop_agent(state, slot, value.message, value.fatal) end
   slot.agent.is_ready = true
   send(state, slot)
 end
@@ -124,7 +124,7 @@ function M.init(role)
   return { role = role, slots = slots, waiting = {}, first = 1, last = 0 }
 end
 
---- Replies { result } or { message = }, in pieces if necessary (connection.lua).
+--- Replies { result } or { message =, fatal =, is_permanent = }, in pieces if necessary (connection.lua).
 ---@param request { operation: any[], timeout_ms: integer, pid: dozor.Pid, piece: integer?, from: any }
 function M.handle_call(request, state, from)
   if request.piece then return connection.piece { piece = request.piece, pid = request.pid } end

@@ -52,13 +52,17 @@ local BUSY_MS = 10000
 
 --- The result codes that a retry cannot fix.
 local FATAL_CODES = { [11] = true, [14] = true, [26] = true } -- corrupt, cannot open, not a database
+--- The result codes with which a statement fails again, although the file is usable.
+local PERMANENT_CODES = { [1] = true, [18] = true } -- an SQL error, too big
 
 -- --------------------------------------------------------------------------------------------- statements --
 
 local function fail(self, code, subject)
   local text, errno = ffi.string(lib.sqlite3_errmsg(self.db)), lib.sqlite3_system_errno(self.db)
   if errno ~= 0 then text = text .. ": " .. posix.error_text(errno) end
-  error({ message = (subject or self.path) .. ": " .. text, fatal = FATAL_CODES[code % 256] or false }, 0)
+  local failure = { message = (subject or self.path) .. ": " .. text, fatal = FATAL_CODES[code % 256] or false }
+  failure.is_permanent = PERMANENT_CODES[code % 256]
+  error(failure, 0)
 end
 
 local function expand(self, text) return query_sql.expand(text, self.prefix, sql.FRAGMENTS) end

@@ -376,7 +376,24 @@ a_server_that_hides_its_timeline_is_used_with_one_warning() {
   expect err "timeline cannot be read"
 }
 
+sequences_that_a_copy_has_left_behind_are_raised() {
+  local enqueue='{ "enqueue", "s/a", "new", "", "id", 0 }'
+  ask "$("$dozor" state schema --store-prefix copied) CREATE ROLE copier LOGIN;
+    $(grep '^ *GRANT ' "$root/docs/state.md" | sed 's/dozor_/copied_/g; s/TO app/TO copier/')
+    REVOKE ALL ON copied_message_seq_seq FROM copier;
+    INSERT INTO copied_record (key, token) VALUES ('s/a', 7);
+    INSERT INTO copied_message (seq, receiver, sender, id, body) OVERRIDING SYSTEM VALUE VALUES (5, 's/a', '', 'old', '')"
+  run 1 "$dozor" run --store "${POSTGRES/dozor@/copier@}" --store-prefix copied "$work/count.lua" 1
+  expect err "copied_message_seq_seq was behind the rows of copied_message; ask an administrator"
+  run 0 "$dozor" run "$work/operate.lua" "$POSTGRES" copied "$enqueue, { 'claim', 's/new', 1, 0 }"
+  [ "$(ask "SELECT string_agg(encode(id, 'escape'), ' ' ORDER BY seq) FROM copied_message")" = "old new" ] || fail "the order is wrong"
+  [ "$(ask "SELECT token > 7 FROM copied_record WHERE key = 's/new'")" = t ] || fail "a token has gone back"
+  run 0 "$dozor" run --store "${POSTGRES/dozor@/copier@}" --store-prefix copied "$work/count.lua" 1
+  ! says err "was behind" || fail "a sequence is raised again"
+}
+
 run_tests \
+  sequences_that_a_copy_has_left_behind_are_raised \
   a_server_that_hides_its_timeline_is_used_with_one_warning \
   nothing_is_acknowledged_before_the_standby_has_it \
   database_leases_end_with_their_hosts \

@@ -6,6 +6,7 @@ local core = require "dozor.core"
 local common = require "dozor.store.operations"
 local posix = require "dozor.store.posix"
 local query_sql = require "dozor.store.query_sql"
+local sequences = require "dozor.store.postgres_sequences"
 local session = require "dozor.store.postgres_session"
 local sql = require "dozor.store.postgres_sql"
 local util = require "dozor.runtime.util"
@@ -692,6 +693,8 @@ local function connect(self)
       .. "stop the old primary, and make sure that the URL leads to the new one"
     error({ message = text:format(self.timeline, self.min_timeline), fatal = false }, 0)
   end
+  local function expand_here(text) return expand(text, self.prefix) end
+  if not self.role then sequences.repair(self.session, expand_here) end
   if not self.id and not self.role then repair_function(self) end
   self.id = store.id
   self.is_ready = true

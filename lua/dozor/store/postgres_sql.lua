@@ -188,6 +188,7 @@ M.FRAGMENTS = {
   --- Always true. A shared row lock is written to the log, but leaves no dead row and blocks no other node.
   CONFIRM = "((SELECT count(*) FROM (SELECT FROM dozor_store FOR KEY SHARE) locked) >= 0)",
   MESSAGE_TABLE = "pg_class c WHERE c.oid = 'dozor_message'::regclass",
+  MESSAGE_SEQUENCE = "pg_get_serial_sequence('dozor_message', 'seq')::regclass",
   HELD = "r.key = n.key AND r.lease = n.lease AND r.token = n.token",
   POSITIONS = "string_agg(int2send(position::smallint), '') AS positions",
   LEASE = "(SELECT l.id FROM dozor_lease l WHERE l.id = r.lease)",

@@ -258,7 +258,77 @@ LUA
   ! says host store_unavailable || fail "the whole store counts as unavailable"
 }
 
+# PostgreSQL publishes the statistics of a session when it ends.
+handled_messages_are_not_read_again_under_an_old_snapshot() {
+  write floors.lua <<'LUA'
+local dozor = require "dozor"
+local admin = require("dozor.pg").new(arg[1])
+local engine = require("dozor.store.postgres").open { url = arg[1], prefix = "old" }
+local function churn()
+  admin:query "INSERT INTO old_message (receiver, sender, id, body) SELECT 's/a', '', '', '' FROM generate_series(1, 10000)"
+  admin:query "DELETE FROM old_message"
+end
+local function read()
+  local page, _, due = unpack(engine:commit {
+    { "read_messages", "s/a", 0, 0, 2 ^ 53 - 1 }, { "read", "s/a" }, { "due_messages", 0, -1, "" } })
+  return #page.ready + #due
+end
+churn()
+repeat
+  dozor.sleep(500)
+until read() == 0 and engine.floors:get() == 20000
+for _ = 1, 50 do read() end
+admin:query "TRUNCATE old_message RESTART IDENTITY; SELECT old_enqueue('s', 'a', '1')"
+while read() ~= 2 do dozor.sleep(20) end
+LUA
+  create_tables old
+  hold "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; SELECT pg_current_xact_id()"
+  ask "INSERT INTO old_record (key, token) VALUES ('s/a', 0);
+    INSERT INTO old_message (receiver, sender, id, body) SELECT 's/a', '', '', '' FROM generate_series(1, 10000);
+    DELETE FROM old_message"
+  run 0 "$dozor" run "$work/floors.lua" "$POSTGRES" 9>&-
+  becomes 0 "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'dozor'"
+  becomes t "SELECT sum(idx_scan) > 100 AND sum(idx_tup_read) < 100000 FROM pg_stat_user_indexes WHERE relname = 'old_message'"
+  finish COMMIT
+}
+
+# Each sender draws its seqs, and commits them up to 150 ms later. Meanwhile the others' later seqs are read and handled.
+slowly_committing_senders_keep_their_order_and_lose_nothing() {
+  write order.lua <<'LUA'
+local dozor = require "dozor"
+dozor.behaviors.register("order", {
+  durable = { "last" },
+  init = function() return { last = {} } end,
+  handle_cast = function(msg, state)
+    assert(msg.n == (state.last[msg.from] or 0) + 1, "out of order")
+    state.last[msg.from] = msg.n
+  end,
+})
+dozor.supervisor.ensure { name = "boxes", child_template = { behavior = "order" } }
+io.stderr:write "ready\n"
+for _ = 1, math.huge do -- SQL sends no hints
+  require("dozor.failover.router").hint { dozor.address("boxes", "ann") }
+  dozor.sleep(10)
+end
+LUA
+  start host "$dozor" run --store "$POSTGRES" --store-prefix racing "$work/order.lua"
+  is_ready host
+  local sender senders=()
+  for sender in 1 2 3 4; do
+    start "sender$sender" psql -q "$POSTGRES" -c "DO \$\$ BEGIN FOR round IN 0..14 LOOP
+      INSERT INTO racing_message (receiver, sender, id, is_json, body) SELECT 'boxes/ann', 's$sender', ('$sender-' || n)::bytea, true,
+        json_build_object('from', 's$sender', 'n', n)::text::bytea FROM generate_series(round * 40 + 1, round * 40 + 40) n;
+      PERFORM pg_sleep(random() * 0.15); COMMIT; END LOOP; END \$\$"
+    senders+=("$started")
+  done
+  wait "${senders[@]}"
+  becomes '{"s1": 600, "s2": 600, "s3": 600, "s4": 600}' "SELECT state -> 'last' FROM racing_state"
+  ! says host "out of order" || fail "a message has overtaken another"
+}
+
 run_tests \
+  slowly_committing_senders_keep_their_order_and_lose_nothing \
+  handled_messages_are_not_read_again_under_an_old_snapshot \
   locked_request_ids_delay_only_their_own_messages \
   the_sql_function_writes_to_the_store_in_its_own_schema \
   a_save_that_commits_during_a_backlog_keeps_its_order \

@@ -4,6 +4,7 @@
 
 local core = require "dozor.core"
 local common = require "dozor.store.operations"
+local floors = require "dozor.store.postgres_floors"
 local posix = require "dozor.store.posix"
 local query_sql = require "dozor.store.query_sql"
 local sequences = require "dozor.store.postgres_sequences"
@@ -45,6 +46,7 @@ local ORDER = {
 local FOLLOWS_SERVER = util.set_of { "save", "has_version", "find_request", "set_reply", "enqueue" }
 local IS_LAZY = { insert = true, locked = true, locked_messages = true } -- the claim flushes the insert
 local CHANGES_NO_RECORD = { set_reply = true, enqueue = true, locked_messages = true }
+local HAS_FLOOR = { read = true, read_messages = true }
 local NO_RECORD = { token = 0, lease = false, mark = false }
 local DEFAULT_RESULTS = { release = true, set_reply = true, look_up = NO_RECORD }
 local TYPES = { bytes = "bytea", integer = "bigint", text = "text", boolean = "boolean" }
@@ -202,6 +204,9 @@ local function lock_timeout(name, page)
 end
 
 local function keyed_transaction(self, name, page)
+  for _, operation in ipairs(HAS_FLOOR[name] and page or {}) do
+    operation.floor = self.floors:get(operation.key)
+  end
   local compiled = self.keyed[name]
   local statement = compiled and add_arrays({ compiled.sql }, compiled.columns, page)
     or save_statement(self, page)
@@ -220,7 +225,7 @@ local function each_position(page, positions, visit)
   end
 end
 
-local function take_messages(page, rows, results)
+local function take_messages(self, page, rows, results)
   for _, operation in ipairs(page) do
     results[operation.place] = { ready = {}, retries = {} }
   end
@@ -238,11 +243,22 @@ local function take_messages(page, rows, results)
     row.position = nil
     row.is_parked = nil
   end
+  for _, read in ipairs(page) do
+    local is_from_start = read[4] == 0 and read[5] >= 2 ^ 53 - 1 and not read[6]
+    if is_from_start then self.floors:note_messages(read.key, results[read.place].ready) end
+  end
+end
+
+--- Only a `due_messages` that has seen every receiver says something about all of them.
+local function take_receivers(self, operation, rows)
+  if operation[4] == "" and #rows < common.PAGE then self.floors:note_all_receivers(rows) end
+  for _, row in ipairs(rows) do
+    row.seq = nil
+  end
 end
 
 local function take_keyed(page, rows, results)
   local name = page.name
-  if name == "read_messages" then return take_messages(page, rows, results) end
   for _, operation in ipairs(page) do
     results[operation.place] = DEFAULT_RESULTS[name] or false
   end
@@ -345,7 +361,7 @@ end
 local SINGLE = {
   due_always_on = { parameters = function(_, at, key) return integer(at), key end },
   due_alarms = { parameters = due_parameters },
-  due_messages = { parameters = function(_, _, key) return key end },
+  due_messages = { parameters = function(_, _, key) return key end }, -- and the floor
   due_retries = { parameters = due_parameters },
   list = { parameters = function(after, before) return after, before end, result = query_sql.with_values },
   list_messages = {
@@ -376,6 +392,7 @@ local SINGLE = {
 
 local function single_transaction(self, name, operation)
   local statement = { self.single[name], SINGLE[name].parameters(unpack(operation, 2)) }
+  if name == "due_messages" then statement[3] = integer(self.floors:get()) end
   if common.LEASES[name] then return { { self.settings.lease }, statement } end
   if common.READS[name] then return { { self.settings.scan }, statement } end
   return { { self.settings.write, "lazy", LOCK_TIMEOUT }, statement }
@@ -528,6 +545,8 @@ end
 local function take_results(self, job, outcomes, results)
   local rows = outcomes[job.last]
   if job.name == "save" then return take_saves(self, job, rows, results) end
+  if job.name == "read_messages" then return take_messages(self, job, rows, results) end
+  if job.name == "due_messages" then take_receivers(self, job[1], rows) end
   if job.name == "enqueue" then return take_enqueues(self, job, rows, results) end
   if job.name == "claim" then
     return take_claims(self, job, rows[1], rows_or_raise(outcomes[job.reading]), results)
@@ -565,6 +584,9 @@ end
 
 --- Runs the jobs. Returns the error of a conflict that has left a job without results.
 local function attempt(self, jobs, results)
+  for _, job in ipairs(jobs) do
+    if job.name == "read_messages" or job.name == "due_messages" then self.floors:settle() end
+  end
   local outcomes, conflict = self.session:run_all(transactions_of(self, jobs)), nil
   for _, job in ipairs(jobs) do
     local failure
@@ -696,6 +718,7 @@ local function connect(self)
   local function expand_here(text) return expand(text, self.prefix) end
   if not self.role then sequences.repair(self.session, expand_here) end
   if not self.id and not self.role then repair_function(self) end
+  if not self.role or self.role == "scans" then self.floors = floors.new(self.session, expand_here) end
   self.id = store.id
   self.is_ready = true
   if self.on_connect and self.timeline then self.on_connect() end

@@ -246,6 +246,9 @@ function M:connect(server)
   self.planned_at = posix.now_ms()
 end
 
+--- False behind a pooler, where each transaction may reach another server process.
+function M:is_direct() return self.prepared ~= nil end
+
 local values = ffi.new("const char *[?]", MAX_PARAMETERS)
 local lengths = ffi.new("int[?]", MAX_PARAMETERS)
 local formats = ffi.new("int[?]", MAX_PARAMETERS, BINARY)
@@ -355,7 +358,7 @@ end
 ---@param transactions table[]
 ---@return table[] outcomes
 function M:run_all(transactions)
-  local outcomes, is_direct = {}, self.prepared ~= nil
+  local outcomes, is_direct = {}, self:is_direct()
   if is_direct and transactions[1] then prepare_all(self, transactions) end
   for i, transaction in ipairs(transactions) do
     send_transaction(self, transaction)

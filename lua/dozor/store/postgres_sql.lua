@@ -189,6 +189,8 @@ M.FRAGMENTS = {
   CONFIRM = "((SELECT count(*) FROM (SELECT FROM dozor_store FOR KEY SHARE) locked) >= 0)",
   MESSAGE_TABLE = "pg_class c WHERE c.oid = 'dozor_message'::regclass",
   MESSAGE_SEQUENCE = "pg_get_serial_sequence('dozor_message', 'seq')::regclass",
+  LAST_DRAWN = [[CASE WHEN has_sequence_privilege($MESSAGE_SEQUENCE, 'SELECT, USAGE')
+    THEN coalesce(pg_sequence_last_value($MESSAGE_SEQUENCE), 0) END]],
   HELD = "r.key = n.key AND r.lease = n.lease AND r.token = n.token",
   POSITIONS = "string_agg(int2send(position::smallint), '') AS positions",
   LEASE = "(SELECT l.id FROM dozor_lease l WHERE l.id = r.lease)",
@@ -210,13 +212,14 @@ M.FRAGMENTS = {
   AGE_MS = "(extract(epoch FROM now() - created_at) * 1000)::bigint AS age_ms",
   LISTING = "receiver AS key, $SUMMARY, $AGE_MS, retry_at",
   NEXT_OWNER = "SELECT always_on_lease FROM dozor_record WHERE always_on_lease",
-  NEXT_RECEIVER = "SELECT receiver FROM dozor_message WHERE NOT is_parked AND receiver",
+  NEXT_RECEIVER = [[SELECT receiver, seq FROM dozor_message
+    WHERE NOT is_parked AND seq > $2::bigint AND receiver]],
 }
 
 --- Statements for many keys. `columns` names the operation's arguments in order. A name after a dot is a
 --- field of the operation instead. $ARGUMENTS is the table `n` of these columns, with each operation's
 --- `position`. A statement that reads returns rows with the position for each key that it finds. A statement
---- that writes returns the positions that it has changed.
+--- that writes returns the positions that it has changed. For `floor`, see postgres_floors.lua.
 M.KEYED = {
   look_up = {
     columns = "key:bytes",
@@ -225,10 +228,11 @@ M.KEYED = {
         WHERE r.key = n.key LIMIT 1) found]],
   },
   read = {
-    columns = "key:bytes",
+    columns = "key:bytes .floor:integer",
     sql = [[SELECT position, found.* FROM $ARGUMENTS,
       LATERAL (SELECT lease, token, version, header, state::text, alarms, alarm_at, mark, args,
-          EXISTS (SELECT FROM dozor_message WHERE NOT is_parked AND receiver = n.key OFFSET 0) AS has_messages
+          EXISTS (SELECT FROM dozor_message WHERE NOT is_parked AND receiver = n.key AND seq > floor
+            OFFSET 0) AS has_messages
         FROM dozor_record r WHERE r.key = n.key LIMIT 1) found]],
   },
   find_request = {
@@ -238,11 +242,11 @@ M.KEYED = {
         FROM dozor_request q WHERE q.key = n.key AND q.id = n.id LIMIT 1) found]],
   },
   read_messages = {
-    columns = "key:bytes now_ms:integer after:integer last:integer horizon:integer",
+    columns = "key:bytes now_ms:integer after:integer last:integer horizon:integer .floor:integer",
     sql = [[SELECT position, found.* FROM $ARGUMENTS, LATERAL (
       (SELECT $DELIVERY, is_parked, EXISTS (SELECT FROM $SAME_LANE OFFSET 0) AS is_behind,
         horizon > 0 AND age(m.xmin) <= age(horizon::text::xid) AS is_late FROM dozor_message m
-        WHERE NOT is_parked AND receiver = n.key AND seq > after AND seq <= last
+        WHERE NOT is_parked AND receiver = n.key AND seq > greatest(after, floor) AND seq <= last
         ORDER BY seq LIMIT $MESSAGE_PAGE)
       UNION ALL (SELECT lane.* FROM (SELECT sender FROM dozor_message WHERE receiver = n.key
           AND retry_at <= now_ms ORDER BY retry_at LIMIT $MESSAGE_PAGE) m,
@@ -425,9 +429,11 @@ M.SINGLE = {
   due_alarms = [[SELECT alarm_at AS at, key FROM dozor_record r
     WHERE mark IS NULL AND (alarm_at, key) > ($1::bigint, $2::bytea) AND alarm_at <= $3::bigint
       AND $LEASE IS NULL ORDER BY alarm_at, key LIMIT $PAGE]],
-  due_messages = [[WITH RECURSIVE found (key) AS (SELECT ($NEXT_RECEIVER > $1::bytea ORDER BY 1 LIMIT 1)
-      UNION ALL SELECT ($NEXT_RECEIVER > key ORDER BY 1 LIMIT 1) FROM found WHERE key IS NOT NULL)
-    SELECT 0::bigint AS at, key FROM found WHERE key IS NOT NULL LIMIT $PAGE]],
+  -- $2 is the floor of all receivers. The index is not read at all if no seq above it has been drawn.
+  due_messages = [[WITH RECURSIVE found (key, seq) AS (
+      ($NEXT_RECEIVER > $1::bytea AND (SELECT coalesce($LAST_DRAWN > $2::bigint, true)) ORDER BY 1, 2 LIMIT 1)
+      UNION ALL SELECT next.* FROM found, LATERAL ($NEXT_RECEIVER > key ORDER BY 1, 2 LIMIT 1) next)
+    SELECT 0::bigint AS at, key, seq FROM found LIMIT $PAGE]],
   due_retries = [[SELECT retry_at AS at, receiver AS key FROM dozor_message
     WHERE is_parked AND (retry_at, receiver) > ($1::bigint, $2::bytea) AND retry_at <= $3::bigint
     ORDER BY retry_at, receiver LIMIT $PAGE]],

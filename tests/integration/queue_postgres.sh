@@ -270,7 +270,7 @@ local function churn()
 end
 local function read()
   local page, _, due = unpack(engine:commit {
-    { "read_messages", "s/a", 0, 0, 2 ^ 53 - 1 }, { "read", "s/a" }, { "due_messages", 0, -1, "" } })
+    { "read_messages", "s/a", 0 }, { "read", "s/a" }, { "due_messages", 0, -1, "" } })
   return #page.ready + #due
 end
 churn()

@@ -280,7 +280,7 @@ local dozor = require "dozor"
 local store = require "dozor.store.client"
 for _, key in ipairs { "s/a", "s/b" } do
   local token = store.call("claim", key, 1, 0).token
-  local messages = store.call("read_messages", key, 0, 0, 2 ^ 50).ready
+  local messages = store.call("read_messages", key, 0).ready
   dozor.spawn(function()
     for n, message in ipairs(messages) do
       assert(store.run { "save", key = key, lease = 1, token = token, version = n, handled = { message.seq, message.id } })

@@ -420,8 +420,6 @@ describe("a purge", function()
 end)
 
 describe("messages", function()
-  local LAST = 2 ^ 52
-
   --- Claims a new record. Its `save(fields)` saves the next version, and `again()` repeats the last save.
   local function new_owner()
     local holder, last = new_lease(), nil
@@ -440,7 +438,7 @@ describe("messages", function()
       for _, id in ipairs { ... } do table.move({ receiver.key, id, "body " .. id }, 1, 3, #sent + 1, sent) end
       return owner.save { sent = sent }
     end
-    function owner.read(now_ms, after, last_seq) return call("read_messages", key, now_ms or 0, after or 0, last_seq or LAST) end
+    function owner.read(now_ms) return call("read_messages", key, now_ms or 0) end
     function owner.erase() return call("erase", key, holder, token) end
     return owner
   end
@@ -465,9 +463,7 @@ describe("messages", function()
     equal(first, { seq = first.seq, id = "a", sender = sender.key, body = "body a", is_json = false, attempts = 0, cause = false,
       is_behind = false })
     equal({ call("read", receiver.key).has_messages, call("read", sender.key).has_messages }, { true, false })
-    equal({ call("count_messages", receiver.key), call("last_message", receiver.key).seq }, { 2, page.ready[2].seq })
-    equal({ call("count_messages", sender.key), call("last_message", sender.key).seq }, { 0, 0 })
-    equal({ ids(receiver.read(0, first.seq).ready), ids(receiver.read(0, 0, first.seq).ready) }, { { "b" }, { "a" } })
+    equal({ call("count_messages", receiver.key), call("count_messages", sender.key) }, { 2, 0 })
   end)
 
   it("are deleted by a save only if all of them still exist", function()

@@ -15,7 +15,7 @@ local parking = require "dozor.failover.parking"
 local M = {}
 
 local DELIVER = core.constants().OWNER_DELIVER
-local PAGE, LAST_SEQ = operations.MESSAGE_PAGE, parking.LAST_SEQ
+local PAGE = operations.MESSAGE_PAGE
 local SLICE_MS = 10
 local NO_HANDLER =
   { action = "postpone", cause = "the receiver's behaviour has no handle_cast", is_misdirected = true }
@@ -25,20 +25,9 @@ local NO_HANDLER =
 ---@field next integer the index of the next message to handle
 ---@field are_retries boolean the messages are parked, and the one after the first PAGE is not to be handled
 ---@field must_read boolean read again after this page
----@field pass? { after: integer, last: table? } see `read_page`
 
 --- Makes the owner read its messages after those that are in its mailbox.
 function M.hint() core.notify_owner(core.self(), DELIVER) end
-
---- Messages are not committed in the order of `seq`, so a read must start from the first ready message. With
---- a large backlog that would walk over the deleted ones again and again. A *pass* therefore continues from
---- page to page, but only through messages that had been committed when it began. So had every earlier
---- message of the same sender, and the pass has therefore seen it. The pass ends at any other message.
-local function read_page(key, pass)
-  if not pass then return client.call("read_messages", key, core.wall_ms(), 0, LAST_SEQ) end
-  pass.last = pass.last or client.call("last_message", key)
-  return client.call("read_messages", key, core.wall_ms(), pass.after, pass.last.seq, pass.last.horizon)
-end
 
 --- Parks the messages whose sender has a lane, and returns the others.
 local function park_blocked(owner, ready)
@@ -59,18 +48,14 @@ end
 ---@return dozor.failover.Inbox
 local function refill(owner, previous)
   commit.commit_finished_turns(owner)
-  local pass = previous and previous.pass
-  local page = read_page(owner.key, pass)
+  local page = client.call("read_messages", owner.key, core.wall_ms())
   local ready = page.ready
   local has_had_retries = previous and previous.are_retries
   if page.retries[1] and not (ready[1] and has_had_retries) then
-    return { messages = page.retries, next = 1, are_retries = true, must_read = true, pass = pass }
+    return { messages = page.retries, next = 1, are_retries = true, must_read = true }
   end
   local inbox = { messages = ready, next = 1, are_retries = false }
-  inbox.must_read = #ready == PAGE or pass ~= nil or page.retries[1] ~= nil
-  if #ready == PAGE then
-    inbox.pass = pass and { after = ready[PAGE].seq, last = pass.last } or { after = 0 }
-  end
+  inbox.must_read = #ready == PAGE or page.retries[1] ~= nil
   inbox.messages = park_blocked(owner, ready)
   return inbox
 end

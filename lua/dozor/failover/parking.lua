@@ -8,7 +8,7 @@ local errors = require "dozor.runtime.errors"
 local operations = require "dozor.store.operations"
 local util = require "dozor.runtime.util"
 
-local M = { LAST_SEQ = 2 ^ 53 - 1 }
+local M = {}
 
 local FIRST_PAUSE_MS, LONGEST_PAUSE_MS = 1000, 3600000
 --- An attempt that reaches no handler is cheap and harmless, and a deployment may fix its cause at any time.
@@ -63,7 +63,7 @@ local edits = {}
 
 --- Counts a failed attempt for the first due message of each sender, and parks the others behind it.
 function edits.postpone(key, edit)
-  local page = client.call("read_messages", key, core.wall_ms(), 0, M.LAST_SEQ)
+  local page = client.call("read_messages", key, core.wall_ms())
   local parked, has_failed = {}, {}
   for _, list in ipairs { page.retries, page.ready } do
     for _, message in ipairs(list) do

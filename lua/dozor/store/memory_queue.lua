@@ -9,7 +9,6 @@ M.__index = M
 --- The methods that are operations of the store.
 M.READS = {
   "read_messages",
-  "last_message",
   "find_message",
   "count_messages",
   "list_messages",
@@ -154,14 +153,12 @@ local function due_lanes(receiver, now_ms)
   return heads
 end
 
-function M:read_messages(key, now_ms, after, last)
+function M:read_messages(key, now_ms)
   local receiver, ready, retries = receiver_of(self, key), {}, {}
   local message = receiver.ready.first
-  while message and message.seq <= last and #ready < common.MESSAGE_PAGE do
-    if message.seq > after then
-      ready[#ready + 1] = to_deliver(message)
-      ready[#ready].is_behind = receiver.lanes[message.sender] ~= nil
-    end
+  while message and #ready < common.MESSAGE_PAGE do
+    ready[#ready + 1] = to_deliver(message)
+    ready[#ready].is_behind = receiver.lanes[message.sender] ~= nil
     message = message.next
   end
   for _, parked in ipairs(due_lanes(receiver, now_ms)) do
@@ -172,8 +169,6 @@ function M:read_messages(key, now_ms, after, last)
   end
   return { ready = ready, retries = retries }
 end
-
-function M:last_message(key) return { seq = (receiver_of(self, key).ready.last or {}).seq or 0 } end
 
 function M:find_message(key, seq)
   local receiver = receiver_of(self, key)

@@ -44,14 +44,9 @@
 ---                                     adds a message without a sender, unless the receiver has had one with
 ---                                     that request id. True; ID_CONFLICT if that message had another digest;
 ---                                     false if the database has rejected the data
----   read_messages(key, now_ms, after, last, horizon?)
----                                     { ready, retries }, two lists of dozor.store.Message: the first
----                                     MESSAGE_PAGE ready messages with after < seq <= last, and the first
----                                     MESSAGE_PAGE + 1 messages of the lanes that are due, lane by lane
----                                     With `horizon`, `ready` ends before the first message that may have
----                                     been committed after that horizon was read
----   last_message(key)                 { seq, horizon }: the largest seq of the ready messages, or 0. Only an
----                                     engine that commits messages out of the order of seq has a horizon
+---   read_messages(key, now_ms)        { ready, retries }, two lists of dozor.store.Message: the first
+---                                     MESSAGE_PAGE ready messages, and the first MESSAGE_PAGE + 1 messages
+---                                     of the lanes that are due, lane by lane
 ---   find_message(key, seq)            a message with its whole body, `next_seq` and `next_id`, or false
 ---   count_messages(key)               the number of the receiver's messages
 ---   list_messages(now_ms, is_parked, after, after_seq, before)
@@ -204,7 +199,7 @@ local function set_of_words(text)
   return set
 end
 
-M.READS = set_of_words [[store_id look_up read find_request list query count read_messages last_message
+M.READS = set_of_words [[store_id look_up read find_request list query count read_messages
   find_message count_messages list_messages queue_totals due_always_on due_alarms due_messages due_retries]]
 M.WRITES = set_of_words [[claim save set_reply mark release erase purge_requests purge_records enqueue
   build_index]]

@@ -38,7 +38,6 @@ local ORDER = {
   "read",
   "find_request",
   "read_messages",
-  "last_message",
   "find_message",
   "count_messages",
 }
@@ -229,23 +228,19 @@ local function take_messages(self, page, rows, results)
   for _, operation in ipairs(page) do
     results[operation.place] = { ready = {}, retries = {} }
   end
-  local is_cut = {}
   for _, row in ipairs(rows) do
     local result = results[page[row.position].place]
-    if row.is_late then is_cut[result] = true end
     if row.is_parked then
       row.is_behind = nil
       table.insert(result.retries, row)
-    elseif not is_cut[result] then
+    else
       table.insert(result.ready, row)
     end
-    row.is_late = nil
     row.position = nil
     row.is_parked = nil
   end
   for _, read in ipairs(page) do
-    local is_from_start = read[4] == 0 and read[5] >= 2 ^ 53 - 1 and not read[6]
-    if is_from_start then self.floors:note_messages(read.key, results[read.place].ready) end
+    self.floors:note_messages(read.key, results[read.place].ready)
   end
 end
 

@@ -242,23 +242,15 @@ M.KEYED = {
         FROM dozor_request q WHERE q.key = n.key AND q.id = n.id LIMIT 1) found]],
   },
   read_messages = {
-    columns = "key:bytes now_ms:integer after:integer last:integer horizon:integer .floor:integer",
+    columns = "key:bytes now_ms:integer .floor:integer",
     sql = [[SELECT position, found.* FROM $ARGUMENTS, LATERAL (
-      (SELECT $DELIVERY, is_parked, EXISTS (SELECT FROM $SAME_LANE OFFSET 0) AS is_behind,
-        horizon > 0 AND age(m.xmin) <= age(horizon::text::xid) AS is_late FROM dozor_message m
-        WHERE NOT is_parked AND receiver = n.key AND seq > greatest(after, floor) AND seq <= last
+      (SELECT $DELIVERY, is_parked, EXISTS (SELECT FROM $SAME_LANE OFFSET 0) AS is_behind
+        FROM dozor_message m WHERE NOT is_parked AND receiver = n.key AND seq > floor
         ORDER BY seq LIMIT $MESSAGE_PAGE)
       UNION ALL (SELECT lane.* FROM (SELECT sender FROM dozor_message WHERE receiver = n.key
           AND retry_at <= now_ms ORDER BY retry_at LIMIT $MESSAGE_PAGE) m,
-        LATERAL (SELECT $DELIVERY, true, false, false FROM $SAME_LANE
+        LATERAL (SELECT $DELIVERY, true, false FROM $SAME_LANE
           ORDER BY seq LIMIT $MESSAGE_PAGE + 1) lane LIMIT $MESSAGE_PAGE + 1)) found]],
-  },
-  --- The horizon is the id of the oldest transaction that is still running.
-  last_message = {
-    columns = "key:bytes",
-    sql = [[SELECT position, coalesce((SELECT seq FROM dozor_message WHERE NOT is_parked AND receiver = n.key
-      ORDER BY seq DESC LIMIT 1), 0) AS seq,
-      pg_snapshot_xmin(pg_current_snapshot())::text::bigint % 4294967296 AS horizon FROM $ARGUMENTS]],
   },
   find_message = {
     columns = "key:bytes wanted:integer",

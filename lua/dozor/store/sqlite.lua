@@ -349,8 +349,8 @@ local function as_message(row)
   return row
 end
 
-function operations.read_messages(self, key, now_ms, after, last)
-  local ready, retries = query(self, "ready_messages", key, after, last), {}
+function operations.read_messages(self, key, now_ms)
+  local ready, retries = query(self, "ready_messages", key), {}
   for _, row in ipairs(ready) do
     as_message(row)
   end
@@ -361,8 +361,6 @@ function operations.read_messages(self, key, now_ms, after, last)
   end
   return { ready = ready, retries = retries }
 end
-
-function operations.last_message(self, key) return { seq = query(self, "last_message", key)[1].seq or 0 } end
 
 function operations.find_message(self, key, seq)
   local row = query(self, "find_message", key, seq)[1]

@@ -139,12 +139,10 @@ M.STATEMENTS = {
     WHERE receiver = ?1 AND retry_at > 0]],
   ready_messages = [[SELECT $DELIVERY,
       EXISTS (SELECT 1 FROM $LANES AND receiver = ?1 AND sender = m.sender) AS is_behind
-    FROM dozor_message m WHERE is_parked = 0 AND receiver = ?1 AND seq > ?2 AND seq <= ?3
-    ORDER BY seq LIMIT $MESSAGE_PAGE]],
+    FROM dozor_message m WHERE is_parked = 0 AND receiver = ?1 ORDER BY seq LIMIT $MESSAGE_PAGE]],
   due_lanes = [[SELECT sender FROM dozor_message INDEXED BY dozor_message_head
     WHERE receiver = ?1 AND retry_at <= ?2 ORDER BY retry_at LIMIT $MESSAGE_PAGE]],
   lane = "SELECT $DELIVERY FROM $LANES AND receiver = ?1 AND sender = ?2 ORDER BY seq LIMIT ?3",
-  last_message = "SELECT max(seq) AS seq FROM dozor_message WHERE is_parked = 0 AND receiver = ?1",
   find_message = [[SELECT $SUMMARY, body, retry_at, (SELECT seq $NEXT_IN_LANE) AS next_seq,
     (SELECT id $NEXT_IN_LANE) AS next_id FROM dozor_message m WHERE $MESSAGE]],
   count_messages = "SELECT count(*) AS count FROM dozor_message WHERE is_parked IN (0, 1) AND receiver = ?1",

@@ -259,7 +259,7 @@ LUA
 }
 
 # PostgreSQL publishes the statistics of a session when it ends.
-handled_messages_are_not_read_again_under_an_old_snapshot() {
+an_old_snapshot_is_reported_and_handled_messages_are_not_read_again() {
   write floors.lua <<'LUA'
 local dozor = require "dozor"
 local admin = require("dozor.pg").new(arg[1])
@@ -289,7 +289,14 @@ LUA
   run 0 "$dozor" run "$work/floors.lua" "$POSTGRES" 9>&-
   becomes 0 "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'dozor'"
   becomes t "SELECT sum(idx_scan) > 100 AND sum(idx_tup_read) < 100000 FROM pg_stat_user_indexes WHERE relname = 'old_message'"
+  start_host host old 9>&-
+  is_ready host
+  ask "INSERT INTO old_record (key, token) SELECT int4send(n), 0 FROM generate_series(1, 10000) n;
+    DELETE FROM old_record WHERE token = 0 AND lease IS NULL"
+  sees "session $(ask "SELECT pid FROM pg_stat_activity WHERE state = 'idle in transaction'") (psql) has kept an old snapshot" status
   finish COMMIT
+  "$dozor" status >"$work/out.log"
+  ! says out snapshot || fail "a snapshot that has ended is reported"
 }
 
 # Each sender draws its seqs, and commits them up to 150 ms later. Meanwhile the others' later seqs are read and handled.
@@ -328,7 +335,7 @@ LUA
 
 run_tests \
   slowly_committing_senders_keep_their_order_and_lose_nothing \
-  handled_messages_are_not_read_again_under_an_old_snapshot \
+  an_old_snapshot_is_reported_and_handled_messages_are_not_read_again \
   locked_request_ids_delay_only_their_own_messages \
   the_sql_function_writes_to_the_store_in_its_own_schema \
   a_save_that_commits_during_a_backlog_keeps_its_order \

@@ -33,6 +33,7 @@ local BRIEF_PAGES, BRIEF_MS = 2, 800
 ---@field messages dozor.operate.Message[] the first few, failing ones first
 
 ---@class dozor.operate.QueueTotals: dozor.store.QueueTotals
+---@field old_snapshot? dozor.store.OldSnapshot
 ---@field is_partial boolean the counts and the age are lower bounds
 ---@field is_shared boolean
 
@@ -185,11 +186,17 @@ function M.parked_receivers(path)
   end
 end
 
+local function read_totals()
+  local totals = inspect("queue_totals", core.wall_ms())
+  totals.old_snapshot = client.old_snapshot()
+  return totals
+end
+
 --- Returns the totals of this node's store, which must be open. Returns nil if it does not reply in time.
 ---@param timeout_ms number
 ---@return dozor.operate.QueueTotals?
 function M.totals(timeout_ms)
-  local totals = nodes.try(function() return inspect("queue_totals", core.wall_ms()) end, true, timeout_ms)
+  local totals = nodes.try(read_totals, true, timeout_ms)
   if not totals then return nil end
   totals.is_partial = totals.count >= operations.MAX_COUNTED
   totals.is_shared = client.shared()

@@ -117,6 +117,15 @@ local function check_queue(add, totals)
   end
 end
 
+--- An old snapshot does not degrade the cluster, because every backup has one.
+---@param snapshot dozor.store.OldSnapshot
+local function check_snapshot(add, snapshot)
+  local who = text.line(snapshot.application ~= "" and snapshot.application or snapshot.role, 40)
+  local age = snapshot.age_ms and " for " .. text.duration(snapshot.age_ms) or ""
+  local form = "PostgreSQL session %d (%s) has kept an old snapshot open%s, so vacuum cannot remove old rows"
+  add(DRAINING, "store", form:format(snapshot.pid, who, age))
+end
+
 --- Returns the totals of the durable messages in each store. Several nodes may have read a shared one.
 ---@return dozor.operate.QueueTotals[]
 local function queues_of(replies)
@@ -336,6 +345,7 @@ local function collect(replies, silent, unresponsive, notable, all_shared)
   end
   for _, totals in ipairs(queues_of(replies)) do
     check_queue(add, totals)
+    if totals.old_snapshot then check_snapshot(add, totals.old_snapshot) end
   end
   for _, node in ipairs(require("dozor.cluster").nodes()) do
     if node.status == "draining" and not seen[node.id] then

@@ -564,6 +564,10 @@ function M.inspect(name, ...)
   return reply[1]
 end
 
+--- Returns the database session that has an old snapshot, if there is one and the database replies.
+---@return dozor.store.OldSnapshot?
+function M.old_snapshot() return is_postgres and M.inspect "old_snapshot" or nil end
+
 --- Runs the operation `query` or `count` on a connection for queries, if the store is a database. Like a
 --- save, it waits through an outage. After `query.timeout_ms` it raises `store_unavailable` if an attempt has
 --- failed, and otherwise returns nil. It raises at once after a failure that a retry cannot fix.

@@ -52,6 +52,7 @@
 ---   list_messages(now_ms, is_parked, after, after_seq, before)
 ---                                     the first PAGE messages by key and seq, as dozor.store.ListedMessage
 ---   queue_totals(now_ms)              a dozor.store.QueueTotals
+---   old_snapshot()                    a dozor.store.OldSnapshot, or false; only PostgreSQL has this operation
 ---
 --- Four operations find work for the scan. Each takes (now_ms, after_at, after_key), and returns the next
 --- PAGE rows { at, key } in that order.
@@ -154,6 +155,12 @@ local M = {}
 ---@field oldest? { key: string, age_ms: integer }|false the oldest of the counted messages
 ---@field examples dozor.store.ListedMessage[] up to EXAMPLES of the failing messages
 
+---@class dozor.store.OldSnapshot a session that keeps vacuum from removing old rows
+---@field pid integer the server process
+---@field role string
+---@field application string
+---@field age_ms integer|false false if dozor's role may not see it
+
 ---The result of `query` is { rows, has_more }, where each row is { key, value }. That of `count` is
 ---{ count }.
 ---@class dozor.store.Query the records of a supervisor's children that have a valid value
@@ -199,7 +206,7 @@ local function set_of_words(text)
   return set
 end
 
-M.READS = set_of_words [[store_id look_up read find_request list query count read_messages
+M.READS = set_of_words [[store_id look_up read find_request list query count read_messages old_snapshot
   find_message count_messages list_messages queue_totals due_always_on due_alarms due_messages due_retries]]
 M.WRITES = set_of_words [[claim save set_reply mark release erase purge_requests purge_records enqueue
   build_index]]

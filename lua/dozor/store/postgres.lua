@@ -365,6 +365,7 @@ local SINGLE = {
     end,
   },
   queue_totals = { parameters = no_parameters, result = totals_of },
+  old_snapshot = { parameters = no_parameters, result = function(rows) return rows[1] or false end },
   purge_requests = {
     parameters = function(_, from) return integer(from) end,
     result = function(rows) return rows[1].count == common.PAGE and rows[1].last end,

@@ -442,6 +442,16 @@ M.SINGLE = {
         oldest.receiver AS oldest_key, oldest.age_ms AS oldest_ms
         FROM (SELECT receiver, $AGE_MS FROM counted ORDER BY created_at LIMIT 1) oldest) totals
       LEFT JOIN (SELECT $LISTING FROM $FAILING LIMIT $EXAMPLES) examples ON true]],
+  -- The oldest snapshot is reported after a minute, or after 5 s if many rows are waiting for vacuum. Only a
+  -- privileged role sees when another role's transaction began, so without it, a transaction counts as 10 ms.
+  old_snapshot = [[SELECT pid::bigint, usename::text AS role, application_name AS application, age_ms
+    FROM (SELECT *, (extract(epoch FROM now() - xact_start) * 1000)::bigint AS age_ms,
+        greatest(age(backend_xmin), age(backend_xid)) AS transactions
+      FROM pg_stat_activity WHERE usename IS NOT NULL AND pid <> pg_backend_pid()
+        AND (backend_xid IS NOT NULL OR backend_xmin IS NOT NULL AND datname = current_database())
+      ORDER BY transactions DESC, backend_xid IS NULL, xact_start LIMIT 1) oldest
+    WHERE coalesce(age_ms, transactions * 10::bigint) >= (SELECT CASE WHEN sum(n_dead_tup) >= 10000 THEN 5000
+      ELSE 60000 END FROM pg_stat_user_tables WHERE relid IN ('dozor_message'::regclass, 'dozor_record'::regclass))]],
   purge_requests = [[WITH old AS MATERIALIZED (SELECT ctid AS row_id, expires_at FROM dozor_request
       WHERE expires_at >= $1::bigint AND expires_at < $NOW_MS ORDER BY expires_at LIMIT $PAGE
       FOR UPDATE SKIP LOCKED),

@@ -333,7 +333,24 @@ LUA
   ! says host "out of order" || fail "a message has overtaken another"
 }
 
+# A row security policy slows down the scan for retries, and counts the passes of two scans.
+an_expensive_scan_is_repeated_less_often() {
+  create_tables costly
+  ask "CREATE ROLE scanner LOGIN; $(grep '^ *GRANT ' "$root/docs/state.md" | sed 's/dozor_/costly_/g; s/TO app/TO scanner/')
+    CREATE SEQUENCE slow_passes; CREATE SEQUENCE passes; GRANT ALL ON slow_passes, passes TO scanner;
+    CREATE FUNCTION note_pass() RETURNS boolean LANGUAGE sql AS \$\$ SELECT CASE
+      WHEN current_query() LIKE 'SELECT retry_at AS at%' THEN nextval('slow_passes') || pg_sleep(0.3)::text = ''
+      WHEN current_query() LIKE 'SELECT alarm_at AS at%' THEN nextval('passes') = 0 ELSE true END \$\$;
+    INSERT INTO costly_message (is_parked, receiver, sender, id, body, attempts, retry_at) VALUES (true, 'boxes/a', '', '', '', 1, 1);
+    INSERT INTO costly_record (key, token, alarms, alarm_at) VALUES ('boxes/a', 0, '', 1);
+    ALTER TABLE costly_message ENABLE ROW LEVEL SECURITY; CREATE POLICY notes ON costly_message USING (note_pass());
+    ALTER TABLE costly_record ENABLE ROW LEVEL SECURITY; CREATE POLICY notes ON costly_record USING (note_pass())"
+  url="${POSTGRES/dozor@/scanner@}" start_host host costly
+  becomes t "SELECT a.last_value >= b.last_value + 2 AND b.last_value >= 2 FROM passes a, slow_passes b"
+}
+
 run_tests \
+  an_expensive_scan_is_repeated_less_often \
   slowly_committing_senders_keep_their_order_and_lose_nothing \
   an_old_snapshot_is_reported_and_handled_messages_are_not_read_again \
   locked_request_ids_delay_only_their_own_messages \

@@ -25,6 +25,7 @@ local EVERY_MS = 1000
 local HORIZON_MS = 600000 -- a node with an exclusive lease looks this far ahead for alarms
 local FIRST_PAUSE_MS, LONGEST_PAUSE_MS = 1000, 60000
 local EXPECT_MS = 5000 -- see `expect_work`
+local REST_FACTOR, LONGEST_REST_MS = 10, 10000 -- see `rest`
 local PURGE_EVERY_MS = 60000
 local me = peers.me
 
@@ -35,6 +36,8 @@ local me = peers.me
 ---@field under_way integer
 ---@field room table a condition that is signalled when more starts may begin
 ---@field state "idle"|"scanning"|"repeating" "repeating" if another pass must follow the current one
+---@field cost_ms? number how long the store has worked on the last page
+---@field previous_cost_ms? number the same for the previous pass
 
 ---@return dozor.failover.Source
 local function new_source(operation, limit, delivers)
@@ -127,7 +130,8 @@ end
 local function each_page(source, visit)
   local now_ms, last = core.wall_ms(), { at = -1, key = "" }
   repeat
-    local rows = client.scan(source.operation, now_ms, last.at, last.key)
+    local rows, took_ms = client.scan(source.operation, now_ms, last.at, last.key)
+    source.cost_ms = took_ms
     last = rows[#rows]
   until visit(rows) or #rows < operations.PAGE
 end
@@ -190,11 +194,21 @@ local function scan(source)
   end
 end
 
+--- Keeps a source whose pages are expensive, as under an old snapshot, from occupying the database. One slow
+--- pass may have met an outage, so it takes two. A change of the cluster ends the rest.
+local function rest(source)
+  local cost_ms = math.min(source.cost_ms or 0, source.previous_cost_ms or 0)
+  source.previous_cost_ms = source.cost_ms
+  local rest_ms = math.min(REST_FACTOR * cost_ms, LONGEST_REST_MS)
+  if rest_ms > EVERY_MS then tasks.wait(due, rest_ms) end
+end
+
 local function keep_scanning(source)
   local ok, err
   repeat
     source.state = "scanning"
     ok, err = pcall(scan, source)
+    rest(source)
   until not ok or source.state == "scanning"
   source.state = "idle"
   if not ok then error(err, 0) end
@@ -284,6 +298,9 @@ function M.wake()
   is_due = true
   for _, backoff in pairs(backoffs) do
     backoff.retry_at = 0
+  end
+  for _, source in ipairs(SOURCES) do
+    source.previous_cost_ms = nil -- a pass that is under way must not be followed by a rest
   end
   tasks.wake(due)
   tasks.wake(claims.on_remove)

@@ -265,7 +265,7 @@ local host = { read = read, write = write, wait_readable = poll, now_ms = posix.
 
 -- -------------------------------------------------------------------------------------- single operations --
 
---- Replies to each operation with { result } or a failure, until the host closes the socket or dies.
+--- Replies to each operation with { result, took_ms = } or a failure, until the host closes the socket or dies.
 --- Only the pidfd proves that the host is dead: a host that has closed the socket may still be running its
 --- owners.
 local function serve_singly(engine, lease)
@@ -274,7 +274,9 @@ local function serve_singly(engine, lease)
     for bytes in frame.next, socket.input do
       local operation = buffer.decode(bytes)
       if operation[1] == "enter" then lease = operation[2] end
+      local began_ms = posix.now_ms()
       local ok, results = pcall(engine.commit, engine, { operation })
+      if ok then results.took_ms = posix.now_ms() - began_ms end
       if ok and operation[1] == "leave" and operation[2] == lease then lease = nil end
       write_to(socket, frame.encode(ok and results or failure_of(results)))
     end

@@ -509,13 +509,14 @@ local function unavailable(cause) return { code = "store_unavailable", message =
 --- Like `call`, for the coordinator's scans and purges. With PostgreSQL they have their own connection.
 ---@param name string
 ---@param ... any
----@return any
+---@return any result
+---@return number? took_ms how long PostgreSQL has worked on it, without the waits for other operations
 function M.scan(name, ...)
   if not is_postgres then return M.call(name, ...) end
   local timeout_ms = SCAN_MS
   while true do
     local ok, reply = pcall(run_aside, "scans", { name, ... }, timeout_ms, "infinity")
-    if ok and reply[1] ~= nil then return reply[1] end
+    if ok and reply[1] ~= nil then return reply[1], reply.took_ms end
     if timeout_ms == 2 * SCAN_MS and not M.current_error() then
       log.warn("a scan of the store keeps failing", { cause = reply.message })
     end

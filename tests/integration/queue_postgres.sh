@@ -289,10 +289,12 @@ LUA
   run 0 "$dozor" run "$work/floors.lua" "$POSTGRES" 9>&-
   becomes 0 "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'dozor'"
   becomes t "SELECT sum(idx_scan) > 100 AND sum(idx_tup_read) < 100000 FROM pg_stat_user_indexes WHERE relname = 'old_message'"
-  start_host host old 9>&-
+  ask "CREATE ROLE watcher LOGIN; $(grep '^ *GRANT ' "$root/docs/state.md" | sed 's/dozor_/old_/g; s/TO app/TO watcher/')"
+  url="${POSTGRES/dozor@/watcher@}" start_host host old 9>&-
   is_ready host
   ask "INSERT INTO old_record (key, token) SELECT int4send(n), 0 FROM generate_series(1, 10000) n;
     DELETE FROM old_record WHERE token = 0 AND lease IS NULL"
+  ask 'DO $$ BEGIN FOR i IN 1..500 LOOP PERFORM pg_current_xact_id(); COMMIT; END LOOP; END $$' # as old as 5 s
   sees "session $(ask "SELECT pid FROM pg_stat_activity WHERE state = 'idle in transaction'") (psql) has kept an old snapshot" status
   finish COMMIT
   "$dozor" status >"$work/out.log"

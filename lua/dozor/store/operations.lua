@@ -52,7 +52,7 @@
 ---   list_messages(now_ms, is_parked, after, after_seq, before)
 ---                                     the first PAGE messages by key and seq, as dozor.store.ListedMessage
 ---   queue_totals(now_ms)              a dozor.store.QueueTotals
----   old_snapshot()                    a dozor.store.OldSnapshot, or false; only PostgreSQL has this operation
+---   old_snapshot()                    a dozor.store.OldSnapshot, or false. Only for PostgreSQL
 ---
 --- Four operations find work for the scan. Each takes (now_ms, after_at, after_key), and returns the next
 --- PAGE rows { at, key } in that order.

@@ -195,11 +195,11 @@ local function commit_mode(self, name)
   return FOLLOWS_SERVER[name] and not self.flush and "default" or "flush"
 end
 
---- An `enqueue` waits for any open transaction that has inserted its request id, and such a row is not visible
---- to `skip_locked`. It therefore gives up almost at once; see client.enqueue.
+--- An `enqueue` waits for any open transaction that has inserted its request id, and `skip_locked` cannot see
+--- such a row. It therefore gives up almost at once; see client.enqueue.
 local function lock_timeout(name, page)
   if name ~= "enqueue" then return LOCK_TIMEOUT end
-  return #page == 1 and "1ms" or "10ms" -- a page is expensive to retry, so it sits out a brief lock
+  return #page == 1 and "1ms" or "10ms" -- a page is expensive to retry, so it waits for a brief lock
 end
 
 local function keyed_transaction(self, name, page)
@@ -278,8 +278,8 @@ local function take_saves(self, page, rows, results)
   take_keyed(missed, transact(self, keyed_transaction(self, "has_version", missed)), results)
 end
 
---- An `enqueue` that has added nothing is a repeat. If its request id has just expired, it gets no result, and
---- is tried again.
+--- An `enqueue` that has added nothing is a repeat. If its request id has just expired, it gets no result,
+--- and is tried again.
 local function take_enqueues(self, page, rows, results)
   each_position(page, rows[1].positions, function(enqueue) results[enqueue.place] = true end)
   local repeats = {}
@@ -647,7 +647,8 @@ local function learn_timeline(self)
     or outcome.sqlstate == WRONG_STATE and not transact(self, { { sql.IS_STANDBY } })[1].is_standby
   local is_news = not self.id or self.timeline
   if is_refused and is_news and not self.role then
-    local text = "the server's timeline cannot be read, so dozor cannot tell an old primary from a new one (%s)\n"
+    local text =
+      "the server's timeline cannot be read, so dozor cannot tell an old primary from a new one (%s)\n"
     io.stderr:write(text:format(outcome.message))
   end
   self.timeline = not is_refused and rows_or_raise(outcome)[1].timeline

@@ -19,9 +19,11 @@ M.__index = M
 local BUSY_MS, IDLE_MS = 50, 500
 local BUSY_MESSAGES = 32
 local GENERATION = 10000 -- the floors of between this many receivers and twice as many are kept
-local PREPARED = "prepared" -- stands for every prepared transaction, whose id has changed since it drew its seq
+--- Stands for every prepared transaction, whose id may have changed since it drew its seq.
+local PREPARED = "prepared"
 
-local SETTINGS = [[SELECT set_config('lock_timeout', '250', true), set_config('enable_indexscan', 'off', true),
+local SETTINGS =
+  [[SELECT set_config('lock_timeout', '250', true), set_config('enable_indexscan', 'off', true),
   set_config('enable_bitmapscan', 'off', true), set_config('jit', 'off', true)]]
 
 --- `writers` refers to `drawn`, so that the locks are read after the sequence.

@@ -36,7 +36,8 @@ M.ENQUEUE_BODY = [[
     IF request_id IS NOT NULL THEN
       receipt := decode('02', 'hex') || int8send(jsonb_hash_extended(message, 0));
       INSERT INTO dozor_request
-        VALUES (ids_key, convert_to(request_id, 'UTF8'), $NOW_MS + $KEEP_IDS_MS, receipt) ON CONFLICT DO NOTHING;
+        VALUES (ids_key, convert_to(request_id, 'UTF8'), $NOW_MS + $KEEP_IDS_MS, receipt)
+        ON CONFLICT DO NOTHING;
       IF NOT FOUND THEN
         IF NOT has_table_privilege('dozor_request', 'SELECT') THEN RETURN; END IF;
         PERFORM FROM dozor_request WHERE key = ids_key AND id = convert_to(request_id, 'UTF8')
@@ -451,7 +452,8 @@ M.SINGLE = {
         AND (backend_xid IS NOT NULL OR backend_xmin IS NOT NULL AND datname = current_database())
       ORDER BY transactions DESC, backend_xid IS NULL, xact_start LIMIT 1) oldest
     WHERE coalesce(age_ms, transactions * 10::bigint) >= (SELECT CASE WHEN sum(n_dead_tup) >= 10000 THEN 5000
-      ELSE 60000 END FROM pg_stat_user_tables WHERE relid IN ('dozor_message'::regclass, 'dozor_record'::regclass))]],
+      ELSE 60000 END FROM pg_stat_user_tables
+      WHERE relid IN ('dozor_message'::regclass, 'dozor_record'::regclass))]],
   purge_requests = [[WITH old AS MATERIALIZED (SELECT ctid AS row_id, expires_at FROM dozor_request
       WHERE expires_at >= $1::bigint AND expires_at < $NOW_MS ORDER BY expires_at LIMIT $PAGE
       FOR UPDATE SKIP LOCKED),

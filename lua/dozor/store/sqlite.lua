@@ -60,7 +60,8 @@ local PERMANENT_CODES = { [1] = true, [18] = true } -- an SQL error, too big
 local function fail(self, code, subject)
   local text, errno = ffi.string(lib.sqlite3_errmsg(self.db)), lib.sqlite3_system_errno(self.db)
   if errno ~= 0 then text = text .. ": " .. posix.error_text(errno) end
-  local failure = { message = (subject or self.path) .. ": " .. text, fatal = FATAL_CODES[code % 256] or false }
+  local failure =
+    { message = (subject or self.path) .. ": " .. text, fatal = FATAL_CODES[code % 256] or false }
   failure.is_permanent = PERMANENT_CODES[code % 256]
   error(failure, 0)
 end

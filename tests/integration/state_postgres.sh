@@ -330,6 +330,7 @@ scans_and_reads_take_few_buffers_whatever_the_tables_contain() {
 nothing_is_acknowledged_before_the_standby_has_it() {
   local operate=("$dozor" run "$work/operate.lua" "$POSTGRES" waits) name waiting
   local save='"save", lease = 1, token = 1, version = 1'
+  local from_sql="SELECT waits_enqueue('s', 'a', '1', 'id')"
   local -A repeats=(
     [save]="{ $save, key = 'saved', requests = { 'id', 'reply' } }"
     [reply]='{ "find_request", "saved", "id" }'
@@ -344,6 +345,7 @@ nothing_is_acknowledged_before_the_standby_has_it() {
     SELECT setval('waits_token', 1)" >/dev/null
   standbys absent
   PGOPTIONS="-c synchronous_commit=local" run 0 "${operate[@]}" "${repeats[save]}, ${repeats[enqueue]}, ${repeats[erase]}"
+  PGOPTIONS="-c synchronous_commit=local" ask "$from_sql" >/dev/null
   PGOPTIONS="-c client_min_messages=error" start cancelled "${operate[@]}" "{ $save, key = 'cancelled' }"
   wait_until 20 has_waiters 1 || fail "a save does not wait for the standby"
   waiting="$(waiters pid)"
@@ -351,7 +353,8 @@ nothing_is_acknowledged_before_the_standby_has_it() {
   wait_until 20 has_ended "$waiting" && wait_until 20 has_waiters 1 || fail "a cancelled wait is not repeated"
   says cancelled result && fail "a save is acknowledged after a cancelled wait"
   for name in "${!repeats[@]}"; do start "$name" "${operate[@]}" "${repeats[$name]}"; done
-  wait_until 20 has_waiters 5 || fail "a repeat does not wait for the standby"
+  start from_sql psql "$POSTGRES" -c "$from_sql"
+  wait_until 20 has_waiters 6 || fail "a repeat does not wait for the standby"
   run 0 "${operate[@]}" '{ "find_request", "saved", "new id" }'
   expect out "result: false"
   standbys ""

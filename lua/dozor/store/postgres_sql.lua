@@ -15,7 +15,8 @@ local query_sql = require "dozor.store.query_sql"
 local M = {}
 
 --- The body of `dozor_enqueue`. See `enqueue_receipt` in operations.lua. The hash is the same for equal JSON,
---- whatever the order of its keys or the spelling of its numbers.
+--- whatever the order of its keys or the spelling of its numbers. A repeat inserts an expired request id in
+--- place of $CONFIRM, for which its caller may lack the privilege.
 M.ENQUEUE_BODY = [[
   DECLARE
     receiver_key bytea := convert_to(replace(replace(supervisor, '%', '%25'), '/', '%2F') || '/'
@@ -39,6 +40,7 @@ M.ENQUEUE_BODY = [[
         VALUES (ids_key, convert_to(request_id, 'UTF8'), $NOW_MS + $KEEP_IDS_MS, receipt)
         ON CONFLICT DO NOTHING;
       IF NOT FOUND THEN
+        INSERT INTO dozor_request VALUES (ids_key, message_id, 0, '');
         IF NOT has_table_privilege('dozor_request', 'SELECT') THEN RETURN; END IF;
         PERFORM FROM dozor_request WHERE key = ids_key AND id = convert_to(request_id, 'UTF8')
           AND substr(reply, 1, 1) = substr(receipt, 1, 1) AND reply <> receipt;

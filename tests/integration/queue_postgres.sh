@@ -39,14 +39,14 @@ sql_messages_are_delivered_after_their_commit_in_any_order() {
   hold "SELECT dozor_enqueue('boxes', 'ann', '{\"n\": 0}')"
   finish ROLLBACK
   hold "SELECT dozor_enqueue('boxes', 'ann', '{\"n\": 1}')"
-  ask "SELECT dozor_enqueue('boxes', 'ann', '{\"n\": 2}', 'once'), dozor_enqueue('boxes', 'ann', '{\"n\": 3}', 'once'),
+  ask "SELECT dozor_enqueue('boxes', 'ann', '{\"n\": 2}', 'once'), dozor_enqueue('boxes', 'ann', '{\"n\": 2.0}', 'once'),
     dozor_enqueue('boxes', 'a/b%2F', '{\"\$bytes\": \"AA==\"}', 'once')" >/dev/null
   gets ann "{ 2 }"
   ask "SELECT dozor_enqueue('<boxes', 'ann', '1')" >/dev/null
   sees "unknown receiver" queue ls "<boxes"
   run 0 "$dozor" queue discard "<boxes/ann" "$(first_id "<boxes")"
   gets a%2Fb%252F '{ { ["$bytes"] = "AA==" } }'
-  ask "SELECT dozor_enqueue('boxes', 'ann', '{\"n\": 4}', 'once')" >/dev/null
+  ask "SELECT dozor_enqueue('boxes', 'ann', '{\"n\": 2}', 'once')" >/dev/null
   finish COMMIT # just after a scan, which is the worst time
   local began="${EPOCHREALTIME/[.,]/}"
   becomes "[2, 1]" "SELECT state -> 'got' FROM dozor_state WHERE id = 'ann'"
@@ -63,15 +63,19 @@ sql_messages_are_delivered_after_their_commit_in_any_order() {
     refused "child_id must be 1 to 255 bytes" "'boxes', $value, '1'"
     [ "$value" = NULL ] || refused "request_id must be NULL, or 1 to 255 bytes" "'boxes', 'ann', '1', $value"
   done
+  refused "id_conflict: the request id 'once' was already used" "'boxes', 'ann', '{\"n\": 3}', 'once'"
   refused "message must not be NULL" "'boxes', 'ann', NULL"
   refused "message must be at most 1 MiB" "'boxes', 'ann', to_jsonb(repeat('x', 1048575))"
   refused "message must be nested less than 60" "'boxes', 'ann', (repeat('[', 61) || repeat(']', 61))::jsonb"
 
   hold "SELECT dozor_enqueue('boxes', 'bob', '{\"n\": 1}', 'held')"
+  local server_log="${POSTGRES#*host=}/server.log" logged
+  logged="$(wc -l <"$server_log")"
+  has_met_a_lock() { awk -v from="$logged" 'NR > from && /lock timeout/ { found = 1 } END { exit !found }' "$server_log"; }
   write enqueue.lua <<<'dozor.enqueue(dozor.address("boxes", "bob"), { n = 2 }, { id = "held" })'
   timeout 20 "$dozor" shell <"$work/enqueue.lua" >"$work/enqueue.log" 2>&1 9>&- &
   local enqueue=$!
-  becomes t "SELECT count(*) > 0 FROM pg_locks WHERE NOT granted"
+  wait_until 20 has_met_a_lock || fail "the enqueue does not meet the lock"
   saves ann
   saves bob
   kill -0 "$enqueue" || fail "the enqueue has not waited for the other transaction"
@@ -204,7 +208,155 @@ LUA
   gets ann '{ "first", "second" }'
 }
 
+the_sql_function_writes_to_the_store_in_its_own_schema() {
+  opens_store() { run 0 "$dozor" run --store "${POSTGRES/dozor@/$1@}" --store-prefix own /dev/stdin <<<'require("dozor.store.client").store_id()'; }
+  billing_enqueues() { run 0 psql "${POSTGRES/dozor@/billing@}" -c "SELECT \"Shop\".own_enqueue('boxes', 'ann', '1', '$1')"; }
+  ask 'CREATE ROLE "Shop" LOGIN; CREATE ROLE billing LOGIN; CREATE SCHEMA AUTHORIZATION "Shop"; CREATE SCHEMA AUTHORIZATION billing'
+  opens_store Shop
+  opens_store billing
+  ask 'GRANT USAGE ON SCHEMA "Shop" TO billing; GRANT INSERT ON "Shop".own_message, "Shop".own_request TO billing'
+  billing_enqueues first
+  ask 'ALTER FUNCTION "Shop".own_enqueue SET search_path = "$user", public' # as version 0.2 has created it
+  opens_store Shop
+  billing_enqueues second
+  billing_enqueues second
+  is "2|0" 'SELECT (SELECT count(*) FROM "Shop".own_message), count(*) FROM billing.own_message' || fail "a message is misdirected"
+  ask 'ALTER FUNCTION "Shop".own_enqueue OWNER TO dozor'
+  opens_store Shop
+  says err "out of date" && fail "a current function is reported"
+  ask 'ALTER FUNCTION "Shop".own_enqueue RESET search_path'
+  opens_store Shop
+  expect err "own_enqueue is missing or out of date"
+}
+
+locked_request_ids_delay_only_their_own_messages() {
+  write held.lua <<'LUA'
+local dozor = require "dozor"
+dozor.supervisor.ensure { name = "boxes", child_template = { behavior = "box" } }
+local me, ann = dozor.self(), dozor.address("boxes", "ann")
+dozor.call(ann, {})
+for n = 1, 101 do -- the last id is free, but shares its batch with the others
+  dozor.spawn(function()
+    dozor.enqueue(dozor.address("boxes", "bob"), { n = n }, { id = "event " .. n, timeout_ms = "infinity" })
+    dozor.send(me, n)
+  end, {}, { link = true })
+end
+assert(dozor.receive(15000) == 101)
+for n = 1, 50 do dozor.call(ann, { set = { cents = n } }) end
+print("short: " .. select(2, pcall(dozor.enqueue, dozor.address("boxes", "bob"), {}, { id = "event 1", timeout_ms = 50 })).code)
+for _ = 1, 100 do assert(dozor.receive(15000)) end
+print "all are enqueued"
+dozor.sleep "infinity"
+LUA
+  create_tables held
+  hold "SELECT count(held_enqueue('boxes', 'bob', '{}', 'event ' || n)) FROM generate_series(1, 100) n"
+  start host "$dozor" run --store "$POSTGRES" --store-prefix held "$work/held.lua" 9>&-
+  wait_until 20 says host "short: timeout" || fail "the saves and the free id have waited for the locked ids"
+  finish ROLLBACK
+  wait_until 20 says host "all are enqueued" || fail "the messages are not enqueued"
+  becomes 101 "SELECT jsonb_array_length(state -> 'got') FROM held_state WHERE id = 'bob'"
+  ! says host store_unavailable || fail "the whole store counts as unavailable"
+}
+
+# PostgreSQL publishes the statistics of a session when it ends.
+an_old_snapshot_is_reported_and_handled_messages_are_not_read_again() {
+  write floors.lua <<'LUA'
+local dozor = require "dozor"
+local admin = require("dozor.pg").new(arg[1])
+local engine = require("dozor.store.postgres").open { url = arg[1], prefix = "old" }
+local function churn()
+  admin:query "INSERT INTO old_message (receiver, sender, id, body) SELECT 's/a', '', '', '' FROM generate_series(1, 10000)"
+  admin:query "DELETE FROM old_message"
+end
+local function read()
+  local page, _, due = unpack(engine:commit {
+    { "read_messages", "s/a", 0 }, { "read", "s/a" }, { "due_messages", 0, -1, "" } })
+  return #page.ready + #due
+end
+churn()
+repeat
+  dozor.sleep(500)
+until read() == 0 and engine.floors:get() == 20000
+for _ = 1, 50 do read() end
+admin:query "TRUNCATE old_message RESTART IDENTITY; SELECT old_enqueue('s', 'a', '1')"
+while read() ~= 2 do dozor.sleep(20) end
+LUA
+  create_tables old
+  hold "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; SELECT pg_current_xact_id()"
+  ask "INSERT INTO old_record (key, token) VALUES ('s/a', 0);
+    INSERT INTO old_message (receiver, sender, id, body) SELECT 's/a', '', '', '' FROM generate_series(1, 10000);
+    DELETE FROM old_message"
+  run 0 "$dozor" run "$work/floors.lua" "$POSTGRES" 9>&-
+  becomes 0 "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'dozor'"
+  becomes t "SELECT sum(idx_scan) > 100 AND sum(idx_tup_read) < 100000 FROM pg_stat_user_indexes WHERE relname = 'old_message'"
+  ask "CREATE ROLE watcher LOGIN; $(grep '^ *GRANT ' "$root/docs/state.md" | sed 's/dozor_/old_/g; s/TO app/TO watcher/')"
+  url="${POSTGRES/dozor@/watcher@}" start_host host old 9>&-
+  is_ready host
+  ask "INSERT INTO old_record (key, token) SELECT int4send(n), 0 FROM generate_series(1, 10000) n;
+    DELETE FROM old_record WHERE token = 0 AND lease IS NULL"
+  ask 'DO $$ BEGIN FOR i IN 1..500 LOOP PERFORM pg_current_xact_id(); COMMIT; END LOOP; END $$' # as old as 5 s
+  sees "session $(ask "SELECT pid FROM pg_stat_activity WHERE state = 'idle in transaction'") (psql) has kept an old snapshot" status
+  finish COMMIT
+  "$dozor" status >"$work/out.log"
+  ! says out snapshot || fail "a snapshot that has ended is reported"
+}
+
+# Each sender draws its seqs, and commits them up to 150 ms later. Meanwhile the others' later seqs are read and handled.
+slowly_committing_senders_keep_their_order_and_lose_nothing() {
+  write order.lua <<'LUA'
+local dozor = require "dozor"
+dozor.behaviors.register("order", {
+  durable = { "last" },
+  init = function() return { last = {} } end,
+  handle_cast = function(msg, state)
+    assert(msg.n == (state.last[msg.from] or 0) + 1, "out of order")
+    state.last[msg.from] = msg.n
+  end,
+})
+dozor.supervisor.ensure { name = "boxes", child_template = { behavior = "order" } }
+io.stderr:write "ready\n"
+for _ = 1, math.huge do -- SQL sends no hints
+  require("dozor.failover.router").hint { dozor.address("boxes", "ann") }
+  dozor.sleep(10)
+end
+LUA
+  start host "$dozor" run --store "$POSTGRES" --store-prefix racing "$work/order.lua"
+  is_ready host
+  local sender senders=()
+  for sender in 1 2 3 4; do
+    start "sender$sender" psql -q "$POSTGRES" -c "DO \$\$ BEGIN FOR round IN 0..14 LOOP
+      INSERT INTO racing_message (receiver, sender, id, is_json, body) SELECT 'boxes/ann', 's$sender', ('$sender-' || n)::bytea, true,
+        json_build_object('from', 's$sender', 'n', n)::text::bytea FROM generate_series(round * 40 + 1, round * 40 + 40) n;
+      PERFORM pg_sleep(random() * 0.15); COMMIT; END LOOP; END \$\$"
+    senders+=("$started")
+  done
+  wait "${senders[@]}"
+  becomes '{"s1": 600, "s2": 600, "s3": 600, "s4": 600}' "SELECT state -> 'last' FROM racing_state"
+  ! says host "out of order" || fail "a message has overtaken another"
+}
+
+# A row security policy slows down the scan for retries, and counts the passes of two scans.
+an_expensive_scan_is_repeated_less_often() {
+  create_tables costly
+  ask "CREATE ROLE scanner LOGIN; $(grep '^ *GRANT ' "$root/docs/state.md" | sed 's/dozor_/costly_/g; s/TO app/TO scanner/')
+    CREATE SEQUENCE slow_passes; CREATE SEQUENCE passes; GRANT ALL ON slow_passes, passes TO scanner;
+    CREATE FUNCTION note_pass() RETURNS boolean LANGUAGE sql AS \$\$ SELECT CASE
+      WHEN current_query() LIKE 'SELECT retry_at AS at%' THEN nextval('slow_passes') || pg_sleep(0.3)::text = ''
+      WHEN current_query() LIKE 'SELECT alarm_at AS at%' THEN nextval('passes') = 0 ELSE true END \$\$;
+    INSERT INTO costly_message (is_parked, receiver, sender, id, body, attempts, retry_at) VALUES (true, 'boxes/a', '', '', '', 1, 1);
+    INSERT INTO costly_record (key, token, alarms, alarm_at) VALUES ('boxes/a', 0, '', 1);
+    ALTER TABLE costly_message ENABLE ROW LEVEL SECURITY; CREATE POLICY notes ON costly_message USING (note_pass());
+    ALTER TABLE costly_record ENABLE ROW LEVEL SECURITY; CREATE POLICY notes ON costly_record USING (note_pass())"
+  url="${POSTGRES/dozor@/scanner@}" start_host host costly
+  becomes t "SELECT a.last_value >= b.last_value + 2 AND b.last_value >= 2 FROM passes a, slow_passes b"
+}
+
 run_tests \
+  an_expensive_scan_is_repeated_less_often \
+  slowly_committing_senders_keep_their_order_and_lose_nothing \
+  an_old_snapshot_is_reported_and_handled_messages_are_not_read_again \
+  locked_request_ids_delay_only_their_own_messages \
+  the_sql_function_writes_to_the_store_in_its_own_schema \
   a_save_that_commits_during_a_backlog_keeps_its_order \
   sql_messages_are_delivered_after_their_commit_in_any_order \
   a_late_message_degrades_the_status_and_a_large_backlog_hides_no_failure \

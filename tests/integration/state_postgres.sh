@@ -29,6 +29,13 @@ hold() { # hold SQL: runs it in a transaction that stays open until `commit`
 }
 commit() { echo "COMMIT;" >&9; exec 9>&-; }
 
+# operate.lua URL PREFIX OPERATIONS: commits one batch, and prints its first result.
+write operate.lua <<'LUA'
+local engine = require("dozor.store.postgres").open { url = arg[1], prefix = arg[2] }
+io.stderr:write "connected\n"
+print("result: " .. tostring(engine:commit(assert(loadstring("return {" .. arg[3] .. "}"))())[1]))
+LUA
+
 counted_without_gaps() { grep "^$1 " "$work/counting.log" | awk '$2 != NR { exit 1 }' || fail "a count is missing, or came twice"; }
 
 database_leases_end_with_their_hosts() { leases_end_with_their_hosts "$POSTGRES" --store-prefix leases; }
@@ -74,7 +81,7 @@ a_slow_statement_gets_through() {
   counted_without_gaps count
 }
 
-a_query_waits_through_an_outage_until_its_timeout() {
+a_query_waits_through_an_outage_but_not_after_a_permanent_error() {
   ask "CREATE DATABASE paused"
   write query.lua <<'LUA'
 local dozor = require "dozor"
@@ -89,11 +96,14 @@ dozor.spawn(function() dozor.send(me, dozor.count "counters") end, {}, { link = 
 print("short: " .. select(2, pcall(dozor.count, "counters", nil, { timeout_ms = 1000 })).code)
 allow(true)
 print("long: " .. dozor.receive(15000))
+require("dozor.pg").new(arg[2]):query "ALTER TABLE dozor_record RENAME header TO renamed"
+print("rejected: " .. select(2, pcall(dozor.count, "counters", nil, { timeout_ms = "infinity" })).message)
 dozor.shutdown()
 LUA
-  run 0 "$dozor" run --store "${POSTGRES/\/postgres\?//paused?}" "$work/query.lua" "$POSTGRES"
+  run 0 "$dozor" run --store "${POSTGRES/\/postgres\?//paused?}" "$work/query.lua" "$POSTGRES" "${POSTGRES/\/postgres\?//paused?}"
   expect out "short: store_unavailable"
   expect out "long: 0"
+  expect out 'rejected: PostgreSQL: column "header" does not exist'
 }
 
 has_said() { [ "$(grep -c "$1" "$work/counting.log")" -ge "$2" ]; }
@@ -270,7 +280,7 @@ local dozor = require "dozor"
 local store = require "dozor.store.client"
 for _, key in ipairs { "s/a", "s/b" } do
   local token = store.call("claim", key, 1, 0).token
-  local messages = store.call("read_messages", key, 0, 0, 2 ^ 50).ready
+  local messages = store.call("read_messages", key, 0).ready
   dozor.spawn(function()
     for n, message in ipairs(messages) do
       assert(store.run { "save", key = key, lease = 1, token = token, version = n, handled = { message.seq, message.id } })
@@ -295,11 +305,6 @@ LUA
 
 # The statistics date from when all messages had one receiver. auto_explain reports the buffers of each statement in a notice.
 scans_and_reads_take_few_buffers_whatever_the_tables_contain() {
-  write operate.lua <<'LUA'
-local engine = require("dozor.store.postgres").open { url = arg[1], prefix = "large" }
-io.stderr:write "connected\n"
-engine:commit(assert(loadstring("return {" .. arg[2] .. "}"))())
-LUA
   local rows="FROM generate_series(1, 30000) n" key="convert_to('s/' || n, 'UTF8')"
   ask "$("$dozor" state schema --store-prefix large)
     ALTER TABLE large_record SET (autovacuum_enabled = off); ALTER TABLE large_message SET (autovacuum_enabled = off);
@@ -311,7 +316,7 @@ LUA
   takes_fewer_buffers() { # takes_fewer_buffers LIMIT OPERATIONS
     local explain="-c auto_explain.log" buffers
     PGOPTIONS="-c session_preload_libraries=auto_explain ${explain}_min_duration=0 ${explain}_analyze=on ${explain}_buffers=on
-      ${explain}_level=notice" run 0 "$dozor" run "$work/operate.lua" "$POSTGRES" "$2"
+      ${explain}_level=notice" run 0 "$dozor" run "$work/operate.lua" "$POSTGRES" large "$2"
     buffers="$(sed '1,/^connected/d' "$work/err.log" | tr '=' ' ' | awk '/^  Buffers: shared/ { n += $4 + $6 } END { print n + 0 }')"
     [ "$buffers" -gt 0 ] && [ "$buffers" -lt "$1" ] || fail "$buffers buffers for $2"
   }
@@ -321,13 +326,85 @@ LUA
   takes_fewer_buffers 40 '{ "due_always_on", 0, 2, "s/9990" }'
 }
 
+# The synchronous standby does not exist, so only a commit with synchronous_commit = local returns.
+nothing_is_acknowledged_before_the_standby_has_it() {
+  local operate=("$dozor" run "$work/operate.lua" "$POSTGRES" waits) name waiting
+  local save='"save", lease = 1, token = 1, version = 1'
+  local from_sql="SELECT waits_enqueue('s', 'a', '1', 'id')"
+  local -A repeats=(
+    [save]="{ $save, key = 'saved', requests = { 'id', 'reply' } }"
+    [reply]='{ "find_request", "saved", "id" }'
+    [enqueue]='{ "enqueue", "saved", "message", "body", "id", 0 }'
+    [erase]='{ "erase", "erased", 1, 1 }'
+  )
+  standbys() { ask "ALTER SYSTEM SET synchronous_standby_names = '$1'" && ask "SELECT pg_reload_conf()" >/dev/null; }
+  waiters() { ask "SELECT $1 FROM pg_stat_activity WHERE wait_event = 'SyncRep'"; }
+  has_waiters() { [ "$(waiters "count(*)")" = "$1" ]; }
+  ask "$("$dozor" state schema --store-prefix waits)
+    INSERT INTO waits_record (key, lease, token) SELECT key::bytea, 1, 1 FROM unnest('{saved, erased, cancelled}'::text[]) key;
+    SELECT setval('waits_token', 1)" >/dev/null
+  standbys absent
+  PGOPTIONS="-c synchronous_commit=local" run 0 "${operate[@]}" "${repeats[save]}, ${repeats[enqueue]}, ${repeats[erase]}"
+  PGOPTIONS="-c synchronous_commit=local" ask "$from_sql" >/dev/null
+  PGOPTIONS="-c client_min_messages=error" start cancelled "${operate[@]}" "{ $save, key = 'cancelled' }"
+  wait_until 20 has_waiters 1 || fail "a save does not wait for the standby"
+  waiting="$(waiters pid)"
+  ask "SELECT pg_cancel_backend($waiting)" >/dev/null
+  wait_until 20 has_ended "$waiting" && wait_until 20 has_waiters 1 || fail "a cancelled wait is not repeated"
+  says cancelled result && fail "a save is acknowledged after a cancelled wait"
+  for name in "${!repeats[@]}"; do start "$name" "${operate[@]}" "${repeats[$name]}"; done
+  start from_sql psql "$POSTGRES" -c "$from_sql"
+  wait_until 20 has_waiters 6 || fail "a repeat does not wait for the standby"
+  run 0 "${operate[@]}" '{ "find_request", "saved", "new id" }'
+  expect out "result: false"
+  standbys ""
+  for name in cancelled save enqueue erase; do
+    wait_until 20 says "$name" "result: true" || fail "$name is not acknowledged"
+  done
+  wait_until 20 says reply "result: reply" || fail "the reply is not found"
+}
+
+a_server_that_hides_its_timeline_is_used_with_one_warning() {
+  local url="${POSTGRES/\/postgres\?//hidden?}"
+  ask "CREATE ROLE guest LOGIN" && ask "CREATE DATABASE hidden OWNER guest"
+  psql -q "$url" -c "REVOKE EXECUTE ON FUNCTION pg_current_wal_lsn() FROM PUBLIC"
+  POSTGRES="${url/dozor@/guest@}" counting dozor
+  kill -9 $(agents_of "$host")
+  goes_on counting || fail "it does not go on"
+  [ "$(grep -c "timeline cannot be read" "$work/counting.log")" = 1 ] || fail "there is not one warning"
+  psql -q "$url" -c "ALTER FUNCTION pg_current_wal_lsn RENAME TO replaced;
+    CREATE FUNCTION pg_catalog.pg_current_wal_lsn() RETURNS pg_lsn LANGUAGE plpgsql AS
+      'BEGIN RAISE object_not_in_prerequisite_state; END'"
+  run 0 "$dozor" run --store "$url" "$work/orders.lua"
+  expect err "timeline cannot be read"
+}
+
+sequences_that_a_copy_has_left_behind_are_raised() {
+  local enqueue='{ "enqueue", "s/a", "new", "", "id", 0 }'
+  ask "$("$dozor" state schema --store-prefix copied) CREATE ROLE copier LOGIN;
+    $(grep '^ *GRANT ' "$root/docs/state.md" | sed 's/dozor_/copied_/g; s/TO app/TO copier/')
+    REVOKE ALL ON copied_message_seq_seq FROM copier;
+    INSERT INTO copied_record (key, token) VALUES ('s/a', 7);
+    INSERT INTO copied_message (seq, receiver, sender, id, body) OVERRIDING SYSTEM VALUE VALUES (5, 's/a', '', 'old', '')"
+  run 1 "$dozor" run --store "${POSTGRES/dozor@/copier@}" --store-prefix copied "$work/count.lua" 1
+  expect err "copied_message_seq_seq was behind the rows of copied_message; ask an administrator"
+  run 0 "$dozor" run "$work/operate.lua" "$POSTGRES" copied "$enqueue, { 'claim', 's/new', 1, 0 }"
+  [ "$(ask "SELECT string_agg(encode(id, 'escape'), ' ' ORDER BY seq) FROM copied_message")" = "old new" ] || fail "the order is wrong"
+  [ "$(ask "SELECT token > 7 FROM copied_record WHERE key = 's/new'")" = t ] || fail "a token has gone back"
+  run 0 "$dozor" run --store "${POSTGRES/dozor@/copier@}" --store-prefix copied "$work/count.lua" 1
+  ! says err "was behind" || fail "a sequence is raised again"
+}
+
 run_tests \
+  sequences_that_a_copy_has_left_behind_are_raised \
+  a_server_that_hides_its_timeline_is_used_with_one_warning \
+  nothing_is_acknowledged_before_the_standby_has_it \
   database_leases_end_with_their_hosts \
   a_lease_is_not_renewed_on_another_timeline \
   locked_row_blocks_only_its_own_process_even_with_a_new_agent \
   locked_table_is_reported_as_the_cause_of_an_outage \
   a_slow_statement_gets_through \
-  a_query_waits_through_an_outage_until_its_timeout \
+  a_query_waits_through_an_outage_but_not_after_a_permanent_error \
   old_and_new_agents_wait_for_a_read_only_server \
   node_is_not_ready_until_its_database_is_available \
   a_url_may_list_a_standby_first \

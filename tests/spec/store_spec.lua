@@ -421,8 +421,6 @@ describe("a purge", function()
 end)
 
 describe("messages", function()
-  local LAST = 2 ^ 52
-
   --- Claims a new record. Its `save(fields)` saves the next version, and `again()` repeats the last save.
   local function new_owner()
     local holder, last = new_lease(), nil
@@ -441,7 +439,7 @@ describe("messages", function()
       for _, id in ipairs { ... } do table.move({ receiver.key, id, "body " .. id }, 1, 3, #sent + 1, sent) end
       return owner.save { sent = sent }
     end
-    function owner.read(now_ms, after, last_seq) return call("read_messages", key, now_ms or 0, after or 0, last_seq or LAST) end
+    function owner.read(now_ms) return call("read_messages", key, now_ms or 0) end
     function owner.erase() return call("erase", key, holder, token) end
     return owner
   end
@@ -467,9 +465,7 @@ describe("messages", function()
       is_behind = false, retry_at = false, enqueued_at = first.enqueued_at })
     truthy(math.abs(first.enqueued_at - core.wall_ms()) < 60000)
     equal({ call("read", receiver.key).has_messages, call("read", sender.key).has_messages }, { true, false })
-    equal({ call("count_messages", receiver.key), call("last_message", receiver.key).seq }, { 2, page.ready[2].seq })
-    equal({ call("count_messages", sender.key), call("last_message", sender.key).seq }, { 0, 0 })
-    equal({ ids(receiver.read(0, first.seq).ready), ids(receiver.read(0, 0, first.seq).ready) }, { { "b" }, { "a" } })
+    equal({ call("count_messages", receiver.key), call("count_messages", sender.key) }, { 2, 0 })
   end)
 
   it("are deleted by a save only if all of them still exist", function()
@@ -557,6 +553,17 @@ describe("messages", function()
     equal({ receiver.erase(), enqueue("m4", "same"), enqueue("m5", "other"), enqueue("m5", "other") }, { true, true, true, true })
     local ready = receiver.read().ready
     equal({ ids(ready), ready[1].sender, call("find_request", receiver.key, "same") }, { { "m1", "m5" }, "m1", false })
+  end)
+
+  it("without a sender conflict if both have a digest, and the digests differ", function()
+    local receiver = new_owner()
+    local function enqueue(id, request_id, digest) return call("enqueue", receiver.key, id, "body", request_id, core.wall_ms(), digest) end
+    local digests = { 2 ^ 53 - 1, 2 ^ 53 - 2, 2 ^ 53 - 1 }
+    equal(at_once(3, function(i) return enqueue("m" .. i, "a", digests[i]) end), { true, "id_conflict", true })
+    equal({ enqueue("m4", "a", 0), enqueue("m5", "a", digests[1]), enqueue("m6", "a", false) }, { "id_conflict", true, true })
+    equal({ enqueue("m7", "b", false), enqueue("m8", "b", 1) }, { true, true })
+    equal(at_once(2, function() return enqueue("resent", "c", 1) end), { true, true })
+    equal(ids(receiver.read().ready), { "m1", "m7", "resent" })
   end)
 
   it("make each of their receivers due once", function()

@@ -17,7 +17,7 @@ local parking = require "dozor.failover.parking"
 local M = {}
 
 local DELIVER = core.constants().OWNER_DELIVER
-local PAGE, LAST_SEQ = operations.MESSAGE_PAGE, parking.LAST_SEQ
+local PAGE = operations.MESSAGE_PAGE
 local NEVER = math.huge
 local NO_HANDLER =
   { action = "postpone", cause = "the receiver's behaviour has no handle_cast", is_misdirected = true }
@@ -35,7 +35,6 @@ local NO_HANDLER =
 ---@field must_read boolean the store may have messages that are due and are not in the page
 ---@field has_hint? boolean a hint has arrived since the read
 ---@field suspect_seq? number the messages up to this one may have killed the last process
----@field pass? { after: integer, last: table? } see `read_page`
 
 ---@return dozor.failover.Inbox
 local function new_inbox(read_at, must_read)
@@ -72,16 +71,6 @@ function M.load(owner, grant)
 end
 
 -- ------------------------------------------------------------------------------------------------ reading --
-
---- Messages are not committed in the order of `seq`, so a read must start from the first ready message. With
---- a large backlog that would walk over the deleted ones again and again. A *pass* therefore continues from
---- page to page, but only through messages that had been committed when it began. So had every earlier
---- message of the same sender, and the pass has therefore seen it. The pass ends at any other message.
-local function read_page(key, pass)
-  if not pass then return client.call("read_messages", key, core.wall_ms(), 0, LAST_SEQ) end
-  pass.last = pass.last or client.call("last_message", key)
-  return client.call("read_messages", key, core.wall_ms(), pass.after, pass.last.seq, pass.last.horizon)
-end
 
 local function earliest_of(messages)
   local earliest = NEVER
@@ -147,10 +136,8 @@ end
 ---@param time number the current time
 function M.read(owner, time)
   commit.commit_finished_turns(owner)
-  local previous = owner.inbox or new_inbox(-NEVER, true)
-  local pass = not previous.fresh[previous.next] and previous.pass or nil
-  local inbox = new_inbox(pass and previous.read_at or time, true)
-  local page = read_page(owner.key, pass)
+  local inbox = new_inbox(time, true)
+  local page = client.call("read_messages", owner.key, time)
   local ready = page.ready
   for _, messages in ipairs { ready, page.retries } do
     for _, message in ipairs(messages) do
@@ -158,13 +145,8 @@ function M.read(owner, time)
     end
   end
   add_ready(owner, inbox, ready, add_lanes(inbox, page.retries))
-  inbox.must_read = #ready == PAGE or pass ~= nil or page.retries[1] ~= nil
-  if #ready == PAGE then
-    inbox.pass = pass and { after = ready[PAGE].seq, last = pass.last } or { after = 0 }
-  elseif pass then
-    inbox.rest_at = -NEVER
-  end
-  inbox.suspect_seq = previous.suspect_seq
+  inbox.must_read = #ready == PAGE or page.retries[1] ~= nil
+  inbox.suspect_seq = owner.inbox and owner.inbox.suspect_seq
   if inbox.suspect_seq == NEVER then inbox.suspect_seq = last_seq_of(inbox.fresh) end
   owner.inbox = inbox
 end

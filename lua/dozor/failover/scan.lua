@@ -27,6 +27,7 @@ local EVERY_MS = 1000
 local HORIZON_MS = 600000 -- a node with an exclusive lease looks this far ahead for alarms
 local FIRST_PAUSE_MS, LONGEST_PAUSE_MS = 1000, 60000
 local EXPECT_MS = 5000 -- see `expect_work`
+local REST_FACTOR, BACKLOG_REST_FACTOR, LONGEST_REST_MS = 10, 5, 10000 -- see `rest`
 local PURGE_EVERY_MS = 60000
 local me = peers.me
 
@@ -36,6 +37,8 @@ local me = peers.me
 ---@field limit integer the maximum number of starts under way for one supervisor
 ---@field shares table<string|false, dozor.failover.Share> by supervisor; false for unknown receivers
 ---@field state "idle"|"scanning"|"repeating" "repeating" if another pass must follow the current one
+---@field cost_ms? number how long the store has worked on the last page
+---@field previous_cost_ms? number the same for the previous pass
 
 ---@class dozor.failover.Share the starts that one source makes for one supervisor
 ---@field name string|false
@@ -147,7 +150,8 @@ local BEFORE_FIRST = { at = -1, key = "" }
 local function each_page(source, last, visit)
   local now_ms = core.wall_ms()
   repeat
-    local rows = client.scan(source.operation, now_ms, last.at, last.key)
+    local rows, took_ms = client.scan(source.operation, now_ms, last.at, last.key)
+    source.cost_ms = took_ms
     last = rows[#rows]
   until visit(rows) or #rows < operations.PAGE
 end
@@ -224,11 +228,30 @@ local function scan(source)
   end
 end
 
+local function has_feeder(source)
+  for _, share in pairs(source.shares) do
+    if share.has_feeder then return true end
+  end
+  return false
+end
+
+--- Keeps a source's passes from occupying the database. Their pages may be expensive, as under an old
+--- snapshot. One slow pass may have met an outage, so that takes two. Or each pass may have to walk over the
+--- backlog of a feeder. A change of the cluster ends the rest.
+local function rest(source, pass_ms)
+  local rest_ms = REST_FACTOR * math.min(source.cost_ms or 0, source.previous_cost_ms or 0)
+  source.previous_cost_ms = source.cost_ms
+  if has_feeder(source) then rest_ms = math.max(rest_ms, BACKLOG_REST_FACTOR * pass_ms) end
+  if rest_ms > EVERY_MS then tasks.wait(due, math.min(rest_ms, LONGEST_REST_MS)) end
+end
+
 local function keep_scanning(source)
   local ok, err
   repeat
+    local began = core.now()
     source.state = "scanning"
     ok, err = pcall(scan, source)
+    rest(source, core.now() - began)
   until not ok or source.state == "scanning"
   source.state = "idle"
   if not ok then error(err, 0) end
@@ -318,6 +341,9 @@ function M.wake()
   is_due = true
   for _, backoff in pairs(backoffs) do
     backoff.retry_at = 0
+  end
+  for _, source in ipairs(SOURCES) do
+    source.previous_cost_ms = nil -- a pass that is under way must not be followed by a rest
   end
   tasks.wake(due)
   tasks.wake(claims.on_remove)

@@ -42,22 +42,19 @@
 --- whose first message has had none is either *postponed*, or has that message's `seq` as its `retry_at`.
 --- Such lanes are therefore due before any that has failed, and the oldest comes first.
 ---
----   enqueue(key, id, body, request_id, now_ms)
+---   enqueue(key, id, body, request_id, now_ms, digest?)
 ---                                     adds a message without a sender, unless the receiver has had one with
----                                     that request id. True, unless the database has rejected the data
----   read_messages(key, now_ms, after, last, horizon?)
----                                     { ready, retries }, two lists of dozor.store.Message: the first
----                                     MESSAGE_PAGE ready messages with after < seq <= last, and the first
----                                     MESSAGE_PAGE + 1 messages of the lanes that are due, lane by lane
----                                     With `horizon`, `ready` ends before the first message that may have
----                                     been committed after that horizon was read
----   last_message(key)                 { seq, horizon }: the largest seq of the ready messages, or 0. Only an
----                                     engine that commits messages out of the order of seq has a horizon
+---                                     that request id. True; ID_CONFLICT if that message had another digest;
+---                                     false if the database has rejected the data
+---   read_messages(key, now_ms)        { ready, retries }, two lists of dozor.store.Message: the first
+---                                     MESSAGE_PAGE ready messages, and the first MESSAGE_PAGE + 1 messages
+---                                     of the lanes that are due, lane by lane
 ---   find_message(key, seq)            a message with its whole body, `next_seq` and `next_id`, or false
 ---   count_messages(key)               the number of the receiver's messages
 ---   list_messages(now_ms, is_parked, after, after_seq, before)
 ---                                     the first PAGE messages by key and seq, as dozor.store.ListedMessage
 ---   queue_totals(now_ms)              a dozor.store.QueueTotals
+---   old_snapshot()                    a dozor.store.OldSnapshot, or false. Only for PostgreSQL
 ---
 --- Four operations find work for the scan. Each takes (now_ms, after_at, after_key), and returns the next
 --- PAGE rows { at, key } in that order.
@@ -72,7 +69,7 @@
 --- The other engines run on the caller's machine.
 ---
 --- Every operation can be repeated safely; the repeat of a successful claim is refused, and its caller looks
---- the record up again.
+--- the record up again. The result of a repeat, and a reply from `find_request`, are as durable as a write.
 ---
 --- A lease has an `id`, an opaque `holder`, a renewal counter `beat`, and `cut`, the ids of the leases whose
 --- holders it cannot reach.
@@ -80,7 +77,7 @@
 ---   enter(id, holder, alone)          true. `alone` first deletes all other leases
 ---   renew(id, holder, cut)            { renewed, leases = { { id, holder, beat, cut }, ... } }, by id. With
 ---                                     id false it only reads. The renewed lease may show its old values.
----                                     PostgreSQL adds the server's `timeline`
+---                                     PostgreSQL adds the server's `timeline`, if the server reveals it
 ---   expire(id, beat)                  deletes the lease if its counter is still `beat`; true if it did
 ---   leave(id)                         true
 
@@ -163,6 +160,12 @@ local M = {}
 ---@field oldest? { key: string, age_ms: integer }|false the oldest of the counted messages
 ---@field examples dozor.store.ListedMessage[] up to EXAMPLES of the failing messages
 
+---@class dozor.store.OldSnapshot a session that keeps vacuum from removing old rows
+---@field pid integer the server process
+---@field role string
+---@field application string
+---@field age_ms integer|false false if dozor's role may not see it
+
 ---The result of `query` is { rows, has_more }, where each row is { key, value }. That of `count` is
 ---{ count }.
 ---@class dozor.store.Query the records of a supervisor's children that have a valid value
@@ -196,8 +199,10 @@ M.REEXAMINE_MS = 3600 * 1000 -- see `purge_records`
 M.QUERY_BYTES = 16 * 1024 * 1024 -- the values of a page take no more than this
 M.MAX_TEXT_BYTES = 512 -- a query treats a longer string as absent
 
---- The result of a write to a record that another database session has locked. client.lua retries the write.
+--- The result of a write to a record that another database session has locked, and of an `enqueue` in a batch
+--- with a locked request id. client.lua retries the operation.
 M.LOCKED = "locked"
+M.ID_CONFLICT = "id_conflict"
 
 local function set_of_words(text)
   local set = {}
@@ -207,7 +212,7 @@ local function set_of_words(text)
   return set
 end
 
-M.READS = set_of_words [[store_id look_up read find_request list query count read_messages last_message
+M.READS = set_of_words [[store_id look_up read find_request list query count read_messages old_snapshot
   find_message count_messages list_messages queue_totals due_always_on due_alarms due_messages due_retries]]
 M.WRITES = set_of_words [[claim save set_reply mark release erase purge_requests purge_records enqueue
   build_index]]
@@ -218,6 +223,22 @@ M.LEASES = set_of_words "enter renew expire leave"
 ---@param key string
 ---@return string
 function M.enqueue_key(key) return "\0" .. key end
+
+--- Returns what is saved as the reply of an `enqueue`'s request id. The first byte names the kind of digest:
+--- 1 for that of a packed value, and 2 for that of JSON, which PostgreSQL's `dozor_enqueue` computes.
+---@param digest? integer|false
+---@return string
+function M.enqueue_receipt(digest) return digest and ("\1%d"):format(digest) or "" end
+
+--- Returns the result of an `enqueue` whose request id has been saved before. Digests of different kinds
+--- cannot be compared, and version 0.2 saved none, so such messages count as equal.
+---@param saved string the receipt of the first message
+---@param digest? integer|false
+---@return true|string
+function M.repeated_enqueue(saved, digest)
+  local receipt = M.enqueue_receipt(digest)
+  return saved == receipt or saved:byte() ~= receipt:byte() or M.ID_CONFLICT
+end
 
 --- Returns the columns `supervisor` and `id` of the view of saved state.
 ---@param key string

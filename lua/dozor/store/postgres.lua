@@ -4,8 +4,10 @@
 
 local core = require "dozor.core"
 local common = require "dozor.store.operations"
+local floors = require "dozor.store.postgres_floors"
 local posix = require "dozor.store.posix"
 local query_sql = require "dozor.store.query_sql"
+local sequences = require "dozor.store.postgres_sequences"
 local session = require "dozor.store.postgres_session"
 local sql = require "dozor.store.postgres_sql"
 local util = require "dozor.runtime.util"
@@ -14,7 +16,9 @@ local M = {}
 M.__index = M
 
 local UNDEFINED_TABLE, NOT_ALLOWED, CANCELLED = "42P01", "42501", "57014"
+local WRONG_STATE = "55000"
 local CONFLICTS = { ["55P03"] = true, ["40P01"] = true, ["40001"] = true } -- lock timeout, deadlock, snapshot
+local LOCK_TIMEOUT = "250ms"
 local CONFLICTS_MS = 2000 -- conflicts that last longer are reported as a failure
 --- The classes of errors that one operation's data can cause: a bad value, a constraint, a limit, a trigger.
 local DATA_ERRORS = { ["22"] = true, ["23"] = true, ["54"] = true, P0 = true }
@@ -34,16 +38,16 @@ local ORDER = {
   "read",
   "find_request",
   "read_messages",
-  "last_message",
   "find_message",
   "count_messages",
 }
 --- A lost claim would give a record two owners, so only these may use the server's asynchronous commit.
-local FOLLOWS_SERVER = { save = true, set_reply = true, enqueue = true }
+local FOLLOWS_SERVER = util.set_of { "save", "has_version", "find_request", "set_reply", "enqueue" }
 local IS_LAZY = { insert = true, locked = true, locked_messages = true } -- the claim flushes the insert
 local CHANGES_NO_RECORD = { set_reply = true, enqueue = true, locked_messages = true }
+local HAS_FLOOR = { read = true, read_messages = true }
 local NO_RECORD = { token = 0, lease = false, mark = false }
-local DEFAULT_RESULTS = { release = true, set_reply = true, enqueue = true, look_up = NO_RECORD }
+local DEFAULT_RESULTS = { release = true, set_reply = true, look_up = NO_RECORD }
 local TYPES = { bytes = "bytea", integer = "bigint", text = "text", boolean = "boolean" }
 
 -- --------------------------------------------------------------------------------------------- statements --
@@ -66,9 +70,10 @@ local function compile_arguments(description, offset)
   return columns, text:format(table.concat(arrays, ", "), table.concat(names, ", "))
 end
 
-local function compile_keyed(statement, prefix)
+local function compile_keyed(statement, prefix, own)
   local columns, arguments = compile_arguments(statement.columns, 0)
-  return { sql = expand(statement.sql, prefix, { ARGUMENTS = arguments }), columns = columns }
+  local text = expand(statement.sql, prefix, util.merge({ ARGUMENTS = arguments }, own))
+  return { sql = text, columns = columns }
 end
 
 --- Compiles the statement for saves that have the fields in the set `fields`.
@@ -89,10 +94,10 @@ local function compile_save(fields, prefix)
   return { sql = expand(sql.SAVE.sql, prefix, pieces), columns = columns, parts = parts }
 end
 
-local function compile_all(statements, compile, prefix)
+local function compile_all(statements, compile, prefix, own)
   local compiled = {}
   for name, statement in pairs(statements) do
-    compiled[name] = compile(statement, prefix)
+    compiled[name] = compile(statement, prefix, own)
   end
   return compiled
 end
@@ -190,14 +195,25 @@ local function commit_mode(self, name)
   return FOLLOWS_SERVER[name] and not self.flush and "default" or "flush"
 end
 
+--- An `enqueue` waits for any open transaction that has inserted its request id, and `skip_locked` cannot see
+--- such a row. It therefore gives up almost at once; see client.enqueue.
+local function lock_timeout(name, page)
+  if name ~= "enqueue" then return LOCK_TIMEOUT end
+  return #page == 1 and "1ms" or "10ms" -- a page is expensive to retry, so it waits for a brief lock
+end
+
 local function keyed_transaction(self, name, page)
+  for _, operation in ipairs(HAS_FLOOR[name] and page or {}) do
+    operation.floor = self.floors:get(operation.key)
+  end
   local compiled = self.keyed[name]
   local statement = compiled and add_arrays({ compiled.sql }, compiled.columns, page)
     or save_statement(self, page)
-  if common.READS[name] or name == "has_version" then
+  if common.READS[name] and name ~= "find_request" then -- that one writes if it finds a reply; see $CONFIRM
     return { { self.settings.scan }, statement, is_frequent = true }
   end
-  return { { self.settings.write, commit_mode(self, name) }, statement, is_frequent = true }
+  local settings = { self.settings.write, commit_mode(self, name), lock_timeout(name, page) }
+  return { settings, statement, is_frequent = true }
 end
 
 --- Calls visit(operation) for each position that a statement has returned.
@@ -208,29 +224,36 @@ local function each_position(page, positions, visit)
   end
 end
 
-local function take_messages(page, rows, results)
+local function take_messages(self, page, rows, results)
   for _, operation in ipairs(page) do
     results[operation.place] = { ready = {}, retries = {} }
   end
-  local is_cut = {}
   for _, row in ipairs(rows) do
     local result = results[page[row.position].place]
-    if row.is_late then is_cut[result] = true end
     if row.is_parked then
       row.is_behind = nil
       table.insert(result.retries, row)
-    elseif not is_cut[result] then
+    else
       table.insert(result.ready, row)
     end
-    row.is_late = nil
     row.position = nil
     row.is_parked = nil
+  end
+  for _, read in ipairs(page) do
+    self.floors:note_messages(read.key, results[read.place].ready)
+  end
+end
+
+--- Only a `due_messages` that has seen every receiver says something about all of them.
+local function take_receivers(self, operation, rows)
+  if operation[4] == "" and #rows < common.PAGE then self.floors:note_all_receivers(rows) end
+  for _, row in ipairs(rows) do
+    row.seq = nil
   end
 end
 
 local function take_keyed(page, rows, results)
   local name = page.name
-  if name == "read_messages" then return take_messages(page, rows, results) end
   for _, operation in ipairs(page) do
     results[operation.place] = DEFAULT_RESULTS[name] or false
   end
@@ -253,6 +276,23 @@ local function take_saves(self, page, rows, results)
     if not results[save.place] then missed[#missed + 1] = save end
   end
   take_keyed(missed, transact(self, keyed_transaction(self, "has_version", missed)), results)
+end
+
+--- An `enqueue` that has added nothing is a repeat. If its request id has just expired, it gets no result,
+--- and is tried again.
+local function take_enqueues(self, page, rows, results)
+  each_position(page, rows[1].positions, function(enqueue) results[enqueue.place] = true end)
+  local repeats = {}
+  for _, enqueue in ipairs(page) do
+    if not results[enqueue.place] then
+      repeats[#repeats + 1] = { "find_request", common.enqueue_key(enqueue.key), enqueue[5], of = enqueue }
+    end
+  end
+  if not repeats[1] then return end
+  for _, row in ipairs(transact(self, keyed_transaction(self, "find_request", repeats))) do
+    local enqueue = repeats[row.position].of
+    results[enqueue.place] = common.repeated_enqueue(row.reply, enqueue[7])
+  end
 end
 
 --- Gives each successful claim the record that was read after it. If the token was too small, as after a
@@ -316,7 +356,7 @@ end
 local SINGLE = {
   due_always_on = { parameters = function(_, at, key) return integer(at), key end },
   due_alarms = { parameters = due_parameters },
-  due_messages = { parameters = function(_, _, key) return key end },
+  due_messages = { parameters = function(_, _, key) return key end }, -- and the floor
   due_retries = { parameters = due_parameters },
   list = { parameters = function(after, before) return after, before end, result = query_sql.with_values },
   list_messages = {
@@ -325,6 +365,7 @@ local SINGLE = {
     end,
   },
   queue_totals = { parameters = no_parameters, result = totals_of },
+  old_snapshot = { parameters = no_parameters, result = function(rows) return rows[1] or false end },
   purge_requests = {
     parameters = function(_, from) return integer(from) end,
     result = function(rows) return rows[1].count == common.PAGE and rows[1].last end,
@@ -347,9 +388,10 @@ local SINGLE = {
 
 local function single_transaction(self, name, operation)
   local statement = { self.single[name], SINGLE[name].parameters(unpack(operation, 2)) }
+  if name == "due_messages" then statement[3] = integer(self.floors:get()) end
   if common.LEASES[name] then return { { self.settings.lease }, statement } end
   if common.READS[name] then return { { self.settings.scan }, statement } end
-  return { { self.settings.write, "lazy" }, statement }
+  return { { self.settings.write, "lazy", LOCK_TIMEOUT }, statement }
 end
 
 -- ------------------------------------------------------------------------------------ queries and indexes --
@@ -436,16 +478,13 @@ end
 
 --- Gives the result LOCKED to the writes whose records or messages another session has locked, so that the
 --- other writes can proceed. Only the keys in `self.suspects` are checked: those of statements that have had
---- a conflict. An `enqueue` waits for a row that is not visible yet, so it can only be tried alone.
+--- a conflict.
 local function skip_locked(self, batch, results)
   local suspects = {}
   for place, operation in ipairs(batch) do
-    if results[place] == nil and common.WRITES[operation[1]] and self.suspects[operation.key] then
-      if operation[1] == "enqueue" then
-        operation.is_alone = true
-      else
-        suspects[#suspects + 1] = operation
-      end
+    local changes_record = common.WRITES[operation[1]] and operation[1] ~= "enqueue"
+    if results[place] == nil and changes_record and self.suspects[operation.key] then
+      suspects[#suspects + 1] = operation
     end
   end
   for _, operation in ipairs(batch) do
@@ -502,6 +541,9 @@ end
 local function take_results(self, job, outcomes, results)
   local rows = outcomes[job.last]
   if job.name == "save" then return take_saves(self, job, rows, results) end
+  if job.name == "read_messages" then return take_messages(self, job, rows, results) end
+  if job.name == "due_messages" then take_receivers(self, job[1], rows) end
+  if job.name == "enqueue" then return take_enqueues(self, job, rows, results) end
   if job.name == "claim" then
     return take_claims(self, job, rows[1], rows_or_raise(outcomes[job.reading]), results)
   end
@@ -517,9 +559,12 @@ end
 local function take_failure(self, job, failure, results)
   local first = job[1]
   if CONFLICTS[failure.sqlstate] then
-    if first.is_alone and job.name == "enqueue" then results[first.place] = common.LOCKED end
     for _, operation in ipairs(SINGLE[job.name] and {} or job) do
-      self.suspects[operation.key] = true
+      if job.name == "enqueue" then
+        results[operation.place] = common.LOCKED
+      else
+        self.suspects[operation.key] = true
+      end
     end
     return
   end
@@ -533,8 +578,11 @@ local function take_failure(self, job, failure, results)
   results[first.place] = false
 end
 
---- Runs the jobs. Returns the error of a conflict, if there was one.
+--- Runs the jobs. Returns the error of a conflict that has left a job without results.
 local function attempt(self, jobs, results)
+  for _, job in ipairs(jobs) do
+    if job.name == "read_messages" or job.name == "due_messages" then self.floors:settle() end
+  end
   local outcomes, conflict = self.session:run_all(transactions_of(self, jobs)), nil
   for _, job in ipairs(jobs) do
     local failure
@@ -543,7 +591,7 @@ local function attempt(self, jobs, results)
     end
     if failure then
       take_failure(self, job, failure, results)
-      if CONFLICTS[failure.sqlstate] then conflict = failure end
+      if CONFLICTS[failure.sqlstate] and job.name ~= "enqueue" then conflict = failure end
     else
       take_results(self, job, outcomes, results)
     end
@@ -591,26 +639,57 @@ local function create_tables(self)
   transact(self, transaction)
 end
 
---- Switches to the writable server with the latest timeline, and returns its row of the store's table. This
---- is needed because an old primary may still accept writes after a standby was promoted, and libpq picks the
---- first writable server.
-local function find_latest_server(self, store, read_store)
+--- Sets `self.timeline`, or clears it if the server refuses to reveal it, and compiles the statements that
+--- depend on it. Some servers refuse with the same code as a standby does.
+local function learn_timeline(self)
+  local outcome = self.session:run { { expand(sql.TIMELINE, self.prefix) } }
+  local is_refused = outcome.is_permanent
+    or outcome.sqlstate == WRONG_STATE and not transact(self, { { sql.IS_STANDBY } })[1].is_standby
+  local is_news = not self.id or self.timeline
+  if is_refused and is_news and not self.role then
+    local text =
+      "the server's timeline cannot be read, so dozor cannot tell an old primary from a new one (%s)\n"
+    io.stderr:write(text:format(outcome.message))
+  end
+  self.timeline = not is_refused and rows_or_raise(outcome)[1].timeline
+  local own = util.merge({}, is_refused and sql.WITHOUT_TIMELINES or {})
+  self.keyed = compile_all(sql.KEYED, compile_keyed, self.prefix, own)
+  self.single = compile_all(sql.SINGLE, expand, self.prefix, own)
+end
+
+local function is_on_old_timeline(self) return self.timeline and self.timeline < self.min_timeline end
+
+--- Switches to the writable server that has this store and the latest timeline. This is needed because an old
+--- primary may still accept writes after a standby was promoted, and libpq picks the first writable server.
+local function find_latest_server(self, store_id)
   for _, server in ipairs(self.session:later_servers()) do
     local other = session.new(self.session.url)
-    local ok, rows = pcall(function()
+    local function read(text) return rows_or_raise(other:run { { expand(text, self.prefix) } })[1] end
+    local ok, timeline = pcall(function()
       other:connect(server)
-      return other:run(read_store)
+      return read(sql.STORE).id == store_id and read(sql.TIMELINE).timeline
     end)
-    local found = ok and rows[1]
-    if found and found.id == store.id and found.timeline > store.timeline then
+    if ok and timeline and timeline > self.timeline then
       local previous = self.session
       self.session = other
       other = previous
-      store = found
+      self.timeline = timeline
     end
     other:close()
   end
-  return store
+end
+
+--- `pg_dump --table` omits functions, an earlier version may have created another one, and a schema can be
+--- renamed.
+local function repair_function(self)
+  local check = { expand(sql.HAS_ENQUEUE_FUNCTION, self.prefix), expand(sql.ENQUEUE_BODY, self.prefix) }
+  if transact(self, { check })[1].is_current then return end
+  local create = { expand(sql.ENQUEUE_FUNCTION, self.prefix) }
+  local outcome = self.session:run { { expand(sql.SCHEMA_LOCK, self.prefix) }, create }
+  if not outcome.is_permanent then return rows_or_raise(outcome) end
+  local text = "the SQL function %s_enqueue is missing or out of date; "
+    .. "ask an administrator to run `dozor state schema | psql` (%s)\n"
+  io.stderr:write(text:format(self.prefix, outcome.message))
 end
 
 --- Connects and checks the store. Missing tables are created only if this host has not used the store before.
@@ -626,20 +705,20 @@ local function connect(self)
   local store = rows_or_raise(outcome)[1] or {}
   common.check_format("PostgreSQL", store.format)
   common.check_id("PostgreSQL", store.id, self.id)
-  store = find_latest_server(self, store, read_store)
-  if store.timeline < self.min_timeline then
+  learn_timeline(self)
+  if self.timeline then find_latest_server(self, store.id) end
+  if is_on_old_timeline(self) then
     local text = "PostgreSQL: the server is on timeline %d, but the cluster has moved on to timeline %d; "
       .. "stop the old primary, and make sure that the URL leads to the new one"
-    error({ message = text:format(store.timeline, self.min_timeline), fatal = false }, 0)
+    error({ message = text:format(self.timeline, self.min_timeline), fatal = false }, 0)
   end
-  if not store.has_function and not self.id then -- fails if the role may not create functions
-    local create = expand(sql.ENQUEUE_FUNCTION, self.prefix)
-    self.session:run { { expand(sql.SCHEMA_LOCK, self.prefix) }, { create } }
-  end
+  local function expand_here(text) return expand(text, self.prefix) end
+  if not self.role then sequences.repair(self.session, expand_here) end
+  if not self.id and not self.role then repair_function(self) end
+  if not self.role or self.role == "scans" then self.floors = floors.new(self.session, expand_here) end
   self.id = store.id
-  self.timeline = store.timeline
   self.is_ready = true
-  if self.on_connect then self.on_connect() end
+  if self.on_connect and self.timeline then self.on_connect() end
 end
 
 --- Opens the engine and tries to connect. Raises only fatal errors; if the database is down, each commit
@@ -650,11 +729,10 @@ function M.open(settings)
   local self = setmetatable({
     session = session.new(settings.url),
     prefix = prefix,
+    role = settings.role,
     flush = settings.flush,
     id = settings.id,
     min_timeline = settings.timeline or 0,
-    keyed = compile_all(sql.KEYED, compile_keyed, prefix),
-    single = compile_all(sql.SINGLE, expand, prefix),
     settings = compile_all(sql.SETTINGS, expand, prefix),
     raise_token = expand(sql.RAISE_TOKEN, prefix),
     saves = {},
@@ -676,9 +754,10 @@ function M:commit(batch)
   for place, operation in ipairs(batch) do
     operation.key = common.key_of(operation)
     operation.place = place
+    if operation[1] == "enqueue" then operation.receipt = common.enqueue_receipt(operation[7]) end
   end
   self.min_timeline = math.max(self.min_timeline, batch[1].timeline or 0)
-  local is_current = self.is_ready and self.timeline >= self.min_timeline
+  local is_current = self.is_ready and not is_on_old_timeline(self)
   if is_current and pcall(apply, self, batch, results) then return results end
   self.is_ready = false
   connect(self)

@@ -4,19 +4,26 @@
 --- writes returns at most 2 KB, which fits in the server's send buffer. The server therefore commits before
 --- it sends anything, and a node that has lost its network holds no locks. Statements always use an index to
 --- find their rows, whatever the statistics say, because a table can fill long before it is analysed.
+---
+--- A visible row is not always durable: its commit may have been interrupted while it waited for the disk or
+--- for a synchronous standby. A statement whose result acknowledges a row that it has only found therefore
+--- evaluates $CONFIRM. That is a write, so its commit waits until everything before it is durable.
 
 local common = require "dozor.store.operations"
 local query_sql = require "dozor.store.query_sql"
 
 local M = {}
 
---- `pg_dump --table` omits functions, so a host creates this one whenever it is missing.
-M.ENQUEUE_FUNCTION = [[CREATE OR REPLACE FUNCTION dozor_enqueue(supervisor text, child_id text, message jsonb,
-    request_id text DEFAULT NULL) RETURNS void LANGUAGE plpgsql SET search_path FROM CURRENT AS $$
+--- The body of `dozor_enqueue`. See `enqueue_receipt` in operations.lua. The hash is the same for equal JSON,
+--- whatever the order of its keys or the spelling of its numbers. A repeat inserts an expired request id in
+--- place of $CONFIRM, for which its caller may lack the privilege.
+M.ENQUEUE_BODY = [[
   DECLARE
     receiver_key bytea := convert_to(replace(replace(supervisor, '%', '%25'), '/', '%2F') || '/'
       || replace(replace(child_id, '%', '%25'), '/', '%2F'), 'UTF8');
     message_id bytea := convert_to(gen_random_uuid()::text, 'UTF8');
+    ids_key bytea := decode('00', 'hex') || receiver_key;
+    receipt bytea;
     problem text := CASE
       WHEN coalesce(octet_length(supervisor), 0) NOT BETWEEN 1 AND 255
         THEN 'supervisor must be 1 to 255 bytes'
@@ -28,13 +35,40 @@ M.ENQUEUE_FUNCTION = [[CREATE OR REPLACE FUNCTION dozor_enqueue(supervisor text,
   BEGIN
     IF problem IS NOT NULL THEN RAISE invalid_parameter_value USING MESSAGE = problem; END IF;
     IF request_id IS NOT NULL THEN
-      INSERT INTO dozor_request VALUES (decode('00', 'hex') || receiver_key, convert_to(request_id, 'UTF8'),
-        $NOW_MS + $KEEP_IDS_MS, '') ON CONFLICT DO NOTHING;
-      IF NOT FOUND THEN RETURN; END IF;
+      receipt := decode('02', 'hex') || int8send(jsonb_hash_extended(message, 0));
+      INSERT INTO dozor_request
+        VALUES (ids_key, convert_to(request_id, 'UTF8'), $NOW_MS + $KEEP_IDS_MS, receipt)
+        ON CONFLICT DO NOTHING;
+      IF NOT FOUND THEN
+        INSERT INTO dozor_request VALUES (ids_key, message_id, 0, '');
+        IF NOT has_table_privilege('dozor_request', 'SELECT') THEN RETURN; END IF;
+        PERFORM FROM dozor_request WHERE key = ids_key AND id = convert_to(request_id, 'UTF8')
+          AND substr(reply, 1, 1) = substr(receipt, 1, 1) AND reply <> receipt;
+        IF NOT FOUND THEN RETURN; END IF;
+        RAISE unique_violation USING MESSAGE = format(
+          'id_conflict: the request id %L was already used for a different message', request_id);
+      END IF;
     END IF;
-    INSERT INTO dozor_message (receiver, sender, id, is_json, body)
-      VALUES (receiver_key, message_id, message_id, true, convert_to(message::text, 'UTF8'));
-  END $$]]
+    INSERT INTO dozor_message (receiver, sender, id, created_at, is_json, body)
+      VALUES (receiver_key, message_id, message_id, clock_timestamp(), true,
+        convert_to(message::text, 'UTF8'));
+  END]]
+
+--- Creates the function in the schema of the tables, and makes that schema its search path. The creator's own
+--- path would not do, because "$user" in it means another schema for each caller.
+M.ENQUEUE_FUNCTION = [[DO $do$ DECLARE own_path text := current_setting('search_path');
+  BEGIN
+    PERFORM set_config('search_path', relnamespace::regnamespace || ', pg_temp', true) FROM $MESSAGE_TABLE;
+    CREATE OR REPLACE FUNCTION dozor_enqueue(supervisor text, child_id text, message jsonb,
+      request_id text DEFAULT NULL) RETURNS void LANGUAGE plpgsql SET search_path FROM CURRENT
+      AS $body$]] .. M.ENQUEUE_BODY .. [[$body$;
+    PERFORM set_config('search_path', own_path, true);
+  END $do$]]
+
+--- $1 is the function's body.
+M.HAS_ENQUEUE_FUNCTION = [[SELECT EXISTS (SELECT FROM pg_proc, $MESSAGE_TABLE AND pronamespace = relnamespace
+  AND proname = 'dozor_enqueue' AND prosrc = $1::text
+  AND 'search_path=' || relnamespace::regnamespace || ', pg_temp' = ANY (proconfig)) AS is_current]]
 
 --- `dozor state schema` prints these statements for administrators who create the tables themselves.
 M.SCHEMA = {
@@ -115,8 +149,13 @@ M.SCHEMA_LOCK = [[SELECT pg_advisory_xact_lock(hashtext('dozor_store'))::text,
 
 M.ENCODING = "SELECT current_setting('server_encoding') AS name"
 
-M.STORE = [[SELECT format, id, $TIMELINE_NUMBER AS timeline,
-  to_regproc('dozor_enqueue') IS NOT NULL AS has_function FROM dozor_store]]
+M.STORE = "SELECT format, id FROM dozor_store"
+
+M.TIMELINE = "SELECT $TIMELINE_NUMBER AS timeline"
+M.IS_STANDBY = "SELECT pg_is_in_recovery() AS is_standby"
+
+--- The fragments for a server that refuses the functions in $TIMELINE.
+M.WITHOUT_TIMELINES = { TIMELINE = "''::text", TIMELINE_NUMBER = "NULL::bigint", FIRST_TOKEN = "0::bigint" }
 
 --- Makes all later tokens greater than $1. The margin keeps this from undoing a concurrent nextval().
 M.RAISE_TOKEN = "SELECT setval('dozor_token', $1::bigint + 1000000) FROM dozor_token WHERE last_value <= $1"
@@ -130,7 +169,8 @@ M.INDEX_STATE =
 --- Transaction-local settings, which are sent before a statement.
 M.SETTINGS = {
   --- $1: "flush" if the commit must reach the disk, whatever the server's default is; "lazy" if it need not.
-  write = [[SELECT set_config('lock_timeout', '250', true), $INDEXES_ONLY, CASE $1::text
+  --- $2: the lock timeout.
+  write = [[SELECT set_config('lock_timeout', $2::text, true), $INDEXES_ONLY, $SEND_WARNINGS, CASE $1::text
     WHEN 'flush' THEN $FLUSH WHEN 'lazy' THEN set_config('synchronous_commit', 'off', true) END]],
   scan = "SELECT $INDEXES_ONLY",
   query = "SELECT set_config('statement_timeout', $1::text, true), set_config('jit', 'off', true)",
@@ -147,6 +187,15 @@ M.FRAGMENTS = {
     set_config('enable_sort', 'off', true), set_config('jit', 'off', true)]],
   FLUSH = [[CASE WHEN current_setting('synchronous_commit') = 'off'
     THEN set_config('synchronous_commit', 'on', true) END]],
+  --- postgres_session.lua needs the warning about a commit that has not waited for the standby.
+  SEND_WARNINGS = [[CASE WHEN current_setting('client_min_messages') = 'error'
+    THEN set_config('client_min_messages', 'warning', true) END]],
+  --- Always true. A shared row lock is written to the log, but leaves no dead row and blocks no other node.
+  CONFIRM = "((SELECT count(*) FROM (SELECT FROM dozor_store FOR KEY SHARE) locked) >= 0)",
+  MESSAGE_TABLE = "pg_class c WHERE c.oid = 'dozor_message'::regclass",
+  MESSAGE_SEQUENCE = "pg_get_serial_sequence('dozor_message', 'seq')::regclass",
+  LAST_DRAWN = [[CASE WHEN has_sequence_privilege($MESSAGE_SEQUENCE, 'SELECT, USAGE')
+    THEN coalesce(pg_sequence_last_value($MESSAGE_SEQUENCE), 0) END]],
   HELD = "r.key = n.key AND r.lease = n.lease AND r.token = n.token",
   POSITIONS = "string_agg(int2send(position::smallint), '') AS positions",
   LEASE = "(SELECT l.id FROM dozor_lease l WHERE l.id = r.lease)",
@@ -154,6 +203,7 @@ M.FRAGMENTS = {
   NOW_MS = "(SELECT (extract(epoch FROM now()) * 1000)::bigint)",
   TIMELINE = "left(pg_walfile_name(pg_current_wal_lsn()), 8)",
   TIMELINE_NUMBER = "('x' || $TIMELINE)::bit(32)::bigint",
+  FIRST_TOKEN = "(least($TIMELINE_NUMBER, 8191) - 1) << 40",
   IS_SAVED = "(key IN (SELECT key FROM saved)) IS TRUE",
   IN_LANE = "attempts IS NOT NULL",
   IS_HEAD = "retry_at IS NOT NULL",
@@ -170,13 +220,14 @@ M.FRAGMENTS = {
   AGE_MS = "(extract(epoch FROM now() - created_at) * 1000)::bigint AS age_ms",
   LISTING = "receiver AS key, $SUMMARY, $AGE_MS",
   NEXT_OWNER = "SELECT always_on_lease FROM dozor_record WHERE always_on_lease",
-  NEXT_RECEIVER = "SELECT receiver FROM dozor_message WHERE NOT is_parked AND receiver",
+  NEXT_RECEIVER = [[SELECT receiver, seq FROM dozor_message
+    WHERE NOT is_parked AND seq > $2::bigint AND receiver]],
 }
 
 --- Statements for many keys. `columns` names the operation's arguments in order. A name after a dot is a
 --- field of the operation instead. $ARGUMENTS is the table `n` of these columns, with each operation's
 --- `position`. A statement that reads returns rows with the position for each key that it finds. A statement
---- that writes returns the positions that it has changed.
+--- that writes returns the positions that it has changed. For `floor`, see postgres_floors.lua.
 M.KEYED = {
   look_up = {
     columns = "key:bytes",
@@ -185,10 +236,10 @@ M.KEYED = {
         WHERE r.key = n.key LIMIT 1) found]],
   },
   read = {
-    columns = "key:bytes",
+    columns = "key:bytes .floor:integer",
     sql = [[SELECT position, found.* FROM $ARGUMENTS,
       LATERAL (SELECT lease, token, version, header, state::text, alarms, alarm_at, mark, args,
-          EXISTS (SELECT FROM dozor_message WHERE NOT is_parked AND receiver = n.key OFFSET 0)
+          EXISTS (SELECT FROM dozor_message WHERE NOT is_parked AND receiver = n.key AND seq > floor OFFSET 0)
             OR EXISTS (SELECT FROM dozor_message WHERE receiver = n.key AND $IS_HEAD OFFSET 0)
             AS has_messages,
           EXISTS (SELECT FROM dozor_message WHERE receiver = n.key AND $IS_POSTPONED OFFSET 0)
@@ -197,28 +248,20 @@ M.KEYED = {
   },
   find_request = {
     columns = "key:bytes id:bytes max_bytes:integer",
-    sql = [[SELECT position, found.* FROM $ARGUMENTS,
+    sql = [[SELECT position, found.*, $CONFIRM AS is_confirmed FROM $ARGUMENTS,
       LATERAL (SELECT CASE WHEN length(reply) > max_bytes THEN '' ELSE reply END AS reply
         FROM dozor_request q WHERE q.key = n.key AND q.id = n.id LIMIT 1) found]],
   },
   read_messages = {
-    columns = "key:bytes now_ms:integer after:integer last:integer horizon:integer",
+    columns = "key:bytes now_ms:integer .floor:integer",
     sql = [[SELECT position, found.* FROM $ARGUMENTS, LATERAL (
-      (SELECT $DELIVERY, is_parked, EXISTS (SELECT FROM $SAME_LANE OFFSET 0) AS is_behind,
-        horizon > 0 AND age(m.xmin) <= age(horizon::text::xid) AS is_late FROM dozor_message m
-        WHERE NOT is_parked AND receiver = n.key AND seq > after AND seq <= last
+      (SELECT $DELIVERY, is_parked, EXISTS (SELECT FROM $SAME_LANE OFFSET 0) AS is_behind
+        FROM dozor_message m WHERE NOT is_parked AND receiver = n.key AND seq > floor
         ORDER BY seq LIMIT $MESSAGE_PAGE)
       UNION ALL (SELECT lane.* FROM (SELECT sender FROM dozor_message WHERE receiver = n.key
           AND retry_at <= now_ms ORDER BY retry_at LIMIT $MESSAGE_PAGE) m,
-        LATERAL (SELECT $DELIVERY, true, false, false FROM $SAME_LANE
+        LATERAL (SELECT $DELIVERY, true, false FROM $SAME_LANE
           ORDER BY seq LIMIT $MESSAGE_PAGE + 1) lane LIMIT $MESSAGE_PAGE + 1)) found]],
-  },
-  --- The horizon is the id of the oldest transaction that is still running.
-  last_message = {
-    columns = "key:bytes",
-    sql = [[SELECT position, coalesce((SELECT seq FROM dozor_message WHERE NOT is_parked AND receiver = n.key
-      ORDER BY seq DESC LIMIT 1), 0) AS seq,
-      pg_snapshot_xmin(pg_current_snapshot())::text::bigint % 4294967296 AS horizon FROM $ARGUMENTS]],
   },
   find_message = {
     columns = "key:bytes wanted:integer",
@@ -245,8 +288,7 @@ M.KEYED = {
   --- the leases: its snapshot may be older than the lease that it would take the record from.
   claim = {
     columns = "key:bytes lease:integer token:integer",
-    sql = [[WITH next AS MATERIALIZED (SELECT nextval('dozor_token') AS token,
-        (least($TIMELINE_NUMBER, 8191) - 1) << 40 AS floor),
+    sql = [[WITH next AS MATERIALIZED (SELECT nextval('dozor_token') AS token, $FIRST_TOKEN AS floor),
       claimed AS (UPDATE dozor_record r SET lease = n.lease, token = (SELECT token FROM next) FROM $ARGUMENTS
         WHERE r.key = n.key AND r.token = n.token AND n.token < (SELECT token FROM next WHERE token > floor)
         RETURNING position)
@@ -255,16 +297,20 @@ M.KEYED = {
   --- Tells a save that was repeated from one that was rejected.
   has_version = {
     columns = ".key:bytes .lease:integer .token:integer .version:integer",
-    sql = [[SELECT $POSITIONS FROM $ARGUMENTS
+    sql = [[SELECT $POSITIONS, $CONFIRM AS is_confirmed FROM $ARGUMENTS
       WHERE EXISTS (SELECT FROM dozor_record r WHERE $HELD AND r.version = n.version OFFSET 0)]],
   },
+  --- Returns only the positions of new messages. `find_request` then compares and confirms the others.
   enqueue = {
-    columns = "key:bytes id:bytes body:bytes request_id:bytes",
-    sql = [[WITH noted AS (INSERT INTO dozor_request
-        SELECT decode('00', 'hex') || key, request_id, $NOW_MS + $KEEP_IDS_MS, id FROM $ARGUMENTS
-        ON CONFLICT DO NOTHING RETURNING reply)
-      INSERT INTO dozor_message (receiver, sender, id, body) SELECT key, id, id, body FROM $ARGUMENTS
-        WHERE (id IN (SELECT reply FROM noted)) IS TRUE]],
+    columns = "key:bytes id:bytes body:bytes request_id:bytes .receipt:bytes",
+    sql = [[WITH firsts AS (SELECT DISTINCT ON (key, request_id) decode('00', 'hex') || key AS ids_key, *
+        FROM $ARGUMENTS ORDER BY key, request_id, position),
+      noted AS (INSERT INTO dozor_request SELECT ids_key, request_id, $NOW_MS + $KEEP_IDS_MS, receipt
+        FROM firsts ON CONFLICT DO NOTHING RETURNING key, id),
+      fresh AS (SELECT * FROM firsts WHERE ((ids_key, request_id) IN (SELECT key, id FROM noted)) IS TRUE),
+      added AS (INSERT INTO dozor_message (receiver, sender, id, body)
+        SELECT key, id, id, body FROM fresh ORDER BY position)
+      SELECT $POSITIONS FROM fresh]],
   },
   set_reply = {
     columns = "key:bytes id:bytes reply:bytes",
@@ -292,7 +338,8 @@ M.KEYED = {
     sql = [[WITH erased AS (DELETE FROM dozor_record r USING $ARGUMENTS
         WHERE $HELD RETURNING position, n.key),
       ids AS (DELETE FROM dozor_request q USING erased WHERE q.key = erased.key)
-      SELECT $POSITIONS FROM (SELECT position FROM erased UNION ALL SELECT position FROM $ARGUMENTS
+      SELECT $POSITIONS, EXISTS (SELECT FROM erased) OR $CONFIRM AS is_confirmed
+      FROM (SELECT position FROM erased UNION ALL SELECT position FROM $ARGUMENTS
         WHERE NOT EXISTS (SELECT FROM dozor_record r WHERE r.key = n.key OFFSET 0)) gone]],
   },
   --- Finds the records that another session has locked.
@@ -392,9 +439,11 @@ M.SINGLE = {
   due_alarms = [[SELECT alarm_at AS at, key FROM dozor_record r
     WHERE mark IS NULL AND (alarm_at, key) > ($1::bigint, $2::bytea) AND alarm_at <= $3::bigint
       AND $LEASE IS NULL ORDER BY alarm_at, key LIMIT $PAGE]],
-  due_messages = [[WITH RECURSIVE found (key) AS (SELECT ($NEXT_RECEIVER > $1::bytea ORDER BY 1 LIMIT 1)
-      UNION ALL SELECT ($NEXT_RECEIVER > key ORDER BY 1 LIMIT 1) FROM found WHERE key IS NOT NULL)
-    SELECT 0::bigint AS at, key FROM found WHERE key IS NOT NULL LIMIT $PAGE]],
+  -- $2 is the floor of all receivers. The index is not read at all if no seq above it has been drawn.
+  due_messages = [[WITH RECURSIVE found (key, seq) AS (
+      ($NEXT_RECEIVER > $1::bytea AND (SELECT coalesce($LAST_DRAWN > $2::bigint, true)) ORDER BY 1, 2 LIMIT 1)
+      UNION ALL SELECT next.* FROM found, LATERAL ($NEXT_RECEIVER > key ORDER BY 1, 2 LIMIT 1) next)
+    SELECT 0::bigint AS at, key, seq FROM found LIMIT $PAGE]],
   due_retries = [[SELECT retry_at AS at, receiver AS key FROM dozor_message
     WHERE is_parked AND (retry_at, receiver) > ($1::bigint, $2::bytea) AND retry_at <= $3::bigint
     ORDER BY retry_at, receiver LIMIT $PAGE]],
@@ -411,6 +460,17 @@ M.SINGLE = {
         oldest.receiver AS oldest_key, oldest.age_ms AS oldest_ms
         FROM (SELECT receiver, $AGE_MS FROM counted ORDER BY created_at LIMIT 1) oldest) totals
       LEFT JOIN (SELECT $LISTING FROM $FAILING LIMIT $EXAMPLES) examples ON true]],
+  -- The oldest snapshot is reported after a minute, or after 5 s if many rows are waiting for vacuum. Only a
+  -- privileged role sees when another role's transaction began, so without it, a transaction counts as 10 ms.
+  old_snapshot = [[SELECT pid::bigint, usename::text AS role, application_name AS application, age_ms
+    FROM (SELECT *, (extract(epoch FROM now() - xact_start) * 1000)::bigint AS age_ms,
+        greatest(age(backend_xmin), age(backend_xid)) AS transactions
+      FROM pg_stat_activity WHERE usename IS NOT NULL AND pid <> pg_backend_pid()
+        AND (backend_xid IS NOT NULL OR backend_xmin IS NOT NULL AND datname = current_database())
+      ORDER BY transactions DESC, backend_xid IS NULL, xact_start LIMIT 1) oldest
+    WHERE coalesce(age_ms, transactions * 10::bigint) >= (SELECT CASE WHEN sum(n_dead_tup) >= 10000 THEN 5000
+      ELSE 60000 END FROM pg_stat_user_tables
+      WHERE relid IN ('dozor_message'::regclass, 'dozor_record'::regclass))]],
   purge_requests = [[WITH old AS MATERIALIZED (SELECT ctid AS row_id, expires_at FROM dozor_request
       WHERE expires_at >= $1::bigint AND expires_at < $NOW_MS ORDER BY expires_at LIMIT $PAGE
       FOR UPDATE SKIP LOCKED),

@@ -52,13 +52,18 @@ local BUSY_MS = 10000
 
 --- The result codes that a retry cannot fix.
 local FATAL_CODES = { [11] = true, [14] = true, [26] = true } -- corrupt, cannot open, not a database
+--- The result codes with which a statement fails again, although the file is usable.
+local PERMANENT_CODES = { [1] = true, [18] = true } -- an SQL error, too big
 
 -- --------------------------------------------------------------------------------------------- statements --
 
 local function fail(self, code, subject)
   local text, errno = ffi.string(lib.sqlite3_errmsg(self.db)), lib.sqlite3_system_errno(self.db)
   if errno ~= 0 then text = text .. ": " .. posix.error_text(errno) end
-  error({ message = (subject or self.path) .. ": " .. text, fatal = FATAL_CODES[code % 256] or false }, 0)
+  local failure =
+    { message = (subject or self.path) .. ": " .. text, fatal = FATAL_CODES[code % 256] or false }
+  failure.is_permanent = PERMANENT_CODES[code % 256]
+  error(failure, 0)
 end
 
 local function expand(self, text) return query_sql.expand(text, self.prefix, sql.FRAGMENTS) end
@@ -331,12 +336,12 @@ function operations.build_index(self, index)
   return true
 end
 
-function operations.enqueue(self, key, id, body, request_id, now_ms)
-  if
-    change(self, "add_request", common.enqueue_key(key), request_id, now_ms + common.KEEP_IDS_MS, "") == 1
-  then
-    add_message(self, key, id, id, body, now_ms)
+function operations.enqueue(self, key, id, body, request_id, now_ms, digest)
+  local ids_key, receipt = common.enqueue_key(key), common.enqueue_receipt(digest)
+  if change(self, "add_request", ids_key, request_id, now_ms + common.KEEP_IDS_MS, receipt) == 0 then
+    return common.repeated_enqueue(query(self, "find_request", ids_key, request_id)[1].reply, digest)
   end
+  add_message(self, key, id, id, body, now_ms)
   return true
 end
 
@@ -347,8 +352,8 @@ local function as_message(row)
   return row
 end
 
-function operations.read_messages(self, key, now_ms, after, last)
-  local ready, retries = query(self, "ready_messages", key, after, last), {}
+function operations.read_messages(self, key, now_ms)
+  local ready, retries = query(self, "ready_messages", key), {}
   for _, row in ipairs(ready) do
     as_message(row)
   end
@@ -359,8 +364,6 @@ function operations.read_messages(self, key, now_ms, after, last)
   end
   return { ready = ready, retries = retries }
 end
-
-function operations.last_message(self, key) return { seq = query(self, "last_message", key)[1].seq or 0 } end
 
 function operations.find_message(self, key, seq)
   local row = query(self, "find_message", key, seq)[1]

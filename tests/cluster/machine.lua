@@ -69,6 +69,15 @@ function M:start(command, environment)
   uv.fs_close(log)
 end
 
+--- Returns how often a text occurs in the machine's log.
+function M:count_in_log(text)
+  local found = 0
+  for line in io.lines(self.log) do
+    if line:find(text, 1, true) then found = found + 1 end
+  end
+  return found
+end
+
 --- Sends a signal to the machine's program, but not to its child processes.
 function M:signal(name) uv.kill(self.pid, name) end
 

@@ -156,6 +156,17 @@ row("switch-outage", 4000, function(w)
 end)
 row("store-cut", 11000, cut("a", { "a", "store" }))
 
+--- `a` has never read b's lease, but must stop its children, because nobody can tell it that b has taken them.
+row("unplug-after-join", 5000, function(w)
+  w:hit "ab"
+  w:cut("a", "store")
+  w:start "b"
+  w:cut("a", "b")
+  w:measure "b"
+  wait_until("a has stopped its children", function() return w.a:count_in_log "has lost its lease" > 0 end)
+  w:heal "a"
+end, { nodes = "ab", first_nodes = "a" })
+
 -- ----------------------------------------------------------------------------------------------- database --
 
 local function restart_database(stop)

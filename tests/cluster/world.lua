@@ -167,7 +167,8 @@ local function set_up(self)
   start_store(self)
   for name in names:gmatch "%a" do
     local node = machine.new(name, self.folder)
-    self[name], node.outages = node, {}
+    self[name] = node
+    node.outages = { { from = now(), to = math.huge } } -- until it has started
     table.insert(self.nodes, node)
     table.insert(self.machines, node)
   end

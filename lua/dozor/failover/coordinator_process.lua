@@ -391,7 +391,7 @@ local function on_event(event)
   if event.type == "store_unavailable" then return lease_driver.on_store_unavailable() end
   if event.type == "node_up" then return tasks.start(peers.greet, event.node_id) end
   notify_routers { type = "node_down", node = event.node_id }
-  lease_driver.on_node_down()
+  lease_driver.on_node_down(event)
 end
 
 local function serve(operation, argument, from)

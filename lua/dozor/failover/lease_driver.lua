@@ -12,6 +12,7 @@ local log = require "dozor.log"
 local peers = require "dozor.failover.peers"
 local request = require "dozor.runtime.request"
 local tasks = require "dozor.failover.tasks"
+local util = require "dozor.runtime.util"
 
 local M = {}
 
@@ -37,6 +38,7 @@ local renewed = {} -- a condition that is signalled when the store has replied t
 local retired = {} -- a condition that is signalled when the driver has ended
 local last_read_at = -math.huge -- the send time of the last renewal that got a reply
 local watch_until = 0
+local lost_at = {} -- node id -> when the node was lost, for the losses since `last_read_at`
 local former_holder -- this node's holder before its node id changed
 local foreign_node -- a node that has used the cluster's store, if this node uses another store
 local obstacle -- { text, since, is_logged }: why this node has no lease
@@ -199,6 +201,20 @@ function M.on_store_unavailable()
   end)
 end
 
+local function has_lapsed() return state.valid_until > 0 and state.valid_until <= core.boot_ms() end
+
+--- Whether the lease has lapsed, and some node that could take over the children is not connected. That may
+--- be any member of the cluster, because a node can acquire a lease after this node's last renewal.
+local function is_isolated()
+  if not has_lapsed() then return false end
+  local members = cluster.nodes() -- waits
+  local missing = util.merge({}, lost_at)
+  for _, node in ipairs(members) do
+    missing[node.id] = node.status == "suspect" or nil
+  end
+  return has_lapsed() and (next(missing) ~= nil or not sees_all_holders())
+end
+
 --- A lapsed lease only pauses the owners, while their helper processes keep running. A node that can reach
 --- neither the store nor some peer would never learn that the peer has taken over its children, so it gives
 --- up its lease. The function counts checks instead of measuring time, because this node may have been frozen
@@ -206,16 +222,13 @@ end
 local function watch_for_isolation()
   local checks = 0
   while phase == "renewing" or phase == "exclusive" do
-    local left_ms = state.valid_until - core.boot_ms()
-    local has_lapsed = state.valid_until > 0 and left_ms <= 0
-    local is_isolated = has_lapsed and not sees_all_holders()
-    checks = is_isolated and checks + 1 or 0
+    checks = is_isolated() and checks + 1 or 0
     if not state.id or M.is_exclusive() then
       tasks.wait(peers.changed)
     elseif checks > ISOLATION_CHECKS then
       give_up "this node can reach neither the store nor all other nodes"
     else
-      tasks.wait({}, math.max(math.ceil(left_ms), ISOLATION_CHECK_MS))
+      tasks.wait({}, math.max(math.ceil(state.valid_until - core.boot_ms()), ISOLATION_CHECK_MS))
     end
   end
 end
@@ -342,6 +355,9 @@ local function renew()
   local decision = lease.step(state, sent, reply, core.boot_ms(), is_connected)
   apply(decision)
   last_read_at = sent.at
+  for node, at in pairs(lost_at) do
+    if at < last_read_at then lost_at[node] = nil end
+  end
   tasks.wake(renewed)
   if not state.id and phase == "renewing" then return try_to_acquire(decision.unreachable) end
 end
@@ -450,8 +466,11 @@ end
 ---@return boolean
 function M.exists(id) return state.others[id] ~= nil end
 
---- Reads the leases often for a while, because a node has been lost.
-function M.on_node_down()
+--- Handles the event `node_down`, and reads the leases often for a while.
+---@param event dozor.Event
+function M.on_node_down(event)
+  local may_be_running = event.reason ~= "goodbye"
+  if phase == "renewing" then lost_at[event.node_id] = may_be_running and core.boot_ms() or nil end
   watch_until = core.now() + WATCH_FOR_MS
   tasks.wake(due)
 end

@@ -52,9 +52,10 @@ row("kill-with-10000", 500, function(w)
   w:hit "a"
   local since = now()
   w.a:signal "sigkill"
-  w.a:await_exit()
+  w:measure("bc", since) -- the count includes the accounts, and only a request starts them
   wait_until("all children run again", function() return w:ask("b", "/running").active == running end)
   w.recovery_ms = now() - since
+  w.a:await_exit()
   w:start "a"
 end)
 

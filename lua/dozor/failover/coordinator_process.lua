@@ -392,6 +392,7 @@ local function on_event(event)
   if event.type == "node_up" then return tasks.start(peers.greet, event.node_id) end
   notify_routers { type = "node_down", node = event.node_id }
   lease_driver.on_node_down(event)
+  if me.lease then scan.wake() end -- an earlier scan may have left the node's share of the work to it
 end
 
 local function serve(operation, argument, from)

@@ -74,3 +74,19 @@ test("a node without the store keeps its helpers if the leases have shown that a
   end)
 end)
 
+test("the children of a dead node start at once, even if its lease ends before its connection does", function()
+  local b = test.start_node()
+  S.ensure { name = "rooms", child_template = { behavior = "room" } }
+  wait_for_lease(b)
+  dozor.sleep(100) -- simulated time, in which the node's profile arrives
+  for i = 1, 20 do S.ensure_child("rooms", "r" .. i) end
+  test.equal(S.stats("rooms").children_by_node[b] > 0, true)
+  local id = status_of(b).lease.id
+  client.lease("leave", id)
+  coordinator.call("lease_ended", id)
+  dozor.sleep(10)
+  test.crash_node(b)
+  dozor.sleep(100)
+  test.equal(S.count_children("rooms").active, 20)
+end)
+

@@ -6,12 +6,14 @@ local core = require "dozor.core"
 local admission = require "dozor.failover.admission"
 local behaviors = require "dozor.runtime.behaviors"
 local claims = require "dozor.failover.claims"
+local client = require "dozor.store.client"
 local core_request = require "dozor.runtime.request"
 local eviction = require "dozor.failover.eviction"
 local lease_driver = require "dozor.failover.lease_driver"
 local lifecycle = require "dozor.failover.lifecycle"
 local path = require "dozor.runtime.path"
 local peers = require "dozor.failover.peers"
+local process = require "dozor.process"
 local tasks = require "dozor.failover.tasks"
 
 local M = {}
@@ -385,14 +387,26 @@ local function stop_older_copies(unit)
   until not has_missed_one or not claims.owns(unit)
 end
 
+--- A tree takes its name over from any older copy. If the name is taken nevertheless, either this node has
+--- lost the record to a newer copy without knowing it yet, or another process has registered the name. Raises
+--- the error if that process is still running. The names of a node that is not connected are released when
+--- the node is declared down.
+local function outcome_of_taken_name(unit, err)
+  if client.call("look_up", unit.key).token ~= unit.token then return { kind = "retry_now" } end
+  if not core.is_connected(err.owner) then return { kind = "retry_later", cause = err } end
+  local has_replied, is_alive = pcall(process.alive, err.owner)
+  if not has_replied then return { kind = "retry_later", cause = err } end
+  if not is_alive then return { kind = "retry_now" } end
+  error(err, 0)
+end
+
 --- Returns the outcome of a start that the local supervisor has refused or failed, or raises its error.
 local function outcome_of_error(unit, request, err)
   local cause = declining_cause(err)
   if cause then return { kind = "declined", cause = cause, load_error = cause.is_load_error and err } end
   if not claims.has_lease(unit) or not M.is_registered(unit) then return { kind = "retry_later" } end
-  -- Another copy of the tree has the name until this node hears that it has been stopped.
   if not unit.id and err.code == "name_taken" and err.name == request.name then
-    return { kind = "retry_later" }
+    return outcome_of_taken_name(unit, err)
   end
   if err.code == "timeout" then
     M.fail(request, "child_start_failed", "failed to start: init did not return within start_timeout", err)

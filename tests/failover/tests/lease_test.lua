@@ -90,3 +90,39 @@ test("the children of a dead node start at once, even if its lease ends before i
   test.equal(S.count_children("rooms").active, 20)
 end)
 
+local function move_tree(node) return coordinator.call("unit", { "restart", { name = "rooms", id = false, to = node } }) end
+
+--- Starts a shared tree on a new node, and returns that node.
+local function tree_elsewhere()
+  local b = test.start_node()
+  S.ensure { name = "rooms", strategy = "one_for_all", children = { { id = "x", behavior = "room" } } }
+  wait_for_lease(b)
+  dozor.sleep(100) -- simulated time, in which the node's profile arrives
+  move_tree(b)
+  return b
+end
+
+test("a tree whose name another process has taken is reported as failing, and starts when the name is free", function()
+  local b = tree_elsewhere()
+  dozor.global.unregister "rooms"
+  local squatter = dozor.spawn(dozor.sleep, { "infinity" }, { global = "rooms" })
+  test.crash_node(b)
+  local failure = test.eventually(function() return coordinator.call("failing")[1] end)
+  test.equal({ failure.path, failure.cause.code, failure.cause.owner }, { "rooms", "name_taken", squatter })
+  dozor.kill(squatter)
+  test.eventually(function() return S.is_running "rooms" and not coordinator.call("failing")[1] end)
+end)
+
+test("a node that has lost a tree's record during the start finds the newer copy", function()
+  local b = tree_elsewhere()
+  local await_lost_leases = lease_driver.await_lost_leases
+  without_leases(function(run_lease_operation)
+    function lease_driver.await_lost_leases() -- called between the claim and the start
+      lease_driver.await_lost_leases = await_lost_leases
+      run_lease_operation("leave", coordinator.call("status").lease.id)
+      test.eventually(function() return dozor.global.whereis "rooms" end)
+    end
+    move_tree(dozor.node())
+    test.equal({ dozor.node_of(dozor.global.whereis "rooms"), coordinator.call "failing" }, { b, {} })
+  end)
+end)

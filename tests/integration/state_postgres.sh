@@ -126,6 +126,34 @@ node_is_not_ready_until_its_database_is_available() {
   wait_until 20 readyz ready || fail "it does not become ready"
 }
 
+# The host has nothing to save, and whenever its agent has exited, it makes one attempt at a read.
+an_outage_ends_only_when_an_agent_has_connected() {
+  write idle.lua <<'LUA'
+local dozor = require "dozor"
+while true do
+  require("dozor.store.client").try("look_up", "key")
+  dozor.monitor "$store"
+  dozor.receive()
+end
+LUA
+  has_logged() { [ "$(grep -c "$1" "$work/idle.log")" -eq "$2" ]; }
+  mkdir "$work/silent"
+  ln -s "$work/silent" "$work/server"
+  start silent nc -dlU "$work/silent/.s.PGSQL.5432" # accepts one connection, and never replies
+  wait_until 20 test -S "$work/silent/.s.PGSQL.5432" || fail "nc does not listen"
+  start idle "$dozor" run --store "postgres://dozor@/postgres?host=$work/server" --store-prefix idle "$work/idle.lua"
+  for round in 1 2; do
+    wait_until 20 has_logged "store_unavailable.*PostgreSQL" "$round" || fail "the log does not name the cause"
+    has_logged "available again" $((round - 1)) || fail "the outage has ended too early"
+    ln -sfn "$socket" "$work/server"
+    wait_until 20 has_logged "available again" "$round" || fail "the end of the outage is not noticed"
+    rm "$work/server"
+    [ "$round" = 2 ] || kill -9 $(agents_of "$started")
+  done
+}
+
+}
+
 a_url_may_list_a_standby_first() {
   local bin as=()
   bin="$(dirname "$(readlink "/proc/$(head -n 1 "$socket/data/postmaster.pid")/exe")")"
@@ -330,6 +358,7 @@ run_tests \
   a_query_waits_through_an_outage_until_its_timeout \
   old_and_new_agents_wait_for_a_read_only_server \
   node_is_not_ready_until_its_database_is_available \
+  an_outage_ends_only_when_an_agent_has_connected \
   a_url_may_list_a_standby_first \
   tables_that_disappear_are_not_created_again \
   an_unknown_format_is_refused \

@@ -7,7 +7,8 @@
 --- fatal, the agent retries; it replies to a batch only after the commit. If the agent is killed, the host
 --- resends the unacknowledged batches to the next agent.
 ---
---- A frame { timeline = } on the first socket reports each connection to PostgreSQL.
+--- The agent also starts if it cannot connect to PostgreSQL, so the frame after `true` reports whether the
+--- store is available. A frame { timeline = } on the first socket reports each connection.
 ---
 --- With the setting `backup`, the agent copies the store, replies and exits. With a `role` (side.lua), it
 --- makes one attempt at each operation. The agent for leases also ends the host's lease when the host dies.
@@ -322,6 +323,11 @@ function M.main()
   else
     function engine.on_connect() write_to(sockets[1], frame.encode { timeline = engine.timeline }) end
     if engine.is_ready and engine.timeline then engine.on_connect() end
+    if engine.open_failure then
+      write(engine.open_failure)
+    else
+      notify_all(AVAILABLE)
+    end
     M.serve(engine, host, buffer.new())
   end
   engine:close()

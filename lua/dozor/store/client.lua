@@ -71,6 +71,10 @@ function opened.handle_cast()
   if has_agent then location.expect_id(M.store_id()) end
 end
 
+--- Has the store's id read again, and does not wait. An agent tries to connect only while it has work, so
+--- without this, an idle host would not notice the end of an outage.
+function M.identify() core.cast("$store/opened", "identify") end
+
 --- Starts the store's processes, and returns the one that receives this worker's batches. The existence of
 --- "$store/opened" shows that the store has been opened. It is therefore started only after a reply from
 --- "$store", which another process may have started and which may still be opening the file.

@@ -642,8 +642,8 @@ local function connect(self)
   if self.on_connect then self.on_connect() end
 end
 
---- Opens the engine and tries to connect. Raises only fatal errors; if the database is down, each commit
---- tries to connect again.
+--- Opens the engine and tries to connect. Raises only fatal errors; if the database is down, the engine has
+--- the field `open_failure`, and each commit tries to connect again.
 ---@param settings dozor.store.Settings
 function M.open(settings)
   local prefix = settings.prefix or "dozor"
@@ -662,6 +662,7 @@ function M.open(settings)
   }, M)
   local ok, err = pcall(connect, self)
   if not ok and (type(err) ~= "table" or err.fatal) then error(err, 0) end
+  if not ok then self.open_failure = err end
   return self
 end
 

@@ -104,7 +104,7 @@ local function start_agent(state)
   timer:close()
   if has_hung and phase ~= "open" then return start_agent(state) end
   if opened ~= true then error(opened, 0) end
-  on_frame(state, {})
+  if settings.is_replacement then client.identify() end
 end
 
 -- -------------------------------------------------------------------------------------------- the process --

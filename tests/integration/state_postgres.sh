@@ -152,6 +152,16 @@ LUA
   done
 }
 
+refusal_of_an_earlier_timeline_warns_of_lost_commits() {
+  write moved_on.lua <<'LUA'
+local store = require "dozor.store.client"
+store.require_timeline(2)
+print(select(2, store.lease("enter", 1, "holder", false)))
+require("dozor").shutdown()
+LUA
+  run 0 "$dozor" run --store "$POSTGRES" --store-prefix moved "$work/moved_on.lua"
+  expect out "refusing a primary on timeline 1, because the cluster has used timeline 2"
+  expect out "commits may be lost"
 }
 
 a_url_may_list_a_standby_first() {
@@ -359,6 +369,7 @@ run_tests \
   old_and_new_agents_wait_for_a_read_only_server \
   node_is_not_ready_until_its_database_is_available \
   an_outage_ends_only_when_an_agent_has_connected \
+  refusal_of_an_earlier_timeline_warns_of_lost_commits \
   a_url_may_list_a_standby_first \
   tables_that_disappear_are_not_created_again \
   an_unknown_format_is_refused \

@@ -9,6 +9,7 @@ local client = require "dozor.store.client"
 local cluster = require "dozor.cluster"
 local lease = require "dozor.failover.lease"
 local log = require "dozor.log"
+local operations = require "dozor.store.operations"
 local peers = require "dozor.failover.peers"
 local request = require "dozor.runtime.request"
 local tasks = require "dozor.failover.tasks"
@@ -312,9 +313,8 @@ local function send_renewal(sent)
     me.timeline = reply.timeline
     peers.announce()
   end
-  if reply.timeline < follow_timeline() then
-    return nil, "the server is on an earlier timeline than the cluster"
-  end
+  local latest = follow_timeline()
+  if reply.timeline < latest then return nil, operations.describe_old_timeline(reply.timeline, latest) end
   return reply
 end
 

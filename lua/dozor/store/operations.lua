@@ -262,6 +262,20 @@ function M.check_id(store, id, expected)
   error({ message = text:format(store, expected, id), fatal = true }, 0)
 end
 
+--- Explains to an operator why a PostgreSQL server is refused.
+---@param timeline integer the server's
+---@param latest integer the latest timeline that the cluster has used
+---@return string
+function M.describe_old_timeline(timeline, latest)
+  local text = "PostgreSQL: refusing a primary on timeline %d, because the cluster has used timeline %d. "
+    .. "Each may have commits that the other lacks, so acknowledged commits may be lost; "
+    .. "copy both data directories before you rewind either. "
+    .. "Stop this server, and make sure that the URL leads to the primary on the later timeline. "
+    .. "To continue on this server instead, and lose the commits of the later timeline, "
+    .. "stop all nodes and then start them again"
+  return text:format(timeline, latest)
+end
+
 --- Formats a list of lease ids as the SQL engines store it: "12,34".
 ---@param ids integer[]|false
 ---@return string

@@ -628,9 +628,7 @@ local function connect(self)
   common.check_id("PostgreSQL", store.id, self.id)
   store = find_latest_server(self, store, read_store)
   if store.timeline < self.min_timeline then
-    local text = "PostgreSQL: the server is on timeline %d, but the cluster has moved on to timeline %d; "
-      .. "stop the old primary, and make sure that the URL leads to the new one"
-    error({ message = text:format(store.timeline, self.min_timeline), fatal = false }, 0)
+    error({ message = common.describe_old_timeline(store.timeline, self.min_timeline), fatal = false }, 0)
   end
   if not store.has_function and not self.id then -- fails if the role may not create functions
     local create = expand(sql.ENQUEUE_FUNCTION, self.prefix)

@@ -22,6 +22,8 @@ jobs:
             packages: clang libclang-rt-dev
           - job: tidy
             packages: clang-tidy
+          - job: cluster
+            packages: patroni python3-etcd etcd-server
     container:
       image: debian:12
       # The tests need a process 1 that reaps orphans, and the right to create network namespaces.

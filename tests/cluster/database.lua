@@ -8,7 +8,8 @@ M.__index = M
 local shell, wait_until = machine.shell, machine.wait_until
 local AS_NOBODY = { "setpriv", "--reuid", "nobody", "--regid", "nogroup", "--clear-groups" }
 
-local function as_nobody(...)
+--- Returns the command, changed to run as the user nobody.
+function M.as_nobody(...)
   local command = { unpack(AS_NOBODY) }
   table.move({ ... }, 1, select("#", ...), #command + 1, command)
   return command
@@ -46,7 +47,7 @@ end
 --- Returns when the server accepts connections.
 function M:start()
   os.remove(self.data .. "/postmaster.pid")
-  self.machine:start(as_nobody("postgres", "-D", self.data))
+  self.machine:start(M.as_nobody("postgres", "-D", self.data))
   wait_until("PostgreSQL is up", function() return (pcall(self.sql, self, "SELECT 1")) end)
 end
 
@@ -99,7 +100,7 @@ pool_mode = transaction
 default_pool_size = 3
 ]]):format(self.machine.ip)
   )
-  pooler:start(as_nobody("pgbouncer", path))
+  pooler:start(M.as_nobody("pgbouncer", path))
   wait_until("pgbouncer is up", function() return (pcall(M.sql, { machine = pooler }, "SELECT 1")) end)
   return pooler
 end

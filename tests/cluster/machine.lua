@@ -9,9 +9,10 @@ M.__index = M
 
 local WAIT_MS = 40000
 
---- Waits until `condition` returns a true value, and returns that value. Raises after WAIT_MS.
-function M.wait_until(what, condition)
-  local deadline = dozor.now() + WAIT_MS
+--- Waits until `condition` returns a true value, and returns that value. Raises after the timeout.
+---@param timeout_ms? number default WAIT_MS
+function M.wait_until(what, condition, timeout_ms)
+  local deadline = dozor.now() + (timeout_ms or WAIT_MS)
   repeat
     local result = condition()
     if result then return result end

@@ -16,6 +16,7 @@ local rows = require "rows"
 local world = require "world"
 
 local SLACK_MS = 5000
+local SKIPPED = 77
 local LINE = "%-28s %8s %6s %5s %10s %12s %8s %11s %8s %10s  %s"
 local FAULTS = { "failed", "stale", "sums", "totals", "restarts" }
 
@@ -71,6 +72,17 @@ local function report(row, result)
   return #faults == 0 and not is_late
 end
 
+--- Returns false if a chosen row needs a program that is missing. `run` has checked what all rows need.
+local function has_programs()
+  for _, row in ipairs(chosen) do
+    if row.has_patroni and not pcall(machine.shell, "command -v patroni && command -v etcd") then
+      print(("skipped: %s needs Patroni and etcd (Debian: patroni, python3-etcd, etcd-server)"):format(row.name))
+      return false
+    end
+  end
+  return true
+end
+
 local function run_all()
   local folder, has_passed = assert(dozor.uv.fs_mkdtemp "/tmp/dozor-cluster-XXXXXX"), true
   machine.shell("chmod 755 %s", folder)
@@ -109,5 +121,9 @@ if options.list then
   for _, row in ipairs(chosen) do
     print(row.name)
   end
+  dozor.shutdown(0)
+elseif has_programs() then
+  dozor.shutdown(run_all() and 0 or 1)
+else
+  dozor.shutdown(SKIPPED)
 end
-dozor.shutdown((options.list or run_all()) and 0 or 1)

@@ -4,6 +4,7 @@
 local dozor = require "dozor"
 local clients = require "clients"
 local machine = require "machine"
+local patroni = require "patroni"
 
 local rows = {}
 local now, wait_until = clients.now, machine.wait_until
@@ -275,6 +276,60 @@ end)
 
 row("pgbouncer-kill", 200, kill "a", { has_pooler = true })
 row("pgbouncer-freeze", 4000, freeze "a", { has_pooler = true })
+
+-- ------------------------------------------------------------------------------------------------ Patroni --
+
+--- The bounds count from the moment at which the new primary can commit. The time before that is Patroni's.
+local function follow_promotion(w)
+  w.patroni:await_commits()
+  w:note "the new primary can commit"
+  w:measure "abc"
+  w:await_ready "abc"
+end
+
+--- All accounts restart, but no request may fail.
+row("patroni-switchover", 4000, function(w)
+  w.hurt = { a = true, b = true, c = true }
+  w.patroni:begin_switchover()
+  w.patroni:await_promotion()
+  follow_promotion(w)
+  w.patroni:await_standbys()
+end, { has_patroni = true })
+
+--- Patroni waits for the leader's key to expire, and requests time out meanwhile.
+row("patroni-kill", 4000, function(w)
+  local old = w.patroni.primary
+  w:hit "abc"
+  old:kill_all()
+  w.patroni:await_promotion()
+  follow_promotion(w)
+  w.patroni:restart(old)
+  w.patroni:await_standbys()
+end, { has_patroni = true })
+
+local function count_recoveries(w)
+  local count = 0
+  for _, node in ipairs(w.nodes) do
+    count = count + node:count_in_log "the store is available again"
+  end
+  return count
+end
+
+--- The frozen machine's kernel still accepts connections, so each attempt waits for its timeout. After the
+--- thaw, the old primary accepts writes until Patroni demotes it, but has no standby that would confirm them.
+row("patroni-freeze", 15000, function(w)
+  local old = w.patroni.primary
+  w:hit "abc"
+  old:signal_all "sigstop"
+  local before = count_recoveries(w)
+  dozor.sleep(0.75 * patroni.TTL_MS)
+  assert(count_recoveries(w) == before, "a node reports the end of the outage before there is a new primary")
+  w.patroni:await_promotion()
+  follow_promotion(w)
+  w:note "the old primary thaws"
+  old:signal_all "sigcont"
+  w.patroni:await_standbys()
+end, { has_patroni = true })
 
 -- ---------------------------------------------------------------------------------------------- deploying --
 

@@ -5,6 +5,7 @@ local clients = require "clients"
 local database = require "database"
 local history = require "history"
 local machine = require "machine"
+local patroni = require "patroni"
 local totals = require "totals"
 
 local M = {}
@@ -18,7 +19,18 @@ function M.new(row, folder)
   return setmetatable({ row = row, folder = folder, machines = {}, nodes = {}, hurt = {}, notes = {} }, M)
 end
 
+local URL = "postgresql://dozor@%s/postgres"
+
+local function start_patroni(self)
+  self.patroni = patroni.new(self.folder)
+  self.primary = self.patroni
+  self.machines = { unpack(self.patroni.machines) }
+  self.url = URL:format(self.patroni.hosts)
+  self.patroni:start()
+end
+
 local function start_store(self)
+  if self.row.has_patroni then return start_patroni(self) end
   self.db = database.new("db", self.folder)
   self.machines[1], self.store = self.db.machine, self.db.machine
   self.primary = self.db
@@ -32,7 +44,7 @@ local function start_store(self)
     self.standby = self.db:add_standby("standby", self.folder)
     self.machines[2], hosts = self.standby.machine, hosts .. "," .. self.standby.machine.ip
   end
-  self.url = ("postgresql://dozor@%s/postgres"):format(hosts)
+  self.url = URL:format(hosts)
 end
 
 --- Returns the nodes with these one-letter names.
@@ -243,7 +255,7 @@ function M:run()
     self.clients:stop()
     write_history(self)
   end
-  machine.shell("cd %s && rm -rf db standby", self.folder)
+  machine.shell("cd %s && rm -rf db db[123] standby /dev/shm/etcd-*", self.folder)
   if ok then return result end
   return nil, result
 end

@@ -9,9 +9,10 @@ M.__index = M
 
 local WAIT_MS = 40000
 
---- Waits until `condition` returns a true value, and returns that value. Raises after WAIT_MS.
-function M.wait_until(what, condition)
-  local deadline = dozor.now() + WAIT_MS
+--- Waits until `condition` returns a true value, and returns that value. Raises after the timeout.
+---@param timeout_ms? number default WAIT_MS
+function M.wait_until(what, condition, timeout_ms)
+  local deadline = dozor.now() + (timeout_ms or WAIT_MS)
   repeat
     local result = condition()
     if result then return result end
@@ -67,6 +68,15 @@ function M:start(command, environment)
     process:close()
   end))
   uv.fs_close(log)
+end
+
+--- Returns how often a text occurs in the machine's log.
+function M:count_in_log(text)
+  local found = 0
+  for line in io.lines(self.log) do
+    if line:find(text, 1, true) then found = found + 1 end
+  end
+  return found
 end
 
 --- Sends a signal to the machine's program, but not to its child processes.

@@ -4,6 +4,7 @@
 local dozor = require "dozor"
 local clients = require "clients"
 local machine = require "machine"
+local patroni = require "patroni"
 
 local rows = {}
 local now, wait_until = clients.now, machine.wait_until
@@ -52,9 +53,10 @@ row("kill-with-10000", 500, function(w)
   w:hit "a"
   local since = now()
   w.a:signal "sigkill"
-  w.a:await_exit()
+  w:measure("bc", since) -- the count includes the accounts, and only a request starts them
   wait_until("all children run again", function() return w:ask("b", "/running").active == running end)
   w.recovery_ms = now() - since
+  w.a:await_exit()
   w:start "a"
 end)
 
@@ -155,6 +157,17 @@ row("switch-outage", 4000, function(w)
   w:await_ready "abc"
 end)
 row("store-cut", 11000, cut("a", { "a", "store" }))
+
+--- `a` has never read b's lease, but must stop its children, because nobody can tell it that b has taken them.
+row("unplug-after-join", 5000, function(w)
+  w:hit "ab"
+  w:cut("a", "store")
+  w:start "b"
+  w:cut("a", "b")
+  w:measure "b"
+  wait_until("a has stopped its children", function() return w.a:count_in_log "has lost its lease" > 0 end)
+  w:heal "a"
+end, { nodes = "ab", first_nodes = "a" })
 
 -- ----------------------------------------------------------------------------------------------- database --
 
@@ -263,6 +276,60 @@ end)
 
 row("pgbouncer-kill", 200, kill "a", { has_pooler = true })
 row("pgbouncer-freeze", 4000, freeze "a", { has_pooler = true })
+
+-- ------------------------------------------------------------------------------------------------ Patroni --
+
+--- The bounds count from the moment at which the new primary can commit. The time before that is Patroni's.
+local function follow_promotion(w)
+  w.patroni:await_commits()
+  w:note "the new primary can commit"
+  w:measure "abc"
+  w:await_ready "abc"
+end
+
+--- All accounts restart, but no request may fail.
+row("patroni-switchover", 4000, function(w)
+  w.hurt = { a = true, b = true, c = true }
+  w.patroni:begin_switchover()
+  w.patroni:await_promotion()
+  follow_promotion(w)
+  w.patroni:await_standbys()
+end, { has_patroni = true })
+
+--- Patroni waits for the leader's key to expire, and requests time out meanwhile.
+row("patroni-kill", 4000, function(w)
+  local old = w.patroni.primary
+  w:hit "abc"
+  old:kill_all()
+  w.patroni:await_promotion()
+  follow_promotion(w)
+  w.patroni:restart(old)
+  w.patroni:await_standbys()
+end, { has_patroni = true })
+
+local function count_recoveries(w)
+  local count = 0
+  for _, node in ipairs(w.nodes) do
+    count = count + node:count_in_log "the store is available again"
+  end
+  return count
+end
+
+--- The frozen machine's kernel still accepts connections, so each attempt waits for its timeout. After the
+--- thaw, the old primary accepts writes until Patroni demotes it, but has no standby that would confirm them.
+row("patroni-freeze", 15000, function(w)
+  local old = w.patroni.primary
+  w:hit "abc"
+  old:signal_all "sigstop"
+  local before = count_recoveries(w)
+  dozor.sleep(0.75 * patroni.TTL_MS)
+  assert(count_recoveries(w) == before, "a node reports the end of the outage before there is a new primary")
+  w.patroni:await_promotion()
+  follow_promotion(w)
+  w:note "the old primary thaws"
+  old:signal_all "sigcont"
+  w.patroni:await_standbys()
+end, { has_patroni = true })
 
 -- ---------------------------------------------------------------------------------------------- deploying --
 

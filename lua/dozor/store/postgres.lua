@@ -708,9 +708,7 @@ local function connect(self)
   learn_timeline(self)
   if self.timeline then find_latest_server(self, store.id) end
   if is_on_old_timeline(self) then
-    local text = "PostgreSQL: the server is on timeline %d, but the cluster has moved on to timeline %d; "
-      .. "stop the old primary, and make sure that the URL leads to the new one"
-    error({ message = text:format(self.timeline, self.min_timeline), fatal = false }, 0)
+    error({ message = common.describe_old_timeline(self.timeline, self.min_timeline), fatal = false }, 0)
   end
   local function expand_here(text) return expand(text, self.prefix) end
   if not self.role then sequences.repair(self.session, expand_here) end
@@ -721,8 +719,8 @@ local function connect(self)
   if self.on_connect and self.timeline then self.on_connect() end
 end
 
---- Opens the engine and tries to connect. Raises only fatal errors; if the database is down, each commit
---- tries to connect again.
+--- Opens the engine and tries to connect. Raises only fatal errors; if the database is down, the engine has
+--- the field `open_failure`, and each commit tries to connect again.
 ---@param settings dozor.store.Settings
 function M.open(settings)
   local prefix = settings.prefix or "dozor"
@@ -740,6 +738,7 @@ function M.open(settings)
   }, M)
   local ok, err = pcall(connect, self)
   if not ok and (type(err) ~= "table" or err.fatal) then error(err, 0) end
+  if not ok then self.open_failure = err end
   return self
 end
 

@@ -113,6 +113,12 @@ local function stop_helper(state)
   return helper
 end
 
+--- Sets the alarm of a step that has failed so often, which makes `dozor status` report the workflow.
+local function set_retry_alarm(step, at, failures)
+  local cause = ("the step '%s': %s"):format(step.name, step.error.message or step.error.code)
+  process.set_alarm(ALARM, { at = at, failures = failures, cause = cause })
+end
+
 --- Lets the helper exit, and sets the alarm to `wake_at`. Returns the reply to the helper's request.
 ---@param step? dozor.workflow.Step the step that is waiting
 local function suspend(state, status, wake_at, step)
@@ -122,8 +128,7 @@ local function suspend(state, status, wake_at, step)
   if step and step.error then
     state.workflow.error = step.error
     state.workflow.failures = step.attempts
-    local cause = ("the step '%s': %s"):format(step.name, step.error.message or step.error.code)
-    process.set_alarm(ALARM, { at = wake_at, failures = step.attempts, cause = cause })
+    set_retry_alarm(step, wake_at, step.attempts)
   elseif wake_at then
     process.set_alarm(ALARM, { at = wake_at })
   else
@@ -139,7 +144,9 @@ local function suspend(state, status, wake_at, step)
 end
 
 local function watch(step)
-  process.set_alarm(ALARM, { at = math.min(now() + WATCH_MS, step.deadline or math.huge) })
+  local at = math.min(now() + WATCH_MS, step.deadline or math.huge)
+  if step.status == "running" and step.error then return set_retry_alarm(step, at, step.attempts - 1) end
+  process.set_alarm(ALARM, { at = at })
 end
 
 local function is_moving(state)

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# migrate.sh DOZOR - `dozor state migrate` on the stores in format1/. It tests SQLite, or PostgreSQL if $POSTGRES is set.
+# migrate.sh DOZOR - `dozor state migrate` on the stores in format2/. It tests SQLite, or PostgreSQL if $POSTGRES is set.
 dozor="$1"
 source "$(dirname "${BASH_SOURCE[0]}")/store_lib.sh"
-old="$(cd "$(dirname "${BASH_SOURCE[0]}")/format1" && pwd)"
-RECORDS=15 LAST_TOKEN=15
+old="$(cd "$(dirname "${BASH_SOURCE[0]}")/format2" && pwd)"
+RECORDS=18 LAST_TOKEN=18
 
 # `old_store NAME` loads the fixture into a new store, and sets $store. `ask SQL` runs statements in that store.
 if [ -n "${POSTGRES:-}" ]; then
@@ -26,38 +26,68 @@ fi
 
 migrate() { run "$1" "$dozor" state migrate --store "$store" "${@:2}"; }
 host() { run "$1" "$dozor" run --store "${store%/check.db}" "$old/check.lua" "$LAST_TOKEN"; }
-records() { ask "SELECT * FROM dozor_record ORDER BY key; SELECT * FROM dozor_request ORDER BY key; SELECT * FROM dozor_store"; }
+records() { ask "SELECT * FROM dozor_record ORDER BY key; SELECT * FROM dozor_request ORDER BY key;
+  SELECT * FROM dozor_message; SELECT * FROM dozor_store"; }
 
 migrates_with_everything() {
   migrate 0
-  expect out "to format 2; records: $RECORDS"
+  expect out "to format 3; records: $RECORDS"
   host 0
   expect out "everything has survived"
 }
 
-a_host_refuses_format_1_and_names_the_command() {
+a_host_refuses_format_2_and_names_the_command() {
   old_store refused
   local before
   before="$(records)"
   host 1
-  expect err "the store has format 1"
+  expect err "the store has format 2"
   expect err "dozor state migrate"
   [ "$(records)" = "$before" ] || fail "the host has changed the store"
 }
 
 migration_keeps_everything_and_a_second_run_changes_nothing() {
   old_store twice
-  local expiry before
-  expiry="$(ask "SELECT at + 86400000 FROM dozor_request ORDER BY key")"
+  local before
   migrate 0
   before="$(records)"
   migrate 0
-  expect out "already has format 2"
+  expect out "already has format 3"
   [ "$(records)" = "$before" ] || fail "the second run has changed the store"
-  [ "$(ask "SELECT expires_at FROM dozor_request ORDER BY key")" = "$expiry" ] || fail "request ids are not kept for 24 hours"
   [ "$(ask "SELECT behavior FROM dozor_state WHERE supervisor = 'boxes' AND id = 'plain'")" = box ] || fail "the view lacks a record"
   host 0
   expect out "everything has survived"
+}
+
+a_store_of_format_1_is_refused_with_the_way_to_convert_it() {
+  old_store oldest
+  ask "UPDATE dozor_store SET format = 1"
+  migrate 2
+  expect err "the store has format 1, but this version of dozor supports only format 3; convert the store with"
+  expect err "of dozor 0.2"
+  host 1
+  expect err "of dozor 0.2"
+}
+
+# `reply` is moved behind the new column, because PostgreSQL accepts an INSERT that omits the last columns.
+tables_and_columns_of_a_later_version_are_tolerated_and_kept() {
+  old_store later
+  migrate 0
+  local table
+  for table in record request message store ${POSTGRES:+lease}; do ask "ALTER TABLE dozor_$table ADD extra bigint DEFAULT 7"; done
+  ask "CREATE TABLE dozor_extra AS SELECT 7 AS extra; UPDATE dozor_record SET extra = 8"
+  if [ -n "${POSTGRES:-}" ]; then
+    ask "ALTER TABLE dozor_request RENAME reply TO former; ALTER TABLE dozor_request ADD reply bytea;
+      UPDATE dozor_request SET reply = former; ALTER TABLE dozor_request DROP former"
+    ask "SELECT dozor_enqueue('others', 'a', '1', 'id')" >/dev/null || fail "the function does not name its columns"
+  else
+    ask "VACUUM INTO '$work/later.db'"
+    run 0 "$dozor" state restore "$work/later.db" --store "$store"
+  fi
+  host 0
+  expect out "everything has survived"
+  [ "$(ask "SELECT extra FROM dozor_extra UNION ALL SELECT extra FROM dozor_record WHERE id = 'due'" | xargs)" = "7 8" ] ||
+    fail "the unknown data is lost"
 }
 
 # Kills a migration once `has_begun` succeeds. A trigger on its last change keeps it from finishing.
@@ -76,15 +106,15 @@ kill_migration() {
 
 a_killed_migration_leaves_the_file_unchanged() {
   old_store killed
-  # These records exceed SQLite's cache, so uncommitted pages reach the log.
-  ask "INSERT INTO dozor_record (key, token, value) WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 40)
-      SELECT CAST('filler/' || i AS BLOB), 1, CAST(hex(zeroblob(50000)) AS BLOB) FROM n;
+  # The trigger's rows exceed SQLite's cache, so uncommitted pages reach the log.
+  ask "CREATE TABLE filler (bytes);
     CREATE TRIGGER endless AFTER UPDATE ON dozor_store BEGIN
+      INSERT INTO filler VALUES (zeroblob(8000000));
       SELECT count(*) FROM (WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i FROM n) SELECT i FROM n); END"
   has_begun() { [ -s "$store-wal" ]; }
   after_kill() { ask "DROP TRIGGER endless"; }
   kill_migration
-  RECORDS=$((RECORDS + 40)) migrates_with_everything
+  migrates_with_everything
 }
 
 a_file_that_a_host_has_locked_is_not_migrated() {
@@ -93,10 +123,10 @@ a_file_that_a_host_has_locked_is_not_migrated() {
   flock --shared 9
   migrate 2
   expect err "the store is in use"
-  [ "$(ask "SELECT format FROM dozor_store")" = 1 ] || fail "the store was converted"
+  [ "$(ask "SELECT format FROM dozor_store")" = 2 ] || fail "the store was converted"
 }
 
-a_backup_of_format_1_is_restored_over_a_converted_store_and_migrated() {
+a_backup_of_format_2_is_restored_over_a_converted_store_and_migrated() {
   old_store restored
   ask "VACUUM INTO '$work/backup.db'"
   migrates_with_everything
@@ -108,7 +138,7 @@ each_prefix_of_a_file_can_be_migrated() {
   old_store prefixes
   ask "$(sed s/dozor_/shop_/g "$old/sqlite.sql")" >/dev/null
   migrate 0 --store-prefix shop
-  [ "$(ask "SELECT format FROM dozor_store; SELECT format FROM shop_store" | xargs)" = "1 2" ] || fail "the prefix is ignored"
+  [ "$(ask "SELECT format FROM dozor_store; SELECT format FROM shop_store" | xargs)" = "2 3" ] || fail "the prefix is ignored"
 }
 
 # ------------------------------------------------------------------------------------------------------------------ PostgreSQL
@@ -132,7 +162,7 @@ a_database_in_which_a_lease_is_renewed_is_not_migrated() {
   wait_until 20 is_renewed || fail "the lease is not renewed"
   migrate 2
   expect err "the store is in use by a@10.0.0.1:4369"
-  [ "$(ask "SELECT format FROM dozor_store")" = 1 ] || fail "the store was converted"
+  [ "$(ask "SELECT format FROM dozor_store")" = 2 ] || fail "the store was converted"
   kill -INT "$started" # psql cancels its statement, and the lease stays, as it does after a power cut
   wait "$started"
   migrate 0
@@ -167,7 +197,11 @@ a_dump_of_a_migrated_database_is_restored_with_everything() {
   [ "$(ask "SELECT encode(body, 'escape') FROM dozor_message ORDER BY seq" | xargs)" = "1 2" ] || fail "the messages are out of order"
 }
 
-run_tests a_host_refuses_format_1_and_names_the_command migration_keeps_everything_and_a_second_run_changes_nothing
+run_tests \
+  a_host_refuses_format_2_and_names_the_command \
+  a_store_of_format_1_is_refused_with_the_way_to_convert_it \
+  migration_keeps_everything_and_a_second_run_changes_nothing \
+  tables_and_columns_of_a_later_version_are_tolerated_and_kept
 if [ -n "${POSTGRES:-}" ]; then
   run_tests \
     a_killed_migration_leaves_the_database_unchanged \
@@ -178,6 +212,6 @@ else
   run_tests \
     a_killed_migration_leaves_the_file_unchanged \
     a_file_that_a_host_has_locked_is_not_migrated \
-    a_backup_of_format_1_is_restored_over_a_converted_store_and_migrated \
+    a_backup_of_format_2_is_restored_over_a_converted_store_and_migrated \
     each_prefix_of_a_file_can_be_migrated
 fi

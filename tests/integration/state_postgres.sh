@@ -181,9 +181,9 @@ tokens_grow_after_a_restore_that_lacks_the_sequence() {
 
 an_unknown_format_is_refused() {
   run 0 "$dozor" run --store "$POSTGRES" --store-prefix future "$work/count.lua" 1
-  ask "UPDATE future_store SET format = 3"
+  ask "UPDATE future_store SET format = 4"
   run 1 "$dozor" run --store "$POSTGRES" --store-prefix future "$work/count.lua" 1
-  expect err "the store has format 3, but this version of dozor supports only format 2"
+  expect err "the store has format 4, but this version of dozor supports only format 3"
 }
 
 # A trigger reports how each write is committed, in a notice.
@@ -316,6 +316,7 @@ LUA
     [ "$buffers" -gt 0 ] && [ "$buffers" -lt "$1" ] || fail "$buffers buffers for $2"
   }
   takes_fewer_buffers 100 "$(printf '{ "due_%s", 0, -1, "" },' always_on alarms messages retries)"
+  takes_fewer_buffers 20 '{ "list_failing" }, { "list_overdue", 8 }'
   takes_fewer_buffers 40 '{ "read", "s/0" }, { "count_messages", "s/2" }'
   ask "DELETE FROM large_lease WHERE id = 2"
   takes_fewer_buffers 40 '{ "due_always_on", 0, 2, "s/9990" }'

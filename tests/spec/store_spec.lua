@@ -109,6 +109,7 @@ describe("a claim", function()
     equal(call("look_up", key), { token = token, lease = holder, last_lease = holder, mark = false })
     equal(call("read", key), {
       lease = holder, token = token, version = 0, value = false, alarms = false, alarm_at = false, mark = false, args = false,
+      failing_alarms = false,
       has_messages = false,
     })
   end)
@@ -258,6 +259,7 @@ describe("a mark", function()
     equal(call("mark", key, holder - 1, token, "always", false, true), false)
     equal(call("mark", key, holder, token, "always", "args", false), true)
     local record = { lease = holder, token = token, version = 1, value = "v", alarms = "alarms", alarm_at = 5, mark = "always", args = "args" }
+    record.failing_alarms = false
     record.has_messages = false
     equal(call("read", key), record)
     equal(call("look_up", key).mark, "always")
@@ -345,6 +347,40 @@ describe("due and list", function()
     local seen = call("look_up", folder .. "a")
     equal({ seen.lease, seen.last_lease }, { false, ended })
     equal(call("read", folder .. "a").lease, ended)
+  end)
+
+  it("list the failing and the overdue alarms of all records that are not stopped", function()
+    local holder, folder = new_lease(), new_folder()
+    local tokens, large = {}, ("x"):rep(65537)
+    local function add(name, mark, alarm_at, failing, alarms)
+      local key, token = claimed(holder, folder .. name)
+      local operation = { "save", key = key, lease = holder, token = token, version = 1, alarm_at = alarm_at }
+      operation.alarms, operation.failing_alarms = alarms or name, failing
+      store.run(operation)
+      call("mark", key, holder, token, mark, false, false)
+      tokens[name] = token
+    end
+    add("a", false, 8, 3, large)
+    add("b", "always", 7, 1)
+    add("c", "stopped", 7, 1)
+    add("d", false, 9, false)
+    add("e", false, 10, 1)
+    equal(call("read", folder .. "a").failing_alarms, 3)
+    equal(call "list_failing", {
+      { key = folder .. "b", count = 1, alarms = "b", total = 5 },
+      { key = folder .. "e", count = 1, alarms = "e", total = 5 },
+      { key = folder .. "a", count = 3, alarms = false, total = 5 },
+    })
+    local overdue = {}
+    for _, row in ipairs(call("list_overdue", 9)) do
+      if row.key:find(folder, 1, true) == 1 then overdue[#overdue + 1] = row end
+    end
+    equal(overdue, { { key = folder .. "b", at = 7 }, { key = folder .. "a", at = 8 }, { key = folder .. "d", at = 9 } })
+    call("mark", folder .. "a", holder, tokens.a, false, false, true)
+    save(folder .. "b", holder, tokens.b, 2, "value")
+    call("erase", folder .. "e", holder, tokens.e)
+    equal(call "list_failing", {})
+    for name, token in pairs(tokens) do call("erase", folder .. name, holder, token) end
   end)
 
   it("return pages of 1,000 in the order of leases, times and bytes", function()

@@ -2,14 +2,14 @@
 --- Alarms are part of the record, so commit.lua saves them with the state.
 
 local core = require "dozor.core"
+local alarm_failures = require "dozor.failover.alarm_failures"
 local check = require "dozor.check"
 local commit = require "dozor.failover.commit"
-local coordinator = require "dozor.failover.coordinator"
 local cron = require "dozor.runtime.cron"
 local errors = require "dozor.runtime.errors"
 local log = require "dozor.log"
 local parking = require "dozor.failover.parking"
-local process = require "dozor.process"
+local util = require "dozor.runtime.util"
 
 local M = {}
 
@@ -21,6 +21,9 @@ local now = core.now
 ---@class dozor.failover.Alarm
 ---@field at number when the alarm fires, in milliseconds since 1970
 ---@field tries? integer how often the alarm has fired without being handled
+---@field is_unfinished? boolean the last of the `tries` was saved before its turn, which may yet succeed
+---@field cause? string why the last failed attempt has failed
+---@field since? number when the first of the `tries` was made, in milliseconds since 1970
 ---@field cron? string the schedule of an alarm that repeats
 ---@field zone? string the time zone of `cron`
 
@@ -58,14 +61,13 @@ function M.set_timer(owner)
   if delay_ms < math.huge then wake_within(owner, delay_ms) end
 end
 
-local function report_failure(owner, name, count, cause)
-  local failure = { path = owner.key, alarm = name, count = count, cause = cause }
-  if owner.key then process.cast(coordinator.NAME, { "alarm_failed", failure }) end
-end
-
 local function postponed(alarm)
   local tries = (alarm.tries or 0) + 1
-  return { at = parking.retry_at(tries), tries = tries, cron = alarm.cron, zone = alarm.zone }
+  local retry = { at = parking.retry_at(tries), tries = tries, cron = alarm.cron, zone = alarm.zone }
+  retry.is_unfinished = true
+  retry.cause = alarm.cause
+  retry.since = alarm.since or math.floor(core.wall_ms())
+  return retry
 end
 
 --- Returns an alarm for the schedule's first time after now, so the times that have been missed are skipped.
@@ -80,15 +82,14 @@ local function fire(owner, name)
   local alarm, handle_info = owner.alarms[name], owner.class.behavior.handle_info
   local firing = { name = name, retry = postponed(alarm) }
   local is_suspect = alarm.tries or alarm.at <= (owner.crashed_before or -1)
+  if not handle_info then alarm_failures.note(firing.retry, NO_HANDLER) end
   if is_suspect or not handle_info then
     owner.alarms[name] = firing.retry
     owner.has_new_alarms = true
     commit.commit_turn(owner)
-    firing.is_postponed = true
   end
   if not handle_info then -- newer code has set the alarm, so keep it until that code runs the child
-    log.warn("an alarm was postponed", { alarm = name, cause = NO_HANDLER })
-    return report_failure(owner, name, firing.retry.tries, NO_HANDLER)
+    return log.warn("an alarm was postponed", { alarm = name, cause = NO_HANDLER })
   end
   owner.firing = firing -- first, because `scheduled` raises on a node that lacks the time zone
   owner.alarms[name] = alarm.cron and scheduled(alarm.cron, alarm.zone)
@@ -134,26 +135,24 @@ function M.on_timer(owner)
   M.set_timer(owner)
 end
 
-local function save_failure(owner, firing)
+local function save_failure(owner, firing, reason)
   local saved = owner.saved_alarms and core.unpack(owner.saved_alarms) or {}
   firing.retry.at = parking.retry_at(firing.retry.tries) -- the pause begins when the turn has failed
+  alarm_failures.note(firing.retry, reason)
   saved[firing.name] = firing.retry
   owner.alarms = saved
   commit.note_alarms(owner)
   commit.save_failure(owner)
 end
 
---- Cancels the timer of a process that is exiting. Postpones and reports an alarm whose turn the exit has
---- interrupted.
+--- Cancels the timer of a process that is exiting. Postpones an alarm whose turn the exit has interrupted, and
+--- saves the cause.
 ---@param owner dozor.failover.Owner
 ---@param reason any
 ---@param can_save boolean
 function M.on_exit(owner, reason, can_save)
   if owner.timer then core.cancel_timer(owner.timer) end
-  local firing = owner.firing
-  if not firing then return end
-  if can_save and owner.key and not firing.is_postponed then save_failure(owner, firing) end
-  report_failure(owner, firing.name, firing.retry.tries, reason)
+  if owner.firing and can_save and owner.key then save_failure(owner, owner.firing, reason) end
 end
 
 --- Decides between a saved alarm and one that `init` or `restored` sets. The saved alarm takes precedence,
@@ -162,16 +161,13 @@ local function merged(saved, new)
   if not saved then return new end
   if not new.cron or new.cron == saved.cron and new.zone == saved.zone then return saved end
   if saved.cron then return new end
-  return { at = saved.at, tries = saved.tries, cron = new.cron, zone = new.zone }
+  return util.merge(util.merge({}, saved), { cron = new.cron, zone = new.zone })
 end
 
 --- Adds the record's alarms to those that `init` has set.
 ---@param owner dozor.failover.Owner
 ---@param saved table<string, dozor.failover.Alarm>
 function M.restore(owner, saved)
-  for name, alarm in pairs(saved) do
-    if alarm.tries then report_failure(owner, name, alarm.tries) end
-  end
   owner.has_new_alarms = nil
   for name, alarm in pairs(owner.alarms or {}) do
     alarm = merged(saved[name], alarm)
@@ -212,6 +208,7 @@ local function retry_of(when)
   end
   local alarm = once(when.at)
   alarm.tries = failures
+  alarm_failures.note(alarm, when.cause)
   return alarm
 end
 
@@ -255,11 +252,16 @@ local function check_can_fire(owner)
   end
 end
 
+--- An alarm that is set with `failures` continues the failures of the alarm that it replaces.
+local function failing_since(owner, name, old)
+  if owner.firing and owner.firing.name == name then old = owner.firing.retry end
+  return old and old.since or math.floor(core.wall_ms())
+end
+
 ---@param owner dozor.failover.Owner
 ---@param name string
 ---@param alarm dozor.failover.Alarm
----@param cause? any why the work that the alarm retries has failed
-function M.set(owner, name, alarm, cause)
+function M.set(owner, name, alarm)
   check_can_fire(owner)
   owner.alarms = owner.alarms or {}
   local old = owner.alarms[name]
@@ -269,7 +271,7 @@ function M.set(owner, name, alarm, cause)
   owner.alarms[name] = alarm
   owner.has_new_alarms = true
   owner.has_added_alarm = true
-  if alarm.tries then report_failure(owner, name, alarm.tries, cause) end
+  if alarm.tries then alarm.since = failing_since(owner, name, old) end
   if owner.is_loaded then wake_within(owner, delay_until(alarm.at)) end
 end
 

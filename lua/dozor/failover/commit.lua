@@ -14,6 +14,7 @@
 --- that arrive meanwhile form the next group.
 
 local core = require "dozor.core"
+local alarm_failures = require "dozor.failover.alarm_failures"
 local client = require "dozor.store.client"
 local durable = require "dozor.store.durable"
 local errors = require "dozor.runtime.errors"
@@ -97,10 +98,12 @@ end
 --- Makes the owner's alarms part of its next save. That completes the alarm whose turn is running.
 ---@param owner dozor.failover.Owner
 function M.note_alarms(owner)
-  local earliest
+  local earliest, has_tries
   for _, alarm in pairs(owner.alarms) do
     earliest = math.min(alarm.at, earliest or alarm.at)
+    has_tries = has_tries or alarm.tries
   end
+  owner.failing_alarms = has_tries and alarm_failures.prepare_save(owner.alarms)
   owner.saved_alarms = earliest and core.pack(owner.alarms)
   owner.alarm_at = earliest
   owner.has_new_alarms = nil
@@ -160,6 +163,7 @@ local function save(owner, requests, sent, change)
   fields.value = owner.saved_value
   fields.alarms = owner.saved_alarms
   fields.alarm_at = owner.alarm_at
+  fields.failing_alarms = owner.failing_alarms
   fields.requests = requests
   fields.keep_ms = requests and owner.keep_ids_ms
   fields.sent = sent

@@ -148,7 +148,6 @@ end
 
 immediate.watch_owner = process_claims.watch
 immediate.watch_supervisor = registrations.watch
-immediate.alarm_failed = failures.note_alarm
 
 ---@class dozor.failover.Grant: dozor.failover.ClaimedRecord a claimed record, as it is given to its process
 ---@field keep_ids_ms? number

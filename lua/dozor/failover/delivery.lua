@@ -28,6 +28,7 @@ local function edit_record(key, record, edit)
   save.value = record.value
   save.alarms = record.alarms
   save.alarm_at = record.alarm_at
+  save.failing_alarms = record.failing_alarms
   for page = 1, MAX_PAGES do
     local change, has_more = parking.change_for(key, edit)
     if not change then return page > 1 end

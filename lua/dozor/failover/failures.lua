@@ -1,7 +1,7 @@
---- failures.lua - tracks the unit starts and the alarms that keep failing on this node, for the log and for
---- operators. The affected child often has no process, so no supervisor would report it.
+--- failures.lua - tracks the unit starts that keep failing on this node, for the log and for operators. The
+--- affected child has no process, so no supervisor would report it.
 ---
---- A start or an alarm may succeed later on another node, so `report` checks each entry against the store.
+--- A start may succeed later on another node, so `report` checks each entry against the store.
 
 local core = require "dozor.core"
 local client = require "dozor.store.client"
@@ -13,13 +13,11 @@ local util = require "dozor.runtime.util"
 local M = {}
 
 local MAX_ENTRIES = 1000
-local REPORT_ALARM_AFTER = 2 -- consecutive failures; a single one may be only a node crash
 local START_KEPT_MS = 300000 -- how long a failed start is reported after its last attempt
 local MAX_LOG_LINES, LOG_WINDOW_MS = 20, 5000
 
 ---@class dozor.failover.Failure
 ---@field path string the child's path
----@field alarm? string the name of the alarm; nil for a start
 ---@field count integer the number of consecutive failures
 ---@field cause? any the cause of the last failure, if it is known
 ---@field since number when this node saw the first failure, in milliseconds since 1970
@@ -28,20 +26,17 @@ local MAX_LOG_LINES, LOG_WINDOW_MS = 20, 5000
 local entries = {} ---@type table<string, dozor.failover.Failure>
 local entry_count = 0
 
-local function key_of(path, alarm) return alarm and path .. "\0" .. alarm or path end
-
-local function remove(key)
-  if not entries[key] then return end
-  entries[key] = nil
+local function remove(path)
+  if not entries[path] then return end
+  entries[path] = nil
   entry_count = entry_count - 1
 end
 
 --- Updates or creates the entry for a failure, and returns it. No more than MAX_ENTRIES entries are stored.
-local function note(path, alarm, cause)
-  local key = key_of(path, alarm)
-  local entry = entries[key] or { path = path, alarm = alarm, count = 0, since = core.wall_ms() }
-  if not entries[key] and entry_count < MAX_ENTRIES then
-    entries[key] = entry
+local function note(path, cause)
+  local entry = entries[path] or { path = path, count = 0, since = core.wall_ms() }
+  if not entries[path] and entry_count < MAX_ENTRIES then
+    entries[path] = entry
     entry_count = entry_count + 1
   end
   entry.cause = cause or entry.cause
@@ -68,7 +63,7 @@ end
 ---@param path string
 ---@param cause any
 function M.note_start(path, cause)
-  local entry = note(path, nil, cause)
+  local entry = note(path, cause)
   entry.count = entry.count + 1
   if entry.count == 1 then log_start(path, cause) end
 end
@@ -82,27 +77,16 @@ function M.clear_start(path) remove(path) end
 ---@return dozor.failover.Failure?
 function M.start_of(path) return entries[path] end
 
---- Records that an alarm has not been handled.
----@param failure { path: string, alarm: string, count: integer, cause: any }
-function M.note_alarm(failure) note(failure.path, failure.alarm, failure.cause).count = failure.count end
-
---- Whether the failure is resolved, by a success or a cancellation. False while the store is unavailable.
+--- Whether the failure is resolved, by a success or a stop. False while the store is unavailable.
 local function is_over(entry, is_running)
-  if entry.alarm then
-    local count = entry.count
-    local record, err = client.try("read", entry.path)
-    if err or entry.count ~= count then return false end -- the alarm may have failed again since the read
-    local alarm = record and record.alarms and core.unpack(record.alarms)[entry.alarm]
-    return not alarm or (alarm.tries or 0) < entry.count or record.mark == "stopped"
-  end
   if core.now() - entry.last_at > START_KEPT_MS then return true end
   local seen = client.try("look_up", entry.path)
   if not seen then return false end
   return seen.mark == "stopped" or seen.lease and is_running(entry.path)
 end
 
---- Returns the starts and alarms that keep failing, sorted by path, and removes the entries that are
---- resolved. Waits for the store.
+--- Returns the starts that keep failing, sorted by path, and removes the entries that are resolved.
+--- Waits for the store.
 ---@param is_running fun(path: string): boolean
 ---@return dozor.failover.Failure[]
 function M.report(is_running)
@@ -112,8 +96,7 @@ function M.report(is_running)
     if entry and is_over(entry, is_running) then remove(key) end
   end)
   for _, key in ipairs(keys) do
-    local entry = entries[key]
-    if entry and (not entry.alarm or entry.count >= REPORT_ALARM_AFTER) then failing[#failing + 1] = entry end
+    failing[#failing + 1] = entries[key]
   end
   return failing
 end

@@ -56,6 +56,7 @@ local PEEK_MS = 500
 ---@field saved_value? string|false the record's value after the last turn; false while the state is blank
 ---@field saved_alarms? string|false the record's alarms after the last turn
 ---@field alarm_at? integer|false
+---@field failing_alarms? integer
 ---@field sent? { bytes: integer, [integer]: string } the messages that the running turn has enqueued
 ---@field is_forgetting? boolean the running turn has called `dozor.forget`
 ---@field is_listed? boolean the unit is listed in its supervisor's spec
@@ -68,7 +69,7 @@ local PEEK_MS = 500
 ---@field has_new_alarms? boolean the alarms differ from those in the record
 ---@field loaded_bytes? integer the size of a record with alarms when it was loaded
 ---@field has_added_alarm? boolean the running turn has set an alarm, so the record may have grown
----@field firing? { name: string, retry: dozor.failover.Alarm, is_postponed: boolean? } in its turn
+---@field firing? { name: string, retry: dozor.failover.Alarm } in its turn
 ---@field timer? any
 ---@field timer_at? number when the timer expires, on the clock of `core.now`
 ---@field idle_ms? number nil if the process never goes to sleep; infinite if it does so only to make room
@@ -149,6 +150,7 @@ local function load(self)
     alarms.restore(self, core.unpack(grant.alarms))
     self.saved_alarms = grant.alarms
     self.alarm_at = grant.alarm_at
+    if grant.failing_alarms then self.failing_alarms = grant.failing_alarms end
     if grant.follows_crash then self.crashed_before = core.wall_ms() end
     self.loaded_bytes = commit.size_with_alarms(self, grant.value)
   end
@@ -358,7 +360,7 @@ end
 function M.set_alarm(name, when)
   alarms.check_name(name)
   local alarm = alarms.new(when)
-  alarms.set(current "set_alarm", name, alarm, type(when) == "table" and when.cause or nil)
+  alarms.set(current "set_alarm", name, alarm)
 end
 
 --- See `dozor.get_alarm`.

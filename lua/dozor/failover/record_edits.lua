@@ -21,6 +21,7 @@ local function edit(key, fn)
       save.value = new.value
       save.alarms = new.alarms
       save.alarm_at = new.alarm_at
+      save.failing_alarms = new.failing_alarms
       if not client.run(save) then fail("fenced", "this node has lost its lease; %s was not changed", key) end
     end)
   end)

@@ -214,7 +214,7 @@ local function is_running(key)
   return directory.locate("start", request).pid ~= nil
 end
 
---- Returns the starts and alarms that keep failing on this node. Waits for the store.
+--- Returns the starts that keep failing on this node. Waits for the store.
 ---@return dozor.failover.Failure[]
 function M.failing() return failures.report(is_running) end
 

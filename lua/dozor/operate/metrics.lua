@@ -2,6 +2,7 @@
 --- counted under their root supervisor, which keeps the number of series small.
 
 local core = require "dozor.core"
+local alarms = require "dozor.operate.alarms"
 local coordinator = require "dozor.failover.coordinator"
 local is_named = require("dozor.runtime.path").is_named
 local messages = require "dozor.operate.messages"
@@ -15,7 +16,7 @@ local util = require "dozor.runtime.util"
 local M = {}
 
 local STARTED_MS = 2000
-local QUEUE_MS = 1500
+local STORE_MS = 1500
 
 local STATUSES = { "running", "starting", "restarting", "stopping", "stopped", "pending" }
 
@@ -194,20 +195,9 @@ local function supervisor_families(add)
   add("dozor_restarts_left", "gauge", "Restarts remaining before a supervisor gives up.", left)
 end
 
-local function failing_family(add)
-  local failing = shared_view.failing()
-  if not failing then return end
-  local alarms = 0
-  for _, failure in ipairs(failing) do
-    if failure.alarm then alarms = alarms + 1 end
-  end
-  local samples = { { alarms, "kind", "alarm" }, { #failing - alarms, "kind", "start" } }
-  add("dozor_failing", "gauge", "Alarms and starts of children that keep failing on this node.", samples)
-end
-
---- Whether this node reports the durable messages in its store. A shared store is read by the first of the
---- nodes that share a supervisor, or else by the first node of the cluster.
-local function reports_queue()
+--- Whether this node reports the messages and alarms in its store. A shared store is read by the first of
+--- the nodes that share a supervisor, or else by the first node of the cluster.
+local function reports_store()
   if not store.is_open() or store.current_error() then return false end
   if not store.shared() then return true end
   local registrations = shared_view.registrations()
@@ -221,8 +211,19 @@ local function reports_queue()
   return true
 end
 
-local function queue_families(add)
-  local totals = reports_queue() and messages.totals(QUEUE_MS)
+local function failing_families(add, totals)
+  local starts, samples = shared_view.failing(), {}
+  if totals then samples[1] = { totals.failing, "kind", "alarm" } end
+  if starts then samples[#samples + 1] = { #starts, "kind", "start" } end
+  local help = "Alarms in the store, and starts of children on this node, that keep failing."
+  add("dozor_failing", "gauge", help, samples)
+  if not totals then return end
+  local overdue_ms = totals.overdue[1] and core.wall_ms() - totals.overdue[1].at or 0
+  help = "Time since the oldest overdue alarm was due; 0 unless an alarm is 10 s late."
+  add("dozor_alarm_overdue_seconds", "gauge", help, { { overdue_ms / 1000 } })
+end
+
+local function queue_families(add, totals)
   if not totals then return end
   local help = "Durable messages that have not been handled; 100000 means at least that many."
   add("dozor_queue_messages", "gauge", help, { { totals.count } })
@@ -301,8 +302,9 @@ function M.text(node_id, plain)
   )
   add("dozor_messages_sent", "counter", "Messages sent to other nodes.", { { host.cluster.messages_out } })
   supervisor_families(add)
-  failing_family(add)
-  queue_families(add)
+  local reads_store = reports_store()
+  failing_families(add, reads_store and alarms.totals(STORE_MS))
+  queue_families(add, reads_store and messages.totals(STORE_MS))
   behavior_families(add)
   recorded_families(add)
   out[#out + 1] = "# EOF\n"

@@ -1,8 +1,10 @@
 --- queries.lua - the queries that commands run on each node (see nodes.lua). All results are plain data.
 
 local core = require "dozor.core"
+local alarms = require "dozor.operate.alarms"
 local child_path = require("dozor.runtime.path").join
 local coordinator = require "dozor.failover.coordinator"
+local escape = require("dozor.runtime.path").escape
 local find = require "dozor.operate.find"
 local last_id = require("dozor.runtime.path").last
 local messages = require "dozor.operate.messages"
@@ -288,8 +290,47 @@ local function store_error()
   return ok and err or nil
 end
 
---- Whether this node must read the totals of its durable messages, because no other node does.
-local function reads_queue(reader)
+local MAX_STOPPED = 10000 -- for one supervisor
+
+--- Returns which of these root supervisors this node runs, and the paths at or below them that are stopped.
+---@param roots table<string, boolean>
+---@return { running: table<string, boolean>, stopped: table<string, boolean> }
+function M.root_states(roots)
+  local running, stopped = {}, {}
+  for name, registration in pairs(shared_view.registrations()) do
+    local root = escape(name)
+    running[root] = roots[root]
+    if roots[root] and registration.kind == "tree" then
+      stopped[root] = (records.read(root) or {}).mark == "stopped" or nil
+    end
+  end
+  each_supervisor(core.now() + QUERY_MS, function(stats, pid)
+    local root = stats.path:match "^[^/]*"
+    running[root] = roots[root]
+    if not roots[root] or not stats.children_by_status.stopped then return end
+    for _, child in ipairs(supervisor.children(pid, { status = "stopped", limit = MAX_STOPPED })) do
+      stopped[child_path(stats.path, child.id)] = true
+    end
+  end)
+  for _, root in ipairs(ended_roots()) do
+    local is_by_hand = type(root.reason) == "table" and root.reason.by_hand
+    if roots[root.path] and is_by_hand then stopped[root.path] = true end
+  end
+  return { running = running, stopped = stopped }
+end
+
+--- Adds the totals of the store's messages and alarms to a summary.
+local function add_totals(found, timeout_ms)
+  local function read_queue() found.queue = messages.totals(timeout_ms) end
+  local function read_alarms()
+    found.alarms, found.read_error = alarms.totals(timeout_ms)
+  end
+  nodes.at_once({ read_queue, read_alarms }, function(read) read() end, "infinity")
+  found.complete = found.complete and found.queue ~= nil and found.alarms ~= nil
+end
+
+--- Whether this node must read the totals of its store, because no other node does.
+local function reads_totals(reader)
   local store = require "dozor.store.client"
   return store.is_open() and (not store.shared() or not reader or reader == core.node())
 end
@@ -344,9 +385,8 @@ function M.summary(args)
   found.ended = recent_ends()
   found.store = store_error()
   found.shared = shared_view.report(found.store)
-  if not found.store and reads_queue(args and args.reader) then
-    found.queue = messages.totals(math.max(deadline - core.now(), 1))
-    found.complete = found.complete and found.queue ~= nil
+  if not found.store and reads_totals(args and args.reader) then
+    add_totals(found, math.max(deadline - core.now(), 1))
   end
   found.store_since = found.store and last_event("store_unavailable").timestamp
   found.worker_lost = host.workers_lost > 0 and last_event "worker_stuck" or nil

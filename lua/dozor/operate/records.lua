@@ -12,6 +12,7 @@ local M = {}
 ---@field name string
 ---@field at number Unix ms
 ---@field tries? integer how many attempts to handle the alarm have failed
+---@field cause? string the cause of the last failure
 ---@field cron? string the schedule of an alarm that repeats
 ---@field zone? string
 
@@ -61,6 +62,7 @@ function M.alarms(packed)
   for name, alarm in pairs(core.unpack(packed)) do
     list[#list + 1] =
       { name = name, at = alarm.at, tries = alarm.tries, cron = alarm.cron, zone = alarm.zone }
+    list[#list].cause = alarm.cause
   end
   table.sort(list, function(a, b) return a.at < b.at or a.at == b.at and a.name < b.name end)
   return list

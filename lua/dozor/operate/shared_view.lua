@@ -93,7 +93,7 @@ local function read_store(registrations)
   return true
 end
 
---- Returns the starts and alarms that keep failing on this node, or nil if they cannot be read in time.
+--- Returns the starts that keep failing on this node, or nil if they cannot be read in time.
 ---@return dozor.failover.Failure[]?
 function M.failing()
   if not coordinator.runs() then return {} end
@@ -101,9 +101,9 @@ function M.failing()
   return ok and failing or nil
 end
 
---- Returns this node's lease, its registration of each supervisor, and the starts and alarms that keep
---- failing on it. `refused` contains an error for each supervisor that this node may not run. `is_complete`
---- is false if some data could not be read.
+--- Returns this node's lease, its registration of each supervisor, and the starts that keep failing on it.
+--- `refused` contains an error for each supervisor that this node may not run. `is_complete` is false if
+--- some data could not be read.
 ---@param store_error? string set if the store is unavailable
 function M.report(store_error)
   local status = M.status()
@@ -217,31 +217,21 @@ end
 ---@param child dozor.ChildRecord
 function M.is_at_rest(child) return child.status == "sleeping" or child.status == "absent" end
 
---- Merges the nodes' failing starts and alarms by path, because several nodes may have tried the same one.
+--- Merges the nodes' failing starts by path, because several nodes may have tried the same one.
 ---@param replies { value: { shared: table } }[]
 ---@return dozor.failover.Failure[]
 function M.merge_failing(replies)
-  local by_key, list = {}, {}
+  local by_path = {}
   for _, reply in ipairs(replies) do
     for _, failure in ipairs(reply.value.shared.failing or {}) do
-      local key = failure.path .. (failure.alarm and "\0" .. failure.alarm or "")
-      local all = by_key[key]
-      if not all then
-        all = { key = key, path = failure.path, alarm = failure.alarm, count = 0, since = failure.since }
-        by_key[key] = all
-        list[#list + 1] = all
-      end
-      if failure.alarm then
-        all.count = math.max(all.count, failure.count)
-      else
-        all.count = all.count + failure.count
-      end
+      local all = by_path[failure.path] or { path = failure.path, count = 0, since = failure.since }
+      by_path[failure.path] = all
+      all.count = all.count + failure.count
       all.since = math.min(all.since, failure.since)
       all.cause = all.cause or failure.cause
     end
   end
-  table.sort(list, function(a, b) return a.key < b.key end)
-  return list
+  return util.sorted_values(by_path, "path")
 end
 
 local function add_missing(all, missing)

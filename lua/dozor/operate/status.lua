@@ -20,7 +20,8 @@ local NO_LEASE, FAILING, WORKER_BLOCKED = 85, 75, 65
 local MAILBOX_FULL, NEAR_LIMIT, DEGRADED, DRAINING, STOPPED = 55, 50, 40, 20, 10
 local UNDELIVERED = 45 -- lower than all others that degrade, because it never means that the cluster is down
 
-local LATE_MS = 60000 -- a durable message that has waited for this long degrades the cluster
+local LATE_MS = 60000 -- a durable message or an alarm that has waited for this long degrades the cluster
+local ALARMS = 10 -- how many failing alarms are named
 local RECEIVERS = 5 -- how many receivers of failing messages are named
 local MANY, TOO_MANY = 10000, 100000 -- mailbox lengths that are reported, and that degrade the cluster
 
@@ -117,12 +118,51 @@ local function check_queue(add, totals)
   end
 end
 
---- Returns the totals of the durable messages in each store. Several nodes may have read a shared one.
----@return dozor.operate.QueueTotals[]
-local function queues_of(replies)
+---@param alarm dozor.operate.FailingAlarm
+local function failing_text(alarm)
+  if not alarm.name then return text.plural(alarm.count, "alarm is", "alarms are") .. " failing" end
+  local cause = alarm.cause and ": " .. text.line(alarm.cause, 100) or ""
+  return ("alarm %s has failed %s%s"):format(text.name(alarm.name), text.plural(alarm.count, "time"), cause)
+end
+
+--- An alarm whose supervisor is running may be part of a backlog, or have a slow handler, so it gets as much
+--- time as a message.
+---@param overdue dozor.operate.Overdue
+local function check_overdue(add, overdue, is_partial)
+  local late_ms = core.wall_ms() - overdue.at
+  if late_ms < LATE_MS and not overdue.is_orphaned then return end
+  local what = ("an alarm is %s overdue"):format(text.duration(late_ms))
+  if overdue.is_orphaned then what = what .. ": no node runs its supervisor" end
+  if overdue.count > 1 then
+    local count = (is_partial and "at least " or "") .. text.number(overdue.count)
+    what = ("%s; %s children have overdue alarms"):format(what, count)
+  end
+  add(UNDELIVERED, overdue.path, what, hint_about("state show", overdue.path), overdue.at)
+end
+
+---@param totals dozor.operate.AlarmTotals
+local function check_alarms(add, totals)
+  local unnamed, examples = totals.failing, util.first(totals.examples, ALARMS)
+  for _, alarm in ipairs(examples) do
+    add(FAILING, alarm.path, failing_text(alarm), hint_about("why", alarm.path), alarm.since)
+    unnamed = unnamed - (alarm.name and 1 or alarm.count)
+  end
+  if examples[1] and unnamed > 0 then
+    local bound = totals.failing >= MAX_COUNTED and "at least " or ""
+    add(FAILING, "alarms", bound .. text.plural(unnamed, "more alarm is", "more alarms are") .. " failing")
+  end
+  for _, overdue in ipairs(totals.overdue) do
+    check_overdue(add, overdue, totals.is_partial)
+  end
+end
+
+--- Returns the totals of each store. Several nodes may have read a shared one.
+---@param field "queue"|"alarms"
+---@return table[]
+local function totals_of(replies, field)
   local list, has_shared = {}, false
   for _, reply in ipairs(replies) do
-    local totals = reply.value.queue
+    local totals = reply.value[field]
     if totals and not (totals.is_shared and has_shared) then
       list[#list + 1] = totals
       has_shared = has_shared or totals.is_shared
@@ -140,6 +180,10 @@ local function check_node(add, node, found)
   if found.store then
     local what = "cannot save state: " .. text.line(found.store, 80)
     add(GAVE_UP, node, what, "dozor logs store_unavailable", found.store_since)
+  end
+  if found.read_error then
+    local what = "cannot check alarms and messages: " .. text.line(text.reason(found.read_error), 160)
+    add(UNDELIVERED, node, what)
   end
   local problem = shared_view.lease_problem(found.shared.lease)
   if problem then add(NO_LEASE, node, text.line(problem, 120), "dozor logs lease") end
@@ -257,9 +301,8 @@ end
 
 ---@param failure dozor.failover.Failure
 local function check_failing(add, failure)
-  local what = failure.alarm and "alarm " .. text.name(failure.alarm) or "its start"
   local cause = failure.cause ~= nil and ": " .. text.line(text.cause(failure.cause), 80) or ""
-  local line = ("%s has failed %s%s"):format(what, text.plural(failure.count, "time"), cause)
+  local line = ("its start has failed %s%s"):format(text.plural(failure.count, "time"), cause)
   add(FAILING, failure.path, line, hint_about("why", failure.path), failure.since)
 end
 
@@ -332,9 +375,12 @@ local function collect(replies, silent, unresponsive, notable, all_shared)
     if all.first_missing then is_reported[all.first_missing.path] = true end
   end
   for _, failure in ipairs(shared_view.merge_failing(replies)) do
-    if failure.alarm or not is_reported[failure.path] then check_failing(add, failure) end
+    if not is_reported[failure.path] then check_failing(add, failure) end
   end
-  for _, totals in ipairs(queues_of(replies)) do
+  for _, totals in ipairs(totals_of(replies, "alarms")) do
+    check_alarms(add, totals)
+  end
+  for _, totals in ipairs(totals_of(replies, "queue")) do
     check_queue(add, totals)
   end
   for _, node in ipairs(require("dozor.cluster").nodes()) do
@@ -367,7 +413,7 @@ end
 --- Adds up the durable messages of all stores. Returns nil if no store has been read.
 local function add_up_queues(replies)
   local sum
-  for _, totals in ipairs(queues_of(replies)) do
+  for _, totals in ipairs(totals_of(replies, "queue")) do
     sum = sum or { count = 0, failing = 0, oldest_ms = 0, is_partial = false }
     sum.count = sum.count + totals.count
     sum.failing = sum.failing + totals.failing

@@ -57,7 +57,8 @@ end
 function M.alarm(alarm)
   local tries = alarm.tries and ", postponed after " .. M.plural(alarm.tries, "attempt") or ""
   local schedule = alarm.cron and (", repeats at '%s' in %s"):format(alarm.cron, alarm.zone) or ""
-  return ("alarm %s at %s%s%s"):format(M.name(alarm.name), M.clock(alarm.at), tries, schedule)
+  local cause = alarm.cause and "; last error: " .. M.line(alarm.cause, 160) or ""
+  return ("alarm %s at %s%s%s%s"):format(M.name(alarm.name), M.clock(alarm.at), tries, schedule, cause)
 end
 
 --- "box-1@10.0.0.1:4369" -> "box-1"

@@ -17,6 +17,7 @@ function M.open(id)
     leases = {}, -- id -> { id, holder, beat, cut }
     records = {}, -- key -> record
     waking = {}, -- key -> record, only for the records that the scan may have to start
+    failing = {}, -- key -> record, only for the records that `list_failing` counts
     requests = {}, -- key -> id -> { reply, expires_at }
     queue = memory_queue.new(),
   }, M)
@@ -37,11 +38,13 @@ end
 local function index(self, key, record)
   local may_wake = record.mark == "always" or record.alarm_at and record.mark ~= "stopped"
   self.waking[key] = may_wake and record or nil
+  self.failing[key] = record.failing_alarms and record.mark ~= "stopped" and record or nil
 end
 
 local function delete(self, key)
   self.records[key] = nil
   self.waking[key] = nil
+  self.failing[key] = nil
   self.requests[key] = nil
 end
 
@@ -63,11 +66,22 @@ function operations.read(self, key)
   return util.merge({ has_messages = self.queue:has_ready(key) }, self.records[key])
 end
 
+local function new_record()
+  return {
+    version = 0,
+    value = false,
+    alarms = false,
+    alarm_at = false,
+    failing_alarms = false,
+    mark = false,
+    args = false,
+  }
+end
+
 function operations.claim(self, key, lease, token_seen)
   local record = self.records[key]
   if (record and record.token or 0) ~= token_seen then return false end
-  record = record
-    or { version = 0, value = false, alarms = false, alarm_at = false, mark = false, args = false }
+  record = record or new_record()
   self.token = self.token + 1
   self.records[key] = record
   record.lease = lease
@@ -98,6 +112,7 @@ local function run_save(self, save)
   record.value = save.value or false
   record.alarms = save.alarms or false
   record.alarm_at = save.alarm_at or false
+  record.failing_alarms = save.failing_alarms or false
   if save.unmarks then
     record.mark = false
     record.args = false
@@ -123,6 +138,7 @@ function operations.mark(self, key, lease, token, mark, args, clear_alarms)
   if clear_alarms then
     record.alarms = false
     record.alarm_at = false
+    record.failing_alarms = false
   end
   index(self, key, record)
   return true
@@ -195,6 +211,28 @@ function operations.list(self, after, before)
   return util.first(rows, common.PAGE)
 end
 
+function operations.list_failing(self)
+  local page, total, rows = memory_queue.due_page(-1, ""), 0, {}
+  for key, record in pairs(self.failing) do
+    page.add(record.failing_alarms, key)
+    total = total + record.failing_alarms
+  end
+  for i, row in ipairs(util.first(page.rows(), common.EXAMPLES)) do
+    local alarms = self.records[row.key].alarms
+    rows[i] = { key = row.key, count = row.at, total = total }
+    rows[i].alarms = alarms and #alarms <= common.LISTED_ALARM_BYTES and alarms
+  end
+  return rows
+end
+
+function operations.list_overdue(self, until_ms)
+  local page = memory_queue.due_page(-1, "")
+  for key, record in pairs(self.waking) do
+    if record.alarm_at and record.alarm_at <= until_ms then page.add(record.alarm_at, key) end
+  end
+  return page.rows()
+end
+
 --- Deletes everything at once: a limit would make the result depend on the order of `pairs`, and all
 --- simulated hosts must get the same records from the same operations.
 function operations.purge_requests(self, now_ms)
@@ -219,6 +257,7 @@ end
 function operations.clear(self)
   self.records = {}
   self.waking = {}
+  self.failing = {}
   self.requests = {}
   self.queue = memory_queue.new()
   return true

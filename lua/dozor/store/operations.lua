@@ -6,6 +6,7 @@
 --- `alarms` and `args` (bytes), a `mark` ("always" or "stopped") and `alarm_at` (Unix ms). Tokens grow across
 --- the whole store, also when records are deleted. A record is *blank* if it has no value, alarms or mark,
 --- and *empty* if it has no request ids either. Leases, tokens, versions and times are integers below 2^53.
+--- `failing_alarms` is the number of the record's alarms that keep failing, or false if there are none.
 --- The SQL engines store a value as JSON (core/vm/lib_record.c), so its maps may come back in another order.
 ---
 ---   store_id()                        the store's random id
@@ -28,6 +29,12 @@
 ---   find_request(key, id, max_bytes)  the saved reply, or false; "" if it is longer than `max_bytes`
 ---   list(after, before)               { key, lease, mark, alarm_at, value, args } of the first PAGE records
 ---                                     between the two keys; `lease` only if that lease exists
+---   list_failing()                    { key, count, alarms, total } of the first EXAMPLES records that have
+---                                     failing alarms and are not marked "stopped", by count and key. `count`
+---                                     is `failing_alarms`, and `total` its sum over up to MAX_COUNTED such
+---                                     records. `alarms` is false if it is longer than LISTED_ALARM_BYTES
+---   list_overdue(until_ms)            { at, key } of the first PAGE records, in that order, whose `alarm_at`
+---                                     is no later than `until_ms` and that are not marked "stopped"
 ---   purge_requests(now_ms, from)      deletes some request ids that expired at the time `from` or later.
 ---                                     Returns the next `from`, or false if there are no more
 ---   purge_records(now_ms)             deletes some empty records that name no existing lease. A blank record
@@ -96,6 +103,7 @@ local M = {}
 ---@field value string|false
 ---@field alarms string|false
 ---@field alarm_at integer|false
+---@field failing_alarms integer|false
 ---@field mark dozor.store.Mark
 ---@field args string|false
 ---@field has_messages boolean some messages are ready
@@ -109,6 +117,7 @@ local M = {}
 ---@field value? string|false
 ---@field alarms? string|false
 ---@field alarm_at? integer|false
+---@field failing_alarms? integer|false
 ---@field requests? string[] the request ids to add, each followed by its reply
 ---@field keep_ms? number how long those ids are kept; default KEEP_IDS_MS
 ---@field sent? string[] the messages to add, each as its receiver, its id and its body
@@ -175,8 +184,12 @@ local M = {}
 ---@field fields string[][]
 ---@field text? string the fields as the behaviour lists them
 
---- The version of the table format. An engine refuses a store with another version.
-M.FORMAT = 2
+--- The version of the table format. An engine refuses a store with another version, but ignores the tables
+--- and columns that it does not know, so every statement must name its columns.
+M.FORMAT = 3
+
+--- The format that `dozor state migrate` converts.
+M.PREVIOUS_FORMAT = 2
 
 --- The maximum number of rows that one statement reads or changes.
 M.PAGE = 1000
@@ -185,6 +198,7 @@ M.MESSAGE_PAGE = 100
 M.INLINE_BYTES = 4096
 M.MAX_COUNTED = 100000
 M.EXAMPLES = 20
+M.LISTED_ALARM_BYTES = 65536
 M.KEEP_IDS_MS = 24 * 3600 * 1000
 M.REEXAMINE_MS = 3600 * 1000 -- see `purge_records`
 M.QUERY_BYTES = 16 * 1024 * 1024 -- the values of a page take no more than this
@@ -202,7 +216,8 @@ local function set_of_words(text)
 end
 
 M.READS = set_of_words [[store_id look_up read find_request list query count read_messages last_message
-  find_message count_messages list_messages queue_totals due_always_on due_alarms due_messages due_retries]]
+  find_message count_messages list_messages queue_totals due_always_on due_alarms due_messages due_retries
+  list_failing list_overdue]]
 M.WRITES = set_of_words [[claim save set_reply mark release erase purge_requests purge_records enqueue
   build_index]]
 M.LEASES = set_of_words "enter renew expire leave"
@@ -248,7 +263,11 @@ end
 function M.check_format(store, format)
   if format == M.FORMAT then return end
   local text = "%s: the store has format %s, but this version of dozor supports only format %d"
-  if format == 1 then text = text .. "; stop all nodes, and convert the store with `dozor state migrate`" end
+  if format == M.PREVIOUS_FORMAT then
+    text = text .. "; stop all nodes, and convert the store with `dozor state migrate`"
+  elseif format == 1 then
+    text = text .. "; convert the store with `dozor state migrate` of dozor 0.2, and then of this version"
+  end
   error({ message = text:format(store, format or "none", M.FORMAT), fatal = true }, 0)
 end
 

@@ -4,6 +4,7 @@
 
 local core = require "dozor.core"
 local common = require "dozor.store.operations"
+local migration = require "dozor.store.migration"
 local posix = require "dozor.store.posix"
 local query_sql = require "dozor.store.query_sql"
 local session = require "dozor.store.postgres_session"
@@ -319,6 +320,8 @@ local SINGLE = {
   due_messages = { parameters = function(_, _, key) return key end },
   due_retries = { parameters = due_parameters },
   list = { parameters = function(after, before) return after, before end, result = query_sql.with_values },
+  list_failing = { parameters = no_parameters },
+  list_overdue = { parameters = integer },
   list_messages = {
     parameters = function(_, is_parked, after, seq, before)
       return boolean(is_parked), after, integer(seq), before
@@ -704,32 +707,14 @@ local function refuse_running_nodes(self)
   end
 end
 
-local function convert_records(self, run)
-  local count = 0
-  repeat
-    local rows = run(sql.MIGRATION.fetch)
-    for _, row in ipairs(rows) do
-      if row.value then
-        row.header, row.state = core.record_to_json(row.value)
-      end
-      row.supervisor, row.id = common.names_of(row.key)
-    end
-    local statement = { expand(sql.MIGRATION.convert, self.prefix), session.array("bytes", rows, "key") }
-    for _, column in ipairs { "header", "state", "supervisor", "id" } do
-      statement[#statement + 1] = session.array("text", rows, column)
-    end
-    transact(self, { statement })
-    count = count + #rows
-  until #rows == 0
-  return count
-end
-
 local function migrate(self)
-  local function run(text) return transact(self, { { expand(text, self.prefix) } }) end
+  local function run(text, key, count)
+    return transact(self, { { expand(text, self.prefix), key, count and integer(count) } })
+  end
   local function needs_conversion()
     local format = (run(sql.STORE)[1] or {}).format
-    if format ~= 1 then common.check_format("PostgreSQL", format) end
-    return format == 1
+    if format ~= common.PREVIOUS_FORMAT then common.check_format("PostgreSQL", format) end
+    return format == common.PREVIOUS_FORMAT
   end
   self.session:connect()
   check_encoding(self)
@@ -740,21 +725,14 @@ local function migrate(self)
   end
   if not needs_conversion() then return nil end -- another command was faster
   run "SET LOCAL statement_timeout = 0"
-  for _, text in ipairs(sql.MIGRATION.before) do
-    run(text)
-  end
-  run(sql.SETTINGS.scan)
-  local count = convert_records(self, run)
-  for _, text in ipairs(util.append(util.append({}, sql.MIGRATION.after), sql.SCHEMA)) do
-    run(text)
-  end
+  local count = migration.convert(sql.MIGRATION, run, function() create_tables(self) end)
   run "SELECT $FLUSH"
   run "COMMIT"
   return count
 end
 
---- Converts a store of format 1 in one transaction. Returns the number of records, or nil if the store
---- already has the current format.
+--- Converts a store of the previous format in one transaction. Returns the number of records, or nil if the
+--- store already has the current format.
 ---@param settings dozor.store.Settings
 ---@return integer?
 function M.migrate(settings)

@@ -28,7 +28,8 @@ M.ENQUEUE_FUNCTION = [[CREATE OR REPLACE FUNCTION dozor_enqueue(supervisor text,
   BEGIN
     IF problem IS NOT NULL THEN RAISE invalid_parameter_value USING MESSAGE = problem; END IF;
     IF request_id IS NOT NULL THEN
-      INSERT INTO dozor_request VALUES (decode('00', 'hex') || receiver_key, convert_to(request_id, 'UTF8'),
+      INSERT INTO dozor_request (key, id, expires_at, reply)
+        VALUES (decode('00', 'hex') || receiver_key, convert_to(request_id, 'UTF8'),
         $NOW_MS + $KEEP_IDS_MS, '') ON CONFLICT DO NOTHING;
       IF NOT FOUND THEN RETURN; END IF;
     END IF;
@@ -47,11 +48,12 @@ M.SCHEMA = {
   [[CREATE TABLE IF NOT EXISTS dozor_record (key bytea PRIMARY KEY, lease bigint, token bigint NOT NULL,
     version bigint NOT NULL DEFAULT 0, mark text, alarm_at bigint, alarms bytea, args bytea,
     purge_at bigint NOT NULL DEFAULT 0, supervisor text, id text, updated_at timestamptz, size bigint,
-    header text, state jsonb, $ALWAYS_ON_LEASE, $IS_BLANK) WITH (fillfactor = 70)]],
+    header text, state jsonb, $ALWAYS_ON_LEASE, $IS_BLANK, failing_alarms bigint) WITH (fillfactor = 70)]],
   [[CREATE INDEX IF NOT EXISTS dozor_record_always ON dozor_record (always_on_lease, key)
     WHERE always_on_lease IS NOT NULL]],
   [[CREATE INDEX IF NOT EXISTS dozor_record_wake ON dozor_record (alarm_at, key)
-    WHERE alarm_at IS NOT NULL AND mark IS NULL]],
+    WHERE alarm_at IS NOT NULL AND $NOT_STOPPED]],
+  "CREATE INDEX IF NOT EXISTS dozor_record_failing ON dozor_record (failing_alarms, key) WHERE $HAS_FAILING",
   "CREATE INDEX IF NOT EXISTS dozor_record_blank ON dozor_record (purge_at) WHERE is_blank",
   "CREATE INDEX IF NOT EXISTS dozor_record_name ON dozor_record (supervisor, id) WHERE NOT is_blank",
   "CREATE SEQUENCE IF NOT EXISTS dozor_token",
@@ -79,33 +81,15 @@ M.SCHEMA = {
   "ALTER TABLE dozor_store REPLICA IDENTITY FULL", -- or a FOR ALL TABLES publication would forbid updates
 }
 
---- The conversion from format 1. It changes the tables in place, so that they keep their privileges.
+--- The conversion changes the tables in place, so that they keep their privileges.
+---@class dozor.store.PostgresMigration: dozor.store.Migration
 M.MIGRATION = {
-  lock = "LOCK dozor_store, dozor_lease, dozor_record, dozor_request",
+  lock = "LOCK dozor_store, dozor_lease, dozor_record, dozor_request, dozor_message",
   beats = "SELECT id, beat, holder FROM dozor_lease",
-  before = {
-    [[ALTER TABLE dozor_record DROP wake_at, DROP is_blank, ADD purge_at bigint NOT NULL DEFAULT 0,
-      ADD supervisor text, ADD id text, ADD updated_at timestamptz, ADD size bigint, ADD header text,
-      ADD state jsonb]],
-    "DECLARE old_values NO SCROLL CURSOR FOR SELECT key, value FROM dozor_record",
-  },
-  fetch = "FETCH 200 FROM old_values",
-  convert = [[UPDATE dozor_record r SET header = n.header, state = n.state::jsonb, size = length(value),
-      value = NULL, supervisor = n.supervisor, id = n.id, updated_at = now()
-    FROM unnest($1::bytea[], $2::text[], $3::text[], $4::text[], $5::text[])
-      n (key, header, state, supervisor, id) WHERE r.key = n.key]],
-  after = {
-    "CLOSE old_values",
-    "ALTER TABLE dozor_record DROP value, ADD $ALWAYS_ON_LEASE, ADD $IS_BLANK",
-    "DROP INDEX dozor_request_at",
-    "ALTER TABLE dozor_request RENAME at TO expires_at",
-    "ALTER TABLE dozor_request ALTER expires_at TYPE bigint USING expires_at + $KEEP_IDS_MS",
-    "CREATE SEQUENCE dozor_token",
-    "SELECT setval('dozor_token', token + 1) FROM dozor_store",
-    "ALTER TABLE dozor_store DROP token",
-    "UPDATE dozor_store SET format = $FORMAT",
-    "ANALYZE dozor_record",
-  },
+  changes = { "ALTER TABLE dozor_record ADD failing_alarms bigint", "DROP INDEX dozor_record_wake" },
+  tried = [[SELECT key, alarms FROM dozor_record WHERE key > $1::bytea AND position('tries' IN alarms) > 0
+    ORDER BY key LIMIT 100]],
+  set_failing = "UPDATE dozor_record SET failing_alarms = $2::bigint WHERE key = $1::bytea",
 }
 
 --- This lock serializes the creation of the tables by nodes that start at the same time, and RAISE_TOKEN.
@@ -146,6 +130,9 @@ M.FRAGMENTS = {
     set_config('enable_sort', 'off', true), set_config('jit', 'off', true)]],
   FLUSH = [[CASE WHEN current_setting('synchronous_commit') = 'off'
     THEN set_config('synchronous_commit', 'on', true) END]],
+  NOT_STOPPED = "(mark IS NULL OR mark = 'always')",
+  HAS_FAILING = "failing_alarms IS NOT NULL AND $NOT_STOPPED",
+  FAILING_RECORDS = "dozor_record WHERE $HAS_FAILING ORDER BY failing_alarms, key",
   HELD = "r.key = n.key AND r.lease = n.lease AND r.token = n.token",
   POSITIONS = "string_agg(int2send(position::smallint), '') AS positions",
   LEASE = "(SELECT l.id FROM dozor_lease l WHERE l.id = r.lease)",
@@ -183,7 +170,8 @@ M.KEYED = {
   read = {
     columns = "key:bytes",
     sql = [[SELECT position, found.* FROM $ARGUMENTS,
-      LATERAL (SELECT lease, token, version, header, state::text, alarms, alarm_at, mark, args,
+      LATERAL (SELECT lease, token, version, header, state::text, alarms, alarm_at, failing_alarms,
+          mark, args,
           EXISTS (SELECT FROM dozor_message WHERE NOT is_parked AND receiver = n.key OFFSET 0) AS has_messages
         FROM dozor_record r WHERE r.key = n.key LIMIT 1) found]],
   },
@@ -252,7 +240,7 @@ M.KEYED = {
   },
   enqueue = {
     columns = "key:bytes id:bytes body:bytes request_id:bytes",
-    sql = [[WITH noted AS (INSERT INTO dozor_request
+    sql = [[WITH noted AS (INSERT INTO dozor_request (key, id, expires_at, reply)
         SELECT decode('00', 'hex') || key, request_id, $NOW_MS + $KEEP_IDS_MS, id FROM $ARGUMENTS
         ON CONFLICT DO NOTHING RETURNING reply)
       INSERT INTO dozor_message (receiver, sender, id, body) SELECT key, id, id, body FROM $ARGUMENTS
@@ -266,7 +254,8 @@ M.KEYED = {
     columns = "key:bytes lease:integer token:integer mark:text args:bytes clears:boolean",
     sql = [[WITH marked AS (UPDATE dozor_record r SET mark = n.mark, args = n.args,
         alarms = CASE WHEN clears THEN NULL ELSE alarms END,
-        alarm_at = CASE WHEN clears THEN NULL ELSE alarm_at END
+        alarm_at = CASE WHEN clears THEN NULL ELSE alarm_at END,
+        failing_alarms = CASE WHEN clears THEN NULL ELSE failing_alarms END
       FROM $ARGUMENTS WHERE $HELD RETURNING position) SELECT $POSITIONS FROM marked]],
   },
   release = {
@@ -307,10 +296,10 @@ M.KEYED = {
 --- The statement for a page of saves. It is put together from the parts that some save in the page has.
 M.SAVE = {
   columns = ".key:bytes .lease:integer .token:integer .version:integer .header:text .state:text "
-    .. ".size:integer .alarms:bytes .alarm_at:integer",
+    .. ".size:integer .alarms:bytes .alarm_at:integer .failing_alarms:integer",
   sql = [[WITH $BEFORE saved AS (UPDATE dozor_record r SET version = n.version, updated_at = now(),
         header = n.header, state = n.state::jsonb, size = n.size, alarms = n.alarms,
-        alarm_at = n.alarm_at $SET
+        alarm_at = n.alarm_at, failing_alarms = n.failing_alarms $SET
       FROM $ARGUMENTS WHERE $HELD AND r.version = n.version - 1 $ONLY_IF RETURNING position, n.key) $AFTER
     SELECT $POSITIONS FROM saved]],
 }
@@ -322,7 +311,8 @@ M.SAVE_PARTS = {
     field = "requests",
     width = 2,
     columns = ".key:bytes .id:bytes .reply:bytes .keep_ms:integer",
-    AFTER = [[, noted AS (INSERT INTO dozor_request SELECT key, id, $NOW_MS + coalesce(keep_ms, $KEEP_IDS_MS),
+    AFTER = [[, noted AS (INSERT INTO dozor_request (key, id, expires_at, reply)
+      SELECT key, id, $NOW_MS + coalesce(keep_ms, $KEEP_IDS_MS),
       reply FROM $ARGUMENTS WHERE $IS_SAVED ON CONFLICT DO NOTHING)]],
   },
   {
@@ -385,6 +375,13 @@ M.SINGLE = {
     ORDER BY retry_at, receiver LIMIT $PAGE]],
   list = [[SELECT key, $LEASE AS lease, mark, alarm_at, header, state::text, args FROM dozor_record r
     WHERE key > $1::bytea AND key < $2::bytea ORDER BY key LIMIT $PAGE]],
+  list_failing = [[SELECT key, failing_alarms AS count,
+      CASE WHEN length(alarms) <= $LISTED_ALARM_BYTES THEN alarms END AS alarms,
+      (SELECT sum(failing_alarms)::bigint
+        FROM (SELECT failing_alarms FROM $FAILING_RECORDS LIMIT $MAX_COUNTED) counted) AS total
+    FROM $FAILING_RECORDS LIMIT $EXAMPLES]],
+  list_overdue = [[SELECT alarm_at AS at, key FROM dozor_record WHERE $NOT_STOPPED AND alarm_at <= $1::bigint
+    ORDER BY alarm_at, key LIMIT $PAGE]],
   list_messages = [[SELECT $LISTING FROM dozor_message WHERE is_parked = $1::boolean
     AND (receiver, seq) > ($2::bytea, $3::bigint) AND receiver < $4::bytea
     ORDER BY receiver, seq LIMIT $PAGE]],

@@ -7,6 +7,7 @@
 local core = require "dozor.core"
 local ffi = require "ffi"
 local common = require "dozor.store.operations"
+local migration = require "dozor.store.migration"
 local new_table = require "table.new"
 local posix = require "dozor.store.posix"
 local query_sql = require "dozor.store.query_sql"
@@ -153,8 +154,10 @@ local function query(self, name, a, b, c, d, e)
 end
 
 --- Like `each_row`, for a statement that is used only once.
-local function each_row_of(self, text, visit)
+local function each_row_of(self, text, visit, a, b)
   local statement, fields = compile(self, text)
+  bind(statement, 1, a)
+  bind(statement, 2, b)
   local ok, err = pcall(each_row, self, statement, fields, visit)
   lib.sqlite3_finalize(statement)
   if not ok then error(err, 0) end
@@ -256,6 +259,7 @@ local function run_save(self, save)
   end
   if alarms then lib.sqlite3_bind_blob(statement, 9, alarms, #alarms, STATIC) end
   if save.alarm_at then lib.sqlite3_bind_int64(statement, 10, save.alarm_at) end
+  if save.failing_alarms then lib.sqlite3_bind_int64(statement, 11, save.failing_alarms) end
   finish(self, statement, lib.sqlite3_step(statement))
   if lib.sqlite3_changes(self.db) == 0 then return is_repeat(self, save) end
   local adds_rows = save.requests or save.sent
@@ -295,6 +299,10 @@ function operations.list(self, after, before)
   local rows = query(self, "list", after, before)
   return query_sql.with_values(rows)
 end
+
+function operations.list_failing(self) return query(self, "list_failing") end
+
+function operations.list_overdue(self, until_ms) return query(self, "list_overdue", until_ms) end
 
 function operations.purge_requests(self, now_ms, from)
   return change(self, "purge_requests", now_ms) == common.PAGE and from
@@ -481,36 +489,24 @@ function M:verify()
     error({ message = self.path .. ": " .. problem, fatal = true }, 0)
   end
   local format = (query(self, "store")[1] or {}).format
-  if format ~= 1 then common.check_format(self.path, format) end
+  if format ~= common.PREVIOUS_FORMAT then common.check_format(self.path, format) end
 end
 
-local function convert_records(self)
-  exec(self, expand(self, sql.BEGIN_MIGRATION .. sql.TABLES .. sql.COPY_OLD_ROWS))
-  local count, after = 0, ""
-  repeat
-    local rows = query(self, "old_values", after)
-    for _, row in ipairs(rows) do
-      local header, state
-      if row.value then
-        header, state = core.record_to_json(row.value)
-      end
-      change(self, "set_json", row.key, header, state, row.value and #row.value, common.names_of(row.key))
-      after = row.key
-    end
-    count = count + #rows
-  until #rows == 0
-  exec(self, expand(self, sql.END_MIGRATION .. sql.INDEXES))
-  return count
-end
-
---- Converts a store of format 1 in one transaction. Returns the number of records, or nil if the store
---- already has the current format.
+--- Converts a store of the previous format in one transaction. Returns the number of records, or nil if the
+--- store already has the current format.
 ---@return integer?
 function M:migrate()
+  local function run(text, key, count)
+    local rows = {}
+    each_row_of(self, expand(self, text), function(row) table.insert(rows, row) end, key, count)
+    return rows
+  end
+  local function apply_schema() exec(self, expand(self, sql.TABLES .. sql.INDEXES)) end
   exec(self, "PRAGMA main.synchronous = FULL; BEGIN IMMEDIATE")
   local format = (query(self, "store")[1] or {}).format
-  local count = format == 1 and convert_records(self) or nil
-  if not count then common.check_format(self.path, format) end
+  local is_previous = format == common.PREVIOUS_FORMAT
+  if not is_previous then common.check_format(self.path, format) end
+  local count = is_previous and migration.convert(sql.MIGRATION, run, apply_schema) or nil
   exec(self, "COMMIT")
   return count
 end

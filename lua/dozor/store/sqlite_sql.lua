@@ -13,8 +13,8 @@ CREATE TABLE IF NOT EXISTS dozor_store AS
 M.TABLES = [[
 CREATE TABLE IF NOT EXISTS dozor_record (key BLOB PRIMARY KEY, lease INTEGER, token INTEGER NOT NULL,
   version INTEGER NOT NULL DEFAULT 0, mark TEXT, alarm_at INTEGER, purge_at INTEGER NOT NULL DEFAULT 0,
-  supervisor TEXT, id TEXT, updated_at INTEGER, size INTEGER, header TEXT, alarms BLOB, args BLOB, state TEXT)
-  WITHOUT ROWID;
+  supervisor TEXT, id TEXT, updated_at INTEGER, size INTEGER, header TEXT, alarms BLOB, args BLOB, state TEXT,
+  failing_alarms INTEGER) WITHOUT ROWID;
 CREATE TABLE IF NOT EXISTS dozor_request (key BLOB, id BLOB, expires_at INTEGER NOT NULL, reply BLOB NOT NULL,
   PRIMARY KEY (key, id)) WITHOUT ROWID;
 CREATE TABLE IF NOT EXISTS dozor_message (is_parked INTEGER DEFAULT 0, receiver BLOB, seq INTEGER,
@@ -24,7 +24,8 @@ CREATE TABLE IF NOT EXISTS dozor_message (is_parked INTEGER DEFAULT 0, receiver 
 
 M.INDEXES = [[
 CREATE INDEX IF NOT EXISTS dozor_record_always ON dozor_record ($OWNER, key) WHERE mark = 'always';
-CREATE INDEX IF NOT EXISTS dozor_record_alarm ON dozor_record (alarm_at) WHERE $HAS_ALARM;
+CREATE INDEX IF NOT EXISTS dozor_record_alarm ON dozor_record (alarm_at) WHERE $MAY_FIRE;
+CREATE INDEX IF NOT EXISTS dozor_record_failing ON dozor_record (failing_alarms) WHERE $HAS_FAILING;
 CREATE INDEX IF NOT EXISTS dozor_record_blank ON dozor_record (purge_at) WHERE $IS_BLANK;
 CREATE INDEX IF NOT EXISTS dozor_record_name ON dozor_record (supervisor, id);
 CREATE INDEX IF NOT EXISTS dozor_request_expiry ON dozor_request (expires_at);
@@ -42,25 +43,13 @@ PRAGMA leases.synchronous = NORMAL;
 CREATE TABLE IF NOT EXISTS leases.dozor_lease (id INTEGER PRIMARY KEY, holder BLOB NOT NULL,
   beat INTEGER NOT NULL DEFAULT 0, cut BLOB NOT NULL DEFAULT '')]]
 
--- The conversion from format 1.
-
-M.BEGIN_MIGRATION = [[
-ALTER TABLE dozor_record RENAME TO dozor_old_record;
-ALTER TABLE dozor_request RENAME TO dozor_old_request;
-]]
-
-M.COPY_OLD_ROWS = [[
-INSERT INTO dozor_record (key, lease, token, version, mark, alarm_at, alarms, args, updated_at)
-  SELECT key, lease, token, version, mark, alarm_at, alarms, args, strftime('%s') FROM dozor_old_record;
-INSERT INTO dozor_request SELECT key, id, at + $KEEP_IDS_MS, reply FROM dozor_old_request;
-]]
-
-M.END_MIGRATION = [[
-DROP TABLE dozor_old_record;
-DROP TABLE dozor_old_request;
-ALTER TABLE dozor_store ADD COLUMN seq DEFAULT 0;
-UPDATE dozor_store SET format = $FORMAT;
-]]
+---@type dozor.store.Migration
+M.MIGRATION = {
+  changes = { "ALTER TABLE dozor_record ADD failing_alarms INTEGER", "DROP INDEX dozor_record_alarm" },
+  tried = [[SELECT key, alarms FROM dozor_record WHERE key > ?1 AND instr(alarms, CAST('tries' AS BLOB))
+    ORDER BY key LIMIT 100]],
+  set_failing = "UPDATE dozor_record SET failing_alarms = ?2 WHERE key = ?1",
+}
 
 M.FRAGMENTS = {
   HELD = "key = ?1 AND lease = ?2 AND token = ?3",
@@ -68,6 +57,11 @@ M.FRAGMENTS = {
   OWNER = "coalesce(lease, 0)",
   ALWAYS_ON = "dozor_record INDEXED BY dozor_record_always WHERE mark = 'always'",
   HAS_ALARM = "alarm_at IS NOT NULL AND mark IS NULL",
+  NOT_STOPPED = "(mark IS NULL OR mark = 'always')",
+  MAY_FIRE = "alarm_at IS NOT NULL AND $NOT_STOPPED",
+  HAS_FAILING = "failing_alarms IS NOT NULL AND $NOT_STOPPED",
+  FAILING_RECORDS = [[dozor_record INDEXED BY dozor_record_failing WHERE $HAS_FAILING
+    ORDER BY failing_alarms, key]],
   IS_BLANK = "size IS NULL AND alarms IS NULL AND mark IS NULL",
   NO_REQUESTS = "NOT EXISTS (SELECT 1 FROM dozor_request q WHERE q.key = r.key)",
   IN_LANE = "attempts IS NOT NULL",
@@ -92,25 +86,24 @@ M.STATEMENTS = {
   store_tables = [[SELECT name FROM sqlite_schema WHERE type = 'table' AND name GLOB '*_store'
     ORDER BY name <> 'dozor_store']],
   any_value = "SELECT 1 FROM dozor_record WHERE version > 0 LIMIT 1",
-  old_values = "SELECT key, value FROM dozor_old_record WHERE key > ?1 ORDER BY key LIMIT 100",
-  set_json = [[UPDATE dozor_record SET header = CAST(?2 AS TEXT), state = CAST(?3 AS TEXT), size = ?4,
-    supervisor = CAST(?5 AS TEXT), id = CAST(?6 AS TEXT) WHERE key = ?1]],
 
   next_token = "UPDATE dozor_store SET token = token + 1 RETURNING token",
   look_up = "SELECT token, $LEASE AS lease, mark, lease AS last_lease FROM dozor_record r WHERE key = ?1",
   insert = [[INSERT INTO dozor_record (key, lease, token, supervisor, id)
     VALUES (?1, ?2, ?3, CAST(?4 AS TEXT), CAST(?5 AS TEXT)) ON CONFLICT DO NOTHING]],
   claim = "UPDATE dozor_record SET lease = ?2, token = ?3 WHERE key = ?1 AND token = ?4",
-  read = [[SELECT lease, token, version, header, state, alarms, alarm_at, mark, args,
+  read = [[SELECT lease, token, version, header, state, alarms, alarm_at, failing_alarms, mark, args,
     EXISTS (SELECT 1 FROM dozor_message WHERE is_parked = 0 AND receiver = ?1) AS has_messages
     FROM dozor_record WHERE key = ?1]],
   save = [[UPDATE dozor_record SET version = ?4, updated_at = ?5, header = ?6, state = ?7, size = ?8,
-    alarms = ?9, alarm_at = ?10 WHERE $HELD AND version = ?4 - 1]],
+    alarms = ?9, alarm_at = ?10, failing_alarms = ?11 WHERE $HELD AND version = ?4 - 1]],
   has_version = "SELECT 1 FROM dozor_record WHERE $HELD AND version = ?4",
-  add_request = "INSERT INTO dozor_request VALUES (?1, ?2, ?3, ?4) ON CONFLICT DO NOTHING",
+  add_request = [[INSERT INTO dozor_request (key, id, expires_at, reply) VALUES (?1, ?2, ?3, ?4)
+    ON CONFLICT DO NOTHING]],
   set_reply = "UPDATE dozor_request SET reply = ?3 WHERE key = ?1 AND id = ?2",
   mark = [[UPDATE dozor_record SET mark = CAST(?4 AS TEXT), args = ?5,
-    alarms = iif(?6, NULL, alarms), alarm_at = iif(?6, NULL, alarm_at) WHERE $HELD]],
+    alarms = iif(?6, NULL, alarms), alarm_at = iif(?6, NULL, alarm_at),
+    failing_alarms = iif(?6, NULL, failing_alarms) WHERE $HELD]],
   delete_empty = "DELETE FROM dozor_record AS r WHERE $HELD AND $IS_BLANK AND $NO_REQUESTS",
   release = "UPDATE dozor_record SET lease = ?4 WHERE $HELD",
   erase = "DELETE FROM dozor_record WHERE $HELD",
@@ -118,6 +111,12 @@ M.STATEMENTS = {
   find_request = "SELECT reply FROM dozor_request WHERE key = ?1 AND id = ?2",
   list = [[SELECT key, $LEASE AS lease, mark, alarm_at, header, state, args FROM dozor_record r
     WHERE key > ?1 AND key < ?2 ORDER BY key LIMIT $PAGE]],
+  list_failing = [[SELECT key, failing_alarms AS count,
+      iif(length(alarms) <= $LISTED_ALARM_BYTES, alarms, NULL) AS alarms,
+      (SELECT sum(failing_alarms) FROM (SELECT failing_alarms FROM $FAILING_RECORDS LIMIT $MAX_COUNTED))
+      AS total FROM $FAILING_RECORDS LIMIT $EXAMPLES]],
+  list_overdue = [[SELECT alarm_at AS at, key FROM dozor_record INDEXED BY dozor_record_alarm
+    WHERE $MAY_FIRE AND alarm_at <= ?1 ORDER BY alarm_at, key LIMIT $PAGE]],
   purge_requests = [[DELETE FROM dozor_request WHERE (key, id) IN
     (SELECT key, id FROM dozor_request WHERE expires_at < ?1 LIMIT $PAGE)]],
   blank_records = [[SELECT key, iif($LEASE IS NULL,

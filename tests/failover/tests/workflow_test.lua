@@ -1,6 +1,7 @@
 --- workflow_test.lua - dozor.workflow, on simulated nodes. Run: dozor test tests/failover
 
 local dozor = require "dozor"
+local alarms = require "dozor.operate.alarms"
 local coordinator = require "dozor.failover.coordinator"
 local durable = require "dozor.store.durable"
 local store = require "dozor.store.client"
@@ -41,11 +42,7 @@ local function get(id) return dozor.call(order(id), "get", { retry = true }) end
 local function await(id) return dozor.call(order(id), "await", { retry = true }) end
 local function saved() return durable.decode(store.call("read", "orders/1").value).fields end
 
-local function reported()
-  for _, failure in ipairs(coordinator.call "failing") do
-    if failure.path == "orders/1" then return failure end
-  end
-end
+local function reported() return alarms.totals(1000).examples[1] end
 
 local function define(fn, behavior)
   script = fn
@@ -171,6 +168,23 @@ test("a failing step is retried with backoff, and raises step_failed after max_a
   test.equal({ state.caught, state.workflow.status, failure.code, failure.step, failure.cause.code },
     { "step_failed", "failed", "step_failed", "slow", "timeout" })
   test.equal(saved().workflow.dozor_history.steps[1].error.cause.message:match "the API is down", "the API is down")
+end)
+
+test("a step that keeps failing is also reported during its next attempt", function()
+  local attempts, began = 0, dozor.wall_ms()
+  start(function(flow)
+    flow.step("charge", function()
+      attempts = attempts + 1
+      assert(attempts == 4, "the API is down")
+      dozor.sleep(30000)
+    end)
+  end)
+  repeat dozor.sleep(100) until attempts == 4
+  for _ = 1, 20 do
+    dozor.sleep(1000)
+    test.equal({ reported().count, reported().since < began + 1000 }, { 3, true })
+  end
+  test.equal({ ended().workflow.status, reported() }, { "done" })
 end)
 
 test("a step that keeps failing is reported, and retry ends its pause", function()
@@ -366,8 +380,8 @@ test("a bug is retried with backoff and reported, until a deployment fixes it", 
     error "a bug in run"
   end)
   dozor.sleep(600000)
-  local failure = coordinator.call("failing")[1]
-  test.equal({ failure.path, failure.cause.message:match "a bug in run", replays < 15 }, { "orders/1", "a bug in run", true })
+  local failure = reported()
+  test.equal({ failure.path, failure.cause:match "a bug in run", replays < 15 }, { "orders/1", "a bug in run", true })
   test.equal(await().workflow, { status = "running", step = "charge" })
   script = charge
   test.equal({ ended(nil, 3600000).workflow.status, charges }, { "done", 1 })
@@ -397,7 +411,8 @@ test("a replay that does not match its history runs no step", function()
     script = changed
     dozor.call(order(), { signal = "go" })
     dozor.sleep(3700000)
-    test.equal({ coordinator.call("failing")[1].cause.code, effects, get().workflow.step }, { "history_mismatch", 1, "go" })
+    local is_mismatch = reported().cause:find "without the saved step" or reported().cause:find "^the step '%a+' was saved"
+    test.equal({ is_mismatch ~= nil, effects, get().workflow.step }, { true, 1, "go" })
   end
   script = original
   test.equal(ended(nil, 3700000).workflow.status, "done")
@@ -430,11 +445,11 @@ for what, fn in pairs {
   test("dozor test catches a run that is not deterministic in " .. what, function()
     test.expect_crash "not_deterministic"
     start(fn)
-    local reason = test.eventually(function()
+    local message = test.eventually(function()
       local _, err = pcall(await)
-      return err.reason or (reported() or {}).cause or dozor.sleep(100)
+      return err.reason and err.reason.message or (reported() or {}).cause or dozor.sleep(100)
     end)
-    test.equal({ reason.code, reason.message:find(what, 1, true) ~= nil }, { "not_deterministic", true })
+    test.equal(message:find(what, 1, true) ~= nil, true)
   end)
 end
 
@@ -474,7 +489,7 @@ test("a run that waits outside a step is reported", function()
     dozor.sleep "infinity"
   end)
   dozor.sleep(60000)
-  test.equal(reported().cause.message, "run has waited for 5 s outside a step")
+  test.equal(reported().cause, "run has waited for 5 s outside a step")
 end)
 
 test("a workflow fails after 1,000 steps", function()
@@ -513,7 +528,7 @@ test("a wrong step is a bug that names the argument", function()
     id = id + 1
     dozor.call(order(tostring(id)), { start = {} })
     dozor.sleep(5000)
-    test.equal(coordinator.call("failing")[1].cause.message:match(text), text)
+    test.equal(reported().cause:match(text), text)
     S.forget_child("orders", tostring(id))
   end
   start(function(flow) flow.step("outer", function() flow.sleep("inner", 1) end) end)

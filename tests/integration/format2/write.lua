@@ -1,4 +1,4 @@
---- write.lua - fills a store for migrate.sh. Run it with version 0.1.0.
+--- write.lua - fills a store for migrate.sh. Run it with version 0.2.0.
 local dozor = require "dozor"
 
 local function call(id, ...) return dozor.call(dozor.address("boxes", id), ...) end
@@ -12,5 +12,18 @@ call("later", { alarm = "later", when = { at = 2 ^ 42 } })
 dozor.supervisor.ensure_child("boxes", "always", { "always", "label\255" })
 call("stopped", { value = 1 })
 dozor.supervisor.stop_child("boxes", "stopped")
+
+local payouts = {}
+dozor.supervisor.ensure { name = "payouts", child_template = { behavior = "payout" } }
+for _, id in ipairs { "waiting", "stuck" } do
+  payouts[id] = dozor.address("payouts", id)
+  dozor.call(payouts[id], { start = {} })
+end
+repeat dozor.sleep(10) until dozor.call(payouts.stuck, "get").workflow.failures == 2
+
+for name, failures in pairs { once = 1, twice = 2, ['"tries":9\255'] = 1, tries = 300 } do
+  call("failing", { alarm = name, when = { at = 2 ^ 42, failures = failures } })
+end
+dozor.enqueue(dozor.address("mailboxes", "a"), { value = "a message" }, { id = "mail" })
 call("due", { alarm = "due", when = 1000 })
 dozor.shutdown()

@@ -11,9 +11,13 @@ local function address(id) return dozor.address("boxes", id) end
 
 local function state(id) return dozor.call(address(id), "state") end
 
-equal(store.call("read", "boxes/damaged").value, "\148\193\0damaged")
+equal(store.call("read", "boxes/damaged").value, "damaged")
 equal(store.call("read", "boxes/later").alarm_at, 2 ^ 42)
 equal(store.call("read", "boxes/stopped").mark, "stopped")
+
+local failing = {}
+for _, row in ipairs(store.call "list_failing") do failing[row.key] = row.count end
+equal(failing, { ["boxes/failing"] = 2, ["payouts/stuck"] = 1 })
 
 dozor.supervisor.ensure { name = "boxes", child_template = { behavior = "box" } }
 for _, id in ipairs { "always", "due" } do -- these start without a call
@@ -29,11 +33,25 @@ equal(tostring(state("boxed").value[2]), "18446744073709551615ULL")
 
 equal(dozor.call(address "paid", { value = 1 }, { id = "payment\0\255" }), 1)
 equal(state("paid").changes, 1)
+equal(dozor.call(address "paid", { value = 2 }, { id = "another payment" }), 2)
 expect.truthy(store.call("find_request", "boxes/only_read", "read"))
 
 for _, id in ipairs { "plain", "new" } do
   expect.truthy(dozor.call(address(id), "token") > tonumber(arg[1]), "a larger token")
 end
 expect.contains(expect.raises("child_start_failed", state, "damaged"), "damaged")
+
+local mailbox = dozor.address("mailboxes", "a")
+dozor.supervisor.ensure { name = "mailboxes", child_template = { behavior = "box" } }
+dozor.enqueue(mailbox, { value = "a message" }, { id = "mail" }) -- a repeat
+dozor.enqueue(dozor.address("mailboxes", "b"), { value = 1 }, { id = "mail" })
+expect.wait_until(function() return store.call("count_messages", "mailboxes/a") == 0 end, 20000)
+equal(dozor.call(mailbox, "state"), { value = "a message", changes = 1, rings = 0 })
+
+dozor.supervisor.ensure { name = "payouts", child_template = { behavior = "payout" } }
+dozor.call(dozor.address("payouts", "waiting"), { signal = "approval" })
+for _, id in ipairs { "waiting", "stuck" } do
+  expect.wait_until(function() return dozor.call(dozor.address("payouts", id), "get").workflow.result == "paid" end, 20000)
+end
 print "everything has survived"
 dozor.shutdown()

@@ -14,6 +14,8 @@ function M.handle_call(message, box)
   return box.changes
 end
 
+function M.handle_cast(message, box) M.handle_call(message, box) end
+
 function M.handle_info(_, box) box.rings = box.rings + 1 end
 
 return M

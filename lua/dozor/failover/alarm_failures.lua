@@ -1,0 +1,50 @@
+--- alarm_failures.lua - the failures of an alarm, which are saved with it, so that `dozor status` finds them
+--- in the store. See dozor.failover.Alarm for the fields.
+
+local errors = require "dozor.runtime.errors"
+local util = require "dozor.runtime.util"
+
+local M = {}
+
+local FAILING_AFTER = 2 -- consecutive failures; a single one may be only a node crash
+local MAX_CAUSES, MAX_CAUSE_BYTES = 20, 500 -- for one record
+
+--- Records that the last of an alarm's `tries` has failed.
+---@param alarm dozor.failover.Alarm
+---@param cause any
+function M.note(alarm, cause)
+  alarm.is_unfinished = nil
+  if cause ~= nil then alarm.cause = errors.reason_text(cause):sub(1, MAX_CAUSE_BYTES) end
+end
+
+--- Returns how many attempts are known to have failed. An attempt that kills its host is counted when the
+--- next one begins.
+---@param alarm dozor.failover.Alarm
+---@return integer
+function M.count(alarm) return (alarm.tries or 0) - (alarm.is_unfinished and 1 or 0) end
+
+---@param alarm dozor.failover.Alarm
+---@return boolean
+function M.is_failing(alarm) return M.count(alarm) >= FAILING_AFTER end
+
+--- Returns a record's `failing_alarms`. Also drops the causes of all but the first MAX_CAUSES alarms, because
+--- causes do not count towards the record's size limit.
+---@param alarms table<string, dozor.failover.Alarm>
+---@return integer?
+function M.prepare_save(alarms)
+  local failing, causes = 0, 0
+  for _, alarm in pairs(alarms) do
+    if M.is_failing(alarm) then failing = failing + 1 end
+    if alarm.cause then causes = causes + 1 end
+  end
+  if causes > MAX_CAUSES then
+    causes = 0
+    for _, name in ipairs(util.sorted_keys(alarms)) do
+      if alarms[name].cause then causes = causes + 1 end
+      if causes > MAX_CAUSES then alarms[name].cause = nil end
+    end
+  end
+  return failing > 0 and failing or nil
+end
+
+return M

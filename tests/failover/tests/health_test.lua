@@ -1,0 +1,125 @@
+--- health_test.lua - how `dozor status` and the metrics report failing and overdue alarms, in simulated time.
+
+local dozor = require "dozor"
+local core = require "dozor.core"
+local metrics = require "dozor.operate.metrics"
+local queries = require "dozor.operate.queries"
+local status = require "dozor.operate.status"
+local store = require "dozor.store.client"
+local test = require "dozor.test"
+
+local S = dozor.supervisor
+
+local on_alarm
+
+dozor.behaviors.register("clock", {
+  durable = { "rings" },
+  init = function() return { rings = 0 } end,
+  handle_call = function(message)
+    for name, when in pairs(message.alarms or {}) do dozor.set_alarm(name, when) end
+    if message.block_ms then dozor.sleep(message.block_ms) end
+    return true
+  end,
+  handle_info = function(info) on_alarm(info.name) end,
+})
+
+local CLOCK = dozor.address("clocks", "a")
+
+local function ensure(handler, spec)
+  on_alarm = handler or function() end
+  S.ensure(spec or { name = "clocks", child_template = { behavior = "clock" }, idle_timeout = 1000 })
+end
+
+--- Returns the findings about alarms that degrade the cluster. Other files' tests may have left others.
+local function verdict()
+  local sum = status.summarize({ { node = core.node(), value = queries.summary() } }, {}, {})
+  local lines = {}
+  for _, finding in ipairs(sum.findings) do
+    if finding.degrades and finding.text:find "alarm" then lines[#lines + 1] = finding.subject .. " " .. finding.text end
+  end
+  return lines
+end
+
+local function metric(pattern) return tonumber(metrics.text "n":match("\n" .. pattern .. "} (%S+)")) end
+local function overdue_seconds() return math.floor(metric 'dozor_alarm_overdue_seconds{node="n"') end
+local function failing_alarms() return metric 'dozor_failing{node="n",kind="alarm"' end
+
+test("a failing alarm is reported with its last cause, also when no process has run it", function()
+  test.expect_crash "attempt"
+  local attempts = 0
+  ensure(function()
+    attempts = attempts + 1
+    error("attempt " .. attempts, 0)
+  end)
+  dozor.call(CLOCK, { alarms = { ring = 0 } })
+  dozor.sleep(100000)
+  local expected = { "clocks/a alarm ring has failed 7 times: attempt 7" }
+  test.equal({ verdict(), failing_alarms() }, { expected, 1 })
+  S.stop "clocks"
+  test.equal(verdict(), expected)
+  ensure()
+  dozor.sleep(60000)
+  test.equal({ verdict(), failing_alarms() }, { {}, 0 })
+end)
+
+test("an alarm that has failed once is not reported during its second attempt", function()
+  test.expect_crash "the first attempt"
+  local attempts = 0
+  ensure(function()
+    attempts = attempts + 1
+    assert(attempts > 1, "the first attempt")
+    dozor.sleep(20000)
+  end)
+  dozor.call(CLOCK, { alarms = { ring = 0 } })
+  dozor.sleep(10000)
+  test.equal({ attempts, verdict() }, { 2, {} })
+end)
+
+test("the failures of a record survive the saves of other turns, and take bounded space", function()
+  ensure()
+  local alarms = {}
+  for i = 1, 500 do alarms["a" .. i] = { at = 2 ^ 42, failures = 2, cause = ("x"):rep(10000) } end
+  dozor.call(CLOCK, { alarms = alarms })
+  dozor.sleep(10000)
+  dozor.call(CLOCK, {}, { id = "a save after a sleep" })
+  test.equal({ failing_alarms(), #store.call("read", "clocks/a").alarms < 40000 }, { 500, true })
+  test.equal(verdict()[11], "alarms 490 more alarms are failing")
+end)
+
+test("the alarms of a supervisor that no node runs are overdue after 10 s", function()
+  ensure()
+  for _, id in ipairs { "a", "b" } do dozor.call(dozor.address("clocks", id), { alarms = { ring = 5000 } }) end
+  S.stop "clocks"
+  dozor.sleep(14000)
+  test.equal({ verdict(), overdue_seconds() }, { {}, 0 })
+  dozor.sleep(6100)
+  local line = "clocks/a an alarm is 15 s overdue: no node runs its supervisor; 2 children have overdue alarms"
+  test.equal({ verdict(), overdue_seconds() }, { { line }, 15 })
+  ensure()
+  dozor.sleep(2000)
+  test.equal({ verdict(), overdue_seconds() }, { {}, 0 })
+end)
+
+test("the alarm of an always-on child that is blocked is overdue after a minute", function()
+  ensure(nil, { name = "clocks", children = { { id = "a", behavior = "clock" } } })
+  dozor.call(CLOCK, { alarms = { ring = 1000 } })
+  pcall(dozor.call, CLOCK, { block_ms = 100000 }, 100)
+  dozor.sleep(31000)
+  test.equal({ verdict(), overdue_seconds() }, { {}, 30 })
+  dozor.sleep(40000)
+  test.equal(verdict()[1]:match "^clocks/a an alarm is .* overdue$" ~= nil, true)
+  dozor.sleep(40000)
+  test.equal(verdict(), {})
+end)
+
+for kind, start in pairs { shared = S.ensure, ordinary = S.start } do
+  test(("the alarms of a stopped child (%s) are neither overdue nor failing"):format(kind), function()
+    start { name = "clocks", children = { { id = "a", behavior = "clock", name = "clock" } } }
+    dozor.call(kind == "shared" and CLOCK or "clock", { alarms = { ring = { at = dozor.wall_ms() + 5000, failures = 2 } } })
+    test.equal(failing_alarms(), 1)
+    S.stop_child("clocks", "a")
+    dozor.sleep(100000)
+    test.equal({ verdict(), overdue_seconds(), failing_alarms() }, { {}, 0, 0 })
+    test.equal(store.call("read", "clocks/a").alarm_at < dozor.wall_ms(), true)
+  end)
+end

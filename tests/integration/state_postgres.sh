@@ -126,6 +126,40 @@ node_is_not_ready_until_its_database_is_available() {
   wait_until 20 readyz ready || fail "it does not become ready"
 }
 
+# Node a loses its connection for scans, and may not open another one. Alarms are then set for children of both nodes' shares.
+a_node_that_cannot_scan_is_not_ready_and_its_peer_takes_its_share() {
+  write scanner.lua <<'LUA'
+local dozor = require "dozor"
+dozor.behaviors.register("bell", {
+  durable = { "rings" },
+  init = function() return { rings = 0 } end,
+  handle_call = function() dozor.set_alarm("ring", 1500) return true end,
+  handle_info = function(_, bell) bell.rings = 1 end,
+})
+dozor.supervisor.ensure { name = "bells", child_template = { behavior = "bell" }, idle_timeout = 1 }
+LUA
+  local port
+  port="$(free_port 3)"
+  local scans="FROM pg_stat_activity WHERE usename = 'scanner' AND query ~ 'AS at|owners'"
+  readyz() { curl -s "http://127.0.0.1:$((port + 2))/readyz" | grep -q "^$1"; }
+  returns() { [ "$(ask "$2")" = "$1" ]; }
+  ask "$("$dozor" state schema --store-prefix scans) CREATE ROLE scanner LOGIN; GRANT dozor TO scanner" >/dev/null
+  start a "$dozor" run --node "a@127.0.0.1:$port" --metrics "127.0.0.1:$((port + 2))" --store "${POSTGRES/dozor@/scanner@}" \
+    --store-prefix scans "$work/scanner.lua"
+  wait_until 20 readyz ready && wait_until 20 returns 1 "SELECT count(*) $scans" || fail "a does not scan"
+  start b "$dozor" run --node "b@127.0.0.1:$((port + 1))" --seeds "a@127.0.0.1:$port" --store "$POSTGRES" --store-prefix scans \
+    "$work/scanner.lua"
+  wait_until 20 returns 2 "SELECT count(*) FROM scans_lease" || fail "b has no lease"
+  ask "ALTER ROLE scanner CONNECTION LIMIT 0; COMMIT; SELECT pg_terminate_backend(pid) $scans" >/dev/null 2>&1
+  run 0 "$dozor" shell --node a <<<'for i = 1, 20 do dozor.call(dozor.address("bells", "b" .. i), "set") end'
+  wait_until 20 readyz "the node cannot scan the store: .*too many connections" || fail "/readyz does not say so"
+  run 1 "$dozor" status
+  expect out "a  cannot scan the store"
+  wait_until 20 returns 20 "SELECT count(*) FROM scans_state WHERE state ->> 'rings' = '1'" || fail "b does not take over"
+  ask "ALTER ROLE scanner CONNECTION LIMIT -1"
+  wait_until 20 readyz ready || fail "a does not become ready again"
+}
+
 a_url_may_list_a_standby_first() {
   local bin as=()
   bin="$(dirname "$(readlink "/proc/$(head -n 1 "$socket/data/postmaster.pid")/exe")")"
@@ -331,6 +365,7 @@ run_tests \
   a_query_waits_through_an_outage_until_its_timeout \
   old_and_new_agents_wait_for_a_read_only_server \
   node_is_not_ready_until_its_database_is_available \
+  a_node_that_cannot_scan_is_not_ready_and_its_peer_takes_its_share \
   a_url_may_list_a_standby_first \
   tables_that_disappear_are_not_created_again \
   an_unknown_format_is_refused \

@@ -271,6 +271,7 @@ end
 --- lower id shares the supervisor. See `units.count_starting` for `starting` and `queued`.
 function immediate.status()
   local status = { lease = lease_driver.status(), registrations = {}, refused = registrations.refused }
+  status.scan_outage = me.scan_outage
   local starting, queued = units.count_starting()
   for name, registration in pairs(me.registrations) do
     status.registrations[name] = {

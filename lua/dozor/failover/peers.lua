@@ -47,6 +47,7 @@ local GREETING_MS = 1000
 ---@field lease? integer
 ---@field is_ready? boolean the node's lease is valid
 ---@field has_store_outage? boolean the node's connection for records does not work
+---@field scan_outage? { cause: string, since: number } the node's scans keep failing; see scan_outage.lua
 ---@field is_draining? boolean the node accepts no new children
 ---@field is_stopping? boolean the node accepts only children that no other node can accept
 ---@field is_closed? boolean the node starts no more children

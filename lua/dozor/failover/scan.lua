@@ -16,6 +16,7 @@ local lease_driver = require "dozor.failover.lease_driver"
 local operations = require "dozor.store.operations"
 local path = require "dozor.runtime.path"
 local peers = require "dozor.failover.peers"
+local scan_outage = require "dozor.failover.scan_outage"
 local tasks = require "dozor.failover.tasks"
 local util = require "dozor.runtime.util"
 
@@ -127,9 +128,18 @@ end
 local function each_page(source, visit)
   local now_ms, last = core.wall_ms(), { at = -1, key = "" }
   repeat
-    local rows = client.scan(source.operation, now_ms, last.at, last.key)
+    local rows = scan_outage.read { source.operation, now_ms, last.at, last.key }
     last = rows[#rows]
   until visit(rows) or #rows < operations.PAGE
+end
+
+--- Leaves out the nodes that cannot scan. If none can, all remain, because some sources may still work.
+local function able_to_scan(nodes)
+  local able = {}
+  for _, node in ipairs(nodes) do
+    if not peers.get(node).scan_outage then able[#able + 1] = node end
+  end
+  return able[1] and able or nodes
 end
 
 local function ready_nodes()
@@ -147,14 +157,14 @@ end
 local function is_mine(source, key, directories)
   local request = request_for(key)
   if request and not directories[request.name] then
-    directories[request.name] = peers.nodes_with(request.name, is_ready)
+    directories[request.name] = able_to_scan(peers.nodes_with(request.name, is_ready))
   end
   if request and directories[request.name][1] then
     return core.rendezvous(request.id or request.name, directories[request.name]) == core.node(), request
   end
   if not source.delivers then return false end
   if request and peers.nodes_with(request.name)[1] then return false end -- its nodes are about to be ready
-  directories[false] = directories[false] or ready_nodes()
+  directories[false] = directories[false] or able_to_scan(ready_nodes())
   return core.rendezvous(key, directories[false]) == core.node()
 end
 
@@ -227,10 +237,11 @@ local function purge_store()
   until not is_ready(me) or not client.scan("purge_records", core.wall_ms())
 end
 
---- Only the node with the lowest id purges, and never twice at once.
+--- Of the nodes that can scan, only the one with the lowest id purges, and never twice at once.
 local function purge()
   for _, peer in pairs(peers.others) do
-    if peer.store == me.store and peer.is_ready and peer.node < core.node() then return end
+    local can_purge = peer.store == me.store and peer.is_ready and not peer.scan_outage
+    if can_purge and peer.node < core.node() then return end
   end
   if is_purging then return end
   is_purging = true
@@ -301,6 +312,7 @@ end
 --- first few with the cause of their last failed start, if this node knows it. Waits for the store.
 ---@return table<string, { count: integer, first: { path: string, cause: any }[] }>
 function M.missing()
+  if me.scan_outage then error({ code = "store_unavailable", message = me.scan_outage.cause }, 0) end
   local missing = {}
   local function add(key)
     local request = request_for(key)

@@ -331,8 +331,12 @@ function M.missing()
   end
   local store_error = store.current_error()
   if store_error then return "the node cannot save state: " .. store_error end
-  local problem = shared_view.lease_problem(shared_view.lease())
+  local status = shared_view.status()
+  local problem = status and shared_view.lease_problem(shared_view.lease(status))
   if problem then return "the node " .. problem end
+  if status and status.scan_outage then
+    return "the node cannot scan the store: " .. status.scan_outage.cause
+  end
   local ended = node.missed_roots()[1]
   if ended then return ("supervisor %s is not running"):format(ended.path) end
   return is_starting(host) and "the script is still starting the service" or nil

@@ -124,6 +124,7 @@ function M.report(store_error)
     lease = M.lease(status),
     registrations = status.registrations,
     refused = status.refused,
+    scan_outage = status.scan_outage,
     failing = failing,
     is_complete = is_complete and (failing ~= nil or store_error ~= nil),
   }

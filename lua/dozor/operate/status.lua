@@ -16,7 +16,7 @@ local EXIT_CODES = { fine = 0, degraded = 1, down = 2 }
 
 --- The weights by which findings are sorted. A finding below DEGRADED does not make the cluster degraded.
 local NODE_SILENT, GAVE_UP, PENDING, RESTARTING, WORKER_LOST = 100, 90, 80, 70, 60
-local NO_LEASE, FAILING, WORKER_BLOCKED = 85, 75, 65
+local NO_LEASE, NO_SCAN, FAILING, WORKER_BLOCKED = 85, 82, 75, 65
 local MAILBOX_FULL, NEAR_LIMIT, DEGRADED, DRAINING, STOPPED = 55, 50, 40, 20, 10
 local UNDELIVERED = 45 -- lower than all others that degrade, because it never means that the cluster is down
 
@@ -181,7 +181,11 @@ local function check_node(add, node, found)
     local what = "cannot save state: " .. text.line(found.store, 80)
     add(GAVE_UP, node, what, "dozor logs store_unavailable", found.store_since)
   end
-  if found.read_error then
+  local outage = not found.store and found.shared.scan_outage
+  if outage then
+    local what = "cannot scan the store for alarms and messages: " .. text.line(outage.cause, 160)
+    add(NO_SCAN, node, what, "dozor logs scan", outage.since)
+  elseif found.read_error then
     local what = "cannot check alarms and messages: " .. text.line(text.reason(found.read_error), 160)
     add(UNDELIVERED, node, what)
   end

@@ -513,16 +513,17 @@ local is_postgres = has_agent and location.url() ~= nil
 
 local function unavailable(cause) return { code = "store_unavailable", message = cause } end
 
---- Like `call`, for the coordinator's scans and purges. With PostgreSQL they have their own connection.
----@param name string
----@param ... any
+--- Like `scan`, and calls `on_failure(cause)` after each attempt that fails on the connection for scans.
+---@param operation any[]
+---@param on_failure? fun(cause: string)
 ---@return any
-function M.scan(name, ...)
-  if not is_postgres then return M.call(name, ...) end
+function M.scan_and_report(operation, on_failure)
+  if not is_postgres then return M.run(operation) end
   local timeout_ms = SCAN_MS
   while true do
-    local ok, reply = pcall(run_aside, "scans", { name, ... }, timeout_ms, "infinity")
+    local ok, reply = pcall(run_aside, "scans", operation, timeout_ms, "infinity")
     if ok and reply[1] ~= nil then return reply[1] end
+    if on_failure then on_failure(tostring(reply.message)) end
     if timeout_ms == 2 * SCAN_MS and not M.current_error() then
       log.warn("a scan of the store keeps failing", { cause = reply.message })
     end
@@ -531,6 +532,12 @@ function M.scan(name, ...)
     result()
   end
 end
+
+--- Like `call`, for the coordinator's scans and purges. With PostgreSQL they have their own connection.
+---@param name string
+---@param ... any
+---@return any
+function M.scan(name, ...) return M.scan_and_report { name, ... } end
 
 --- Like `try`, for the listings of operators. With PostgreSQL they have their own connections.
 ---@param name string

@@ -89,6 +89,16 @@ void cluster_begin_leaving(struct cluster *c)
     send_stats(c->system, c);
 }
 
+void cluster_announce_failure(struct cluster *c)
+{
+    struct frame_out f;
+    if (!c->transport)
+        return;
+    frame_begin(&f, CLUSTER_FAILED);
+    build_nil(&f.build);
+    frame_broadcast(&f, &c->routes, 0);
+}
+
 uint32_t cluster_guests(struct cluster *c, struct pid **pids)
 {
     return placement_of_others(&c->placement, pids);
@@ -310,6 +320,9 @@ static int receive_frame(struct cluster *c, const struct node *n, const uint8_t 
         return exchange_receive(&c->exchange, n->peer, body, rest);
     case CLUSTER_VERDICT:
         return exchange_receive_verdict(&c->exchange, body, rest);
+    case CLUSTER_FAILED:
+        membership_failing(&c->membership, n->peer);
+        return 0;
     default:
         return globals_receive(&c->globals, kind, n->peer, body, rest);
     }

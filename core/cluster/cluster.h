@@ -63,6 +63,8 @@ void cluster_begin_leaving(struct cluster *c);
 /* *pids receives an array of the local processes whose supervisors run on other nodes. Returns the length of
  * the array, which the caller must free. */
 uint32_t cluster_guests(struct cluster *c, struct pid **pids);
+/* Tells the other nodes that this host is exiting with an error, so that they count its departure as a loss. */
+void cluster_announce_failure(struct cluster *c);
 /* Leaves the cluster. When this function returns, local processes see every other node as lost. `stopped`
  * (may be NULL) runs when the transport is no longer needed, even if the cluster was not started. If the
  * `done` callback of cluster_start has not run yet, it runs before `stopped`. */

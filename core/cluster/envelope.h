@@ -29,6 +29,7 @@ enum frame_kind {
     CLUSTER_GLOBAL_SET,
     CLUSTER_GLOBAL_SEEN,
     CLUSTER_GLOBAL_FREE,
+    CLUSTER_FAILED, /* nil; the sender is about to leave because it is exiting with an error */
     /* The following frames are urgent: they overtake queued messages, and may be lost. */
     CLUSTER_STATS,
     CLUSTER_NODES,

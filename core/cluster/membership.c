@@ -331,6 +331,7 @@ struct node *membership_session(struct membership *m, uint64_t peer, const struc
     if (n->incarnation != info->incarnation || n->birth != info->birth)
         new_life(n, info);
     n->peer = peer;
+    n->has_failed = false;
     n->dial_ms = 0;
     detector_start(&n->detector, now_ms);
     set_status(m, n, NODE_JOINING, "connected", now_ms);
@@ -356,10 +357,18 @@ void membership_exchanged(struct membership *m, uint64_t peer, uint64_t now_ms)
         set_status(m, n, NODE_SUSPECT, "silent", now_ms);
 }
 
+void membership_failing(struct membership *m, uint64_t peer)
+{
+    struct node *n = membership_of_peer(m, peer);
+    if (n)
+        n->has_failed = true;
+}
+
 static void said_goodbye(struct membership *m, struct node *n, uint64_t now_ms)
 {
-    lose(m, n, "goodbye", false, true, now_ms);
-    set_status(m, n, NODE_LEFT, "goodbye", now_ms);
+    const char *reason = n->has_failed ? "failed" : "goodbye";
+    lose(m, n, reason, false, true, now_ms);
+    set_status(m, n, NODE_LEFT, reason, now_ms);
     if (n->seed)
         dial(m, n);
 }

@@ -122,6 +122,8 @@ struct node *membership_session(struct membership *m, uint64_t peer, const struc
 void membership_resumed(struct membership *m, uint64_t peer, uint64_t now_ms);
 /* Call when the initial state exchange of the session has finished. */
 void membership_exchanged(struct membership *m, uint64_t peer, uint64_t now_ms);
+/* Call when the node announces that it is exiting with an error. Its goodbye then has the reason "failed". */
+void membership_failing(struct membership *m, uint64_t peer);
 void membership_closed(struct membership *m, uint64_t peer, enum peer_closed why, uint64_t now_ms);
 /* Call when this host ends the session itself. `reason` is "protocol", "overloaded" or the name of an
  * error. */

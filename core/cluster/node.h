@@ -36,6 +36,7 @@ struct node {
     /* True once the node has connected or failed to connect. cluster_start then stops waiting for the
      * node. */
     bool settled;
+    bool has_failed;  /* in the current session, the node has announced that it is exiting with an error */
     bool unreachable; /* suspect, but other nodes still hear from it; calls to the node fail immediately */
     bool gone;        /* the record will be freed at the next tick, unless the node is reported again */
     uint64_t peer;    /* the session number (net/transport.h), or 0 if there is no session */

@@ -24,6 +24,7 @@ struct host_settings {
     uint64_t worker_memory_mb; /* 0: no limit */
     uint64_t spin_us;
     uint64_t shutdown_timeout_ms;
+    uint64_t expect_nodes; /* 0: not set */
     int log_level;         /* enum log_level */
     int log_format;        /* 1: JSON */
     char store[STORE_MAX]; /* "": the default */
@@ -36,7 +37,7 @@ struct host_settings {
 };
 
 /* The host options that config files and command lines accept. */
-#define HOST_FIELDS 12u
+#define HOST_FIELDS 13u
 extern const struct field host_fields[HOST_FIELDS];
 
 void host_settings_init(struct host_settings *s);

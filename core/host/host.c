@@ -310,6 +310,7 @@ static int start_system(struct host *host, struct thread *t)
         .shutdown = &host->shutdown,
         .log = host->log_to.queue,
         .started_ns = host->started_ns,
+        .expect_nodes = host->settings.expect_nodes,
     };
     if (uv_async_init(&worker_of_thread(t)->loop, &host->interrupt, on_interrupt))
         return ERR_IO;

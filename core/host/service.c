@@ -303,7 +303,8 @@ static int stats(struct service_parts *host, struct service_request *q)
     struct build *b = &q->reply;
     size_t rss = 0;
     uv_resident_set_memory(&rss);
-    build_map(b, 8);
+    build_map(b, 9);
+    build_kint(b, "expect_nodes", (int64_t)host->expect_nodes);
     build_kbool(b, "script_runs", host_shutdown_script_runs(host->shutdown));
     build_kint(b, "workers_lost", host->sched->watchdog.lost_count);
     build_kstring(b, "node_id", nodes_self_id(&rt->nodes));

@@ -22,6 +22,7 @@ struct service_parts {
     struct host_shutdown *shutdown;
     struct log_queue *log; /* NULL: log lines go to the embedding program's callback */
     uint64_t started_ns;   /* when the host started */
+    uint64_t expect_nodes; /* the host's option; 0 if it is not set */
 };
 
 /* Creates the service process and sets rt->system. Must be called on the system thread. */

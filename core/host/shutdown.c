@@ -249,6 +249,9 @@ static void leave_cluster(struct host_shutdown *s, struct thread *t)
     uint64_t left_ms = time_left_ms(s, t);
     if (left_ms < s->cluster->drain_ms)
         s->cluster->drain_ms = left_ms;
+    if (s->exit_code !=
+        0) /* no lock is needed, because the code is not written after the shutdown has begun */
+        cluster_announce_failure(s->cluster->cluster);
     s->waiting++;
     host_cluster_leave(s->cluster, t, count_done, &s->tokens[s->step]);
 }

@@ -555,7 +555,37 @@ nodes_lists_the_members_and_their_status() {
   grep -qE '"status":"(silent|suspect)"' "$work/out.log" || fail "a frozen node is listed as up"
 }
 
+a_failed_node_is_lost_until_it_is_replaced_or_forgotten() {
+  local seed="a@127.0.0.1:$port"
+  write idle.lua <<<''
+  write failing.lua <<<'error "a bad release"'
+  fails() { run 1 "$dozor" run --node "$1@127.0.0.1:$((port + 1))" --seeds "$seed" --store memory "$work/failing.lua"; }
+  sees() { wait_until 20 tells "$@" || fail "dozor ${*:2} does not print: $1"; }
+  start a "$dozor" run --node "$seed" --store memory "$work/idle.lua"
+  sees "fine  1 of 1" status
+  run 1 "$dozor" status --expect-nodes 2
+  expect out "has 1 of the 2 expected nodes"
+  run 3 "$dozor" status --expect-nodes many
+  fails b
+  sees "b  exited with an error" status
+  run 1 "$dozor" status
+  run 0 "$dozor" status --expect-nodes 1
+  start c "$dozor" run --node "c@127.0.0.1:$((port + 2))" --seeds "$seed" --store memory "$work/idle.lua"
+  sees "fine  2 of 2" status
+  fails d
+  sees "2 of 3 nodes up" status
+  run 2 "$dozor" nodes forget c
+  expect err "c is not a lost node"
+  run 0 "$dozor" nodes forget d
+  run 0 "$dozor" status
+  fails d
+  sees "d  exited with an error" status
+  start e "$dozor" run --node "e@127.0.0.1:$((port + 1))" --seeds "$seed" --store memory --expect-nodes 4 "$work/idle.lua"
+  sees "has 3 of the 4 expected nodes" status
+}
+
 run_tests \
+  a_failed_node_is_lost_until_it_is_replaced_or_forgotten \
   status_and_the_log_name_an_overloaded_child \
   status_and_the_log_name_the_child_that_blocks_a_worker \
   an_ended_root_is_remembered_until_it_runs_again \

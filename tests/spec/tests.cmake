@@ -1,5 +1,5 @@
 # The Lua API's specs: each file is a test, run by the built program.
-foreach(spec cron lease lifecycle values process links corners behaviors modules meta groups cli metrics tcp_server http_server program supervisor spec_errors events tools sup_fields sup_order sup_restart sup_events sup_corner sup_motion sup_local)
+foreach(spec cron lease lifecycle losses values process links corners behaviors modules meta groups cli metrics tcp_server http_server program supervisor spec_errors events tools sup_fields sup_order sup_restart sup_events sup_corner sup_motion sup_local)
   add_test(NAME spec/${spec}
     COMMAND dozor-bin run --log-level off ${CMAKE_CURRENT_LIST_DIR}/run.lua ${CMAKE_CURRENT_LIST_DIR}/${spec}_spec.lua)
   set_tests_properties(spec/${spec} PROPERTIES TIMEOUT 120 LABELS spec)

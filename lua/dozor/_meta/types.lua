@@ -638,7 +638,9 @@
 ---`affected_children`.
 ---| "node_failure_detected"
 ---| "node_up" A node has joined, or is reachable again. Fields: `node_id`, `incarnation`, `reason`.
----| "node_down" A node has left or is lost. Fields: `node_id`, `incarnation`, `reason`.
+---A node has left or is lost. Fields: `node_id`, `incarnation`, `reason`. The reason is "goodbye" if the node
+---has left gracefully, and "failed" if it has exited with an error.
+---| "node_down"
 ---| "mailbox_overflow" A full mailbox has dropped messages. Fields: `pid`, `messages`, `bytes`, `dropped`.
 ---| "child_overloaded" A child is refusing calls that it cannot answer in time. Fields: `pid`, `who`.
 ---A long-running handler is blocking its worker. Fields: `worker`, `pid`, `who`, `turn_ms`, `traceback`.

@@ -51,7 +51,11 @@ return {
     name = "status",
     usage = "status [--json]",
     file = "status",
-    options = { JSON, NODE },
+    options = {
+      JSON,
+      NODE,
+      { "--expect-nodes", "require N nodes, whichever were lost; overrides the hosts' option", value = "N" },
+    },
     summary = "show the health of the cluster",
     help = [[
 Lists the problems in the whole cluster, worst first, with the start time and subject of each.
@@ -60,14 +64,16 @@ Exit code 0: healthy, 1: degraded, 2: down or no node responds, 3: usage error.]
 
   {
     name = "nodes",
-    usage = "nodes [--json]",
+    usage = "nodes [forget NODE]",
     file = "members",
     options = { JSON, ANY_NODE },
+    most = 2,
     summary = "list the nodes of the cluster",
     help = [[
 Lists the nodes of the cluster, including those lost in the last day. The status is up, draining, suspect
 (its heartbeats are missing), silent (it did not reply to this command in time), refused or down. The lease
-is valid, lapsed (not renewed in time) or waiting; a node without durable or shared children needs none.]],
+is valid, lapsed (not renewed in time) or waiting; a node without durable or shared children needs none.
+  nodes forget NODE      dismisses a lost node that will not return, so that `dozor status` stops reporting it]],
   },
 
   {

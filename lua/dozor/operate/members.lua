@@ -1,12 +1,22 @@
 --- members.lua - `dozor nodes`: lists the members of the cluster, and the nodes lost in the last day.
+--- `dozor nodes forget` dismisses a lost node.
 
 local cluster = require "dozor.cluster"
 local json = require "dozor.json"
 local nodes = require "dozor.operate.nodes"
+local refuse = require("dozor.operate.serve").refuse
 local shared_view = require "dozor.operate.shared_view"
 local text = require "dozor.operate.text"
+local timeline = require "dozor.operate.timeline"
+local util = require "dozor.runtime.util"
 
 local M = {}
+
+---@param lost dozor.operate.Loss
+local function loss_text(lost)
+  local replaced = lost.is_replaced and "; a new node has replaced it" or ""
+  return ("lost at %s (%s)%s"):format(text.clock(lost.at), timeline.loss(lost.reason), replaced)
+end
 
 --- Returns a record for each node, sorted by id. Only the nodes that replied have statistics.
 local function collect()
@@ -37,15 +47,40 @@ local function collect()
   end
   for _, reply in ipairs(replies) do
     for _, lost in ipairs(reply.value.lost) do
-      if not by_id[lost.node] then record(lost.node, "down").detail = "lost at " .. text.clock(lost.at) end
+      if not by_id[lost.node] then record(lost.node, "down").detail = loss_text(lost) end
     end
   end
   table.sort(list, function(a, b) return a.id < b.id end)
   return list
 end
 
+--- Each node remembers the losses that it has seen, so all must forget.
+local function forget(client, word)
+  local replies, silent = nodes.query("forget_node", word)
+  local is_forgotten = {}
+  for _, id in ipairs(nodes.concat_replies(replies)) do
+    is_forgotten[id] = true
+  end
+  local ids = json.list(util.sorted_keys(is_forgotten))
+  if not ids[1] and not silent[1] then refuse("%s is not a lost node; see dozor nodes", word) end
+  for _, id in ipairs(ids) do
+    client.audit("nodes forget", id)
+    if not client.options.json then client.out("%s  forgotten\n", id) end
+  end
+  if client.options.json then client.json { forgotten = ids } end
+  for _, node in ipairs(silent) do
+    client.err("dozor: %s %s, and may still remember %s; try again later\n", node.node, node.why, word)
+  end
+  return silent[1] and 1 or 0
+end
+
 ---@param client dozor.operate.Client
 function M.nodes(client)
+  local action, word = unpack(client.words)
+  if action == "forget" then
+    return forget(client, word or refuse "missing NODE; usage: dozor nodes forget NODE")
+  end
+  if action then refuse("unexpected argument '%s'; usage: dozor nodes [forget NODE]", action) end
   local list = collect()
   if client.options.json then return client.json(list) end
   local rows = { { "NODE", "STATUS", "PROCESSES", "MEMORY", "UPTIME", "LEASE" } }

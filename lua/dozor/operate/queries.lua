@@ -7,11 +7,13 @@ local coordinator = require "dozor.failover.coordinator"
 local escape = require("dozor.runtime.path").escape
 local find = require "dozor.operate.find"
 local last_id = require("dozor.runtime.path").last
+local losses = require "dozor.operate.losses"
 local messages = require "dozor.operate.messages"
 local nodes = require "dozor.operate.nodes"
 local process = require "dozor.process"
 local records = require "dozor.operate.records"
 local request = require "dozor.runtime.request"
+local settings = require "dozor.runtime.settings"
 local shared_view = require "dozor.operate.shared_view"
 local supervisor = require "dozor.supervisor"
 local timeline = require "dozor.operate.timeline"
@@ -228,26 +230,30 @@ local function moved_from(node, since)
   return unpack(found)
 end
 
---- Lists the nodes that this node lost in the last day and that have not returned. A node that left the
---- cluster gracefully is not listed.
+--- Lists the nodes that this node lost in the last day, and that have neither returned nor been forgotten.
 local function lost_nodes()
-  local lost, list = {}, {}
-  for _, event in ipairs(history({ "node_up", "node_down" }, core.wall_ms() - DAY_MS)) do
-    local is_loss = event.type == "node_down" and event.reason ~= "goodbye"
-    lost[event.node_id] = is_loss and event or nil
-  end
-  for node, event in pairs(lost) do
-    local count, took, more = moved_from(node, event.timestamp)
-    list[#list + 1] = {
-      node = node,
-      at = event.timestamp,
-      reason = event.reason,
-      moved = count,
-      moved_ms = took,
-      more = more,
-    }
+  local list = {}
+  for _, loss in ipairs(losses.find(history({ "node_up", "node_down" }, core.wall_ms() - DAY_MS))) do
+    if settings.get("forgotten " .. loss.node) ~= loss.at then
+      loss.moved, loss.moved_ms, loss.more = moved_from(loss.node, loss.at)
+      list[#list + 1] = loss
+    end
   end
   return list
+end
+
+--- Makes this node forget the losses of the nodes with this name or id, and returns their ids.
+---@param word string
+---@return string[]
+function M.forget_node(word)
+  local ids = {}
+  for _, loss in ipairs(lost_nodes()) do
+    if loss.node == word or loss.node:match "^[^@]*" == word then
+      settings.set("forgotten " .. loss.node, loss.at)
+      ids[#ids + 1] = loss.node
+    end
+  end
+  return ids
 end
 
 --- Lists this node's root supervisors that have exited and have not been started again on any node.
@@ -351,6 +357,7 @@ function M.summary(args)
     running = 0,
     stopped = 0,
     by_node = {},
+    expect_nodes = host.expect_nodes,
     awaits_seeds = host.cluster.awaits_seeds,
     notable = {},
   }
@@ -559,7 +566,7 @@ function M.changed_modules(name)
   local kind, _, own = core.behavior_find(name)
   local uv, paths = require "dozor.uv", {}
   own = kind == "file" and uv.fs_realpath(own)
-  for _, path in ipairs(require("dozor.runtime.settings").changed_modules()) do
+  for _, path in ipairs(settings.changed_modules()) do
     if uv.fs_realpath(path) ~= own then paths[#paths + 1] = path end
   end
   return paths
@@ -569,17 +576,17 @@ end
 ---@param name string
 function M.load_behavior(name)
   local ok, result = pcall(require("dozor.runtime.behaviors").reload, name)
-  local before = require("dozor.runtime.settings").outdated(name)
+  local before = settings.outdated(name)
   return ok and { changed = before ~= nil, before = before } or { error = tostring(result) }
 end
 
-M.settle_behavior = require("dozor.runtime.settings").settle
+M.settle_behavior = settings.settle
 
 --- Undoes load_behavior, so that children use the previous code when they next restart.
 ---@param args { name: string, source: string }
 function M.restore_behavior(args)
   core.behavior_replace(args.name, args.source)
-  require("dozor.runtime.settings").renew(args.name, args.source)
+  settings.renew(args.name, args.source)
 end
 
 M.supervisors = supervisor.list

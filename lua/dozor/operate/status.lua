@@ -4,6 +4,7 @@ local core = require "dozor.core"
 local child_path = require("dozor.runtime.path").join
 local messages = require "dozor.operate.messages"
 local nodes = require "dozor.operate.nodes"
+local refuse = require("dozor.operate.serve").refuse
 local shared_view = require "dozor.operate.shared_view"
 local text = require "dozor.operate.text"
 local util = require "dozor.runtime.util"
@@ -199,12 +200,27 @@ local function check_node(add, node, found)
 end
 
 local function check_lost(add, lost)
-  local what = "lost at " .. text.clock(lost.at)
+  local what = (lost.reason == "failed" and "exited with an error at " or "lost at ") .. text.clock(lost.at)
   if lost.moved > 0 then
     local count = (lost.more and "at least " or "") .. text.plural(lost.moved, "child", "children")
     what = ("%s; %s moved in %s"):format(what, count, text.duration(lost.moved_ms))
   end
-  add(NODE_SILENT, text.short(lost.node), what, nil, lost.at)
+  local name = text.short(lost.node)
+  add(NODE_SILENT, name, what, "dozor nodes forget " .. text.quoted(name), lost.at)
+end
+
+local function count_members()
+  local count = 0
+  for _, node in ipairs(require("dozor.cluster").nodes()) do
+    if node.status ~= "suspect" then count = count + 1 end
+  end
+  return count
+end
+
+local function check_count(add, expected)
+  local count = count_members()
+  if count >= expected then return end
+  add(NODE_SILENT, "cluster", ("has %d of the %d expected nodes"):format(count, expected), "dozor nodes")
 end
 
 local function last_heartbeat(id)
@@ -228,8 +244,17 @@ local function check_unresponsive(add, seen)
   return name
 end
 
+--- Returns the largest `expect_nodes` of the nodes that have replied, or 0 if none has that option.
+local function expected_nodes(replies)
+  local expected = 0
+  for _, reply in ipairs(replies) do
+    expected = math.max(expected, reply.value.expect_nodes)
+  end
+  return expected
+end
+
 --- Merges the replies into one entry per lost node, with the total number of children that moved off it.
-function M.losses(replies)
+local function merge_losses(replies)
   local by_node, list = {}, {}
   for _, lost in ipairs(nodes.concat_replies(replies, "lost")) do
     local known = by_node[lost.node]
@@ -238,10 +263,22 @@ function M.losses(replies)
       known.moved_ms = math.max(known.moved_ms, lost.moved_ms)
       known.at = math.min(known.at, lost.at)
       known.more = known.more or lost.more
+      known.is_replaced = known.is_replaced and lost.is_replaced
     else
       by_node[lost.node] = util.merge({}, lost) -- a copy, because the same replies are summed again later
       list[#list + 1] = by_node[lost.node]
     end
+  end
+  return list
+end
+
+--- Returns the lost nodes that the cluster lacks. There are none if it has the expected number of nodes.
+---@return dozor.operate.Loss[]
+function M.losses(replies)
+  local expected, list = expected_nodes(replies), {}
+  if expected > 0 and count_members() >= expected then return list end
+  for _, lost in ipairs(merge_losses(replies)) do
+    if not lost.is_replaced then list[#list + 1] = lost end
   end
   return list
 end
@@ -363,6 +400,7 @@ local function collect(replies, silent, unresponsive, notable, all_shared)
   for _, lost in ipairs(M.losses(replies)) do
     if not seen[lost.node] then check_lost(add, lost) end
   end
+  check_count(add, expected_nodes(replies))
   check_ended(add, replies)
   for _, reply in ipairs(replies) do
     check_node(add, text.short(reply.node), reply.value)
@@ -456,6 +494,7 @@ local function add_up(replies, silent, unresponsive)
       known[name] = true
     end
   end
+  if count_members() < expected_nodes(replies) then sum.nodes = math.max(expected_nodes(replies), sum.up) end
   for _, reply in ipairs(replies) do
     for _, key in ipairs { "children", "running", "stopped", "processes" } do
       sum[key] = sum[key] + reply.value[key]
@@ -522,9 +561,22 @@ function M.summarize(replies, silent, unresponsive)
   return sum, notable
 end
 
+--- Returns the value of --expect-nodes, or nil.
+local function expected_by(client)
+  local value = client.options["expect-nodes"]
+  if not value then return nil end
+  local count = tonumber(value)
+  if util.is_integer(count, 1, 4096) then return count end
+  return refuse("--expect-nodes must be an integer from 1 to 4096, not '%s'", value)
+end
+
 ---@param client dozor.operate.Client
 function M.status(client)
+  local expected = expected_by(client)
   local replies, silent = nodes.query("summary", { reader = messages.reader() }, client.options.node)
+  for _, reply in ipairs(replies) do
+    reply.value.expect_nodes = expected or reply.value.expect_nodes
+  end
   local sum = M.summarize(replies, silent, client.silent)
   local findings = sum.findings
   if client.options.json then

@@ -19,6 +19,7 @@ local function reason(value) return text.line(text.reason(value), 120) end
 local function nonempty(value) return value ~= "" and value end
 
 local LOSSES = {
+  failed = "it exited with an error",
   refused = "connection refused",
   timeout = "it stopped responding",
   reported = "another node reported it down",

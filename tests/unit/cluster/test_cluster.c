@@ -195,6 +195,25 @@ static void a_node_that_leaves_says_goodbye_and_may_come_back(void **state)
     world_fini(&w);
 }
 
+static void a_node_that_has_announced_a_failure_is_lost_with_its_goodbye(void **state)
+{
+    struct world w;
+    const char *seeds[] = {"a@127.0.0.1:4000"};
+    (void)state;
+    world_init(&w, 2);
+    world_mesh(&w);
+    cluster_announce_failure(w.hosts[1].cluster);
+    cluster_stop(w.hosts[1].cluster, world_stopped, &w.hosts[1]);
+    world_run(&w, 20);
+    host_expect(&w, 0, "down b failed;");
+    host_start(&w.hosts[1], seeds, 1);
+    world_run(&w, 50);
+    cluster_stop(w.hosts[1].cluster, world_stopped, &w.hosts[1]);
+    world_run(&w, 20);
+    host_expect(&w, 0, "up b joined;down b goodbye;");
+    world_fini(&w);
+}
+
 static void node_records_have_all_fields(void **state)
 {
     struct world w;
@@ -512,6 +531,7 @@ int main(void)
         cmocka_unit_test(node_reachable_only_by_others_is_suspect_then_unreachable_after_ten_seconds),
         cmocka_unit_test(local_pause_does_not_count_as_peer_silence),
         cmocka_unit_test(a_node_that_leaves_says_goodbye_and_may_come_back),
+        cmocka_unit_test(a_node_that_has_announced_a_failure_is_lost_with_its_goodbye),
         cmocka_unit_test(node_records_have_all_fields),
         cmocka_unit_test(every_port_function_is_set),
         cmocka_unit_test(each_candidate_has_a_record),

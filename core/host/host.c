@@ -308,6 +308,7 @@ static int start_system(struct host *host, struct thread *t)
         .driver = &host->driver,
         .cluster = &host->cluster,
         .shutdown = &host->shutdown,
+        .listeners = &host->listeners,
         .log = host->log_to.queue,
         .started_ns = host->started_ns,
         .expect_nodes = host->settings.expect_nodes,

@@ -17,6 +17,7 @@
 #include "sched/round.h"
 #include "proc/send.h"
 #include "sched/sched.h"
+#include "serve/listener.h"
 #include "supervisor/driver.h"
 #include "term/build.h"
 #include "sched/dump.h"
@@ -303,7 +304,7 @@ static int stats(struct service_parts *host, struct service_request *q)
     struct build *b = &q->reply;
     size_t rss = 0;
     uv_resident_set_memory(&rss);
-    build_map(b, 9);
+    build_map(b, 10);
     build_kint(b, "expect_nodes", (int64_t)host->expect_nodes);
     build_kbool(b, "script_runs", host_shutdown_script_runs(host->shutdown));
     build_kint(b, "workers_lost", host->sched->watchdog.lost_count);
@@ -313,6 +314,8 @@ static int stats(struct service_parts *host, struct service_request *q)
     build_kint(b, "memory_bytes", (int64_t)rss);
     build_worker_stats(host, b);
     build_cluster_stats(host, b);
+    build_key(b, "servers");
+    listeners_build(host->listeners, b);
     return OK;
 }
 

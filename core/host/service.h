@@ -9,6 +9,7 @@
 struct driver;
 struct host_cluster;
 struct host_shutdown;
+struct listeners;
 struct log_queue;
 struct requests;
 struct sched;
@@ -20,6 +21,7 @@ struct service_parts {
     struct requests *requests;
     struct host_cluster *cluster;
     struct host_shutdown *shutdown;
+    struct listeners *listeners;
     struct log_queue *log; /* NULL: log lines go to the embedding program's callback */
     uint64_t started_ns;   /* when the host started */
     uint64_t expect_nodes; /* the host's option; 0 if it is not set */

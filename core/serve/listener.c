@@ -47,6 +47,9 @@ struct listener {
     bool draining;
     bool stops;               /* the listener exits once it is drained */
     uint64_t next_warning_ns; /* when cannot_accept may log again */
+    /* For listeners_build on other threads. relaxed: each value stands alone, and publishes no data. */
+    _Atomic uint32_t connection_count;
+    _Atomic int accept_error; /* the errno value for which accepting is paused, or 0 */
 };
 
 static const struct proc_kind listener_kind;
@@ -62,6 +65,11 @@ static struct thread *thread_of(const struct listener *l)
 }
 
 /* --- accepting --- */
+
+static void publish_count(struct listener *l)
+{
+    atomic_store_explicit(&l->connection_count, l->connections.count, memory_order_relaxed);
+}
 
 /* Connections are distributed round-robin, unless the behaviour is bound to one worker. */
 static uint32_t next_thread(struct listener *l)
@@ -96,6 +104,7 @@ static void hand_over(struct listener *l, int fd, const struct sockaddr_storage 
         return;
     }
     l->accepted++;
+    publish_count(l);
 }
 
 static bool is_full(const struct listener *l)
@@ -119,6 +128,13 @@ static void cannot_accept(struct listener *l, const char *why)
     log_warn(thread_of(l)->rt->log, "temporarily not accepting new connections", "address",
              l->options->address, "why", why, NULL);
     l->next_warning_ns = now_ns + SERVE_LOG_EVERY_S * UINT64_C(1000000000);
+}
+
+static void wait_for_resources(struct listener *l, int err)
+{
+    cannot_accept(l, strerror(err));
+    atomic_store_explicit(&l->accept_error, err, memory_order_relaxed);
+    pause_for(l, PAUSE_MS);
 }
 
 /* True if `fd` is one of the reserved descriptors. The kernel always allocates the lowest free number, so a
@@ -153,8 +169,7 @@ static void accept_some(struct listener *l, unsigned most)
             return;
         }
         if (l->is_scarce && !has_descriptors(l)) {
-            cannot_accept(l, strerror(EMFILE));
-            pause_for(l, PAUSE_MS);
+            wait_for_resources(l, EMFILE);
             return;
         }
         int fd = accept4(l->fd, (struct sockaddr *)&peer, &len, SOCK_NONBLOCK | SOCK_CLOEXEC);
@@ -162,8 +177,7 @@ static void accept_some(struct listener *l, unsigned most)
             l->is_scarce = l->is_scarce || is_spare(fd);
             hand_over(l, fd, &peer);
         } else if (errno == EMFILE || errno == ENFILE || errno == ENOBUFS || errno == ENOMEM) {
-            cannot_accept(l, strerror(errno));
-            pause_for(l, PAUSE_MS);
+            wait_for_resources(l, errno);
             return;
         } else if (errno != ECONNABORTED && errno != EINTR) {
             return;
@@ -186,8 +200,10 @@ static void accept_more(struct listener *l)
 
 static void on_pause_over(struct thread *t, struct timer *timer)
 {
+    struct listener *l = container_of(timer, struct listener, pause);
     (void)t;
-    accept_more(container_of(timer, struct listener, pause));
+    atomic_store_explicit(&l->accept_error, 0, memory_order_relaxed);
+    accept_more(l);
 }
 
 /* --- draining --- */
@@ -284,6 +300,7 @@ static void finish_draining(struct thread *t, struct listener *l)
 static void forget(struct listener *l, struct pid connection)
 {
     (void)map_remove(&l->connections, table_key(connection));
+    publish_count(l);
     accept_more(l);
 }
 
@@ -600,6 +617,27 @@ void listeners_init(struct listeners *all, struct metrics *metrics)
 void listeners_fini(struct listeners *all)
 {
     pthread_mutex_destroy(&all->lock);
+}
+
+static void build_one(const struct listener *l, struct build *b)
+{
+    int err = atomic_load_explicit(&l->accept_error, memory_order_relaxed);
+    build_map(b, err ? 4 : 3);
+    build_kstring(b, "address", l->options->address);
+    build_kint(b, "connections", atomic_load_explicit(&l->connection_count, memory_order_relaxed));
+    build_kint(b, "max_connections", (int64_t)l->options->max_connections);
+    if (err)
+        build_kstring(b, "accept_error", strerror(err));
+}
+
+void listeners_build(struct listeners *all, struct build *b)
+{
+    uint32_t count = 0;
+    pthread_mutex_lock(&all->lock);
+    list_each(&all->all, it) count++;
+    build_array(b, count);
+    list_each(&all->all, it) build_one(list_entry(it, struct listener, in_all), b);
+    pthread_mutex_unlock(&all->lock);
 }
 
 void listeners_close(struct listeners *all, struct thread *t,

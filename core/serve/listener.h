@@ -14,6 +14,7 @@
 #include "base/metrics.h"
 #include "proc/process.h"
 #include "proc/spawn.h"
+#include "term/build.h"
 
 /* The listeners that a host drains when it shuts down. */
 struct listeners {
@@ -29,6 +30,10 @@ void listeners_fini(struct listeners *all);
  * connections. */
 void listeners_close(struct listeners *all, struct thread *t,
                      void (*visit)(void *ctx, struct thread *t, struct pid listener), void *ctx);
+
+/* Builds the list of { address, connections, max_connections, accept_error } of all listeners.
+ * `accept_error` is nil unless the listener is waiting for descriptors or memory. */
+void listeners_build(struct listeners *all, struct build *b);
 
 /* Returns true if the SPAWN message requests a listener, that is, if the behaviour name is "@listener".
  * options.h describes the listener's arguments. */

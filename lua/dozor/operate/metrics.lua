@@ -234,6 +234,16 @@ local function queue_families(add, totals)
   add("dozor_queue_oldest_age_seconds", "gauge", help, { { age_ms / 1000 } })
 end
 
+local function server_families(add, servers)
+  local open, limits = {}, {}
+  for i, server in ipairs(servers) do
+    open[i] = { server.connections, "server", server.address }
+    limits[i] = { server.max_connections, "server", server.address }
+  end
+  add("dozor_server_connections", "gauge", "Open connections of a TCP or HTTP server.", open)
+  add("dozor_server_max_connections", "gauge", "The server's option max_connections.", limits)
+end
+
 local function behavior_families(add)
   local sums = node.behaviors()
   local function samples(key)
@@ -302,6 +312,7 @@ function M.text(node_id, plain)
   )
   add("dozor_messages_sent", "counter", "Messages sent to other nodes.", { { host.cluster.messages_out } })
   supervisor_families(add)
+  server_families(add, host.servers)
   local reads_store = reports_store()
   failing_families(add, reads_store and alarms.totals(STORE_MS))
   queue_families(add, reads_store and messages.totals(STORE_MS))

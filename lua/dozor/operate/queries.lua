@@ -358,6 +358,7 @@ function M.summary(args)
     stopped = 0,
     by_node = {},
     expect_nodes = host.expect_nodes,
+    servers = host.servers,
     awaits_seeds = host.cluster.awaits_seeds,
     notable = {},
   }

@@ -19,7 +19,8 @@ local EXIT_CODES = { fine = 0, degraded = 1, down = 2 }
 local NODE_SILENT, GAVE_UP, PENDING, RESTARTING, WORKER_LOST = 100, 90, 80, 70, 60
 local NO_LEASE, NO_SCAN, FAILING, WORKER_BLOCKED = 85, 82, 75, 65
 local MAILBOX_FULL, NEAR_LIMIT, DEGRADED, DRAINING, STOPPED = 55, 50, 40, 20, 10
-local UNDELIVERED = 45 -- lower than all others that degrade, because it never means that the cluster is down
+--- These are lower than all others that degrade, because they never mean that the cluster is down.
+local SERVER_FULL, UNDELIVERED = 47, 45
 
 local LATE_MS = 60000 -- a durable message or an alarm that has waited for this long degrades the cluster
 local ALARMS = 10 -- how many failing alarms are named
@@ -93,6 +94,22 @@ local function check_workers(add, node, found)
   local what = "abandoned " .. text.plural(found.workers_lost, "stuck worker")
   if lost.who then what = what .. ", most recently in " .. lost.who end
   add(WORKER_LOST, node, what, nil, lost.timestamp)
+end
+
+local function check_servers(add, node, servers)
+  for _, server in ipairs(servers) do
+    local is_full = server.connections >= server.max_connections
+    local cause = is_full and "max_connections has been reached" or server.accept_error
+    if cause then
+      local open = text.plural(server.connections, "connection is", "connections are")
+      local what = ("the server on %s accepts no connections: %s; %s open"):format(
+        server.address,
+        cause,
+        open
+      )
+      add(SERVER_FULL, node, what)
+    end
+  end
 end
 
 ---@param totals dozor.operate.QueueTotals
@@ -178,6 +195,7 @@ local function check_node(add, node, found)
     add(PENDING, node, "has not joined the cluster: no seed node has been reached", "dozor logs")
   end
   check_workers(add, node, found)
+  check_servers(add, node, found.servers)
   if found.store then
     local what = "cannot save state: " .. text.line(found.store, 80)
     add(GAVE_UP, node, what, "dozor logs store_unavailable", found.store_since)
@@ -536,7 +554,7 @@ end
 
 local function overall_state(sum, worst)
   if not worst or worst.weight < DEGRADED then return "fine" end
-  if worst.weight == UNDELIVERED then return "degraded" end
+  if worst.weight <= SERVER_FULL then return "degraded" end
   if sum.running == 0 and (sum.children > 0 or worst.weight == GAVE_UP) then return "down" end
   return "degraded"
 end

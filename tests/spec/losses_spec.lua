@@ -6,12 +6,12 @@ local losses = require "dozor.operate.losses"
 local EVENTS = { ["+"] = { "node_up", "joined" }, ["-"] = { "node_down", "goodbye" }, ["!"] = { "node_down", "failed" } }
 
 --- In the story, "+a" joins, "-a" leaves gracefully and "!a" is lost. Returns the lost nodes that are not replaced.
-local function missing(story)
+local function missing(story, forgotten)
   local events, names = {}, {}
   for sign, node in story:gmatch "(%S)(%a)" do
     events[#events + 1] = { type = EVENTS[sign][1], reason = EVENTS[sign][2], node_id = node }
   end
-  for _, loss in ipairs(losses.find(events)) do
+  for _, loss in ipairs(losses.find(events, function(event) return event.node_id == forgotten end)) do
     if not loss.is_replaced then table.insert(names, 1, loss.node) end
   end
   return table.concat(names)
@@ -25,6 +25,10 @@ describe("a lost node", function()
   it("is replaced by one node that joins later", function()
     expect.equal({ missing "+a !a +b", missing "+a +b !a !b +c", missing "+a !a +b !b +c" }, { "", "a", "" })
     expect.equal(missing "+a !a +b !b", "b")
+  end)
+
+  it("needs no replacement once it is forgotten", function()
+    expect.equal({ missing("+a +b !a !b", "b"), missing("+a +b !a !b +c", "b") }, { "a", "" })
   end)
 
   it("is not replaced by a node that returns", function()

@@ -145,8 +145,8 @@ local function save_failure(owner, firing, reason)
   commit.save_failure(owner)
 end
 
---- Cancels the timer of a process that is exiting. Postpones an alarm whose turn the exit has interrupted, and
---- saves the cause.
+--- Cancels the timer of a process that is exiting. Postpones an alarm whose turn the exit has interrupted,
+--- and saves the cause.
 ---@param owner dozor.failover.Owner
 ---@param reason any
 ---@param can_save boolean

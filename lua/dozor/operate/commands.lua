@@ -73,7 +73,7 @@ Exit code 0: healthy, 1: degraded, 2: down or no node responds, 3: usage error.]
 Lists the nodes of the cluster, including those lost in the last day. The status is up, draining, suspect
 (its heartbeats are missing), silent (it did not reply to this command in time), refused or down. The lease
 is valid, lapsed (not renewed in time) or waiting; a node without durable or shared children needs none.
-  nodes forget NODE      dismisses a lost node that will not return, so that `dozor status` stops reporting it]],
+  nodes forget NODE      dismisses a lost node, so that `dozor status` stops reporting it]],
   },
 
   {

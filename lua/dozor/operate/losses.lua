@@ -25,8 +25,9 @@ end
 
 --- Returns the nodes whose last event is a loss, newest first. A node that has left gracefully is not lost.
 ---@param events table[] the events `node_up` and `node_down`, oldest first
+---@param is_forgotten fun(event: table): boolean true for a loss that an operator has dismissed
 ---@return dozor.operate.Loss[]
-function M.find(events)
+function M.find(events, is_forgotten)
   local lives = {} -- by node id: the positions of its first join and of its last event
   for position, event in ipairs(events) do
     local life = lives[event.node_id] or { joined = event.type == "node_up" and position or 0 }
@@ -38,7 +39,8 @@ function M.find(events)
   for position = #events, 1, -1 do
     local event = events[position]
     local life = lives[event.node_id]
-    if life.last == position and event.type == "node_down" and not life.has_left then
+    local is_loss = life.last == position and event.type == "node_down" and not life.has_left
+    if is_loss and not is_forgotten(event) then
       local loss = { node = event.node_id, at = event.timestamp, reason = event.reason }
       loss.is_replaced = growth_after(position, lives) > replaced
       if loss.is_replaced then replaced = replaced + 1 end

@@ -230,14 +230,13 @@ local function moved_from(node, since)
   return unpack(found)
 end
 
+local function is_forgotten(event) return settings.get("forgotten " .. event.node_id) == event.timestamp end
+
 --- Lists the nodes that this node lost in the last day, and that have neither returned nor been forgotten.
 local function lost_nodes()
-  local list = {}
-  for _, loss in ipairs(losses.find(history({ "node_up", "node_down" }, core.wall_ms() - DAY_MS))) do
-    if settings.get("forgotten " .. loss.node) ~= loss.at then
-      loss.moved, loss.moved_ms, loss.more = moved_from(loss.node, loss.at)
-      list[#list + 1] = loss
-    end
+  local list = losses.find(history({ "node_up", "node_down" }, core.wall_ms() - DAY_MS), is_forgotten)
+  for _, loss in ipairs(list) do
+    loss.moved, loss.moved_ms, loss.more = moved_from(loss.node, loss.at)
   end
   return list
 end
@@ -325,20 +324,27 @@ function M.root_states(roots)
   return { running = running, stopped = stopped }
 end
 
---- Adds the totals of the store's messages and alarms to a summary.
-local function add_totals(found, timeout_ms)
-  local function read_queue() found.queue = messages.totals(timeout_ms) end
-  local function read_alarms()
-    found.alarms, found.read_error = alarms.totals(timeout_ms)
-  end
-  nodes.at_once({ read_queue, read_alarms }, function(read) read() end, "infinity")
-  found.complete = found.complete and found.queue ~= nil and found.alarms ~= nil
-end
-
 --- Whether this node must read the totals of its store, because no other node does.
 local function reads_totals(reader)
   local store = require "dozor.store.client"
   return store.is_open() and (not store.shared() or not reader or reader == core.node())
+end
+
+--- Adds the parts of a summary that need the store. They are read concurrently, so that a slow one does not
+--- use up the time of the others.
+local function add_stored(found, reader, timeout_ms)
+  local parts = { function() found.shared = shared_view.report(found.store) end }
+  local has_totals = not found.store and reads_totals(reader)
+  if has_totals then
+    parts[2] = function()
+      found.alarms, found.read_error = alarms.totals(timeout_ms)
+    end
+    parts[3] = function() found.queue = messages.totals(timeout_ms) end
+  end
+  for _, result in ipairs(nodes.at_once(parts, function(read) read() end, "infinity")) do
+    if not result.ok then error(result.value, 0) end
+  end
+  if has_totals and not (found.alarms and found.queue) then found.complete = false end
 end
 
 --- Returns this node's totals and problems for `dozor status`. `notable` lists the supervisors that have
@@ -392,10 +398,7 @@ function M.summary(args)
   found.lost = lost_nodes()
   found.ended = recent_ends()
   found.store = store_error()
-  found.shared = shared_view.report(found.store)
-  if not found.store and reads_totals(args and args.reader) then
-    add_totals(found, math.max(deadline - core.now(), 1))
-  end
+  add_stored(found, args and args.reader, math.max(deadline - core.now(), 1))
   found.store_since = found.store and last_event("store_unavailable").timestamp
   found.worker_lost = host.workers_lost > 0 and last_event "worker_stuck" or nil
   found.long_turns = {}

@@ -725,6 +725,7 @@ local function migrate(self)
   end
   if not needs_conversion() then return nil end -- another command was faster
   run "SET LOCAL statement_timeout = 0"
+  run(sql.SETTINGS.scan)
   local count = migration.convert(sql.MIGRATION, run, function() create_tables(self) end)
   run "SELECT $FLUSH"
   run "COMMIT"

@@ -203,6 +203,7 @@ static void a_node_that_has_announced_a_failure_is_lost_with_its_goodbye(void **
     world_init(&w, 2);
     world_mesh(&w);
     cluster_announce_failure(w.hosts[1].cluster);
+    world_run(&w, 20); /* unlike the real one, this transport drops the messages in flight at a goodbye */
     cluster_stop(w.hosts[1].cluster, world_stopped, &w.hosts[1]);
     world_run(&w, 20);
     host_expect(&w, 0, "down b failed;");

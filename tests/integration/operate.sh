@@ -584,14 +584,13 @@ a_failed_node_is_lost_until_it_is_replaced_or_forgotten() {
   sees "has 3 of the 4 expected nodes" status
 }
 
-a_server_that_accepts_no_connections_degrades_the_status() {
+a_server_at_max_connections_degrades_the_status() {
   write server.lua <<'LUA'
 local dozor = require "dozor"
 dozor.behaviors.register("echo", { init = function() return {} end, handle_call = function(line) return line end })
 local server = { port = tonumber(arg[1]), behavior = "echo", max_connections = tonumber(arg[2]) }
 dozor.supervisor.start { children = { { id = "echo", behavior = "tcp_server", args = { server } } } }
 LUA
-  local fd
   sees() { wait_until 20 tells "$@" || fail "dozor ${*:2} does not print: $1"; }
   start full "$dozor" run --store memory --metrics "127.0.0.1:$((port + 1))" "$work/server.lua" "$port" 2
   sees "1 of 1 child running" status
@@ -602,17 +601,10 @@ LUA
   grep -q "^dozor_server_connections{.*server=\"127.0.0.1:$port\"} 2$" "$work/out.log" || fail "no metric counts the connections"
   exec 7>&- 8>&-
   sees fine status
-  kill "$started" && wait "$started"
-
-  start scarce prlimit --nofile=160 "$dozor" run --store memory --workers 1 "$work/server.lua" "$port" 1000
-  sees "1 of 1 child running" status
-  # shellcheck disable=SC2034 # the descriptors only have to stay open
-  for _ in $(seq 160); do exec {fd}<>"/dev/tcp/127.0.0.1/$port"; done
-  sees "accepts no connections: Too many open files" status
 }
 
 run_tests \
-  a_server_that_accepts_no_connections_degrades_the_status \
+  a_server_at_max_connections_degrades_the_status \
   a_failed_node_is_lost_until_it_is_replaced_or_forgotten \
   status_and_the_log_name_an_overloaded_child \
   status_and_the_log_name_the_child_that_blocks_a_worker \

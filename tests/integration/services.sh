@@ -113,9 +113,12 @@ a_flood_of_connections_leaves_descriptors_for_the_operator() {
   wait_until 20 says flood ready || fail "it does not start"
   for _ in {1..220}; do exec {fd}<>"/dev/tcp/127.0.0.1/$port" && fds+=("$fd"); done
   wait_until 20 says flood "not accepting new connections" || fail "the log does not say so"
-  run 0 "$dozor" status
+  is_reported() { "$dozor" status >"$work/out.log"; says out "accepts no connections: Too many open files"; }
+  wait_until 20 is_reported || fail "dozor status does not say so"
   for fd in "${fds[@]::20}"; do exec {fd}<&-; done
-  run 0 "$dozor" status
+  wait_until 20 is_reported || fail "dozor status does not say so once the server has filled up again"
+  for fd in "${fds[@]:20}"; do exec {fd}<&-; done
+  wait_until 20 "$dozor" status >/dev/null || fail "the server does not recover"
   [ "$(grep -c "not accepting new connections" "$work/flood.log")" -le $((1 + (SECONDS - begun + 1) / 10)) ] || fail "the log is flooded"
 }
 

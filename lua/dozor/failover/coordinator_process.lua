@@ -158,8 +158,6 @@ function immediate.work_interrupted(report)
   if report.has_work then units.note_work(report.key) end
 end
 
-immediate.alarm_failed = failures.note_alarm
-
 ---@class dozor.failover.Grant: dozor.failover.ClaimedRecord a claimed record, as it is given to its process
 ---@field keep_ids_ms? number
 ---@field is_listed? boolean
@@ -283,6 +281,7 @@ end
 --- lower id shares the supervisor. See `units.count_starting` for `starting` and `queued`.
 function immediate.status()
   local status = { lease = lease_driver.status(), registrations = {}, refused = registrations.refused }
+  status.scan_outage = me.scan_outage
   local starting, queued = units.count_starting()
   for name, registration in pairs(me.registrations) do
     status.registrations[name] = {

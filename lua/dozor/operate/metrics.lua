@@ -2,6 +2,7 @@
 --- counted under their root supervisor, which keeps the number of series small.
 
 local core = require "dozor.core"
+local alarms = require "dozor.operate.alarms"
 local coordinator = require "dozor.failover.coordinator"
 local is_named = require("dozor.runtime.path").is_named
 local messages = require "dozor.operate.messages"
@@ -15,7 +16,7 @@ local util = require "dozor.runtime.util"
 local M = {}
 
 local STARTED_MS = 2000
-local QUEUE_MS = 1500
+local STORE_MS = 1500
 
 local STATUSES = { "running", "starting", "restarting", "stopping", "stopped", "pending" }
 
@@ -194,20 +195,9 @@ local function supervisor_families(add)
   add("dozor_restarts_left", "gauge", "Restarts remaining before a supervisor gives up.", left)
 end
 
-local function failing_family(add)
-  local failing = shared_view.failing()
-  if not failing then return end
-  local alarms = 0
-  for _, failure in ipairs(failing) do
-    if failure.alarm then alarms = alarms + 1 end
-  end
-  local samples = { { alarms, "kind", "alarm" }, { #failing - alarms, "kind", "start" } }
-  add("dozor_failing", "gauge", "Alarms and starts of children that keep failing on this node.", samples)
-end
-
---- Whether this node reports the durable messages in its store. A shared store is read by the first of the
---- nodes that share a supervisor, or else by the first node of the cluster.
-local function reports_queue()
+--- Whether this node reports the messages and alarms in its store. A shared store is read by the first of
+--- the nodes that share a supervisor, or else by the first node of the cluster.
+local function reports_store()
   if not store.is_open() or store.current_error() then return false end
   if not store.shared() then return true end
   local registrations = shared_view.registrations()
@@ -221,8 +211,19 @@ local function reports_queue()
   return true
 end
 
-local function queue_families(add)
-  local totals = reports_queue() and messages.totals(QUEUE_MS)
+local function failing_families(add, totals)
+  local starts, samples = shared_view.failing(), {}
+  if totals then samples[1] = { totals.failing, "kind", "alarm" } end
+  if starts then samples[#samples + 1] = { #starts, "kind", "start" } end
+  local help = "Alarms in the store, and starts of children on this node, that keep failing."
+  add("dozor_failing", "gauge", help, samples)
+  if not totals then return end
+  local overdue_ms = totals.overdue[1] and core.wall_ms() - totals.overdue[1].at or 0
+  help = "Time since the oldest overdue alarm was due; 0 unless an alarm is 10 s late."
+  add("dozor_alarm_overdue_seconds", "gauge", help, { { overdue_ms / 1000 } })
+end
+
+local function queue_families(add, totals)
   if not totals then return end
   local help = "Durable messages that have not been handled; 100000 means at least that many."
   add("dozor_queue_messages", "gauge", help, { { totals.count } })
@@ -231,6 +232,16 @@ local function queue_families(add)
   local age_ms = totals.oldest and math.max(totals.oldest.age_ms, 0) or 0
   help = "Age of the oldest of the counted durable messages."
   add("dozor_queue_oldest_age_seconds", "gauge", help, { { age_ms / 1000 } })
+end
+
+local function server_families(add, servers)
+  local open, limits = {}, {}
+  for i, server in ipairs(servers) do
+    open[i] = { server.connections, "server", server.address }
+    limits[i] = { server.max_connections, "server", server.address }
+  end
+  add("dozor_server_connections", "gauge", "Open connections of a TCP or HTTP server.", open)
+  add("dozor_server_max_connections", "gauge", "The server's option max_connections.", limits)
 end
 
 local function behavior_families(add)
@@ -301,8 +312,10 @@ function M.text(node_id, plain)
   )
   add("dozor_messages_sent", "counter", "Messages sent to other nodes.", { { host.cluster.messages_out } })
   supervisor_families(add)
-  failing_family(add)
-  queue_families(add)
+  server_families(add, host.servers)
+  local reads_store = reports_store()
+  failing_families(add, reads_store and alarms.totals(STORE_MS))
+  queue_families(add, reads_store and messages.totals(STORE_MS))
   behavior_families(add)
   recorded_families(add)
   out[#out + 1] = "# EOF\n"
@@ -329,8 +342,12 @@ function M.missing()
   end
   local store_error = store.current_error()
   if store_error then return "the node cannot save state: " .. store_error end
-  local problem = shared_view.lease_problem(shared_view.lease())
+  local status = shared_view.status()
+  local problem = status and shared_view.lease_problem(shared_view.lease(status))
   if problem then return "the node " .. problem end
+  if status and status.scan_outage then
+    return "the node cannot scan the store: " .. status.scan_outage.cause
+  end
   local ended = node.missed_roots()[1]
   if ended then return ("supervisor %s is not running"):format(ended.path) end
   return is_starting(host) and "the script is still starting the service" or nil

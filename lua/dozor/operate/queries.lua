@@ -1,15 +1,19 @@
 --- queries.lua - the queries that commands run on each node (see nodes.lua). All results are plain data.
 
 local core = require "dozor.core"
+local alarms = require "dozor.operate.alarms"
 local child_path = require("dozor.runtime.path").join
 local coordinator = require "dozor.failover.coordinator"
+local escape = require("dozor.runtime.path").escape
 local find = require "dozor.operate.find"
 local last_id = require("dozor.runtime.path").last
+local losses = require "dozor.operate.losses"
 local messages = require "dozor.operate.messages"
 local nodes = require "dozor.operate.nodes"
 local process = require "dozor.process"
 local records = require "dozor.operate.records"
 local request = require "dozor.runtime.request"
+local settings = require "dozor.runtime.settings"
 local shared_view = require "dozor.operate.shared_view"
 local supervisor = require "dozor.supervisor"
 local timeline = require "dozor.operate.timeline"
@@ -226,26 +230,29 @@ local function moved_from(node, since)
   return unpack(found)
 end
 
---- Lists the nodes that this node lost in the last day and that have not returned. A node that left the
---- cluster gracefully is not listed.
+local function is_forgotten(event) return settings.get("forgotten " .. event.node_id) == event.timestamp end
+
+--- Lists the nodes that this node lost in the last day, and that have neither returned nor been forgotten.
 local function lost_nodes()
-  local lost, list = {}, {}
-  for _, event in ipairs(history({ "node_up", "node_down" }, core.wall_ms() - DAY_MS)) do
-    local is_loss = event.type == "node_down" and event.reason ~= "goodbye"
-    lost[event.node_id] = is_loss and event or nil
-  end
-  for node, event in pairs(lost) do
-    local count, took, more = moved_from(node, event.timestamp)
-    list[#list + 1] = {
-      node = node,
-      at = event.timestamp,
-      reason = event.reason,
-      moved = count,
-      moved_ms = took,
-      more = more,
-    }
+  local list = losses.find(history({ "node_up", "node_down" }, core.wall_ms() - DAY_MS), is_forgotten)
+  for _, loss in ipairs(list) do
+    loss.moved, loss.moved_ms, loss.more = moved_from(loss.node, loss.at)
   end
   return list
+end
+
+--- Makes this node forget the losses of the nodes with this name or id, and returns their ids.
+---@param word string
+---@return string[]
+function M.forget_node(word)
+  local ids = {}
+  for _, loss in ipairs(lost_nodes()) do
+    if loss.node == word or loss.node:match "^[^@]*" == word then
+      settings.set("forgotten " .. loss.node, loss.at)
+      ids[#ids + 1] = loss.node
+    end
+  end
+  return ids
 end
 
 --- Lists this node's root supervisors that have exited and have not been started again on any node.
@@ -288,10 +295,56 @@ local function store_error()
   return ok and err or nil
 end
 
---- Whether this node must read the totals of its durable messages, because no other node does.
-local function reads_queue(reader)
+local MAX_STOPPED = 10000 -- for one supervisor
+
+--- Returns which of these root supervisors this node runs, and the paths at or below them that are stopped.
+---@param roots table<string, boolean>
+---@return { running: table<string, boolean>, stopped: table<string, boolean> }
+function M.root_states(roots)
+  local running, stopped = {}, {}
+  for name, registration in pairs(shared_view.registrations()) do
+    local root = escape(name)
+    running[root] = roots[root]
+    if roots[root] and registration.kind == "tree" then
+      stopped[root] = (records.read(root) or {}).mark == "stopped" or nil
+    end
+  end
+  each_supervisor(core.now() + QUERY_MS, function(stats, pid)
+    local root = stats.path:match "^[^/]*"
+    running[root] = roots[root]
+    if not roots[root] or not stats.children_by_status.stopped then return end
+    for _, child in ipairs(supervisor.children(pid, { status = "stopped", limit = MAX_STOPPED })) do
+      stopped[child_path(stats.path, child.id)] = true
+    end
+  end)
+  for _, root in ipairs(ended_roots()) do
+    local is_by_hand = type(root.reason) == "table" and root.reason.by_hand
+    if roots[root.path] and is_by_hand then stopped[root.path] = true end
+  end
+  return { running = running, stopped = stopped }
+end
+
+--- Whether this node must read the totals of its store, because no other node does.
+local function reads_totals(reader)
   local store = require "dozor.store.client"
   return store.is_open() and (not store.shared() or not reader or reader == core.node())
+end
+
+--- Adds the parts of a summary that need the store. They are read concurrently, so that a slow one does not
+--- use up the time of the others.
+local function add_stored(found, reader, timeout_ms)
+  local parts = { function() found.shared = shared_view.report(found.store) end }
+  local has_totals = not found.store and reads_totals(reader)
+  if has_totals then
+    parts[2] = function()
+      found.alarms, found.read_error = alarms.totals(timeout_ms)
+    end
+    parts[3] = function() found.queue = messages.totals(timeout_ms) end
+  end
+  for _, result in ipairs(nodes.at_once(parts, function(read) read() end, "infinity")) do
+    if not result.ok then error(result.value, 0) end
+  end
+  if has_totals and not (found.alarms and found.queue) then found.complete = false end
 end
 
 --- Returns this node's totals and problems for `dozor status`. `notable` lists the supervisors that have
@@ -310,6 +363,8 @@ function M.summary(args)
     running = 0,
     stopped = 0,
     by_node = {},
+    expect_nodes = host.expect_nodes,
+    servers = host.servers,
     awaits_seeds = host.cluster.awaits_seeds,
     notable = {},
   }
@@ -343,11 +398,7 @@ function M.summary(args)
   found.lost = lost_nodes()
   found.ended = recent_ends()
   found.store = store_error()
-  found.shared = shared_view.report(found.store)
-  if not found.store and reads_queue(args and args.reader) then
-    found.queue = messages.totals(math.max(deadline - core.now(), 1))
-    found.complete = found.complete and found.queue ~= nil
-  end
+  add_stored(found, args and args.reader, math.max(deadline - core.now(), 1))
   found.store_since = found.store and last_event("store_unavailable").timestamp
   found.worker_lost = host.workers_lost > 0 and last_event "worker_stuck" or nil
   found.long_turns = {}
@@ -519,7 +570,7 @@ function M.changed_modules(name)
   local kind, _, own = core.behavior_find(name)
   local uv, paths = require "dozor.uv", {}
   own = kind == "file" and uv.fs_realpath(own)
-  for _, path in ipairs(require("dozor.runtime.settings").changed_modules()) do
+  for _, path in ipairs(settings.changed_modules()) do
     if uv.fs_realpath(path) ~= own then paths[#paths + 1] = path end
   end
   return paths
@@ -529,17 +580,17 @@ end
 ---@param name string
 function M.load_behavior(name)
   local ok, result = pcall(require("dozor.runtime.behaviors").reload, name)
-  local before = require("dozor.runtime.settings").outdated(name)
+  local before = settings.outdated(name)
   return ok and { changed = before ~= nil, before = before } or { error = tostring(result) }
 end
 
-M.settle_behavior = require("dozor.runtime.settings").settle
+M.settle_behavior = settings.settle
 
 --- Undoes load_behavior, so that children use the previous code when they next restart.
 ---@param args { name: string, source: string }
 function M.restore_behavior(args)
   core.behavior_replace(args.name, args.source)
-  require("dozor.runtime.settings").renew(args.name, args.source)
+  settings.renew(args.name, args.source)
 end
 
 M.supervisors = supervisor.list

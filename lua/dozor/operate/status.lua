@@ -4,6 +4,7 @@ local core = require "dozor.core"
 local child_path = require("dozor.runtime.path").join
 local messages = require "dozor.operate.messages"
 local nodes = require "dozor.operate.nodes"
+local refuse = require("dozor.operate.serve").refuse
 local shared_view = require "dozor.operate.shared_view"
 local text = require "dozor.operate.text"
 local util = require "dozor.runtime.util"
@@ -16,11 +17,13 @@ local EXIT_CODES = { fine = 0, degraded = 1, down = 2 }
 
 --- The weights by which findings are sorted. A finding below DEGRADED does not make the cluster degraded.
 local NODE_SILENT, GAVE_UP, PENDING, RESTARTING, WORKER_LOST = 100, 90, 80, 70, 60
-local NO_LEASE, FAILING, WORKER_BLOCKED = 85, 75, 65
+local NO_LEASE, NO_SCAN, FAILING, WORKER_BLOCKED = 85, 82, 75, 65
 local MAILBOX_FULL, NEAR_LIMIT, DEGRADED, DRAINING, STOPPED = 55, 50, 40, 20, 10
-local UNDELIVERED = 45 -- lower than all others that degrade, because it never means that the cluster is down
+--- These are lower than all others that degrade, because they never mean that the cluster is down.
+local SERVER_FULL, UNDELIVERED = 47, 45
 
-local LATE_MS = 60000 -- a durable message that has waited for this long degrades the cluster
+local LATE_MS = 60000 -- a durable message or an alarm that has waited for this long degrades the cluster
+local ALARMS = 10 -- how many failing alarms are named
 local RECEIVERS = 5 -- how many receivers of failing messages are named
 local MANY, TOO_MANY = 10000, 100000 -- mailbox lengths that are reported, and that degrade the cluster
 
@@ -93,6 +96,22 @@ local function check_workers(add, node, found)
   add(WORKER_LOST, node, what, nil, lost.timestamp)
 end
 
+local function check_servers(add, node, servers)
+  for _, server in ipairs(servers) do
+    local is_full = server.connections >= server.max_connections
+    local cause = is_full and "max_connections has been reached" or server.accept_error
+    if cause then
+      local open = text.plural(server.connections, "connection is", "connections are")
+      local what = ("the server on %s accepts no connections: %s; %s open"):format(
+        server.address,
+        cause,
+        open
+      )
+      add(SERVER_FULL, node, what)
+    end
+  end
+end
+
 ---@param totals dozor.operate.QueueTotals
 local function check_queue(add, totals)
   local is_named, named, now = {}, 0, core.wall_ms()
@@ -126,12 +145,51 @@ local function check_snapshot(add, snapshot)
   add(DRAINING, "store", form:format(snapshot.pid, who, age))
 end
 
---- Returns the totals of the durable messages in each store. Several nodes may have read a shared one.
----@return dozor.operate.QueueTotals[]
-local function queues_of(replies)
+---@param alarm dozor.operate.FailingAlarm
+local function failing_text(alarm)
+  if not alarm.name then return text.plural(alarm.count, "alarm is", "alarms are") .. " failing" end
+  local cause = alarm.cause and ": " .. text.line(alarm.cause, 100) or ""
+  return ("alarm %s has failed %s%s"):format(text.name(alarm.name), text.plural(alarm.count, "time"), cause)
+end
+
+--- An alarm whose supervisor is running may be part of a backlog, or have a slow handler, so it gets as much
+--- time as a message.
+---@param overdue dozor.operate.Overdue
+local function check_overdue(add, overdue, is_partial)
+  local late_ms = core.wall_ms() - overdue.at
+  if late_ms < LATE_MS and not overdue.is_orphaned then return end
+  local what = ("an alarm is %s overdue"):format(text.duration(late_ms))
+  if overdue.is_orphaned then what = what .. ": no node runs its supervisor" end
+  if overdue.count > 1 then
+    local count = (is_partial and "at least " or "") .. text.number(overdue.count)
+    what = ("%s; %s children have overdue alarms"):format(what, count)
+  end
+  add(UNDELIVERED, overdue.path, what, hint_about("state show", overdue.path), overdue.at)
+end
+
+---@param totals dozor.operate.AlarmTotals
+local function check_alarms(add, totals)
+  local unnamed, examples = totals.failing, util.first(totals.examples, ALARMS)
+  for _, alarm in ipairs(examples) do
+    add(FAILING, alarm.path, failing_text(alarm), hint_about("why", alarm.path), alarm.since)
+    unnamed = unnamed - (alarm.name and 1 or alarm.count)
+  end
+  if examples[1] and unnamed > 0 then
+    local bound = totals.failing >= MAX_COUNTED and "at least " or ""
+    add(FAILING, "alarms", bound .. text.plural(unnamed, "more alarm is", "more alarms are") .. " failing")
+  end
+  for _, overdue in ipairs(totals.overdue) do
+    check_overdue(add, overdue, totals.is_partial)
+  end
+end
+
+--- Returns the totals of each store. Several nodes may have read a shared one.
+---@param field "queue"|"alarms"
+---@return table[]
+local function totals_of(replies, field)
   local list, has_shared = {}, false
   for _, reply in ipairs(replies) do
-    local totals = reply.value.queue
+    local totals = reply.value[field]
     if totals and not (totals.is_shared and has_shared) then
       list[#list + 1] = totals
       has_shared = has_shared or totals.is_shared
@@ -146,9 +204,18 @@ local function check_node(add, node, found)
     add(PENDING, node, "has not joined the cluster: no seed node has been reached", "dozor logs")
   end
   check_workers(add, node, found)
+  check_servers(add, node, found.servers)
   if found.store then
     local what = "cannot save state: " .. text.line(found.store, 80)
     add(GAVE_UP, node, what, "dozor logs store_unavailable", found.store_since)
+  end
+  local outage = not found.store and found.shared.scan_outage
+  if outage then
+    local what = "cannot scan the store for alarms and messages: " .. text.line(outage.cause, 160)
+    add(NO_SCAN, node, what, "dozor logs scan", outage.since)
+  elseif found.read_error then
+    local what = "cannot check alarms and messages: " .. text.line(text.reason(found.read_error), 160)
+    add(UNDELIVERED, node, what)
   end
   local problem = shared_view.lease_problem(found.shared.lease)
   if problem then add(NO_LEASE, node, text.line(problem, 120), "dozor logs lease") end
@@ -160,12 +227,27 @@ local function check_node(add, node, found)
 end
 
 local function check_lost(add, lost)
-  local what = "lost at " .. text.clock(lost.at)
+  local what = (lost.reason == "failed" and "exited with an error at " or "lost at ") .. text.clock(lost.at)
   if lost.moved > 0 then
     local count = (lost.more and "at least " or "") .. text.plural(lost.moved, "child", "children")
     what = ("%s; %s moved in %s"):format(what, count, text.duration(lost.moved_ms))
   end
-  add(NODE_SILENT, text.short(lost.node), what, nil, lost.at)
+  local name = text.short(lost.node)
+  add(NODE_SILENT, name, what, "dozor nodes forget " .. text.quoted(name), lost.at)
+end
+
+local function count_members()
+  local count = 0
+  for _, node in ipairs(require("dozor.cluster").nodes()) do
+    if node.status ~= "suspect" then count = count + 1 end
+  end
+  return count
+end
+
+local function check_count(add, expected)
+  local count = count_members()
+  if count >= expected then return end
+  add(NODE_SILENT, "cluster", ("has %d of the %d expected nodes"):format(count, expected), "dozor nodes")
 end
 
 local function last_heartbeat(id)
@@ -189,8 +271,17 @@ local function check_unresponsive(add, seen)
   return name
 end
 
+--- Returns the largest `expect_nodes` of the nodes that have replied, or 0 if none has that option.
+local function expected_nodes(replies)
+  local expected = 0
+  for _, reply in ipairs(replies) do
+    expected = math.max(expected, reply.value.expect_nodes)
+  end
+  return expected
+end
+
 --- Merges the replies into one entry per lost node, with the total number of children that moved off it.
-function M.losses(replies)
+local function merge_losses(replies)
   local by_node, list = {}, {}
   for _, lost in ipairs(nodes.concat_replies(replies, "lost")) do
     local known = by_node[lost.node]
@@ -199,10 +290,22 @@ function M.losses(replies)
       known.moved_ms = math.max(known.moved_ms, lost.moved_ms)
       known.at = math.min(known.at, lost.at)
       known.more = known.more or lost.more
+      known.is_replaced = known.is_replaced and lost.is_replaced
     else
       by_node[lost.node] = util.merge({}, lost) -- a copy, because the same replies are summed again later
       list[#list + 1] = by_node[lost.node]
     end
+  end
+  return list
+end
+
+--- Returns the lost nodes that the cluster lacks. There are none if it has the expected number of nodes.
+---@return dozor.operate.Loss[]
+function M.losses(replies)
+  local expected, list = expected_nodes(replies), {}
+  if expected > 0 and count_members() >= expected then return list end
+  for _, lost in ipairs(merge_losses(replies)) do
+    if not lost.is_replaced then list[#list + 1] = lost end
   end
   return list
 end
@@ -266,9 +369,8 @@ end
 
 ---@param failure dozor.failover.Failure
 local function check_failing(add, failure)
-  local what = failure.alarm and "alarm " .. text.name(failure.alarm) or "its start"
   local cause = failure.cause ~= nil and ": " .. text.line(text.cause(failure.cause), 80) or ""
-  local line = ("%s has failed %s%s"):format(what, text.plural(failure.count, "time"), cause)
+  local line = ("its start has failed %s%s"):format(text.plural(failure.count, "time"), cause)
   add(FAILING, failure.path, line, hint_about("why", failure.path), failure.since)
 end
 
@@ -325,6 +427,7 @@ local function collect(replies, silent, unresponsive, notable, all_shared)
   for _, lost in ipairs(M.losses(replies)) do
     if not seen[lost.node] then check_lost(add, lost) end
   end
+  check_count(add, expected_nodes(replies))
   check_ended(add, replies)
   for _, reply in ipairs(replies) do
     check_node(add, text.short(reply.node), reply.value)
@@ -341,9 +444,12 @@ local function collect(replies, silent, unresponsive, notable, all_shared)
     if all.first_missing then is_reported[all.first_missing.path] = true end
   end
   for _, failure in ipairs(shared_view.merge_failing(replies)) do
-    if failure.alarm or not is_reported[failure.path] then check_failing(add, failure) end
+    if not is_reported[failure.path] then check_failing(add, failure) end
   end
-  for _, totals in ipairs(queues_of(replies)) do
+  for _, totals in ipairs(totals_of(replies, "alarms")) do
+    check_alarms(add, totals)
+  end
+  for _, totals in ipairs(totals_of(replies, "queue")) do
     check_queue(add, totals)
     if totals.old_snapshot then check_snapshot(add, totals.old_snapshot) end
   end
@@ -377,7 +483,7 @@ end
 --- Adds up the durable messages of all stores. Returns nil if no store has been read.
 local function add_up_queues(replies)
   local sum
-  for _, totals in ipairs(queues_of(replies)) do
+  for _, totals in ipairs(totals_of(replies, "queue")) do
     sum = sum or { count = 0, failing = 0, oldest_ms = 0, is_partial = false }
     sum.count = sum.count + totals.count
     sum.failing = sum.failing + totals.failing
@@ -416,6 +522,7 @@ local function add_up(replies, silent, unresponsive)
       known[name] = true
     end
   end
+  if count_members() < expected_nodes(replies) then sum.nodes = math.max(expected_nodes(replies), sum.up) end
   for _, reply in ipairs(replies) do
     for _, key in ipairs { "children", "running", "stopped", "processes" } do
       sum[key] = sum[key] + reply.value[key]
@@ -457,7 +564,7 @@ end
 
 local function overall_state(sum, worst)
   if not worst or worst.weight < DEGRADED then return "fine" end
-  if worst.weight == UNDELIVERED then return "degraded" end
+  if worst.weight <= SERVER_FULL then return "degraded" end
   if sum.running == 0 and (sum.children > 0 or worst.weight == GAVE_UP) then return "down" end
   return "degraded"
 end
@@ -482,9 +589,22 @@ function M.summarize(replies, silent, unresponsive)
   return sum, notable
 end
 
+--- Returns the value of --expect-nodes, or nil.
+local function expected_by(client)
+  local value = client.options["expect-nodes"]
+  if not value then return nil end
+  local count = tonumber(value)
+  if util.is_integer(count, 1, 4096) then return count end
+  return refuse("--expect-nodes must be an integer from 1 to 4096, not '%s'", value)
+end
+
 ---@param client dozor.operate.Client
 function M.status(client)
+  local expected = expected_by(client)
   local replies, silent = nodes.query("summary", { reader = messages.reader() }, client.options.node)
+  for _, reply in ipairs(replies) do
+    reply.value.expect_nodes = expected or reply.value.expect_nodes
+  end
   local sum = M.summarize(replies, silent, client.silent)
   local findings = sum.findings
   if client.options.json then

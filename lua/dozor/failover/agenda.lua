@@ -31,6 +31,7 @@ local now = core.now
 ---@field has_failed boolean the turn of an alarm or a durable message has ended the process
 ---@field has_mail boolean
 ---@field has_work boolean other alarms or messages are due
+---@field is_forgetting? boolean
 
 local function has_due_alarm(owner) return (owner.alarm_at or NEVER) <= core.wall_ms() end
 
@@ -152,10 +153,11 @@ function M.on_exit(owner, reason, can_save)
   if resume_timer then core.cancel_timer(resume_timer) end
   alarms.on_exit(owner, reason, can_save)
   if can_save then inbox.on_exit(owner, reason) end
-  if not owner.key or not (has_failed or owner.is_forgetting and has_work(owner)) then return end
+  if not owner.key or not (has_failed or owner.is_forgetting) then return end
   local report = { key = owner.key, has_failed = has_failed, has_mail = core.has_mail() }
   report.has_work = has_work(owner)
-  process.cast(coordinator.NAME, { "work_interrupted", report })
+  report.is_forgetting = owner.is_forgetting
+  process.cast(coordinator.NAME, { "owner_exits", report })
 end
 
 return M

@@ -14,7 +14,11 @@ local MAX_CAUSES, MAX_CAUSE_BYTES = 20, 500 -- for one record
 ---@param cause any
 function M.note(alarm, cause)
   alarm.is_unfinished = nil
-  if cause ~= nil then alarm.cause = errors.reason_text(cause):sub(1, MAX_CAUSE_BYTES) end
+  if cause == nil then return end
+  local text = errors.reason_text(cause)
+  local code = type(cause) == "table" and cause.message and cause.code
+  if code and code ~= "error" then text = ("%s: %s"):format(code, text) end
+  alarm.cause = text:sub(1, MAX_CAUSE_BYTES)
 end
 
 --- Returns how many attempts are known to have failed. An attempt that kills its host is counted when the

@@ -151,11 +151,11 @@ end
 immediate.watch_owner = process_claims.watch
 immediate.watch_supervisor = registrations.watch
 
---- Handles the report of an owner that exits with alarms or durable messages on its agenda.
+--- Handles the report of an owner that exits after a failed alarm or message, or after `dozor.forget`.
 ---@param report dozor.failover.ExitReport
-function immediate.work_interrupted(report)
+function immediate.owner_exits(report)
   if report.has_failed then pauses.note_failure(report.key, report.has_mail) end
-  if report.has_work then units.note_work(report.key) end
+  units.note_exit(report)
 end
 
 ---@class dozor.failover.Grant: dozor.failover.ClaimedRecord a claimed record, as it is given to its process

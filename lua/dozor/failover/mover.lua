@@ -151,11 +151,16 @@ local function stop_for_move(unit) return units.stop(unit, not unit.id and MOVED
 
 --- Stops the unit, and lets the other node claim the record with its current token. The record is not free
 --- in between, so no third node starts the unit. If the other node fails, the record is released and any node
---- may take it. Ends the job. Raises if the unit does not run afterwards.
+--- may take it. Ends the job. Raises if the unit does not run afterwards, unless it has just forgotten its
+--- state. Such a child is left asleep, because its `init` might save a new record.
 ---@return dozor.failover.Outcome
 local function transfer(unit, request, node)
   request.token = stop_for_move(unit)
   request.was_released = unit.reason == "shutdown"
+  if unit.is_forgotten and request.cause ~= "restart_child" then
+    claims.release(unit)
+    return { kind = "absent" }
+  end
   local peer = peers.get(node)
   local ok, outcome
   if peer then
@@ -208,6 +213,7 @@ local function move_unit(unit, options)
   if readiness == "busy" then return "busy" end
   local ok, outcome = pcall(transfer, unit, request, node) ---@type boolean, table
   if not ok then return "failed", nil, outcome end
+  if outcome.kind == "absent" then return end
   local to = core.node_of(outcome.pid)
   if to == core.node() then return "no_node", nil, { cause = "placed on the same node again" } end
   return "moved", to

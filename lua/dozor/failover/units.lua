@@ -35,6 +35,7 @@ local me = peers.me
 ---@field is_durable? boolean
 ---@field has_before_move? boolean
 ---@field has_work? boolean the last process has left alarms or messages that are due
+---@field is_forgotten? boolean the last process has called `dozor.forget`, and the unit is on demand
 ---@field idle_ms? number the idle timeout that the process was given
 ---@field used_at? number a time at which an on-demand unit is known to have been used; see eviction.lua
 ---@field outcome? dozor.failover.Outcome why the start has failed, for all requests that waited for it
@@ -202,6 +203,7 @@ function M.grant(request)
   unit.is_durable = request[2].is_durable
   if request[2].has_before_move then unit.has_before_move = true end
   unit.has_work = nil
+  unit.is_forgotten = nil
   unit.idle_ms = nil
   if unit.mode == "on_demand" then unit.idle_ms = unit.registration.idle_timeout or math.huge end
   local grant = record --[[@as dozor.failover.Grant]]
@@ -231,11 +233,13 @@ local function has_finished(unit)
   return M.is_registered(unit) and not unit.registration.is_stopping
 end
 
---- Records that a unit's process is exiting although some of its alarms or messages are due.
----@param key string
-function M.note_work(key)
-  local unit = get(key)
-  if unit and unit.mode ~= "temporary" then unit.has_work = true end
+--- Takes the report of a unit's process that is exiting.
+---@param report dozor.failover.ExitReport
+function M.note_exit(report)
+  local unit = get(report.key)
+  if not unit or unit.mode == "temporary" then return end
+  unit.has_work = report.has_work
+  if report.is_forgetting and unit.mode == "on_demand" then unit.is_forgotten = true end
 end
 
 --- The job that follows an exit which no other job has asked for, for example when the child goes to sleep.

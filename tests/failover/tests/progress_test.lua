@@ -144,6 +144,19 @@ test("a hint that arrives after its message has been handled does not bring back
   test.equal({ dozor.count "desks", store.call("read", "desks/billed") }, { 0, false })
 end)
 
+test("a move does not bring back a child that forgets itself meanwhile", function()
+  test.start_node()
+  S.ensure { name = "boxes", child_template = { behavior = "inbox", node_selector = "local_first" } }
+  test.eventually(function() return #require("dozor.failover.peers").nodes_with "boxes" == 2 end)
+  local box, coordinator = dozor.address("boxes", "a"), require "dozor.failover.coordinator"
+  dozor.call(box, { { "note", 1 } })
+  dozor.cast(box, { name = "last", { "sleep", 100 }, { "forget" } })
+  dozor.sleep(10)
+  local moves = coordinator.call("drain", true)
+  coordinator.call("drain", false)
+  test.equal({ moves, dozor.whereis(box) }, { {} })
+end)
+
 test("a call that arrives together with a stale hint starts the child", function()
   desks()
   require("dozor.failover.router").hint { desk "billed" }

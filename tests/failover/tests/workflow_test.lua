@@ -411,8 +411,7 @@ test("a replay that does not match its history runs no step", function()
     script = changed
     dozor.call(order(), { signal = "go" })
     dozor.sleep(3700000)
-    local is_mismatch = reported().cause:find "without the saved step" or reported().cause:find "^the step '%a+' was saved"
-    test.equal({ is_mismatch ~= nil, effects, get().workflow.step }, { true, 1, "go" })
+    test.equal({ reported().cause:match "^[%w_]+", effects, get().workflow.step }, { "history_mismatch", 1, "go" })
   end
   script = original
   test.equal(ended(nil, 3700000).workflow.status, "done")
@@ -447,9 +446,9 @@ for what, fn in pairs {
     start(fn)
     local message = test.eventually(function()
       local _, err = pcall(await)
-      return err.reason and err.reason.message or (reported() or {}).cause or dozor.sleep(100)
+      return err.reason and err.reason.code .. ": " .. err.reason.message or (reported() or {}).cause or dozor.sleep(100)
     end)
-    test.equal(message:find(what, 1, true) ~= nil, true)
+    test.equal({ message:match "^[%w_]+", message:find(what, 1, true) ~= nil }, { "not_deterministic", true })
   end)
 end
 

@@ -8,6 +8,7 @@ local check = require "dozor.check"
 local commit = require "dozor.failover.commit"
 local cron = require "dozor.runtime.cron"
 local errors = require "dozor.runtime.errors"
+local inbox = require "dozor.failover.inbox"
 local log = require "dozor.log"
 local parking = require "dozor.failover.parking"
 local util = require "dozor.runtime.util"
@@ -296,6 +297,7 @@ function M.set(owner, name, alarm)
   owner.alarms[name] = alarm
   owner.has_new_alarms = true
   owner.has_added_alarm = true
+  inbox.note_alarm(owner, alarm.at)
   if alarm.tries then alarm.since = failing_since(owner, name, old) end
   if owner.is_loaded then M.wake_within(owner, delay_until(alarm.at)) end
 end

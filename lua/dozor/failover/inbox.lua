@@ -185,6 +185,14 @@ function M.may_have_unread(owner, time, is_strict)
   return inbox.read_at < time and (is_strict or inbox.has_hint == true)
 end
 
+--- Notes a new alarm. If its time has passed, it is due only now, so an earlier read does not count for it.
+---@param owner dozor.failover.Owner
+---@param at number
+function M.note_alarm(owner, at)
+  local inbox = owner.inbox
+  if inbox and at <= inbox.read_at then inbox.read_at = -NEVER end
+end
+
 --- Returns when the page's earliest retry became due, or infinity if it has none.
 ---@param owner dozor.failover.Owner
 ---@return number

@@ -179,6 +179,17 @@ test("a supervisor at max_children delays no alarm of another supervisor", funct
   test.eventually(function() return counts.render == 60 end, 120000)
 end)
 
+test("an alarm that is set for a past time gets a read of its own", function()
+  desks()
+  dozor.call(desk(), { sends = { { ms = 100 }, { ms = 100, alarms = { late = { name = "alarm", ms = 1000, delay_ms = -1000 } } } } })
+  dozor.sleep(50)
+  local backdated = { "enqueue", "desks/a", "id", require("dozor.core").pack { name = "message" }, "id", dozor.wall_ms() - 5000 }
+  store.run(backdated) -- like a message from a transaction that has been open for a while
+  test.eventually(function() return counts.alarm end)
+  test.equal(counts.message, 1)
+  dozor.sleep(1000)
+end)
+
 test("an alarm costs one read of the messages, and none if it has woken its child", function()
   desks { idle_timeout = 5000 }
   local call, reads = store.call, 0

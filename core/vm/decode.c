@@ -67,6 +67,7 @@ static tvalue map(struct decoder *d, uint32_t count, int depth)
         TValue *slot = tvisstr(&key) ? lj_tab_setstr(d->L, t, strV(&key)) : lj_tab_set(d->L, t, &key);
         slot->u64 = v;
     }
+    t->nomm = 0; /* a new table is marked as having no metamethods, and lj_tab_setstr keeps that mark */
     return tvalue_of_table(t);
 }
 

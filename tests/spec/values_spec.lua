@@ -200,6 +200,10 @@ describe("an encoded message", function()
     equal(through_mailbox(shared).x, nil)
   end)
 
+  it("can be used as a metatable", function()
+    equal(setmetatable({}, through_mailbox { __index = { x = 2 } }).x, 2)
+  end)
+
   it("keeps pids, refs, and strings that resemble them", function()
     local me = dozor.self()
     local ref = dozor.monitor(me)

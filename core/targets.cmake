@@ -5,8 +5,9 @@ foreach(layer IN LISTS layers)
   list(APPEND objects $<TARGET_OBJECTS:dz_${layer}>)
 endforeach()
 
-# Adds the include folders and external libraries that all three need.
+# Adds the include folders, the external libraries and the check of LuaJIT that all three need.
 function(dz_whole target)
+  add_dependencies(${target} luajit_checked)
   target_include_directories(${target} PUBLIC $<BUILD_INTERFACE:${PROJECT_SOURCE_DIR}/core/include>
     $<INSTALL_INTERFACE:${CMAKE_INSTALL_INCLUDEDIR}>)
   target_include_directories(${target} PRIVATE ${PROJECT_SOURCE_DIR}/core)

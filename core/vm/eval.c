@@ -28,7 +28,8 @@ struct reader {
     struct sched sched;
     struct sched_hooks hooks;
     struct vm_shared shared;
-    char dir[PATH_MAX]; /* used as the script's directory */
+    char dir[PATH_MAX];     /* used as the script's directory */
+    lua_CFunction function; /* runs in the Lua state, with this struct as its argument */
     const char *path;
     const char *text;
     size_t len;
@@ -121,7 +122,7 @@ static int run(struct reader *r)
     err = sched_start(&r->sched);
     if (!err) {
         lua_State *L = vm_main(sched_worker(&r->sched, 1)->thread.vm);
-        int status = lua_cpcall(L, read_value, r);
+        int status = lua_cpcall(L, r->function, r);
         err = status ? store_error(r, L, status) : OK;
         sched_stop(&r->sched);
     }
@@ -157,13 +158,14 @@ static int add_behaviors(struct reader *r)
     return err ? err : behaviors_add_dir(&r->behaviors, "behaviors");
 }
 
-static int evaluate(const char *path, const char *text, size_t len, enum eval_kind *kind, struct buf *out,
-                    struct buf *message)
+static int evaluate(lua_CFunction function, const char *path, const char *text, size_t len,
+                    enum eval_kind *kind, struct buf *out, struct buf *message)
 {
     struct reader *r = mem_zalloc(1, sizeof *r);
     if (!r)
         return ERR_NOMEM;
     find_project(path, r->dir);
+    r->function = function;
     r->path = path;
     r->text = text;
     r->len = len;
@@ -196,7 +198,12 @@ static int evaluate(const char *path, const char *text, size_t len, enum eval_ki
 
 int eval_text(const char *code, size_t len, struct buf *out, struct buf *message)
 {
-    return evaluate(NULL, code, len, NULL, out, message);
+    return evaluate(read_value, NULL, code, len, NULL, out, message);
+}
+
+int eval_function(lua_CFunction function, struct buf *message)
+{
+    return evaluate(function, NULL, NULL, 0, NULL, NULL, message);
 }
 
 static int read_file(const char *path, struct buf *text)
@@ -220,7 +227,7 @@ int eval_file(const char *path, enum eval_kind *kind, struct buf *out, struct bu
     if (err)
         buf_printf(message, "%s: cannot read the file", path);
     else
-        err = evaluate(path, (const char *)text.data, text.len, kind, out, message);
+        err = evaluate(read_value, path, (const char *)text.data, text.len, kind, out, message);
     buf_fini(&text);
     return err;
 }

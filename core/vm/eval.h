@@ -26,6 +26,10 @@ enum eval_kind {
 /* Evaluates an expression, or a chunk that returns a value. Never returns ERR_IO. */
 int eval_text(const char *code, size_t len, struct buf *out, struct buf *message);
 
+struct lua_State;
+/* Calls a C function in such a Lua state. Fails if the function raises an error. */
+int eval_function(int (*function)(struct lua_State *L), struct buf *message);
+
 int eval_file(const char *path, enum eval_kind *kind, struct buf *out, struct buf *message);
 
 /* Runs the function `main` of an embedded module with these string arguments. *code receives the function's

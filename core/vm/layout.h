@@ -2,7 +2,8 @@
  * that dozor links against.
  * Owns:    nothing.
  * Threads: the thread of the Lua state only.
- * Fails:   never. */
+ * Fails:   never.
+ * LuaJIT does not promise to keep its internals. Add a check to assumptions.lua for each new use of them. */
 #ifndef VM_LAYOUT_H
 #define VM_LAYOUT_H
 

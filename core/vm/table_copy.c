@@ -57,6 +57,7 @@ static GCtab *copy(struct copying *c, const GCtab *t, int depth)
             return NULL;
     for (uint32_t i = 0; i < nodes; i++) {
         Node *n = &noderef(duplicate->node)[i];
+        n->val = tab_nodes(t)[i].val; /* since March 2025, lj_tab_dup replaces a table here with nil */
         if (tvalue_type(n->val.u64) != T_NIL && (!is_key(n->key.u64) || !copy_value(c, &n->val, depth)))
             return NULL;
     }

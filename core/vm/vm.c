@@ -162,7 +162,8 @@ static void make_error_meta(lua_State *L, struct vm *vm)
 
 /* The allocator's context while a Lua state is being created under the simulator. */
 struct seeding {
-    struct vm *vm;
+    lua_Alloc alloc;
+    void *ctx;
     uint64_t seed;
     lua_State *L; /* the first allocation, which is the state itself */
 };
@@ -173,7 +174,7 @@ struct seeding {
 static void *alloc_and_seed(void *ctx, void *p, size_t old_size, size_t new_size)
 {
     struct seeding *n = ctx;
-    void *block = vm_alloc(n->vm, p, old_size, new_size);
+    void *block = n->alloc(n->ctx, p, old_size, new_size);
     if (!n->L) {
         n->L = block;
         return block;
@@ -183,12 +184,12 @@ static void *alloc_and_seed(void *ctx, void *p, size_t old_size, size_t new_size
     return block;
 }
 
-static lua_State *new_simulated_state(struct vm *vm)
+lua_State *vm_new_seeded_state(lua_Alloc alloc, void *ctx, uint64_t seed)
 {
-    struct seeding seeding = {.vm = vm, .seed = env_random(vm->shared->rt->env)};
+    struct seeding seeding = {.alloc = alloc, .ctx = ctx, .seed = seed};
     lua_State *L = lua_newstate(alloc_and_seed, &seeding);
     if (L)
-        lua_setallocf(L, vm_alloc, vm);
+        lua_setallocf(L, alloc, ctx);
     return L;
 }
 
@@ -281,7 +282,8 @@ struct vm *vm_new(struct thread *t, struct vm_shared *shared)
     init_fields(vm, t, shared);
     memory_init(&vm->memory, interrupt_arm);
     if (pack_open(&vm->pack, &vm->blank, shared->simulation != NULL, pack_top_address()))
-        vm->L = shared->simulation ? new_simulated_state(vm) : lua_newstate(vm_alloc, vm);
+        vm->L = shared->simulation ? vm_new_seeded_state(vm_alloc, vm, env_random(shared->rt->env))
+                                   : lua_newstate(vm_alloc, vm);
     if (!vm->L) {
         pack_close(&vm->pack);
         slab_pool_fini(&vm->blank);

@@ -34,6 +34,9 @@ bool vm_idle(struct vm *vm);
 /* Returns the main coroutine of the Lua state, which is valid until the vm is freed. */
 lua_State *vm_main(struct vm *vm);
 
+/* Like lua_newstate, but `seed` determines the order in which `pairs` visits string keys. */
+lua_State *vm_new_seeded_state(lua_Alloc alloc, void *ctx, uint64_t seed);
+
 /* Puts dozor's modules first in package.loaders, so that no user file can shadow them. Works on any Lua
  * state. */
 void vm_add_searcher(lua_State *L);

@@ -157,8 +157,9 @@ local function check_declarations(files)
   end
 end
 
---- main.c contains only main(), and test_vm.c checks the output of the build tool embed.c.
-local UNTESTED = { ["cli/main"] = true, ["vm/embed"] = true }
+--- main.c contains only main(), and test_vm.c checks the output of the build tool embed.c. assumptions.c is
+--- itself a test, which every build runs.
+local UNTESTED = { ["cli/main"] = true, ["vm/embed"] = true, ["vm/assumptions"] = true }
 
 --- True if `word` occurs in the tests.cmake of a folder below tests/.
 local function is_registered(folder, word)

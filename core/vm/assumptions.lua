@@ -1,0 +1,203 @@
+-- assumptions.lua - what dozor assumes about LuaJIT beyond its documented API. Every build runs this file
+-- with the probes of assumptions.c, and fails if an assumption is false. No check depends on timing.
+
+local probe = ...
+local core = require "dozor.core"
+local ffi = require "ffi"
+
+local failures = {}
+
+--- Runs `check`, which raises an error if the assumption that `files` rely on is false.
+local function assume(files, assumption, check)
+  local ok, err = pcall(check)
+  if not ok then failures[#failures + 1] = ("false: %s (%s): %s"):format(assumption, files, tostring(err)) end
+end
+
+-- ------------------------------------------------------------------------------------------------- values --
+
+local function assert_same(got, expected, path)
+  if type(expected) == "table" and type(got) == "table" then
+    assert(not rawequal(got, expected), path .. " is shared with the original")
+    assert(getmetatable(got) == nil, path .. " has a metatable")
+    for _, keys in ipairs { expected, got } do
+      for key in pairs(keys) do
+        assert_same(got[key], rawget(expected, key), ("%s[%s]"):format(path, tostring(key)))
+      end
+    end
+  elseif type(got) ~= type(expected) or tostring(got) ~= tostring(expected) then
+    error(("%s is %s instead of %s"):format(path, tostring(got), tostring(expected)), 0)
+  end
+end
+
+--- Returns a table with every kind of key and plain value, in the array part and in the hash part.
+local function sample()
+  local zero = tonumber "0.0"
+  local scalars =
+    { true, false, 0, 1, -1, 2 ^ 31, 2 ^ 53, 0.5, -1 / (1 / zero), 1 / zero, zero / zero, "", "a\0b" }
+  local long, wide, emptied = {}, {}, { kept = { 1 }, removed = { 2 } }
+  for i = 1, 100 do
+    long[i] = { i }
+    wide["key " .. i] = { i }
+  end
+  emptied.removed = nil
+  return {
+    scalars,
+    { items = { "tea" } },
+    { [0] = { 0 }, [-1] = { -1 }, [0.5] = { 0.5 }, [1000] = { 1000 }, [true] = {}, [false] = false },
+    { 1, nil, { 3 } },
+    { literal = 1, computed = scalars, absent = scalars.absent }, -- built from a template with placeholders
+    long = long,
+    wide = wide,
+    emptied = emptied,
+    with_metatable = setmetatable({ a = { b = { c = {} } } }, { __index = scalars }),
+  }
+end
+
+for name, files in pairs { copy = "table_copy.c", recode = "layout.h, encode.c, decode.c" } do
+  local transfer = probe[name]
+
+  assume(files, "a table arrives with all its keys and values", function()
+    local original = sample()
+    local received = transfer(original)
+    collectgarbage()
+    assert_same(received, original, "table")
+  end)
+
+  assume(files, "a received table can grow, and can be a metatable", function()
+    local expected, received = sample().wide, transfer(sample().wide)
+    for i = 1, 300 do
+      expected[i .. "th"] = i
+      received[i .. "th"] = i
+    end
+    assert_same(received, expected, "table")
+    assert(setmetatable({}, transfer { __index = { found = true } }).found, "__index is ignored")
+  end)
+end
+
+assume("layout.h, decode.c", "64-bit integers are boxed as cdata", function()
+  local integers = { ffi.new("int64_t", -5), ffi.new("uint64_t", -1) }
+  assert_same(probe.recode(integers), integers, "table")
+  assert(not pcall(probe.recode, ffi.new "double[1]"), "other cdata is taken for an integer")
+end)
+
+assume(
+  "stack.h, pages.h",
+  "references are in the registry's array part",
+  function() assert(probe.through_registry(probe) == probe) end
+)
+
+assume(
+  "vm.c, state.h",
+  "lua_topointer returns the address of a table or a string",
+  function() assert(probe.is_at_pointer {} and probe.is_at_pointer "infinity") end
+)
+
+assume("coroutine.h", "setfenv(0) changes the field `env` of the coroutine", function()
+  local thread = coroutine.create(function() setfenv(0, {}) end)
+  assert(probe.has_globals(thread))
+  assert(coroutine.resume(thread))
+  assert(not probe.has_globals(thread))
+end)
+
+-- ------------------------------------------------------------------------------------------------- memory --
+
+assume(
+  "decode.c, table_copy.c",
+  "the internal constructors never run the garbage collector",
+  function() assert(not probe.constructors_collect()) end
+)
+
+assume("release.c", "all userdata are listed after the main coroutine, newest first", function()
+  local older = require("string.buffer").new()
+  local newer = newproxy()
+  assert_same({ probe.is_listed(newer, 1) }, { true, false }, "newer")
+  assert_same({ probe.is_listed(older, 2) }, { true, true }, "older")
+end)
+
+--- Creates, resizes and frees objects of every type. Returns string keys in the order of `pairs`.
+local WORKLOAD = [[
+  local ffi, set, order = require "ffi", {}, {}
+  for i = 1, 500 do
+    set["key " .. i] = { function() return i end, coroutine.create(print), newproxy(), ffi.new("char[?]", i) }
+  end
+  for key in pairs(set) do order[#order + 1] = key end
+  set = nil
+  collectgarbage()
+  return table.concat(order)
+]]
+
+assume(
+  "pack.c, memory.c",
+  "the allocator is given the exact size of each old block",
+  function() assert(select(2, probe.run_seeded(1, WORKLOAD)) == 0) end
+)
+
+assume("vm.c", "the seed of a simulated state determines the order of `pairs`", function()
+  local order = probe.run_seeded(1, WORKLOAD)
+  assert(probe.run_seeded(1, WORKLOAD) == order, "the same seed gives another order")
+  assert(probe.run_seeded(2, WORKLOAD) ~= order, "the seed has no effect")
+end)
+
+-- ----------------------------------------------------------------------------------- hooks and finalisers --
+
+local interrupt = ffi.cast("void (*)(void *)", probe.interrupt)
+local ignore = ffi.cast("void (*)(void *)", probe.ignore)
+local state = ffi.cast("void *", probe.state)
+
+--- Sets the hook in the middle of a loop, long after the loop has been compiled. The loop has no branch,
+--- which would leave the compiled code. Returns only if the hook does not run.
+local function loop()
+  local calls = ffi.new("void (*[2])(void *)", ignore, interrupt)
+  local is_due = ffi.new "uint8_t[2000]"
+  is_due[1000] = 1
+  for i = 0, 1999 do
+    calls[is_due[i]](state)
+    probe.reached = i
+  end
+end
+
+local function assert_interrupted(_, err) assert(err == "interrupted", "the hook did not run") end
+
+assume("interrupt.c, LUAJIT_ENABLE_CHECKHOOK", "a hook interrupts a compiled loop", function()
+  local is_compiled = false
+  local function on_trace(event, _, fn) is_compiled = is_compiled or (event == "stop" and fn == loop) end
+  jit.attach(on_trace, "trace")
+  assert_interrupted(pcall(loop))
+  jit.attach(on_trace)
+  if not is_compiled then
+    io.stderr:write "warning: LuaJIT has not compiled the loop, so hooks in compiled code are not checked\n"
+  end
+  assert(probe.reached < 1999, "the hook ran only after the loop")
+end)
+
+assume(
+  "interrupt.c, match-hook.patch",
+  "a hook interrupts a pattern match",
+  function() assert_interrupted(pcall(probe.call_interrupted, string.find, "aaaa", "a*b")) end
+)
+
+local function finalise(finaliser)
+  getmetatable(newproxy(true)).__gc = finaliser
+  collectgarbage()
+  collectgarbage()
+end
+
+assume("interrupt.c", "after hook_leave, a hook interrupts a finaliser", function()
+  local outcome = {}
+  finalise(function() outcome = { pcall(loop) } end)
+  assert_interrupted(unpack(outcome))
+end)
+
+assume(
+  "finalisers.lua, finaliser-errors.patch",
+  "the error of a finaliser is reported, not raised",
+  function()
+    local logged
+    core.now = function() return 0 end -- this state has no host, and therefore no clock and no log
+    core.log = function(_, _, _, values) logged = values[1] end
+    finalise(function() error("from a finaliser", 0) end)
+    assert(logged == "from a finaliser", "the error was not reported")
+  end
+)
+
+if #failures > 0 then error(table.concat(failures, "\n"), 0) end

@@ -190,7 +190,7 @@ static void run_init(struct thread *t, struct c_process *c)
     dz_reader args = c->args ? reader_of(c, c->args, c->args_len) : reader_of(c, empty, sizeof empty);
     int err = enter_with(&context, CALL_INIT, &args);
     c->instance.initialised = err == 0;
-    after_callback(&context, err);
+    after_callback(&context, context_check_result(&context, err, NULL));
     if (!(c->proc.flags & PROC_EXITING))
         process_started(t, &c->proc);
 }
@@ -239,6 +239,7 @@ static void on_call(struct thread *t, struct c_process *c, struct msg *m)
     builder_init(&reply);
     if (c->instance.behavior->callbacks.call)
         err = enter(&context, CALL_CALL, &reader, from, &reply);
+    err = context_check_result(&context, err, &reply);
     if (err == OK || err == DZ_UNHANDLED)
         context_reply(&context, from, err == OK ? &reply : NULL);
     builder_fini(&reply);
@@ -253,8 +254,10 @@ static void on_one_way(struct thread *t, struct c_process *c, enum callback whic
     const dz_native_behavior *b = &c->instance.behavior->callbacks;
     struct dz_context context = context_of(t, c);
     context.by_message = addressed;
-    if (which == CALL_CAST ? b->cast != NULL : b->info != NULL)
-        after_callback(&context, failure_of(enter_with(&context, which, &message)));
+    if (which == CALL_CAST ? !b->cast : !b->info)
+        return;
+    int result = enter_with(&context, which, &message);
+    after_callback(&context, failure_of(context_check_result(&context, result, NULL)));
 }
 
 /* Converts a DOWN or EXIT signal to a map, and passes the map to the `info` callback. */

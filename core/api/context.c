@@ -52,9 +52,8 @@ void context_reply(struct dz_context *context, dz_from from, const struct dz_bui
     struct pid self = context->c->pid;
     struct pid to = {from.opaque[0], from.opaque[1], from.opaque[2]};
     msg_free(calls_remove(&context->c->proc->calls, to, from.number));
-    int err = value ? dz_builder_error(value) : ERR_UNHANDLED;
-    if (!err)
-        err = proc_send_reply(t, self, to, from.number, value->buf.data, value->buf.len);
+    int err =
+        value ? proc_send_reply(t, self, to, from.number, value->buf.data, value->buf.len) : ERR_UNHANDLED;
     if (err)
         proc_send_error(t, self, to, from.number, err, NULL);
 }
@@ -68,6 +67,25 @@ static int hold_reply(dz_context *context, dz_from from, const dz_builder *value
     m->from = context->c->pid;
     m->ref = from.number;
     return emit(context, m);
+}
+
+static int fail_on_value(struct dz_context *context, int err, const char *what)
+{
+    snprintf(context->failure, sizeof context->failure, "%s is not valid: %s", what,
+             err == ERR_FORMAT
+                 ? "the builder must contain exactly one complete value, without nil or NaN as a key"
+                 : err_text(err));
+    return err;
+}
+
+int context_check_result(struct dz_context *context, int result, const struct dz_builder *reply)
+{
+    if (result != OK && result != DZ_NO_REPLY && result != DZ_UNHANDLED)
+        return result;
+    if (context->exit_error)
+        return fail_on_value(context, context->exit_error, "the reason given to dz_context_exit");
+    int err = result == OK && reply ? dz_builder_error(reply) : OK;
+    return err ? fail_on_value(context, err, "the reply of the call callback") : result;
 }
 
 void context_describe_failure(struct dz_context *context, int result)
@@ -105,14 +123,18 @@ int dz_context_fail(dz_context *context, int err, const char *message)
 
 void dz_context_exit(dz_context *context, const dz_builder *reason)
 {
-    struct blob *blob = NULL;
     if (!context)
         return;
     enter_core(context);
-    if (reason && dz_builder_error(reason) == OK)
-        blob = blob_new(reason->buf.data, reason->buf.len);
     blob_unref(context->exit);
-    context->exit = blob ? blob : blob_ref(context->t->rt->reasons[REASON_NORMAL]);
+    if (!reason || builder_is_empty(reason)) {
+        context->exit = blob_ref(context->t->rt->reasons[REASON_NORMAL]);
+        context->exit_error = OK;
+    } else {
+        int err = dz_builder_error(reason);
+        context->exit = err ? NULL : blob_new(reason->buf.data, reason->buf.len);
+        context->exit_error = err || context->exit ? err : ERR_NOMEM;
+    }
     (void)leave_core(context, OK);
 }
 

@@ -44,6 +44,7 @@ struct dz_context {
     struct thread *t;
     struct instance *c;
     struct blob *exit;
+    int exit_error;                    /* why the reason given to dz_context_exit could not be used, or 0 */
     const struct vm_native_call *call; /* NULL in a plain C process */
     size_t enqueued_bytes;
     bool by_message; /* a failure of this callback is reported as EXIT_BY_MESSAGE */
@@ -55,8 +56,11 @@ static inline dz_from context_from(const struct dz_host *host, struct pid pid, u
     return (dz_from){{pid.node, pid.slot, pid.gen, host->mark}, ref};
 }
 
-/* Replies immediately with `value`, or with unhandled_call if `value` is NULL. */
+/* Replies immediately with `value`, which must be valid, or with unhandled_call if `value` is NULL. */
 void context_reply(struct dz_context *context, dz_from from, const struct dz_builder *value);
+/* Returns the result of a callback, or an error if the callback has succeeded but its exit reason or its
+ * reply is not a valid value. `reply` is NULL for callbacks other than `call`. */
+int context_check_result(struct dz_context *context, int result, const struct dz_builder *reply);
 /* Sets `failure` to the description of a callback's result, unless the callback has already set a message. */
 void context_describe_failure(struct dz_context *context, int result);
 void context_drop_timers(struct thread *t, struct instance *c);

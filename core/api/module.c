@@ -58,7 +58,7 @@ int module_call(void *ctx, void *function, struct buf *value)
     (void)ctx;
     builder_init(&result);
     int err = m->function(m->ctx, &args, &result);
-    bool built = result.build.err || result.buf.len;
+    bool built = !builder_is_empty(&result);
     int wrong = built ? dz_builder_error(&result) : OK;
     buf_clear(value);
     if (built && !wrong)

@@ -176,16 +176,11 @@ static int run_callback(struct dz_context *context, const struct vm_native_call 
     int result = dispatch(context, call, &in, out);
     interrupt_c_end(context->t->vm);
     c->initialised = c->initialised || (step == NATIVE_INIT && result == OK);
+    result = context_check_result(context, result, step == NATIVE_CALL ? out : NULL);
     if (!result && (step == NATIVE_SAVE || step == NATIVE_UPGRADE))
         result = check_state(context, out);
     if (!result && step == NATIVE_SAVE)
         result = skip_if_unchanged(c->owner, out);
-    if (!result && step == NATIVE_CALL && dz_builder_error(out)) {
-        int err = dz_builder_error(out);
-        msg_free(calls_remove(&c->proc->calls, call->from.owner, call->from.num));
-        proc_send_error(context->t, c->pid, call->from.owner, call->from.num, err, NULL);
-        result = DZ_NO_REPLY;
-    }
     bool is_message = step == NATIVE_CALL || step == NATIVE_CAST || step == NATIVE_INFO;
     if (!result || (is_message && (result == DZ_NO_REPLY || result == DZ_UNHANDLED)))
         return result;

@@ -216,6 +216,11 @@ void builder_fini(struct dz_builder *b)
     buf_fini(&b->buf);
 }
 
+bool builder_is_empty(const struct dz_builder *b)
+{
+    return !b->build.err && !b->buf.len;
+}
+
 dz_builder *dz_builder_new(void)
 {
     dz_builder *b = mem_zalloc(1, sizeof *b);

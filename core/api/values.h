@@ -16,6 +16,8 @@ struct dz_builder {
 
 void builder_init(struct dz_builder *b);
 void builder_fini(struct dz_builder *b);
+/* True if nothing has been written, and no write has failed. */
+bool builder_is_empty(const struct dz_builder *b);
 
 dz_process process_of(const dz_host *host, struct pid pid);
 /* Converts a process handle to a pid. Returns ERR_NOPROC if the handle is null, and ERR_ARGUMENT if the

@@ -683,7 +683,8 @@ typedef struct dz_native_behavior {
     /* Creates the process's state in *state. Free the state in `terminate` or `free_state`. `args` is an
      * array. If this callback fails, the process fails to start with init_failed. */
     int (*init)(dz_context *context, dz_reader *args, void **state);
-    /* Builds the reply and returns 0, or returns DZ_NO_REPLY, DZ_UNHANDLED or an error. */
+    /* Builds the reply and returns 0, or returns DZ_NO_REPLY, DZ_UNHANDLED or an error. If the callback
+     * returns 0 while `reply` is empty, incomplete or has another dz_builder_error, it has failed. */
     int (*call)(dz_context *context, void *state, dz_reader *message, dz_from from, dz_builder *reply);
     /* Receives casts and durable messages; see dz_context_delivery_id. */
     int (*cast)(dz_context *context, void *state, dz_reader *message);
@@ -728,9 +729,10 @@ DZ_API bool dz_context_is_lost(dz_context *context);
 /* Sets the message of the error that the callback is about to return; up to 255 bytes are copied. Returns
  * `err`, so that you can write `return dz_context_fail(context, -1, "no such file")`. */
 DZ_API int dz_context_fail(dz_context *context, int err, const char *message);
-/* Ends this process when the callback has returned. `reason` may be NULL for "normal". The callback's reply
- * is still sent, and a durable process commits its change first. After a durable message, the process may
- * first handle other durable messages that it has already read from the store. */
+/* Ends this process when the callback has returned. `reason` may be NULL or empty for "normal". The
+ * callback's reply is still sent, and a durable process commits its change first. After a durable message,
+ * the process may first handle other durable messages that it has already read from the store. If `reason` is
+ * incomplete or has another dz_builder_error, the callback has failed, whatever it returns. */
 DZ_API void dz_context_exit(dz_context *context, const dz_builder *reason);
 /* These functions send a message. Sending to a process that has ended is not an error. Errors: overloaded
  * (the mailbox or the send buffer for the receiver's node is full, and nothing was sent; use

@@ -87,6 +87,8 @@ static inline int ledger_call(dz_context *context, void *state, dz_reader *messa
     l->cannot_save = dz_reader_find(message, "cannot_save", &field);
     if (dz_reader_find(message, "tell", &field))
         notify_recorder(context, &field);
+    if (dz_reader_find(message, "half_a_reply", &field))
+        dz_builder_array(reply, 2);
     if (!dz_reader_find(message, "op", &op)) {
         dz_builder_int(reply, l->sum);
         return 0;
@@ -98,6 +100,8 @@ static inline int ledger_call(dz_context *context, void *state, dz_reader *messa
         result = dz_context_fail(context, -1, "asked to crash");
     else if (dz_reader_is(&op, "exit"))
         dz_context_exit(context, NULL);
+    else if (dz_reader_is(&op, "exit_with_reply"))
+        dz_context_exit(context, reply), result = DZ_NO_REPLY;
     else if (dz_reader_is(&op, "wait"))
         l->waiting = from, result = DZ_NO_REPLY;
     else if (dz_reader_is(&op, "release"))

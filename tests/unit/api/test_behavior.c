@@ -23,8 +23,10 @@ static int act(dz_context *context, dz_reader *message)
     dz_reader copy = *message;
     if (dz_reader_find(message, "returns", &copy) && dz_reader_int(&copy, &result))
         return (int)result;
-    if (dz_reader_is(message, "exit")) {
+    if (dz_reader_is(message, "exit") || dz_reader_is(message, "half a reason")) {
         dz_builder *reason = dz_builder_new();
+        if (dz_reader_is(message, "half a reason"))
+            dz_builder_map(reason, 1);
         dz_builder_string(reason, "enough");
         dz_context_exit(context, reason);
         dz_builder_delete(reason);
@@ -50,7 +52,9 @@ static int all_call(dz_context *context, void *state, dz_reader *message, dz_fro
         return DZ_UNHANDLED;
     if (dz_reader_is(message, "no reply"))
         return DZ_NO_REPLY;
-    if (!dz_reader_is(message, "half a reply"))
+    if (dz_reader_is(message, "half a reply"))
+        dz_builder_array(reply, 2);
+    if (!dz_reader_is(message, "empty reply"))
         dz_builder_string(reply, "yes");
     return act(context, message);
 }
@@ -191,10 +195,24 @@ static void caller_receives_the_reply_from_the_callback(void **state)
     dz_process p = start_all(f);
     dz_reader value;
     assert_int_equal(hosted_call(f, p, "\"unhandled\"", NULL), ERR_UNHANDLED);
-    assert_int_equal(hosted_call(f, p, "\"half a reply\"", NULL), ERR_FORMAT);
     assert_int_equal(hosted_call(f, p, "\"fail\"", &value), ERR_CALLFAILED);
     expect_text(hosted_text(f, &value, "reason"), "as you wish");
     assert_true(dz_process_is_none(dz_host_whereis(f->host, "all")));
+}
+
+static void callback_that_builds_an_invalid_value_has_failed(void **state)
+{
+    static const char *const cases[][2] = {
+        {"\"half a reply\"", "the reply of the call callback is not valid"},
+        {"\"empty reply\"", "the reply of the call callback is not valid"},
+        {"\"half a reason\"", "dz_context_exit is not valid"}};
+    struct hosted *f = *state;
+    dz_reader value;
+    for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+        assert_int_equal(hosted_call(f, start_all(f), cases[i][0], &value), ERR_CALLFAILED);
+        expect_text(hosted_text(f, &value, "reason"), cases[i][1]);
+        assert_true(dz_process_is_none(dz_host_whereis(f->host, "all")));
+    }
 }
 
 static void failing_callback_ends_the_process_and_passes_the_reason_to_terminate(void **state)
@@ -416,6 +434,7 @@ int main(void)
         TEST(each_kind_of_message_reaches_its_callback_in_order),
         TEST(string_that_looks_like_a_pid_arrives_as_a_string),
         TEST(caller_receives_the_reply_from_the_callback),
+        TEST(callback_that_builds_an_invalid_value_has_failed),
         TEST(failing_callback_ends_the_process_and_passes_the_reason_to_terminate),
         TEST(unknown_callback_result_is_reported_as_a_failure),
         TEST(crash_reports_are_limited_to_ten_per_second_per_behavior),

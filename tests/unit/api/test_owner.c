@@ -60,6 +60,15 @@ static void messages_of_an_uncommitted_turn_are_discarded(void **state)
     dz_answer_delete(waiting);
 }
 
+static void change_is_discarded_if_the_reply_or_the_exit_reason_is_incomplete(void **state)
+{
+    struct hosted *f = *state;
+    assert_int_equal(call_number(f, A, "{ n = 5 }"), 5);
+    crash(f, A, "{ n = 1, half_a_reply = true }", "the reply of the call callback is not valid");
+    crash(f, A, "{ n = 1, half_a_reply = true, op = \"exit_with_reply\" }", "dz_context_exit is not valid");
+    assert_int_equal(call_number(f, A, "{}"), 5);
+}
+
 static void call_deferred_until_commit_gets_its_reply_or_error(void **state)
 {
     struct hosted *f = *state;
@@ -218,6 +227,7 @@ int main(void)
         LEDGER_TEST(a_crash_keeps_the_committed_state_and_raises_the_token),
         LEDGER_TEST(large_integers_are_saved_exactly),
         LEDGER_TEST(messages_of_an_uncommitted_turn_are_discarded),
+        LEDGER_TEST(change_is_discarded_if_the_reply_or_the_exit_reason_is_incomplete),
         LEDGER_TEST(call_deferred_until_commit_gets_its_reply_or_error),
         LEDGER_TEST(a_request_id_changes_the_state_once),
         LEDGER_TEST(exit_and_unhandled_calls_commit_their_change),

@@ -24,7 +24,7 @@ find_package(Threads REQUIRED)
 pkg_check_modules(LIBUV REQUIRED IMPORTED_TARGET libuv)
 pkg_check_modules(OPENSSL REQUIRED IMPORTED_TARGET openssl)
 include(deps/lua.cmake)
-pkg_check_modules(LIBCURL REQUIRED libcurl>=7.87)
+pkg_check_modules(LIBCURL REQUIRED libcurl>=7.68)
 include(deps/llhttp.cmake)
 
 add_compile_definitions(_GNU_SOURCE)

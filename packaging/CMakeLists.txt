@@ -51,6 +51,6 @@ set(CPACK_DEBIAN_PACKAGE_GENERATE_SHLIBS_POLICY ">=")
 set(CPACK_DEBIAN_PACKAGE_CONTROL_EXTRA ${CMAKE_CURRENT_SOURCE_DIR}/triggers)
 set(CPACK_DEBIAN_PACKAGE_CONTROL_STRICT_PERMISSION ON)
 # These are loaded on first use, so shlibdeps does not see them. Debian 13 renamed libcurl4.
-set(CPACK_DEBIAN_PACKAGE_DEPENDS "libsqlite3-0, libcurl4t64 | libcurl4 (>= 7.87), ca-certificates, tzdata")
+set(CPACK_DEBIAN_PACKAGE_DEPENDS "libsqlite3-0, libcurl4t64 | libcurl4 (>= 7.68), ca-certificates, tzdata")
 set(CPACK_DEBIAN_PACKAGE_RECOMMENDS "libpq5, lua-socket, lua-sec")
 include(CPack)

@@ -2,11 +2,13 @@
  * finished transfer, and the client's thread frees a cancelled one. */
 #include "net/http_client.h"
 
-#define CURL_DISABLE_TYPECHECK /* the type-checking macros do not work with function pointers */
+#define CURL_DISABLE_TYPECHECK   /* the type-checking macros do not work with function pointers */
+#define CURL_DISABLE_DEPRECATION /* the replacement for the option PROTOCOLS needs 7.85 */
 #include <arpa/inet.h>
 #include <curl/curl.h>
 #include <dlfcn.h>
 #include <errno.h>
+#include <poll.h>
 #include <pthread.h>
 #include <stdio.h>
 #include <string.h>
@@ -28,8 +30,33 @@
 #define NEVER          INT64_MAX
 #define IDLE_SOCKET    (UINT64_C(1) << 32) /* marks an idle socket in the data of an epoll event */
 
+/* The library that is loaded may be older or newer than the headers, so its version is checked at run time. */
+#define OLDEST_VERSION          0x074400 /* 7.68 */
+#define PREREQ_VERSION          0x075000 /* 7.80 has CURLOPT_PREREQFUNCTION */
+#define QUICK_EXIT_VERSION      0x075700 /* 7.87 has CURLOPT_QUICK_EXIT, and caches the CA bundle */
+#define NULL_IS_DEFAULT_VERSION 0x081500 /* 8.21 takes a CA path of NULL to mean its built-in path */
+
+#if LIBCURL_VERSION_NUM < 0x074d00
+#define CURLE_SSL_CLIENTCERT 98
+#endif
+#if LIBCURL_VERSION_NUM < PREREQ_VERSION
+#define CURLOPT_PREREQFUNCTION (CURLOPTTYPE_FUNCTIONPOINT + 312)
+#define CURLOPT_PREREQDATA     (CURLOPTTYPE_OBJECTPOINT + 313)
+#define CURL_PREREQFUNC_OK     0
+#define CURL_PREREQFUNC_ABORT  1
+#endif
+#if LIBCURL_VERSION_NUM < 0x075400
+#define CURLINFO_CAINFO (CURLINFO_STRING + 61)
+#define CURLINFO_CAPATH (CURLINFO_STRING + 62)
+#endif
+#if LIBCURL_VERSION_NUM < QUICK_EXIT_VERSION
+#define CURLOPT_QUICK_EXIT   (CURLOPTTYPE_LONG + 322)
+#define CURL_WRITEFUNC_ERROR 0xFFFFFFFF
+#endif
+
 #define FUNCTIONS(X)                                                                                         \
     X(global_init)                                                                                           \
+    X(version_info)                                                                                          \
     X(easy_init)                                                                                             \
     X(easy_setopt)                                                                                           \
     X(easy_getinfo)                                                                                          \
@@ -49,7 +76,10 @@ struct libcurl {
 #define POINTER(name) __typeof__(curl_##name) *name;
     FUNCTIONS(POINTER)
 #undef POINTER
-    int (*ssl_pending)(const void *ssl); /* SSL_pending of the OpenSSL that libcurl uses, or NULL */
+    unsigned version; /* in the form of LIBCURL_VERSION_NUM */
+    /* Functions of the OpenSSL that libcurl uses. They are NULL if libcurl uses another TLS library. */
+    int (*ssl_pending)(const void *ssl);
+    int (*ssl_load_verify_locations)(void *ssl_ctx, const char *file, const char *directory);
 };
 
 struct http_client {
@@ -70,10 +100,12 @@ struct http_client {
 
 /* The progress of a transfer on one connection. */
 enum stage {
-    STAGE_CONNECTING,
-    STAGE_REJECTED, /* the connection had unread input, so nothing was sent and the transfer starts again */
-    STAGE_HEAD,     /* the request is being sent, or its response is awaited */
-    STAGE_BODY,     /* the final response's headers are complete */
+    STAGE_LOOKUP,     /* libcurl is looking for an idle connection, or resolving the host's name */
+    STAGE_CONNECTING, /* libcurl is opening a new connection */
+    STAGE_REJECTED,   /* an idle connection was unusable, so nothing was sent and the transfer starts again */
+    STAGE_ABANDONED,  /* the transfer was cancelled, and is freed when its lookup ends */
+    STAGE_HEAD,       /* the request is being sent, or its response is awaited */
+    STAGE_BODY,       /* the final response's headers are complete */
 };
 
 struct http_transfer {
@@ -247,7 +279,9 @@ static bool is_idempotent(const char *method)
  * processed it. */
 static bool may_send(struct http_transfer *t)
 {
-    if (t->stage == STAGE_CONNECTING || is_idempotent(t->request.method))
+    if (t->stage == STAGE_ABANDONED)
+        return false;
+    if (t->stage == STAGE_LOOKUP || t->stage == STAGE_CONNECTING || is_idempotent(t->request.method))
         return true;
     FAIL(t, "connect_failed", "the connection closed without a response; the request was not resent");
     return false;
@@ -264,6 +298,27 @@ static bool has_buffered_input(const struct http_transfer *t)
     return tls->backend == CURLSSLBACKEND_OPENSSL && tls->internals && curl->ssl_pending(tls->internals) > 0;
 }
 
+/* True if the connection is closed or has unread input. Since 8.22, libcurl trusts a connection for a second
+ * after it last checked it. Older versions may report no socket here, but they check it before each use. */
+static bool is_readable(const struct http_transfer *t)
+{
+    struct pollfd socket = {.fd = CURL_SOCKET_BAD, .events = POLLIN};
+    t->client->curl.easy_getinfo(t->easy, CURLINFO_ACTIVESOCKET, &socket.fd);
+    return socket.fd != CURL_SOCKET_BAD && poll(&socket, 1, 0) > 0;
+}
+
+/* Runs before libcurl resolves a name, which it may do again in order to resend the request. */
+static int on_resolve(void *resolver, void *reserved, void *ctx)
+{
+    struct http_transfer *t = ctx;
+    (void)resolver, (void)reserved;
+    if (!may_send(t))
+        return 1;
+    if (t->stage == STAGE_HEAD)
+        t->stage = STAGE_LOOKUP;
+    return 0;
+}
+
 /* If this callback refuses an address, libcurl tries the host's next address. */
 static curl_socket_t on_open(void *ctx, curlsocktype purpose, struct curl_sockaddr *to)
 {
@@ -275,6 +330,7 @@ static curl_socket_t on_open(void *ctx, curlsocktype purpose, struct curl_sockad
     inet_ntop(to->family, (const char *)&to->addr + at, address, sizeof address);
     if (!may_send(t) || !may_reach(t, address))
         return CURL_SOCKET_BAD;
+    t->stage = STAGE_CONNECTING;
     int fd = socket(to->family, to->socktype | SOCK_CLOEXEC, to->protocol);
     if (fd < 0)
         snprintf(t->message, sizeof t->message, "cannot open a socket: %m");
@@ -301,7 +357,8 @@ static int on_connected(void *ctx, char *address, char *local_address, int port,
     if (!may_reach(t, address))
         return CURL_PREREQFUNC_ABORT;
     buf_clear(&t->result.head);
-    t->stage = has_buffered_input(t) ? STAGE_REJECTED : STAGE_HEAD;
+    bool is_reused = t->stage != STAGE_CONNECTING;
+    t->stage = is_reused && (has_buffered_input(t) || is_readable(t)) ? STAGE_REJECTED : STAGE_HEAD;
     return t->stage == STAGE_HEAD ? CURL_PREREQFUNC_OK : CURL_PREREQFUNC_ABORT;
 }
 
@@ -332,18 +389,54 @@ static CURLcode set_message(const struct libcurl *curl, struct http_transfer *t)
     return err;
 }
 
-/* Debian's libcurl is configured with both a CA bundle and a CA directory. Parsing the bundle takes 40 ms per
- * connection, so only the directory is used, from which certificates are loaded on demand. */
+/* Adds the system's CA directory to the certificates that a new connection trusts. */
+static CURLcode on_ssl_context(CURL *easy, void *ssl_ctx, void *ctx)
+{
+    const struct libcurl *curl = ctx;
+    const char *directory = NULL;
+    curl->easy_getinfo(easy, CURLINFO_CAPATH, &directory); /* the built-in path, whatever the option is */
+    return curl->ssl_load_verify_locations(ssl_ctx, NULL, directory) ? CURLE_OK : CURLE_SSL_CACERT_BADFILE;
+}
+
+/* libcurl may be built with both a CA bundle and a CA directory, and a certificate may be in only one of
+ * them. Parsing the bundle takes 40 ms, and libcurl caches the result only if it has no directory. The
+ * directory is therefore given directly to OpenSSL. Before 7.87 and from 8.21 on, libcurl still parses the
+ * bundle for each connection. */
+static CURLcode set_system_trust(const struct libcurl *curl, struct http_transfer *t)
+{
+    CURLcode err = CURLE_OK;
+    const char *bundle = NULL, *directory = NULL;
+    curl->easy_getinfo(t->easy, CURLINFO_CAINFO, &bundle);
+    curl->easy_getinfo(t->easy, CURLINFO_CAPATH, &directory);
+    if (!bundle || !directory)
+        return CURLE_OK;
+    if (access(bundle, R_OK) != 0) {
+        SET(CAINFO, (char *)NULL);
+    } else if (curl->ssl_load_verify_locations) {
+        SET(CAPATH, (char *)NULL);
+        SET(SSL_CTX_FUNCTION, on_ssl_context);
+        SET(SSL_CTX_DATA, curl);
+    }
+    return err;
+}
+
+/* Returns the value of the option CAPATH with which libcurl does not trust the system's CA directory. */
+static const char *no_ca_directory(const struct libcurl *curl, const struct http_transfer *t)
+{
+    const char *directory = NULL;
+    curl->easy_getinfo(t->easy, CURLINFO_CAPATH, &directory);
+    return directory && curl->version >= NULL_IS_DEFAULT_VERSION ? "/dev/null" : NULL;
+}
+
 static CURLcode set_tls(const struct libcurl *curl, struct http_transfer *t)
 {
     const struct http_outbound *r = &t->request;
     CURLcode err = CURLE_OK;
-    const char *folder = NULL;
     if (r->ca_file) {
         SET(CAINFO, r->ca_file);
-        SET(CAPATH, (char *)NULL);
-    } else if (!curl->easy_getinfo(t->easy, CURLINFO_CAPATH, &folder) && folder) {
-        SET(CAINFO, (char *)NULL);
+        SET(CAPATH, no_ca_directory(curl, t));
+    } else {
+        err = set_system_trust(curl, t);
     }
     SET(SSLCERT, r->cert_file);
     SET(SSLKEY, r->key_file);
@@ -358,8 +451,9 @@ static CURLcode set_options(const struct libcurl *curl, struct http_transfer *t)
     SET(PRIVATE, t);
     SET(ERRORBUFFER, t->curl_message);
     SET(NOSIGNAL, 1L);
-    SET(QUICK_EXIT, 1L); /* otherwise cancelling a transfer waits for the name server */
-    SET(PROTOCOLS_STR, "http,https");
+    if (curl->version >= QUICK_EXIT_VERSION)
+        SET(QUICK_EXIT, 1L); /* see cancel */
+    SET(PROTOCOLS, (long)(CURLPROTO_HTTP | CURLPROTO_HTTPS));
     SET(HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1); /* cancelling a request then closes its connection */
     SET(ACCEPT_ENCODING, "");
     SET(TCP_KEEPALIVE, 1L);
@@ -368,12 +462,18 @@ static CURLcode set_options(const struct libcurl *curl, struct http_transfer *t)
     SET(HEADERDATA, t);
     SET(WRITEFUNCTION, on_body);
     SET(WRITEDATA, t);
+    SET(RESOLVER_START_FUNCTION, on_resolve);
+    SET(RESOLVER_START_DATA, t);
     SET(OPENSOCKETFUNCTION, on_open);
     SET(OPENSOCKETDATA, t);
     SET(CLOSESOCKETFUNCTION, on_close);
     SET(CLOSESOCKETDATA, t->client);
-    SET(PREREQFUNCTION, on_connected);
-    SET(PREREQDATA, t);
+    if (curl->version >= PREREQ_VERSION) {
+        SET(PREREQFUNCTION, on_connected);
+        SET(PREREQDATA, t);
+    } else {
+        SET(FORBID_REUSE, 1L); /* only on_connected makes it safe to reuse a connection */
+    }
     if (t->request.public_only)
         SET(PROXY, ""); /* a proxy would resolve the name itself */
     return err;
@@ -445,6 +545,18 @@ static void free_transfer(struct http_transfer *t)
     mem_free(t);
 }
 
+/* Without CURLOPT_QUICK_EXIT, removing a transfer waits for its name server, which would delay all the other
+ * transfers. Such a transfer keeps running instead, until may_send stops it. */
+static void cancel(struct http_client *c, struct http_transfer *t)
+{
+    if (t->easy && t->stage == STAGE_LOOKUP && c->curl.version < QUICK_EXIT_VERSION) {
+        t->stage = STAGE_ABANDONED;
+        return;
+    }
+    stop(c, t);
+    free_transfer(t);
+}
+
 /* libcurl 7.88 reuses a connection on which the server has sent unsolicited bytes, and mistakes them for the
  * next response. Idle connections are therefore watched for input. If another transfer is already using the
  * connection, the socket is already in the epoll set and this call has no effect. */
@@ -457,7 +569,7 @@ static void watch_idle(struct http_client *c, const struct http_transfer *t)
     epoll_ctl(c->epoll, EPOLL_CTL_ADD, fd, &event);
 }
 
-/* Ends an idle connection and discards its input. libcurl then finds the connection closed, and frees it. */
+/* Ends an idle connection and discards its input. The next transfer finds the connection closed. */
 static void end_idle(int fd)
 {
     char discarded[16384];
@@ -547,7 +659,7 @@ static void start(struct http_client *c, struct http_transfer *t)
 /* libcurl has closed the rejected connection, and chooses another one when the handle is added again. */
 static void start_again(struct http_client *c, struct http_transfer *t)
 {
-    t->stage = STAGE_CONNECTING;
+    t->stage = STAGE_LOOKUP;
     c->curl.multi_remove_handle(c->multi, t->easy);
     if (c->curl.multi_add_handle(c->multi, t->easy))
         finish(c, t, CURLE_FAILED_INIT);
@@ -563,6 +675,8 @@ static void act(struct http_client *c, curl_socket_t fd, int what)
         struct http_transfer *t = (void *)private;
         if (t->stage == STAGE_REJECTED)
             start_again(c, t);
+        else if (t->stage == STAGE_ABANDONED)
+            cancel(c, t);
         else
             finish(c, t, done->data.result);
     }
@@ -578,13 +692,23 @@ static void load(struct http_client *c)
 #define FIND(name) found = found && (*(void **)&c->curl.name = dlsym(library, "curl_" #name));
     FUNCTIONS(FIND)
 #undef FIND
-    if (!found)
+    if (!found) {
         snprintf(c->load_error, sizeof c->load_error, "cannot load libcurl (Debian package libcurl4): %s",
                  dlerror());
-    else if (c->curl.global_init(CURL_GLOBAL_DEFAULT))
+        return;
+    }
+    if (c->curl.global_init(CURL_GLOBAL_DEFAULT)) {
         snprintf(c->load_error, sizeof c->load_error, "cannot initialise libcurl");
-    else
-        *(void **)&c->curl.ssl_pending = dlsym(library, "SSL_pending");
+        return;
+    }
+    const curl_version_info_data *info = c->curl.version_info(CURLVERSION_FIRST);
+    c->curl.version = info->version_num;
+    if (info->version_num < OLDEST_VERSION)
+        snprintf(c->load_error, sizeof c->load_error, "dozor needs libcurl 7.68 or later, but found %s",
+                 info->version);
+    if (info->ssl_version && strncmp(info->ssl_version, "OpenSSL/", 8) == 0)
+        *(void **)&c->curl.ssl_load_verify_locations = dlsym(library, "SSL_CTX_load_verify_locations");
+    *(void **)&c->curl.ssl_pending = dlsym(library, "SSL_pending");
 }
 
 enum queue_state { QUEUE_EMPTY, QUEUE_MORE, QUEUE_CLOSED };
@@ -599,12 +723,10 @@ static enum queue_state serve_queue(struct http_client *c)
         pthread_mutex_unlock(&c->lock);
         if (!t)
             return stopping ? QUEUE_CLOSED : QUEUE_EMPTY;
-        if (is_cancelled) {
-            stop(c, t);
-            free_transfer(t);
-        } else {
+        if (is_cancelled)
+            cancel(c, t);
+        else
             start(c, t);
-        }
     }
     return QUEUE_MORE;
 }
@@ -646,8 +768,9 @@ static void *run(void *arg)
     load(c);
     for (enum queue_state queue; (queue = serve_queue(c)) != QUEUE_CLOSED;)
         serve_sockets(c, queue == QUEUE_EMPTY);
-    ASSERT(c->running == 0);
-    close_multi(c);
+    /* Freeing an abandoned transfer would make the shutdown wait for the name server, so it is leaked. */
+    if (c->running == 0)
+        close_multi(c);
     return NULL;
 }
 

@@ -84,10 +84,25 @@ end)
 
 describe("the system's certificates", function()
   it("are trusted by default, but not when ca_file is set", function()
-    local cert, key = peers.certificate("/etc/ssl/certs", "trusted") -- an empty folder in this test's namespace
-    peers.program({ "sh", "-c", "openssl rehash /etc/ssl/certs && echo done" }, "done")
-    local url = "https://localhost:" .. peers.https(cert, key)
-    equal(dozor.http.request(url).status, 200)
-    raises("tls_failed", dozor.http.request, { url = url, ca_file = peers.certificate(peers.folder(), "other") })
+    local folder = peers.folder()
+    local function https_url(cert, key) return "https://localhost:" .. peers.https(cert, key) end
+    local function shell(command) peers.program({ "sh", "-c", command .. " && echo done" }, "done") end
+    local linked = https_url(peers.certificate("/etc/ssl/certs", "linked")) -- an empty folder in this test's namespace
+    local bundled = https_url(peers.certificate(folder, "bundled"))
+    local other, other_key = peers.certificate(folder, "other")
+    local unknown = https_url(other, other_key)
+
+    shell "openssl rehash /etc/ssl/certs"
+    if peers.has_libcurl(7, 84) and not peers.has_libcurl(8, 21) then -- the other versions require the bundle
+      equal(dozor.http.request(linked).status, 200)
+    end
+    shell(("cp %s/bundled.crt /etc/ssl/certs/ca-certificates.crt"):format(folder))
+    equal(dozor.http.request(bundled).status, 200)
+    equal(dozor.http.request(linked).status, 200) -- although the bundle lacks it
+    raises("tls_failed", dozor.http.request, unknown)
+    raises("tls_failed", dozor.http.request, { url = linked, ca_file = other })
+    raises("tls_failed", dozor.http.request, { url = bundled, ca_file = other })
+    shell "rm /etc/ssl/certs/*.0"
+    equal(dozor.http.request(bundled).status, 200) -- without links
   end)
 end)

@@ -143,6 +143,19 @@ describe("a request", function()
     equal(counts.opened, 3)
   end)
 
+  it("is not sent on an idle connection that the server has just closed", function()
+    local latest
+    local port, counts = server(function(connection)
+      latest = connection
+      connection:write(response_text(200, "", "ok"))
+    end)
+    for _ = 1, 3 do
+      equal(request { method = "POST", url = url_of(port) }.body, "ok")
+      latest:close()
+    end
+    equal(counts.opened, 3)
+  end)
+
   it("suspends only its own process", function()
     local waiting, callers = {}, {}
     local port = server(function(connection)

@@ -108,6 +108,15 @@ function M.https(cert, key, ...)
   return tonumber(M.program(command, "ACCEPT 127.0.0.1:(%d+)\n"))
 end
 
+--- True if the installed libcurl has at least this version. Loads the library.
+function M.has_libcurl(major, minor)
+  local ffi = require "ffi"
+  ffi.cdef "const char *curl_version(void);"
+  local libcurl = ffi.load "libcurl.so.4"
+  local its_major, its_minor = ffi.string(libcurl.curl_version()):match "^libcurl/(%d+)%.(%d+)"
+  return its_major * 1000 + its_minor >= major * 1000 + minor
+end
+
 --- Starts a Redis server. Redis cannot let the kernel pick a port, so it gets a port that is bound here but not listening.
 ---@return integer port
 function M.redis()

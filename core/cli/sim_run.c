@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
+#include "api/plugin.h"
 #include "api/values.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -283,6 +284,33 @@ static int add_dirs(struct sim_node *n)
     return err;
 }
 
+/* Implements dozor.load_native on the node that runs the tests. The other nodes run no script of their own, so
+ * they load the plug-in too, either now or when they start. */
+static int load_everywhere(void *host, const char *path, const char **why)
+{
+    struct sim_run *run = ((struct sim_node *)api_host(host)->core.vm_shared.simulation->ctx)->run;
+    for (size_t i = 0; i < run->options.up->node_count; i++) {
+        struct sim_node *n = run->nodes[i];
+        if (!n || n->finished)
+            continue;
+        int err = plugin_load(n->host, path, why);
+        sim_env_changed(&n->own); /* a selector starts a worker */
+        if (err)
+            return err;
+    }
+    *why = NULL;
+    return string_list_push(&run->plugins, path, strlen(path));
+}
+
+static int add_plugins(struct sim_node *n)
+{
+    const struct string_list *plugins = &n->run->plugins;
+    int err = OK;
+    for (size_t i = 0; i < plugins->count && !err; i++)
+        err = dz_host_load_plugin(n->host, plugins->items[i], NULL);
+    return err;
+}
+
 static void finished(void *ctx)
 {
     struct sim_node *n = ctx;
@@ -315,7 +343,10 @@ static int make_host(struct sim_node *n)
     n->host->core.vm_shared.crashes = &n->run->crashes;
     n->host->core.vm_shared.ensure = n->up->ensure.data;
     n->host->core.vm_shared.ensure_len = n->up->ensure.len;
+    if (n->run->phase == SIM_ALONE && n->index == 0)
+        n->host->core.vm_shared.load_native = load_everywhere;
     err = add_dirs(n);
+    err = err ? err : add_plugins(n);
     return err ? err : dz_host_start(n->host);
 }
 
@@ -766,6 +797,7 @@ int sim_run_alone(const struct sim_options *options)
     buf_init(&run.log);
     run.nodes[0] = sim_node_new(&run, 0);
     go_on(&run, SIM_ALONE, FOREVER_MS);
+    string_list_fini(&run.plugins);
     return run.failed ? 1 : run.nodes[0]->exit_code;
 }
 

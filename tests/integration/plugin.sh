@@ -68,6 +68,25 @@ a_durable_c_child_survives_kill_9_of_its_node() {
   expect client "moved, and every deposit counted once"
 }
 
+nodes_of_a_test_have_its_plugins() {
+  write tests/account_test.lua <<'LUA'
+local dozor, test = require "dozor", require "dozor.test"
+test("an account moves to nodes that start before and after the plug-in is loaded", function()
+  local earlier = test.start_node()
+  dozor.load_native(os.getenv "PLUGIN")
+  dozor.supervisor.ensure { name = "accounts", children = { { id = "a", behavior = "account" } } }
+  local account = dozor.address("accounts", "a")
+  for count, node in ipairs { earlier, test.start_node() } do
+    dozor.supervisor.restart_child("accounts", "a", node)
+    test.equal({ dozor.call(account, 1), dozor.node_of(dozor.whereis(account)) }, { count, node })
+  end
+end)
+LUA
+  PLUGIN="$plugin" run 0 "$dozor" test "$work/tests/account_test.lua"
+  expect out "1 passed, 0 failed"
+}
+
 run_tests \
+  nodes_of_a_test_have_its_plugins \
   example_prints_the_expected_output \
   a_durable_c_child_survives_kill_9_of_its_node

@@ -33,8 +33,8 @@ function test.eventually(fn, timeout_ms) end
 ---@param text string
 function test.expect_crash(text) end
 
----Starts another node with the same behaviours, and waits until the new node has joined the cluster. A test
----can start at most 7 nodes. Not available with `--real-time`. Waits.
+---Starts another node with the same behaviours and plug-ins, and waits until the new node has joined the
+---cluster. A test can start at most 7 nodes. Not available with `--real-time`. Waits.
 ---@return string node_id
 function test.start_node() end
 

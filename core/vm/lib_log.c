@@ -1,6 +1,5 @@
 /* lib_log.c - Lua functions for the host's log, and the loader of lua-cjson. */
 #include <lauxlib.h>
-#include <lua-cjson.h>
 #include <string.h>
 
 #include "base/log.h"
@@ -72,6 +71,9 @@ static int log_line(lua_State *L)
     lua_pushboolean(L, wanted);
     return 1;
 }
+
+/* Declared here, because only Debian's package of lua-cjson has a header. */
+int luaopen_cjson(lua_State *L);
 
 /* Each instance of cjson has its own userdata, which release.c must ignore. cjson.new is therefore replaced
  * with this function. */

@@ -15,6 +15,13 @@ a_new_project_is_valid_and_its_tests_pass() {
   grep -qx secret .gitignore && grep -qx secret .dockerignore || fail "the cluster's secret would be published"
 }
 
+editor_settings_name_the_declarations_of_a_copied_program() {
+  mkdir -p copy/of/bin data/dozor/lua/dozor/_meta
+  cp "$dozor" copy/of/bin/dozor
+  XDG_DATA_DIRS="/nowhere:$work/data" run 0 copy/of/bin/dozor new edited
+  grep -qF "$(realpath data)/dozor/lua/dozor/_meta" edited/.luarc.json || fail "it names: $(cat edited/.luarc.json)"
+}
+
 invalid_name_and_existing_directory_are_rejected() {
   run 2 "$dozor" new '9shop!x'
   expect err "'9shop!x' is not a valid project name: use up to 64 letters, digits, _ and -"
@@ -351,6 +358,7 @@ run_tests \
   an_unexpected_crash_fails_a_simulation \
   a_check_that_fails_in_another_process_fails_the_test \
   a_new_project_is_valid_and_its_tests_pass \
+  editor_settings_name_the_declarations_of_a_copied_program \
   invalid_name_and_existing_directory_are_rejected \
   new_project_survives_a_crash_and_runs_until_stopped \
   new_project_runs_on_three_nodes \

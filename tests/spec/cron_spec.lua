@@ -129,6 +129,19 @@ describe("a time zone", function()
     equal(zones.offset_at(zones.get("zone", "America/Argentina/Buenos_Aires"), ms_of "2020-01-01 00:00" / 1000), -3 * 3600)
   end)
 
+  it("is read from $TZDIR if that is set", function()
+    local uv, folder, before = require("dozor").uv, require("peers").folder(), os.getenv "TZDIR"
+    local file = assert(io.open(folder .. "/Elsewhere", "wb"))
+    file:write(file_with "<+03>-3")
+    file:close()
+    uv.os_setenv("TZDIR", folder)
+    local _, zone = pcall(zones.get, "zone", "Elsewhere")
+    local _, err = pcall(zones.get, "zone", "Asia/Thimphu")
+    assert(before and uv.os_setenv("TZDIR", before) or uv.os_unsetenv "TZDIR")
+    equal(zones.offset_at(zone, 0), 3 * 3600)
+    contains(err.message, folder)
+  end)
+
   it("understands every form of a POSIX TZ string", function()
     for _, case in ipairs { -- the footer, a time, the offset in hours, and the next change
       { "<+0545>-5:45", "2028-01-01 00:00", 5.75 },
@@ -149,7 +162,7 @@ describe("a time zone", function()
   end)
 
   it("is not decoded from a damaged file", function()
-    local file = assert(io.open("/usr/share/zoneinfo/Europe/Prague", "rb"))
+    local file = assert(io.open((os.getenv "TZDIR" or "/usr/share/zoneinfo") .. "/Europe/Prague", "rb"))
     local data = file:read "*a"
     file:close()
     truthy(zones.decode(data))

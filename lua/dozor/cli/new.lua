@@ -28,6 +28,11 @@ Created @NAME@. Next steps:
   @DOZOR@ test              run the tests
   @DOZOR@ up cluster.lua    run three nodes on this machine]]
 
+local NO_DECLARATIONS = [[
+dozor: the API declarations are not installed; for completion in your editor, add the directory
+lua/dozor/_meta of dozor's source to workspace.library in .luarc.json
+]]
+
 --- Without /proc the program's path is unknown.
 local PROGRAM = uv.exepath() or "/usr/bin/dozor"
 
@@ -45,15 +50,30 @@ local function check_name(name)
   error({ misuse = ("'%s' is not a valid project name: %s%s"):format(name, rule, example) })
 end
 
---- Lists the directories in which LuaLS may find dozor's API declarations, as quoted strings: one relative to
---- this program, and the one that the Debian package installs.
+--- Returns the directory of dozor's API declarations: in the installation or the source tree that contains
+--- this program, or else in one of the system's data directories.
+---@return string?
+local function find_declarations()
+  local above = PROGRAM:match "^(.*)/[^/]*$" .. "/.."
+  local roots = { above .. "/share/dozor", above .. "/..", above }
+  local data_dirs = (os.getenv "XDG_DATA_DIRS" or "") .. ":/usr/local/share:/usr/share"
+  for dir in data_dirs:gmatch "[^:]+" do
+    roots[#roots + 1] = dir .. "/dozor"
+  end
+  for _, root in ipairs(roots) do
+    local found = uv.fs_realpath(root .. "/lua/dozor/_meta")
+    if found then return found end
+  end
+end
+
+--- Returns the entries of `workspace.library` as JSON strings. The Debian package's directory is always
+--- listed, because the project may be edited on other machines too.
 local function library()
   local packaged = "/usr/share/dozor/lua/dozor/_meta"
-  local beside = PROGRAM:match "^(.*)/[^/]*$" .. "/.."
-  local found = uv.fs_realpath(beside .. "/share/dozor/lua/dozor/_meta")
-    or uv.fs_realpath(beside .. "/../lua/dozor/_meta")
-  if found and found ~= packaged then return ('"%s", "%s"'):format(found, packaged) end
-  return ('"%s"'):format(packaged)
+  local found = find_declarations()
+  if not found then io.stderr:write(NO_DECLARATIONS) end
+  if not found or found == packaged then return ('"%s"'):format(packaged) end
+  return ('"%s", "%s"'):format(found:gsub('["\\]', "\\%0"), packaged)
 end
 
 --- Returns the command that runs this program: "dozor" if PATH resolves to it, and otherwise its full path.

@@ -7,7 +7,7 @@ local errors = require "dozor.runtime.errors"
 
 local M = {}
 
-local DIRECTORY = "/usr/share/zoneinfo"
+local DIRECTORIES = { "/usr/share/zoneinfo", "/usr/lib/zoneinfo", "/etc/zoneinfo" }
 local MAX_NAME_BYTES = 64
 local MAX_FILE_BYTES = 65536 -- real files have less than 4 KiB
 local HEADER_BYTES = 44
@@ -162,8 +162,22 @@ local function is_name(name)
   return ("/" .. name):gsub("/[A-Z][A-Za-z0-9_+-]*", "") == ""
 end
 
-local function read_file(name)
-  local file = io.open(DIRECTORY .. "/" .. name, "rb")
+--- Returns $TZDIR, as the C library does, or else the first of the usual directories that exists.
+local function find_directory()
+  local chosen = os.getenv "TZDIR"
+  if chosen and chosen ~= "" then return chosen end
+  for _, path in ipairs(DIRECTORIES) do
+    local directory = io.open(path)
+    if directory then
+      directory:close()
+      return path
+    end
+  end
+  return DIRECTORIES[1]
+end
+
+local function read_file(path)
+  local file = io.open(path, "rb")
   if not file then return nil end
   local data = file:read(MAX_FILE_BYTES) -- nil for a directory, such as "Europe"
   file:close()
@@ -179,14 +193,15 @@ local loaded = { UTC = { times = {}, offsets = { [0] = 0 } } }
 ---@return dozor.Zone
 function M.get(argument, name)
   if loaded[name] then return loaded[name] end
-  local data = is_name(name) and read_file(name)
+  local directory = find_directory()
+  local data = is_name(name) and read_file(directory .. "/" .. name)
   if not data then
-    local expected = 'a time zone in %s (from the package tzdata), such as "Europe/Prague"'
-    check.fail(argument, expected:format(DIRECTORY), name)
+    local expected = 'a time zone in %s (from the package tzdata; see TZDIR), such as "Europe/Prague"'
+    check.fail(argument, expected:format(directory), name)
   end
   loaded[name] = M.decode(data --[[@as string]])
   if not loaded[name] then
-    errors.raise("bad_format", ("%s/%s is not a valid time zone file"):format(DIRECTORY, name))
+    errors.raise("bad_format", ("%s/%s is not a valid time zone file"):format(directory, name))
   end
   return loaded[name]
 end

@@ -3,11 +3,13 @@
  * tombstone until the entry array is full. The array is then compacted, after doubling if necessary, and the
  * index is rebuilt. So a table of steady size never allocates, and a removal never disturbs an iteration.
  *
- * The hash has no seed, because simulated runs must be reproducible. An attacker can therefore choose keys
- * that collide. Store a peer's keys only after authentication, and only in a table of limited size. */
+ * Strings, such as child ids, may come from clients, so their hash has a random seed. The seed affects only
+ * the index and never the order of iteration, so a simulated run is still reproducible. Integer keys are
+ * chosen by dozor itself, and their hash has no seed. */
 #include "base/map.h"
 
 #include <string.h>
+#include <sys/auxv.h>
 
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -46,17 +48,28 @@ static inline uint64_t word(const char *p)
     return v;
 }
 
-static uint32_t hash_string(const char *key, size_t len)
+/* The kernel gives each program 16 random bytes, so a seed needs neither a system call nor a global. */
+static void choose_seed(uint64_t seed[2])
 {
-    uint64_t h = SALT_A ^ len;
+    const char *bytes = (const char *)getauxval(AT_RANDOM);
+    ASSERT(bytes);
+    seed[0] = mix(word(bytes) ^ SALT_A, word(bytes + 8) ^ SALT_B);
+    seed[1] = mix(word(bytes) ^ SALT_B, word(bytes + 8) ^ SALT_C);
+}
+
+/* Both factors of each product depend on the seed. Otherwise a key could make one of them zero, which would
+ * erase the seed and all earlier bytes. */
+static uint32_t hash_string(const uint64_t seed[2], const char *key, size_t len)
+{
+    uint64_t h = seed[1];
     size_t left = len;
     for (; left > 16; left -= 16, key += 16)
-        h = mix(word(key) ^ SALT_B, word(key + 8) ^ h);
+        h = mix(word(key) ^ seed[0], word(key + 8) ^ h);
     char rest[16] = {0};
     if (left > 0)
         memcpy(rest, key, left);
-    h = mix(word(rest) ^ SALT_B, word(rest + 8) ^ h);
-    return fold(mix(h ^ SALT_C, SALT_A));
+    h = mix(word(rest) ^ seed[0], word(rest + 8) ^ h);
+    return fold(mix(h ^ len, SALT_A));
 }
 
 static void index_add(uint32_t *index, uint32_t mask, uint32_t hash, uint32_t place)
@@ -288,7 +301,7 @@ static struct smap_entry *smap_find(const struct smap *m, const char *key, size_
 
 void *smap_get(const struct smap *m, const char *key, size_t len)
 {
-    const struct smap_entry *e = smap_find(m, key, len, hash_string(key, len));
+    const struct smap_entry *e = smap_find(m, key, len, hash_string(m->seed, key, len));
     return e ? e->value : NULL;
 }
 
@@ -297,7 +310,9 @@ int smap_put(struct smap *m, const char *key, size_t len, void *value)
     ASSERT(value);
     if (len > UINT32_MAX)
         return ERR_NOMEM;
-    uint32_t hash = hash_string(key, len);
+    if (m->cap == 0)
+        choose_seed(m->seed);
+    uint32_t hash = hash_string(m->seed, key, len);
     struct smap_entry *e = smap_find(m, key, len, hash);
     if (e) {
         e->value = value;
@@ -319,7 +334,7 @@ int smap_put(struct smap *m, const char *key, size_t len, void *value)
 
 void *smap_remove(struct smap *m, const char *key, size_t len)
 {
-    struct smap_entry *e = smap_find(m, key, len, hash_string(key, len));
+    struct smap_entry *e = smap_find(m, key, len, hash_string(m->seed, key, len));
     if (!e)
         return NULL;
     void *value = e->value;

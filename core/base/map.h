@@ -56,6 +56,7 @@ bool map_next(const struct map *m, uint32_t *it, uint64_t *key, void **value);
 
 struct smap {
     TABLE_OF(struct smap_entry);
+    uint64_t seed[2]; /* set by the first insertion */
 };
 
 struct smap_entry {

@@ -253,6 +253,22 @@ static void an_smap_keeps_its_own_copy_of_a_key(void **state)
     smap_fini(&map);
 }
 
+/* Without a seed, the first eight bytes of these keys made a factor of the hash zero, whatever followed. */
+static void keys_that_collide_without_a_seed_are_spread(void **state)
+{
+    (void)state;
+    struct smap map;
+    uint32_t repeats = 0;
+    smap_init(&map);
+    for (uint64_t i = 0; i < KEYS; i++) {
+        const uint64_t key[2] = {0xd6e8feb86659fd93u, i};
+        assert_int_equal(smap_put(&map, (const char *)key, sizeof key, &cells[i]), 0);
+        repeats += i > 0 && map.entries[i].hash == map.entries[0].hash;
+    }
+    assert_in_range(repeats, 0, 1);
+    smap_fini(&map);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -264,6 +280,7 @@ int main(void)
         cmocka_unit_test(repeated_insertion_and_removal_does_not_grow_a_table),
         cmocka_unit_test(keys_differ_by_length_and_by_zero_bytes),
         cmocka_unit_test(an_smap_keeps_its_own_copy_of_a_key),
+        cmocka_unit_test(keys_that_collide_without_a_seed_are_spread),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,6 +1,9 @@
 --- demo.lua - one node of the demo: the shop, the fake APIs and a few events. cluster.lua starts three.
 
 local dozor = require "dozor"
+
+-- Anyone can forge tokens with this secret. main.lua has no default.
+dozor.uv.os_setenv("TICKETS_SECRET", os.getenv "TICKETS_SECRET" or "this secret is only for the demo")
 local token = require "token"
 
 local EVENTS = {

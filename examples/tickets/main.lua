@@ -2,9 +2,7 @@
 
 local dozor = require "dozor"
 
-if #(os.getenv "TICKETS_SECRET" or "") < 32 then
-  dozor.log.warn "anyone can forge a token; set TICKETS_SECRET to at least 32 random characters"
-end
+require "token" -- raises without a secret, so the node does not start
 
 -- These children are shared by all nodes. Each starts with its first message, and sleeps when it is idle.
 dozor.supervisor.ensure { name = "events", child_template = { behavior = "event" }, idle_timeout = 60000 }

@@ -1,8 +1,11 @@
 --- token.lua - signed tokens of the form USER.EXPIRY.SIGNATURE, which are valid for a day.
 
 local crypto = require("dozor").crypto
+local sim = require("dozor").sim
 
-local SECRET = os.getenv "TICKETS_SECRET" or "only for the demo"
+local is_rehearsal = sim.is_test() or sim.phase() ~= nil -- under `dozor test` or `dozor sim`
+local SECRET = is_rehearsal and ("t"):rep(32) or os.getenv "TICKETS_SECRET" or ""
+if #SECRET < 32 then error("set TICKETS_SECRET to at least 32 random characters: openssl rand -hex 32", 0) end
 
 local M = {}
 

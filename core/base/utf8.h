@@ -1,4 +1,4 @@
-/* utf8.h - recognises valid UTF-8 sequences. */
+/* utf8.h - recognises valid UTF-8 sequences, and the characters that must not be displayed. */
 #ifndef BASE_UTF8_H
 #define BASE_UTF8_H
 
@@ -26,6 +26,31 @@ static inline size_t utf8_len(const uint8_t *s, size_t len)
     bool overlong = (s[0] == 0xe0 && s[1] < 0xa0) || (s[0] == 0xf0 && s[1] < 0x90);
     bool no_character = (s[0] == 0xed && s[1] >= 0xa0) || (s[0] == 0xf4 && s[1] >= 0x90);
     return overlong || no_character ? 0 : n;
+}
+
+/* Returns the code point of a character whose length `n` comes from utf8_len. */
+static inline uint32_t utf8_code_point(const uint8_t *s, size_t n)
+{
+    uint32_t c = n == 1 ? s[0] : s[0] & (0x7fu >> n);
+    for (size_t i = 1; i < n; i++)
+        c = c << 6 | (s[i] & 0x3fu);
+    return c;
+}
+
+/* True for a character with which a client's text could control a terminal, begin a line or reorder the text
+ * around it: C0, DEL, C1, the line and paragraph separators, and the bidirectional controls. The dashboard's
+ * dom.js has the same list. */
+static inline bool utf8_is_control(uint32_t c)
+{
+    return c < 0x20 || (c >= 0x7f && c <= 0x9f) || c == 0x61c || c == 0x200e || c == 0x200f ||
+           (c >= 0x2028 && c <= 0x202e) || (c >= 0x2066 && c <= 0x2069);
+}
+
+/* Like utf8_len, but also returns 0 for a control character. */
+static inline size_t utf8_printable_len(const uint8_t *s, size_t len)
+{
+    size_t n = utf8_len(s, len);
+    return n > 0 && !utf8_is_control(utf8_code_point(s, n)) ? n : 0;
 }
 
 static inline bool utf8_is_valid(const uint8_t *s, size_t len)

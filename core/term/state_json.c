@@ -11,6 +11,7 @@
 
 #define MAX_LEVELS   (3 * TERM_MAX_DEPTH + 1) /* "$pairs" turns one level into three */
 #define INTEGER_TEXT 21
+#define MAX_HEADER   5 /* the length of the longest header of a map */
 
 static bool is_string(const struct value *v)
 {
@@ -34,17 +35,30 @@ static bool is_word(const struct value *v, const char *word)
     return v->type == TERM_STRING && v->as.str.len == len && memcmp(v->as.str.bytes, word, len) == 0;
 }
 
-/* Like read_skip, but without a limit on the depth. */
-static int skip(struct read *r, uint64_t values)
+/* --- measuring --- */
+
+#define FLOAT64_TAG 0xcb
+
+static size_t extra_digits(double v)
 {
-    for (struct value v; values > 0; values--) {
-        int err = read_next(r, &v);
-        if (err)
-            return err;
-        if (v.type == TERM_ARRAY || v.type == TERM_MAP)
-            values += (uint64_t)v.as.count * (v.type == TERM_MAP ? 2 : 1);
-    }
-    return OK;
+    int exponent;
+    if (v == 0 || !isfinite(v) || (fabs(v) >= 1e-20 && fabs(v) <= 1e20))
+        return 0;
+    (void)frexp(v, &exponent);
+    return (size_t)abs(exponent) * 301 / 1000; /* log10(2) */
+}
+
+size_t state_json_size(const uint8_t *data, size_t len)
+{
+    struct read r;
+    struct value v;
+    size_t size = len;
+    if (len == 0 || !memchr(data, FLOAT64_TAG, len))
+        return size;
+    read_init(&r, data, len);
+    while (read_next(&r, &v) == OK)
+        size += v.type == TERM_FLOAT ? extra_digits(v.as.number) : 0;
+    return size;
 }
 
 /* --- writing --- */
@@ -104,43 +118,36 @@ static bool has_plain_key(const struct read *entry)
     return !is_reserved(&key) && is_text(key.as.str.bytes, key.as.str.len);
 }
 
-/* Writes the member "$pairs" for the map whose entries begin at `r`. */
-static int write_pairs(struct buf *out, struct read r, uint32_t count)
+static int write_member(struct buf *out, struct read *r)
 {
-    bool is_first = true;
-    int err = put(out, "\"$pairs\":[");
-    for (uint32_t i = 0; i < count && !err; i++) {
-        if (has_plain_key(&r)) {
-            err = skip(&r, 2);
-            continue;
-        }
-        err = put_separator(out, &is_first);
-        err = err ? err : write_list(out, &r, 2);
-    }
-    return err ? err : put(out, "]");
+    int err = state_json_write(out, r);
+    err = err ? err : put(out, ":");
+    return err ? err : state_json_write(out, r);
 }
 
+/* The entries of "$pairs" are collected in a second buffer, so that each value is read only once, however
+ * deeply it is nested. */
 static int write_map(struct buf *out, struct read *r, uint32_t count)
 {
-    const struct read entries = *r;
+    struct buf pairs;
     bool is_first = true;
-    bool has_pairs = false;
     int err = put(out, "{");
+    buf_init(&pairs);
     for (uint32_t i = 0; i < count && !err; i++) {
-        if (!has_plain_key(r)) {
-            has_pairs = true;
-            err = skip(r, 2);
-            continue;
+        if (has_plain_key(r)) {
+            err = put_separator(out, &is_first);
+            err = err ? err : write_member(out, r);
+        } else {
+            err = put(&pairs, pairs.len ? "," : "\"$pairs\":[");
+            err = err ? err : write_list(&pairs, r, 2);
         }
-        err = put_separator(out, &is_first);
-        err = err ? err : state_json_write(out, r);
-        err = err ? err : put(out, ":");
-        err = err ? err : state_json_write(out, r);
     }
-    if (has_pairs) {
+    if (pairs.len) {
         err = err ? err : put_separator(out, &is_first);
-        err = err ? err : write_pairs(out, entries, count);
+        err = err ? err : buf_append(out, pairs.data, pairs.len);
+        err = err ? err : put(out, "]");
     }
+    buf_fini(&pairs);
     return err ? err : put(out, "}");
 }
 
@@ -270,18 +277,6 @@ static bool enter_pairs(struct read *r, uint32_t *count)
     return true;
 }
 
-static int count_entries(struct read r, uint32_t members, uint32_t *count)
-{
-    int err = OK;
-    *count = 0;
-    for (uint32_t i = 0, pairs; i < members && !err; i++) {
-        bool is_list = enter_pairs(&r, &pairs);
-        *count += is_list ? pairs : 1;
-        err = skip(&r, is_list ? pairs : 2);
-    }
-    return err;
-}
-
 static int unwrap_pairs(struct build *out, struct read *r, uint32_t count)
 {
     int err = OK;
@@ -290,17 +285,41 @@ static int unwrap_pairs(struct build *out, struct read *r, uint32_t count)
     return err;
 }
 
+/* Replaces the bytes from `head` to `entries` with the header of a map of `count` entries. */
+static int correct_header(struct build *out, size_t head, size_t entries, uint32_t count)
+{
+    struct buf *b = out->buf;
+    uint8_t header[MAX_HEADER];
+    size_t end = b->len;
+    build_map(out, count); /* also makes room for the move */
+    if (out->err)
+        return out->err;
+    size_t len = b->len - end;
+    memcpy(header, b->data + end, len);
+    memmove(b->data + head + len, b->data + entries, end - entries);
+    memcpy(b->data + head, header, len);
+    b->len = head + len + end - entries;
+    return OK;
+}
+
+/* The entries are not counted in advance, because that would read a value once for each enclosing map. */
 static int unwrap_map(struct build *out, struct read *r, uint32_t members)
 {
     struct value key;
     if (members == 1 && read_peek(r, &key) == OK && is_reserved(&key) && !is_word(&key, "$pairs"))
         return unwrap_scalar(out, r);
-    uint32_t count;
-    int err = count_entries(*r, members, &count);
-    build_map(out, count);
-    for (uint32_t i = 0, pairs; i < members && !err; i++)
-        err = enter_pairs(r, &pairs) ? unwrap_pairs(out, r, pairs) : unwrap_all(out, r, 2);
-    return err;
+    size_t head = out->buf->len;
+    build_map(out, members);
+    size_t entries = out->buf->len;
+    uint32_t count = 0;
+    int err = OK;
+    for (uint32_t i = 0; i < members && !err; i++) {
+        uint32_t pairs;
+        bool is_list = enter_pairs(r, &pairs);
+        count += is_list ? pairs : 1;
+        err = is_list ? unwrap_pairs(out, r, pairs) : unwrap_all(out, r, 2);
+    }
+    return err || count == members ? err : correct_header(out, head, entries, count);
 }
 
 static int unwrap(struct build *out, struct read *r)

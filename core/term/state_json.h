@@ -26,5 +26,9 @@ int state_json_write_string(struct buf *out, const char *s, size_t len);
 /* The inverse of state_json_write. The database may have reordered keys and respelled numbers. The result has
  * not passed term_check. */
 int state_json_read(struct build *out, const char *text, size_t len);
+/* Returns the size of an encoded value for the store's limits: its length, plus about one byte for each power
+ * of ten of a number above 1e20 or below 1e-20. PostgreSQL writes numbers without an exponent, so 5e-324 has
+ * 326 characters there. The JSON text is at most a small multiple of this size. Accepts any bytes. */
+size_t state_json_size(const uint8_t *data, size_t len);
 
 #endif

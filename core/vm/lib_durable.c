@@ -5,6 +5,7 @@
 #include "proc/links.h"
 #include "sched/round.h"
 #include "term/digest.h"
+#include "term/state_json.h"
 #include "vm/decode.h"
 #include "vm/encode.h"
 #include "vm/error.h"
@@ -34,6 +35,15 @@ static int unpack(lua_State *L)
     if (term_check((const uint8_t *)bytes, len, 0))
         return vm_raise(L, ERR_FORMAT, "malformed data");
     decode_value(L, (const uint8_t *)bytes, len, 0);
+    return 1;
+}
+
+/* stored_size(bytes) -> the size of an encoded value in the store; see term/state_json.h */
+static int stored_size(lua_State *L)
+{
+    size_t len;
+    const char *bytes = luaL_checklstring(L, 1, &len);
+    lua_pushnumber(L, (lua_Number)state_json_size((const uint8_t *)bytes, len));
     return 1;
 }
 
@@ -191,6 +201,7 @@ const luaL_Reg lib_durable[] = {{"guard", guard},
                                 {"random_id", random_id},
                                 {"pack", pack},
                                 {"unpack", unpack},
+                                {"stored_size", stored_size},
                                 {"digest", digest},
                                 {"start_path", start_path},
                                 {"set_interruptible", set_interruptible},

@@ -1,9 +1,10 @@
-/* lib_log.c - Lua functions for the host's log, and the loader of lua-cjson. */
+/* lib_log.c - Lua functions for the host's log and the output of commands, and the loader of lua-cjson. */
 #include <lauxlib.h>
 #include <lua-cjson.h>
 #include <string.h>
 
 #include "base/log.h"
+#include "base/utf8.h"
 #include "vm/lib.h"
 #include "vm/release.h"
 #include "vm/state.h"
@@ -73,6 +74,38 @@ static int log_line(lua_State *L)
     return 1;
 }
 
+static void add_escape(luaL_Buffer *b, const char *prefix, uint32_t value, int digits)
+{
+    luaL_addstring(b, prefix);
+    while (digits-- > 0)
+        luaL_addchar(b, "0123456789abcdef"[value >> 4 * digits & 15]);
+}
+
+/* printable(text, is_json) -> the text, with invalid UTF-8 and all control characters but tab and newline
+ * escaped */
+static int printable(lua_State *L)
+{
+    size_t len;
+    const uint8_t *s = (const uint8_t *)luaL_checklstring(L, 1, &len);
+    bool is_json = lua_toboolean(L, 2);
+    luaL_Buffer b;
+    luaL_buffinit(L, &b);
+    for (size_t at = 0; at < len;) {
+        size_t n = s[at] == '\t' || s[at] == '\n' ? 1 : utf8_printable_len(s + at, len - at);
+        if (n > 0) {
+            for (; n > 0; n--)
+                luaL_addchar(&b, s[at++]);
+        } else if (is_json && (n = utf8_len(s + at, len - at)) > 0) {
+            add_escape(&b, "\\u", utf8_code_point(s + at, n), 4);
+            at += n;
+        } else {
+            add_escape(&b, "\\x", s[at++], 2);
+        }
+    }
+    luaL_pushresult(&b);
+    return 1;
+}
+
 /* Each instance of cjson has its own userdata, which release.c must ignore. cjson.new is therefore replaced
  * with this function. */
 static int open_cjson(lua_State *L)
@@ -84,4 +117,5 @@ static int open_cjson(lua_State *L)
     return 1;
 }
 
-const luaL_Reg lib_log[] = {{"log", log_line}, {"open_cjson", open_cjson}, {NULL, NULL}};
+const luaL_Reg lib_log[] = {
+    {"log", log_line}, {"printable", printable}, {"open_cjson", open_cjson}, {NULL, NULL}};

@@ -38,7 +38,7 @@ static int write_header(struct buf *out, struct read *r)
     return err ? err : buf_append_u8(out, ']');
 }
 
-/* record_to_json(value) -> header or false, state */
+/* record_to_json(value) -> header or false, state, size */
 static int record_to_json(lua_State *L)
 {
     size_t len;
@@ -63,7 +63,8 @@ static int record_to_json(lua_State *L)
     else
         lua_pushboolean(L, false);
     lua_pushlstring(L, (const char *)out->data + header_len, out->len - header_len);
-    return 2;
+    lua_pushnumber(L, (lua_Number)state_json_size(bytes, len));
+    return 3;
 }
 
 /* record_from_json(header or false, state) -> value. If another program has made the JSON invalid, the value

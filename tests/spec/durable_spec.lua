@@ -284,6 +284,42 @@ it("an unsavable value fails the turn with its path, and more than 1 MiB is refu
   end)
 end)
 
+local function tiny_numbers(count)
+  local numbers = {}
+  for i = 1, count do numbers[i] = 5e-324 end
+  return numbers
+end
+
+local series = counter { handle_call = function(count, s)
+  if count ~= "count" then s.n = tiny_numbers(count) end
+  return s.n ~= 0 and #s.n
+end }
+
+it("a number counts towards the limit with all its zeros", function()
+  with(series, function(child)
+    equal(child.ask(3100), 3100)
+    local err = raises("call_failed", child.ask, 3200)
+    equal({ err.reason.code, err.reason.field }, { "too_large", "n" })
+    contains(err.reason.message, "counts with all its zeros")
+    equal(child.ask "count", 3100)
+  end)
+end)
+
+it("a record that was saved above the limit is read, and can shrink but not grow", function()
+  local durable, client = require "dozor.store.durable", require "dozor.store.client"
+  local name = "durable_" .. number + 1
+  local value = durable.encode { behavior = name, version = 1, known = { "n" }, fields = { n = tiny_numbers(100000) } }
+  local key = name .. "/only"
+  local token = client.call("claim", key, 1, 0).token
+  equal(client.run { "save", key = key, lease = 1, token = token, version = 1, value = value }, true)
+  client.call("release", key, 1, token)
+  with(series, function(child)
+    equal(child.ask "count", 100000)
+    equal(child.ask(90000), 90000)
+    equal(raises("call_failed", child.ask, 90001).reason.code, "too_large")
+  end)
+end)
+
 it("every function that waits first sends the held-back messages", function()
   local me = dozor.self()
   local function short() -- spawns a process that exits when its starter does

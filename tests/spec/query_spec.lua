@@ -231,6 +231,16 @@ it("a page ends before 16 MiB", function()
   end)
 end)
 
+it("a page counts a number with all its zeros", function()
+  with("long", "unindexed", function(put)
+    local numbers = {}
+    for i = 1, 3200 do numbers[i] = 1e300 end
+    for i = 10, 27 do put(tostring(i), { padding = numbers }) end
+    local rows, cursor = dozor.query "long"
+    equal({ #rows, ids_of(dozor.query("long", { after = cursor })) }, { 16, { "26", "27" } })
+  end)
+end)
+
 it("bad input raises an error that names the argument", function()
   with("strict", "unindexed", function(put)
     put("1", {})

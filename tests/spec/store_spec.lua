@@ -374,6 +374,41 @@ describe("due and list", function()
   end)
 end)
 
+describe("large records", function()
+  local COUNT = 22
+  local function value_of(i) return core.pack { "box", 1, { "a" }, tostring(i % 10):rep(1000000) } end
+
+  it("are all read, claimed and listed, although one batch holds only a few", function()
+    local holder, folder, after = new_lease(), new_folder()
+    local function key_of(i) return folder .. 100 + i end
+    local tokens = at_once(COUNT, function(i)
+      local key, token = claimed(holder, key_of(i))
+      equal(save(key, holder, token, 1, value_of(i)), true)
+      return token
+    end)
+    at_once(COUNT, function(i) truthy(call("read", key_of(i)).value == value_of(i), "the value") end)
+    at_once(COUNT, function(i)
+      local record = call("claim", key_of(i), holder, tokens[i])
+      equal({ record.version, record.token > tokens[i], record.value == value_of(i) }, { 1, true, true })
+      tokens[i] = record.token
+    end)
+    local first = call("list", folder, after)
+    local is_in_memory = core.store == "memory"
+    equal({ #first, first.is_cut }, is_in_memory and { COUNT } or { 20, true })
+    equal(#first + #call("list", first[#first].key, after), COUNT)
+
+    local other, other_token = claimed(holder)
+    local finished = 0
+    local results = at_once(COUNT + 1, function(i)
+      if i > COUNT then return save(other, holder, other_token, 1, "small") and finished end
+      call("read", key_of(i))
+      finished = finished + 1
+    end)
+    truthy(is_in_memory or results[COUNT + 1] < COUNT / 2, "a save that does not wait for most of the earlier reads")
+    at_once(COUNT, function(i) call("erase", key_of(i), holder, tokens[i]) end)
+  end)
+end)
+
 describe("a purge", function()
   local function save_ids(key, holder, token, value, keep_ms, requests)
     return store.run { "save", key = key, lease = holder, token = token, version = 1, value = value, requests = requests,

@@ -688,6 +688,11 @@ function core.pack(value, what, head) end
 ---@return any
 function core.unpack(bytes) end
 
+---The size of a packed value for the store's limits (core/term/state_json.h). It is at least `#bytes`.
+---@param bytes string
+---@return integer
+function core.stored_size(bytes) end
+
 ---A hash of a value, below 2^53 (core/term/digest.h).
 ---@param value any
 ---@return integer
@@ -856,6 +861,12 @@ function core.secrets_equal(a, b) end
 ---@param is_json? boolean[] which of the values are JSON
 ---@return boolean is_enabled whether lines of this level are written
 function core.log(level, text, names, values, is_json) end
+
+---Escapes invalid UTF-8, and the control characters (core/base/utf8.h) other than tab and newline.
+---@param text string
+---@param is_json? boolean escape a character as in JSON, instead of byte by byte
+---@return string
+function core.printable(text, is_json) end
 
 ---Writes as much of a line to stdout as the reader accepts. Other processes cannot print until the line is
 ---complete.
@@ -1125,6 +1136,7 @@ function core.take_crashes() end
 ---@param value string
 ---@return string|false header
 ---@return string state
+---@return integer size as from `stored_size`
 function core.record_to_json(value) end
 
 ---@param header string|false

@@ -76,7 +76,7 @@ end
 ---@return integer bytes
 ---@return integer count
 function M.size_with_alarms(owner, value)
-  local bytes, count = value and #value or 0, 0
+  local bytes, count = value and core.stored_size(value) or 0, 0
   for name, alarm in pairs(owner.alarms) do
     bytes = bytes + #name + ALARM_BYTES
     if alarm.cron then bytes = bytes + #alarm.cron + #alarm.zone + ALARM_BYTES end
@@ -123,7 +123,8 @@ local function note_changes(owner)
   if layout then value = value_of(layout, owner.state) end
   if value == owner.value and not owner.has_new_alarms then return false end
   if layout then ---@cast value string
-    owner.has_warned = durable.check_size(owner.key, layout, owner.state, value, owner.has_warned)
+    owner.has_warned =
+      durable.check_size(owner.key, layout, owner.state, value, owner.saved_value, owner.has_warned)
   end
   if owner.alarms and (owner.has_added_alarm or value ~= owner.value) then
     check_alarms(owner, value)

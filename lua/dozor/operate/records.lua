@@ -85,7 +85,7 @@ function M.lease_of(path) return try("look_up", path).lease or nil end
 --- Returns one page of the rows with keys between `after` and `before`, and whether more may follow.
 function M.rows(after, before)
   local rows = must(client.inspect("list", after, before))
-  return rows, #rows == operations.PAGE
+  return rows, #rows == operations.PAGE or rows.is_cut == true
 end
 
 --- Returns one page of the records at and below `path`, or of all records. `after` is set if more may follow.

@@ -338,7 +338,7 @@ end
 
 --- Queues the operation and waits. Returns its batch, which then has results or an error, and its index in
 --- the batch.
-local function submit(queue, operation)
+local function submit_once(queue, operation)
   local token = await_token()
   local batch, place = enqueue(queue, operation, self(), token)
   while not batch.results and not batch.err do
@@ -349,6 +349,23 @@ local function submit(queue, operation)
     core.set_interruptible(false)
   end
   if batch.latency_ms > OUTAGE_MS then core.excuse_delay() end
+  return batch, place
+end
+
+local function is_deferred(value) return type(value) == "table" and value.is_deferred end
+
+--- Like `submit_once`, but reads a deferred record in later batches; see operations.lua. A claim has failed
+--- if another claim has come before that read.
+local function submit(queue, operation)
+  local batch, place = submit_once(queue, operation)
+  local first = batch.results and batch.results[place]
+  if not is_deferred(first) then return batch, place end
+  local record
+  repeat
+    batch, place = submit_once(queue, { "read", operations.key_of(operation) })
+    record = batch.results and batch.results[place]
+  until not is_deferred(record)
+  if record and operation[1] == "claim" and record.token ~= first.token then batch.results[place] = false end
   return batch, place
 end
 
@@ -423,7 +440,8 @@ function M.call_all(list)
   end
   results[#list] = M.run(list[#list])
   for i, batch in ipairs(batches) do
-    if batch.results then results[i] = batch.results[places[i]] end
+    local value = batch.results and batch.results[places[i]]
+    if batch.results and not is_deferred(value) then results[i] = value end
   end
   return results
 end

@@ -15,6 +15,7 @@ local M = {}
 local pack = core.pack
 local WARN_BYTES, MAX_BYTES = 64 * 1024, 1024 * 1024
 M.MAX_BYTES = MAX_BYTES
+local ALWAYS_FITS_BYTES = 16 * 1024 -- see core.stored_size: 9 packed bytes count as at most 333
 
 local function is_list_of_names(value)
   if type(value) ~= "table" or #value == 0 then return false end
@@ -201,7 +202,7 @@ local function largest_field(layout, state)
   if type(state) ~= "table" then return nil end
   local largest, most = nil, 0
   for field, value in pairs(layout.picked or state) do
-    local bytes = #pack(value)
+    local bytes = core.stored_size(pack(value))
     if bytes > most then
       largest, most = tostring(field), bytes
     end
@@ -209,18 +210,23 @@ local function largest_field(layout, state)
   return largest
 end
 
---- Raises `too_large` above 1 MiB, and logs a warning above 64 KiB. Returns whether it has warned.
+--- Raises `too_large` above 1 MiB, and logs a warning above 64 KiB. Returns whether it has warned. A record
+--- that an earlier version of dozor has saved may already be larger, and may change unless it grows.
 ---@param value string the result of the latest `M.value`
+---@param previous? string|false the value that it replaces
 ---@param has_warned? boolean
-function M.check_size(key, layout, state, value, has_warned)
-  if #value <= WARN_BYTES or has_warned and #value <= MAX_BYTES then return has_warned end
-  local field = largest_field(layout, state)
-  if #value > MAX_BYTES then
+function M.check_size(key, layout, state, value, previous, has_warned)
+  if #value <= ALWAYS_FITS_BYTES then return has_warned end
+  local bytes = core.stored_size(value)
+  if bytes > MAX_BYTES and bytes > core.stored_size(previous or "") then
+    local field = largest_field(layout, state)
     local text = "the saved state of %s is %d bytes, mostly in %s; the limit is 1 MiB"
-    text = text:format(key, #value, field or "one value")
-    errors.raise("too_large", text, { bytes = #value, field = field })
+    if #value <= MAX_BYTES then text = text .. ", and a number such as 1e-300 counts with all its zeros" end
+    text = text:format(key, bytes, field or "one value")
+    errors.raise("too_large", text, { bytes = bytes, field = field })
   end
-  local fields = { record = key, bytes = #value, largest_field = field }
+  if bytes <= WARN_BYTES or has_warned then return has_warned end
+  local fields = { record = key, bytes = bytes, largest_field = largest_field(layout, state) }
   log.warn("a saved state is large, and the whole state is rewritten on every change", fields)
   return true
 end

@@ -1,6 +1,7 @@
 --- memory_query.lua - the queries of the memory engine, which decode every record of the supervisor.
 --- query_sql.lua gives the same answers in SQL.
 
+local core = require "dozor.core"
 local common = require "dozor.store.operations"
 local durable = require "dozor.store.durable"
 
@@ -75,8 +76,9 @@ function M.query(records, query)
   for _, position in ipairs(positions) do
     if not query.after or precedes(query.after, position) then
       local value = records[position.key].value
-      bytes = bytes + #value
-      if #rows == query.limit or bytes > common.QUERY_BYTES then return { rows = rows, has_more = true } end
+      bytes = bytes + core.stored_size(value)
+      local is_full = #rows == query.limit or #rows > 0 and bytes > common.QUERY_BYTES
+      if is_full then return { rows = rows, has_more = true } end
       rows[#rows + 1] = { key = position.key, value = value }
     end
   end

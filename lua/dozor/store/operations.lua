@@ -27,7 +27,8 @@
 ---                                     record is gone, so that a repeat has the same result
 ---   find_request(key, id, max_bytes)  the saved reply, or false; "" if it is longer than `max_bytes`
 ---   list(after, before)               { key, lease, mark, alarm_at, value, args } of the first PAGE records
----                                     between the two keys; `lease` only if that lease exists
+---                                     between the two keys; `lease` only if that lease exists. The list has
+---                                     `is_cut` if it ends early, to stay within LIST_BYTES
 ---   purge_requests(now_ms, from)      deletes some request ids that expired at the time `from` or later.
 ---                                     Returns the next `from`, or false if there are no more
 ---   purge_records(now_ms)             deletes some empty records that name no existing lease. A blank record
@@ -35,6 +36,10 @@
 ---                                     more
 ---   query(query), count(query)        see dozor.store.Query
 ---   build_index(index)                see dozor.store.Index. True when the index exists
+---
+--- Saves wait for the reads in their batch, so an SQL engine reads only about READ_BYTES of large records at
+--- a time. After that, `read` and `claim` may return { is_deferred = true }, with the `token` of a claim, and
+--- client.lua reads the record in a later batch. A record of at most INLINE_BYTES does not count.
 ---
 --- A message belongs to the key of its receiver, which need not have a record. It is *ready* or *parked*. The
 --- parked messages of one sender to one receiver form a *lane*, and only the first of them has a `retry_at`.
@@ -120,6 +125,7 @@ local M = {}
 ---@field at? number the caller's time, with `requests` or `sent`
 ---@field header? string|false set by the SQL engines, like `state`: the value as JSON
 ---@field state? string
+---@field size? integer see core.stored_size
 
 ---@class dozor.store.Parking
 ---@field seq integer
@@ -187,7 +193,9 @@ M.MAX_COUNTED = 100000
 M.EXAMPLES = 20
 M.KEEP_IDS_MS = 24 * 3600 * 1000
 M.REEXAMINE_MS = 3600 * 1000 -- see `purge_records`
-M.QUERY_BYTES = 16 * 1024 * 1024 -- the values of a page take no more than this
+M.QUERY_BYTES = 16 * 1024 * 1024 -- the values of a page take no more than this, unless there is only one
+M.LIST_BYTES = 20 * 1024 * 1024
+M.READ_BYTES = 2 * 1024 * 1024
 M.MAX_TEXT_BYTES = 512 -- a query treats a longer string as absent
 
 --- The result of a write to a record that another database session has locked. client.lua retries the write.

@@ -56,7 +56,7 @@ end
 --- The subqueries hide the arrays' lengths from the planner, which would scan the table for long ones.
 local function compile_arguments(description, offset)
   local names, columns, arrays = {}, {}, {}
-  for source, name, kind in description:gmatch "(%S-)([%w_]+):(%S+)" do
+  for source, name, kind in description:gmatch "(%.?)([%w_]+):(%S+)" do
     local n = #names + 1
     names[n] = name
     arrays[n] = ("(SELECT $%d::%s[])"):format(offset + n, TYPES[kind])
@@ -116,7 +116,7 @@ end
 --- Splits operations of one kind into pages with sorted keys. A statement can change a row only once, so a
 --- second write to the same record begins a new page. An operation with `is_alone` gets a page of its own.
 local function add_pages(jobs, name, list)
-  table.sort(list, by_key)
+  if name ~= "read" then table.sort(list, by_key) end -- the latest reads are the ones to be deferred
   local writes_records = not common.READS[name] and not CHANGES_NO_RECORD[name]
   local page
   for i, operation in ipairs(list) do
@@ -169,8 +169,7 @@ end
 local function save_statement(self, page)
   for _, save in ipairs(page) do
     if save.value then
-      save.header, save.state = core.record_to_json(save.value)
-      save.size = #save.value
+      save.header, save.state, save.size = core.record_to_json(save.value)
     end
   end
   local compiled = compiled_save(self, page)
@@ -318,7 +317,7 @@ local SINGLE = {
   due_alarms = { parameters = due_parameters },
   due_messages = { parameters = function(_, _, key) return key end },
   due_retries = { parameters = due_parameters },
-  list = { parameters = function(after, before) return after, before end, result = query_sql.with_values },
+  list = { parameters = function(after, before) return after, before end, result = query_sql.listing },
   list_messages = {
     parameters = function(_, is_parked, after, seq, before)
       return boolean(is_parked), after, integer(seq), before
@@ -529,7 +528,8 @@ local function take_failure(self, job, failure, results)
     operation.is_alone = true
   end
   if #job > 1 then return end
-  io.stderr:write(("the database has rejected a change of %s: %s\n"):format(first.key, failure.message))
+  local text = ("the database has rejected a change of %s: %s"):format(first.key, failure.message)
+  io.stderr:write(text:gsub("\n", "\\n") .. "\n")
   results[first.place] = false
 end
 

@@ -41,7 +41,7 @@ M.SCHEMA = {
   [[CREATE TABLE IF NOT EXISTS dozor_lease (id bigint PRIMARY KEY, holder bytea NOT NULL,
     timeline text NOT NULL, beat bigint NOT NULL DEFAULT 0, cut text NOT NULL DEFAULT '')
     WITH (fillfactor = 10)]],
-  -- `header` and `state` are the record's value, and `size` is its length in the host. `supervisor` and `id`
+  -- `header` and `state` are the record's value, and `size` is its core.stored_size. `supervisor` and `id`
   -- repeat the key as text, for the view. A blank record is not examined for deletion before `purge_at`.
   -- The indexes are on generated columns, so that most saves, claims and releases touch no index.
   [[CREATE TABLE IF NOT EXISTS dozor_record (key bytea PRIMARY KEY, lease bigint, token bigint NOT NULL,
@@ -165,6 +165,14 @@ M.FRAGMENTS = {
   DELIVERY = "$SUMMARY, is_json, CASE WHEN length(body) <= $INLINE_BYTES THEN body END AS body",
   AGE_MS = "(extract(epoch FROM now() - created_at) * 1000)::bigint AS age_ms",
   LISTING = "receiver AS key, $SUMMARY, $AGE_MS, retry_at",
+  RECORD_BYTES = "coalesce(size, 0) + coalesce(length(alarms), 0) + coalesce(length(args), 0) AS bytes",
+  -- The total of the rows so far, or 0 for the first of them. Small rows are not counted.
+  LARGE_SO_FAR = [[CASE WHEN bytes > $INLINE_BYTES
+      AND count(*) FILTER (WHERE bytes > $INLINE_BYTES) OVER (ROWS UNBOUNDED PRECEDING) > 1
+    THEN sum(bytes) FILTER (WHERE bytes > $INLINE_BYTES) OVER (ROWS UNBOUNDED PRECEDING) ELSE 0 END]],
+  CONTENTS = [[is_deferred, CASE WHEN NOT is_deferred THEN header END AS header,
+    CASE WHEN NOT is_deferred THEN state::text END AS state,
+    CASE WHEN NOT is_deferred THEN args END AS args]],
   NEXT_OWNER = "SELECT always_on_lease FROM dozor_record WHERE always_on_lease",
   NEXT_RECEIVER = "SELECT receiver FROM dozor_message WHERE NOT is_parked AND receiver",
 }
@@ -182,10 +190,12 @@ M.KEYED = {
   },
   read = {
     columns = "key:bytes",
-    sql = [[SELECT position, found.* FROM $ARGUMENTS,
-      LATERAL (SELECT lease, token, version, header, state::text, alarms, alarm_at, mark, args,
+    sql = [[SELECT position, lease, token, version, $CONTENTS, alarm_at, mark, has_messages,
+        CASE WHEN NOT is_deferred THEN alarms END AS alarms
+      FROM (SELECT position, found.*, $LARGE_SO_FAR > $READ_BYTES AS is_deferred FROM $ARGUMENTS,
+      LATERAL (SELECT lease, token, version, header, state, alarms, alarm_at, mark, args, $RECORD_BYTES,
           EXISTS (SELECT FROM dozor_message WHERE NOT is_parked AND receiver = n.key OFFSET 0) AS has_messages
-        FROM dozor_record r WHERE r.key = n.key LIMIT 1) found]],
+        FROM dozor_record r WHERE r.key = n.key LIMIT 1) found) measured]],
   },
   find_request = {
     columns = "key:bytes id:bytes max_bytes:integer",
@@ -383,8 +393,11 @@ M.SINGLE = {
   due_retries = [[SELECT retry_at AS at, receiver AS key FROM dozor_message
     WHERE is_parked AND (retry_at, receiver) > ($1::bigint, $2::bytea) AND retry_at <= $3::bigint
     ORDER BY retry_at, receiver LIMIT $PAGE]],
-  list = [[SELECT key, $LEASE AS lease, mark, alarm_at, header, state::text, args FROM dozor_record r
-    WHERE key > $1::bytea AND key < $2::bytea ORDER BY key LIMIT $PAGE]],
+  list = [[SELECT key, lease, mark, alarm_at, $CONTENTS
+    FROM (SELECT page.*, $LARGE_SO_FAR > $LIST_BYTES AS is_deferred
+      FROM (SELECT key, $LEASE AS lease, mark, alarm_at, header, state, args, $RECORD_BYTES
+        FROM dozor_record r WHERE key > $1::bytea AND key < $2::bytea ORDER BY key LIMIT $PAGE) page
+    ) measured]],
   list_messages = [[SELECT $LISTING FROM dozor_message WHERE is_parked = $1::boolean
     AND (receiver, seq) > ($2::bytea, $3::bigint) AND receiver < $4::bytea
     ORDER BY receiver, seq LIMIT $PAGE]],
@@ -460,6 +473,6 @@ M.DIALECT = {
 
 --- Wraps the statement of a query, so that the server sends no state that would not fit into the page.
 M.QUERY_PAGE = [[SELECT key, header, size, CASE WHEN sum(size) OVER (ROWS UNBOUNDED PRECEDING) <= %d
-  THEN state::text END AS state FROM (%s) page]]
+  OR row_number() OVER () = 1 THEN state::text END AS state FROM (%s) page]]
 
 return M

@@ -38,6 +38,7 @@ end
 --- Replaces the columns `header` and `state` of a row with the record's `value`, and returns the row.
 function M.with_value(row)
   row.value = row.state and core.record_from_json(row.header, row.state)
+  row.is_deferred = row.is_deferred or nil
   row.header = nil
   row.state = nil
   return row
@@ -48,6 +49,19 @@ function M.with_values(rows)
     M.with_value(row)
   end
   return rows
+end
+
+--- Converts the rows of `list` to its result, which ends before the first deferred row.
+function M.listing(rows)
+  local result = {}
+  for i, row in ipairs(rows) do
+    if row.is_deferred then
+      result.is_cut = true
+      break
+    end
+    result[i] = M.with_value(row)
+  end
+  return result
 end
 
 local function hex_of_byte(byte) return ("%02x"):format(byte:byte()) end
@@ -239,7 +253,7 @@ function M.new_page(query)
   local result, bytes = { rows = {}, has_more = false }, 0
   local function add(row)
     bytes = bytes + row.size
-    result.has_more = #result.rows == query.limit or bytes > common.QUERY_BYTES
+    result.has_more = #result.rows == query.limit or #result.rows > 0 and bytes > common.QUERY_BYTES
     if result.has_more then return true end
     row.size = nil
     table.insert(result.rows, M.with_value(row))

@@ -170,10 +170,19 @@ function operations.look_up(self, key)
   return query(self, "look_up", key)[1] or { token = 0, lease = false, mark = false }
 end
 
+--- Returns the size of a row, or 0 if it is too small to count towards a limit.
+local function counted_bytes(row)
+  local bytes = #(row.state or "") + #(row.alarms or "") + #(row.args or "")
+  return bytes > common.INLINE_BYTES and bytes or 0
+end
+
+--- SQLite reads a whole row even to compare its key, so a deferred record is not looked up at all.
 function operations.read(self, key)
+  if self.read_bytes >= common.READ_BYTES then return { is_deferred = true, token = self.token } end
   local record = query(self, "read", key)[1]
   if not record then return false end
   record.has_messages = record.has_messages == 1
+  self.read_bytes = self.read_bytes + counted_bytes(record)
   return query_sql.with_value(record)
 end
 
@@ -247,12 +256,12 @@ local function run_save(self, save)
   lib.sqlite3_bind_int64(statement, 4, save.version)
   lib.sqlite3_bind_int64(statement, 5, self.began_at)
   if value then
-    local header, state = core.record_to_json(value)
+    local header, state, size = core.record_to_json(value)
     save.header = header -- the operation keeps the bound strings alive
     save.state = state
     if header then lib.sqlite3_bind_text(statement, 6, header, #header, STATIC) end
     lib.sqlite3_bind_text(statement, 7, state, #state, STATIC)
-    lib.sqlite3_bind_int64(statement, 8, #value)
+    lib.sqlite3_bind_int64(statement, 8, size)
   end
   if alarms then lib.sqlite3_bind_blob(statement, 9, alarms, #alarms, STATIC) end
   if save.alarm_at then lib.sqlite3_bind_int64(statement, 10, save.alarm_at) end
@@ -292,8 +301,18 @@ function operations.find_request(self, key, id, max_bytes)
 end
 
 function operations.list(self, after, before)
-  local rows = query(self, "list", after, before)
-  return query_sql.with_values(rows)
+  local statement = self.statements.list or prepare(self, "list")
+  local rows, bytes = {}, 0
+  bind(statement, 1, after)
+  bind(statement, 2, before)
+  each_row(self, statement, self.columns.list, function(row)
+    local before_row = bytes
+    bytes = bytes + counted_bytes(row)
+    rows.is_cut = before_row > 0 and bytes > common.LIST_BYTES or nil
+    if not rows.is_cut then rows[#rows + 1] = query_sql.with_value(row) end
+    return rows.is_cut
+  end)
+  return rows
 end
 
 function operations.purge_requests(self, now_ms, from)
@@ -540,6 +559,7 @@ local function transact(self, batch, results)
   end
   self.claimed = nil
   self.seq = nil
+  self.read_bytes = 0
   self.began_at = os.time()
   change(self, "begin")
   if writes then change(self, "lock") end

@@ -1,6 +1,7 @@
 /* test_state_json.c - the JSON of saved state. tests/spec/saved_values_spec.lua sends random values through the stores. */
 #include "../base/check.h"
 
+#include <math.h>
 #include <string.h>
 #include "base/err.h"
 #include "term/state_json.h"
@@ -92,12 +93,54 @@ static void the_deepest_value_fits_even_with_a_wrapper_at_every_level(void **sta
     buf_fini(&text);
 }
 
+static void pairs_may_change_the_length_of_a_header(void **state)
+{
+    (void)state;
+    struct buf text;
+    buf_init(&text);
+    assert_int_equal(buf_printf(&text, "[{\"a\":1,\"$pairs\":[[0,0]"), 0);
+    for (int i = 1; i < 70000; i++)
+        assert_int_equal(buf_printf(&text, ",[%d,0]", i), 0);
+    assert_int_equal(buf_printf(&text, "]},2]"), 0);
+    assert_int_equal(buf_append_u8(&text, 0), 0);
+    check_round((const char *)text.data, (const char *)text.data);
+    buf_fini(&text);
+    check_round("[{\"a\":1,\"b\":1,\"c\":1,\"d\":1,\"e\":1,\"f\":1,\"g\":1,\"h\":1,\"i\":1,\"j\":1,\"k\":1,"
+                "\"l\":1,\"m\":1,\"n\":1,\"o\":1,\"$pairs\":[]},2]",
+                "[{\"a\":1,\"b\":1,\"c\":1,\"d\":1,\"e\":1,\"f\":1,\"g\":1,\"h\":1,\"i\":1,\"j\":1,\"k\":1,"
+                "\"l\":1,\"m\":1,\"n\":1,\"o\":1},2]");
+}
+
+static size_t size_of_number(double v)
+{
+    struct buf term;
+    struct build b;
+    buf_init(&term);
+    build_init(&b, &term);
+    build_number(&b, v);
+    size_t size = state_json_size(term.data, term.len);
+    buf_fini(&term);
+    return size;
+}
+
+static void only_extreme_numbers_count_with_their_zeros(void **state)
+{
+    (void)state;
+    static const double ordinary[] = {1.5, -0.0, 1e20, -1e-20, INFINITY};
+    for (size_t i = 0; i < sizeof ordinary / sizeof ordinary[0]; i++)
+        assert_int_equal(size_of_number(ordinary[i]), 9);
+    assert_in_range(size_of_number(5e-324), 326, 333);
+    assert_in_range(size_of_number(-1e308), 310, 318);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(values_and_wrappers_round_trip),
         cmocka_unit_test(a_database_may_reorder_and_respell),
         cmocka_unit_test(invalid_wrappers_are_rejected),
+        cmocka_unit_test(pairs_may_change_the_length_of_a_header),
+        cmocka_unit_test(only_extreme_numbers_count_with_their_zeros),
         cmocka_unit_test(the_deepest_value_fits_even_with_a_wrapper_at_every_level),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

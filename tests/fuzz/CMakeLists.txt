@@ -31,6 +31,7 @@ function(dz_fuzz name layer)
 endfunction()
 
 dz_fuzz(term term)
+dz_fuzz(state_json term)
 dz_fuzz(pid proc)
 dz_fuzz(spec sup)
 dz_fuzz(frame net)

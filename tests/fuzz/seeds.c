@@ -37,7 +37,7 @@ static void seed_text(const char *target, const char *text)
     seed(target, text, strlen(text));
 }
 
-/* --- terms, for `term` and `codec` --- */
+/* --- terms, for `term`, `codec` and `state_json` --- */
 
 static const char pid_text[] = "<a@127.0.0.1:4000/1000.1.1>";
 static const char ref_text[] = "<ref a@127.0.0.1:4000/1000.1.1.7>";
@@ -379,6 +379,12 @@ int main(int argc, char **argv)
     FUZZ_CHECK(mkdir(root, 0777) == 0 || errno == EEXIST);
     seed_terms("term");
     seed_terms("codec");
+    seed_terms("state_json");
+    seed_text("state_json",
+              "{\"a\":[1,-2.5,5e-324,\"\\u0000\\u00e4\",true,null,[],{}],\"$b\":{\"$nil\":true}}");
+    seed_text("state_json",
+              "[{\"$bytes\":\"00ff\"},{\"$number\":\"-inf\"},{\"$int64\":\"-7\"},{\"$uint64\":\"7\"}]");
+    seed_text("state_json", "{\"$pairs\":[[5,\"x\"],[true,{\"$pairs\":[]}],[\"$pairs\",[[1,2]]]],\"a\":1}");
     seed_term("spec", build_spec);
     seed_term("spec", build_template);
     seed_term("spec", build_child);

@@ -61,16 +61,16 @@ local function refusal(code, text, ...) return { code = code, message = text:for
 --- Returns an error unless the record has room for a value that is saved this many times.
 ---@return table?
 local function check_room(state, value, name, copies)
-  local is_plain, text = pcall(flow.canonical, value, name)
+  local is_plain, bytes = pcall(flow.size_of, value, name)
   if not is_plain then
-    return text --[[@as table]]
+    return bytes --[[@as table]]
   end
   local runtime = unsaved(state)
-  runtime.bytes = runtime.bytes or #flow.canonical(state, name, -32)
-  if runtime.bytes + copies * #text > MAX_BYTES then
+  runtime.bytes = runtime.bytes or flow.size_of(state, name, -32)
+  if runtime.bytes + copies * bytes > MAX_BYTES then
     return refusal("too_large", "%s does not fit into the workflow's record, whose limit is 1 MiB", name)
   end
-  runtime.bytes = runtime.bytes + copies * #text
+  runtime.bytes = runtime.bytes + copies * bytes
 end
 
 --- Returns the state without its history.
@@ -258,7 +258,7 @@ end
 
 local function check_result(state, result)
   local history = state.workflow.dozor_history
-  local bytes = (history.result_bytes or 0) + #flow.canonical(result, "result", -32)
+  local bytes = (history.result_bytes or 0) + flow.size_of(result, "result", -32)
   local err = bytes > UNCHECKED_BYTES and check_room(state, result, "the step's result", 1)
   if not err then history.result_bytes = bytes end
   return err

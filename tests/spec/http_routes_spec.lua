@@ -85,15 +85,22 @@ describe("errors", function()
 
   it("has defaults, which can be changed and removed", function()
     for code, status in pairs { invalid_input = 400, not_started = 404, already_finished = 409, id_conflict = 422, overloaded = 503,
-      noconnection = 503, store_unavailable = 503, timeout = 504 } do
+      noconnection = 503, store_unavailable = 503, timeout = 504, too_large = 413 } do
       equal((respond(raising { code = code })), status)
       equal((respond(raising { code = code }, { [code] = 429 })), 429)
       raises(code, respond, raising { code = code, message = "m" }, { [code] = false })
     end
   end)
 
+  it("blames the client for a start or a signal that a workflow has refused", function()
+    for _, argument in ipairs { "start", "value" } do
+      local status, body = respond(raising { code = "bad_argument", argument = argument, expected = "flat", is_reply = true })
+      equal({ status, body.message }, { 400, ("the %s must be flat"):format(argument) })
+    end
+  end)
+
   it("sends neither dozor's own messages nor those of server errors", function()
-    for _, code in ipairs { "id_conflict", "overloaded", "timeout", "broken" } do
+    for _, code in ipairs { "id_conflict", "too_large", "overloaded", "timeout", "broken" } do
       local _, body = respond(raising { code = code, message = "secret", field = "secret", dest = "secret" }, { broken = 500 })
       equal({ body.code, dozor.json.encode(body):find "secret" }, { code })
     end

@@ -482,9 +482,9 @@
 ---Maps error codes to statuses from 400 to 599. If `before` or a route raises an error with such a code, the
 ---response is the JSON object `{ code, message, field }`, and the process does not crash. From status 500
 ---upwards, the error's own message is logged instead of being sent. The defaults are `invalid_input` 400,
----`not_started` 404, `already_finished` 409, `id_conflict` 422, `overloaded`, `noconnection` and
----`store_unavailable` 503, and `timeout` 504; `false` removes a default. A string that is not a valid id for
----`dozor.address` or `dozor.call`, and an invalid cursor, count as `invalid_input`.
+---`not_started` 404, `already_finished` 409, `too_large` 413, `id_conflict` 422, `overloaded`,
+---`noconnection` and `store_unavailable` 503, and `timeout` 504; `false` removes a default. A string that is
+---not a valid id for `dozor.address` or `dozor.call`, and an invalid cursor, count as `invalid_input`.
 ---@field errors? table<string, integer|false>
 ---Handles WebSocket messages. A route must first accept the WebSocket by responding with status 101.
 ---@field message? fun(data: string, state: any, from: dozor.From, type: "text"|"binary"): any, any

@@ -13,6 +13,7 @@ local DEFAULTS = {
   invalid_input = 400,
   not_started = 404,
   already_finished = 409,
+  too_large = 413,
   id_conflict = 422,
   overloaded = 503,
   noconnection = 503,
@@ -28,6 +29,7 @@ local MESSAGES = {
   overloaded = "the service is overloaded; try again later",
   store_unavailable = "the database is unavailable; try again later",
   timeout = "the request timed out, and may still take effect",
+  too_large = "the request is too large",
 }
 
 local error_meta = debug.getregistry()["dozor.error"]
@@ -73,6 +75,9 @@ local function blame_client(err, request)
   if err.argument == "options.after" then return M.invalid_input "the cursor is not valid" end
   if err.argument == "options.limit" then
     return M.invalid_input("limit must be " .. err.expected, "limit")
+  end
+  if err.is_reply and (err.argument == "start" or err.argument == "value") then -- a workflow has refused it
+    return M.invalid_input(("the %s must be %s"):format(err.argument, err.expected))
   end
   if err.field then return M.invalid_input(("the value for %s is not valid"):format(err.field), err.field) end
   local is_string = type(err.got) == "string" and (err.got == "a string" or err.got:sub(1, 1) == '"')

@@ -23,8 +23,35 @@ local function is_int64(value)
   return type(value) == "cdata" and (ffi.istype("int64_t", value) or ffi.istype("uint64_t", value))
 end
 
---- Returns a string that is the same for equal values, whatever the order of `pairs` is. Its length is at
---- least the size of the saved value. Raises if the value cannot be saved.
+--- The store counts a very large or very small number with all its zeros.
+local function size_of_number(number)
+  local magnitude = math.abs(number)
+  local is_long = magnitude > 1e20 and magnitude < math.huge or magnitude < 1e-20 and magnitude > 0
+  return is_long and 10 + math.ceil(math.abs(math.log10(magnitude))) or 10
+end
+
+--- Returns at least the size of the saved value, without copying it. Raises if the value cannot be saved.
+---@param name string names the value in an error
+---@return integer bytes
+function M.size_of(value, name, depth)
+  local kind = type(value)
+  if kind == "string" then return 6 + #value end
+  if kind == "number" then return size_of_number(value) end
+  if kind == "boolean" or kind == "nil" or rawequal(value, json.null) then return 5 end
+  if is_int64(value) then return 10 end
+  if kind ~= "table" or depth == MAX_DEPTH then
+    check.fail(name, "plain data that is nested at most 32 levels deep", value)
+  end
+  local bytes = 3
+  for key, item in pairs(value) do
+    local at = type(item) == "function" and ("%s.%s"):format(name, tostring(key)) or name
+    bytes = bytes + M.size_of(key, name, MAX_DEPTH) + M.size_of(item, at, (depth or 0) + 1)
+  end
+  return bytes
+end
+
+--- Returns a string that is the same for equal values, whatever the order of `pairs` is. Raises like
+--- `size_of`.
 ---@param name string names the value in an error
 ---@return string
 function M.canonical(value, name, depth)
@@ -212,7 +239,7 @@ local function new_flow(replay, id)
     return run_step(replay, fields, function(key)
       local ok, result = pcall(fn, key)
       if not ok then return { error = as_error(result) } end
-      local is_plain, err = pcall(M.canonical, result, "the step's result")
+      local is_plain, err = pcall(M.size_of, result, "the step's result")
       return is_plain and { result = result } or { error = as_error(err) }
     end)
   end

@@ -272,6 +272,7 @@ test("an enqueued message never fails, and early signals are dropped after a day
   test.raises("too_many_signals", dozor.call, order(), { signal = "other" })
   test.raises("without the field 'workflow'", dozor.call, order "2", { start = { workflow = 1 } })
   test.raises("too_large", dozor.call, order "2", { start = { text = ("x"):rep(600000) } })
+  test.raises("too_large", dozor.call, order "2", { start = dozor.json.decode("[" .. ("1e-300,"):rep(2000) .. "0]") })
   test.raises("a workflow takes", dozor.call, order(), "status")
   for _, message in ipairs { { signal = "other" }, { signal = 7 }, "nonsense", { signal = "go", value = ("x"):rep(1000000) }, { signal = "go" } } do
     dozor.enqueue(order(), message)

@@ -1,5 +1,5 @@
-/* Messages and values come from scripts and peers, so control bytes are escaped to keep each entry on one
- * line. Times are in UTC, so that a simulated run prints the same output everywhere. */
+/* Messages and values come from scripts and peers, so control characters are escaped to keep each entry on
+ * one line. Times are in UTC, so that a simulated run prints the same output everywhere. */
 #include "base/log.h"
 
 #include <errno.h>
@@ -100,13 +100,22 @@ static void put_escape(struct line *l, unsigned char c, bool json)
         put(l, text, (size_t)snprintf(text, sizeof text, json ? "\\u%04x" : "\\x%02x", c));
 }
 
-static bool is_control(unsigned char c)
+/* Escapes the character or the invalid byte at `at`, and returns its length. In text format, each byte
+ * becomes a hex escape. JSON cannot represent raw bytes, so an invalid one becomes U+FFFD there. */
+static size_t put_unprintable(struct line *l, const unsigned char *at, bool json)
 {
-    return c < 0x20 || c == 0x7f;
+    char text[8];
+    if (*at < 0x80 || !json) {
+        put_escape(l, *at, json);
+        return 1;
+    }
+    size_t len = utf8_len(at, UTF8_MAX_BYTES);
+    put(l, text, (size_t)snprintf(text, sizeof text, "\\u%04x", len ? utf8_code_point(at, len) : 0xfffdu));
+    return len ? len : 1;
 }
 
-/* Writes `s` with control bytes escaped. If `quotes` is set, quotes and backslashes are escaped too. Invalid
- * UTF-8 is written as hex escapes in text format, and as U+FFFD in JSON, which cannot represent raw bytes. */
+/* Writes `s` with control characters and invalid UTF-8 escaped. If `quotes` is set, quotes and backslashes
+ * are escaped too. */
 static void put_escaped(struct line *l, const char *s, bool quotes, bool json)
 {
     const unsigned char *at = (const unsigned char *)s;
@@ -114,17 +123,13 @@ static void put_escaped(struct line *l, const char *s, bool quotes, bool json)
     while (*at && at < stop && !l->err) {
         const unsigned char *from = at;
         size_t len;
-        while (at < stop && *at && !is_control(*at) && !(quotes && (*at == '"' || *at == '\\')) &&
-               (len = utf8_len(at, UTF8_MAX_BYTES)) > 0)
+        while (at < stop && !(quotes && (*at == '"' || *at == '\\')) &&
+               (len = utf8_printable_len(at, UTF8_MAX_BYTES)) > 0)
             at += len;
         put(l, (const char *)from, (size_t)(at - from));
         if (at >= stop || !*at)
             break;
-        if (*at >= 0x80 && json)
-            put_text(l, "\\ufffd");
-        else
-            put_escape(l, *at, json);
-        at++;
+        at += put_unprintable(l, at, json);
     }
     if (*at)
         put_text(l, "...");
@@ -142,7 +147,7 @@ static bool needs_quotes(const char *s)
     if (!*s)
         return true;
     for (; *s; s++)
-        if (*s == ' ' || *s == '"' || *s == '=' || *s == '\\' || is_control((unsigned char)*s))
+        if (*s == ' ' || *s == '"' || *s == '=' || *s == '\\' || (unsigned char)*s < 0x20 || *s == 0x7f)
             return true;
     return false;
 }
@@ -154,14 +159,9 @@ static bool is_long(const char *value)
     return strlen(value) > LONG_VALUE || strchr(value, '\n');
 }
 
-/* Writes a field as an indented block. The name is omitted for a traceback, which has its own heading. */
-static void put_block(struct line *l, const char *name, const char *value)
+/* Writes `value` escaped, except that `line_break` and `tab` replace those two characters. */
+static void put_lines(struct line *l, const char *value, const char *line_break, const char *tab)
 {
-    put(l, "\n    ", 5);
-    if (strcmp(name, "traceback") != 0) {
-        put_escaped(l, name, false, false);
-        put(l, ": ", 2);
-    }
     while (*value) {
         char text[512];
         size_t len = strcspn(value, "\n\t");
@@ -171,8 +171,19 @@ static void put_block(struct line *l, const char *name, const char *value)
         put_escaped(l, text, false, false);
         value += part;
         if (part == len && *value)
-            put_text(l, *value++ == '\n' ? "\n    " : "  ");
+            put_text(l, *value++ == '\n' ? line_break : tab);
     }
+}
+
+/* Writes a field as an indented block. The name is omitted for a traceback, which has its own heading. */
+static void put_block(struct line *l, const char *name, const char *value)
+{
+    put(l, "\n    ", 5);
+    if (strcmp(name, "traceback") != 0) {
+        put_escaped(l, name, false, false);
+        put(l, ": ", 2);
+    }
+    put_lines(l, value, "\n    ", "  ");
 }
 
 static const char *const colours[] = {"\33[2m", "\33[32m", "\33[33m", "\33[1;31m"}; /* by level */
@@ -327,17 +338,22 @@ void log_fd_end(const struct log_fd *to)
 
 void log_fd_failure(struct log_fd *to, const char *what, const char *traceback)
 {
-    struct buf text;
+    struct line l = {.err = 0};
     log_fd_end(to);
     if (to->json) {
         fd_sink(to, LOG_ERROR, what, &(struct log_field){.name = "traceback", .value = traceback},
                 *traceback ? 1 : 0);
         return;
     }
-    buf_init(&text);
-    if (!buf_printf(&text, "dozor: %s\n%s%s", what, traceback, *traceback ? "\n" : ""))
-        write_out(to, text.data, text.len);
-    buf_fini(&text);
+    buf_init(&l.buf);
+    put_text(&l, "dozor: ");
+    put_lines(&l, what, "\n", "\t");
+    put_text(&l, "\n");
+    put_lines(&l, traceback, "\n", "\t");
+    put_text(&l, *traceback ? "\n" : "");
+    if (!l.err)
+        write_out(to, l.buf.data, l.buf.len);
+    buf_fini(&l.buf);
 }
 
 void log_init_fd(struct log *log, struct log_fd *to, enum log_level level)

@@ -29,7 +29,7 @@ function M.dump(client)
       reply.value.turns = require("dozor.json").list(reply.value.turns)
       client.json(reply.value)
     else
-      client.out("%s\n%s", reply.node, reply.value.text)
+      client.out("%s\n%s", reply.node, text.lines(reply.value.text))
       for _, turn in ipairs(reply.value.turns) do
         show_turn(client.out, turn)
       end

@@ -181,10 +181,10 @@ function M.maybe(word, node)
   end
   local lines = {}
   for i, one in ipairs(targets) do
-    lines[i] = "\n  " .. one.path
+    lines[i] = "\n  " .. text.name(one.path)
   end
   local choices = table.concat(util.first(lines, 10))
-  return serve.refuse("%d processes are named '%s'; choose one:%s", #targets, word, choices)
+  return serve.refuse("%d processes are named '%s'; choose one:%s", #targets, word, text.lines(choices))
 end
 
 --- Returns a hint on escaping the slashes in an id, to append to a "not found" message, or "".

@@ -84,7 +84,7 @@ local function print_message(client, message)
   if message.status == "failing" then client.out("  %s\n", messages.failure_text(message)) end
   if message.status == "blocked" then client.out "  is behind an earlier message of the same sender\n" end
   local label = message.is_damaged and "body (cannot be decoded)" or "body"
-  client.out("  %s: %s\n", label, (show(message.body, "  ")))
+  client.out("  %s: %s\n", label, text.lines(show(message.body, "  ")))
 end
 
 function actions.show(client, path, id) print_message(client, read(path, id)) end
@@ -148,7 +148,7 @@ function M.queue(client)
     local form = "the store of %s is not responding: %s"
     error(form:format(text.short(core.node()), text.line(store_error)), 0)
   end
-  return actions[name](client, path and path:match "^(.-)/*$", id)
+  return actions[name](client, path and path:gsub("%f[/]/+$", ""), id)
 end
 
 return M

@@ -6,6 +6,7 @@ local frames = require "dozor.operate.frames"
 local request = require "dozor.runtime.request"
 local format = require("dozor.operate.text").format
 local json_line = require("dozor.operate.text").json
+local mark_lines = require("dozor.operate.text").lines
 local printable = require("dozor.operate.text").printable
 
 local REQUEST_MS, WRITE_MS = 10000, 5000
@@ -87,7 +88,7 @@ end
 --- Parses a request such as "status\0--json\0--\0...".
 local function parse(bytes)
   local client, is_after_options = { words = {}, options = {}, silent = {} }, false
-  for word in bytes:gmatch "(%Z*)%z" do
+  for word in (bytes:sub(1, -2) .. "\0"):gmatch "(%Z*)%z" do
     if not client.command then
       client.command = word
     elseif is_after_options then
@@ -143,10 +144,10 @@ function M.error_text(err) return tostring(type(err) == "table" and err.message 
 --- Converts the result of pcall(M.run) to an exit code, and prints the error if there is one.
 local function exit_code(client, ok, result)
   if ok then return result end
-  client.err("dozor: %s\n", M.error_text(result))
+  local is_usage = type(result) == "table" and result.code == "usage" -- `refuse` has formatted its message
+  client.err("dozor: %s\n", is_usage and mark_lines(result.message) or M.error_text(result))
   if client.command == "status" then return 3 end
-  if type(result) == "table" and result.code == "usage" then return 2 end
-  return 1
+  return is_usage and 2 or 1
 end
 
 local function collector(lines)
@@ -196,7 +197,7 @@ function M.serve(fd)
   function client.err(...) connection.write("e", printable(format(...))) end
   function client.screen(text) connection.write("o", CLEAR .. printable(text)) end
   function client.prompt(text) connection.write("p", text) end
-  function client.complete(text) connection.write("c", text) end
+  function client.complete(text) connection.write("c", printable(text)) end
   function client.json(value) client.out(json_line(value)) end
   function client.audit(command, target) M.audit(client.options.user or "somebody", command, target) end
   connection.write("x", tostring(execute(client)))

@@ -55,7 +55,12 @@ end
 
 --- Completes a prefix such as `dozor.super`. Returns the payload of a frame `c` (see frames.lua).
 local function complete(env, before)
-  local path, start = (before:match "([%a_][%w_.:]*)$" or ""):match "^(.-)([%w_]*)$"
+  local word = (before:match "%f[%w_.:][%w_.:]+$" or ""):match "[%a_].*" or ""
+  local path, start = word:match "^(.*[.:])([%w_]*)$"
+  if not path then
+    path = ""
+    start = word
+  end
   local value = env
   for name in path:gmatch "[%w_]+" do
     local ok, inner = pcall(function() return value[name] end)

@@ -108,7 +108,7 @@ local function each_page(client, path, visit)
 end
 
 function actions.ls(client, path)
-  path = path and path:match "^(.-)/*$"
+  path = path and path:gsub("%f[/]/+$", "")
   if client.options.where then return require("dozor.operate.state_where").list(client, path) end
   local is_named, count = not store.shared() and #require("dozor.cluster").nodes() > 1, 0
   local silent = each_page(client, path, function(list, node)
@@ -148,7 +148,7 @@ local function show_live(client, pid)
   if client.options.json then
     client.json(found)
   else
-    client.out("%s, live: %s\n", found.behavior, (show(found.state, "")))
+    client.out("%s, live: %s\n", found.behavior, text.lines(show(found.state, "")))
   end
   return true
 end
@@ -176,7 +176,7 @@ function actions.show(client, word)
   record = must_exist(record, path)
   if client.options.json then return client.json(record) end
   if record.behavior then
-    client.out("%s, version %s: %s\n", record.behavior, record.version, show(record.state, ""))
+    client.out("%s, version %s: %s\n", record.behavior, record.version, text.lines(show(record.state, "")))
   else
     client.out(record.is_damaged and "the saved state is damaged\n" or "no saved state\n")
   end
@@ -288,7 +288,7 @@ function actions.adopt(client, path, behavior)
 end
 
 function actions.upgrade(client, path)
-  path = path:match "^(.-)/*$"
+  path = path:gsub("%f[/]/+$", "")
   local function each_own_page(visit) return each_page(client, path, visit) end
   return require("dozor.operate.state_upgrade").run(client, path, each_own_page)
 end

@@ -24,7 +24,8 @@ end
 
 ---@return dozor.Condition
 local function condition_of(word)
-  local field, operator, rest = word:match "^%s*(.-)%s*([<>=!~]+)%s*(.*)$"
+  local field, operator, rest = word:match "^([^<>=!~]*)([<>=!~]+)%s*(.*)$"
+  field = field and field:gsub("^%s+", ""):gsub("%f[%s]%s+$", "")
   if not OPERATORS[operator] then
     serve.refuse("--where %s: expected a field, one of = < <= > >=, and a value, as in status=held", word)
   end

@@ -91,7 +91,7 @@ local function source_line(at)
     text = file:read "*l"
   end
   file:close()
-  return text and text:match "^%s*(.-)%s*$"
+  return text and text:gsub("^%s+", ""):gsub("%f[%s]%s+$", "")
 end
 
 local loading_from
@@ -168,7 +168,7 @@ local function describe(err)
   local is_error_table = type(err) == "table" and (err.code or err.message)
   local text = is_error_table and errors.text(err) or tostring(err)
   local trace = debug.traceback("", 2):gsub("^%s*stack traceback:\n", "")
-  local at = text:match "^(%S-:%d+): " or trace:match "(%S-:%d+): "
+  local at = text:match "^(%S-:%d+): " or trace:match "%f[%S](%S-:%d+): "
   if at and text:sub(1, #at + 2) == at .. ": " then text = text:sub(#at + 3) end
   return { at = at, text = text, trace = trace, needs_real_time = needs_real_time(err) }
 end
@@ -275,7 +275,7 @@ end
 
 -- ---------------------------------------------------------------------------------------------- reporting --
 
-local function indented(text) return "       " .. text:gsub("\n%s*$", ""):gsub("\n", "\n       ") end
+local function indented(text) return "       " .. (text:match "^.*%S" or ""):gsub("\n", "\n       ") end
 
 local function print_failure(problem, logged)
   local source = problem.at and source_line(problem.at)

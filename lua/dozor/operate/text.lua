@@ -4,10 +4,25 @@ local core = require "dozor.core"
 
 local M = {}
 
---- Like string.format, but a template without arguments is returned as it is, so it may contain "%".
+local Lines = { __tostring = function(lines) return lines.text end }
+
+--- Marks an argument of `format` whose line breaks are intended.
+---@param text string
+---@return table
+function M.lines(text) return setmetatable({ text = text }, Lines) end
+
+--- Like string.format, but escapes the line breaks in the arguments, which may come from a client; see
+--- `lines`. A template without arguments is returned as it is, so it may contain "%".
 ---@param template string
 ---@return string
-function M.format(template, ...) return select("#", ...) > 0 and template:format(...) or template end
+function M.format(template, ...)
+  local count, arguments = select("#", ...), { ... }
+  if count == 0 then return template end
+  for i = 1, count do
+    if type(arguments[i]) == "string" then arguments[i] = arguments[i]:gsub("\n", "\\n") end
+  end
+  return template:format(unpack(arguments, 1, count))
+end
 
 --- 10211 -> "10,211"
 ---@param number number
@@ -76,54 +91,31 @@ end
 ---@param text string
 ---@param most integer
 function M.cut(text, most)
-  while most > 0 and text:find("^[\x80-\xbf]", most + 1) do
+  local least = math.max(most - 3, 0)
+  while most > least and text:find("^[\x80-\xbf]", most + 1) do
     most = most - 1
   end
   return text:sub(1, most)
 end
 
---- Converts a value to a single line without control characters.
----@param text any
+local function join_lines(spaces) return spaces:find("\n", 1, true) and " " or spaces end
+
+local READ_BYTES = 16384 -- `line` with a limit looks at no more than this
+
+--- Converts a value to a single line without ASCII control characters.
+---@param value any
 ---@param most? integer the maximum length in bytes
-function M.line(text, most)
-  text = tostring(text):gsub("%s*\n%s*", " "):gsub("%c", " ")
-  if most and #text > most then text = M.cut(text, most - 3) .. "..." end
+function M.line(value, most)
+  local whole = tostring(value)
+  local part = most and M.cut(whole, math.max(most, READ_BYTES)) or whole
+  local text = part:gsub("%s%s+", join_lines):gsub("%c", " ")
+  if most and (#text > most or #part < #whole) then text = M.cut(text, most - 3) .. "..." end
   return text
 end
 
---- Patterns for the valid multi-byte UTF-8 characters, except the control characters U+0080 to U+009F.
-local WIDE = {
-  "^\xc2[\xa0-\xbf]",
-  "^[\xc3-\xdf].",
-  "^\xe0[\xa0-\xbf].",
-  "^[\xe1-\xec\xee\xef]..",
-  "^\xed[\x80-\x9f].",
-  "^\xf0[\x90-\xbf]..",
-  "^[\xf1-\xf3]...",
-  "^\xf4[\x80-\x8f]..",
-}
-
 --- Escapes invalid UTF-8, and control characters other than tab and newline. Ids and exit reasons may come
 --- from a client, and must not be able to control the operator's terminal or produce invalid JSON.
----@param text string
----@param is_json? boolean
----@return string
-function M.printable(text, is_json)
-  local function escape(byte) return ("\\x%02x"):format(byte:byte()) end
-  return (
-    text:gsub("[^\t\n -~][\x80-\xbf]*", function(bytes)
-      if is_json and (bytes == "\x7f" or bytes:find "^\xc2[\x80-\x9f]$") then
-        return ("\\u%04x"):format(bytes:byte(-1))
-      end
-      local good
-      for _, form in ipairs(WIDE) do
-        good = good or bytes:match(form)
-      end
-      good = good or ""
-      return good .. bytes:sub(#good + 1):gsub(".", escape)
-    end)
-  )
-end
+M.printable = core.printable
 
 --- Encodes a value as one line of JSON. Invalid UTF-8 is replaced with U+FFFD.
 ---@param value any
@@ -167,7 +159,7 @@ function M.columns(rows, right)
         cells[i] = i < #row and shown .. room or shown
       end
     end
-    lines[#lines + 1] = table.concat(cells, "  "):gsub("%s+$", "") .. "\n"
+    lines[#lines + 1] = (table.concat(cells, "  "):match "^.*%S" or "") .. "\n"
   end
   return table.concat(lines)
 end

@@ -75,7 +75,7 @@ function M.print(out, path, workflow)
   for i = first, #workflow.steps do
     rows[#rows + 1] = row_of(workflow.steps[i])
   end
-  out("%s", text.columns(rows))
+  out(text.columns(rows))
   local last = workflow.steps[#workflow.steps]
   if last and last.error and last.status ~= "done" then
     out("  to try the step again now: dozor call %s retry\n", text.quoted(path))

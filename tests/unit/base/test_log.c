@@ -93,6 +93,21 @@ static void utf8_passes_and_other_bytes_are_escaped(void **state)
     close_log(&f);
 }
 
+static void control_characters_beyond_ascii_are_escaped(void **state)
+{
+    (void)state;
+    static const char text[] = "\xc2\x9b\xc2\xa0\xe2\x80\xa8\xe2\x80\xaf";
+    struct fixture f;
+    open_log(&f, LOG_DEBUG, 0);
+    log_info(&f.log, text, NULL);
+    assert_string_equal(written(&f), "12:34:56.789 info  \\xc2\\x9b\xc2\xa0\\xe2\\x80\\xa8\xe2\x80\xaf\n");
+    close_log(&f);
+    open_log(&f, LOG_DEBUG, 1);
+    log_info(&f.log, text, NULL);
+    assert_non_null(strstr(written(&f), "\"text\":\"\\u009b\xc2\xa0\\u2028\xe2\x80\xaf\""));
+    close_log(&f);
+}
+
 static void json_lines_are_one_object_each(void **state)
 {
     (void)state;
@@ -263,6 +278,7 @@ int main(void)
         cmocka_unit_test(ambiguous_values_are_quoted),
         cmocka_unit_test(control_bytes_cannot_forge_a_second_line),
         cmocka_unit_test(utf8_passes_and_other_bytes_are_escaped),
+        cmocka_unit_test(control_characters_beyond_ascii_are_escaped),
         cmocka_unit_test(json_lines_are_one_object_each),
         cmocka_unit_test(a_json_field_never_hides_time_level_or_text),
         cmocka_unit_test(json_values_are_embedded_unchanged),

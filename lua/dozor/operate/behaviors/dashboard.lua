@@ -75,7 +75,7 @@ local function file(name, status)
   return response {
     status = status,
     headers = {
-      ["content-type"] = TYPES[name:match "%l+$"],
+      ["content-type"] = TYPES[name:match "%.(%l+)$"],
       ["cache-control"] = "no-cache",
       ["content-security-policy"] = POLICY,
       ["x-content-type-options"] = "nosniff",

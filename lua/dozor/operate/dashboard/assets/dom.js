@@ -3,6 +3,11 @@
 
 const SVG = new Set(['svg', 'path', 'rect', 'line', 'text', 'g', 'title'])
 
+// The characters with which a client's text could reorder or hide the text around it, as in core/base/utf8.h.
+const CONTROLS = /[\0-\x08\x0b-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069]/g
+
+const printable = text => String(text).replace(CONTROLS, c => `\\u${c.charCodeAt(0).toString(16).padStart(4, '0')}`)
+
 /** Describes an element. `key` identifies it among its siblings, `style` is an object, and `on...` are event handlers. */
 export function h(tag, props, ...children) {
   const flat = children.flat(Infinity).filter(child => child !== null && child !== undefined && child !== false && child !== '')
@@ -18,12 +23,12 @@ function setProperty(element, name, value, before) {
   } else if (value === undefined || value === null || value === false) {
     element.removeAttribute(name)
   } else {
-    element.setAttribute(name, value === true ? '' : value)
+    element.setAttribute(name, value === true ? '' : printable(value))
   }
 }
 
 function create(item, inSvg) {
-  if (typeof item !== 'object') return document.createTextNode(item)
+  if (typeof item !== 'object') return document.createTextNode('')
   const svg = SVG.has(item.tag) && (inSvg || item.tag === 'svg')
   const element = svg ? document.createElementNS('http://www.w3.org/2000/svg', item.tag) : document.createElement(item.tag)
   element.described = { props: {} }
@@ -32,7 +37,8 @@ function create(item, inSvg) {
 
 function update(node, item) {
   if (typeof item !== 'object') {
-    if (node.data !== String(item)) node.data = item
+    const text = printable(item)
+    if (node.data !== text) node.data = text
     return
   }
   const before = node.described.props

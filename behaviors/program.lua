@@ -236,7 +236,7 @@ local function start(options)
   local uv = dozor.uv
   local command = command_of(options)
   local program =
-    { name = command[1]:match "[^/]+$", started = dozor.now(), stop_timeout_ms = options.stop_timeout_ms }
+    { name = command[1]:gsub("^.*/", ""), started = dozor.now(), stop_timeout_ms = options.stop_timeout_ms }
   if options.log_level ~= false then program.log = dozor.log[options.log_level] end
   local out, child_out = output_pipe()
   local err, child_err = output_pipe()

@@ -39,7 +39,7 @@ end
 
 --- A handler for `test.http`, because the simulator has no network.
 function M.simulate(request)
-  local status, body = respond(request.url:match "%a+$", request)
+  local status, body = respond(request.url:match "/(%a+)$", request)
   return { status = status, json = body }
 end
 
@@ -51,7 +51,7 @@ function M.start()
   for _, name in ipairs { LEDGERS.charges, LEDGERS.mails } do
     dozor.supervisor.ensure { name = name, child_template = { behavior = "fake_entry" }, idle_timeout = 1000 }
   end
-  local server = { port = tonumber(require("services").url:match "%d+$"), behavior = "fake_api" }
+  local server = { port = tonumber(require("services").url:match ":(%d+)$"), behavior = "fake_api" }
   dozor.supervisor.ensure {
     name = "fakes",
     children = { { id = "api", behavior = "http_server", args = { server } } },

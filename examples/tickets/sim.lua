@@ -32,7 +32,7 @@ local function charges()
   local by_order, by_event = {}, { club = 0, hall = 0 }
   for _, charge in pairs(states "fake_charges") do
     if charge.paid_at then
-      local event, order = charge.card:match "(.*)/(.*)"
+      local event, order = charge.card:match "^(.*)/(.*)"
       assert(not by_order[order], order .. " was charged twice")
       by_order[order] = charge.cents
       by_event[event] = by_event[event] + charge.cents

@@ -104,7 +104,7 @@ end
 function M.base64_decode(text)
   check_string("text", text)
   if #text % 4 ~= 0 then return nil, "invalid length" end
-  local padding = text:sub(-2):match "=*$"
+  local padding = text:sub(-2):match "=?=?$"
   return decode(BASE64, text:sub(1, #text - #padding))
 end
 

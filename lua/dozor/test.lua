@@ -218,7 +218,7 @@ end
 --- Adds the fields that a request to `http_server` has, so that `dozor.http.routes` can be a handler.
 local function parse_url(request)
   local authority, target = request.url:match "^%a+://([^/?#]*)(.*)"
-  request.host = authority:match "[^@]*$"
+  request.host = authority:gsub("^.*@", "")
   return parse_target(request, target)
 end
 

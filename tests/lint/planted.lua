@@ -55,6 +55,21 @@ local CASES = {
     finds = "examples/a.lua:1: dozor.runtime.handles is internal",
     ["examples/a.lua"] = requiring "dozor.runtime.handles",
   },
+  {
+    name = "a pattern that can fail after a leading repeat",
+    finds = 'behaviors/a.lua:1: the pattern "%s+$" can take quadratic time',
+    ["behaviors/a.lua"] = 'return (...):gsub("%s+$", "")\n',
+  },
+  {
+    name = "the same with a capture and a set",
+    finds = "can take quadratic time",
+    ["examples/a.lua"] = 'return (...):match "([^]/]*)/"\n',
+  },
+  {
+    name = "patterns that are anchored, cannot fail after their repeat or are plain text pass",
+    ["lua/dozor/a.lua"] = 'local s = ...\nreturn s:match "^.*/", s:gmatch "([^&]+)=?(.*)", s:find("a*b", 1, true),\n'
+      .. 's:match "%f[%d]%d+$", (s .. ","):gmatch "([^,]*),"\n',
+  },
   { name = "a warning of luacheck in lua/", finds = "unused variable 'x'", ["lua/dozor/a.lua"] = "local x\n" },
   { name = "a warning of luacheck in a test", finds = "global variable 'x'", ["tests/a.lua"] = "x = 1\n" },
   { name = "a long line in lua/", finds = "(111 > 110)", ["lua/dozor/a.lua"] = ("-"):rep(111) .. "\n" },

@@ -6,8 +6,9 @@
 ---     a file of core/vm may instead be named in the `Covers:` line of a spec that ctest runs;
 ---   - a comment names an identifier that does not exist, usually after a rename;
 ---   - a file's header comment only refers to another file;
----   - the Lua modules break a rule of requires.lua;
+---   - the Lua modules break a rule of requires.lua, or a pattern breaks the rule of patterns.lua;
 ---   - luacheck warns; .luacheckrc has its settings, among them the limit of 110 columns.
+local check_patterns = require "patterns"
 local check_requires = require "requires"
 local graph = require "graph"
 
@@ -253,6 +254,7 @@ check_declarations(files)
 check_comments(comments, known)
 check_heads(comments)
 check_requires(sources, problem)
+check_patterns(sources, problem)
 run_luacheck()
 
 table.sort(problems)

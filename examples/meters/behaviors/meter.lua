@@ -29,7 +29,7 @@ function M.handle_call(msg, meter)
 end
 
 function M.handle_cast(msg, meter)
-  meter.kwh = meter.kwh + msg.telegram:match "^kwh=(%d+%.?%d*)$" -- a malformed telegram crashes the meter, which is fine
+  meter.kwh = meter.kwh + msg.telegram:match "^kwh=([%d.]+)$" -- a malformed telegram crashes the meter, which is fine
 end
 
 return M

@@ -46,7 +46,7 @@ local function start()
   local world = { charges = {}, mails = {}, failing = {}, delay_ms = 0 }
   local replies = {}
   test.http(function(request)
-    local service, key = request.url:match "%a+$", request.headers["idempotency-key"]
+    local service, key = request.url:match "/(%a+)$", request.headers["idempotency-key"]
     if not replies[key] then
       replies[key] = { paid_at = request.json.card ~= "declined" and os.time() or nil }
       if replies[key].paid_at then table.insert(world[service], request.json.cents or request.json.text) end

@@ -122,7 +122,7 @@ function M.file(path, text)
   if not chunk then return nil, err end
   if is_script(text) then return "script" end
   local globals, written = environment()
-  local ok, value = xpcall(setfenv(chunk, globals), trace, path:match "([^/]*)%.lua$")
+  local ok, value = xpcall(setfenv(chunk, globals), trace, ("/" .. path):match "/([^/]*)%.lua$")
   if not ok then return nil, value end
   local kind = kind_of(value)
   if kind == "config" then return kind, value end

@@ -74,7 +74,7 @@ end
 
 return function(path)
   path = path:gsub("(.)/+$", "%1")
-  local name = path:match "[^/]*$"
+  local name = path:gsub("^.*/", "")
   check_name(name)
   if uv.fs_lstat(path) then refuse("%s already exists; choose a name that is not in use", path) end
   for _, folder in ipairs(FOLDERS) do

@@ -18,7 +18,7 @@ local function store_of(config_path, typed, configured)
   local where = typed or configured or "dozor-state"
   if where:find("://", 1, true) then return nil end
   if where == "memory" then return where end
-  local name = config_path:match "[^/]*$":gsub("(.)%.lua$", "%1")
+  local name = config_path:gsub("^.*/", ""):gsub("(.)%.lua$", "%1")
   return ("shared:%s/%s"):format(typed or beside(config_path, where), name)
 end
 

@@ -67,7 +67,7 @@ end
 --- accepts no connections, so its backlog may be full.
 local function connect(path)
   local node =
-    setmetatable({ name = path:match "([^/]+)%.sock$", pipe = uv.new_pipe(false), text = "" }, Node)
+    setmetatable({ name = path:match "/([^/]+)%.sock$", pipe = uv.new_pipe(false), text = "" }, Node)
   node.pipe:connect(path, function(err)
     if err == "ECONNREFUSED" then os.remove(path) end
     if err then

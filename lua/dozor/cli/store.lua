@@ -26,7 +26,7 @@ end
 local function stores_in(directory)
   local found = {}
   for _, path in ipairs(require("dozor.cli.running").paths_in(directory)) do
-    found[#found + 1] = path:match "([^/]*%.db)%.lock$"
+    found[#found + 1] = ("/" .. path):match "/([^/]*%.db)%.lock$"
   end
   return found
 end

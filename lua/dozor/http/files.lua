@@ -109,7 +109,7 @@ end
 --- Redirects a folder's path to the same path with a trailing slash, which relative links in index.html need.
 local function redirect(http, request)
   local name = request.path
-    :match("[^/]*$")
+    :gsub("^.*/", "")
     :gsub("[^%w._~-]", function(c) return ("%%%02X"):format(c:byte()) end)
   return http.response { status = 301, headers = { location = "./" .. name .. "/" } }
 end

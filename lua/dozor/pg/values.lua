@@ -26,7 +26,7 @@ end
 local function exact_number(text)
   local value = tonumber(text) --[[@as number]]
   if not text:find(".", 1, true) then return math.abs(value) < 2 ^ 53 and value or text end
-  return #text:gsub("0+$", ""):gsub("%D", ""):gsub("^0+", "") <= 15 and value or text
+  return #text:gsub("%f[0]0+$", ""):gsub("%D", ""):gsub("^0+", "") <= 15 and value or text
 end
 
 --- The position of the quote that closes the string that opens at `at`. A backslash escapes one character.

@@ -164,7 +164,7 @@ local function wrap(name, fn)
       return notify_watcher(fn(thread, ...))
     end
   end
-  local verb = name:match "[^_]*$"
+  local verb = name:gsub("^.*_", "")
   if NEEDS_OPEN[verb] then fn = unless_closed(verb, fn) end
   if name:find "start" or name:find "again" then
     return function(...)

@@ -138,7 +138,7 @@ local function refuse_foreign_log(store)
   if has_stamp(store.fd, noted_stamp(store.lock)) then return end
   local text = "%s-wal: this log belongs to an earlier copy of %s and would corrupt the current database. "
     .. "If you restored a backup manually, delete %s-wal (`dozor state restore` does this for you)"
-  fail(true, text, path, path:match "[^/]*$", path)
+  fail(true, text, path, path:gsub("^.*/", ""), path)
 end
 
 --- Writes to a file that was deleted or replaced would succeed, but be lost.

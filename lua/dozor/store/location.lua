@@ -41,7 +41,7 @@ function M.shared() return (M.url() or M.shared_file()) ~= nil end
 ---@return string
 function M.directory() return core.store or (core.script_dir or ".") .. "/dozor-state" end
 
-local function script_name() return ((arg and arg[0] or "dozor"):match "[^/]*$":gsub("%.lua$", "")) end
+local function script_name() return ((arg and arg[0] or "dozor"):gsub("^.*/", ""):gsub("%.lua$", "")) end
 
 local function file_name()
   if not core.is_clustered() then return script_name() end
@@ -101,10 +101,11 @@ end
 local function log_lines(pipe, on_end)
   local rest = ""
   pipe:read_start(function(_, part)
-    rest = (rest .. (part or "\n")):gsub("([^\n]*)\n", function(line)
-      if line ~= "" then log.warn("store: " .. line) end
-      return ""
-    end)
+    local lines
+    lines, rest = ("\n" .. rest .. (part or "\n")):match "^(.*)\n(.*)$"
+    for line in lines:gmatch "[^\n]+" do
+      log.warn("store: " .. line)
+    end
     if part then return end
     pipe:close()
     on_end()

@@ -92,8 +92,17 @@ add_test(NAME example/tickets_tests COMMAND dozor-bin test ${PROJECT_SOURCE_DIR}
 add_test(NAME example/tickets_sim COMMAND dozor-bin sim --nodes 3 --seeds 1 --calm 700000 ${PROJECT_SOURCE_DIR}/examples/tickets/sim.lua)
 add_test(NAME example/tickets COMMAND ${PROJECT_SOURCE_DIR}/tests/support/with_postgres.sh
   $<TARGET_FILE:dozor-bin> run ${CMAKE_CURRENT_LIST_DIR}/run.lua ${CMAKE_CURRENT_LIST_DIR}/tickets_spec.lua)
+add_test(NAME example/tickets_secret COMMAND dozor-bin run --store memory ${PROJECT_SOURCE_DIR}/examples/tickets/main.lua 0)
+set_tests_properties(example/tickets_secret PROPERTIES TIMEOUT 30 LABELS example ENVIRONMENT TICKETS_SECRET=
+  PASS_REGULAR_EXPRESSION "dozor: [^\n]*set TICKETS_SECRET")
 set_tests_properties(example/tickets example/tickets_tests example/tickets_sim PROPERTIES TIMEOUT 240 LABELS example)
 set_tests_properties(example/tickets PROPERTIES SKIP_RETURN_CODE 77 ENVIRONMENT no_proxy=*)
+
+# The bounds on CPU time and memory do not apply under a sanitizer.
+if(NOT DOZOR_SANITIZE AND NOT DOZOR_COVERAGE)
+  add_test(NAME spec/hostile COMMAND dozor-bin run --log-level error ${CMAKE_CURRENT_LIST_DIR}/run.lua ${CMAKE_CURRENT_LIST_DIR}/hostile_spec.lua)
+  set_tests_properties(spec/hostile PROPERTIES TIMEOUT 300 LABELS spec ENVIRONMENT no_proxy=*)
+endif()
 
 # Workers that are lost leave their memory behind on purpose. A thread interrupted under TSan is not where it seems to be.
 if(NOT DOZOR_SANITIZE MATCHES "thread")

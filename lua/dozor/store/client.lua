@@ -358,7 +358,7 @@ local function is_deferred(value) return type(value) == "table" and value.is_def
 --- if another claim has come before that read.
 local function submit(queue, operation)
   local batch, place = submit_once(queue, operation)
-  local first = batch.results and batch.results[place]
+  local first = batch.results and batch.results[place] ---@type any
   if not is_deferred(first) then return batch, place end
   local record
   repeat

@@ -1,8 +1,9 @@
-/* lib_log.c - Lua functions for the host's log, and the loader of lua-cjson. */
+/* lib_log.c - Lua functions for the host's log and the output of commands, and the loader of lua-cjson. */
 #include <lauxlib.h>
 #include <string.h>
 
 #include "base/log.h"
+#include "base/utf8.h"
 #include "term/secret.h"
 #include "vm/lib.h"
 #include "vm/release.h"
@@ -89,6 +90,38 @@ static int redact(lua_State *L)
     return 1;
 }
 
+static void add_escape(luaL_Buffer *b, const char *prefix, uint32_t value, int digits)
+{
+    luaL_addstring(b, prefix);
+    while (digits-- > 0)
+        luaL_addchar(b, "0123456789abcdef"[value >> 4 * digits & 15]);
+}
+
+/* printable(text, is_json) -> the text, with invalid UTF-8 and all control characters but tab and newline
+ * escaped */
+static int printable(lua_State *L)
+{
+    size_t len;
+    const uint8_t *s = (const uint8_t *)luaL_checklstring(L, 1, &len);
+    bool is_json = lua_toboolean(L, 2);
+    luaL_Buffer b;
+    luaL_buffinit(L, &b);
+    for (size_t at = 0; at < len;) {
+        size_t n = s[at] == '\t' || s[at] == '\n' ? 1 : utf8_printable_len(s + at, len - at);
+        if (n > 0) {
+            for (; n > 0; n--)
+                luaL_addchar(&b, s[at++]);
+        } else if (is_json && (n = utf8_len(s + at, len - at)) > 0) {
+            add_escape(&b, "\\u", utf8_code_point(s + at, n), 4);
+            at += n;
+        } else {
+            add_escape(&b, "\\x", s[at++], 2);
+        }
+    }
+    luaL_pushresult(&b);
+    return 1;
+}
+
 /* Declared here, because only Debian's package of lua-cjson has a header. */
 int luaopen_cjson(lua_State *L);
 
@@ -103,4 +136,8 @@ static int open_cjson(lua_State *L)
     return 1;
 }
 
-const luaL_Reg lib_log[] = {{"log", log_line}, {"redact", redact}, {"open_cjson", open_cjson}, {NULL, NULL}};
+const luaL_Reg lib_log[] = {{"log", log_line},
+                            {"redact", redact},
+                            {"printable", printable},
+                            {"open_cjson", open_cjson},
+                            {NULL, NULL}};

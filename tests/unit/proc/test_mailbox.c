@@ -73,12 +73,24 @@ static void the_only_message_can_be_taken_out(void **state)
     expect(&box, NULL, 0);
 }
 
+static void a_message_can_go_to_the_front(void **state)
+{
+    (void)state;
+    struct mailbox box;
+    mailbox_init(&box);
+    mailbox_push_front(&box, numbered(1));
+    mailbox_push(&box, numbered(2));
+    mailbox_push_front(&box, numbered(3));
+    expect(&box, (uint64_t[]){3, 1, 2}, 3);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(messages_are_taken_in_fifo_order),
         cmocka_unit_test(any_message_can_be_taken_out),
         cmocka_unit_test(the_only_message_can_be_taken_out),
+        cmocka_unit_test(a_message_can_go_to_the_front),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

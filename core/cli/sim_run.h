@@ -88,8 +88,8 @@ struct sim_run {
      * since the last read. */
     uint64_t switched_on, switched_off;
     struct buf log;
-    struct string_list
-        plugins; /* for `dozor test`: the paths that the tests have given to dozor.load_native */
+    /* For `dozor test`: the paths that the tests have given to dozor.load_native. */
+    struct string_list plugins;
 };
 
 /* One incarnation of a simulated host. */

@@ -280,6 +280,8 @@ until read() == 0 and engine.floors:get() == 20000
 for _ = 1, 50 do read() end
 admin:query "TRUNCATE old_message RESTART IDENTITY; SELECT old_enqueue('s', 'a', '1')"
 while read() ~= 2 do dozor.sleep(20) end
+engine:close()
+admin:close()
 LUA
   create_tables old
   hold "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; SELECT pg_current_xact_id()"

@@ -2,7 +2,7 @@
 
 local dozor = require "dozor"
 
-require "token" -- raises without a secret, so the node does not start
+require("token").check_secret()
 
 -- These children are shared by all nodes. Each starts with its first message, and sleeps when it is idle.
 dozor.supervisor.ensure { name = "events", child_template = { behavior = "event" }, idle_timeout = 60000 }

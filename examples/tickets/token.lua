@@ -5,11 +5,18 @@ local sim = require("dozor").sim
 
 local is_rehearsal = sim.is_test() or sim.phase() ~= nil -- under `dozor test` or `dozor sim`
 local SECRET = is_rehearsal and ("t"):rep(32) or os.getenv "TICKETS_SECRET" or ""
-if #SECRET < 32 then error("set TICKETS_SECRET to at least 32 random characters: openssl rand -hex 32", 0) end
 
 local M = {}
 
-local function sign(text) return crypto.base64url_encode(crypto.hmac_sha256(SECRET, text)) end
+--- Raises an error unless the secret is long enough.
+function M.check_secret()
+  if #SECRET < 32 then error("set TICKETS_SECRET to at least 32 random characters: openssl rand -hex 32", 0) end
+end
+
+local function sign(text)
+  M.check_secret()
+  return crypto.base64url_encode(crypto.hmac_sha256(SECRET, text))
+end
 
 --- Without a user, the token belongs to a new guest.
 function M.issue(user)

@@ -128,8 +128,7 @@ function M.fire(owner, name)
   owner.alarms[name] = alarm.cron and scheduled(alarm.cron, alarm.zone)
   owner.has_new_alarms = true
   if owner.layout then core.hold_outgoing() end
-  local state = handle_info(message, owner.state)
-  if state ~= nil then commit.take_state(owner, state, "handle_info") end
+  commit.take_results(owner, "handle_info", handle_info(message, owner.state))
   commit.commit_turn(owner)
 end
 

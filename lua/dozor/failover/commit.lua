@@ -55,10 +55,24 @@ function M.take_state(owner, state, callback)
   if owner.class.changes_in_place and type(owner.state) == "table" and not rawequal(state, owner.state) then
     local fn = debug.getinfo(owner.class.behavior[callback], "S")
     local text = "%s:%d: %s returned a %s as the new state, but a durable state that is a table can "
-      .. "only be changed in place; return nothing instead, or use dozor.reject to refuse a call"
+      .. "only be changed in place; return nothing instead, or refuse a call with dozor.reject { code = ... }"
     error(text:format(fn.short_src, fn.linedefined, callback, type(state)), 0)
   end
   owner.state = state
+end
+
+--- Like `take_state`, for the results of `handle_cast` or `handle_info`. Lua's `return nil, err` must not
+--- count as success there, because the save would delete the durable message or the alarm.
+---@param owner dozor.failover.Owner
+---@param callback string
+---@param state any
+---@param err any
+function M.take_results(owner, callback, state, err)
+  if state ~= nil then return M.take_state(owner, state, callback) end
+  if err == nil or not owner.layout then return end
+  local fn = debug.getinfo(owner.class.behavior[callback], "S")
+  local text = "%s:%d: %s returned nil and an error: %s; raise it to fail, or return nothing to succeed"
+  error(text:format(fn.short_src, fn.linedefined, callback, tostring(err)), 0)
 end
 
 --- Whether the running turn has changed a durable owner's state or alarms, or has enqueued a message.

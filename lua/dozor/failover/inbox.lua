@@ -225,8 +225,7 @@ local function handle(owner, message)
   local body = body_of(owner, message)
   core.hold_outgoing()
   local delivery = { id = message.id, attempt = message.attempts + 1, enqueued_at = message.enqueued_at }
-  local state = owner.class.behavior.handle_cast(body, owner.state, delivery)
-  if state ~= nil then commit.take_state(owner, state, "handle_cast") end
+  commit.take_results(owner, "handle_cast", owner.class.behavior.handle_cast(body, owner.state, delivery))
   local successor = message.successor
   commit.end_delivery(owner, message, successor and parking.promoted(successor.seq, successor.id))
 end

@@ -26,6 +26,7 @@ local M = { check = durable.check }
 
 local hold_outgoing = core.hold_outgoing
 local end_turn, take_state = commit.end_turn, commit.take_state
+local take_results = commit.take_results
 local select = select
 
 local C = core.constants()
@@ -290,8 +291,7 @@ local function wrap_one_way(handler, is_durable, callback)
   return function(message, self)
     if not self.is_loaded then load(self) end
     if is_durable then hold_outgoing() end
-    local state = handler(message, self.state)
-    if state ~= nil then take_state(self, state, callback) end
+    take_results(self, callback, handler(message, self.state))
     end_turn(self)
   end
 end

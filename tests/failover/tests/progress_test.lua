@@ -202,3 +202,25 @@ test("an alarm costs one read of the messages, and none if it has woken its chil
   store.call = call
   test.equal({ counts.awake, counts.asleep, reads }, { 1, 1, 1 })
 end)
+
+test("`return nil, err` consumes neither a durable message nor an alarm", function()
+  test.expect_crash "returned nil and an error: not yet"
+  local attempts = {}
+  local function refuse_once(kind)
+    attempts[kind] = (attempts[kind] or 0) + 1
+    if attempts[kind] == 1 then return nil, "not yet" end
+  end
+  dozor.behaviors.register("teller", {
+    durable = true,
+    init = function() return {} end,
+    handle_cast = function()
+      dozor.set_alarm("receipt", 0)
+      return refuse_once "message"
+    end,
+    handle_info = function() return refuse_once "alarm" end,
+  })
+  S.ensure { name = "tellers", child_template = { behavior = "teller" } }
+  dozor.enqueue(dozor.address("tellers", "a"), "pay")
+  dozor.sleep(60000)
+  test.equal(attempts, { message = 2, alarm = 2 })
+end)

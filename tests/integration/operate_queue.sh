@@ -97,6 +97,13 @@ failing_messages_are_reported_and_managed_through_another_node() {
   run 0 "$dozor" state forget boxes/dan
   expect out "1 durable message is waiting for boxes/dan"
   gets dan "{ 5 }"
+  run 0 "$dozor" call boxes/fay '{ alarm_ms = 3600000 }'
+  run 0 "$dozor" stop boxes/fay
+  send ann fay '{ n = 6 }'
+  run 2 "$dozor" state mv boxes/fay boxes/gus
+  expect err "1 durable message is waiting for boxes/fay, and its alarms would fire without them"
+  run 0 "$dozor" start boxes/fay
+  gets fay "{ 6 }"
   rm "$work/broken-card"
   run 0 "$dozor" start boxes/cid
   gets cid "{ 3 }"

@@ -11,9 +11,11 @@ function M.handle_cast(msg, box)
   if msg.bad and dozor.uv.fs_stat("$work/broken-" .. msg.bad) then error("card \27[2Jrefused %s\255\nagain", 0) end
   table.insert(box.got, msg.n or msg)
 end
+function M.handle_info() end
 function M.handle_call(msg, box)
   if msg == "got" then return box.got end
   for _, item in ipairs(msg.send or {}) do dozor.enqueue(dozor.address("boxes", msg.to), item) end
+  if msg.alarm_ms then dozor.set_alarm("expire", msg.alarm_ms) end
   for field, value in pairs(msg.set or {}) do box[field] = value end
   return true
 end

@@ -267,6 +267,11 @@ function actions.mv(client, from, to)
   resting_child(to)
   local record = must_exist(record_of(client, from, target), from)
   local waiting = messages.count(from)
+  if waiting > 0 and record.alarm_at then
+    local form = "%s for %s, and its alarms would fire without them, because messages do not move; "
+      .. "let the child handle them first, or discard them; see dozor queue ls %s"
+    serve.refuse(form, messages.waiting_text(waiting), from, text.quoted(from))
+  end
   client.audit("state mv", from .. " " .. to)
   change(record, "move_record", { from = from, to = to })
   client.out("%s will start with the saved state of %s\n", to, from)

@@ -569,6 +569,9 @@ a_failed_node_is_lost_until_it_is_replaced_or_forgotten() {
   fails b
   sees "b  exited with an error" status
   run 1 "$dozor" status
+  expect out "dozor nodes forget b"
+  run 1 "$dozor" status --expect-nodes 2
+  says out "nodes forget" && fail "the hint does not change the number of nodes"
   run 0 "$dozor" status --expect-nodes 1
   start c "$dozor" run --node "c@127.0.0.1:$((port + 2))" --seeds "$seed" --store memory "$work/idle.lua"
   sees "fine  2 of 2" status

@@ -226,14 +226,15 @@ local function check_node(add, node, found)
   check_overloads(add, found.overloads)
 end
 
-local function check_lost(add, lost)
+local function check_lost(add, lost, expected)
   local what = (lost.reason == "failed" and "exited with an error at " or "lost at ") .. text.clock(lost.at)
   if lost.moved > 0 then
     local count = (lost.more and "at least " or "") .. text.plural(lost.moved, "child", "children")
     what = ("%s; %s moved in %s"):format(what, count, text.duration(lost.moved_ms))
   end
   local name = text.short(lost.node)
-  add(NODE_SILENT, name, what, "dozor nodes forget " .. text.quoted(name), lost.at)
+  local hint = expected > 0 and "dozor nodes" or "dozor nodes forget " .. text.quoted(name)
+  add(NODE_SILENT, name, what, hint, lost.at)
 end
 
 local function count_members()
@@ -424,10 +425,11 @@ local function collect(replies, silent, unresponsive, notable, all_shared)
     end
     seen[node.node] = true
   end
+  local expected = expected_nodes(replies)
   for _, lost in ipairs(M.losses(replies)) do
-    if not seen[lost.node] then check_lost(add, lost) end
+    if not seen[lost.node] then check_lost(add, lost, expected) end
   end
-  check_count(add, expected_nodes(replies))
+  check_count(add, expected)
   check_ended(add, replies)
   for _, reply in ipairs(replies) do
     check_node(add, text.short(reply.node), reply.value)

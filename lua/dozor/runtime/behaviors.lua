@@ -85,6 +85,13 @@ local function misspelt_field(field, behavior)
   return distance <= edits_allowed(word, known) and known or nil
 end
 
+local HANDLERS = "the handlers are handle_call, handle_cast and handle_info, which also receives alarms"
+
+local function advice_for(field, known)
+  local _, distance = check.nearest(field:lower(), { known })
+  return distance <= 2 and ("did you mean '%s'?"):format(known) or HANDLERS
+end
+
 --- Calls `report` with an error for each problem in a behaviour table.
 ---@param what string describes the table; each error message begins with it
 ---@param behavior table
@@ -98,13 +105,8 @@ function M.check_behavior(what, behavior, report)
     local known = type(field) == "string" and not FIELDS[field] and misspelt_field(field, behavior)
     if known then
       local noun = type(value) == "function" and "callback" or "field"
-      try(
-        fail_invalid,
-        ("unknown %s '%s'; did you mean '%s'?"):format(noun, field, known),
-        field,
-        known,
-        field
-      )
+      local message = ("unknown %s '%s'; %s"):format(noun, field, advice_for(field, known))
+      try(fail_invalid, message, field, known, field)
     end
   end
   for _, field in ipairs(FIELD_NAMES) do

@@ -55,7 +55,7 @@ static void callback_names_and_types_are_checked(void **state)
     bad(c, "return { handle_call = function() end }", "init must be a function, got no value");
     bad(c, "return { init = function() end, handle_cal = function() end }", "did you mean 'handle_call'?");
     bad(c, "return { init = function() end, handle_everything = function() end }",
-        "unknown callback 'handle_everything'");
+        "unknown callback 'handle_everything'; the handlers are handle_call, handle_cast and handle_info");
     bad(c, "return { init = function() end, terminat = function() end }", "did you mean 'terminate'?");
     bad(c, "return { init = function() end, durabel = true }", "did you mean 'durable'?");
 }

@@ -42,8 +42,8 @@ local function has_work(owner) return inbox.has_work(owner) or has_due_alarm(own
 local function choose(owner, cutoff, time)
   local message_at = inbox.retry_at(owner)
   if (owner.alarm_at or NEVER) > time then return message_at < NEVER or nil, cutoff end
-  local fresh, fresh_at = alarms.earliest(owner, false)
-  local failed, failed_at = alarms.earliest(owner, true)
+  local fresh, fresh_at = alarms.earliest(owner, false, time)
+  local failed, failed_at = alarms.earliest(owner, true, time)
   if failed_at > time then failed_at = NEVER end
   local has_retry = math.min(failed_at, message_at) < NEVER
   if fresh_at <= (has_retry and cutoff or time) then return fresh, fresh_at end

@@ -24,6 +24,7 @@ local now = core.now
 
 ---@class dozor.failover.Alarm
 ---@field at number when the alarm fires, in milliseconds since 1970
+---@field due_at? number replaces `at` in the order of the work, if another alarm has set this one for the past
 ---@field tries? integer how often the alarm has fired without being handled
 ---@field is_unfinished? boolean the last of the `tries` was saved before its turn, which may yet succeed
 ---@field cause? string why the last failed attempt has failed
@@ -31,21 +32,30 @@ local now = core.now
 ---@field cron? string the schedule of an alarm that repeats
 ---@field zone? string the time zone of `cron`
 
+local function precedes(alarm, name, other, other_name)
+  local due_at, other_due_at = alarm.due_at or alarm.at, other.due_at or other.at
+  if due_at ~= other_due_at then return due_at < other_due_at end
+  if alarm.at ~= other.at then return alarm.at < other.at end
+  return name < other_name
+end
+
 --- Returns the name and the time of the earliest alarm that has failed, or of the earliest that has not.
 ---@param owner dozor.failover.Owner
 ---@param has_failed boolean
+---@param time number the current time
 ---@return string? name
 ---@return number at infinite if there is no such alarm
-function M.earliest(owner, has_failed)
-  local first, at = nil, math.huge
+function M.earliest(owner, has_failed, time)
+  local first_name, first
   for name, alarm in pairs(owner.alarms or NO_ALARMS) do
-    local is_earlier = alarm.at < at or alarm.at == at and name < first
-    if is_earlier and (alarm.tries ~= nil) == has_failed then
-      first = name
-      at = alarm.at
+    if (alarm.tries ~= nil) == has_failed and (not first or precedes(alarm, name, first, first_name)) then
+      first_name = name
+      first = alarm
     end
   end
-  return first, at
+  if not first then return nil, math.huge end
+  if not first.due_at then return first_name, first.at end
+  return first_name, math.min(first.due_at, time) -- the clock may have been set back
 end
 
 --- Sets the timer, unless it is set for an earlier time.
@@ -113,7 +123,7 @@ function M.fire(owner, name)
   local alarm, handle_info = owner.alarms[name], owner.class.behavior.handle_info
   local message = { type = "alarm", name = name }
   core.describe_turn(TIMER, core.pack(message))
-  local firing = { name = name, retry = postponed(alarm) }
+  local firing = { name = name, retry = postponed(alarm), began_at = math.floor(core.wall_ms()) }
   local is_suspect = alarm.tries or alarm.at <= (owner.crashed_before or -1)
   if not handle_info then alarm_failures.note(firing.retry, NO_HANDLER) end
   if is_suspect or not handle_info then
@@ -296,7 +306,9 @@ function M.set(owner, name, alarm)
   owner.alarms[name] = alarm
   owner.has_new_alarms = true
   owner.has_added_alarm = true
-  inbox.note_alarm(owner, alarm.at)
+  -- Otherwise a chain of alarms for a past time would never let the later work run.
+  if owner.firing and alarm.at < owner.firing.began_at then alarm.due_at = owner.firing.began_at end
+  inbox.note_alarm(owner, alarm.due_at or alarm.at)
   if alarm.tries then alarm.since = failing_since(owner, name, old) end
   if owner.is_loaded then M.wake_within(owner, delay_until(alarm.at)) end
 end

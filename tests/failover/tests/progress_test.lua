@@ -224,3 +224,27 @@ test("`return nil, err` consumes neither a durable message nor an alarm", functi
   dozor.sleep(60000)
   test.equal(attempts, { message = 2, alarm = 2 })
 end)
+
+test("an alarm that keeps setting itself for a past time lets messages and other alarms through", function()
+  local deadline = dozor.wall_ms()
+  dozor.behaviors.register("poller", {
+    durable = true,
+    init = function() return {} end,
+    handle_call = function()
+      dozor.set_alarm("poll", { at = deadline })
+      dozor.set_alarm("other", 1000)
+      return true
+    end,
+    handle_cast = run,
+    handle_info = function(alarm)
+      run { name = alarm.name, ms = 100 }
+      if alarm.name == "poll" then dozor.set_alarm("poll", { at = deadline }) end
+    end,
+  })
+  desks { children = { { id = "a", behavior = "poller" } } }
+  dozor.call(desk(), "start")
+  dozor.sleep(500)
+  dozor.enqueue(desk(), { name = "message" })
+  at_most(time_until(function() return counts.message end), 250)
+  at_most(time_until(function() return counts.other end), 750)
+end)

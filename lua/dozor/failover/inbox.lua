@@ -80,10 +80,10 @@ local function earliest_of(messages)
   return earliest
 end
 
---- Adds the lanes that are due to the page. The row after the first PAGE is only a successor. Returns the
---- last message of each lane that is complete, by sender.
-local function add_lanes(inbox, rows)
-  local last_of, lane = {}, nil
+--- Adds the lanes that are due to the page. The row after the first PAGE is only a successor.
+---@param last_of table<string, dozor.failover.Message> gets the last message of each complete lane, by sender
+local function add_lanes(inbox, rows, last_of)
+  local lane
   for i = 1, math.min(#rows, PAGE) do
     local message, following = rows[i], rows[i + 1]
     if not lane and message.attempts == 0 then
@@ -100,8 +100,6 @@ local function add_lanes(inbox, rows)
       lane = nil
     end
   end
-  if #inbox.fresh == PAGE then inbox.rest_at = earliest_of(inbox.fresh) end
-  return last_of
 end
 
 --- Adds the ready messages to the page, and parks those whose sender has a lane.
@@ -131,21 +129,41 @@ local function last_seq_of(messages)
   return seq
 end
 
+local function read_page(owner, time, from_ms)
+  local page = client.call("read_messages", owner.key, time, from_ms or 0)
+  for _, messages in ipairs { page.ready, page.retries } do
+    for _, message in ipairs(messages) do
+      message.due_at = math.min(message.enqueued_at, time)
+    end
+  end
+  return page
+end
+
+--- Adds the lanes that have failed, after fresh lanes have filled the page. A busy sender can keep such a
+--- lane full for ever.
+local function add_hidden_retries(owner, inbox, time, last_of)
+  local hidden, their_last = new_inbox(time, true), {}
+  add_lanes(hidden, read_page(owner, time, operations.LONG_AGO_MS).retries, their_last)
+  inbox.retries = hidden.retries
+  for _, lane in ipairs(hidden.retries) do
+    last_of[lane[1].sender] = their_last[lane[1].sender]
+  end
+end
+
 --- Replaces the owner's page with a new one. Waits for the store.
 ---@param owner dozor.failover.Owner
 ---@param time number the current time
 function M.read(owner, time)
   commit.commit_finished_turns(owner)
   local inbox = new_inbox(time, true)
-  local page = client.call("read_messages", owner.key, time)
-  local ready = page.ready
-  for _, messages in ipairs { ready, page.retries } do
-    for _, message in ipairs(messages) do
-      message.due_at = math.min(message.enqueued_at, time)
-    end
+  local page, last_of = read_page(owner, time), {}
+  add_lanes(inbox, page.retries, last_of)
+  if #inbox.fresh == PAGE then
+    inbox.rest_at = earliest_of(inbox.fresh)
+    add_hidden_retries(owner, inbox, time, last_of)
   end
-  add_ready(owner, inbox, ready, add_lanes(inbox, page.retries))
-  inbox.must_read = #ready == PAGE or page.retries[1] ~= nil
+  add_ready(owner, inbox, page.ready, last_of)
+  inbox.must_read = #page.ready == PAGE or page.retries[1] ~= nil
   inbox.suspect_seq = owner.inbox and owner.inbox.suspect_seq
   if inbox.suspect_seq == NEVER then inbox.suspect_seq = last_seq_of(inbox.fresh) end
   owner.inbox = inbox

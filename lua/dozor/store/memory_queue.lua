@@ -161,16 +161,17 @@ local function by_retry_and_seq(a, b)
   return a.retry_at < b.retry_at or a.retry_at == b.retry_at and a.seq < b.seq
 end
 
-local function due_lanes(receiver, now_ms)
+local function due_lanes(receiver, now_ms, from_ms)
   local heads = {}
   for _, lane in pairs(receiver.lanes) do
-    if (lane.first.retry_at or math.huge) <= now_ms then heads[#heads + 1] = lane.first end
+    local retry_at = lane.first.retry_at or math.huge
+    if retry_at >= from_ms and retry_at <= now_ms then heads[#heads + 1] = lane.first end
   end
   table.sort(heads, by_retry_and_seq)
   return heads
 end
 
-function M:read_messages(key, now_ms)
+function M:read_messages(key, now_ms, from_ms)
   local receiver, ready, retries = receiver_of(self, key), {}, {}
   local message = receiver.ready.first
   while message and #ready < common.MESSAGE_PAGE do
@@ -178,7 +179,7 @@ function M:read_messages(key, now_ms)
     ready[#ready].is_behind = receiver.lanes[message.sender] ~= nil
     message = message.next
   end
-  for _, parked in ipairs(due_lanes(receiver, now_ms)) do
+  for _, parked in ipairs(due_lanes(receiver, now_ms, from_ms or 0)) do
     while parked and #retries <= common.MESSAGE_PAGE do
       retries[#retries + 1] = to_deliver(parked)
       parked = parked.next
@@ -267,7 +268,7 @@ end
 function M:due_retries(now_ms, after_at, after_key)
   local page = M.due_page(after_at, after_key)
   for key, receiver in pairs(self.receivers) do
-    for _, head in ipairs(due_lanes(receiver, now_ms)) do
+    for _, head in ipairs(due_lanes(receiver, now_ms, 0)) do
       page.add(head.retry_at, key)
     end
   end

@@ -58,9 +58,11 @@
 ---                                     adds a message without a sender, unless the receiver has had one with
 ---                                     that request id. True; ID_CONFLICT if that message had another digest;
 ---                                     false if the database has rejected the data
----   read_messages(key, now_ms)        { ready, retries }, two lists of dozor.store.Message: the first
+---   read_messages(key, now_ms, from_ms?)
+---                                     { ready, retries }, two lists of dozor.store.Message: the first
 ---                                     MESSAGE_PAGE ready messages, and the first MESSAGE_PAGE + 1 messages
----                                     of the lanes that are due, lane by lane
+---                                     of the lanes that are due, lane by lane. `from_ms` omits the lanes
+---                                     with an earlier `retry_at`
 ---   find_message(key, seq)            a message with its whole body, `next_seq` and `next_id`, or false
 ---   count_messages(key)               the number of the receiver's messages
 ---   list_messages(now_ms, is_parked, after, after_seq, before)

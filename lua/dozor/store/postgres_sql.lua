@@ -250,13 +250,13 @@ M.KEYED = {
         FROM dozor_request q WHERE q.key = n.key AND q.id = n.id LIMIT 1) found]],
   },
   read_messages = {
-    columns = "key:bytes now_ms:integer .floor:integer",
+    columns = "key:bytes now_ms:integer from_ms:integer .floor:integer",
     sql = [[SELECT position, found.* FROM $ARGUMENTS, LATERAL (
       (SELECT $DELIVERY, is_parked, EXISTS (SELECT FROM $SAME_LANE OFFSET 0) AS is_behind
         FROM dozor_message m WHERE NOT is_parked AND receiver = n.key AND seq > floor
         ORDER BY seq LIMIT $MESSAGE_PAGE)
       UNION ALL (SELECT lane.* FROM (SELECT sender FROM dozor_message WHERE receiver = n.key
-          AND retry_at <= now_ms ORDER BY retry_at LIMIT $MESSAGE_PAGE) m,
+          AND retry_at BETWEEN coalesce(from_ms, 0) AND now_ms ORDER BY retry_at LIMIT $MESSAGE_PAGE) m,
         LATERAL (SELECT $DELIVERY, true, false FROM $SAME_LANE
           ORDER BY seq LIMIT $MESSAGE_PAGE + 1) lane LIMIT $MESSAGE_PAGE + 1)) found]],
   },

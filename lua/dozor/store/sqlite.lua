@@ -379,12 +379,12 @@ local function as_message(row)
   return row
 end
 
-function operations.read_messages(self, key, now_ms)
+function operations.read_messages(self, key, now_ms, from_ms)
   local ready, retries = query(self, "ready_messages", key), {}
   for _, row in ipairs(ready) do
     as_message(row)
   end
-  for _, lane in ipairs(query(self, "due_lanes", key, now_ms)) do
+  for _, lane in ipairs(query(self, "due_lanes", key, now_ms, from_ms or 0)) do
     for _, row in ipairs(query(self, "lane", key, lane.sender, common.MESSAGE_PAGE + 1 - #retries)) do
       retries[#retries + 1] = as_message(row)
     end

@@ -145,7 +145,7 @@ M.STATEMENTS = {
       EXISTS (SELECT 1 FROM $LANES AND receiver = ?1 AND sender = m.sender) AS is_behind
     FROM dozor_message m WHERE is_parked = 0 AND receiver = ?1 ORDER BY seq LIMIT $MESSAGE_PAGE]],
   due_lanes = [[SELECT sender FROM dozor_message INDEXED BY dozor_message_head
-    WHERE receiver = ?1 AND retry_at <= ?2 ORDER BY retry_at LIMIT $MESSAGE_PAGE]],
+    WHERE receiver = ?1 AND retry_at BETWEEN ?3 AND ?2 ORDER BY retry_at LIMIT $MESSAGE_PAGE]],
   lane = "SELECT $DELIVERY FROM $LANES AND receiver = ?1 AND sender = ?2 ORDER BY seq LIMIT ?3",
   find_message = [[SELECT $SUMMARY, created_at AS enqueued_at, body, (SELECT seq $NEXT_IN_LANE) AS next_seq,
     (SELECT id $NEXT_IN_LANE) AS next_id FROM dozor_message m WHERE $MESSAGE]],

@@ -21,7 +21,7 @@ local function at_most(value, limit) test.equal(value <= limit and limit or valu
 local counts = {} -- the attempts of each job that has a name
 
 --- A job is a table with the optional fields `name`, `ms`, `failures`, `forgets`, `alarms` (jobs by name) and `sends` (jobs to
---- enqueue for the same desk).
+--- enqueue for the desk `to`, by default the same one).
 local function run(job, state)
   if job.name then counts[job.name] = (counts[job.name] or 0) + 1 end
   if job.ms then dozor.sleep(job.ms) end
@@ -30,7 +30,7 @@ local function run(job, state)
     state.alarms[name] = alarm
     dozor.set_alarm(name, alarm.delay_ms or 0)
   end
-  for _, sent in ipairs(job.sends or {}) do dozor.enqueue(desk(dozor.child_id()), sent) end
+  for _, sent in ipairs(job.sends or {}) do dozor.enqueue(desk(job.to or dozor.child_id()), sent) end
   if job.forgets then dozor.forget() end
 end
 
@@ -247,4 +247,18 @@ test("an alarm that keeps setting itself for a past time lets messages and other
   dozor.enqueue(desk(), { name = "message" })
   at_most(time_until(function() return counts.message end), 250)
   at_most(time_until(function() return counts.other end), 750)
+end)
+
+test("a sender that has failed once, and stays busy, does not hide the retry of another", function()
+  test.expect_crash "a planned crash"
+  desks()
+  local function send(jobs) dozor.call(desk "sender", { sends = jobs, to = "a" }) end
+  send { { name = "first", failures = 1 } }
+  send(copies(200, { ms = 100 }))
+  dozor.enqueue(desk(), { name = "other", failures = 1 })
+  for _ = 1, 50 do
+    send(copies(10, { ms = 100 }))
+    dozor.sleep(1000)
+  end
+  test.equal({ counts.other, waiting() > 100 }, { 2, true })
 end)

@@ -262,3 +262,14 @@ test("a sender that has failed once, and stays busy, does not hide the retry of 
   end
   test.equal({ counts.other, waiting() > 100 }, { 2, true })
 end)
+
+test("a steady stream of new messages that fail does not hold up a retry for ever", function()
+  test.expect_crash "a planned crash"
+  desks()
+  dozor.enqueue(desk(), { name = "once", failures = 1 })
+  for i = 1, 20 do
+    dozor.enqueue(desk(), { name = "bad " .. i, ms = 1000, failures = 100 })
+    dozor.sleep(1000)
+  end
+  test.equal(counts.once, 2)
+end)

@@ -154,7 +154,7 @@ immediate.watch_supervisor = registrations.watch
 --- Handles the report of an owner that exits after a failed alarm or message, or after `dozor.forget`.
 ---@param report dozor.failover.ExitReport
 function immediate.owner_exits(report)
-  if report.has_failed then pauses.note_exit(report) end
+  if report.has_failed or report.has_work then pauses.note_exit(report) end
   units.note_exit(report)
 end
 

@@ -1,4 +1,5 @@
---- pauses.lua - lets calls through to a child whose alarms or durable messages keep crashing it.
+--- pauses.lua - lets calls through to a child whose alarms or durable messages keep ending its process.
+--- They may crash or call `dozor.forget`, which counts as a crash here.
 ---
 --- A crash returns the mailbox to its senders, who need several round trips to reach the next process. That
 --- process has its failing work at hand, so it would always crash before they arrive. It therefore *pauses*

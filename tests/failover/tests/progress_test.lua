@@ -273,3 +273,10 @@ test("a steady stream of new messages that fail does not hold up a retry for eve
   end
   test.equal(counts.once, 2)
 end)
+
+test("messages that forget their receiver do not starve its calls", function()
+  desks()
+  for _ = 1, 700 do dozor.enqueue(desk(), { ms = 20, forgets = true }) end
+  at_most(longest_call(10), 500)
+  test.equal(waiting() > 0, true)
+end)

@@ -142,7 +142,7 @@ enum exit_how process_exit_how(const struct rt *rt, const struct proc *p)
     if (reason == rt->reasons[REASON_IDLE])
         return EXIT_IDLE;
     if (reason_is(reason->data, reason->len, "normal") || reason_is(reason->data, reason->len, "shutdown"))
-        return EXIT_BY_ITSELF;
+        return p->exit_how;
     if (reason == rt->reasons[REASON_FENCED] || (lease_is_lost(rt, p) && p->exit_how != EXIT_BY_MESSAGE))
         return EXIT_FENCED;
     if (p->flags & PROC_PAUSES)

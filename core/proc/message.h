@@ -129,9 +129,11 @@ enum exit_how {
     /* its host is about to leave the cluster; the supervisor reacts later, when it detects the loss of the
      * node */
     EXIT_NODE_LOST,
-    EXIT_BY_MESSAGE, /* raised an error while handling a call or a message with MSG_ADDRESSED */
-    EXIT_FENCED,     /* its node has lost the lease that guarded it */
-    EXIT_IDLE,       /* went to sleep */
+    /* raised an error while handling a call or a message with MSG_ADDRESSED, or exited during an alarm or a
+     * durable message */
+    EXIT_BY_MESSAGE,
+    EXIT_FENCED, /* its node has lost the lease that guarded it */
+    EXIT_IDLE,   /* went to sleep */
 };
 /* Added to the `code` of a CHILD_EXIT if the process had PROC_DURABLE. */
 #define EXIT_DURABLE 256u

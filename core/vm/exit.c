@@ -22,6 +22,16 @@ static bool has_terminate(const struct proc *p)
     return (p->flags & PROC_STARTED) && !(p->flags & not_now) && h && h->terminate != LUA_NOREF;
 }
 
+/* An alarm or a durable message is retried with its own backoff, so the restart limit need not count its
+ * turn, even if that ends by dozor.exit or by the exit of a linked process. */
+static void blame_durable_work(struct proc *p, const struct co *co)
+{
+    const struct msg *m = co->msg;
+    bool is_work = m && m->kind == MSG_CAST && m->code && (m->flags & MSG_ADDRESSED);
+    if (is_work && p->exit_how == EXIT_BY_ITSELF)
+        p->exit_how = EXIT_BY_MESSAGE;
+}
+
 struct co *vm_exit_begin(struct vm *vm, struct proc *p)
 {
     ASSERT(p->flags & PROC_EXITING);
@@ -29,8 +39,10 @@ struct co *vm_exit_begin(struct vm *vm, struct proc *p)
         start_spawns_abandon(vm, p);
     if (p->wait)
         process_unwait(vm->thread, p);
-    if (p->kind_data)
+    if (p->kind_data) {
+        blame_durable_work(p, p->kind_data);
         co_drop(vm, p->kind_data);
+    }
     if (!(p->flags & PROC_STARTED))
         start_unlink(vm, p);
     struct co *co = has_terminate(p) ? co_get(vm, p) : NULL;
@@ -106,6 +118,7 @@ void vm_exit_crash(struct vm *vm, struct co *co)
         report_to_test(vm, p, "init", reason);
     if (!decided && (phase == PHASE_CALL || (co->msg && (co->msg->flags & MSG_ADDRESSED))))
         p->exit_how = EXIT_BY_MESSAGE;
+    blame_durable_work(p, co);
     if (starting) {
         start_spawns_abandon(vm, p);
         vm_start_failed(vm, p, phase != PHASE_INIT, reason);

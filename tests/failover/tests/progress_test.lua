@@ -20,12 +20,17 @@ local function at_most(value, limit) test.equal(value <= limit and limit or valu
 
 local counts = {} -- the attempts of each job that has a name
 
---- A job is a table with the optional fields `name`, `ms`, `failures`, `forgets`, `alarms` (jobs by name) and `sends` (jobs to
---- enqueue for the desk `to`, by default the same one).
+--- A job is a table with the optional fields `name`, `ms`, `failures`, `exits`, `helper_crashes`, `forgets`, `alarms` (jobs by name) and
+--- `sends` (jobs to enqueue for the desk `to`, by default the same one).
 local function run(job, state)
   if job.name then counts[job.name] = (counts[job.name] or 0) + 1 end
   if job.ms then dozor.sleep(job.ms) end
   if job.failures and counts[job.name] <= job.failures then error "a planned crash" end
+  if job.exits then dozor.exit(job.exits) end
+  if job.helper_crashes then
+    dozor.spawn(function() error "a planned crash" end, {}, { link = true })
+    dozor.sleep(100)
+  end
   for name, alarm in pairs(job.alarms or {}) do
     state.alarms[name] = alarm
     dozor.set_alarm(name, alarm.delay_ms or 0)
@@ -280,3 +285,19 @@ test("messages that forget their receiver do not starve its calls", function()
   at_most(longest_call(10), 500)
   test.equal(waiting() > 0, true)
 end)
+
+for _, case in ipairs {
+  { "dozor.exit", { exits = "refused" } },
+  { "a normal exit", { exits = "normal" } },
+  { "a linked process", { helper_crashes = true } },
+} do
+  test("messages and alarms that fail by " .. case[1] .. " leave their child available", function()
+    local job = case[2]
+    test.expect_crash "a planned crash"
+    desks()
+    dozor.call(desk(), { alarms = { a = job, b = job, c = job } })
+    for _ = 1, 20 do dozor.enqueue(desk(), job) end
+    at_most(longest_call(100), 2500)
+    test.equal(waiting(), 20)
+  end)
+end

@@ -195,6 +195,8 @@ function M.handle_cast(message, state, delivery)
   if message.crash then error "a planned crash in a cast" end
 end
 
+local MESSAGE_PAGE = require("dozor.store.operations").MESSAGE_PAGE
+
 --- A crash during an attempt makes a message a failed one, which holds up no alarm.
 local function has_failed_message(key)
   for _, message in ipairs(store.call("list_messages", 0, true, key, 0, key .. "\0")) do
@@ -203,9 +205,20 @@ local function has_failed_message(key)
   return false
 end
 
+--- The order of alarms and messages assumes synchronized clocks. Here each message has the time of its sender's node, and a full page
+--- of messages from a node whose clock is ahead hides an older message behind them.
+local function has_misleading_page(key)
+  local messages, oldest_ms = store.call("list_messages", 0, false, key, 0, key .. "\0"), -math.huge
+  for i, message in ipairs(messages) do
+    if i <= MESSAGE_PAGE then oldest_ms = math.max(oldest_ms, message.age_ms) end
+    if message.age_ms > oldest_ms then return true end
+  end
+  return false
+end
+
 local function on_alarm(state, name)
   local sender = name:match "^after (.*%d)$"
-  if sender and not state.received[sender] and not has_failed_message(state.key) then
+  if sender and not state.received[sender] and not has_failed_message(state.key) and not has_misleading_page(state.key) then
     verdict.fail("an alarm overtakes a message", "%s has not handled the message of %s", state.key, sender)
   end
   if not state.alarms[name] and name ~= "init" and name ~= "restored" then

@@ -174,9 +174,10 @@ local function check_alarms(add, totals)
     add(FAILING, alarm.path, failing_text(alarm), hint_about("why", alarm.path), alarm.since)
     unnamed = unnamed - (alarm.name and 1 or alarm.count)
   end
-  if examples[1] and unnamed > 0 then
+  if unnamed > 0 then
     local bound = totals.failing >= MAX_COUNTED and "at least " or ""
-    add(FAILING, "alarms", bound .. text.plural(unnamed, "more alarm is", "more alarms are") .. " failing")
+    local more = examples[1] and "more " or ""
+    add(FAILING, "alarms", bound .. text.plural(unnamed, more .. "alarm is", more .. "alarms are") .. " failing")
   end
   for _, overdue in ipairs(totals.overdue) do
     check_overdue(add, overdue, totals.is_partial)

@@ -123,3 +123,16 @@ for kind, start in pairs { shared = S.ensure, ordinary = S.start } do
     test.equal(store.call("read", "clocks/a").alarm_at < dozor.wall_ms(), true)
   end)
 end
+
+test("stopped children with failing alarms do not hide the failing alarm of another", function()
+  test.expect_crash "broken"
+  ensure(function() error("broken", 0) end)
+  local children = {}
+  for i = 1, 20 do children[i] = { id = "c" .. i, behavior = "clock" } end
+  local plain = S.start { name = "a_plain", children = children }
+  for _, child in ipairs(children) do dozor.call(dozor.address("a_plain", child.id), { alarms = { ring = 0 } }) end
+  dozor.call(CLOCK, { alarms = { ring = 0 } })
+  dozor.sleep(5000)
+  for _, child in ipairs(children) do S.stop_child(plain, child.id) end
+  test.equal(verdict(), { "alarms 1 alarm is failing" })
+end)

@@ -568,7 +568,7 @@ end
 local function overall_state(sum, worst)
   if not worst or worst.weight < DEGRADED then return "fine" end
   if worst.weight <= SERVER_FULL then return "degraded" end
-  if sum.running == 0 and (sum.children > 0 or worst.weight == GAVE_UP) then return "down" end
+  if sum.running == 0 and (sum.children > sum.stopped or worst.weight == GAVE_UP) then return "down" end
   return "degraded"
 end
 

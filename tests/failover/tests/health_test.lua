@@ -136,3 +136,14 @@ test("stopped children with failing alarms do not hide the failing alarm of anot
   for _, child in ipairs(children) do S.stop_child(plain, child.id) end
   test.equal(verdict(), { "alarms 1 alarm is failing" })
 end)
+
+test("a cluster whose children are asleep or stopped is degraded by a failing alarm, and not down", function()
+  test.expect_crash "broken"
+  ensure(function() error("broken", 0) end)
+  dozor.call(dozor.address("clocks", "b"), {})
+  S.stop_child("clocks", "b")
+  dozor.call(CLOCK, { alarms = { ring = 0 } })
+  dozor.sleep(100000)
+  local sum = status.summarize({ { node = core.node(), value = queries.summary() } }, {}, {})
+  test.equal({ sum.state, sum.running, sum.stopped }, { "degraded", 0, 1 })
+end)

@@ -115,6 +115,13 @@ local function start(key, request)
   core.notify_owner(outcome.pid, DELIVER)
 end
 
+--- Gives a receiver a hint if it is running on this node. Does not wait.
+---@param key string
+function M.hint_if_running(key)
+  local claim = claims.get(key) --[[@as dozor.failover.Unit?]]
+  if claim and claim.pid and claim.has_owner and claim.is_durable then core.notify_owner(claim.pid, DELIVER) end
+end
+
 --- Makes one attempt to get a receiver's due messages handled or postponed. The next scan makes another.
 ---@param key string
 ---@param request? dozor.failover.Request nil if no connected node runs such a unit

@@ -222,7 +222,11 @@ local function scan_once(source)
       share.has_feeder = true
       tasks.start(feed, source, share, previous)
     end
-    if not share.has_feeder then begin_job(source, share, row.key, request) end
+    if not share.has_feeder then
+      begin_job(source, share, row.key, request)
+    elseif source.delivers then
+      delivery.hint_if_running(row.key) -- it needs no start, so it does not wait for the feeder
+    end
     previous = row
   end)
   return still_failing

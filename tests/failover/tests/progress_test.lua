@@ -301,3 +301,23 @@ for _, case in ipairs {
     test.equal(waiting(), 20)
   end)
 end
+
+test("a running child gets its message from another program while its siblings wait to start", function()
+  dozor.behaviors.register("slow_desk", {
+    durable = true,
+    init = function(id) return dozor.sleep(id == "running" and 0 or 3000) or {} end,
+    handle_cast = run,
+  })
+  desks()
+  S.ensure { name = "slow_desks", child_template = { behavior = "slow_desk" }, max_children = 4 }
+  S.ensure_child("slow_desks", "running")
+  local function enqueue_without_hint(id, job)
+    store.run { "enqueue", "slow_desks/" .. id, id, require("dozor.core").pack(job), id, math.floor(dozor.wall_ms()) }
+  end
+  for i = 1, 40 do enqueue_without_hint("new " .. i, {}) end
+  dozor.enqueue(desk(), {}) -- wakes the scan of a node that has the store to itself
+  dozor.sleep(3000)
+  enqueue_without_hint("running", { name = "message" })
+  at_most(time_until(function() return counts.message end), 1100)
+  test.equal(store.call("count_messages", "slow_desks/new 9"), 1)
+end)

@@ -10,11 +10,9 @@ M.STORE_TABLE = [[
 CREATE TABLE IF NOT EXISTS dozor_store AS
   SELECT $FORMAT AS format, lower(hex(randomblob(16))) AS id, 0 AS token, 0 AS seq]]
 
+--- The records have a rowid. Without one, SQLite reads the whole of each large record that a search passes.
 M.TABLES = [[
-CREATE TABLE IF NOT EXISTS dozor_record (key BLOB PRIMARY KEY, lease INTEGER, token INTEGER NOT NULL,
-  version INTEGER NOT NULL DEFAULT 0, mark TEXT, alarm_at INTEGER, purge_at INTEGER NOT NULL DEFAULT 0,
-  supervisor TEXT, id TEXT, updated_at INTEGER, size INTEGER, header TEXT, alarms BLOB, args BLOB, state TEXT,
-  failing_alarms INTEGER) WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS dozor_record ($RECORD_COLUMNS);
 CREATE TABLE IF NOT EXISTS dozor_request (key BLOB, id BLOB, expires_at INTEGER NOT NULL, reply BLOB NOT NULL,
   PRIMARY KEY (key, id)) WITHOUT ROWID;
 CREATE TABLE IF NOT EXISTS dozor_message (is_parked INTEGER DEFAULT 0, receiver BLOB, seq INTEGER,
@@ -24,8 +22,8 @@ CREATE TABLE IF NOT EXISTS dozor_message (is_parked INTEGER DEFAULT 0, receiver 
 
 M.INDEXES = [[
 CREATE INDEX IF NOT EXISTS dozor_record_always ON dozor_record ($OWNER, key) WHERE mark = 'always';
-CREATE INDEX IF NOT EXISTS dozor_record_alarm ON dozor_record (alarm_at) WHERE $MAY_FIRE;
-CREATE INDEX IF NOT EXISTS dozor_record_failing ON dozor_record (failing_alarms) WHERE $HAS_FAILING;
+CREATE INDEX IF NOT EXISTS dozor_record_alarm ON dozor_record (alarm_at, key) WHERE $MAY_FIRE;
+CREATE INDEX IF NOT EXISTS dozor_record_failing ON dozor_record (failing_alarms, key) WHERE $HAS_FAILING;
 CREATE INDEX IF NOT EXISTS dozor_record_blank ON dozor_record (purge_at) WHERE $IS_BLANK;
 CREATE INDEX IF NOT EXISTS dozor_record_name ON dozor_record (supervisor, id);
 CREATE INDEX IF NOT EXISTS dozor_request_expiry ON dozor_request (expires_at);
@@ -46,13 +44,24 @@ CREATE TABLE IF NOT EXISTS leases.dozor_lease (id INTEGER PRIMARY KEY, holder BL
 
 ---@type dozor.store.Migration
 M.MIGRATION = {
-  changes = { "ALTER TABLE dozor_record ADD failing_alarms INTEGER", "DROP INDEX dozor_record_alarm" },
+  changes = {
+    "CREATE TABLE dozor_converted ($RECORD_COLUMNS)",
+    [[INSERT INTO dozor_converted SELECT key, lease, token, version, mark, alarm_at, purge_at, supervisor, id,
+      updated_at, size, header, alarms, args, state, NULL FROM dozor_record]],
+    "DROP TABLE dozor_record",
+    "PRAGMA legacy_alter_table = ON", -- or the views of the dropped table would fail the next statement
+    "ALTER TABLE dozor_converted RENAME TO dozor_record",
+  },
   tried = [[SELECT key, alarms FROM dozor_record WHERE key > ?1 AND instr(alarms, CAST('tries' AS BLOB))
     ORDER BY key LIMIT 100]],
   set_failing = "UPDATE dozor_record SET failing_alarms = ?2 WHERE key = ?1",
 }
 
 M.FRAGMENTS = {
+  RECORD_COLUMNS = [[key BLOB NOT NULL PRIMARY KEY, lease INTEGER, token INTEGER NOT NULL,
+    version INTEGER NOT NULL DEFAULT 0, mark TEXT, alarm_at INTEGER, purge_at INTEGER NOT NULL DEFAULT 0,
+    supervisor TEXT, id TEXT, updated_at INTEGER, size INTEGER, header TEXT, alarms BLOB, args BLOB,
+    state TEXT, failing_alarms INTEGER]],
   HELD = "key = ?1 AND lease = ?2 AND token = ?3",
   LEASE = "(SELECT l.id FROM dozor_lease l WHERE l.id = r.lease)",
   OWNER = "coalesce(lease, 0)",

@@ -10,7 +10,9 @@ local M = {}
 
 --- Raises an error unless the secret is long enough.
 function M.check_secret()
-  if #SECRET < 32 then error("set TICKETS_SECRET to at least 32 random characters: openssl rand -hex 32", 0) end
+  if #SECRET < 32 then
+    error("set TICKETS_SECRET to at least 32 random characters: openssl rand -hex 32", 0)
+  end
 end
 
 local function sign(text)

@@ -119,7 +119,9 @@ end
 ---@param key string
 function M.hint_if_running(key)
   local claim = claims.get(key) --[[@as dozor.failover.Unit?]]
-  if claim and claim.pid and claim.has_owner and claim.is_durable then core.notify_owner(claim.pid, DELIVER) end
+  if claim and claim.pid and claim.has_owner and claim.is_durable then
+    core.notify_owner(claim.pid, DELIVER)
+  end
 end
 
 --- Makes one attempt to get a receiver's due messages handled or postponed. The next scan makes another.

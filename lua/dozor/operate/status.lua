@@ -177,7 +177,11 @@ local function check_alarms(add, totals)
   if unnamed > 0 then
     local bound = totals.failing >= MAX_COUNTED and "at least " or ""
     local more = examples[1] and "more " or ""
-    add(FAILING, "alarms", bound .. text.plural(unnamed, more .. "alarm is", more .. "alarms are") .. " failing")
+    add(
+      FAILING,
+      "alarms",
+      bound .. text.plural(unnamed, more .. "alarm is", more .. "alarms are") .. " failing"
+    )
   end
   for _, overdue in ipairs(totals.overdue) do
     check_overdue(add, overdue, totals.is_partial)

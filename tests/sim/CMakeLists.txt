@@ -154,7 +154,9 @@ set(repeated "twice|is repeated or out of order")
 dz_queue_mutant(queue_repeated_save "${repeated}" store)
 dz_queue_mutant(queue_kept_message "${repeated}" none)
 dz_queue_mutant(queue_no_skip "${repeated}" none)
-dz_queue_mutant(queue_no_scan "has not handled a message" crash,store)
+dz_queue_mutant(queue_no_scan "has not handled a message" crash,power,store)
+set_tests_properties(sim/failover_mutant_queue_no_scan PROPERTIES
+  ENVIRONMENT "MISTAKE=queue_no_scan;SWARM=enqueue,failing_message,outside_message")
 dz_queue_mutant(queue_overtaking "${repeated}" none)
 dz_queue_mutant(queue_no_retry "has not handled a message" none)
 

@@ -24,7 +24,7 @@ local now = core.now
 
 ---@class dozor.failover.Alarm
 ---@field at number when the alarm fires, in milliseconds since 1970
----@field due_at? number replaces `at` in the order of the work, if another alarm has set this one for the past
+---@field due_at? number replaces `at` in the order of the work, if an alarm has set this one for the past
 ---@field tries? integer how often the alarm has fired without being handled
 ---@field is_unfinished? boolean the last of the `tries` was saved before its turn, which may yet succeed
 ---@field cause? string why the last failed attempt has failed
@@ -54,8 +54,9 @@ function M.earliest(owner, has_failed, time)
     end
   end
   if not first then return nil, math.huge end
-  if not first.due_at then return first_name, first.at end
-  return first_name, math.min(first.due_at, time) -- the clock may have been set back
+  local due_at = first.due_at
+  if not due_at then return first_name, first.at end
+  return first_name, math.min(due_at, time) -- the clock may have been set back
 end
 
 --- Sets the timer, unless it is set for an earlier time.

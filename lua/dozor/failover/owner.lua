@@ -72,7 +72,7 @@ local PEEK_MS = 500
 ---@field has_new_alarms? boolean the alarms differ from those in the record
 ---@field loaded_bytes? integer the size of a record with alarms when it was loaded
 ---@field has_added_alarm? boolean the running turn has set an alarm, so the record may have grown
----@field firing? { name: string, retry: dozor.failover.Alarm } in its turn
+---@field firing? { name: string, retry: dozor.failover.Alarm, began_at: number } in its turn
 ---@field timer? any
 ---@field timer_at? number when the timer expires, on the clock of `core.now`
 ---@field idle_ms? number nil if the process never goes to sleep; infinite if it does so only to make room

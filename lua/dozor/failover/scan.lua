@@ -36,13 +36,13 @@ local me = peers.me
 ---@field operation string see store/operations.lua
 ---@field delivers? boolean the keys are those of receivers
 ---@field limit integer the maximum number of starts under way for one supervisor
----@field shares table<string|false, dozor.failover.Share> by supervisor; false for unknown receivers
+---@field shares table<string, dozor.failover.Share> by supervisor; "" for unknown receivers
 ---@field state "idle"|"scanning"|"repeating" "repeating" if another pass must follow the current one
 ---@field cost_ms? number how long the store has worked on the last page
 ---@field previous_cost_ms? number the same for the previous pass
 
 ---@class dozor.failover.Share the starts that one source makes for one supervisor
----@field name string|false
+---@field name string
 ---@field under_way integer
 ---@field room table a condition that is signalled when more starts may begin
 ---@field has_feeder boolean
@@ -112,9 +112,10 @@ end
 ---@param source dozor.failover.Source
 ---@return dozor.failover.Share
 local function share_of(source, request)
-  local name = request and request.name or false
-  source.shares[name] = source.shares[name] or { name = name, under_way = 0, room = {}, has_feeder = false }
-  return source.shares[name]
+  local name = request and request.name or ""
+  local share = source.shares[name] or { name = name, under_way = 0, room = {}, has_feeder = false }
+  source.shares[name] = share
+  return share
 end
 
 --- Whether the source may begin another start. It leaves half of `max_children` to the calls.

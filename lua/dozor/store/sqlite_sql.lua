@@ -10,14 +10,12 @@ M.STORE_TABLE = [[
 CREATE TABLE IF NOT EXISTS dozor_store AS
   SELECT $FORMAT AS format, lower(hex(randomblob(16))) AS id, 0 AS token, 0 AS seq]]
 
---- The records have a rowid. Without one, SQLite reads the whole of each large record that a search passes.
+--- Records and messages have a rowid. Without one, SQLite reads all of each large row that a search passes.
 M.TABLES = [[
 CREATE TABLE IF NOT EXISTS dozor_record ($RECORD_COLUMNS);
 CREATE TABLE IF NOT EXISTS dozor_request (key BLOB, id BLOB, expires_at INTEGER NOT NULL, reply BLOB NOT NULL,
   PRIMARY KEY (key, id)) WITHOUT ROWID;
-CREATE TABLE IF NOT EXISTS dozor_message (is_parked INTEGER DEFAULT 0, receiver BLOB, seq INTEGER,
-  sender BLOB NOT NULL, id BLOB NOT NULL, created_at INTEGER NOT NULL, attempts INTEGER, retry_at INTEGER,
-  cause TEXT, body BLOB NOT NULL, PRIMARY KEY (is_parked, receiver, seq)) WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS dozor_message ($MESSAGE_COLUMNS);
 ]]
 
 M.INDEXES = [[
@@ -27,6 +25,7 @@ CREATE INDEX IF NOT EXISTS dozor_record_failing ON dozor_record (failing_alarms,
 CREATE INDEX IF NOT EXISTS dozor_record_blank ON dozor_record (purge_at) WHERE $IS_BLANK;
 CREATE INDEX IF NOT EXISTS dozor_record_name ON dozor_record (supervisor, id);
 CREATE INDEX IF NOT EXISTS dozor_request_expiry ON dozor_request (expires_at);
+CREATE INDEX IF NOT EXISTS dozor_message_order ON dozor_message (is_parked, receiver, seq);
 CREATE INDEX IF NOT EXISTS dozor_message_lane ON dozor_message (receiver, sender, seq) WHERE $IN_LANE;
 CREATE INDEX IF NOT EXISTS dozor_message_head ON dozor_message (receiver, retry_at) WHERE $IS_HEAD;
 CREATE INDEX IF NOT EXISTS dozor_message_retry ON dozor_message (retry_at, receiver) WHERE $IS_HEAD;
@@ -51,6 +50,11 @@ M.MIGRATION = {
     "DROP TABLE dozor_record",
     "PRAGMA legacy_alter_table = ON", -- or the views of the dropped table would fail the next statement
     "ALTER TABLE dozor_converted RENAME TO dozor_record",
+    "CREATE TABLE dozor_converted ($MESSAGE_COLUMNS)",
+    [[INSERT INTO dozor_converted SELECT is_parked, receiver, seq, sender, id, created_at, attempts, retry_at,
+      cause, body FROM dozor_message]],
+    "DROP TABLE dozor_message",
+    "ALTER TABLE dozor_converted RENAME TO dozor_message",
   },
   tried = [[SELECT key, alarms FROM dozor_record WHERE key > ?1 AND instr(alarms, CAST('tries' AS BLOB))
     ORDER BY key LIMIT 100]],
@@ -62,6 +66,9 @@ M.FRAGMENTS = {
     version INTEGER NOT NULL DEFAULT 0, mark TEXT, alarm_at INTEGER, purge_at INTEGER NOT NULL DEFAULT 0,
     supervisor TEXT, id TEXT, updated_at INTEGER, size INTEGER, header TEXT, alarms BLOB, args BLOB,
     state TEXT, failing_alarms INTEGER]],
+  MESSAGE_COLUMNS = [[is_parked INTEGER NOT NULL DEFAULT 0, receiver BLOB NOT NULL, seq INTEGER PRIMARY KEY,
+    sender BLOB NOT NULL, id BLOB NOT NULL, created_at INTEGER NOT NULL, attempts INTEGER, retry_at INTEGER,
+    cause TEXT, body BLOB NOT NULL]],
   HELD = "key = ?1 AND lease = ?2 AND token = ?3",
   LEASE = "(SELECT l.id FROM dozor_lease l WHERE l.id = r.lease)",
   OWNER = "coalesce(lease, 0)",
@@ -80,7 +87,7 @@ M.FRAGMENTS = {
   POSTPONED = "dozor_message INDEXED BY dozor_message_postponed",
   IS_FAILING = "$IS_HEAD AND (cause IS NOT NULL OR attempts >= 2)",
   LANES = "dozor_message INDEXED BY dozor_message_lane WHERE $IN_LANE",
-  MESSAGE = "is_parked IN (0, 1) AND receiver = ?1 AND seq = ?2",
+  MESSAGE = "receiver = ?1 AND seq = ?2",
   NEXT_IN_LANE = "FROM $LANES AND receiver = ?1 AND sender = m.sender AND seq > ?2 ORDER BY seq LIMIT 1",
   SUMMARY = "seq, id, sender, coalesce(attempts, 0) AS attempts, cause, retry_at",
   DELIVERY = "$SUMMARY, created_at AS enqueued_at, iif(length(body) <= $INLINE_BYTES, body, NULL) AS body",

@@ -68,7 +68,7 @@ local function root_states(rows)
   )
   for i = 1, #ids do
     local states = results[i] and results[i].ok and results[i].value
-    all.is_complete = all.is_complete and states and true or false
+    if not states then all.is_complete = false end
     util.merge(all.running, states and states.running or {})
     util.merge(all.stopped, states and states.stopped or {})
   end

@@ -3,7 +3,7 @@
  * Threads: any.
  * Fails:   never; a line that cannot be written is lost.
  * Fields are pairs of strings, a name and a value:
- * log_info(log, "link closed", "peer", id, "reason", why, NULL). */
+ * log_info(log, "link closed", "peer_node", id, "reason", why, NULL). */
 #ifndef BASE_LOG_H
 #define BASE_LOG_H
 
@@ -36,7 +36,7 @@ struct log {
 };
 
 /* A sink that writes text lines to a file descriptor:
- * "12:34:56.789 info  link closed peer=a@127.0.0.1:1 reason=eof node=b@127.0.0.1:2".
+ * "12:34:56.789 info  link closed peer_node=a@127.0.0.1:1 reason=eof node=b@127.0.0.1:2".
  * On a terminal the level is coloured, and long values are printed on separate lines. */
 struct log_fd {
     int fd;

@@ -148,7 +148,7 @@ static void dial(struct cluster *c, const char *id)
 {
     int err = c->transport->ops->dial(c->transport, id);
     if (err)
-        log_warn(c->rt->log, "cannot connect to node", "peer", id, "reason", err_name(err), NULL);
+        log_warn(c->rt->log, "cannot connect to node", "peer_node", id, "reason", err_name(err), NULL);
     if (err == ERR_NOMEM)
         membership_missed(&c->membership, id, cluster_now(c));
 }
@@ -157,10 +157,10 @@ static void changed(struct cluster *c, const struct membership_action *a)
 {
     const struct node *n = a->node;
     if (n->status == NODE_DOWN && !n->incarnation)
-        log_info(c->rt->log, "node not reached yet; still trying to connect", "peer", n->id, NULL);
+        log_info(c->rt->log, "node not reached yet; still trying to connect", "peer_node", n->id, NULL);
     else
-        log_debug(c->rt->log, "node status changed", "peer", n->id, "status", node_status_text(n), "reason",
-                  a->reason, NULL);
+        log_debug(c->rt->log, "node status changed", "peer_node", n->id, "status", node_status_text(n),
+                  "reason", a->reason, NULL);
     if (!n->peer)
         return;
     routes_set_unreachable(&c->routes, n->index, n->unreachable);
@@ -172,7 +172,7 @@ static void came_up(struct cluster *c, const struct membership_action *action)
     struct node *n = action->node;
     struct buf buf;
     struct build b;
-    log_info(c->rt->log, "node up", "peer", n->id, "reason", action->reason, NULL);
+    log_info(c->rt->log, "node up", "peer_node", n->id, "reason", action->reason, NULL);
     buf_init(&buf);
     buf_reserve_must(&buf, NODE_ID_MAX + 8);
     build_init(&b, &buf);
@@ -198,9 +198,9 @@ static void lost(struct cluster *c, const struct membership_action *action)
     if (!action->open)
         return;
     if (strcmp(action->reason, "goodbye") == 0)
-        log_info(c->rt->log, "node left the cluster", "peer", n->id, NULL);
+        log_info(c->rt->log, "node left the cluster", "peer_node", n->id, NULL);
     else if (strcmp(action->reason, "stopped") != 0) /* "stopped" means that this node is the one leaving */
-        log_info(c->rt->log, "node lost", "peer", n->id, "reason", action->reason, NULL);
+        log_info(c->rt->log, "node lost", "peer_node", n->id, "reason", action->reason, NULL);
     if (action->verdict)
         exchange_send_verdict(&c->exchange, n->id, action->incarnation, n->stats.returns);
     globals_node_lost(&c->globals, index, action->peer);
@@ -334,7 +334,7 @@ static void log_malformed(struct cluster *c, uint64_t peer, const uint8_t head[2
     char frame[48];
     const struct node *n = membership_of_peer(&c->membership, peer);
     snprintf(frame, sizeof frame, "%02x %02x (%zu bytes)", head[0], head[1], len);
-    log_warn(c->rt->log, "received a malformed message from a node; closing the session", "peer",
+    log_warn(c->rt->log, "received a malformed message from a node; closing the session", "peer_node",
              n ? n->id : "", "frame", frame, "error", err_name(err), NULL);
 }
 
@@ -409,7 +409,7 @@ static void on_peer_up(void *ctx, uint64_t peer, const struct peer_info *info, b
         begin_session(c, peer, info);
         return;
     }
-    log_info(c->rt->log, "link restored", "peer", info->id, NULL);
+    log_info(c->rt->log, "link restored", "peer_node", info->id, NULL);
     membership_resumed(&c->membership, peer, cluster_now(c));
     c->must_tick = true; /* the node may no longer be suspect */
     schedule(c);
@@ -422,7 +422,7 @@ static void on_peer_closed(void *ctx, uint64_t peer, enum peer_closed why)
         return;
     struct node *n = membership_of_peer(&c->membership, peer);
     if (n && why != PEER_GOODBYE) /* `lost` logs a graceful departure */
-        log_info(c->rt->log, "link closed", "peer", n->id, "reason", peer_closed_name(why), NULL);
+        log_info(c->rt->log, "link closed", "peer_node", n->id, "reason", peer_closed_name(why), NULL);
     membership_closed(&c->membership, peer, why, cluster_now(c));
     cluster_perform(c);
 }
@@ -486,7 +486,7 @@ static void log_failure(struct cluster *c, const char *node_id, const char *addr
     enum log_level level = refusal_is_lasting(why)        ? LOG_WARN
                            : is_expected(c, node_id, why) ? LOG_DEBUG
                                                           : LOG_INFO;
-    log_fields(c->rt->log, level, "cannot establish a link", "peer", node_id ? node_id : "?", "address",
+    log_fields(c->rt->log, level, "cannot establish a link", "peer_node", node_id ? node_id : "?", "address",
                address ? address : "?", "reason", refusal_name(why), detail && *detail ? "detail" : NULL,
                detail, NULL);
 }

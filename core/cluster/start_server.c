@@ -257,7 +257,7 @@ static void log_difference(struct start_server *s, const struct str *name, const
     log_warn(s->rt->log,
              "another node asked to start a behaviour, but the two nodes have different versions of the "
              "behaviour's file",
-             "behavior", text, "peer", peer, NULL);
+             "behavior", text, "peer_node", peer, NULL);
 }
 
 /* Compares the behaviour's hash with that of the local file. If the start is refused because of a mismatch,

@@ -492,8 +492,8 @@ LUA
   wait_until 10 says a '"max_restarts":0,"within_ms":1000' || fail "the numbers are missing"
   write stay.lua <<<'require("dozor").sleep "infinity"'
   start b "$dozor" run --node "$b" --seeds "$a" "$work/stay.lua"
-  wait_until 10 says a "\"peer\":\"$b\",\"reason\":\"joined\",\"node\":\"$a\"" || fail "a does not name both nodes"
-  wait_until 10 says b "node up peer=$a reason=joined node=$b" || fail "b does not name both nodes"
+  wait_until 10 says a "\"peer_node\":\"$b\",\"reason\":\"joined\",\"node\":\"$a\"" || fail "a does not name both nodes"
+  wait_until 10 says b "node up peer_node=$a reason=joined node=$b" || fail "b does not name both nodes"
   run 0 "$dozor" logs --node a
   expect out "info  paid\\nin full cents=12 order=[1] who=\"ann b\" node=$a"
   run 0 "$dozor" logs a

@@ -25,7 +25,7 @@ write waits.lua <<<'require("dozor").sleep(60000)'
 every_address_of_a_name_is_tried() {
   start a "$dozor" run --node a@alpha:21101 --listen "[::1]:21101" "$work/waits.lua"
   start b "$dozor" run --node b@127.0.0.1:21102 --seeds a@alpha:21101 "$work/waits.lua"
-  wait_until 20 says b "node up peer=a@alpha:21101" || fail "b did not find a"
+  wait_until 20 says b "node up peer_node=a@alpha:21101" || fail "b did not find a"
 }
 
 # A socket to port 53 of 192.0.2.1.

@@ -106,7 +106,7 @@ end
 local function expire(row)
   if not client.lease("expire", row.id, row.beat) then return end
   if row.holder ~= me.holder then
-    log.warn("a node's lease has expired", { peer = lease.node_of(row.holder) })
+    log.warn("a node's lease has expired", { peer_node = lease.node_of(row.holder) })
   end
   M.on_ended(row.id)
   peers.broadcast("lease_ended", row.id)

@@ -2,8 +2,7 @@
 --- messages (inbox.lua). An alarm or a message that has failed is a *retry*, and any other is *fresh*.
 ---
 ---   1. An alarm fires only after the fresh messages that were enqueued up to its time.
----   2. After a retry, the fresh work that is waiting goes before the next retry. A new process assumes that
----      there has been a retry, unless the last one has reported that fresh work ended it.
+---   2. After a retry, and in a new process, the fresh work that is waiting goes before the next retry.
 ---   3. Retries run in the order of their times, and before fresh work that has arrived later.
 ---   4. The work runs in slices, and the mailbox gets as much time as each slice has taken.
 ---   5. After a crash, the work may pause for the mail that the crash has returned (pauses.lua).
@@ -30,7 +29,6 @@ local now = core.now
 ---@class dozor.failover.ExitReport
 ---@field key string
 ---@field has_failed boolean the turn of an alarm or a durable message has ended the process
----@field cutoff? number that of the agenda, if the turn was not a retry
 ---@field has_mail boolean
 ---@field has_work boolean other alarms or messages are due
 ---@field is_forgetting? boolean
@@ -54,8 +52,9 @@ local function choose(owner, cutoff, time)
 end
 
 local function fire(owner, agenda, name)
-  if owner.alarms[name].tries then agenda.cutoff = nil end
+  local is_retry = owner.alarms[name].tries
   alarms.fire(owner, name)
+  if is_retry then agenda.cutoff = nil end
 end
 
 --- Runs one turn, or reads a page of messages. Returns "turn", "read", or "end" if the slice must end.
@@ -76,8 +75,8 @@ local function step(owner, agenda)
   end
   if is_alarm then fire(owner, agenda, choice) end
   if choice ~= true then return "end" end
-  agenda.cutoff = nil
   inbox.handle_retry(owner)
+  agenda.cutoff = nil
   return "turn"
 end
 
@@ -118,13 +117,10 @@ end
 
 --- Begins the work of a process that has loaded its record.
 ---@param owner dozor.failover.Owner
----@param grant dozor.failover.Grant
-function M.start(owner, grant)
-  if grant.pause_ms then
-    owner.agenda = { cutoff = grant.cutoff, paused_until = now() + grant.pause_ms }
-    return alarms.wake_within(owner, grant.pause_ms)
-  end
-  if grant.cutoff and has_work(owner) then owner.agenda = { cutoff = grant.cutoff } end
+---@param pause_ms? number
+function M.start(owner, pause_ms)
+  if pause_ms then owner.agenda = { paused_until = now() + pause_ms } end
+  if pause_ms then return alarms.wake_within(owner, pause_ms) end
   if inbox.has_work(owner) then inbox.hint() end
   alarms.set_timer(owner)
 end
@@ -160,7 +156,6 @@ function M.on_exit(owner, reason, can_save)
   if not owner.key or not (has_failed or owner.is_forgetting) then return end
   local report = { key = owner.key, has_failed = has_failed, has_mail = core.has_mail() }
   report.has_work = has_work(owner)
-  report.cutoff = owner.agenda and owner.agenda.cutoff
   report.is_forgetting = owner.is_forgetting
   process.cast(coordinator.NAME, { "owner_exits", report })
 end

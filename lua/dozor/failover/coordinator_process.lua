@@ -154,7 +154,7 @@ immediate.watch_supervisor = registrations.watch
 --- Handles the report of an owner that exits after a failed alarm or message, or after `dozor.forget`.
 ---@param report dozor.failover.ExitReport
 function immediate.owner_exits(report)
-  if report.has_failed or report.has_work then pauses.note_exit(report) end
+  if report.has_failed or report.has_work then pauses.note_failure(report.key, report.has_mail) end
   units.note_exit(report)
 end
 
@@ -165,7 +165,6 @@ end
 ---@field generation? integer the lease's generation, for `core.guard`; nil for a unit
 ---@field idle_ms? number an on-demand unit's idle timeout, which may be infinite
 ---@field pause_ms? number how long the alarms and the durable messages must wait; see pauses.lua
----@field cutoff? number see dozor.failover.Agenda
 
 --- Gives a unit's process its record.
 waiting.grant_unit = units.grant

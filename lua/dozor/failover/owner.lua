@@ -170,7 +170,7 @@ local function load(self)
     self.idle_ms = grant.idle_ms
     self.used_at = core.now() + math.max(0, coordinator.FIRST_MESSAGE_MS - grant.idle_ms)
   end
-  agenda.start(self, grant)
+  agenda.start(self, grant.pause_ms)
   if not self.is_unit then core.excuse_delay() end -- calls reach a unit only after it has loaded
 end
 

@@ -22,7 +22,6 @@ local KEEP_MS = 60000
 ---@field resumes_at number the end of the last pause
 ---@field crashed_at number
 ---@field is_awaited boolean a crash since the last pause has returned mail
----@field cutoff? number for the agenda of the next process, in Unix ms
 
 local streaks = {} ---@type table<string, dozor.failover.Streak>
 local is_sweeping = false
@@ -47,23 +46,11 @@ local function note_crash(key)
 end
 
 --- Records that an alarm or a durable message has ended a child's process.
----@param report dozor.failover.ExitReport
-function M.note_exit(report)
-  local streak = note_crash(report.key)
-  if report.has_mail then streak.is_awaited = true end
-  streak.cutoff = report.cutoff
-end
-
---- Returns the cutoff that the last process has reported. It is valid only once, because the next process may
---- be killed in a retry.
 ---@param key string
----@return number?
-function M.take_cutoff(key)
-  local streak = streaks[key]
-  if not streak then return nil end
-  local cutoff = streak.cutoff
-  streak.cutoff = nil
-  return cutoff
+---@param has_mail boolean other messages were waiting
+function M.note_failure(key, has_mail)
+  local streak = note_crash(key)
+  if has_mail then streak.is_awaited = true end
 end
 
 --- Returns how long a child's new process must wait before it runs an alarm or a durable message.

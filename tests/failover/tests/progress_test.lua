@@ -268,15 +268,15 @@ test("a sender that has failed once, and stays busy, does not hide the retry of 
   test.equal({ counts.other, waiting() > 100 }, { 2, true })
 end)
 
-test("a steady stream of new messages that fail does not hold up a retry for ever", function()
+test("a message that arrives during a first attempt that fails goes before the retries that are due", function()
   test.expect_crash "a planned crash"
   desks()
-  dozor.enqueue(desk(), { name = "once", failures = 1 })
-  for i = 1, 20 do
-    dozor.enqueue(desk(), { name = "bad " .. i, ms = 1000, failures = 100 })
-    dozor.sleep(1000)
-  end
-  test.equal(counts.once, 2)
+  dozor.enqueue(desk(), { name = "retried", ms = 500, failures = 1 })
+  dozor.enqueue(desk(), { name = "slow", ms = 3000, failures = 1 })
+  dozor.sleep(2500)
+  dozor.enqueue(desk(), { name = "message", ms = 100 })
+  time_until(function() return counts.message end)
+  test.equal({ counts.retried, counts.message }, { 1, 1 })
 end)
 
 test("messages that forget their receiver do not starve its calls", function()

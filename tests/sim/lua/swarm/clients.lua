@@ -43,7 +43,8 @@ local function is_explained(err, key, message, options, was_late)
   if err.code == "timeout" then return options.timeout_ms ~= nil end
   if err.code == "child_start_failed" then return is_planned(err) or key == "jobs/new" end
   if err.code ~= "call_failed" then return false end
-  if err.reason == "shutdown" then return mix.max_children and supervisor_of(key) == "rooms" end -- no node had capacity
+  local lacks_capacity = err.reason == "shutdown" or type(err.reason) == "table" and err.reason.code == "overloaded" -- in its retry
+  if lacks_capacity then return mix.max_children and supervisor_of(key) == "rooms" end
   return message.ending and is_planned(err)
 end
 

@@ -141,9 +141,13 @@ end
 ---@return boolean has_replied
 function M.greet(node)
   local dest = { name = coordinator.NAME, node = node }
-  local ok, profile = pcall(process.call, dest, { "greet", M.own_profile() }, "infinity")
-  if ok then coordinator.call("profile", profile) end
-  return ok
+  local serial = M.own_profile().serial
+  local ok, profile = pcall(process.call, dest, { "greet", M.me }, "infinity")
+  if not ok then return false end
+  coordinator.call("profile", profile)
+  -- The announcements since the greeting was sent have gone only to the peers that were known then.
+  if M.me.serial ~= serial then pcall(process.cast, profile.pid, { "profile", M.me }) end
+  return true
 end
 
 --- Greets every node, and waits up to GREETING_MS for the replies.

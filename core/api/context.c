@@ -388,14 +388,14 @@ int dz_context_ensure_supervisor(dz_context *context, const dz_builder *spec, ui
     return through_gateway(context, &request, number);
 }
 
-/* --- actions: what failover/native.lua does for a callback that has returned successfully --- */
+/* --- actions: what failover/child/native.lua does for a callback that has returned successfully --- */
 
 struct action {
     struct build b;
     size_t start;
 };
 
-/* Begins the list [function, arguments...], where `function` names a function of failover/owner.lua. */
+/* Begins the list [function, arguments...], where `function` names a function of failover/child/owner.lua. */
 static void begin_action(dz_context *context, struct action *a, const char *function, uint32_t arguments)
 {
     enter_core(context);
@@ -417,7 +417,7 @@ static int end_action(dz_context *context, struct action *a)
 
 /* --- durable messages --- */
 
-/* These repeat the limit of failover/outgoing.lua, so that the call can fail instead of the whole turn. */
+/* These repeat the limit of failover/child/outgoing.lua, so that the call can fail instead of the whole turn. */
 #define TURN_MAX_BYTES         (16u << 20)
 #define MESSAGE_OVERHEAD_BYTES 64u
 

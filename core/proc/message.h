@@ -94,7 +94,7 @@ enum msg_flag {
 };
 
 /* The `code` of a CALL or CAST that is handled by the failover wrapper around a behaviour's callbacks
- * (lua/dozor/failover/owner.lua). */
+ * (lua/dozor/failover/child/owner.lua). */
 enum owner_code {
     /* CALL; data: { id, message }, with named fields because crash reports show the data. */
     OWNER_REQUEST = 1,

@@ -5,7 +5,7 @@
  * Fails:   by raising a Lua error.
  *
  * If the address is in that table, the message is sent directly to the pid. Otherwise the message is sent to
- * the router (lua/dozor/failover/router.lua), which also receives the messages that are returned
+ * the router (lua/dozor/failover/caller/router.lua), which also receives the messages that are returned
  * unhandled. */
 #ifndef VM_LIB_ADDRESS_H
 #define VM_LIB_ADDRESS_H

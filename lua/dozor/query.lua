@@ -117,7 +117,7 @@ end
 
 local function is_known(name, query)
   if runtime_settings.get("ensured:" .. name) or core.whereis_dest(name) then return true end
-  if require("dozor.failover.shared_supervisor").find(name) then return true end
+  if require("dozor.failover.caller.shared_supervisor").find(name) then return true end
   local any_record = { supervisor = query.supervisor, where = {}, limit = 1, timeout_ms = query.timeout_ms }
   local page = client.query("query", any_record)
   return not page or page.rows[1] ~= nil

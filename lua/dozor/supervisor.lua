@@ -99,12 +99,12 @@ local function fail_not_sendable(err)
   errors.raise("invalid_spec", field .. text, { field = field })
 end
 
---- If `sup` names a shared supervisor whose children are units, returns failover/shared_supervisor.lua and
---- the result of its `find`. Such a supervisor is not a process, so pids and process names are ruled out
+--- If `sup` names a shared supervisor whose children are units, returns the module shared_supervisor.lua
+--- and the result of its `find`. Such a supervisor is not a process, so pids and process names are ruled out
 --- first.
 local function as_shared(sup)
   if type(sup) ~= "string" or core.is_pid(sup) or core.whereis_dest(sup) then return end
-  local module = require "dozor.failover.shared_supervisor"
+  local module = require "dozor.failover.caller.shared_supervisor"
   local found = module.find(sup)
   if found and found.kind == "units" then return module, found end
 end
@@ -153,7 +153,8 @@ function M.ensure(spec, args)
   if type(spec) ~= "table" then
     check.fail("spec", "a supervisor spec or the name of a registered one", spec)
   end
-  local ok, result = pcall(require("dozor.failover.shared_supervisor").ensure, specs.prepare(spec, name))
+  local ok, result =
+    pcall(require("dozor.failover.caller.shared_supervisor").ensure, specs.prepare(spec, name))
   if not ok then raise(result) end
   return result
 end
@@ -168,8 +169,9 @@ function M.stop(sup, reason)
   if is_other_process(sup) then not_found(sup) end
   if type(sup) == "string" and not core.is_pid(sup) then
     local info = process.info(sup)
-    local found = (not info or info.supervisor) and require("dozor.failover.shared_supervisor").find(sup)
-    if found then return require("dozor.failover.shared_supervisor").stop(found) end
+    local found = (not info or info.supervisor)
+      and require("dozor.failover.caller.shared_supervisor").find(sup)
+    if found then return require("dozor.failover.caller.shared_supervisor").stop(found) end
   end
   process.stop(sup, reason, "infinity")
 end
@@ -267,7 +269,7 @@ local function check_record(sup, id, pid)
   local behavior = type(name) == "string" and (core.describe_native(name) or behaviors.get(name))
   if type(behavior) ~= "table" or not behavior.durable then return end
   local key = path.join(M.stats(sup).path, id)
-  local ok, refusal = pcall(require("dozor.failover.owner").refusal_of, pid, key, name, behavior)
+  local ok, refusal = pcall(require("dozor.failover.child.owner").refusal_of, pid, key, name, behavior)
   if ok and refusal then error(not_running(id, refusal), 0) end
 end
 
@@ -334,7 +336,7 @@ function M.forget_child(sup, id)
     if not info then return not_found(sup) end
     node = info.node_id
   end
-  require("dozor.failover.shared_supervisor").erase(path.join(stats.path, id), node)
+  require("dozor.failover.caller.shared_supervisor").erase(path.join(stats.path, id), node)
 end
 
 local STATUSES = { "running", "starting", "restarting", "stopping", "stopped", "pending" }

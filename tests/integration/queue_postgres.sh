@@ -318,7 +318,7 @@ dozor.behaviors.register("order", {
 dozor.supervisor.ensure { name = "boxes", child_template = { behavior = "order" } }
 io.stderr:write "ready\n"
 for _ = 1, math.huge do -- SQL sends no hints
-  require("dozor.failover.router").hint { dozor.address("boxes", "ann") }
+  require("dozor.failover.caller.router").hint { dozor.address("boxes", "ann") }
   dozor.sleep(10)
 end
 LUA

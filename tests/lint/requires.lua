@@ -13,7 +13,9 @@ local LAYERS = {
   { name = "runtime", "runtime/", "check" },
   { name = "process", "process", "cluster", "crypto", "events", "global", "groups", "json", "log", "uv" },
   { name = "store", "store/" },
-  { name = "failover", "failover/" },
+  { name = "failover/caller", "failover/caller/" },
+  { name = "failover/child", "failover/child/" },
+  { name = "failover/coordinator", "failover/coordinator/" },
   { name = "api", "http/", "pg/", "workflow/" },
   { name = "operate", "operate/" },
   { name = "cli", "cli/" },
@@ -38,7 +40,8 @@ end
 local function rank_of(module)
   local name = module:gsub("^dozor%.?", ""):gsub("%.", "/")
   local folder = name:match "^[^/]+/"
-  return RANK[name] or (folder and RANK[folder]) or (not folder and API) or nil
+  if not folder then return RANK[name] or API end
+  return RANK[name] or RANK[name:match "^.*/"] or RANK[folder]
 end
 
 local function is_ours(module) return module == "dozor" or module:find "^dozor%." ~= nil end

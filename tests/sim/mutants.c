@@ -149,9 +149,9 @@ static const struct replacement {
     {"old_record", "dozor.store.memory", "record.value = save.value or false",
      "record.value, record.late = record.late or save.value, save.value"},
     /* A lease's validity is measured from the reply to its renewal, however late that reply is. */
-    {"valid_from_reply", "dozor.failover.lease", "sent.at + M.VALID_MS", "now + M.VALID_MS"},
+    {"valid_from_reply", "dozor.failover.coordinator.lease", "sent.at + M.VALID_MS", "now + M.VALID_MS"},
     /* A lease is expired while its holder still considers it valid. */
-    {"early_expiry", "dozor.failover.lease", "or M.EXPIRE_MS", "or 1500"},
+    {"early_expiry", "dozor.failover.coordinator.lease", "or M.EXPIRE_MS", "or 1500"},
     /* A claim does not compare the token. */
     {"blind_claim", "dozor.store.memory", "if (record and record.token or 0) ~= token_seen then",
      "if false then"},
@@ -160,22 +160,23 @@ static const struct replacement {
      "if not record or version ~= record.version + 1 and version ~= record.version then",
      "record = self.records[key] if record then record.version = version - 1 end if not record then"},
     /* Owners keep running after the lease has lapsed. */
-    {"no_guard", "dozor.failover.lease_driver", "\"infinity\" or state.valid_until)",
+    {"no_guard", "dozor.failover.coordinator.lease_driver", "\"infinity\" or state.valid_until)",
      "\"infinity\" or state.id and \"infinity\" or 0)"},
     /* Request ids do not outlive the process that saved them. */
     {"lost_ids", "dozor.store.memory", "self.token = self.token + 1",
      "self.token, self.requests[key] = self.token + 1, nil"},
     /* The output of a group leaves before its save. */
-    {"group_early_output", "dozor.failover.commit", "group.state = \"saving\"",
+    {"group_early_output", "dozor.failover.child.commit", "group.state = \"saving\"",
      "group.state = \"saving\" core.flush_sealed()"},
     /* A handler waits although earlier turns are unsaved. */
-    {"group_open_gate", "dozor.failover.commit", "core.set_unsaved(true)", ""},
+    {"group_open_gate", "dozor.failover.child.commit", "core.set_unsaved(true)", ""},
     /* A turn that raises takes the earlier turns of its group with it. */
-    {"group_lost_at_exit", "dozor.failover.commit", "not core.is_fenced()", "false"},
+    {"group_lost_at_exit", "dozor.failover.child.commit", "not core.is_fenced()", "false"},
     /* The result of a look-up is not updated when its id is saved. */
-    {"group_stale_look_up", "dozor.failover.request_ids", "update_look_ahead(owner, call.id, receipt)", ""},
+    {"group_stale_look_up", "dozor.failover.child.request_ids", "update_look_ahead(owner, call.id, receipt)",
+     ""},
     /* The output of a group leaves although its save was rejected. */
-    {"group_rejected_output", "dozor.failover.commit", "group.state = \"rejected\"",
+    {"group_rejected_output", "dozor.failover.child.commit", "group.state = \"rejected\"",
      "group.state = \"rejected\" core.flush_sealed()"},
     /* A save that is repeated after a lost acknowledgement inserts its messages again. */
     {"queue_repeated_save", "dozor.store.memory", "if version == record.version then return true end",
@@ -183,21 +184,23 @@ static const struct replacement {
     /* The save of a turn does not delete the message that the turn has handled. */
     {"queue_kept_message", "dozor.store.memory", "if save.handled or save.parked", "if save.parked"},
     /* After a hint, a receiver does not skip the messages that it has already handled. */
-    {"queue_no_skip", "dozor.failover.inbox", "owner.inbox.has_hint = true", "owner.inbox.next = 1"},
+    {"queue_no_skip", "dozor.failover.child.inbox", "owner.inbox.has_hint = true", "owner.inbox.next = 1"},
     /* No scan repeats a lost hint. */
-    {"queue_no_scan", "dozor.failover.scan", "new_source(\"due_messages\", 500, true),", ""},
+    {"queue_no_scan", "dozor.failover.coordinator.scan", "new_source(\"due_messages\", 500, true),", ""},
     /* A message overtakes an earlier one of its sender that has failed. */
-    {"queue_overtaking", "dozor.failover.inbox", "if message.is_behind then", "if false then"},
+    {"queue_overtaking", "dozor.failover.child.inbox", "if message.is_behind then", "if false then"},
     /* A message that has failed is not tried again. */
-    {"queue_no_retry", "dozor.failover.scan", "new_source(\"due_retries\", 500, true),", ""},
+    {"queue_no_retry", "dozor.failover.coordinator.scan", "new_source(\"due_retries\", 500, true),", ""},
     /* An alarm fires without a look at the messages that were enqueued before its time. */
-    {"alarm_overtaking", "dozor.failover.agenda", "choice and after or NEVER", "choice and -NEVER or NEVER"},
+    {"alarm_overtaking", "dozor.failover.child.agenda", "choice and after or NEVER",
+     "choice and -NEVER or NEVER"},
     /* A stale hint starts a child that has no messages. */
-    {"needless_start", "dozor.failover.units", "if not request.only_for_work or", "if true or"},
+    {"needless_start", "dozor.failover.coordinator.units", "if not request.only_for_work or", "if true or"},
     /* A new process runs its failing work before the calls that the crash has returned. */
-    {"progress_no_pause", "dozor.failover.pauses", "if streak.resumes_at > now then", "if false then"},
+    {"progress_no_pause", "dozor.failover.coordinator.pauses", "if streak.resumes_at > now then",
+     "if false then"},
     /* Retries go before the fresh work that is waiting. */
-    {"progress_retries_first", "dozor.failover.agenda", "agenda.cutoff or time, time", "0, time"},
+    {"progress_retries_first", "dozor.failover.child.agenda", "agenda.cutoff or time, time", "0, time"},
 };
 
 static const struct replacement *chosen(void)

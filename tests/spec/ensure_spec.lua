@@ -2,7 +2,7 @@
 --- tests/failover has the tests with several nodes.
 
 local dozor = require "dozor"
-local coordinator = require "dozor.failover.coordinator"
+local coordinator = require "dozor.failover.caller.coordinator"
 local store = require "held_store"
 
 local S = dozor.supervisor

@@ -189,7 +189,7 @@ function core.call(dest, msg, timeout_ms) end
 ---@param dest dozor.Dest|dozor.Address
 ---@param msg any
 ---@param timeout_ms? dozor.Time default 5000
----@param has_request_id? boolean `msg` is `{ id =, message = }`, for the wrapper in failover/owner.lua
+---@param has_request_id? boolean `msg` is `{ id =, message = }`, for the wrapper in failover/child/owner.lua
 ---@param is_addressed? boolean `dest` is an address, or the pid that an address has led to
 ---@param whole_timeout_ms? number the timeout of a call to an address, if only `timeout_ms` of it remains
 ---@return any reply
@@ -473,7 +473,7 @@ function core.send_after(ms, dest, msg) end
 ---@return boolean was_pending
 function core.cancel_timer(timer) end
 
----Sends a cast that the wrapper in failover/owner.lua handles. `hold_outgoing` does not hold it back.
+---Sends a cast that the wrapper in failover/child/owner.lua handles. `hold_outgoing` does not hold it back.
 ---@param pid dozor.Pid
 ---@param code integer an `enum owner_code` of core/proc/message.h
 ---@param delay_ms? dozor.Time
@@ -790,10 +790,10 @@ function core.describe_native(name) end
 ---@param detail? any
 ---@return integer? result the callback's return code
 ---@return any value the value that the callback has built
----@return any[][]? actions each is the name of a function of failover/owner.lua, followed by its arguments
+---@return any[][]? actions each is the name of a function of failover/child/owner.lua and its arguments
 function core.run_native(step, argument, fencing_token, detail) end
 
----The process that uses addresses on behalf of C code (failover/gateway.lua), if there is one.
+---The process that uses addresses on behalf of C code (failover/caller/gateway.lua), if there is one.
 ---@return dozor.Pid?
 function core.gateway() end
 

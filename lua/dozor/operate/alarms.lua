@@ -2,7 +2,7 @@
 --- metrics. Both are read through an index, so healthy records cost nothing.
 
 local core = require "dozor.core"
-local alarm_failures = require "dozor.failover.alarm_failures"
+local alarm_failures = require "dozor.failover.child.alarm_failures"
 local client = require "dozor.store.client"
 local nodes = require "dozor.operate.nodes"
 local operations = require "dozor.store.operations"

@@ -3,7 +3,7 @@
 
 local core = require "dozor.core"
 local alarms = require "dozor.operate.alarms"
-local coordinator = require "dozor.failover.coordinator"
+local coordinator = require "dozor.failover.caller.coordinator"
 local is_named = require("dozor.runtime.path").is_named
 local messages = require "dozor.operate.messages"
 local node = require "dozor.operate.queries"

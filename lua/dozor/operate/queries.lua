@@ -3,7 +3,7 @@
 local core = require "dozor.core"
 local alarms = require "dozor.operate.alarms"
 local child_path = require("dozor.runtime.path").join
-local coordinator = require "dozor.failover.coordinator"
+local coordinator = require "dozor.failover.caller.coordinator"
 local escape = require("dozor.runtime.path").escape
 local find = require "dozor.operate.find"
 local last_id = require("dozor.runtime.path").last

@@ -1,8 +1,8 @@
 --- queue.lua - `dozor queue ls | show | retry | discard`. Messages are read through the node that runs the
---- command, and are changed by the node that holds the receiver's claim (failover/delivery.lua).
+--- command, and are changed by the node that holds the receiver's claim (failover/coordinator/delivery.lua).
 
 local core = require "dozor.core"
-local coordinator = require "dozor.failover.coordinator"
+local coordinator = require "dozor.failover.caller.coordinator"
 local find = require "dozor.operate.find"
 local json = require "dozor.json"
 local messages = require "dozor.operate.messages"

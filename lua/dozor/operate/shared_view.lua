@@ -3,9 +3,9 @@
 --- coordinator, and waits only briefly for the store.
 
 local core = require "dozor.core"
-local coordinator = require "dozor.failover.coordinator"
-local failover = require "dozor.failover.shared_supervisor"
-local handover = require "dozor.failover.handover"
+local coordinator = require "dozor.failover.caller.coordinator"
+local failover = require "dozor.failover.caller.shared_supervisor"
+local handover = require "dozor.failover.coordinator.handover"
 local nodes = require "dozor.operate.nodes"
 local paths = require "dozor.runtime.path"
 local records = require "dozor.operate.records"

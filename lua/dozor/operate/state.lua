@@ -4,7 +4,7 @@
 local core = require "dozor.core"
 local store = require "dozor.store.client"
 local find = require "dozor.operate.find"
-local coordinator = require "dozor.failover.coordinator"
+local coordinator = require "dozor.failover.caller.coordinator"
 local messages = require "dozor.operate.messages"
 local nodes = require "dozor.operate.nodes"
 local process = require "dozor.process"

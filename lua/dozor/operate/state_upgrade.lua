@@ -2,15 +2,15 @@
 --- service keeps running. A second pass over the records then finds those that are still older.
 
 local core = require "dozor.core"
-local coordinator = require "dozor.failover.coordinator"
+local coordinator = require "dozor.failover.caller.coordinator"
 local find = require "dozor.operate.find"
 local json = require "dozor.json"
 local nodes = require "dozor.operate.nodes"
 local paths = require "dozor.runtime.path"
-local peers = require "dozor.failover.peers"
+local peers = require "dozor.failover.coordinator.peers"
 local process = require "dozor.process"
 local serve = require "dozor.operate.serve"
-local shared_supervisor = require "dozor.failover.shared_supervisor"
+local shared_supervisor = require "dozor.failover.caller.shared_supervisor"
 local text = require "dozor.operate.text"
 local util = require "dozor.runtime.util"
 

@@ -3,7 +3,7 @@
 
 local core = require "dozor.core"
 local cluster = require "dozor.cluster"
-local coordinator = require "dozor.failover.coordinator"
+local coordinator = require "dozor.failover.caller.coordinator"
 local errors = require "dozor.runtime.errors"
 local log = require "dozor.log"
 local paths = require "dozor.runtime.path"

@@ -8,7 +8,7 @@ local cluster = require "dozor.cluster"
 local operations = require "dozor.store.operations"
 local path = require "dozor.runtime.path"
 local process = require "dozor.process"
-local shared = require "dozor.failover.shared_supervisor"
+local shared = require "dozor.failover.caller.shared_supervisor"
 local sim = require "dozor.sim"
 
 local M = {}

@@ -13,10 +13,10 @@ local loading = require "dozor.runtime.loading"
 local ports = require "dozor.runtime.ports"
 local request = require "dozor.runtime.request"
 
-ports.provide("address", "dozor.failover.address")
-ports.provide("coordinator", "dozor.failover.coordinator")
-ports.provide("native", "dozor.failover.native")
-ports.provide("owner", "dozor.failover.owner")
+ports.provide("address", "dozor.failover.caller.address")
+ports.provide("coordinator", "dozor.failover.caller.coordinator")
+ports.provide("native", "dozor.failover.child.native")
+ports.provide("owner", "dozor.failover.child.owner")
 ports.provide("stubs", "dozor.operate.stubs")
 ports.provide("queries", "dozor.operate.queries")
 

@@ -101,13 +101,13 @@ return function(internals)
   end
 
   --- Holds the node's lease and its records.
-  function internals.coordinator() require("dozor.failover.coordinator_process").run() end
+  function internals.coordinator() require("dozor.failover.coordinator.coordinator_process").run() end
 
   --- Runs one of the coordinator's tasks.
-  function internals.task() require("dozor.failover.tasks").run() end
+  function internals.task() require("dozor.failover.coordinator.tasks").run() end
 
   --- Routes a worker's messages to addresses.
-  function internals.router() require("dozor.failover.router").run() end
+  function internals.router() require("dozor.failover.caller.router").run() end
 
   --- Starts the processes that send a worker's operations to the store.
   function internals.store_senders() require("dozor.store.client").start_senders() end
@@ -116,7 +116,7 @@ return function(internals)
   function internals.deadlock(pids) require("dozor.runtime.deadlock").examine(pids) end
 
   --- Uses addresses and shared supervisors on behalf of C code.
-  function internals.gateway() require("dozor.failover.gateway").run(require "dozor.supervisor") end
+  function internals.gateway() require("dozor.failover.caller.gateway").run(require "dozor.supervisor") end
 
   --- Starts the supervisors of a cluster config once all of its nodes are up.
   function internals.boot(nodes, supervisors)
@@ -166,7 +166,7 @@ return function(internals)
     if not call then return end
     local found, state = core.state_of(call.message.pid)
     if found then
-      found, state = require("dozor.failover.owner").unwrap(state)
+      found, state = require("dozor.failover.child.owner").unwrap(state)
     end
     if state ~= nil then state = require("dozor.runtime.excerpt").of(state, "state", call.message.bytes) end
     process.reply(call.from, found and { state = state })

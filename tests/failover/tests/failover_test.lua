@@ -1,7 +1,7 @@
 --- failover_test.lua - shared supervisors on several simulated nodes. Run: dozor test tests/failover
 
 local dozor = require "dozor"
-local coordinator = require "dozor.failover.coordinator"
+local coordinator = require "dozor.failover.caller.coordinator"
 local test = require "dozor.test"
 
 local S = dozor.supervisor

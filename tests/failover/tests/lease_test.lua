@@ -2,9 +2,9 @@
 
 local dozor = require "dozor"
 local client = require "dozor.store.client"
-local coordinator = require "dozor.failover.coordinator"
-local lease = require "dozor.failover.lease"
-local lease_driver = require "dozor.failover.lease_driver"
+local coordinator = require "dozor.failover.caller.coordinator"
+local lease = require "dozor.failover.coordinator.lease"
+local lease_driver = require "dozor.failover.coordinator.lease_driver"
 local test = require "dozor.test"
 
 local S = dozor.supervisor

@@ -144,7 +144,7 @@ test("a hint that arrives after its message has been handled does not bring back
   desks()
   dozor.enqueue(desk "billed", { forgets = true })
   test.eventually(function() return waiting "billed" == 0 end)
-  require("dozor.failover.router").hint { desk "billed" }
+  require("dozor.failover.caller.router").hint { desk "billed" }
   dozor.sleep(2000)
   test.equal({ dozor.count "desks", store.call("read", "desks/billed") }, { 0, false })
 end)
@@ -152,8 +152,8 @@ end)
 test("a move does not bring back a child that forgets itself meanwhile", function()
   test.start_node()
   S.ensure { name = "boxes", child_template = { behavior = "inbox", node_selector = "local_first" } }
-  test.eventually(function() return #require("dozor.failover.peers").nodes_with "boxes" == 2 end)
-  local box, coordinator = dozor.address("boxes", "a"), require "dozor.failover.coordinator"
+  test.eventually(function() return #require("dozor.failover.coordinator.peers").nodes_with "boxes" == 2 end)
+  local box, coordinator = dozor.address("boxes", "a"), require "dozor.failover.caller.coordinator"
   dozor.call(box, { { "note", 1 } })
   dozor.cast(box, { name = "last", { "sleep", 100 }, { "forget" } })
   dozor.sleep(10)
@@ -164,7 +164,7 @@ end)
 
 test("a call that arrives together with a stale hint starts the child", function()
   desks()
-  require("dozor.failover.router").hint { desk "billed" }
+  require("dozor.failover.caller.router").hint { desk "billed" }
   test.equal(dozor.call(desk "billed", {}, 100), true)
 end)
 

@@ -1,7 +1,7 @@
 --- queue_test.lua - dozor.enqueue and dozor.forget, on simulated nodes. Run: dozor test tests/failover
 
 local dozor = require "dozor"
-local coordinator = require "dozor.failover.coordinator"
+local coordinator = require "dozor.failover.caller.coordinator"
 local store = require "dozor.store.client"
 local test = require "dozor.test"
 

@@ -2,7 +2,7 @@
 
 local dozor = require "dozor"
 local alarms = require "dozor.operate.alarms"
-local coordinator = require "dozor.failover.coordinator"
+local coordinator = require "dozor.failover.caller.coordinator"
 local durable = require "dozor.store.durable"
 local store = require "dozor.store.client"
 local test = require "dozor.test"

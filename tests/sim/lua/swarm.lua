@@ -4,7 +4,7 @@
 
 local clients = require "swarm.clients"
 local dozor = require "dozor"
-local coordinator = require "dozor.failover.coordinator"
+local coordinator = require "dozor.failover.caller.coordinator"
 local mix = require "swarm.mix"
 local specs = require "swarm.specs"
 local store = require "dozor.store.client"

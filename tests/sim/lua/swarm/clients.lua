@@ -2,7 +2,7 @@
 
 local core = require "dozor.core"
 local dozor = require "dozor"
-local coordinator = require "dozor.failover.coordinator"
+local coordinator = require "dozor.failover.caller.coordinator"
 local mix = require "swarm.mix"
 local request = require "dozor.runtime.request"
 local specs = require "swarm.specs"

@@ -3,10 +3,10 @@
 
 local client = require "dozor.store.client"
 local durable = require "dozor.store.durable"
-local peers = require "dozor.failover.peers"
-local process_claims = require "dozor.failover.process_claims"
-local scan = require "dozor.failover.scan"
-local tasks = require "dozor.failover.tasks"
+local peers = require "dozor.failover.coordinator.peers"
+local process_claims = require "dozor.failover.coordinator.process_claims"
+local scan = require "dozor.failover.coordinator.scan"
+local tasks = require "dozor.failover.coordinator.tasks"
 
 local M = {}
 

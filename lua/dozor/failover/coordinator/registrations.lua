@@ -3,18 +3,18 @@
 
 local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
-local directory = require "dozor.failover.directory"
-local failures = require "dozor.failover.failures"
-local indexes = require "dozor.failover.indexes"
-local lease_driver = require "dozor.failover.lease_driver"
+local directory = require "dozor.failover.coordinator.directory"
+local failures = require "dozor.failover.coordinator.failures"
+local indexes = require "dozor.failover.coordinator.indexes"
+local lease_driver = require "dozor.failover.coordinator.lease_driver"
 local log = require "dozor.log"
-local mover = require "dozor.failover.mover"
-local peers = require "dozor.failover.peers"
+local mover = require "dozor.failover.coordinator.mover"
+local peers = require "dozor.failover.coordinator.peers"
 local process = require "dozor.process"
 local runtime_settings = require "dozor.runtime.settings"
-local scan = require "dozor.failover.scan"
-local tasks = require "dozor.failover.tasks"
-local units = require "dozor.failover.units"
+local scan = require "dozor.failover.coordinator.scan"
+local tasks = require "dozor.failover.coordinator.tasks"
+local units = require "dozor.failover.coordinator.units"
 
 local M = {}
 

@@ -3,15 +3,15 @@
 --- released when the process exits, and a restarted child makes a new claim.
 
 local core = require "dozor.core"
-local claims = require "dozor.failover.claims"
+local claims = require "dozor.failover.coordinator.claims"
 local client = require "dozor.store.client"
 local core_request = require "dozor.runtime.request"
-local lease_driver = require "dozor.failover.lease_driver"
-local lifecycle = require "dozor.failover.lifecycle"
-local pauses = require "dozor.failover.pauses"
-local peers = require "dozor.failover.peers"
+local lease_driver = require "dozor.failover.coordinator.lease_driver"
+local lifecycle = require "dozor.failover.coordinator.lifecycle"
+local pauses = require "dozor.failover.coordinator.pauses"
+local peers = require "dozor.failover.coordinator.peers"
 local process = require "dozor.process"
-local tasks = require "dozor.failover.tasks"
+local tasks = require "dozor.failover.coordinator.tasks"
 
 local M = {}
 

@@ -8,11 +8,11 @@
 
 local core = require "dozor.core"
 local client = require "dozor.store.client"
-local commit = require "dozor.failover.commit"
+local commit = require "dozor.failover.child.commit"
 local json = require "dozor.json"
 local log = require "dozor.log"
 local operations = require "dozor.store.operations"
-local parking = require "dozor.failover.parking"
+local parking = require "dozor.failover.child.parking"
 
 local M = {}
 

@@ -6,11 +6,11 @@
 --- after the second one's known use. Otherwise it returns to the heap with its true time.
 
 local core = require "dozor.core"
-local claims = require "dozor.failover.claims"
-local coordinator = require "dozor.failover.coordinator"
-local peers = require "dozor.failover.peers"
+local claims = require "dozor.failover.coordinator.claims"
+local coordinator = require "dozor.failover.caller.coordinator"
+local peers = require "dozor.failover.coordinator.peers"
 local process = require "dozor.process"
-local tasks = require "dozor.failover.tasks"
+local tasks = require "dozor.failover.coordinator.tasks"
 
 local M = {}
 

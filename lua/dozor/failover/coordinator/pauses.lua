@@ -7,7 +7,7 @@
 --- arrived, and the pause has a fixed length. The coordinator remembers what outlives the child's processes.
 
 local core = require "dozor.core"
-local tasks = require "dozor.failover.tasks"
+local tasks = require "dozor.failover.coordinator.tasks"
 
 local M = {}
 

@@ -14,7 +14,7 @@
 --- A route's `hint` is "new" until the coordinator has been asked for the route, and then "submitted".
 
 local core = require "dozor.core"
-local coordinator = require "dozor.failover.coordinator"
+local coordinator = require "dozor.failover.caller.coordinator"
 local errors = require "dozor.runtime.errors"
 local log = require "dozor.log"
 local path = require "dozor.runtime.path"

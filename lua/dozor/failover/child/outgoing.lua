@@ -4,12 +4,12 @@
 local core = require "dozor.core"
 local check = require "dozor.check"
 local client = require "dozor.store.client"
-local coordinator = require "dozor.failover.coordinator"
+local coordinator = require "dozor.failover.caller.coordinator"
 local errors = require "dozor.runtime.errors"
 local operations = require "dozor.store.operations"
 local path = require "dozor.runtime.path"
 local process = require "dozor.process"
-local router = require "dozor.failover.router"
+local router = require "dozor.failover.caller.router"
 local runtime_settings = require "dozor.runtime.settings"
 
 local M = {}

@@ -4,7 +4,7 @@
 local core = require "dozor.core"
 local client = require "dozor.store.client"
 local log = require "dozor.log"
-local peers = require "dozor.failover.peers"
+local peers = require "dozor.failover.coordinator.peers"
 
 local M = {}
 

@@ -4,7 +4,7 @@
 --- A start may depend on one that has not been admitted yet, for example when `init` calls a sleeping child.
 --- So the limit doubles whenever no start has finished for STALL_MS, until no start is waiting.
 
-local tasks = require "dozor.failover.tasks"
+local tasks = require "dozor.failover.coordinator.tasks"
 
 local M = {}
 

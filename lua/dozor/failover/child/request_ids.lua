@@ -6,7 +6,7 @@
 
 local core = require "dozor.core"
 local client = require "dozor.store.client"
-local commit = require "dozor.failover.commit"
+local commit = require "dozor.failover.child.commit"
 local identified_calls = require("dozor.runtime.request").identified_calls
 local process = require "dozor.process"
 

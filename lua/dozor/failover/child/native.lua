@@ -3,9 +3,9 @@
 --- `save` callback builds, as with `durable = true`.
 
 local core = require "dozor.core"
-local owner = require "dozor.failover.owner"
+local owner = require "dozor.failover.child.owner"
 local process = require "dozor.process"
-local request_ids = require "dozor.failover.request_ids"
+local request_ids = require "dozor.failover.child.request_ids"
 
 local M = {}
 

@@ -3,14 +3,14 @@
 --- alarm fires.
 
 local core = require "dozor.core"
-local alarm_failures = require "dozor.failover.alarm_failures"
+local alarm_failures = require "dozor.failover.child.alarm_failures"
 local check = require "dozor.check"
-local commit = require "dozor.failover.commit"
+local commit = require "dozor.failover.child.commit"
 local cron = require "dozor.runtime.cron"
 local errors = require "dozor.runtime.errors"
-local inbox = require "dozor.failover.inbox"
+local inbox = require "dozor.failover.child.inbox"
 local log = require "dozor.log"
-local parking = require "dozor.failover.parking"
+local parking = require "dozor.failover.child.parking"
 local util = require "dozor.runtime.util"
 
 local M = {}

@@ -6,9 +6,9 @@
 
 local core = require "dozor.core"
 local client = require "dozor.store.client"
-local lifecycle = require "dozor.failover.lifecycle"
-local peers = require "dozor.failover.peers"
-local tasks = require "dozor.failover.tasks"
+local lifecycle = require "dozor.failover.coordinator.lifecycle"
+local peers = require "dozor.failover.coordinator.peers"
+local tasks = require "dozor.failover.coordinator.tasks"
 local util = require "dozor.runtime.util"
 
 local M = {}

@@ -7,7 +7,7 @@ local core = require "dozor.core"
 local client = require "dozor.store.client"
 local errors = require "dozor.runtime.errors"
 local log = require "dozor.log"
-local tasks = require "dozor.failover.tasks"
+local tasks = require "dozor.failover.coordinator.tasks"
 local util = require "dozor.runtime.util"
 
 local M = {}

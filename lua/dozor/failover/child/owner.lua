@@ -7,18 +7,18 @@
 --- The core stores an `Owner` as the state of the process. The behaviour's own state is a field of it.
 
 local core = require "dozor.core"
-local agenda = require "dozor.failover.agenda"
-local alarms = require "dozor.failover.alarms"
+local agenda = require "dozor.failover.child.agenda"
+local alarms = require "dozor.failover.child.alarms"
 local client = require "dozor.store.client"
-local commit = require "dozor.failover.commit"
-local coordinator = require "dozor.failover.coordinator"
+local commit = require "dozor.failover.child.commit"
+local coordinator = require "dozor.failover.caller.coordinator"
 local durable = require "dozor.store.durable"
 local errors = require "dozor.runtime.errors"
-local identity = require "dozor.failover.identity"
-local inbox = require "dozor.failover.inbox"
-local outgoing = require "dozor.failover.outgoing"
+local identity = require "dozor.failover.child.identity"
+local inbox = require "dozor.failover.child.inbox"
+local outgoing = require "dozor.failover.child.outgoing"
 local path = require "dozor.runtime.path"
-local request_ids = require "dozor.failover.request_ids"
+local request_ids = require "dozor.failover.child.request_ids"
 
 local table_new = require "table.new"
 

@@ -9,17 +9,17 @@
 --- sources, nor the other supervisors, nor the starts that calls ask for.
 
 local core = require "dozor.core"
-local claims = require "dozor.failover.claims"
+local claims = require "dozor.failover.coordinator.claims"
 local client = require "dozor.store.client"
-local delivery = require "dozor.failover.delivery"
-local directory = require "dozor.failover.directory"
-local failures = require "dozor.failover.failures"
-local lease_driver = require "dozor.failover.lease_driver"
+local delivery = require "dozor.failover.coordinator.delivery"
+local directory = require "dozor.failover.coordinator.directory"
+local failures = require "dozor.failover.coordinator.failures"
+local lease_driver = require "dozor.failover.coordinator.lease_driver"
 local operations = require "dozor.store.operations"
 local path = require "dozor.runtime.path"
-local peers = require "dozor.failover.peers"
-local scan_outage = require "dozor.failover.scan_outage"
-local tasks = require "dozor.failover.tasks"
+local peers = require "dozor.failover.coordinator.peers"
+local scan_outage = require "dozor.failover.coordinator.scan_outage"
+local tasks = require "dozor.failover.coordinator.tasks"
 local util = require "dozor.runtime.util"
 
 local M = {}

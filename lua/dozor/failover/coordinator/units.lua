@@ -3,19 +3,19 @@
 --- lifecycle.lua defines a unit's states and jobs.
 
 local core = require "dozor.core"
-local admission = require "dozor.failover.admission"
+local admission = require "dozor.failover.coordinator.admission"
 local behaviors = require "dozor.runtime.behaviors"
-local claims = require "dozor.failover.claims"
+local claims = require "dozor.failover.coordinator.claims"
 local client = require "dozor.store.client"
 local core_request = require "dozor.runtime.request"
-local eviction = require "dozor.failover.eviction"
-local lease_driver = require "dozor.failover.lease_driver"
-local lifecycle = require "dozor.failover.lifecycle"
+local eviction = require "dozor.failover.coordinator.eviction"
+local lease_driver = require "dozor.failover.coordinator.lease_driver"
+local lifecycle = require "dozor.failover.coordinator.lifecycle"
 local path = require "dozor.runtime.path"
-local pauses = require "dozor.failover.pauses"
-local peers = require "dozor.failover.peers"
+local pauses = require "dozor.failover.coordinator.pauses"
+local peers = require "dozor.failover.coordinator.peers"
 local process = require "dozor.process"
-local tasks = require "dozor.failover.tasks"
+local tasks = require "dozor.failover.coordinator.tasks"
 
 local M = {}
 

@@ -6,15 +6,15 @@
 --- routers, which send them again.
 
 local core = require "dozor.core"
-local claims = require "dozor.failover.claims"
-local directory = require "dozor.failover.directory"
-local handover = require "dozor.failover.handover"
-local lifecycle = require "dozor.failover.lifecycle"
+local claims = require "dozor.failover.coordinator.claims"
+local directory = require "dozor.failover.coordinator.directory"
+local handover = require "dozor.failover.coordinator.handover"
+local lifecycle = require "dozor.failover.coordinator.lifecycle"
 local log = require "dozor.log"
 local path = require "dozor.runtime.path"
-local peers = require "dozor.failover.peers"
-local tasks = require "dozor.failover.tasks"
-local units = require "dozor.failover.units"
+local peers = require "dozor.failover.coordinator.peers"
+local tasks = require "dozor.failover.coordinator.tasks"
+local units = require "dozor.failover.coordinator.units"
 
 local M = {}
 

@@ -9,10 +9,10 @@ local core = require "dozor.core"
 local client = require "dozor.store.client"
 local core_request = require "dozor.runtime.request"
 local errors = require "dozor.runtime.errors"
-local peers = require "dozor.failover.peers"
+local peers = require "dozor.failover.coordinator.peers"
 local process = require "dozor.process"
-local tasks = require "dozor.failover.tasks"
-local units = require "dozor.failover.units"
+local tasks = require "dozor.failover.coordinator.tasks"
+local units = require "dozor.failover.coordinator.units"
 
 local M = {}
 

@@ -14,12 +14,12 @@
 --- that arrive meanwhile form the next group.
 
 local core = require "dozor.core"
-local alarm_failures = require "dozor.failover.alarm_failures"
+local alarm_failures = require "dozor.failover.child.alarm_failures"
 local client = require "dozor.store.client"
 local durable = require "dozor.store.durable"
 local errors = require "dozor.runtime.errors"
 local log = require "dozor.log"
-local outgoing = require "dozor.failover.outgoing"
+local outgoing = require "dozor.failover.child.outgoing"
 local util = require "dozor.runtime.util"
 
 local M = {}

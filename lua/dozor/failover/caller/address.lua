@@ -4,7 +4,7 @@
 local core = require "dozor.core"
 local check = require "dozor.check"
 local cluster = require "dozor.cluster"
-local coordinator = require "dozor.failover.coordinator"
+local coordinator = require "dozor.failover.caller.coordinator"
 local errors = require "dozor.runtime.errors"
 local path = require "dozor.runtime.path"
 

@@ -7,12 +7,12 @@
 local core = require "dozor.core"
 local client = require "dozor.store.client"
 local cluster = require "dozor.cluster"
-local lease = require "dozor.failover.lease"
+local lease = require "dozor.failover.coordinator.lease"
 local log = require "dozor.log"
 local operations = require "dozor.store.operations"
-local peers = require "dozor.failover.peers"
+local peers = require "dozor.failover.coordinator.peers"
 local request = require "dozor.runtime.request"
-local tasks = require "dozor.failover.tasks"
+local tasks = require "dozor.failover.coordinator.tasks"
 local util = require "dozor.runtime.util"
 
 local M = {}

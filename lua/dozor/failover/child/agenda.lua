@@ -8,10 +8,10 @@
 ---   5. After a crash, the work may pause for the mail that the crash has returned (pauses.lua).
 
 local core = require "dozor.core"
-local alarms = require "dozor.failover.alarms"
-local commit = require "dozor.failover.commit"
-local coordinator = require "dozor.failover.coordinator"
-local inbox = require "dozor.failover.inbox"
+local alarms = require "dozor.failover.child.alarms"
+local commit = require "dozor.failover.child.commit"
+local coordinator = require "dozor.failover.caller.coordinator"
+local inbox = require "dozor.failover.child.inbox"
 local process = require "dozor.process"
 
 local M = {}

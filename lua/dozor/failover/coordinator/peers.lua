@@ -3,9 +3,9 @@
 
 local core = require "dozor.core"
 local cluster = require "dozor.cluster"
-local coordinator = require "dozor.failover.coordinator"
+local coordinator = require "dozor.failover.caller.coordinator"
 local process = require "dozor.process"
-local tasks = require "dozor.failover.tasks"
+local tasks = require "dozor.failover.coordinator.tasks"
 local util = require "dozor.runtime.util"
 
 local M = {}

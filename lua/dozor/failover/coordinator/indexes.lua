@@ -7,9 +7,9 @@ local client = require "dozor.store.client"
 local durable = require "dozor.store.durable"
 local log = require "dozor.log"
 local path = require "dozor.runtime.path"
-local peers = require "dozor.failover.peers"
-local process_claims = require "dozor.failover.process_claims"
-local tasks = require "dozor.failover.tasks"
+local peers = require "dozor.failover.coordinator.peers"
+local process_claims = require "dozor.failover.coordinator.process_claims"
+local tasks = require "dozor.failover.coordinator.tasks"
 local util = require "dozor.runtime.util"
 
 local M = {}

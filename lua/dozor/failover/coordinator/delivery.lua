@@ -2,15 +2,15 @@
 --- and postpones the messages that no process can take. It also applies the edits of `dozor queue`.
 
 local core = require "dozor.core"
-local claims = require "dozor.failover.claims"
+local claims = require "dozor.failover.coordinator.claims"
 local client = require "dozor.store.client"
-local directory = require "dozor.failover.directory"
-local outgoing = require "dozor.failover.outgoing"
-local parking = require "dozor.failover.parking"
+local directory = require "dozor.failover.coordinator.directory"
+local outgoing = require "dozor.failover.child.outgoing"
+local parking = require "dozor.failover.child.parking"
 local path = require "dozor.runtime.path"
-local peers = require "dozor.failover.peers"
-local process_claims = require "dozor.failover.process_claims"
-local tasks = require "dozor.failover.tasks"
+local peers = require "dozor.failover.coordinator.peers"
+local process_claims = require "dozor.failover.coordinator.process_claims"
+local tasks = require "dozor.failover.coordinator.tasks"
 
 local M = {}
 

@@ -1,5 +1,5 @@
 /* test.c - `dozor test`: runs a project's tests on a simulated or real clock. The test runner itself is
- * lua/dozor/operate/test_runner.lua.
+ * lua/dozor/testing/runner.lua.
  * Threads: the main thread.
  * Fails:   with exit code 2 after a usage error, and 1 if a test fails or there are no tests. */
 #include <errno.h>
@@ -17,7 +17,7 @@
 
 #define PATH_BYTES 4096
 
-/* The exit codes with which test_runner.lua stops the host after all tests have run. */
+/* The exit codes with which testing/runner.lua stops the host after all tests have run. */
 enum { TESTS_PASSED = 100, TESTS_FAILED = 101 };
 
 /* The tests run on the first node. They can start and crash the other nodes through dozor.test. */
@@ -25,7 +25,7 @@ static const char nodes[] =
     "local nodes = {}\n"
     "for i = 1, 8 do nodes[i] = { id = ('node-%d@127.0.0.1:%d'):format(i, 4000 + i) } end\n"
     "return { cluster = { seeds = { nodes[1].id } }, nodes = nodes }\n";
-static const char run_tests[] = "require('dozor.operate.test_runner').run(...)";
+static const char run_tests[] = "require('dozor.testing.runner').run(...)";
 
 struct tests {
     const char *filter;

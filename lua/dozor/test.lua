@@ -1,5 +1,5 @@
 --- test.lua - `require "dozor.test"`: the functions for a project's tests, which `dozor test` runs with
---- operate/test_runner.lua.
+--- testing/runner.lua.
 
 local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
@@ -32,7 +32,7 @@ end
 
 local function fail(message)
   local err = core.make_error("call_failed", message, { code = "test_failed", at = place() })
-  local runner = package.loaded["dozor.operate.test_runner"]
+  local runner = package.loaded["dozor.testing.runner"]
   if runner then runner.note_failure(err) end
   error(err, 0)
 end
@@ -140,7 +140,7 @@ function M.expect_crash(text)
   if not core.expect_crash(text) then
     error("expect_crash works only under `dozor test` and `dozor sim`", 2)
   end
-  local runner = package.loaded["dozor.operate.test_runner"]
+  local runner = package.loaded["dozor.testing.runner"]
   if runner then runner.note_expected_crash(text) end
 end
 
@@ -179,7 +179,7 @@ function M.start_node()
     if not record(number) then
       core.sim_power(number - 1, true)
       M.eventually(function() return record(number) and record(number).status == "up" end)
-      local runner = package.loaded["dozor.operate.test_runner"]
+      local runner = package.loaded["dozor.testing.runner"]
       if runner then runner.ensure_on(record(number).id) end
       return record(number).id
     end
@@ -256,7 +256,7 @@ local function response_of(reply)
 end
 
 local function replace(name, value)
-  local runner = package.loaded["dozor.operate.test_runner"]
+  local runner = package.loaded["dozor.testing.runner"]
   if not (runner or core.simulated) then error("stubs work only under `dozor test` and `dozor sim`", 3) end
   ports.stubs.set(name, value)
   if runner then runner.note_stub(name, value) end
@@ -361,7 +361,7 @@ return setmetatable(M, {
   __call = function(_, name, fn)
     check.text("name", name)
     check.func("fn", fn)
-    local runner = package.loaded["dozor.operate.test_runner"]
+    local runner = package.loaded["dozor.testing.runner"]
     if not runner then error("test files must be run with `dozor test`", 2) end
     runner.collect(name, fn)
   end,

@@ -17,6 +17,7 @@ local LAYERS = {
   { name = "failover/child", "failover/child/" },
   { name = "failover/coordinator", "failover/coordinator/" },
   { name = "api", "http/", "pg/", "workflow/" },
+  { name = "testing", "testing/" },
   { name = "operate", "operate/" },
   { name = "cli", "cli/" },
   { name = "boot", "runtime/boot", "runtime/entry_points" }, -- the composition root
@@ -26,7 +27,7 @@ local LAYERS = {
 local COMPUTED = {
   ["lua/dozor/runtime/ports.lua"] = "the providers that boot.lua names",
   ["lua/dozor/runtime/settings.lua"] = "the user's modules",
-  ["lua/dozor/operate/stubs.lua"] = "the user's modules",
+  ["lua/dozor/testing/stubs.lua"] = "the user's modules",
   ["lua/dozor/operate/serve.lua"] = "the files that commands.lua names",
 }
 

@@ -17,7 +17,7 @@ ports.provide("address", "dozor.failover.caller.address")
 ports.provide("coordinator", "dozor.failover.caller.coordinator")
 ports.provide("native", "dozor.failover.child.native")
 ports.provide("owner", "dozor.failover.child.owner")
-ports.provide("stubs", "dozor.operate.stubs")
+ports.provide("stubs", "dozor.testing.stubs")
 ports.provide("queries", "dozor.operate.queries")
 
 local WAIT = core.WAIT
@@ -264,7 +264,7 @@ if core.simulated then
   end
   os.execute = refuse "os.execute"
   io.popen = refuse "io.popen"
-  if core.sim_is_deploying() ~= nil then ports.provide("address", "dozor.operate.upgrade_calls") end
+  if core.sim_is_deploying() ~= nil then ports.provide("address", "dozor.testing.upgrade_calls") end
 end
 
 require("dozor.runtime.entry_points")(M.internals)

@@ -63,7 +63,7 @@ end
 --- Registers the checks of `dozor sim --upgrade`. They must share the script's Lua state, which may have
 --- registered behaviours of its own.
 local function check_upgrade()
-  if core.sim_is_deploying() ~= nil then require("dozor.operate.upgrade_records").check() end
+  if core.sim_is_deploying() ~= nil then require("dozor.testing.upgrade_records").check() end
 end
 
 --- Ensures the supervisors that the cluster config lists for every node. An invalid spec shuts down the host.
@@ -176,7 +176,7 @@ return function(internals)
   function internals.query() require("dozor.operate.nodes").run_queries() end
 
   --- Applies a test's stubs on this worker, or on all workers of this node.
-  function internals.stubs(all) require("dozor.operate.stubs").refresh(all) end
+  function internals.stubs(all) require("dozor.testing.stubs").refresh(all) end
 
   --- Ensures a supervisor on an extra node of a test. Replies with false, or with the error.
   function internals.ensure_for_test()

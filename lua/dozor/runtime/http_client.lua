@@ -283,7 +283,7 @@ end
 
 -- -------------------------------------------------------------------------------------------------- tests --
 
---- Calls the handler that `test.http` has installed; nil while there is none. Set by operate/stubs.lua.
+--- Calls the handler that `test.http` has installed; nil while there is none. Set by testing/stubs.lua.
 ---@type fun(timeout_ms: number, request: table): any, any
 M.handler = nil
 

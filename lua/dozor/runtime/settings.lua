@@ -212,7 +212,7 @@ local applier -- the process that is currently applying settings
 
 local stub_bytes = 0
 
---- Returns the unread bytes of the stub file that simulated nodes share (operate/stubs.lua), or false.
+--- Returns the unread bytes of the stub file that simulated nodes share (testing/stubs.lua), or false.
 local function new_stubs()
   local bytes = core.simulated and core.sim_read("stubs", stub_bytes)
   return bytes ~= "" and bytes

@@ -1,4 +1,4 @@
---- test_runner.lua - `dozor test`: runs the tests one after another, each in its own process. The processes
+--- runner.lua - `dozor test`: runs the tests one after another, each in its own process. The processes
 --- that a test has started are killed after the test.
 
 local core = require "dozor.core"
@@ -10,7 +10,7 @@ local paths = require "dozor.runtime.path"
 local process = require "dozor.process"
 local spawn = require "dozor.runtime.spawn"
 local store = require "dozor.store.client"
-local stubs = require "dozor.operate.stubs"
+local stubs = require "dozor.testing.stubs"
 local supervisor = require "dozor.supervisor"
 local util = require "dozor.runtime.util"
 

@@ -24,11 +24,11 @@ local HTTP = "" -- the stub that holds the handler of test.http; no module has t
 local function pack(...) return { n = select("#", ...), ... } end
 
 --- Describes a value for another Lua state. Plain data is copied. Anything else is an index into `held`.
----@class dozor.operate.Shape
+---@class dozor.testing.Shape
 ---@field value? any a value without functions
 ---@field fn? integer the index of a function
 ---@field object? integer the index of a table that contains functions
----@field fields? table<any, dozor.operate.Shape> the object's fields; omitted if they were already described
+---@field fields? table<any, dozor.testing.Shape> the object's fields; omitted if they were already described
 
 -- ---------------------------------------------------------------------------------------- the test's side --
 
@@ -191,7 +191,7 @@ end
 
 --- Applies one published entry to this Lua state. An entry without a name removes all stubs. If several
 --- simulated nodes stub the same module, each of them uses its own stub.
----@param entry { name?: string, node?: string, shape?: dozor.operate.Shape }
+---@param entry { name?: string, node?: string, shape?: dozor.testing.Shape }
 function M.apply(entry)
   local name, is_local = entry.name, entry.node == core.node()
   if not name then
@@ -251,7 +251,7 @@ local function publish(entry)
     core.set_everywhere(("stub:%s %d"):format(core.self(), published), entry)
   end
   M.refresh(true)
-  for _, node in ipairs(package.loaded["dozor.operate.test_runner"] and cluster.nodes() or {}) do
+  for _, node in ipairs(package.loaded["dozor.testing.runner"] and cluster.nodes() or {}) do
     if node.id ~= core.node() then pcall(refresh_node, node.id) end
   end
 end

@@ -55,14 +55,14 @@ foreach(example auto_shutdown crash_restart logging_flat logging_system worker_p
     strategies/one_for_all strategies/one_for_one strategies/rest_for_one strategies/shop strategies/web_stack)
   get_filename_component(name ${example} NAME)
   add_test(NAME example/${name} COMMAND ${CMAKE_COMMAND} -DPROGRAM=$<TARGET_FILE:dozor-bin>
-    -DSCRIPT=${PROJECT_SOURCE_DIR}/examples/${example}.lua -DEXPECTED=${CMAKE_CURRENT_LIST_DIR}/expected/${name}.txt
+    -DSCRIPT=${PROJECT_SOURCE_DIR}/examples/supervision/${example}.lua -DEXPECTED=${CMAKE_CURRENT_LIST_DIR}/expected/${name}.txt
     -P ${CMAKE_CURRENT_LIST_DIR}/compare.cmake)
   set_tests_properties(example/${name} PROPERTIES TIMEOUT 90 LABELS example)
 endforeach()
 # Those of several nodes run on ports nobody listens on.
 foreach(example across_nodes geo placement)
   add_test(NAME example/${example} COMMAND bash ${CMAKE_CURRENT_LIST_DIR}/compare_up.sh $<TARGET_FILE:dozor-bin>
-    ${PROJECT_SOURCE_DIR}/examples/${example}/cluster.lua ${CMAKE_CURRENT_LIST_DIR}/expected/${example}.txt)
+    ${PROJECT_SOURCE_DIR}/examples/supervision/${example}/cluster.lua ${CMAKE_CURRENT_LIST_DIR}/expected/${example}.txt)
   set_tests_properties(example/${example} PROPERTIES TIMEOUT 90 LABELS example)
 endforeach()
 add_test(NAME example/failover COMMAND dozor-bin up ${PROJECT_SOURCE_DIR}/scripts/failover.lua)

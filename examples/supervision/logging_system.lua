@@ -2,7 +2,7 @@
 ---   - The LogWriter is independent, so its crash restarts no other child (one_for_one).
 ---   - The AlertManager depends on the LogAggregator. A crash of the aggregator restarts both, and a crash of the manager restarts
 ---     only the manager (rest_for_one).
---- Run: dozor run examples/logging_system.lua
+--- Run: dozor run examples/supervision/logging_system.lua
 
 local dozor = require "dozor"
 

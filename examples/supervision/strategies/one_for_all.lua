@@ -1,7 +1,7 @@
 --- one_for_all.lua - a coordinator and two replicas of its state.
 --- When one of the three crashes, the state of the others is no longer valid, so all are stopped in reverse order and then
 --- restarted in their original order.
---- Run: dozor run examples/strategies/one_for_all.lua
+--- Run: dozor run examples/supervision/strategies/one_for_all.lua
 
 local dozor = require "dozor"
 

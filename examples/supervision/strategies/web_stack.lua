@@ -1,6 +1,6 @@
 --- web_stack.lua - the layers of a web application, each depending on the layers before it (rest_for_one). A cache crash restarts
 --- the cache, session and API layers, while the database keeps its connections. A session crash leaves the cache warm.
---- Run: dozor run examples/strategies/web_stack.lua
+--- Run: dozor run examples/supervision/strategies/web_stack.lua
 
 local dozor = require "dozor"
 

@@ -1,7 +1,7 @@
 --- cache_cluster.lua - a primary cache and two replicas that must contain the same data (one_for_all). When a replica crashes, all
 --- three are stopped in reverse order and then restarted in their original order. As a result, no cache serves an entry that the
 --- others have lost.
---- Run: dozor run examples/strategies/cache_cluster.lua
+--- Run: dozor run examples/supervision/strategies/cache_cluster.lua
 
 local dozor = require "dozor"
 

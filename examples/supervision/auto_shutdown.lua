@@ -1,6 +1,6 @@
 --- auto_shutdown.lua - supervisors that stop when their work is done: with `any_significant` when the first significant child
 --- exits, and with `all_significant` when the last one exits. A significant child is temporary by default.
---- Run: dozor run examples/auto_shutdown.lua
+--- Run: dozor run examples/supervision/auto_shutdown.lua
 
 local dozor = require "dozor"
 

@@ -1,5 +1,5 @@
 --- cluster.lua - three nodes, each with a region attribute. The script on the first node places children by region.
---- Run: dozor up examples/geo/cluster.lua
+--- Run: dozor up examples/supervision/geo/cluster.lua
 --- DOZOR_PORT_BASE changes the ports (default 14389, 14390, 14391).
 
 local base = tonumber(os.getenv("DOZOR_PORT_BASE") or "") or 14389

@@ -1,6 +1,6 @@
 --- rest_for_one.lua - a pipeline Fetcher -> Transformer -> Loader, in which each stage depends on the stages before it. When the
 --- Transformer crashes, it is restarted together with the Loader, and the Fetcher keeps running.
---- Run: dozor run examples/strategies/rest_for_one.lua         (with the crash: ... rest_for_one.lua crash)
+--- Run: dozor run examples/supervision/strategies/rest_for_one.lua         (with the crash: ... rest_for_one.lua crash)
 
 local dozor = require "dozor"
 

@@ -1,6 +1,6 @@
 --- one_for_one.lua - independent request handlers. When a handler crashes, only that handler is restarted, and the others keep
 --- their counts.
---- Run: dozor run examples/strategies/one_for_one.lua
+--- Run: dozor run examples/supervision/strategies/one_for_one.lua
 
 local dozor = require "dozor"
 

@@ -1,6 +1,6 @@
 --- logging_flat.lua - the logging system of logging_system.lua under a single supervisor (rest_for_one). This is simpler, but a
 --- crash of the LogWriter also restarts all children after it.
---- Run: dozor run examples/logging_flat.lua
+--- Run: dozor run examples/supervision/logging_flat.lua
 
 local dozor = require "dozor"
 

@@ -1,6 +1,6 @@
 --- worker_pool.lua - one worker for each task, created from a template (simple_one_for_one). The workers are transient: a worker
 --- that finishes exits normally and is not restarted, and a worker that crashes is restarted with the same task.
---- Run: dozor run examples/worker_pool.lua
+--- Run: dozor run examples/supervision/worker_pool.lua
 
 local dozor = require "dozor"
 local main = dozor.self()

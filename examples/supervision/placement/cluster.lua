@@ -1,4 +1,4 @@
---- cluster.lua - three nodes for main.lua. Run: dozor up examples/placement/cluster.lua
+--- cluster.lua - three nodes for main.lua. Run: dozor up examples/supervision/placement/cluster.lua
 --- DOZOR_PORT_BASE changes the ports (default 14395, 14396, 14397).
 
 local base = tonumber(os.getenv "DOZOR_PORT_BASE" or "") or 14395

@@ -1,6 +1,6 @@
 --- shop.lua - the independent services of a shop (one_for_one). The products service crashes, and restarts with its original args.
 --- The services for users, orders and payments are unaffected.
---- Run: dozor run examples/strategies/shop.lua
+--- Run: dozor run examples/supervision/strategies/shop.lua
 
 local dozor = require "dozor"
 

@@ -1,5 +1,5 @@
 --- cluster.lua - runs three nodes as OS processes on this machine. The script on the first node shows the three strategies, with
---- children on all nodes. Run: dozor up examples/across_nodes/cluster.lua
+--- children on all nodes. Run: dozor up examples/supervision/across_nodes/cluster.lua
 --- DOZOR_PORT_BASE changes the ports (default 14379, 14380, 14381).
 
 local base = tonumber(os.getenv("DOZOR_PORT_BASE") or "") or 14379

@@ -6,11 +6,11 @@ local check = require "dozor.check"
 local client = require "dozor.store.client"
 local crypto = require "dozor.crypto"
 local durable = require "dozor.store.durable"
+local ensured = require "dozor.failover.caller.ensured"
 local errors = require "dozor.runtime.errors"
 local json = require "dozor.json"
 local path = require "dozor.runtime.path"
 local request = require "dozor.runtime.request"
-local runtime_settings = require "dozor.runtime.settings"
 local util = require "dozor.runtime.util"
 
 local M = {}
@@ -116,7 +116,7 @@ end
 -- ---------------------------------------------------------------------------------------------- functions --
 
 local function is_known(name, query)
-  if runtime_settings.get("ensured:" .. name) or core.whereis_dest(name) then return true end
+  if ensured.get(name) or core.whereis_dest(name) then return true end
   if require("dozor.failover.caller.shared_supervisor").find(name) then return true end
   local any_record = { supervisor = query.supervisor, where = {}, limit = 1, timeout_ms = query.timeout_ms }
   local page = client.query("query", any_record)

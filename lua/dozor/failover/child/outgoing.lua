@@ -5,12 +5,12 @@ local core = require "dozor.core"
 local check = require "dozor.check"
 local client = require "dozor.store.client"
 local coordinator = require "dozor.failover.caller.coordinator"
+local ensured = require "dozor.failover.caller.ensured"
 local errors = require "dozor.runtime.errors"
 local operations = require "dozor.store.operations"
 local path = require "dozor.runtime.path"
 local process = require "dozor.process"
 local router = require "dozor.failover.caller.router"
-local runtime_settings = require "dozor.runtime.settings"
 
 local M = {}
 
@@ -26,12 +26,11 @@ M.UNFIT =
 --- Whether this node knows that the child cannot receive durable messages. Another node may have a supervisor
 --- or a child that this node does not know of.
 local function is_unfit(name, id)
-  local known = runtime_settings.get("ensured:" .. name) ---@type dozor.failover.Ensured?
+  local known = ensured.get(name)
   if not known then return core.whereis_dest(name) ~= nil end
   if known.kind ~= "units" then return true end
-  local is_durable = known.is_durable[id]
-  if is_durable == nil then is_durable = known.is_template_durable end
-  return is_durable == false
+  local child = known.children[id] or known.template
+  return child ~= nil and child.is_durable == false
 end
 
 --- Returns the receiver's key and the message's body. Raises `bad_argument`, `bad_message` and `too_large`.

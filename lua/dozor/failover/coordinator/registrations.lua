@@ -4,6 +4,7 @@
 local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
 local directory = require "dozor.failover.coordinator.directory"
+local ensured = require "dozor.failover.caller.ensured"
 local failures = require "dozor.failover.coordinator.failures"
 local indexes = require "dozor.failover.coordinator.indexes"
 local lease_driver = require "dozor.failover.coordinator.lease_driver"
@@ -11,7 +12,6 @@ local log = require "dozor.log"
 local mover = require "dozor.failover.coordinator.mover"
 local peers = require "dozor.failover.coordinator.peers"
 local process = require "dozor.process"
-local runtime_settings = require "dozor.runtime.settings"
 local scan = require "dozor.failover.coordinator.scan"
 local tasks = require "dozor.failover.coordinator.tasks"
 local units = require "dozor.failover.coordinator.units"
@@ -27,25 +27,11 @@ local ensuring, ensured_at = 0, -math.huge
 --- The errors of the supervisors that this node has stopped because of a conflict with another node, by name.
 M.refused = {}
 
----@class dozor.failover.Ensured what every worker can read about a registration, as "ensured:NAME"
----@field kind string
----@field is_durable table<string, boolean> by the id of each static child whose behaviour is known
----@field is_template_durable? boolean
-
-local function publish(registration)
-  local ensured = { kind = registration.kind, is_durable = {} }
-  for id, child in pairs(registration.children) do
-    ensured.is_durable[id] = child.is_durable
-  end
-  if registration.template then ensured.is_template_durable = registration.template.is_durable end
-  runtime_settings.set("ensured:" .. registration.name, ensured)
-end
-
 --- Removes the registration from this node's profile.
 local function withdraw(registration)
   if me.registrations[registration.name] ~= registration then return end
   me.registrations[registration.name] = nil
-  runtime_settings.set("ensured:" .. registration.name, false)
+  ensured.withdraw(registration.name)
   peers.kinds[registration.name] = nil
   for _, peer in ipairs(peers.list()) do
     local theirs = peer.registrations[registration.name]
@@ -240,7 +226,7 @@ function M.ensure(registration)
   warn_of_missing_behaviors(registration)
   M.refused[registration.name] = nil
   me.registrations[registration.name] = registration
-  publish(registration)
+  ensured.publish(registration)
   peers.announce()
   process.cast(me.pid, { "watch_supervisor", registration.name })
   lease_driver.start()

@@ -1,0 +1,49 @@
+--- ensured.lua - what every worker knows about the supervisors that this node has ensured, without a call to
+--- the coordinator. Another node may have a supervisor, a child or newer code that this node does not know of.
+
+local core = require "dozor.core"
+local behaviors = require "dozor.runtime.behaviors"
+local request = require "dozor.runtime.request"
+local settings = require "dozor.runtime.settings"
+
+local M = {}
+
+---@class dozor.failover.EnsuredChild
+---@field behavior? string nil for a function, a supervisor or a behaviour without a name
+---@field is_durable? boolean nil if this node cannot load the behaviour
+
+---@class dozor.failover.Ensured
+---@field kind string
+---@field children table<string, dozor.failover.EnsuredChild> the static children, by id
+---@field template? dozor.failover.EnsuredChild
+
+local function summary_of(child) return { behavior = child.behavior, is_durable = child.is_durable } end
+
+---@param registration dozor.failover.Registration
+function M.publish(registration)
+  local ensured = { kind = registration.kind, children = {} }
+  for id, child in pairs(registration.children) do
+    ensured.children[id] = summary_of(child)
+  end
+  ensured.template = registration.template and summary_of(registration.template)
+  settings.set("ensured:" .. registration.name, ensured)
+end
+
+---@param name string
+function M.withdraw(name) settings.set("ensured:" .. name, false) end
+
+---@param name string the supervisor
+---@return dozor.failover.Ensured?
+function M.get(name) return settings.get("ensured:" .. name) or nil end
+
+--- Returns this node's code of a child's Lua behaviour, or nil if this worker cannot load it.
+---@param child? dozor.failover.EnsuredChild
+---@return table?
+function M.behavior_of(child)
+  local name = child and child.behavior
+  if not name or core.c_behavior(name) then return nil end
+  local ok, behavior = pcall(request.without_flush, behaviors.get, name)
+  if ok and type(behavior) == "table" and not behaviors.is_spec(behavior) then return behavior end
+end
+
+return M

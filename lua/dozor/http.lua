@@ -5,7 +5,7 @@ local core = require "dozor.core"
 local check = require "dozor.check"
 local http_errors = require "dozor.http.errors"
 local http_json = require "dozor.runtime.http_json"
-local schema = require "dozor.http.schema"
+local schema = require "dozor.runtime.schema"
 local util = require "dozor.runtime.util"
 
 local M = {}
@@ -160,6 +160,18 @@ local function parameter_of(route, segment, is_last)
   return segment:match "^:(.+)$"
 end
 
+--- Returns a function that raises `invalid_input` unless a request's decoded body matches the schema.
+local function body_validator(body_schema, argument)
+  local error_of = schema.checker(body_schema, argument, "the request body")
+  return function(json)
+    if json == nil then
+      error(http_errors.invalid_input "the request must have a body with the content type application/json")
+    end
+    local err = error_of(json)
+    if err then error(err) end
+  end
+end
+
 --- Returns a route's handler, and the function that validates its body if the route has a schema.
 local function read_definition(route, definition)
   local argument = ("routes['%s']"):format(route)
@@ -169,7 +181,7 @@ local function read_definition(route, definition)
   end
   check.options(argument, definition, { "body", "handler" })
   check.func(argument .. ".handler", definition.handler)
-  return definition.handler, schema.validator(definition.body, argument .. ".body")
+  return definition.handler, body_validator(definition.body, argument .. ".body")
 end
 
 local function add(root, route, definition)

@@ -1,5 +1,5 @@
 --- ensured.lua - what every worker knows about the supervisors that this node has ensured, without a call to
---- the coordinator. Another node may have a supervisor, a child or newer code that this node does not know of.
+--- the coordinator. Another node may have supervisors, children or newer code that this node lacks.
 
 local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"

@@ -3,10 +3,11 @@
 
 local core = require "dozor.core"
 local check = require "dozor.check"
-local http_errors = require "dozor.http.errors"
 local util = require "dozor.runtime.util"
 
 local M = {}
+
+local error_meta = debug.getregistry()["dozor.error"]
 
 local MAX_DEPTH = 32 -- also stops a schema that contains itself
 local SHOWN_KEY_BYTES = 64
@@ -199,21 +200,20 @@ function problem_of(rule, value)
   return PROBLEM_BY_TYPE[kind](rule, value)
 end
 
---- Returns a function that raises `invalid_input` unless a request's decoded body matches the schema. Raises
---- `bad_argument` for an invalid schema.
+--- Returns a function that checks a value against the schema. It returns nothing for a valid value, and
+--- otherwise an `invalid_input` error. Raises `bad_argument` for an invalid schema.
 ---@param schema dozor.Schema|boolean
 ---@param argument string the schema's name in errors
----@return fun(json: any)
-function M.validator(schema, argument)
+---@param subject string the value's name in errors, such as "the request body"
+---@return fun(value: any): dozor.Error?
+function M.checker(schema, argument, subject)
   local rule = compile(schema, argument, 1)
-  return function(json)
-    if json == nil then
-      error(http_errors.invalid_input "the request must have a body with the content type application/json")
-    end
-    local problem, path = problem_of(rule, json)
-    if not problem then return end
+  return function(value)
+    local problem, path = problem_of(rule, value)
+    if not problem then return nil end
     local field = path and path:gsub("^%.", "")
-    error(http_errors.invalid_input(("%s %s"):format(field or "the request body", problem), field))
+    local message = ("%s %s"):format(field or subject, problem)
+    return setmetatable({ code = "invalid_input", message = message, field = field }, error_meta)
   end
 end
 

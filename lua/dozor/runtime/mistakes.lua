@@ -1,0 +1,26 @@
+--- mistakes.lua - reports a mistake in the user's code that must not stop a process in production.
+
+local core = require "dozor.core"
+
+local M = {}
+
+local MAX_REMEMBERED = 1000
+
+local is_logged, logged_count = {}, 0
+
+--- Fails the running test or simulation, unless `test.expect_crash` allows the text, and logs a warning. Each
+--- worker logs a text once, so the text must name the code that is wrong, and not a child or a value.
+---@param text string
+function M.report(text)
+  core.count_crash({ message = text }, text)
+  if is_logged[text] then return end
+  if logged_count == MAX_REMEMBERED then
+    is_logged = {}
+    logged_count = 0
+  end
+  is_logged[text] = true
+  logged_count = logged_count + 1
+  core.log("warn", text)
+end
+
+return M

@@ -13,6 +13,8 @@ local commit = require "dozor.failover.child.commit"
 local coordinator = require "dozor.failover.caller.coordinator"
 local inbox = require "dozor.failover.child.inbox"
 local process = require "dozor.process"
+local timer = require "dozor.failover.child.timer"
+local turn = require "dozor.failover.child.turn"
 
 local M = {}
 
@@ -99,7 +101,7 @@ end
 local function work(owner)
   local agenda = owner.agenda or {}
   owner.agenda = agenda
-  if (agenda.paused_until or 0) > now() then return alarms.wake_within(owner, agenda.paused_until - now()) end
+  if (agenda.paused_until or 0) > now() then return timer.wake_within(owner, agenda.paused_until - now()) end
   if agenda.resume_timer then core.cancel_timer(agenda.resume_timer) end
   agenda.resume_timer = nil
   if owner.has_new_alarms then commit.commit_turn(owner) end -- a luv callback has changed them
@@ -107,12 +109,12 @@ local function work(owner)
   commit.commit_unless_backlog(owner)
   if not has_work(owner) then
     owner.agenda = nil
-    owner.inbox = nil
+    inbox.close(owner)
   elseif core.has_mail() then
     agenda.resume_timer = core.notify_owner(core.self(), RESUME, math.max(took_ms, SLICE_MS))
   end
   if inbox.has_work(owner) then inbox.hint() end
-  alarms.set_timer(owner)
+  timer.set(owner)
 end
 
 --- Begins the work of a process that has loaded its record.
@@ -120,9 +122,9 @@ end
 ---@param pause_ms? number
 function M.start(owner, pause_ms)
   if pause_ms then owner.agenda = { paused_until = now() + pause_ms } end
-  if pause_ms then return alarms.wake_within(owner, pause_ms) end
+  if pause_ms then return timer.wake_within(owner, pause_ms) end
   if inbox.has_work(owner) then inbox.hint() end
-  alarms.set_timer(owner)
+  timer.set(owner)
 end
 
 --- Handles OWNER_DELIVER and OWNER_RESUME. Either may stand for a new message.
@@ -135,11 +137,11 @@ end
 --- Handles OWNER_TIMER.
 ---@param owner dozor.failover.Owner
 function M.on_timer(owner)
-  owner.timer = nil
+  timer.on_expiry(owner)
   if not has_due_alarm(owner) then alarms.correct_schedules(owner) end
   if owner.agenda or owner.has_new_alarms or has_work(owner) then return work(owner) end
   alarms.sleep_if_idle(owner)
-  alarms.set_timer(owner)
+  timer.set(owner)
 end
 
 --- Saves the failure of the alarm or the message whose turn the exit has interrupted, and tells the
@@ -148,15 +150,18 @@ end
 ---@param reason any
 ---@param can_save boolean
 function M.on_exit(owner, reason, can_save)
-  local has_failed = (owner.firing or owner.delivering) ~= nil
+  local has_failed, is_forgetting = turn.is_retried(owner), turn.is_forgetting(owner)
   local resume_timer = owner.agenda and owner.agenda.resume_timer
   if resume_timer then core.cancel_timer(resume_timer) end
-  alarms.on_exit(owner, reason, can_save)
-  if can_save then inbox.on_exit(owner, reason) end
-  if not owner.key or not (has_failed or owner.is_forgetting) then return end
+  timer.cancel(owner)
+  if can_save then
+    alarms.on_exit(owner, reason)
+    inbox.on_exit(owner, reason)
+  end
+  if not owner.key or not (has_failed or is_forgetting) then return end
   local report = { key = owner.key, has_failed = has_failed, has_mail = core.has_mail() }
   report.has_work = has_work(owner)
-  report.is_forgetting = owner.is_forgetting
+  report.is_forgetting = is_forgetting
   process.cast(coordinator.NAME, { "owner_exits", report })
 end
 

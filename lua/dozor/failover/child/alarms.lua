@@ -1,6 +1,5 @@
---- alarms.lua - the alarms and the idle timeout of an owner (owner.lua). Both share one timer of the process.
---- Alarms are part of the record, so commit.lua saves them with the state. agenda.lua decides when a due
---- alarm fires.
+--- alarms.lua - the alarms and the idle timeout of an owner (owner.lua). Alarms are part of the record, so
+--- commit.lua saves them with the state. agenda.lua decides when a due alarm fires.
 
 local core = require "dozor.core"
 local alarm_failures = require "dozor.failover.child.alarm_failures"
@@ -11,12 +10,13 @@ local errors = require "dozor.runtime.errors"
 local inbox = require "dozor.failover.child.inbox"
 local log = require "dozor.log"
 local parking = require "dozor.failover.child.parking"
+local timer = require "dozor.failover.child.timer"
+local turn = require "dozor.failover.child.turn"
 local util = require "dozor.runtime.util"
 
 local M = {}
 
 local TIMER = core.constants().OWNER_TIMER
-local LONGEST_TIMER_MS = 600000 -- limits how late an alarm fires after the wall clock has been changed
 local CLOCK_SKEW_MS = 30000 -- a clock that is behind by less than this does not repeat a scheduled run
 local NO_HANDLER = "this node's code of the behaviour has no handle_info"
 local NO_ALARMS = {}
@@ -57,29 +57,6 @@ function M.earliest(owner, has_failed, time)
   local due_at = first.due_at
   if not due_at then return first_name, first.at end
   return first_name, math.min(due_at, time) -- the clock may have been set back
-end
-
---- Sets the timer, unless it is set for an earlier time.
----@param owner dozor.failover.Owner
----@param delay_ms number
-function M.wake_within(owner, delay_ms)
-  delay_ms = math.max(delay_ms, 0)
-  if owner.timer then
-    if owner.timer_at <= now() + delay_ms then return end
-    core.cancel_timer(owner.timer)
-  end
-  owner.timer = core.notify_owner(core.self(), TIMER, delay_ms)
-  owner.timer_at = now() + delay_ms
-end
-
-local function delay_until(at) return math.min(at - core.wall_ms(), LONGEST_TIMER_MS) end
-
---- Sets the timer for the next alarm or the idle timeout.
----@param owner dozor.failover.Owner
-function M.set_timer(owner)
-  local delay_ms = owner.alarm_at and delay_until(owner.alarm_at) or math.huge
-  if owner.idle_ms then delay_ms = math.min(delay_ms, owner.used_at + owner.idle_ms - now()) end
-  if delay_ms < math.huge then M.wake_within(owner, delay_ms) end
 end
 
 local function postponed(alarm)
@@ -124,7 +101,8 @@ function M.fire(owner, name)
   local alarm, handle_info = owner.alarms[name], owner.class.behavior.handle_info
   local message = { type = "alarm", name = name }
   core.describe_turn(TIMER, core.pack(message))
-  local firing = { name = name, retry = postponed(alarm), began_at = math.floor(core.wall_ms()) }
+  local firing = { kind = "alarm", name = name, retry = postponed(alarm) }
+  firing.began_at = math.floor(core.wall_ms())
   local is_suspect = alarm.tries or alarm.at <= (owner.crashed_before or -1)
   if not handle_info then alarm_failures.note(firing.retry, NO_HANDLER) end
   if is_suspect or not handle_info then
@@ -135,7 +113,7 @@ function M.fire(owner, name)
   if not handle_info then -- newer code has set the alarm, so keep it until that code runs the child
     return log.warn("an alarm was postponed", { alarm = name, cause = NO_HANDLER })
   end
-  owner.firing = firing -- first, because `scheduled` raises on a node that lacks the time zone
+  owner.turn = firing -- first, because `scheduled` raises on a node that lacks the time zone
   owner.alarms[name] = alarm.cron and scheduled(alarm.cron, alarm.zone)
   owner.has_new_alarms = true
   if owner.layout then core.hold_outgoing() end
@@ -180,14 +158,11 @@ local function save_failure(owner, firing, reason)
   commit.save_failure(owner)
 end
 
---- Cancels the timer of a process that is exiting. Postpones an alarm whose turn the exit has interrupted,
---- and saves the cause.
+--- Postpones an alarm whose turn the exit of the process has interrupted, and saves the cause.
 ---@param owner dozor.failover.Owner
 ---@param reason any
----@param can_save boolean
-function M.on_exit(owner, reason, can_save)
-  if owner.timer then core.cancel_timer(owner.timer) end
-  if owner.firing and can_save and owner.key then save_failure(owner, owner.firing, reason) end
+function M.on_exit(owner, reason)
+  if turn.kind(owner) == "alarm" and owner.key then save_failure(owner, owner.turn, reason) end
 end
 
 --- Decides between a saved alarm and one that `init` or `restored` sets. The saved alarm takes precedence,
@@ -201,8 +176,10 @@ end
 
 --- Adds the record's alarms to those that `init` has set.
 ---@param owner dozor.failover.Owner
----@param saved table<string, dozor.failover.Alarm>
-function M.restore(owner, saved)
+---@param grant dozor.failover.Grant
+function M.restore(owner, grant)
+  local saved = core.unpack(grant.alarms)
+  if grant.follows_crash then owner.crashed_before = core.wall_ms() end
   owner.has_new_alarms = nil
   for name, alarm in pairs(owner.alarms or {}) do
     alarm = merged(saved[name], alarm)
@@ -279,7 +256,7 @@ local function check_can_fire(owner)
     local subject = ("the behaviour '%s'"):format(owner.class.name)
     check.fail(subject, "one that defines handle_info, which receives the alarm", nil)
   end
-  if owner.phase == "terminating" then refuse "an alarm that is set in terminate would not be saved" end
+  if turn.kind(owner) == "terminating" then refuse "an alarm that is set in terminate would not be saved" end
   if owner.is_forgettable then
     local text = "nothing would start %s for its alarm after a restart, because the child or a supervisor "
       .. "above it was added at run time. List it in its supervisor's children, or make it a child of "
@@ -290,7 +267,7 @@ end
 
 --- An alarm that is set with `failures` continues the failures of the alarm that it replaces.
 local function failing_since(owner, name, old)
-  if owner.firing and owner.firing.name == name then old = owner.firing.retry end
+  if turn.kind(owner) == "alarm" and owner.turn.name == name then old = owner.turn.retry end
   return old and old.since or math.floor(core.wall_ms())
 end
 
@@ -301,17 +278,18 @@ function M.set(owner, name, alarm)
   check_can_fire(owner)
   owner.alarms = owner.alarms or {}
   local old = owner.alarms[name]
-  if owner.phase == "restoring" then alarm = merged(old, alarm) end
+  if turn.kind(owner) == "restoring" then alarm = merged(old, alarm) end
   local has_same_schedule = old and alarm.cron and alarm.cron == old.cron and alarm.zone == old.zone
   if alarm == old or has_same_schedule then return end -- the old alarm may already be due
   owner.alarms[name] = alarm
   owner.has_new_alarms = true
   owner.has_added_alarm = true
   -- Otherwise a chain of alarms for a past time would never let the later work run.
-  if owner.firing and alarm.at < owner.firing.began_at then alarm.due_at = owner.firing.began_at end
+  local began_at = owner.turn and owner.turn.began_at
+  if began_at and alarm.at < began_at then alarm.due_at = began_at end
   inbox.note_alarm(owner, alarm.due_at or alarm.at)
   if alarm.tries then alarm.since = failing_since(owner, name, old) end
-  if owner.is_loaded then M.wake_within(owner, delay_until(alarm.at)) end
+  if owner.is_loaded then timer.wake_by(owner, alarm.at) end
 end
 
 ---@param owner dozor.failover.Owner

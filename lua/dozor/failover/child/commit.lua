@@ -20,6 +20,7 @@ local durable = require "dozor.store.durable"
 local errors = require "dozor.runtime.errors"
 local log = require "dozor.log"
 local outgoing = require "dozor.failover.child.outgoing"
+local turn = require "dozor.failover.child.turn"
 local util = require "dozor.runtime.util"
 
 local M = {}
@@ -45,6 +46,18 @@ local MAX_GROUP_MS = 10 -- limits how long slow handlers delay the replies of ea
 ---@field parked? dozor.store.Parking[]
 ---@field unmarks? boolean
 ---@field late_receipts? any[][]
+
+--- Takes over a new process's copy of its record.
+---@param owner dozor.failover.Owner
+---@param grant dozor.failover.Grant
+function M.load(owner, grant)
+  owner.value = grant.value -- a unit that is not durable leaves the value as it is
+  owner.saved_value = grant.value
+  if not grant.alarms then return end
+  owner.saved_alarms = grant.alarms
+  owner.alarm_at = grant.alarm_at
+  if grant.failing_alarms then owner.failing_alarms = grant.failing_alarms end
+end
 
 --- Adopts the state that a callback has returned. A durable state that is a table changes only in place, so
 --- that a result such as that of `return nil, "refused"` cannot replace the record by accident.
@@ -79,17 +92,14 @@ end
 ---@param owner dozor.failover.Owner
 ---@return boolean
 function M.has_changes(owner)
-  if owner.has_new_alarms or owner.sent or owner.is_forgetting then return true end
+  local running = owner.turn
+  if owner.has_new_alarms or running and (running.sent or running.is_forgetting) then return true end
   return value_of(owner.layout, owner.state) ~= owner.value
 end
 
 --- Returns the size of a record with this value, and the number of its alarms. An alarm counts with a fixed
 --- size, so that postponing one never makes a record too large.
----@param owner dozor.failover.Owner that has alarms
----@param value? string|false
----@return integer bytes
----@return integer count
-function M.size_with_alarms(owner, value)
+local function size_with_alarms(owner, value)
   local bytes, count = value and core.stored_size(value) or 0, 0
   for name, alarm in pairs(owner.alarms) do
     bytes = bytes + #name + ALARM_BYTES
@@ -99,16 +109,19 @@ function M.size_with_alarms(owner, value)
   return bytes, count
 end
 
+---@param owner dozor.failover.Owner that has just restored its alarms
+function M.note_loaded_size(owner) owner.loaded_bytes = size_with_alarms(owner, owner.saved_value) end
+
 --- Raises `too_large` if the alarms and the state together exceed the limit. A record that an earlier version
 --- of dozor has saved may already be larger, and must be able to shrink.
 local function check_alarms(owner, value)
-  local bytes, count = M.size_with_alarms(owner, value)
+  local bytes, count = size_with_alarms(owner, value)
   if bytes <= math.max(durable.MAX_BYTES, owner.loaded_bytes or 0) then return end
   local text = "the saved state of %s and its %d alarms are %d bytes; the limit is 1 MiB"
   errors.raise("too_large", text:format(owner.key, count, bytes), { bytes = bytes })
 end
 
---- Makes the owner's alarms part of its next save. That completes the alarm whose turn is running.
+--- Makes the owner's alarms part of its next save.
 ---@param owner dozor.failover.Owner
 function M.note_alarms(owner)
   local earliest, has_tries
@@ -120,7 +133,6 @@ function M.note_alarms(owner)
   owner.saved_alarms = earliest and core.pack(owner.alarms)
   owner.alarm_at = earliest
   owner.has_new_alarms = nil
-  if owner.firing then owner.firing = nil end
 end
 
 local function note_forgetting(owner)
@@ -134,7 +146,7 @@ end
 --- changed. Raises if the state cannot be saved. A request id or a message alone does not give a record a
 --- value, so such a record is deleted when its ids have expired.
 local function note_changes(owner)
-  if owner.is_forgetting then return note_forgetting(owner) end
+  if turn.is_forgetting(owner) then return note_forgetting(owner) end
   local layout, value = owner.layout, owner.value
   if layout then value = value_of(layout, owner.state) end
   if value == owner.value and not owner.has_new_alarms then return false end
@@ -150,6 +162,16 @@ local function note_changes(owner)
   owner.saved_value = value
   if owner.has_new_alarms then M.note_alarms(owner) end
   return true
+end
+
+--- Finishes the running turn, so that an exit no longer counts it as a failure. Returns whether it needs a
+--- save, and the messages that it has enqueued.
+local function finish_turn(owner)
+  local has_changed = note_changes(owner)
+  local finished = owner.turn
+  if not finished then return has_changed, nil end
+  owner.turn = finished.is_forgetting and { kind = "forgotten", is_forgetting = true } or nil
+  return has_changed or finished.sent ~= nil, finished.sent
 end
 
 --- Every save on this worker reuses this table, because allocating one would add 20% to the cost of a turn.
@@ -193,25 +215,21 @@ local function save(owner, requests, sent, change)
   return true
 end
 
---- Removes and returns the messages that the turn has enqueued, and their size.
-local function take_sent(owner)
-  local sent = owner.sent
-  if not sent then return nil, 0 end
+--- Returns the size of a turn's messages, and leaves a plain list for the store.
+local function take_size(sent)
   local bytes = sent.bytes
   sent.bytes = nil
-  owner.sent = nil
-  return sent, bytes
+  return bytes
 end
 
 --- Commits a turn that is in no group.
-local function commit_alone(owner, must_save, id, receipt)
+local function commit_alone(owner, must_save, sent, id, receipt)
+  if sent then take_size(sent) end
   local late_receipts = owner.late_receipts
   if late_receipts then owner.late_receipts = nil end
   if owner.key and (must_save or late_receipts) then
     retain_outgoing(true)
-    if must_save and not save(owner, id and { id, receipt }, (take_sent(owner))) then
-      core.exit_as "superseded"
-    end
+    if must_save and not save(owner, id and { id, receipt }, sent) then core.exit_as "superseded" end
     if late_receipts then client.call_all(late_receipts) end
   end
   if owner.idle_ms then owner.used_at = now() end
@@ -230,20 +248,19 @@ local function commit_after_backlog(owner)
 end
 
 --- Adds the turn that has just ended to the group. Returns true if the group has reached a limit.
-local function join_group(owner, id, receipt)
+local function join_group(owner, sent, id, receipt)
   local messages, bytes = core.seal_outgoing()
   if not owner.group then
     owner.group = { state = "open", began = now(), turns = 0, messages = 0, bytes = 0 }
     core.set_unsaved(true)
   end
   local group = owner.group
-  local sent, sent_bytes = take_sent(owner)
   if sent then
-    group.sent = group.sent and util.append(group.sent, sent) or sent
+    bytes = bytes + take_size(sent)
     messages = messages + #sent / 3
-    bytes = bytes + sent_bytes
+    group.sent = group.sent and util.append(group.sent, sent) or sent
   end
-  if owner.is_forgetting and not owner.is_listed then group.unmarks = true end
+  if turn.is_forgetting(owner) and not owner.is_listed then group.unmarks = true end
   if id then group.requests = util.append(group.requests or {}, { id, receipt }) end
   if owner.late_receipts then
     group.late_receipts = util.append(group.late_receipts or {}, owner.late_receipts)
@@ -307,7 +324,7 @@ end
 ---@param owner dozor.failover.Owner
 ---@return boolean
 function M.on_exit(owner)
-  if not (owner.group or owner.firing or owner.delivering) then return false end
+  if not (owner.group or turn.is_retried(owner)) then return false end
   local has_given_up = core.set_interruptible(false)
   local can_commit = not has_given_up and not core.is_fenced()
   if not owner.group then return can_commit end
@@ -345,16 +362,16 @@ end
 --- Commits the group at the end of a turn. A process that has forgotten its state then goes to sleep.
 local function commit_now(owner)
   M.commit_finished_turns(owner)
-  if owner.is_forgetting then core.exit_as "idle" end
+  if turn.is_forgetting(owner) then core.exit_as "idle" end
 end
 
 --- Ends a turn, and waits until it and all earlier turns are committed and their messages are sent.
 ---@param owner dozor.failover.Owner
 function M.commit_turn(owner)
   if owner.group then finish_interrupted_save(owner) end
-  local must_save = note_changes(owner) or owner.sent ~= nil
-  if not owner.group and not owner.is_forgetting then return commit_alone(owner, must_save) end
-  join_group(owner)
+  local must_save, sent = finish_turn(owner)
+  if not owner.group and not turn.is_forgetting(owner) then return commit_alone(owner, must_save, sent) end
+  join_group(owner, sent)
   commit_now(owner)
 end
 
@@ -372,9 +389,8 @@ end
 ---@param successor? dozor.store.Parking the next message of the same lane
 function M.end_delivery(owner, message, successor)
   if owner.group then finish_interrupted_save(owner) end
-  note_changes(owner)
-  owner.delivering = nil
-  local is_full = join_group(owner)
+  local _, sent = finish_turn(owner)
+  local is_full = join_group(owner, sent)
   local group = assert(owner.group)
   local handled = group.handled or {}
   handled[#handled + 1] = message.seq
@@ -384,7 +400,7 @@ function M.end_delivery(owner, message, successor)
   if parked and parked[#parked].seq == message.seq then table.remove(parked) end -- it was the last successor
   if successor then parked = util.append(parked or {}, { successor }) end
   group.parked = parked and parked[1] and parked
-  if is_full or owner.is_forgetting then commit_now(owner) end
+  if is_full or turn.is_forgetting(owner) then commit_now(owner) end
 end
 
 local function has_reply(reply) return reply ~= core.NOREPLY and core.handled_from() ~= nil end
@@ -415,15 +431,16 @@ function M.end_turn(owner, reply, id, receipt)
     core.reply(core.handled_from(), reply)
     reply = core.NOREPLY
   end
-  local must_save = note_changes(owner) or id ~= nil or owner.sent ~= nil
+  local must_save, sent = finish_turn(owner)
+  must_save = must_save or id ~= nil
   local can_open_group = must_save and owner.layout and owner.key and not is_large
-  local needs_group = owner.group or owner.is_forgetting
+  local needs_group = owner.group or turn.is_forgetting(owner)
   if not needs_group and not (can_open_group and has_backlog()) then
-    commit_alone(owner, must_save, id, receipt)
+    commit_alone(owner, must_save, sent, id, receipt)
     return reply
   end
   if has_reply(reply) then core.reply(core.handled_from(), reply) end
-  if join_group(owner, id, receipt) or owner.is_forgetting then
+  if join_group(owner, sent, id, receipt) or turn.is_forgetting(owner) then
     commit_now(owner)
   else
     M.commit_unless_backlog(owner)

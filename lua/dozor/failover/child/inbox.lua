@@ -169,6 +169,10 @@ function M.read(owner, time)
   owner.inbox = inbox
 end
 
+--- Drops the page of an owner that has no more work.
+---@param owner dozor.failover.Owner
+function M.close(owner) owner.inbox = nil end
+
 --- Whether the owner has a message to handle, or must read its messages.
 ---@param owner dozor.failover.Owner
 ---@return boolean
@@ -239,7 +243,7 @@ local function handle(owner, message)
   if message.attempts > 0 or message.seq <= (owner.inbox.suspect_seq or 0) then
     commit.change_messages(owner, { parked = { parking.failed(message, message.cause or nil) } })
   end
-  owner.delivering = message
+  owner.turn = { kind = "delivery", message = message }
   local body = body_of(owner, message)
   core.hold_outgoing()
   local delivery = { id = message.id, attempt = message.attempts + 1, enqueued_at = message.enqueued_at }
@@ -298,7 +302,7 @@ end
 ---@param owner dozor.failover.Owner
 ---@param reason any
 function M.on_exit(owner, reason)
-  local message = owner.delivering
+  local message = owner.turn and owner.turn.message
   if not message then return end
   local sender = message.sender ~= message.id and message.sender or nil
   log.warn("a durable message has failed, and will be tried again", { id = message.id, sender = sender })

@@ -11,6 +11,7 @@ local operations = require "dozor.store.operations"
 local path = require "dozor.runtime.path"
 local process = require "dozor.process"
 local router = require "dozor.failover.caller.router"
+local turn = require "dozor.failover.child.turn"
 
 local M = {}
 
@@ -70,7 +71,8 @@ function M.add(owner, address, message, options)
   end
   if not owner.is_unit then check_store() end
   local key, body = encode(address, message)
-  local sent = owner.sent or { bytes = 0 }
+  local running = turn.of(owner)
+  local sent = running.sent or { bytes = 0 }
   local bytes = sent.bytes + #key + #body + OVERHEAD_BYTES
   if bytes > MAX_TURN_BYTES then
     local text = ("the %d messages of this turn are more than 16 MiB together"):format(#sent / 3 + 1)
@@ -80,7 +82,7 @@ function M.add(owner, address, message, options)
   sent[#sent + 1] = key
   sent[#sent + 1] = process.unique_id()
   sent[#sent + 1] = body
-  owner.sent = sent
+  running.sent = sent
 end
 
 local EXPECT_MESSAGES = core.pack { "expect_messages" }

@@ -19,6 +19,7 @@ local inbox = require "dozor.failover.child.inbox"
 local outgoing = require "dozor.failover.child.outgoing"
 local path = require "dozor.runtime.path"
 local request_ids = require "dozor.failover.child.request_ids"
+local turn = require "dozor.failover.child.turn"
 
 local table_new = require "table.new"
 
@@ -40,45 +41,50 @@ local PEEK_MS = 500
 ---@field is_busy? fun(): boolean returns true to keep an idle unit awake
 ---@field changes_in_place boolean no callback may replace a state that is a table
 
+--- Each group of fields belongs to the file that is named above it.
 ---@class dozor.failover.Owner
+--- owner.lua
 ---@field state any the behaviour's own state
 ---@field class dozor.failover.Class
 ---@field is_unit boolean
+---@field is_listed? boolean the unit is listed in its supervisor's spec
 ---@field key? string nil if the process has no supervisor, and therefore saves nothing
 ---@field is_forgettable? boolean nothing would start the child again after the loss of its supervisor
----@field phase? "restoring"|"terminating" the running callback, if it is one that restricts `set_alarm`
 ---@field grant? dozor.failover.Grant the record, from its claim until it is loaded
 ---@field peeked? { value: string, saved: dozor.store.Saved } a record that `init` has read and upgraded
 ---@field is_loaded boolean
 ---@field lease? integer
 ---@field token? integer
----@field version? integer the record's version, which each save increments
 ---@field keep_ids_ms? number nil for the default
 ---@field layout? dozor.store.Layout nil if the process is not durable
+---@field idle_ms? number nil if the process never goes to sleep; infinite if it does so only to make room
+--- turn.lua
+---@field turn? dozor.failover.Turn
+--- commit.lua
+---@field version? integer the record's version, which each save increments
 ---@field value string|false|nil the encoded state after the last turn; a turn saves only if it differs
 ---@field saved_value? string|false the record's value after the last turn; false while the state is blank
 ---@field saved_alarms? string|false the record's alarms after the last turn
 ---@field alarm_at? integer|false
 ---@field failing_alarms? integer
----@field sent? { bytes: integer, [integer]: string } the messages that the running turn has enqueued
----@field is_forgetting? boolean the running turn has called `dozor.forget`
----@field is_listed? boolean the unit is listed in its supervisor's spec
----@field agenda? dozor.failover.Agenda
----@field inbox? dozor.failover.Inbox
----@field delivering? dozor.store.Message the message whose turn is running
----@field crashed_before? number an alarm that was due by this time may have killed the last process
----@field has_warned? boolean the warning about a large state has been logged
----@field alarms? table<string, dozor.failover.Alarm>
----@field has_new_alarms? boolean the alarms differ from those in the record
 ---@field loaded_bytes? integer the size of a record with alarms when it was loaded
----@field has_added_alarm? boolean the running turn has set an alarm, so the record may have grown
----@field firing? { name: string, retry: dozor.failover.Alarm, began_at: number } in its turn
----@field timer? any
----@field timer_at? number when the timer expires, on the clock of `core.now`
----@field idle_ms? number nil if the process never goes to sleep; infinite if it does so only to make room
+---@field has_warned? boolean the warning about a large state has been logged
 ---@field used_at? number when the last turn ended
 ---@field group? dozor.failover.Group
 ---@field is_commit_queued? boolean OWNER_COMMIT is in the mailbox
+--- alarms.lua
+---@field alarms? table<string, dozor.failover.Alarm>
+---@field has_new_alarms? boolean the alarms have changed since the last turn
+---@field has_added_alarm? boolean an alarm has been set since then, so the record may have grown
+---@field crashed_before? number an alarm that was due by this time may have killed the last process
+--- timer.lua
+---@field timer? any
+---@field timer_at? number when the timer expires, on the clock of `core.now`
+--- agenda.lua
+---@field agenda? dozor.failover.Agenda
+--- inbox.lua
+---@field inbox? dozor.failover.Inbox
+--- request_ids.lua
 ---@field look_ahead? dozor.failover.LookAhead
 ---@field deferred? dozor.failover.Deferred
 ---@field late_receipts? any[][] the store operations for the deferred calls that this turn has replied to
@@ -145,23 +151,18 @@ local function load(self)
   local grant, behavior = self.grant, self.class.behavior
   self.grant = nil
   if grant.keep_ids_ms then self.keep_ids_ms = grant.keep_ids_ms end
-  self.value = grant.value -- a unit that is not durable leaves the value as it is
-  self.saved_value = grant.value
+  commit.load(self, grant)
   if grant.is_listed then self.is_listed = true end
   if self.class.layout then restore_state(self, grant.value) end
   if grant.alarms then
-    alarms.restore(self, core.unpack(grant.alarms))
-    self.saved_alarms = grant.alarms
-    self.alarm_at = grant.alarm_at
-    if grant.failing_alarms then self.failing_alarms = grant.failing_alarms end
-    if grant.follows_crash then self.crashed_before = core.wall_ms() end
-    self.loaded_bytes = commit.size_with_alarms(self, grant.value)
+    alarms.restore(self, grant)
+    commit.note_loaded_size(self)
   end
   self.is_loaded = true
   if grant.value and self.layout and behavior.restored then
-    self.phase = "restoring"
+    self.turn = { kind = "restoring" }
     behavior.restored(self.state)
-    self.phase = nil
+    self.turn = nil
   end
   if self.has_new_alarms then commit.commit_turn(self) end
   inbox.load(self, grant)
@@ -299,7 +300,7 @@ end
 local function wrap_terminate(terminate)
   return function(reason, self)
     agenda.on_exit(self, reason, commit.on_exit(self))
-    self.phase = "terminating"
+    self.turn = { kind = "terminating" }
     if terminate then return terminate(reason, self.state) end
   end
 end
@@ -373,7 +374,8 @@ function M.cancel_alarm(name)
 end
 
 local function check_in_handler(self, function_name)
-  if self.is_loaded and not self.phase and core.is_holding() then return end
+  local kind = turn.kind(self)
+  if self.is_loaded and kind ~= "restoring" and kind ~= "terminating" and core.is_holding() then return end
   local text = "a durable process can call dozor.%s only in handle_call, handle_cast and handle_info, whose "
     .. "changes are committed; not in init, upgrade, restored, terminate or a luv callback"
   errors.raise("bad_argument", text:format(function_name), { call = function_name })
@@ -397,7 +399,7 @@ function M.forget()
     return errors.raise("bad_argument", text, { call = "forget" })
   end
   check_in_handler(self, "forget")
-  self.is_forgetting = true
+  turn.of(self).is_forgetting = true
 end
 
 --- See runtime/gate.lua.

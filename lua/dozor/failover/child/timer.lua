@@ -1,0 +1,48 @@
+--- timer.lua - the one timer of an owner (owner.lua), which serves its alarms and its idle timeout.
+
+local core = require "dozor.core"
+
+local M = {}
+
+local TIMER = core.constants().OWNER_TIMER
+local LONGEST_MS = 600000 -- limits how late an alarm fires after the wall clock has been changed
+local now = core.now
+
+--- Sets the timer, unless it is set for an earlier time.
+---@param owner dozor.failover.Owner
+---@param delay_ms number
+function M.wake_within(owner, delay_ms)
+  delay_ms = math.max(delay_ms, 0)
+  if owner.timer then
+    if owner.timer_at <= now() + delay_ms then return end
+    core.cancel_timer(owner.timer)
+  end
+  owner.timer = core.notify_owner(core.self(), TIMER, delay_ms)
+  owner.timer_at = now() + delay_ms
+end
+
+local function delay_until(at) return math.min(at - core.wall_ms(), LONGEST_MS) end
+
+--- Like `wake_within`, for a time in Unix ms.
+---@param owner dozor.failover.Owner
+---@param at number
+function M.wake_by(owner, at) M.wake_within(owner, delay_until(at)) end
+
+--- Sets the timer for the next saved alarm or the idle timeout.
+---@param owner dozor.failover.Owner
+function M.set(owner)
+  local delay_ms = owner.alarm_at and delay_until(owner.alarm_at) or math.huge
+  if owner.idle_ms then delay_ms = math.min(delay_ms, owner.used_at + owner.idle_ms - now()) end
+  if delay_ms < math.huge then M.wake_within(owner, delay_ms) end
+end
+
+--- Notes that the timer has expired.
+---@param owner dozor.failover.Owner
+function M.on_expiry(owner) owner.timer = nil end
+
+---@param owner dozor.failover.Owner
+function M.cancel(owner)
+  if owner.timer then core.cancel_timer(owner.timer) end
+end
+
+return M

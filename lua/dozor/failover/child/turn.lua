@@ -1,0 +1,47 @@
+--- turn.lua - what an owner (owner.lua) knows about its running turn. Most turns need no such record, so
+--- `owner.turn` is nil until something has to be noted. commit.lua removes it when the turn has finished.
+
+local M = {}
+
+---@alias dozor.failover.TurnKind
+---| "handler" # a call, a cast or another message from the mailbox
+---| "alarm"
+---| "delivery" # a durable message
+---| "restoring" # the callback `restored`
+---| "terminating"
+---| "forgotten" # a turn that has called `dozor.forget` has finished, so the process is about to exit
+
+---@class dozor.failover.Turn
+---@field kind dozor.failover.TurnKind
+---@field sent? { bytes: integer, [integer]: string } the messages that the turn has enqueued
+---@field is_forgetting? boolean the turn has called `dozor.forget`
+---@field message? dozor.store.Message for a delivery
+---@field name? string for an alarm, like the next two
+---@field retry? dozor.failover.Alarm replaces the alarm if the turn fails
+---@field began_at? number in Unix ms
+
+--- Returns the record of the running turn, which is created if necessary.
+---@param owner dozor.failover.Owner
+---@return dozor.failover.Turn
+function M.of(owner)
+  owner.turn = owner.turn or { kind = "handler" }
+  return owner.turn
+end
+
+---@param owner dozor.failover.Owner
+---@return dozor.failover.TurnKind
+function M.kind(owner) return owner.turn and owner.turn.kind or "handler" end
+
+--- Whether the running turn is that of an alarm or a durable message, which are retried if it fails.
+---@param owner dozor.failover.Owner
+---@return boolean
+function M.is_retried(owner)
+  local kind = M.kind(owner)
+  return kind == "alarm" or kind == "delivery"
+end
+
+---@param owner dozor.failover.Owner
+---@return boolean
+function M.is_forgetting(owner) return owner.turn ~= nil and owner.turn.is_forgetting == true end
+
+return M

@@ -7,10 +7,10 @@
 ---           { port = 5432 }                   a port that accepts connections on 127.0.0.1 (or host =),
 ---           { http = "http://127.0.0.1:8080/healthz" }   or a URL that responds with a status below 400;
 ---                                             by default init does not wait
----   ready_timeout_ms = 30000,                 the child's start_timeout (5000 by default) also applies
+---   ready_timeout_ms = 30000,                 the child's start_timeout_ms (5000 by default) also applies
 ---   stop_signal = "sigterm",
 ---   stop_timeout_ms = 4000,                   after this time the whole process group is killed;
----                                             the child's shutdown_timeout should be longer
+---                                             the child's shutdown_timeout_ms should be longer
 ---   log_level = "info",                       each line of output is logged at this level; false drops it
 --- }
 ---

@@ -46,9 +46,24 @@ static void print_spec_error(void *ctx, const struct field_error *error)
     cli_fail(EXIT_FAILED, "%s: %s%s: %s", p->path, p->spec, err_name(error->code), error->message);
 }
 
-static int check_spec(struct place *p, const uint8_t *data, size_t len)
+/* Returns true if the spec is valid in this role, and then warns of the old field names in it. */
+static bool accept_spec(const char *path, enum sup_role role, const uint8_t *data, size_t len)
 {
-    return sup_spec_check(data, len, print_spec_error, p) ? EXIT_FAILED : 0;
+    struct sup_spec *spec;
+    struct field_error error;
+    if (sup_spec_read_as(&spec, role, data, len, &error) != OK)
+        return false;
+    cli_warn_old_names(path, spec->old_names);
+    sup_spec_delete(spec);
+    return true;
+}
+
+static int check_spec(struct place *p, enum sup_role role, const uint8_t *data, size_t len)
+{
+    if (accept_spec(p->path, role, data, len))
+        return 0;
+    sup_spec_check_as(role, data, len, print_spec_error, p);
+    return EXIT_FAILED;
 }
 
 static int check_specs(const char *path, const struct term_copy *specs)
@@ -65,7 +80,7 @@ static int check_specs(const char *path, const struct term_copy *specs)
         struct place p = {.path = path};
         snprintf(p.spec, sizeof p.spec, "supervisors[%u]: ", i + 1);
         if (read_skip(&r, &data, &len) == OK)
-            code |= check_spec(&p, data, len);
+            code |= check_spec(&p, ROLE_PLAIN, data, len);
     }
     return code;
 }
@@ -155,7 +170,7 @@ static int check_ensured_spec(struct place *p, const struct up_settings *up, con
 {
     struct sup_spec *spec = NULL;
     struct field_error error;
-    if (sup_spec_check_as(ROLE_TREE, data, len, print_spec_error, p))
+    if (check_spec(p, ROLE_TREE, data, len))
         return EXIT_FAILED;
     if (strcmp(up->host.store, "memory") == 0 ||
         sup_spec_read_as(&spec, ROLE_UNITS, data, len, &error) == OK) {
@@ -202,23 +217,12 @@ static int check_config(const char *path, const struct buf *value)
 }
 
 /* A standalone spec file may be intended for supervisor.ensure, which accepts additional fields. */
-static bool can_be_ensured(const struct buf *value)
-{
-    static const enum sup_role roles[] = {ROLE_UNITS, ROLE_TREE};
-    for (size_t i = 0; i < sizeof roles / sizeof roles[0]; i++) {
-        struct sup_spec *spec;
-        struct field_error error;
-        if (sup_spec_read_as(&spec, roles[i], value->data, value->len, &error) == OK) {
-            sup_spec_delete(spec);
-            return true;
-        }
-    }
-    return false;
-}
-
 static int check_spec_file(const char *path, const struct buf *value)
 {
-    int code = can_be_ensured(value) ? 0 : check_spec(&(struct place){.path = path}, value->data, value->len);
+    bool can_be_ensured = accept_spec(path, ROLE_UNITS, value->data, value->len) ||
+                          accept_spec(path, ROLE_TREE, value->data, value->len);
+    int code =
+        can_be_ensured ? 0 : check_spec(&(struct place){.path = path}, ROLE_PLAIN, value->data, value->len);
     return code ? code : good(path, "supervisor spec");
 }
 
@@ -258,7 +262,7 @@ static int check_file(const char *path)
 static int check_main(int argc, char **argv)
 {
     int first = 0;
-    int code = cli_parse(&cli_check, argc, argv, NULL, NULL, &first);
+    int code = cli_parse(&cli_check, argc, argv, NULL, NULL, NULL, &first);
     if (code)
         return code < 0 ? 0 : code;
     if (first == argc)

@@ -48,9 +48,12 @@ struct cli_host {
 /* Returns the option name of a field, such as "--max-turn-ms" for max_turn_ms. */
 const char *cli_option_name(const struct field *f, char out[static 32]);
 /* Parses options up to the first argument that is not an option, and sets *first to that argument's index.
- * Returns 0 on success, -1 if help was requested, or an exit code. */
+ * `old_names` receives the renamed options (base/renamed.h) that were given by their old name; if it is NULL,
+ * those names are unknown. Returns 0 on success, -1 if help was requested, or an exit code. */
 int cli_parse(const struct cli_command *command, int argc, char **argv, void *ctx, struct cli_host *host,
-              int *first);
+              uint32_t *old_names, int *first);
+/* Prints a warning on stderr for each old name in the set. `where` is a file's name, or NULL. */
+void cli_warn_old_names(const char *where, uint32_t old_names);
 void cli_help(const struct cli_command *command);
 /* Prints "dozor: MESSAGE" on stderr and returns `code`. */
 int cli_fail(int code, const char *format, ...) __attribute__((format(printf, 2, 3)));

@@ -526,7 +526,7 @@ static int run_main(int argc, char **argv)
     run.life_fd = -1;
     host_settings_init(&run.host_options.settings);
     cluster_settings_init(&run.cluster);
-    int code = cli_parse(&cli_run, argc, argv, &run, &run.host_options, &first);
+    int code = cli_parse(&cli_run, argc, argv, &run, &run.host_options, NULL, &first);
     if (!code && run.boot_fd >= 0)
         code = follow_launcher(&run);
     if (!code)

@@ -29,7 +29,7 @@ struct sim {
     struct sim_code old_code, new_code;
     struct string_list behaviors;
     char dir[PATH_BYTES];
-    uint64_t seeds, first, nodes, jobs;
+    uint64_t runs, first, nodes, jobs;
     bool single; /* --seed */
     bool replay;
     bool swarm;
@@ -62,9 +62,9 @@ static int parse_seed(void *ctx, const char *value, struct buf *why)
     return parse_number(&sim->first, value, 0, UINT64_MAX, why);
 }
 
-static int parse_seeds(void *ctx, const char *value, struct buf *why)
+static int parse_runs(void *ctx, const char *value, struct buf *why)
 {
-    return parse_number(&((struct sim *)ctx)->seeds, value, 1, UINT32_MAX, why);
+    return parse_number(&((struct sim *)ctx)->runs, value, 1, UINT32_MAX, why);
 }
 
 static int parse_first(void *ctx, const char *value, struct buf *why)
@@ -188,14 +188,15 @@ static int parse_one(void *ctx, const char *value, struct buf *why)
 }
 
 static const struct cli_option sim_options[] = {
-    {"--seeds", "N", "number of runs, each with a different seed (default 100)", parse_seeds},
+    {"--runs", "N", "number of runs, each with a different seed (default 100)", parse_runs},
     {"--first", "S", "seed of the first run (default 1)", parse_first},
     {"--seed", "S", "run only this seed", parse_seed},
     {"--stop", NULL, "stop after the first failed run", parse_stop},
     {"--trace", NULL, "print a trace of the run's events", parse_trace},
     {"--replay", NULL, "run the seed twice and check that both runs are identical", parse_replay},
-    {"--time", "MS", "simulated time during which faults are injected (default 30000)", parse_time},
-    {"--calm", "MS", "simulated time allowed for recovery before the checks run (default 60000)", parse_calm},
+    {"--time-ms", "MS", "simulated time during which faults are injected (default 30000)", parse_time},
+    {"--calm-ms", "MS", "simulated time allowed for recovery before the checks run (default 60000)",
+     parse_calm},
     {"--faults", "KIND,...",
      "faults to inject: cut, stall, partition, freeze, crash, slow, power, store, tangle, stop, drift, "
      "hang or none (default: all)",
@@ -383,7 +384,7 @@ static int run_all(const struct sim *sim)
     build_key(&b, "words");
     string_list_write(&b, &(struct string_list){sim->argv, (size_t)sim->argc});
     build_kstring(&b, "first", first);
-    build_kint(&b, "seeds", (int64_t)sim->seeds);
+    build_kint(&b, "runs", (int64_t)sim->runs);
     build_kint(&b, "jobs", (int64_t)sim->jobs);
     build_kint(&b, "run_ms", (int64_t)sim_run_ms(&sim->run));
     build_kbool(&b, "single", sim->single);
@@ -420,17 +421,20 @@ static int sim_main(int argc, char **argv)
 {
     struct sim sim;
     int first = 0;
+    uint32_t old_names = 0;
     long cpus = sysconf(_SC_NPROCESSORS_ONLN);
     memset(&sim, 0, sizeof sim);
     sim.argc = argc;
     sim.argv = argv;
-    sim.seeds = 100;
+    sim.runs = 100;
     sim.first = 1;
     sim.jobs = cpus < 1 ? 1 : cpus > (long)JOBS_MAX ? JOBS_MAX : (uint64_t)cpus;
     sim.run.storm_ms = 30000;
     sim.run.calm_ms = SIM_CALM_MS;
     sim.run.kinds = SIM_ALL_FAULTS;
-    int code = cli_parse(&cli_sim, argc, argv, &sim, NULL, &first);
+    int code = cli_parse(&cli_sim, argc, argv, &sim, NULL, &old_names, &first);
+    if (!sim.here) /* every run parses the same options again */
+        cli_warn_old_names(NULL, old_names);
     if (!code && first == argc)
         code = cli_fail(EXIT_USAGE, "missing config or script; usage: dozor %s", cli_sim.usage);
     if (!code && first + 1 < argc)

@@ -675,8 +675,8 @@ typedef struct dz_from {
  * A *unit* is a child that a shared supervisor places on a node independently of its siblings. A process that
  * is durable or is a unit is called an *owner*. An owner runs only while its node holds a valid lease in the
  * store. Owners can use alarms and a fencing token. A unit that has been idle for its supervisor's
- * idle_timeout goes to sleep, which means that its process ends with the reason "idle". The next message or
- * alarm starts the unit again. The values that an owner sends and receives are converted to Lua values in
+ * idle_timeout_ms goes to sleep, which means that its process ends with the reason "idle". The next message
+ * or alarm starts the unit again. The values that an owner sends and receives are converted to Lua values in
  * transit. The same conversion applies to all messages sent to addresses. As a result, an empty map arrives
  * as an empty array, and nil in a map or at the end of an array is omitted. */
 typedef struct dz_native_behavior {

@@ -19,7 +19,7 @@ enum exit_how process_exit_how(const struct rt *rt, const struct proc *p);
  * longer needs a reply. */
 void process_fail_undelivered(struct thread *t, struct proc *p, struct msg *m);
 /* Ends an orphan: a process whose supervisor is gone and did not stop it. The `terminate` callback runs.
- * `allowed_ms` is the process's shutdown_timeout, 0 if that is unknown, or TIME_FOREVER for no limit. */
+ * `allowed_ms` is the process's shutdown_timeout_ms, 0 if that is unknown, or TIME_FOREVER for no limit. */
 void process_end_orphan(struct thread *t, struct proc *p, struct blob *reason, uint64_t allowed_ms);
 /* Like process_end_orphan, but p first handles its current message and those in its mailbox, as it does when
  * its supervisor stops it. */

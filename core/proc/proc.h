@@ -21,7 +21,7 @@
 #include "proc/rt.h"
 #include "proc/timer.h"
 
-/* How long `terminate` may take in a process without a supervisor: the default shutdown_timeout. */
+/* How long `terminate` may take in a process without a supervisor: the default shutdown_timeout_ms. */
 #define ORPHAN_LIMIT_MS 5000u
 
 enum proc_state {

@@ -67,7 +67,7 @@ enum sup_action_type {
     SUP_START,
     SUP_CANCEL, /* a SELECT or START is no longer needed: abort the selector function or the init */
     SUP_STOP,
-    SUP_KILL,  /* the process has not exited within its shutdown_timeout */
+    SUP_KILL,  /* the process has not exited within its shutdown_timeout_ms */
     SUP_TIMER, /* call sup_tick at the given time; replaces the previous timer */
     SUP_READY, /* the static children are running; send the supervisor's pid to its starter */
     SUP_REPLY,

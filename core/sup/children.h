@@ -83,12 +83,12 @@ void children_release_node(struct sup *s, struct sup_node *n);
 /* Sorts a list of children into start order. The list must be linked through the `group` field. */
 void children_sort(struct list *group);
 
-/* Sends the child's process a STOP, and starts its shutdown_timeout. */
+/* Sends the child's process a STOP, and starts its shutdown_timeout_ms. */
 void children_stop(struct sup *s, struct sup_child *c);
 /* Like children_stop, but the current operation is suspended until the process has exited. Returns false if
  * the child has no process. */
 bool children_stop_for_op(struct sup *s, struct sup_child *c);
-/* Kills a process that has not exited within its shutdown_timeout. */
+/* Kills a process that has not exited within its shutdown_timeout_ms. */
 void children_kill(struct sup *s, struct sup_child *c);
 /* Completes a terminate_child or stop_child request, and replies to the requester. terminate_child removes
  * the child's record, whereas stop_child keeps it. */

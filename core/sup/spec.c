@@ -12,9 +12,10 @@
 
 #define COUNT(list) (sizeof(list) / sizeof(list)[0])
 
-static void begin_reading(struct fields *x, struct field_error *error)
+static void begin_reading(struct fields *x, struct field_error *error, uint32_t *old_names)
 {
     fields_init(x, error, ERR_SPEC, "");
+    x->old_names = old_names;
     x->whole = "spec";
 }
 
@@ -248,8 +249,8 @@ static const struct field child_fields[] = {
     {"global", FIELD_REGISTERED, AT(global_name)},
     {"restart", FIELD_WORD, AT(restart), .mark = GIVEN_RESTART, .words = restarts},
     {"node_selector", FIELD_OWN, AT(selector), .mark = GIVEN_SELECTOR, .read = read_selector},
-    {"shutdown_timeout", FIELD_OWN, .mark = GIVEN_SHUTDOWN, .read = child_shutdown},
-    {"start_timeout", FIELD_TIME, AT(start_local_ms), .mark = GIVEN_START_TIMEOUT},
+    {"shutdown_timeout_ms", FIELD_OWN, .mark = GIVEN_SHUTDOWN, .read = child_shutdown},
+    {"start_timeout_ms", FIELD_TIME, AT(start_local_ms), .mark = GIVEN_START_TIMEOUT},
     {"mailbox_limit", FIELD_OWN, .read = child_mailbox},
     {"significant", FIELD_BOOL, AT(significant)},
     {"own_worker", FIELD_BOOL, AT(own_worker)},
@@ -366,8 +367,9 @@ int child_spec_read(struct child_spec **out, const struct sup_spec *parent, cons
 {
     struct fields x;
     struct read r;
+    uint32_t old_names = 0;
     ASSERT(parent->strategy != SIMPLE_ONE_FOR_ONE);
-    begin_reading(&x, error);
+    begin_reading(&x, error, &old_names);
     struct child_spec *c = mem_alloc(sizeof *c + len);
     if (c == NULL)
         return fields_no_memory(&x);
@@ -375,6 +377,7 @@ int child_spec_read(struct child_spec **out, const struct sup_spec *parent, cons
         memcpy(c + 1, data, len);
     read_init(&r, (const uint8_t *)(c + 1), len);
     int err = read_child(&x, &r, parent, false, c);
+    c->old_names = old_names;
     if (err != OK)
         child_spec_delete(c);
     else
@@ -504,7 +507,7 @@ static const struct field supervisor_fields[] = {
     {"name", FIELD_OWN, AT(name), .read = supervisor_name},
     {"global", FIELD_OWN, AT(name), .read = supervisor_name},
     {"on_supervisor_loss", FIELD_OWN, .read = on_supervisor_loss},
-    {"idle_timeout", FIELD_OWN, .mark = GIVEN_IDLE_TIMEOUT, .read = read_idle_timeout},
+    {"idle_timeout_ms", FIELD_OWN, .mark = GIVEN_IDLE_TIMEOUT, .read = read_idle_timeout},
     {"keep_ids_ms", FIELD_OWN, .read = read_keep_ids},
     {"max_children", FIELD_OWN, .mark = GIVEN_MAX_CHILDREN, .read = read_max_children},
     {"rebalance", FIELD_OWN, .read = read_rebalance},
@@ -517,7 +520,7 @@ static int complete_ensured(struct fields *x, struct sup_spec *s, uint32_t given
     if (s->name == NULL)
         return fail_at(x, "name", "supervisor.ensure requires a name, which must be the same on every node");
     if (!has_template && (given & (GIVEN_IDLE_TIMEOUT | GIVEN_MAX_CHILDREN)))
-        return fail_at(x, given & GIVEN_IDLE_TIMEOUT ? "idle_timeout" : "max_children",
+        return fail_at(x, given & GIVEN_IDLE_TIMEOUT ? "idle_timeout_ms" : "max_children",
                        "this field requires a child_template");
     if (s->rebalance && (given & GIVEN_DEFAULT_SELECTOR) && s->selector.kind != SELECT_HASH)
         return fail_at(x, "rebalance", "this field requires node_selector = \"hash\"");
@@ -745,23 +748,23 @@ int sup_spec_read_as(struct sup_spec **out, enum sup_role role, const uint8_t *d
 {
     struct fields x;
     struct read r;
-    struct sup_spec *tree = NULL;
-    begin_reading(&x, error);
+    struct sup_spec *spec = NULL;
+    uint32_t old_names = 0;
+    begin_reading(&x, error, &old_names);
     read_init(&r, data, len);
-    if (role != ROLE_TREE_UNIT)
-        return read_supervisor(&x, &r, role, out);
-    int err = read_supervisor(&x, &r, ROLE_TREE, &tree);
-    return err ? err : wrap_tree(&x, tree, out);
+    int err = read_supervisor(&x, &r, role == ROLE_TREE_UNIT ? ROLE_TREE : role, &spec);
+    if (err == OK && role == ROLE_TREE_UNIT)
+        err = wrap_tree(&x, spec, &spec);
+    if (err != OK)
+        return err;
+    spec->old_names = old_names;
+    *out = spec;
+    return OK;
 }
 
 int sup_spec_read(struct sup_spec **out, const uint8_t *data, size_t len, struct field_error *error)
 {
     return sup_spec_read_as(out, ROLE_PLAIN, data, len, error);
-}
-
-int sup_spec_check(const uint8_t *data, size_t len, field_report on_error, void *ctx)
-{
-    return sup_spec_check_as(ROLE_PLAIN, data, len, on_error, ctx);
 }
 
 int sup_spec_check_as(enum sup_role role, const uint8_t *data, size_t len, field_report on_error, void *ctx)
@@ -770,7 +773,7 @@ int sup_spec_check_as(enum sup_role role, const uint8_t *data, size_t len, field
     struct field_error error;
     struct fields x;
     struct read r, whole;
-    begin_reading(&x, &error);
+    begin_reading(&x, &error, &(uint32_t){0});
     x.on_error = on_error;
     x.ctx = ctx;
     read_init(&r, data, len);

@@ -61,8 +61,9 @@ enum child_given {
 struct sup_spec;
 
 struct child_spec {
-    uint32_t given; /* enum child_given */
-    char *id;       /* NULL in a child_template */
+    uint32_t given;     /* enum child_given */
+    uint32_t old_names; /* as in sup_spec; set only by child_spec_read */
+    char *id;           /* NULL in a child_template */
     enum child_kind kind;
     char *what;
     struct sup_function function;
@@ -110,6 +111,9 @@ struct sup_spec {
     /* The offset of `node_selector` in `source`, or 0 if absent. Storing the offset avoids scanning all the
      * child specs to find the selector. */
     size_t selector_at;
+    /* The renamed fields (base/renamed.h) that have their old name in this spec, or in a spec within it. Set
+     * only in the outermost spec. */
+    uint32_t old_names;
 };
 
 int sup_spec_read(struct sup_spec **out, const uint8_t *data, size_t len, struct field_error *error);
@@ -126,9 +130,8 @@ static inline const struct dz_selector *sup_spec_selector(const struct sup_spec 
 {
     return child->given & GIVEN_SELECTOR ? &child->selector : &spec->selector;
 }
-/* Reports every error in a spec through the `on_error` callback. Returns the code of the first error. */
-int sup_spec_check(const uint8_t *data, size_t len, field_report on_error, void *ctx);
-/* Like sup_spec_check, for ROLE_UNITS or ROLE_TREE. */
+/* Reports every error in a spec through the `on_error` callback. Returns the code of the first error.
+ * The role must not be ROLE_TREE_UNIT. */
 int sup_spec_check_as(enum sup_role role, const uint8_t *data, size_t len, field_report on_error, void *ctx);
 void sup_spec_delete(struct sup_spec *spec);
 

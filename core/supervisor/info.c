@@ -4,6 +4,7 @@
 #include <string.h>
 #include "base/assert.h"
 #include "base/err.h"
+#include "base/renamed.h"
 #include "proc/request.h"
 #include "proc/send.h"
 #include "sup/place.h"
@@ -692,8 +693,17 @@ void info_log_kill(struct supervisor *s, const struct sup_stop_action *a)
     const struct sup_child *c = children_by_pid(s->sup, a->pid);
     char text[PID_TEXT_MAX], child[TEXT_MAX], allowed[24];
     pid_format(&s->driver->rt->nodes, a->pid, text);
-    log_warn(log_of(s), "child did not exit within its shutdown_timeout and was killed", "supervisor", s->id,
-             "child", path_for_log(s, a->child_id, child), "process", text,
-             LOG_NUMBER("shutdown_timeout", c ? number(c->spec->shutdown_ms, TIME_INFINITY, allowed) : ""),
+    log_warn(log_of(s), "child did not exit within its shutdown_timeout_ms and was killed", "supervisor",
+             s->id, "child", path_for_log(s, a->child_id, child), "process", text,
+             LOG_NUMBER("shutdown_timeout_ms", c ? number(c->spec->shutdown_ms, TIME_INFINITY, allowed) : ""),
              NULL);
+}
+
+void info_log_old_names(struct driver *d, uint32_t old_names)
+{
+    char text[RENAMED_TEXT_MAX];
+    uint32_t unreported = old_names & ~d->old_names;
+    d->old_names |= old_names;
+    while (unreported)
+        log_warn(d->rt->log, renamed_pop_warning(&unreported, text), NULL);
 }

@@ -1,6 +1,6 @@
 --- sim.lua - the shop in the simulator: customers buy, leave and erase their data, while nodes crash and
 --- freeze, links break, and the store and the two APIs fail. Afterwards, seats and money must balance.
---- Run: dozor sim --nodes 3 --seeds 20 --calm 700000 sim.lua. In those 700 s, every hold expires.
+--- Run: dozor sim --nodes 3 --runs 20 --calm-ms 700000 sim.lua. In those 700 s, every hold expires.
 
 local dozor = require "dozor"
 local fakes = require "fakes"

@@ -1,5 +1,5 @@
 --- sim.lua - the service in the simulator: nodes crash and freeze, links break, and the store and the receiver
---- fail. Run: dozor sim --nodes 3 --seeds 20 examples/webhooks/sim.lua
+--- fail. Run: dozor sim --nodes 3 --runs 20 examples/webhooks/sim.lua
 
 local dozor = require "dozor"
 local test = require "dozor.test"

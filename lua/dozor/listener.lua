@@ -109,7 +109,7 @@ function M.start(options, defaults)
 end
 
 --- Stops accepting connections, and waits until the requests in progress have been answered. If the caller is
---- killed meanwhile, for example after its `shutdown_timeout`, the remaining connections are closed.
+--- killed meanwhile, for example after its `shutdown_timeout_ms`, the remaining connections are closed.
 ---@param listener dozor.Pid
 function M.stop(listener) process.stop(listener, "shutdown", "infinity") end
 

@@ -102,7 +102,7 @@ end
 ---@param args? any[] the arguments of `init` or the function, up to the largest integer key
 ---@param opts? dozor.SpawnOptions
 ---@return dozor.Pid pid
----@return dozor.Ref? ref the monitor, if `opts.monitor` is set
+---@return dozor.Monitor? ref the monitor, if `opts.monitor` is set
 function M.spawn(what, args, opts)
   local kind = type(what)
   if kind == "table" then
@@ -497,7 +497,7 @@ M.trap_exit = core.trap_exit
 --- Monitors a process. The caller receives `{ type = "down", ref =, pid =, reason = }` when the process ends,
 --- or immediately if it does not exist.
 ---@param dest dozor.Dest
----@return dozor.Ref
+---@return dozor.Monitor
 function M.monitor(dest)
   local target, why = resolve_reachable(dest)
   if target == nil and dest ~= nil then return core.monitor(dest.name, why or "noproc") end

@@ -131,7 +131,7 @@ static void build_spec(struct build *b)
     build_cstring(b, "x");
     build_kstring(b, "restart", "temporary");
     build_kbool(b, "significant", true);
-    build_kstring(b, "shutdown_timeout", "brutal_kill");
+    build_kstring(b, "shutdown_timeout_ms", "brutal_kill");
     build_key(b, "node_selector");
     build_map(b, 1);
     build_kstring(b, "node", "b@127.0.0.1:2");
@@ -155,7 +155,7 @@ static void build_template(struct build *b)
     build_key(b, "child_template");
     build_map(b, 4);
     build_kstring(b, "behavior", "probe");
-    build_kint(b, "start_timeout", 100);
+    build_kint(b, "start_timeout_ms", 100);
     build_kstring(b, "global", "g");
     build_key(b, "mailbox");
     build_map(b, 1);
@@ -168,7 +168,7 @@ static void build_child(struct build *b)
     build_kstring(b, "id", "one");
     build_kstring(b, "behavior", "probe");
     build_kstring(b, "name", "local");
-    build_kstring(b, "shutdown_timeout", "infinity");
+    build_kstring(b, "shutdown_timeout_ms", "infinity");
 }
 
 /* --- frames and handshakes --- */

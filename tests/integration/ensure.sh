@@ -153,7 +153,7 @@ a_node_that_loses_the_database_and_its_peer_ends_its_children_and_their_helpers(
 
 a_long_handler_does_not_delay_the_next_lease() {
   port="$(free_port 1)"
-  local slow='{ id = "t", behavior = "ticker", shutdown_timeout = 120000 }'
+  local slow='{ id = "t", behavior = "ticker", shutdown_timeout_ms = 120000 }'
   node a "{ name = 'site', children = { { id = 'm', behavior = 'meter' }, $slow } }" --store "$POSTGRES" --store-prefix slow
   ensured a
   answers a m 1 1 || fail "no first change"
@@ -261,7 +261,45 @@ LUA
   expect out "4100 children are always on"
 }
 
+old_field_names_work_with_one_warning_each_also_in_a_saved_spec() {
+  write behaviors/napper.lua <<<'return { durable = true, init = function() return {} end, handle_call = function() return true end }'
+  write behaviors/naps.lua <<<'return { name = "naps", child_template = { behavior = "napper" }, idle_timeout = 1 }'
+  write old.lua <<'LUA'
+local dozor = require "dozor"
+local S = dozor.supervisor
+local function await_count(name, count)
+  while S.count_children(name).active ~= count do dozor.sleep(5) end
+end
+S.ensure { name = "shop", children = {} }
+if arg[1] == "restarted" then
+  await_count("shop", 1)
+  print("saved: " .. S.child("shop", "kept").spec.shutdown_timeout)
+  return dozor.shutdown(0)
+end
+S.start_child("shop", { id = "kept", behavior = "napper", shutdown_timeout = 77 })
+S.ensure "naps"
+dozor.call(dozor.address("naps", "a"), "wake")
+await_count("naps", 0)
+local stuck = { id = "stuck", start = function() dozor.receive() end, start_timeout = 1 }
+for _ = 1, 2 do print(select(2, pcall(S.start, { children = { stuck } })).code) end
+stuck.start_timeout_ms = 1
+print(select(2, pcall(S.start, { children = { stuck } })).message)
+dozor.shutdown(0)
+LUA
+  run 0 "$dozor" run --store "$work/old" "$work/old.lua"
+  expect out "timeout"
+  expect out "start_timeout is the old name of start_timeout_ms; set only start_timeout_ms"
+  for name in idle start shutdown; do
+    [ "$(grep -c "${name}_timeout has been renamed to ${name}_timeout_ms" "$work/err.log")" = 1 ] || fail "not one warning for $name"
+  done
+  run 0 "$dozor" run --store "$work/old" "$work/old.lua" restarted
+  expect out "saved: 77"
+  run 0 "$dozor" check "$work/behaviors/naps.lua"
+  expect err "naps.lua: warning: idle_timeout has been renamed to idle_timeout_ms"
+}
+
 run_tests \
+  old_field_names_work_with_one_warning_each_also_in_a_saved_spec \
   a_shutdown_that_runs_out_of_time_leaves_every_child_always_on \
   misspelt_durable_fields_and_behaviour_names_are_logged \
   seedless_first_node_finds_its_peers_and_their_state_after_a_restart \

@@ -14,7 +14,7 @@ in_every_host() {
   run 0 "$dozor" run script.lua
   run 0 "$dozor" test load_test.lua
   expect out "1 passed, 0 failed"
-  run 0 "$dozor" sim --seed 1 --faults none --time 100 --nodes 1 sim.lua
+  run 0 "$dozor" sim --seed 1 --faults none --time-ms 100 --nodes 1 sim.lua
 }
 
 # greeter.lua needs a module of the C program that embeds it.

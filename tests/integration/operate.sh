@@ -181,7 +181,7 @@ LUA
   start_cluster
   run 0 "$dozor" shell --node a <<'LUA'
 function prefer_b(nodes) for _, node in ipairs(nodes) do if node.name == "b" then return node.id end end return nodes[1].id end
-function gated(id) return { id = id, behavior = "gated", args = { id }, start_timeout = 60000 } end
+function gated(id) return { id = id, behavior = "gated", args = { id }, start_timeout_ms = 60000 } end
 dozor.supervisor.start { name = "gates", node_selector = prefer_b, children = { gated "x", gated "y" } }
 LUA
 }

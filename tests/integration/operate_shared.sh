@@ -31,7 +31,7 @@ end
 function M.handle_info() assert(not dozor.uv.fs_stat "$work/broken-mail", "no mail server") end
 return M
 LUA
-write behaviors/rooms.lua <<<'return { name = "rooms", child_template = { behavior = "room" }, idle_timeout = 100 }'
+write behaviors/rooms.lua <<<'return { name = "rooms", child_template = { behavior = "room" }, idle_timeout_ms = 100 }'
 write behaviors/fragile.lua <<<'return { init = function() return 0 end, handle_cast = function() error "boom" end }'
 # The first node's script finds the supervisors ensured.
 write main.lua <<'LUA'
@@ -381,7 +381,7 @@ LUA
   expect err "ensure[2]: invalid_spec: name"
   expect err "ensure[3]: invalid_spec: node_selector"
   check 0 '{ "rooms", { name = "one", children = { { id = "x", behavior = "tally", node_selector = { node = "b@127.0.0.1:2" } } } } }'
-  run 0 "$dozor" sim --seeds 2 --time 5000 "$work/checked.lua"
+  run 0 "$dozor" sim --runs 2 --time-ms 5000 "$work/checked.lua"
   write wrong.lua <<<"return { nodes = { { id = 'a@127.0.0.1:$(free_port)' } }, ensure = { 'room_s' } }"
   run 1 "$dozor" up "$work/wrong.lua"
   expect err "ensure[1] of the cluster config"

@@ -313,7 +313,7 @@ LUA
 
 an_unexpected_crash_fails_a_simulation() {
   write_crashing_order
-  local sim=("$dozor" sim --nodes 1 --seeds 1 --time 2000 --calm 2000 "$work/orders/pay.lua")
+  local sim=("$dozor" sim --nodes 1 --runs 1 --time-ms 2000 --calm-ms 2000 "$work/orders/pay.lua")
   run 1 "${sim[@]}"
   expect out "unexpected crash"
   expect out "order.lua:6: untidy"

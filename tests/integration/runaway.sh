@@ -108,7 +108,7 @@ LUA
 local dozor = require "dozor"
 local function spin(behavior)
   local sup = dozor.supervisor.start {
-    children = { { id = "c", behavior = behavior, shutdown_timeout = "brutal_kill" } },
+    children = { { id = "c", behavior = behavior, shutdown_timeout_ms = "brutal_kill" } },
   }
   local pid = dozor.supervisor.child(sup, "c").pid
   local ref = dozor.monitor(pid)
@@ -217,7 +217,7 @@ LUA
 killing_a_hanging_c_behavior_abandons_its_worker() {
   write killed.lua <<'LUA'
 local dozor = require "dozor"
-local sup = dozor.supervisor.start { children = { { id = "c", behavior = "stuck", shutdown_timeout = 100 } } }
+local sup = dozor.supervisor.start { children = { { id = "c", behavior = "stuck", shutdown_timeout_ms = 100 } } }
 local pid = dozor.supervisor.child(sup, "c").pid
 local ref = dozor.monitor(pid)
 dozor.cast(pid, "blocked")

@@ -424,7 +424,7 @@ shutdown_does_not_wait_for_an_unavailable_store() {
   wait_until 10 says stops store_unavailable || fail "nobody says that the store does not work"
   sleep 1 # whoever waits for it is told within half a second
   kill -TERM "$host"
-  wait_until 4 gone "$host" || fail "it does not end" # a shutdown_timeout has 5 s
+  wait_until 4 gone "$host" || fail "it does not end" # a shutdown_timeout_ms has 5 s
   wait_until 20 "$dozor" run --store "$work/g" "$work/count.lua" 1 >"$work/next.log" 2>&1 || fail "the next host does not get the store"
 }
 

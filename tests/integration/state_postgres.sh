@@ -184,7 +184,7 @@ dozor.behaviors.register("bell", {
   handle_call = function() dozor.set_alarm("ring", 1500) return true end,
   handle_info = function(_, bell) bell.rings = 1 end,
 })
-dozor.supervisor.ensure { name = "bells", child_template = { behavior = "bell" }, idle_timeout = 1 }
+dozor.supervisor.ensure { name = "bells", child_template = { behavior = "bell" }, idle_timeout_ms = 1 }
 LUA
   local port
   port="$(free_port 3)"

@@ -25,7 +25,7 @@ LUA
 local dozor = require "dozor"
 local name, id, message, timeout_ms, pause_ms = "orders", nil, "add", nil, 500
 ${3:-}
-dozor.supervisor.ensure { name = name, child_template = { behavior = "order" }, idle_timeout = 100, node_selector = "local_first" }
+dozor.supervisor.ensure { name = name, child_template = { behavior = "order" }, idle_timeout_ms = 100, node_selector = "local_first" }
 while dozor.sim.phase() == "storm" do
   pcall(dozor.call, dozor.address(name, id or "o" .. dozor.unique_id()), message, timeout_ms)
   dozor.sleep(pause_ms)
@@ -33,12 +33,12 @@ end
 LUA
 }
 
-upgrade() { run "$1" "$dozor" sim --upgrade ../old --nodes 2 --time 10000 --calm 20000 "${@:2}" main.lua; }
+upgrade() { run "$1" "$dozor" sim --upgrade ../old --nodes 2 --time-ms 10000 --calm-ms 20000 "${@:2}" main.lua; }
 
 a_compatible_version_passes_under_faults_and_replays_exactly() {
   version old "function M.handle_info() end" 'id = "17"'
   version new 'M.durable[2], M.remind_ms = "note", 3000 function M.handle_info() end' 'id = "17"'
-  upgrade 0 --seeds 6
+  upgrade 0 --runs 6
   upgrade 0 --seed 2 --replay --trace
   expect out "upgrade: h1 gets the new code"
   expect out "rollback: h1 gets the old code"
@@ -105,7 +105,7 @@ a_sleeping_record_that_the_old_code_cannot_read_is_reported() {
 a_new_version_is_rehearsed_without_the_rollback() {
   version old "" 'id = "17"'
   version new "M.version = 2" 'id = "17"'
-  upgrade 0 --no-rollback --seeds 4
+  upgrade 0 --no-rollback --runs 4
   version old "M.version = 3" "pause_ms = 60000"
   version new "M.version = 2" "pause_ms = 60000"
   upgrade 1 --no-rollback --seed 1 --faults none
@@ -134,7 +134,7 @@ return { durable = true, init = function() return { checked = 0, held = 0, confi
 LUA
   write "$1/main.lua" <<'LUA'
 local dozor = require "dozor"
-dozor.supervisor.ensure { name = "orders", child_template = { behavior = "order" }, idle_timeout = 100 }
+dozor.supervisor.ensure { name = "orders", child_template = { behavior = "order" }, idle_timeout_ms = 100 }
 dozor.supervisor.ensure { name = "notes", child_template = { behavior = "notes" } }
 dozor.sim.check("every workflow has taken the steps of its version once", function()
   local counts, all = dozor.query("notes")[1].state, dozor.count "orders"
@@ -152,7 +152,7 @@ LUA
 a_workflow_with_a_new_step_needs_a_new_version() {
   workflow_version old 1 ""
   workflow_version new 2 'if flow.version >= 2 then flow.call("check", notes, "checked") end'
-  upgrade 0 --no-rollback --seeds 4 --time 20000 --calm 60000
+  upgrade 0 --no-rollback --runs 4 --time-ms 20000 --calm-ms 60000
   workflow_version new 2 'flow.call("check", notes, "checked")'
   upgrade 1 --no-rollback --seed 1 --faults none
   expect out "history_mismatch"
@@ -164,7 +164,7 @@ each_version_uses_its_own_config_and_modules() {
     write "$dir/release.lua" <<<"return '$dir module'"
     write "$dir/cluster.lua" <<<"return { nodes = { { id = 'a@127.0.0.1:1', script = 'main.lua', args = { '$dir args' } } } }"
   done
-  run 0 "$dozor" sim --upgrade ../old --seed 1 --trace --faults none --time 3000 --calm 1000 cluster.lua
+  run 0 "$dozor" sim --upgrade ../old --seed 1 --trace --faults none --time-ms 3000 --calm-ms 1000 cluster.lua
   [ "$(grep -o 'running .* args' "$work/out.log" | cut -d' ' -f2,5 | xargs)" = "old old new new old old" ] || fail "wrong versions"
   sed -i s/a@/b@/ ../old/cluster.lua
   run 1 "$dozor" sim --upgrade ../old cluster.lua

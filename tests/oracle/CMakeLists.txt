@@ -1,5 +1,5 @@
 # The differential test against the supervisor of Erlang/OTP. Without Erlang it is built and skips itself.
-# 10,000 scripts: `oracle --seeds 10000`; one: `oracle --seed N`.
+# 10,000 scripts: `oracle --runs 10000`; one: `oracle --seed N`.
 find_program(DOZOR_ERLC erlc)
 add_executable(oracle main.c differences.c generate.c peer.c script.c shrink.c trace.c world.c world_term.c)
 target_link_libraries(oracle PRIVATE dz_sup)
@@ -11,5 +11,5 @@ if(DOZOR_ERLC)
   add_custom_target(oracle_peer ALL DEPENDS ${CMAKE_CURRENT_BINARY_DIR}/oracle_peer.beam)
   add_dependencies(oracle oracle_peer)
 endif()
-add_test(NAME oracle COMMAND oracle --seeds 500)
+add_test(NAME oracle COMMAND oracle --runs 500)
 set_tests_properties(oracle PROPERTIES TIMEOUT 120 LABELS oracle SKIP_RETURN_CODE 77)

@@ -1,6 +1,6 @@
 /* main.c - the differential test of our supervisor against OTP's.
  *
- *   oracle [--from S] --seeds N     compares the scripts of N seeds; a difference is shrunk and printed
+ *   oracle [--from S] --runs N     compares the scripts of N seeds; a difference is shrunk and printed
  *   oracle --seed S                 one seed: prints the script and both traces
  *   oracle --script FILE            the same for a script in a file
  *   oracle --differences            lists the intended differences, with their reasons
@@ -232,7 +232,7 @@ static int print_differences(void)
 
 static int usage(void)
 {
-    fprintf(stderr, "usage: oracle [--from S] --seeds N | --seed S | --script FILE | --differences"
+    fprintf(stderr, "usage: oracle [--from S] --runs N | --seed S | --script FILE | --differences"
                     " [--no-shrink] [--beams DIR]\n");
     return 2;
 }
@@ -249,7 +249,7 @@ static bool parse(struct options *opt, int argc, char **argv)
 {
     const char *value;
     for (int i = 1; i < argc; i++) {
-        if (takes(argc, argv, &i, "--seeds", &value)) {
+        if (takes(argc, argv, &i, "--runs", &value)) {
             opt->seeds = strtoull(value, NULL, 10);
         } else if (takes(argc, argv, &i, "--from", &value)) {
             opt->from = strtoull(value, NULL, 10);

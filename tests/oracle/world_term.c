@@ -41,7 +41,7 @@ static void build_worker(struct build *b, const struct decl *d, bool templated)
     build_args(b, templated ? NULL : d->path);
     build_kstring(b, "restart", restart_name(d->restart));
     build_kbool(b, "significant", d->significant);
-    build_kstring(b, "shutdown_timeout", d->brutal ? "brutal_kill" : "infinity");
+    build_kstring(b, "shutdown_timeout_ms", d->brutal ? "brutal_kill" : "infinity");
 }
 
 static void build_supervisor(struct build *b, const struct script *script, const struct decl *d);

@@ -1,8 +1,8 @@
 /* main.c - the command line of the simulator.
  * Owns:    nothing.
  *
- *   dozor-sim --seed S [--time MS] [--hosts N] [--no-faults] [--no-load] [--trace]   one run
- *   dozor-sim --seeds N [--first S] [--stop | --caught] [--jobs N]
+ *   dozor-sim --seed S [--time-ms MS] [--hosts N] [--no-faults] [--no-load] [--trace]   one run
+ *   dozor-sim --runs N [--first S] [--stop | --caught] [--jobs N]
  *       runs seeds S .. S + N - 1 in parallel; --stop stops at the first failure, and --caught requires a failure
  *   dozor-sim --seed S --replay                                                      two runs, whose hashes must match
  *   dozor-sim --regressions FILE                                                     the command lines in a file
@@ -31,9 +31,9 @@ struct settings {
 
 static int usage(void)
 {
-    fprintf(stderr, "usage: dozor-sim [--seed S | --seeds N [--first S] [--stop | --caught] [--jobs N] | "
+    fprintf(stderr, "usage: dozor-sim [--seed S | --runs N [--first S] [--stop | --caught] [--jobs N] | "
                     "--regressions FILE]\n"
-                    "                 [--time MS] [--hosts N] [--no-faults] [--no-load] [--scarce N] "
+                    "                 [--time-ms MS] [--hosts N] [--no-faults] [--no-load] [--scarce N] "
                     "[--trace] [--replay]\n");
     return 2;
 }
@@ -59,9 +59,9 @@ static bool read_words(struct settings *s, int argc, char **argv)
             return false;
         else if (strcmp(argv[i], "--seed") == 0 || strcmp(argv[i], "--first") == 0)
             s->run.seed = strtoull(argv[++i], NULL, 10);
-        else if (strcmp(argv[i], "--seeds") == 0)
+        else if (strcmp(argv[i], "--runs") == 0)
             s->seeds = strtoull(argv[++i], NULL, 10);
-        else if (strcmp(argv[i], "--time") == 0)
+        else if (strcmp(argv[i], "--time-ms") == 0)
             s->run.time_ms = strtoull(argv[++i], NULL, 10);
         else if (strcmp(argv[i], "--hosts") == 0)
             s->run.hosts = (unsigned)strtoul(argv[++i], NULL, 10);
@@ -88,7 +88,7 @@ static void defaults(struct settings *s)
 
 static void tell_how_to_replay(const struct sim_options *o)
 {
-    printf("  replay: dozor-sim --seed %" PRIu64 " --time %" PRIu64 " --hosts %u%s%s", o->seed, o->time_ms,
+    printf("  replay: dozor-sim --seed %" PRIu64 " --time-ms %" PRIu64 " --hosts %u%s%s", o->seed, o->time_ms,
            o->hosts, o->faults ? "" : " --no-faults", o->load ? "" : " --no-load");
     if (o->scarce)
         printf(" --scarce %u", o->scarce);

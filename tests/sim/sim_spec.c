@@ -33,7 +33,7 @@ static const char *behavior(struct sim *sim)
 
 static void shutdown_timeout(struct sim *sim, struct build *b)
 {
-    build_key(b, "shutdown_timeout");
+    build_key(b, "shutdown_timeout_ms");
     if (sim_rand_percent(&sim->rand, 20))
         build_cstring(b, "brutal_kill");
     else
@@ -77,7 +77,7 @@ static void worker(struct sim *sim, struct build *b, const char *id, bool signif
     build_kstring(b, "behavior", behavior(sim));
     build_kstring(b, "restart", significant ? "transient" : pick(sim, restarts, 4));
     shutdown_timeout(sim, b);
-    build_kint(b, "start_timeout", (int64_t)sim_rand_between(&sim->rand, 200, 6000));
+    build_kint(b, "start_timeout_ms", (int64_t)sim_rand_between(&sim->rand, 200, 6000));
     if (placed)
         selector(sim, b);
     if (significant)

@@ -207,10 +207,10 @@ it("an error that a handler forwards reaches the caller unchanged, and the call 
 end)
 
 it("an init that takes too long fails the call with child_start_failed, not with the caller's timeout", function()
-  local slow = { behavior = server { init = function() dozor.sleep(60000) end }, start_timeout = 20 }
+  local slow = { behavior = server { init = function() dozor.sleep(60000) end }, start_timeout_ms = 20 }
   local name = S.ensure { name = "slow_starts", child_template = slow }
   local err = raises("child_start_failed", dozor.call, dozor.address(name, "a"), 1, 60000)
-  contains(err.message, "start_timeout")
+  contains(err.message, "start_timeout_ms")
   S.stop(name)
 end)
 

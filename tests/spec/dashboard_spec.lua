@@ -36,7 +36,7 @@ describe("dashboard", function()
     }
     local behavior = { init = function() return {} end, handle_cast = function(text) waits[text]() end }
     for text in pairs(waits) do
-      local sup = S.start { name = "busy", children = { { id = "c", behavior = behavior, shutdown_timeout = 0 } } }
+      local sup = S.start { name = "busy", children = { { id = "c", behavior = behavior, shutdown_timeout_ms = 0 } } }
       dozor.cast(S.child(sup, "c").pid, text)
       local activity = wait_until(function()
         local found = select(3, ask(port, "GET /query/why?of=busy/c")).found

@@ -617,7 +617,7 @@ describe("ending", function()
       fill(pid)
       dozor.stop(pid, "enough", timeout)
       equal(expect_message(), 30)
-      local sup = dozor.supervisor.start { children = { { id = "w", behavior = writer(me), name = "w", shutdown_timeout = timeout } } }
+      local sup = dozor.supervisor.start { children = { { id = "w", behavior = writer(me), name = "w", shutdown_timeout_ms = timeout } } }
       fill "w"
       dozor.supervisor.stop(sup)
       equal(expect_message(), 30)

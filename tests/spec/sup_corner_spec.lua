@@ -228,7 +228,7 @@ describe("unusual timing", function()
   end)
   it("killing a supervisor that is waiting for a child to stop leaves no process", function()
     reset()
-    local sup = S.start { children = { kid("a", { shutdown_timeout = "infinity" }, { terminate = function() dozor.sleep(60) end }) } }
+    local sup = S.start { children = { kid("a", { shutdown_timeout_ms = "infinity" }, { terminate = function() dozor.sleep(60) end }) } }
     dozor.spawn(function() S.stop(sup) end, {})
     dozor.sleep(10)
     dozor.kill(sup)
@@ -384,7 +384,7 @@ describe("unusual children", function()
   end)
   it("brutal_kill of an inner supervisor ends its subtree, and terminate runs", function()
     reset()
-    local sup = S.start { children = { { id = "in", shutdown_timeout = "brutal_kill", supervisor = { children = { kid "x", kid "y" } } } } }
+    local sup = S.start { children = { { id = "in", shutdown_timeout_ms = "brutal_kill", supervisor = { children = { kid "x", kid "y" } } } } }
     S.stop(sup)
     wait_until(function() return alive() == 0 end)
     truthy(text() == "+x +y -x -y" or text() == "+x +y -y -x", text())
@@ -403,7 +403,7 @@ describe("unusual children", function()
     for _, how in ipairs { "terminate", "kill", "stop" } do
       reset()
       local trapped
-      local sup = S.start { children = { { id = "p", shutdown_timeout = 50, start = function() return dozor.spawn(function() dozor.trap_exit(true) live[dozor.self()] = "p" while true do trapped = dozor.receive("infinity") end end, {}) end } } }
+      local sup = S.start { children = { { id = "p", shutdown_timeout_ms = 50, start = function() return dozor.spawn(function() dozor.trap_exit(true) live[dozor.self()] = "p" while true do trapped = dozor.receive("infinity") end end, {}) end } } }
       wait_until(function() return next(live) end)
       if how == "terminate" then S.terminate_child(sup, "p") elseif how == "kill" then dozor.kill(sup) else S.stop(sup) end
       wait_until(function() return alive() == 0 end, 1000)
@@ -426,7 +426,7 @@ describe("unusual children", function()
       local sup = S.start { children = {} }
       local result
       dozor.spawn(function()
-        result = { pcall(S.start_child, sup, { id = "p", start_timeout = how == "timeout" and 60 or nil, start = function()
+        result = { pcall(S.start_child, sup, { id = "p", start_timeout_ms = how == "timeout" and 60 or nil, start = function()
           dozor.spawn(B("first", { init = function() dozor.trap_exit(true) end }))
           dozor.spawn(function() dozor.trap_exit(true) live[dozor.self()] = "plain" while true do dozor.receive() end end)
           S.start { children = { kid "inside" } }
@@ -456,7 +456,7 @@ describe("unusual children", function()
       reset()
       local sup, up, failed = S.start { children = {} }
       dozor.spawn(function()
-        failed = not pcall(S.start_child, sup, { id = "p", start_timeout = how == "timeout" and 50 or nil, start = function()
+        failed = not pcall(S.start_child, sup, { id = "p", start_timeout_ms = how == "timeout" and 50 or nil, start = function()
           S.start { children = { slow "deep", slow "deeper" } }
           dozor.spawn(B("flat", { terminate = function() dozor.sleep(20) end }))
           up = how ~= "stop"
@@ -573,7 +573,7 @@ describe("unusual children", function()
   end)
   it("a child in an endless loop is killed when its timeout expires", function()
     reset()
-    local sup = S.start { children = { kid("loop", { shutdown_timeout = 100 }, { handle_info = function() local x = 0 while true do x = x + 1 end end }) } }
+    local sup = S.start { children = { kid("loop", { shutdown_timeout_ms = 100 }, { handle_info = function() local x = 0 while true do x = x + 1 end end }) } }
     dozor.spawn(function() dozor.sleep(5) end, {})
     truthy(sup)
     S.stop(sup)
@@ -591,7 +591,7 @@ describe("unusual children", function()
   it("a handler that waits for more than half the shutdown timeout is not resumed", function()
     reset()
     local resumed = false
-    local sup = S.start { children = { kid("w", { shutdown_timeout = 1000 }, { handle_info = function() pcall(dozor.sleep, 60000) resumed = true end }) } }
+    local sup = S.start { children = { kid("w", { shutdown_timeout_ms = 1000 }, { handle_info = function() pcall(dozor.sleep, 60000) resumed = true end }) } }
     dozor.send(pid_of(sup, "w"), "go")
     dozor.sleep(10)
     local t = dozor.now()
@@ -652,7 +652,7 @@ describe("a supervisor that is stopped during stop_child", function()
   it("ends, also under simple_one_for_one", function()
     local supervisor = dozor.supervisor
     local slow = { init = function() return {} end, terminate = function() dozor.receive() end }
-    local sup = supervisor.start { strategy = "simple_one_for_one", child_template = { behavior = slow, shutdown_timeout = "infinity" } }
+    local sup = supervisor.start { strategy = "simple_one_for_one", child_template = { behavior = slow, shutdown_timeout_ms = "infinity" } }
     local pid, id = supervisor.start_child(sup)
     dozor.spawn(function() supervisor.stop_child(sup, id) end)
     wait_until(function() return supervisor.child(sup, id).status == "stopping" end)

@@ -47,8 +47,8 @@ local child_fields = {
   { "node_selector", { "local_first", "local", "round_robin", "least_loaded", "random",
     function(nodes) return nodes[1].id end, { node = "local@127.0.0.1:0" } },
     { "nearest", 5, true, {}, { node = 5 }, { selector = 5 }, { nod = "a@b:1" }, { node = "local@127.0.0.1:0", selector = "x" }, { node = "nonsense" } } },
-  { "shutdown_timeout", { 0, 1, 5000, "infinity", "brutal_kill", math.huge }, { -1, "soon", true, {}, NAN, "" } },
-  { "start_timeout", { 1000, "infinity", math.huge }, { -1, "soon", true, {}, NAN, "brutal_kill" } },
+  { "shutdown_timeout_ms", { 0, 1, 5000, "infinity", "brutal_kill", math.huge }, { -1, "soon", true, {}, NAN, "" } },
+  { "start_timeout_ms", { 1000, "infinity", math.huge }, { -1, "soon", true, {}, NAN, "brutal_kill" } },
   { "mailbox_limit", { 5, { messages = 5 }, { bytes = 1000 }, { messages = 3, bytes = 1000 } },
     { -1, 0, "x", true, { message = 3 }, { messages = "x" }, {} } },
   { "significant", { false }, { "yes", 1, {} } },
@@ -98,7 +98,7 @@ describe("a child's field", function()
   end)
   it("an unknown key is reported with the nearest valid one", function()
     refused({ children = { child { id = "culprit", restrat = "permanent" } } }, "invalid_spec", "restrat", "restart", "culprit")
-    refused({ children = { child { id = "culprit", shutdownTimeout = 5 } } }, "invalid_spec", "shutdownTimeout", "shutdown_timeout", "culprit")
+    refused({ children = { child { id = "culprit", shutdownTimeout = 5 } } }, "invalid_spec", "shutdownTimeout", "shutdown_timeout_ms", "culprit")
     refused({ children = { { id = "culprit", behaviour = B } } }, "invalid_spec", "behaviour", "behavior")
   end)
   it("is a table", function()
@@ -176,7 +176,7 @@ describe("a supervisor's field", function()
   it("errors list the valid values", function()
     refused({ strategy = "x", children = {} }, "invalid_spec", "one_for_one", "one_for_all", "rest_for_one", "simple_one_for_one")
     refused({ children = { child { restart = "x" } } }, "invalid_spec", "permanent", "transient", "temporary")
-    refused({ children = { child { shutdown_timeout = "x" } } }, "invalid_spec", "infinity", "brutal_kill")
+    refused({ children = { child { shutdown_timeout_ms = "x" } } }, "invalid_spec", "infinity", "brutal_kill")
     refused({ auto_shutdown = "x", children = {} }, "invalid_spec", "never", "any_significant", "all_significant")
   end)
   it("a duplicate id is refused", function()
@@ -311,8 +311,8 @@ describe("every field with a value of every other type", function()
   end
 
   --- For each field, the kinds of value that are accepted, or that are rejected with another error code.
-  local of_child = { args = "list", name = "string", global = "string", restart = "", node_selector = "fn", shutdown_timeout = "number",
-    start_timeout = "number", mailbox_limit = "", significant = "boolean", own_worker = "", backoff = "" }
+  local of_child = { args = "list", name = "string", global = "string", restart = "", node_selector = "fn", shutdown_timeout_ms = "number",
+    start_timeout_ms = "number", mailbox_limit = "", significant = "boolean", own_worker = "", backoff = "" }
   local inside_child = { ["backoff.initial_ms"] = "number", ["backoff.max_ms"] = "number", ["backoff.factor"] = "number",
     ["backoff.jitter"] = "", ["backoff.reset_after_ms"] = "number", ["mailbox_limit.messages"] = "", ["mailbox_limit.bytes"] = "",
     ["node_selector.node"] = "", ["node_selector.selector"] = "string" }

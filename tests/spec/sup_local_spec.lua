@@ -242,7 +242,7 @@ end)
 describe("the fields of supervisor.ensure", function()
   it("are checked", function()
     for field, spec in pairs {
-      idle_timeout = rooms { idle_timeout = 0 },
+      idle_timeout_ms = rooms { idle_timeout_ms = 0 },
       max_children = { name = "x", max_children = 5 },
       keep_ids_ms = rooms { keep_ids_ms = 999 },
       rebalance = rooms { rebalance = true, node_selector = "random" },
@@ -253,14 +253,14 @@ describe("the fields of supervisor.ensure", function()
       equal(raises("invalid_spec", new_part, spec).field, field)
     end
     for _, mode in ipairs { "units", "tree" } do
-      local part = new_part(rooms { idle_timeout = "infinity", max_children = 1, rebalance = true }, mode)
+      local part = new_part(rooms { idle_timeout_ms = "infinity", max_children = 1, rebalance = true }, mode)
       start(part, "rooms")
       supervisor.stop(part)
     end
   end)
 
   it("are refused by supervisor.start", function()
-    for field, value in pairs { idle_timeout = 5, max_children = 5, rebalance = true, keep_ids_ms = 1000 } do
+    for field, value in pairs { idle_timeout_ms = 5, max_children = 5, rebalance = true, keep_ids_ms = 1000 } do
       contains(raises("invalid_spec", supervisor.start, { [field] = value }).message, "supervisor.ensure")
     end
     local spec = { strategy = "one_for_all", restart_intensity = { per_child = true } }

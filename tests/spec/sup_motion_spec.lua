@@ -90,7 +90,7 @@ describe("a slow init", function()
     reset(3)
     local before = processes()
     local answer = at_once(S.start, { name = "motion", children = {
-      kid "a", kid("slow", { init = function() dozor.sleep(60000) end }, { start_timeout = "infinity" }), kid "c" } })
+      kid "a", kid("slow", { init = function() dozor.sleep(60000) end }, { start_timeout_ms = "infinity" }), kid "c" } })
     local sup = wait_until(function() return live() == 2 and dozor.global.whereis "motion" end)
     S.stop(sup)
     equal(live(), 0)
@@ -112,7 +112,7 @@ describe("a slow init", function()
   end)
 
   it("inside a named supervisor has ended when terminate_child returns, whichever workers relay the start", function()
-    local slow = kid("slow", { init = function() dozor.sleep(60000) end }, { start_timeout = "infinity" })
+    local slow = kid("slow", { init = function() dozor.sleep(60000) end }, { start_timeout_ms = "infinity" })
     dozor.behaviors.register("motion_passed_on", { children = { slow } })
     local sup = S.start { children = {} }
     for _ = 1, 200 do
@@ -127,7 +127,7 @@ describe("a slow init", function()
   end)
 
   it("inside a supervisor that is given inline, by name, or by a function of that name", function()
-    local spec = { children = { kid "i1", kid("slow", { init = function() dozor.sleep(60000) end }, { start_timeout = "infinity" }), kid "i3" } }
+    local spec = { children = { kid "i1", kid("slow", { init = function() dozor.sleep(60000) end }, { start_timeout_ms = "infinity" }), kid "i3" } }
     dozor.behaviors.register("motion_slow_inner", spec)
     dozor.behaviors.register("motion_slow_maker", function() return spec end)
     for _, inner in ipairs { spec, "motion_slow_inner", "motion_slow_maker" } do
@@ -188,7 +188,7 @@ describe("a slow init", function()
       reset(3)
       local before = processes()
       local sup = S.start { strategy = strategy, children = {
-        kid "a", kid("b", { init = function(nth) if nth == 2 then dozor.sleep(60000) end end }, { start_timeout = "infinity" }), kid "c" } }
+        kid "a", kid("b", { init = function(nth) if nth == 2 then dozor.sleep(60000) end end }, { start_timeout_ms = "infinity" }), kid "c" } }
       dozor.cast(pid_of(sup, "b"), "crash")
       wait_until(function() return starts "b" == 2 end)
       S.stop(sup)
@@ -197,11 +197,11 @@ describe("a slow init", function()
     end)
   end
 
-  it("start_timeout ends the late process before the error is raised", function()
+  it("start_timeout_ms ends the late process before the error is raised", function()
     reset(2)
     local before = processes()
     local sup = S.start { children = { kid "a" } }
-    raises("timeout", S.start_child, sup, kid("late", { init = function() dozor.sleep(60000) end }, { start_timeout = 20 }))
+    raises("timeout", S.start_child, sup, kid("late", { init = function() dozor.sleep(60000) end }, { start_timeout_ms = 20 }))
     equal(live "late", 0)
     equal(S.child(sup, "late"), nil)
     S.stop(sup)
@@ -216,7 +216,7 @@ describe("a slow init", function()
     local answer = at_once(S.start_child, sup, kid("slow", { init = function()
       dozor.sleep(1000)
       wait_until(function() return asked end, 60000)
-    end }, { start_timeout = "infinity" }))
+    end }, { start_timeout_ms = "infinity" }))
     wait_until(function() return live "slow" == 1 end)
     local idle = S.start { children = { kid "b", kid "c" } }
     local function ask(of, id, status)
@@ -398,7 +398,7 @@ describe("a supervisor that is killed leaves nothing behind", function()
   end)
 
   it("while a nested supervisor starts, given inline or by name", function()
-    local spec = { children = { kid "i1", kid("slow", { init = function() dozor.sleep(60000) end }, { start_timeout = "infinity" }) } }
+    local spec = { children = { kid "i1", kid("slow", { init = function() dozor.sleep(60000) end }, { start_timeout_ms = "infinity" }) } }
     dozor.behaviors.register("motion_inner", spec)
     for _, inner in ipairs { spec, "motion_inner" } do
       reset(3)
@@ -428,11 +428,11 @@ describe("a supervisor that is killed leaves nothing behind", function()
     end
   end)
 
-  it("a terminate that does not return is limited to its shutdown_timeout", function()
+  it("a terminate that does not return is limited to its shutdown_timeout_ms", function()
     reset(2)
     local before = processes()
-    local sup = S.start { children = { kid("stuck", { terminate = function() dozor.sleep(60000) end }, { shutdown_timeout = 50 }),
-      kid("patient", { terminate = function() dozor.sleep(100) end }, { shutdown_timeout = "infinity" }) } }
+    local sup = S.start { children = { kid("stuck", { terminate = function() dozor.sleep(60000) end }, { shutdown_timeout_ms = 50 }),
+      kid("patient", { terminate = function() dozor.sleep(100) end }, { shutdown_timeout_ms = "infinity" }) } }
     local t = dozor.now()
     dozor.kill(sup)
     all_gone(before)

@@ -145,7 +145,7 @@ describe("an initial child that fails", function()
 
   it("because of a timeout", function()
     reset()
-    local err = raises("timeout", S.start, { children = { kid "a", kid("slow", { init = function() dozor.sleep(10000) end }, { start_timeout = 40 }) } })
+    local err = raises("timeout", S.start, { children = { kid "a", kid("slow", { init = function() dozor.sleep(10000) end }, { start_timeout_ms = 40 }) } })
     equal(err.child_id, "slow")
     truthy(err.supervisor_id)
     equal(text(), "+a +slow -a")
@@ -269,7 +269,7 @@ describe("exact shapes", function()
   it("children, child, count_children and stats return the expected fields", function()
     reset()
     local sup = S.start { name = "shapes", children = {
-      kid("w", nil, { args = { 1, "x" }, restart = "transient", shutdown_timeout = 77 }),
+      kid("w", nil, { args = { 1, "x" }, restart = "transient", shutdown_timeout_ms = 77 }),
       { id = "s", supervisor = { children = { kid "inner" } } } } }
     local list = S.children(sup)
     equal(#list, 2)
@@ -287,7 +287,7 @@ describe("exact shapes", function()
     equal(list[1].id, "w")
     equal(list[1].spec.restart, "transient")
     equal(list[1].spec.args, { 1, "x" })
-    equal(list[1].spec.shutdown_timeout, 77)
+    equal(list[1].spec.shutdown_timeout_ms, 77)
     equal(list[2].id, "s")
     equal(S.child(sup, "w"), list[1])
     equal(S.count_children(sup), { specs = 2, active = 2, supervisors = 1, workers = 1 })
@@ -411,7 +411,7 @@ describe("exact shapes", function()
     local err = raises("child_start_failed", S.start_child, sup, kid("bad", { init = function() error("no tea") end }))
     equal({ err.child_id, err.supervisor_id }, { "bad", "fs" })
     truthy(tostring(err):find("no tea", 1, true), "the text tells the cause")
-    err = raises("timeout", S.start_child, sup, kid("slow", { init = function() dozor.sleep(5000) end }, { start_timeout = 20 }))
+    err = raises("timeout", S.start_child, sup, kid("slow", { init = function() dozor.sleep(5000) end }, { start_timeout_ms = 20 }))
     equal({ err.child_id, err.supervisor_id }, { "slow", "fs" })
     err = raises("duplicate_child", S.start_child, sup, kid "a")
     equal(err.child_id, "a")
@@ -426,9 +426,9 @@ describe("exact shapes", function()
   end)
 end)
 
-describe("shutdown_timeout", function()
+describe("shutdown_timeout_ms", function()
   local function stubborn(timeout, body)
-    return S.start { children = { { id = "x", behavior = recorder("x", { trap = true, terminate = body }), shutdown_timeout = timeout } } }
+    return S.start { children = { { id = "x", behavior = recorder("x", { trap = true, terminate = body }), shutdown_timeout_ms = timeout } } }
   end
   it("kills the child when a numeric timeout expires", function()
     reset()
@@ -474,7 +474,7 @@ describe("shutdown_timeout", function()
       got = dozor.receive("infinity")
       note("left by itself")
     end
-    sup = S.start { children = { { id = "p", start = function() return dozor.spawn(plain, {}) end, shutdown_timeout = 1000 } } }
+    sup = S.start { children = { { id = "p", start = function() return dozor.spawn(plain, {}) end, shutdown_timeout_ms = 1000 } } }
     wait_until(function() return next(live) end)
     equal(dozor.info(S.child(sup, "p").pid).supervisor, sup)
     local t = dozor.now()
@@ -489,7 +489,7 @@ describe("shutdown_timeout", function()
       live[dozor.self()] = "stays"
       dozor.trap_exit(true)
       while true do dozor.receive("infinity") end
-    end, {}) end, shutdown_timeout = 50 } } }
+    end, {}) end, shutdown_timeout_ms = 50 } } }
     wait_until(function() return next(live) end)
     t = dozor.now()
     S.stop(sup)
@@ -513,7 +513,7 @@ describe("a start function that returns a supervisor", function()
   it("creates a child whose shutdown waits for all of its own children", function()
     reset()
     local sup = S.start { name = "outer_of_function", children = { { id = "inner", start = function()
-      return S.start { children = { kid("slow", { terminate = function() dozor.sleep(5200) end }, { shutdown_timeout = "infinity" }) } }
+      return S.start { children = { kid("slow", { terminate = function() dozor.sleep(5200) end }, { shutdown_timeout_ms = "infinity" }) } }
     end } } }
     equal(S.count_children(sup), { specs = 1, active = 1, supervisors = 1, workers = 0 })
     equal(dozor.info(S.child(sup, "inner").pid).supervisor, sup)
@@ -603,7 +603,7 @@ describe("concurrency", function()
     reset()
     local me = dozor.self()
     dozor.spawn(function()
-      local ok, err = pcall(S.start, { name = "early", children = { kid "a", kid("slow", { init = function() dozor.sleep(60000) end }, { start_timeout = "infinity" }) } })
+      local ok, err = pcall(S.start, { name = "early", children = { kid "a", kid("slow", { init = function() dozor.sleep(60000) end }, { start_timeout_ms = "infinity" }) } })
       dozor.send(me, { ok, err })
     end, {})
     local sup = wait_until(function() return text() == "+a +slow" and dozor.global.whereis("early") end)
@@ -787,7 +787,7 @@ describe("concurrency", function()
     end })
     for _, case in ipairs { { false, "cannot_wait" }, { true, true } } do
       asked = nil
-      pcall(S.start_child, sup, { id = "asks", start_timeout = 2000, behavior = { init = function() dozor.call(helper, case[1], 50) end } })
+      pcall(S.start_child, sup, { id = "asks", start_timeout_ms = 2000, behavior = { init = function() dozor.call(helper, case[1], 50) end } })
       wait_until(function() return asked ~= nil end)
       equal(asked, case[2])
     end

@@ -550,11 +550,11 @@ describe("nested", function()
   end)
   it("a supervisor given as a behaviour's name gets a supervisor's start timeout by default", function()
     reset()
-    dozor.behaviors.register("slow_tree", { children = { kid("s", { start_timeout = 8000 }, { init = function() dozor.sleep(5400) end }) } })
+    dozor.behaviors.register("slow_tree", { children = { kid("s", { start_timeout_ms = 8000 }, { init = function() dozor.sleep(5400) end }) } })
     local me = dozor.self()
     dozor.spawn(function() dozor.send(me, { pcall(S.start, { children = { { id = "in", behavior = "slow_tree" } } }) }) end, {})
     local t = dozor.now()
-    raises("timeout", S.start, { children = { { id = "in", behavior = "slow_tree", start_timeout = 50 } } })
+    raises("timeout", S.start, { children = { { id = "in", behavior = "slow_tree", start_timeout_ms = 50 } } })
     truthy(dozor.now() - t < 3000)
     local answer = expect_message(function(m) return m[1] ~= nil end, 9000)
     truthy(answer[1], show(answer[2]))
@@ -607,10 +607,10 @@ describe("nested", function()
     S.stop(sup)
     equal(alive(), 0)
   end)
-  it("an inner supervisor's shutdown_timeout kills its subtree, and terminate runs", function()
+  it("an inner supervisor's shutdown_timeout_ms kills its subtree, and terminate runs", function()
     reset()
-    local sup = S.start { children = { { id = "in", shutdown_timeout = 50, supervisor = { children = {
-      kid("quick"), kid("slow", { shutdown_timeout = "infinity" }, { terminate = function() dozor.sleep(4000) end }) } } } } }
+    local sup = S.start { children = { { id = "in", shutdown_timeout_ms = 50, supervisor = { children = {
+      kid("quick"), kid("slow", { shutdown_timeout_ms = "infinity" }, { terminate = function() dozor.sleep(4000) end }) } } } } }
     local quick
     for pid, id in pairs(live) do if id == "quick" then quick = pid end end
     local ref = dozor.monitor(quick)
@@ -751,7 +751,7 @@ describe("simple_one_for_one", function()
   end)
   it("stops all children concurrently with one shared timeout", function()
     reset()
-    local sup = S.start { strategy = "simple_one_for_one", child_template = { shutdown_timeout = 60000, behavior = recorder("p", { terminate = function() dozor.sleep(60) end }) } }
+    local sup = S.start { strategy = "simple_one_for_one", child_template = { shutdown_timeout_ms = 60000, behavior = recorder("p", { terminate = function() dozor.sleep(60) end }) } }
     for _ = 1, 50 do S.start_child(sup, {}) end
     local t = dozor.now()
     S.stop(sup)
@@ -760,7 +760,7 @@ describe("simple_one_for_one", function()
     equal(alive(), 0)
     equal(select(2, text():gsub("%-p", "")), 50)
     reset()
-    sup = S.start { strategy = "simple_one_for_one", child_template = { shutdown_timeout = 60, behavior = recorder("p", { terminate = function() dozor.sleep(60000) end }) } }
+    sup = S.start { strategy = "simple_one_for_one", child_template = { shutdown_timeout_ms = 60, behavior = recorder("p", { terminate = function() dozor.sleep(60000) end }) } }
     for _ = 1, 50 do S.start_child(sup, {}) end
     t = dozor.now()
     S.stop(sup)

@@ -168,7 +168,7 @@ describe("a supervisor", function()
 
   it("dozor.stop waits for it however long its children take", function()
     local slow = server { terminate = function() dozor.sleep(5200) end }
-    local sup = supervisor.start { children = { { id = "a", behavior = slow, shutdown_timeout = "infinity" } } }
+    local sup = supervisor.start { children = { { id = "a", behavior = slow, shutdown_timeout_ms = "infinity" } } }
     local ref = dozor.monitor(sup)
     dozor.stop(sup)
     equal(expect_message(function(m) return m.ref == ref end).reason, "normal")
@@ -214,7 +214,7 @@ describe("a supervisor", function()
     equal({ taken.owner, taken.child_id }, { pid, "x" })
     dozor.stop(pid)
     raises("timeout", supervisor.start, {
-      children = { { id = "x", behavior = { init = function() dozor.sleep("infinity") end }, start_timeout = 20 } },
+      children = { { id = "x", behavior = { init = function() dozor.sleep("infinity") end }, start_timeout_ms = 20 } },
     })
     raises("no_available_node", supervisor.start, {
       children = { { id = "x", behavior = "worker", node_selector = { node = "nobody@127.0.0.1:1" } } },
@@ -530,9 +530,9 @@ describe("dynamic children", function()
     wait_until(forgotten)
   end)
 
-  it("a child is killed when its shutdown_timeout expires", function()
+  it("a child is killed when its shutdown_timeout_ms expires", function()
     local stubborn = server { terminate = function() dozor.sleep("infinity") end }
-    local sup = supervisor.start { children = { { id = "a", behavior = stubborn, shutdown_timeout = 20 } } }
+    local sup = supervisor.start { children = { { id = "a", behavior = stubborn, shutdown_timeout_ms = 20 } } }
     local ref = dozor.monitor(pids(sup).a)
     supervisor.stop(sup)
     equal(expect_message(function(m) return m.ref == ref end).reason, "killed")
@@ -541,7 +541,7 @@ describe("dynamic children", function()
   it("brutal_kill does not wait", function()
     local terminated = false
     local behavior = server { terminate = function() terminated = true end }
-    local sup = supervisor.start { children = { { id = "a", behavior = behavior, shutdown_timeout = "brutal_kill" } } }
+    local sup = supervisor.start { children = { { id = "a", behavior = behavior, shutdown_timeout_ms = "brutal_kill" } } }
     supervisor.stop(sup)
     equal(terminated, false)
   end)

@@ -23,7 +23,7 @@ add_test(NAME spec/postgres COMMAND ${PROJECT_SOURCE_DIR}/tests/support/with_pos
 set_tests_properties(spec/postgres PROPERTIES TIMEOUT 120 LABELS spec SKIP_RETURN_CODE 77)
 add_test(NAME spec/stubs COMMAND dozor-bin test ${CMAKE_CURRENT_LIST_DIR}/stubs)
 add_test(NAME spec/stubs_real_time COMMAND dozor-bin test --real-time ${CMAKE_CURRENT_LIST_DIR}/stubs/tests/stubs_test.lua)
-add_test(NAME spec/stubs_sim COMMAND dozor-bin sim --seeds 3 ${CMAKE_CURRENT_LIST_DIR}/stubs/sim.lua)
+add_test(NAME spec/stubs_sim COMMAND dozor-bin sim --runs 3 ${CMAKE_CURRENT_LIST_DIR}/stubs/sim.lua)
 add_test(NAME spec/shared_in_tests COMMAND dozor-bin test ${CMAKE_CURRENT_LIST_DIR}/shared)
 set_tests_properties(spec/shared_in_tests spec/stubs spec/stubs_real_time spec/stubs_sim PROPERTIES TIMEOUT 120 LABELS spec)
 
@@ -72,7 +72,7 @@ add_test(NAME example/meters COMMAND dozor-bin up ${PROJECT_SOURCE_DIR}/examples
 set_tests_properties(example/meters PROPERTIES TIMEOUT 90 LABELS example ENVIRONMENT "METERS=300;PAUSE_MS=0")
 
 add_test(NAME example/meters_tests COMMAND dozor-bin test ${PROJECT_SOURCE_DIR}/examples/meters)
-add_test(NAME example/meters_sim COMMAND dozor-bin sim --seeds 5 ${PROJECT_SOURCE_DIR}/examples/meters/sim.lua)
+add_test(NAME example/meters_sim COMMAND dozor-bin sim --runs 5 ${PROJECT_SOURCE_DIR}/examples/meters/sim.lua)
 set_tests_properties(example/meters_tests example/meters_sim PROPERTIES TIMEOUT 90 LABELS example)
 
 add_test(NAME example/utilities COMMAND ${CMAKE_COMMAND} -DPROGRAM=$<TARGET_FILE:dozor-bin>
@@ -82,14 +82,14 @@ add_test(NAME example/utilities_tests COMMAND dozor-bin test ${PROJECT_SOURCE_DI
 set_tests_properties(example/utilities example/utilities_tests PROPERTIES TIMEOUT 90 LABELS example)
 
 add_test(NAME example/webhooks_tests COMMAND dozor-bin test ${PROJECT_SOURCE_DIR}/examples/webhooks)
-add_test(NAME example/webhooks_sim COMMAND dozor-bin sim --nodes 3 --seeds 4 ${PROJECT_SOURCE_DIR}/examples/webhooks/sim.lua)
+add_test(NAME example/webhooks_sim COMMAND dozor-bin sim --nodes 3 --runs 4 ${PROJECT_SOURCE_DIR}/examples/webhooks/sim.lua)
 add_test(NAME example/webhooks COMMAND ${PROJECT_SOURCE_DIR}/tests/support/with_postgres.sh
   $<TARGET_FILE:dozor-bin> run ${CMAKE_CURRENT_LIST_DIR}/run.lua ${CMAKE_CURRENT_LIST_DIR}/webhooks_spec.lua)
 set_tests_properties(example/webhooks example/webhooks_tests example/webhooks_sim PROPERTIES TIMEOUT 120 LABELS example)
 set_tests_properties(example/webhooks PROPERTIES SKIP_RETURN_CODE 77 ENVIRONMENT no_proxy=*)
 
 add_test(NAME example/tickets_tests COMMAND dozor-bin test ${PROJECT_SOURCE_DIR}/examples/tickets)
-add_test(NAME example/tickets_sim COMMAND dozor-bin sim --nodes 3 --seeds 1 --calm 700000 ${PROJECT_SOURCE_DIR}/examples/tickets/sim.lua)
+add_test(NAME example/tickets_sim COMMAND dozor-bin sim --nodes 3 --runs 1 --calm-ms 700000 ${PROJECT_SOURCE_DIR}/examples/tickets/sim.lua)
 add_test(NAME example/tickets COMMAND ${PROJECT_SOURCE_DIR}/tests/support/with_postgres.sh
   $<TARGET_FILE:dozor-bin> run ${CMAKE_CURRENT_LIST_DIR}/run.lua ${CMAKE_CURRENT_LIST_DIR}/tickets_spec.lua)
 add_test(NAME example/tickets_secret COMMAND dozor-bin run --store memory ${PROJECT_SOURCE_DIR}/examples/tickets/main.lua 0)

@@ -30,7 +30,7 @@ local sup = dozor.supervisor.start {
     { id = "users", behavior = service("Users"), name = "users" },
     { id = "products", behavior = service("Products"), name = "products", args = { { tea = 4, cup = 9 } } },
     { id = "orders", behavior = service("Orders"), name = "orders" },
-    { id = "payments", behavior = service("Payments"), name = "payments", shutdown_timeout = 10000 },
+    { id = "payments", behavior = service("Payments"), name = "payments", shutdown_timeout_ms = 10000 },
   },
 }
 

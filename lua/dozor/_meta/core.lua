@@ -40,14 +40,14 @@ local core = {}
 ---@param max_bytes? integer the mailbox limit in bytes
 ---@param place? string|integer the id of another node, or the number of a worker on this node
 ---@return dozor.Pid? pid
----@return dozor.Ref? monitor with the flag MONITOR
+---@return dozor.Monitor? monitor with the flag MONITOR
 function core.spawn(what, args, name, global, flags, timeout_ms, max_messages, max_bytes, place) end
 
 ---Ends the wait of `spawn`. After a timeout, the start is cancelled and the result is nil and the pid of the
 ---late process, if that is known. Any other failure of the start is raised.
 ---@param flags integer the flags that were passed to `spawn`
 ---@return dozor.Pid? pid
----@return dozor.Ref|dozor.Pid|nil monitor_or_late_pid
+---@return dozor.Monitor|dozor.Pid|nil monitor_or_late_pid
 function core.spawn_result(flags) end
 
 ---Ends this process. Never returns.
@@ -408,11 +408,11 @@ function core.unlink(pid) end
 ---Monitors a process. If it does not exist, the `down` message is sent immediately.
 ---@param dest dozor.Dest
 ---@param reason? string the process is known to be gone: send `down` with this reason
----@return dozor.Ref
+---@return dozor.Monitor
 function core.monitor(dest, reason) end
 
 ---`dozor.demonitor`.
----@param ref dozor.Ref
+---@param ref dozor.Monitor
 ---@return boolean was_active
 function core.demonitor(ref) end
 
@@ -461,15 +461,17 @@ function core.now() end
 ---@return integer
 function core.wall_ms() end
 
+---@alias dozor.core.Timer string
+
 ---`dozor.send_after`. A name is resolved when the timer fires.
 ---@param ms dozor.Time
 ---@param dest dozor.Dest|dozor.Address
 ---@param msg any
----@return dozor.Ref timer
+---@return dozor.core.Timer timer
 function core.send_after(ms, dest, msg) end
 
 ---Cancels a timer that was started on this worker.
----@param timer dozor.Ref
+---@param timer dozor.core.Timer
 ---@return boolean was_pending
 function core.cancel_timer(timer) end
 
@@ -477,7 +479,7 @@ function core.cancel_timer(timer) end
 ---@param pid dozor.Pid
 ---@param code integer an `enum owner_code` of core/proc/message.h
 ---@param delay_ms? dozor.Time
----@return dozor.Ref? timer if there is a delay
+---@return dozor.core.Timer? timer if there is a delay
 function core.notify_owner(pid, code, delay_ms) end
 
 -- ----------------------------------------------------------------------------- behaviours: lib_behavior.c --

@@ -35,7 +35,7 @@ local dozor = {}
 ---  are copied like a message. To share a table or a socket with a function, use a closure
 ---@param opts? dozor.SpawnOptions
 ---@return dozor.Pid pid
----@return dozor.Ref? ref the monitor's reference, if `opts.monitor` is set
+---@return dozor.Monitor? ref the monitor's reference, if `opts.monitor` is set
 function dozor.spawn(what, args, opts) end
 
 ---Returns the pid of the calling process.
@@ -332,11 +332,11 @@ function dozor.trap_exit(on) end
 ---`{ type = "down", ref = ref, pid = pid, reason = reason }`. The reason is `noproc` if the process had
 ---already ended, and `noconnection` if its node is lost.
 ---@param dest dozor.Dest
----@return dozor.Ref
+---@return dozor.Monitor
 function dozor.monitor(dest) end
 
 ---Removes a monitor.
----@param ref dozor.Ref
+---@param ref dozor.Monitor
 function dozor.demonitor(ref) end
 
 ---Suspends the calling process. Waits.
@@ -500,11 +500,11 @@ function supervisor.ensure(spec, args) end
 function supervisor.stop(sup, reason) end
 
 ---Adds a child after the existing ones, and starts it. Waits, with no timeout other than the child's
----`start_timeout`.
+---`start_timeout_ms`.
 ---
 ---Raises `cannot_wait` if the call would deadlock. A deadlock occurs when the supervisor is waiting for the
 ---calling process, either directly or through a chain of calls. If that chain of calls crosses several
----workers, the deadlock is not detected. The call then blocks until `start_timeout` expires.
+---workers, the deadlock is not detected. The call then blocks until `start_timeout_ms` expires.
 ---@param sup dozor.Dest
 ---@param child? dozor.ChildSpec|any[] the child's spec, or a list of arguments under `simple_one_for_one`
 ---@return dozor.Pid pid
@@ -1081,7 +1081,7 @@ function dozor.listener.start(options, defaults) end
 
 ---Stops accepting connections, and waits until the requests in progress have been answered and all
 ---connections have ended. If the caller is killed while waiting, the remaining connections are closed. This
----happens, for example, when the caller's `shutdown_timeout` expires.
+---happens, for example, when the caller's `shutdown_timeout_ms` expires.
 ---@param listener dozor.Pid
 function dozor.listener.stop(listener) end
 

@@ -6,8 +6,8 @@
 ---in messages, and prints as `<name@host:port/...>`.
 ---@alias dozor.Pid string
 
----Identifies a monitor. Like a pid, a reference is opaque.
----@alias dozor.Ref string
+---Identifies a monitor. Like a pid, it is opaque.
+---@alias dozor.Monitor string
 
 ---The destination of a message: a pid, a registered name, or a name on a specific node. A name is looked up
 ---on this node first, and then among the cluster-wide names.
@@ -248,10 +248,10 @@
 ---@field node_selector? dozor.Selector overrides the supervisor's selector
 ---How long the child may take to stop before it is killed. The default is 5000, or "infinity" for a
 ---supervisor.
----@field shutdown_timeout? dozor.Time|"brutal_kill"
+---@field shutdown_timeout_ms? dozor.Time|"brutal_kill"
 ---How long the child may take to start. The default is 5000, or 10000 on another node, or "infinity" for a
 ---supervisor or a `start` function.
----@field start_timeout? dozor.Time
+---@field start_timeout_ms? dozor.Time
 ---The mailbox limit. The default is 1,000,000 messages and 256 MiB.
 ---@field mailbox_limit? integer|{ messages?: integer, bytes?: integer }
 ---@field significant? boolean if true, the child's exit can trigger the supervisor's `auto_shutdown`
@@ -291,10 +291,10 @@
 ---@field on_supervisor_loss? "stop"
 ---A child goes to sleep after this long without a message. Valid only for `supervisor.ensure` with a
 ---`child_template`. The default is "infinity".
----@field idle_timeout? dozor.Time
+---@field idle_timeout_ms? dozor.Time
 ---The maximum number of children that one node may run. At the limit, the child that has been idle longest
----goes to sleep to make room, if it is durable or `idle_timeout` is set. Valid only for `supervisor.ensure`
----with a `child_template`. The default is 100000.
+---goes to sleep to make room, if it is durable or `idle_timeout_ms` is set. Valid only for
+---`supervisor.ensure` with a `child_template`. The default is 100000.
 ---@field max_children? integer
 ---How long the children remember a request id, from 1000 ms to the default of 86400000 (24 hours). A call
 ---that is repeated later may be handled again. Valid only for `supervisor.ensure`.

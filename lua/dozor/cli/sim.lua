@@ -9,7 +9,7 @@ local M = {}
 ---@class dozor.cli.SimPlan
 ---@field words string[] the command line after "sim"
 ---@field first string the first seed in decimal; it has up to 64 bits
----@field seeds integer
+---@field runs integer
 ---@field jobs integer how many seeds run in parallel
 ---@field run_ms integer the simulated time of one run
 ---@field single boolean true if --seed was given
@@ -22,8 +22,16 @@ local PROGRESS_NS = 2e9 -- the minimum interval between progress lines
 local NO_HASH = ("0"):rep(16)
 
 --- Options that a replay does not repeat, and whether each takes a value.
-local NOT_REPLAYED =
-  { trace = false, replay = false, stop = false, seed = true, seeds = true, first = true, jobs = true }
+local NOT_REPLAYED = {
+  trace = false,
+  replay = false,
+  stop = false,
+  seed = true,
+  runs = true,
+  seeds = true, -- the old name of --runs
+  first = true,
+  jobs = true,
+}
 
 --- The runs write to the same stdout, so each line is flushed at once.
 local function print_line(text, ...)
@@ -110,12 +118,12 @@ local function run_many(plan)
   local began, started, failures = uv.hrtime(), 0, 0
   local finished, reported_at = 0, began
   local function report_progress()
-    if uv.hrtime() - reported_at < PROGRESS_NS or finished == plan.seeds then return end
+    if uv.hrtime() - reported_at < PROGRESS_NS or finished == plan.runs then return end
     reported_at = uv.hrtime()
-    print_line("seeds run: %d of %d; failed so far: %d", finished, plan.seeds, failures)
+    print_line("seeds run: %d of %d; failed so far: %d", finished, plan.runs, failures)
   end
   local function start_next()
-    if started == plan.seeds or plan.stop and failures > 0 then return end
+    if started == plan.runs or plan.stop and failures > 0 then return end
     started = started + 1
     start(plan, nth_seed(plan, started), function(passed)
       if not passed then failures = failures + 1 end

@@ -21,7 +21,7 @@ local NO_OPTIONS = {}
 ---@param timeout_ms number|"infinity"
 ---@param is_hidden? boolean
 ---@return dozor.Pid? pid nil after the timeout
----@return dozor.Ref|dozor.Pid|nil ref the monitor; after a timeout, the pid of the cancelled process, if
+---@return dozor.Monitor|dozor.Pid|nil ref the monitor; after a timeout, the pid of the cancelled process, if
 ---   known
 function M.start(what, args, opts, timeout_ms, is_hidden)
   local flags = is_hidden and HIDDEN or 0

@@ -27,7 +27,7 @@ local CLOCK = dozor.address("clocks", "a")
 
 local function ensure(handler, spec)
   on_alarm = handler or function() end
-  S.ensure(spec or { name = "clocks", child_template = { behavior = "clock" }, idle_timeout = 1000 })
+  S.ensure(spec or { name = "clocks", child_template = { behavior = "clock" }, idle_timeout_ms = 1000 })
 end
 
 --- Returns the findings about alarms that degrade the cluster. Other files' tests may have left others.

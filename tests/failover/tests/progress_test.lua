@@ -169,8 +169,8 @@ test("a call that arrives together with a stale hint starts the child", function
 end)
 
 test("a supervisor at max_children delays no alarm of another supervisor", function()
-  desks { max_children = 4, idle_timeout = 100 }
-  S.ensure { name = "others", child_template = { behavior = "desk" }, idle_timeout = 100 }
+  desks { max_children = 4, idle_timeout_ms = 100 }
+  S.ensure { name = "others", child_template = { behavior = "desk" }, idle_timeout_ms = 100 }
   local at = dozor.wall_ms() + 120000
   local function set_alarm(address, job, late_ms)
     job.delay_ms = at + late_ms - dozor.wall_ms()
@@ -196,7 +196,7 @@ test("an alarm that is set for a past time gets a read of its own", function()
 end)
 
 test("an alarm costs one read of the messages, and none if it has woken its child", function()
-  desks { idle_timeout = 5000 }
+  desks { idle_timeout_ms = 5000 }
   local call, reads = store.call, 0
   function store.call(name, ...)
     if name == "read_messages" then reads = reads + 1 end

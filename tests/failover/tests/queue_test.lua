@@ -46,7 +46,7 @@ local function numbered(id, count, first)
 end
 
 test("a message wakes its receiver at once, and leaves no row behind", function()
-  boxes { idle_timeout = 100 }
+  boxes { idle_timeout_ms = 100 }
   run("a", send("b", { name = "one" }), send("b", { name = "two" }))
   dozor.sleep(10)
   test.equal(waiting "boxes/b", 0)
@@ -56,7 +56,7 @@ end)
 
 test("a hint reaches a receiver on another node at once", function()
   local other = test.start_node()
-  boxes { idle_timeout = 1000 }
+  boxes { idle_timeout_ms = 1000 }
   S.ensure_child("boxes", "b")
   test.eventually(function() return pcall(S.restart_child, "boxes", "b", other) end)
   dozor.monitor(dozor.whereis(box "b"))
@@ -223,7 +223,7 @@ end)
 
 test("an operator can retry and discard, whether or not the receiver runs", function()
   test.expect_crash "a planned crash"
-  boxes { idle_timeout = 5000 }
+  boxes { idle_timeout_ms = 5000 }
   local attempts = observe(function() return { "raise" } end)
   run("a", send("b", { name = 1, asks = true }), send("b", { name = 2, asks = true }), send("b", { name = 3 }))
   for _, pause_ms in ipairs { 100, 200000 } do

@@ -46,7 +46,7 @@ local function reported() return alarms.totals(1000).examples[1] end
 
 local function define(fn, behavior)
   script = fn
-  S.ensure { name = "orders", child_template = { behavior = behavior or "scripted" }, idle_timeout = 1000 }
+  S.ensure { name = "orders", child_template = { behavior = behavior or "scripted" }, idle_timeout_ms = 1000 }
   S.ensure { name = "stock", child_template = { behavior = "stock" }, keep_ids_ms = 3600000 }
 end
 

@@ -135,7 +135,7 @@ local function killed_during_a_start(w)
   local job = a:async([[
     local ok, err = pcall(dozor.supervisor.start_child, S.sup, (...))
     return { ok = ok, code = not ok and err.code, cause = not ok and type(err.cause) == "table" and err.cause.code } ]],
-    specs.probe("slow", { args = { "slow", { init_ms = 60000 } }, start_timeout = 60000, node_selector = { node = c.id } }))
+    specs.probe("slow", { args = { "slow", { init_ms = 60000 } }, start_timeout_ms = 60000, node_selector = { node = c.id } }))
   w:wait_until(function() return #w:ledger(function(l) return l.what == "init" end) == 1 end, "the init is under way")
   c:kill()
   local result = job:wait()
@@ -151,7 +151,7 @@ local function killed_during_a_stop(w)
   local a, _, c = w:cluster { "a", "b", "c" }
   specs.start(a, specs.tree(0, { children = {
     specs.probe("c1"), specs.probe("c2"),
-    specs.probe("c3", { args = { "c3", { end_ms = 60000 } }, shutdown_timeout = "infinity", node_selector = { node = c.id } }),
+    specs.probe("c3", { args = { "c3", { end_ms = 60000 } }, shutdown_timeout_ms = "infinity", node_selector = { node = c.id } }),
     specs.probe("c4") } }))
   w:settled { "c1", "c2", "c3", "c4" }
   local job = a:async("dozor.supervisor.stop(S.sup) return true")
@@ -168,7 +168,7 @@ local function killed_during_a_round(w)
   local a, b, c = w:cluster { "a", "b", "c" }
   specs.start(a, specs.tree(0, { strategy = "one_for_all", restart_intensity = { max_restarts = 2, within_ms = 60000 },
     children = { specs.probe("c1"), specs.probe("c2"),
-                 specs.probe("c3", { args = { "c3", { end_ms = 60000, end_on = c.id } }, shutdown_timeout = 60000 }), specs.probe("c4") } }))
+                 specs.probe("c3", { args = { "c3", { end_ms = 60000, end_on = c.id } }, shutdown_timeout_ms = 60000 }), specs.probe("c4") } }))
   local before = w:settled { "c1", "c2", "c3", "c4" }
   w:equal(before.c3.node, "c")
   a:run("dozor.cast(..., 'crash')", before.c1.pid)
@@ -211,12 +211,12 @@ local function leaves_in_order(w, how)
   end
 end
 
---- When a node leaves, a child that does not stop is killed after 5 s, regardless of its shutdown_timeout. Only then does the child
+--- When a node leaves, a child that does not stop is killed after 5 s, regardless of its shutdown_timeout_ms. Only then does the child
 --- start on another node.
 local function a_guest_that_does_not_end(w)
   local a, b = w:cluster { "a", "b" }
   local function stubborn(id)
-    return specs.probe(id, { shutdown_timeout = "infinity", args = { id, { end_ms = 600000, end_on = b.id } } })
+    return specs.probe(id, { shutdown_timeout_ms = "infinity", args = { id, { end_ms = 600000, end_on = b.id } } })
   end
   specs.start(a, specs.tree(0, { children = { stubborn "x", stubborn "y" } }))
   local before = w:settled { "x", "y" }

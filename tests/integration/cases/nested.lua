@@ -144,13 +144,13 @@ local function a_start_function_returns_a_process_elsewhere(w)
   w:equal(#w:ledger(function(l) return l.what == "start" end), 2)
 end
 
---- A child whose supervisor's node is lost still gets its own shutdown_timeout to stop.
+--- A child whose supervisor's node is lost still gets its own shutdown_timeout_ms to stop.
 local function orphans_have_their_own_time(w)
   local a, b = w:cluster { "a", "b" }
   a:run([[
     local node = ...
     local function placed(id, shutdown, end_ms)
-      return { id = id, shutdown_timeout = shutdown, behavior = "probe", args = { id, { end_ms = end_ms } }, node_selector = { node = node } }
+      return { id = id, shutdown_timeout_ms = shutdown, behavior = "probe", args = { id, { end_ms = end_ms } }, node_selector = { node = node } }
     end
     S.sup = dozor.supervisor.start { children = { placed("short", 300, 4000), placed("long", 9000, 5600), placed("longest", "infinity", 5600) } } ]], b.id)
   local pids = w:settled { "short", "long", "longest" }
@@ -173,7 +173,7 @@ local function a_start_function_broken_off(w)
   local job = a:async([[
     local node = ...
     S.sup = dozor.supervisor.start { children = {} }
-    local ok, err = pcall(dozor.supervisor.start_child, S.sup, { id = "f", start_timeout = 400, start = function()
+    local ok, err = pcall(dozor.supervisor.start_child, S.sup, { id = "f", start_timeout_ms = 400, start = function()
       dozor.spawn("probe", { "here" })
       dozor.spawn("probe", { "there" }, { node = node })
       dozor.sleep("infinity")
@@ -192,7 +192,7 @@ local function a_named_one_is_broken_off_elsewhere(w)
   for _, node in ipairs { a, b } do
     node:run([[dozor.behaviors.register("slow_tree", { children = {
       { id = "n1", behavior = "probe", args = { "n1" } },
-      { id = "n2", behavior = "probe", args = { "n2", { init_ms = 60000 } }, start_timeout = "infinity" } } })
+      { id = "n2", behavior = "probe", args = { "n2", { init_ms = 60000 } }, start_timeout_ms = "infinity" } } })
       return true]])
   end
   for _, break_off in ipairs { "dozor.supervisor.stop(S.sup)", "dozor.supervisor.terminate_child(S.sup, 'in')" } do
@@ -219,7 +219,7 @@ return {
   { name = "a remote inner supervisor that exceeds its intensity is restarted", fn = inner_exceeds },
   { name = "killing a supervisor ends its subtree", fn = a_killed_supervisor },
   { name = "a start function cannot return a process on another node", fn = a_start_function_returns_a_process_elsewhere },
-  { name = "each orphan gets its own shutdown_timeout", fn = orphans_have_their_own_time },
+  { name = "each orphan gets its own shutdown_timeout_ms", fn = orphans_have_their_own_time },
   { name = "aborting a start function ends the processes that it spawned", fn = a_start_function_broken_off },
   { name = "aborting the remote start of a named spec leaves no process", fn = a_named_one_is_broken_off_elsewhere },
 }

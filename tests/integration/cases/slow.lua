@@ -18,7 +18,7 @@ local function stop_breaks_a_start_off(w)
   specs.start(a, specs.tree(2))
   local start = a:async([[
     local ok, err = pcall(dozor.supervisor.start_child, S.sup, (...))
-    return { ok, err.code, err.cause } ]], on(b, "slow", { init_ms = 800 }, { start_timeout = "infinity" }))
+    return { ok, err.code, err.cause } ]], on(b, "slow", { init_ms = 800 }, { start_timeout_ms = "infinity" }))
   w:wait_until(function() return inits(w, "slow") == 1 end, "the init is under way")
   w:equal(a:run("return dozor.supervisor.child(S.sup, 'slow').status"), "starting")
   local took = a:run("local t = dozor.now() dozor.supervisor.stop(S.sup) return dozor.now() - t")
@@ -43,12 +43,12 @@ local function terminate_child_breaks_its_start_off(w)
   w:settled { "c1" }
 end
 
---- A remote start that exceeds start_timeout fails, and its process does not survive.
+--- A remote start that exceeds start_timeout_ms fails, and its process does not survive.
 local function a_start_that_takes_too_long(w)
   local a, b = w:cluster { "a", "b" }
   specs.start(a, specs.tree(1))
   local err = a:raises("timeout", "dozor.supervisor.start_child(S.sup, ...)",
-    on(b, "late", { init_ms = 600 }, { start_timeout = 100 }))
+    on(b, "late", { init_ms = 600 }, { start_timeout_ms = 100 }))
   w:equal(err.child_id, "late")
   w:holds(800, function() return (w:copies()).late == nil end, "it never lives")
   err = a:raises("child_start_failed", "dozor.supervisor.start_child(S.sup, ...)", on(b, "bad", { init_error = "no" }))
@@ -71,13 +71,13 @@ local function a_first_start_fails(w)
   w:ok(c:run("return dozor.global.whereis('tree') == nil"), "the name is free")
 end
 
---- shutdown_timeout, brutal_kill and infinity on another node.
+--- shutdown_timeout_ms, brutal_kill and infinity on another node.
 local function ends_over_there(w)
   local a, b = w:cluster { "a", "b" }
   specs.start(a, specs.tree(0, { children = {
-    on(b, "patient", { end_ms = 400 }, { shutdown_timeout = "infinity" }),
-    on(b, "stuck", { end_ms = 60000 }, { shutdown_timeout = 200 }),
-    on(b, "brutal", { end_ms = 60000 }, { shutdown_timeout = "brutal_kill" }),
+    on(b, "patient", { end_ms = 400 }, { shutdown_timeout_ms = "infinity" }),
+    on(b, "stuck", { end_ms = 60000 }, { shutdown_timeout_ms = 200 }),
+    on(b, "brutal", { end_ms = 60000 }, { shutdown_timeout_ms = "brutal_kill" }),
     on(b, "trapping", { trap = true }) } }))
   w:settled { "patient", "stuck", "brutal", "trapping" }
   local took = a:run("local t = dozor.now() dozor.supervisor.stop(S.sup) return dozor.now() - t")
@@ -209,7 +209,7 @@ return {
   { name = "terminate_child aborts the child's start", fn = terminate_child_breaks_its_start_off },
   { name = "a remote start that times out or fails leaves no process", fn = a_start_that_takes_too_long },
   { name = "if an initial child fails, the others are stopped in reverse order", fn = a_first_start_fails },
-  { name = "shutdown_timeout, brutal_kill and infinity apply to remote children", fn = ends_over_there },
+  { name = "shutdown_timeout_ms, brutal_kill and infinity apply to remote children", fn = ends_over_there },
   { name = "restart_child stops a remote child before starting its replacement", fn = restart_child_over_there },
   { name = "a supervisor answers requests from other nodes", fn = asked_from_elsewhere },
   { name = "a start on a frozen node fails and leaves no process", fn = a_start_on_a_frozen_node },

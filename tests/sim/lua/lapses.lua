@@ -1,5 +1,5 @@
 --- A light load, so that one run can include hundreds of lapsed leases. The races in the lease rules are too rare to occur with
---- fewer. Run it with --nodes 2 and a long --time.
+--- fewer. Run it with --nodes 2 and a long --time-ms.
 
 local dozor = require "dozor"
 

@@ -1,5 +1,5 @@
 --- Progress: while other work keeps failing, a healthy call, message or alarm is served within a bound.
---- Run it with --nodes 3 --time 10000 --calm 110000. Each node gives one child work that fails in its own way, during the storm and
+--- Run it with --nodes 3 --time-ms 10000 --calm-ms 110000. Each node gives one child work that fails in its own way, during the storm and
 --- again after the cluster has recovered. Meanwhile it probes that child, which may be on any node.
 
 local dozor = require "dozor"

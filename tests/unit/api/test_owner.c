@@ -139,10 +139,11 @@ static void idle_units_sleep_unless_they_await_a_reply(void **state)
 {
     struct hosted *f = *state;
     assert_int_equal(
-        ensure(f, "{ name = \"naps\", child_template = { behavior = \"tally\" }, idle_timeout = 20 }", NULL),
+        ensure(f, "{ name = \"naps\", child_template = { behavior = \"tally\" }, idle_timeout_ms = 20 }",
+               NULL),
         0);
     assert_int_equal(
-        ensure(f, "{ name = \"saved\", child_template = { behavior = \"ledger\" }, idle_timeout = 20 }",
+        ensure(f, "{ name = \"saved\", child_template = { behavior = \"ledger\" }, idle_timeout_ms = 20 }",
                NULL),
         0);
     call_number(f, "<@naps/asking>", "{ op = \"call_other\", body = { op = \"wait\", tell = 1 }, n = 3 }");

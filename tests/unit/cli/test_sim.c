@@ -31,11 +31,11 @@ static void numeric_options_are_range_checked(void **state)
     static const struct {
         const char *line, *why;
     } wrong[] = {
-        {"--seeds 0 a.lua", "expected a number from 1 to 4294967295, got '0'"},
+        {"--runs 0 a.lua", "expected a number from 1 to 4294967295, got '0'"},
         {"--seed -1 a.lua", "expected a number from 0 to 18446744073709551615, got '-1'"},
         {"--first 1x a.lua", "got '1x'"},
         {"--first 18446744073709551616 a.lua", "expected a number"},
-        {"--time 86400001 a.lua", "from 1 to 86400000, got '86400001'"},
+        {"--time-ms 86400001 a.lua", "from 1 to 86400000, got '86400001'"},
         {"--nodes 9 a.lua", "from 1 to 8, got '9'"},
         {"--jobs 65 a.lua", "from 1 to 64, got '65'"},
         {"--faults cut,crush a.lua",
@@ -77,11 +77,11 @@ static void single_seed_replays_identically(void **state)
 {
     struct command *c = *state;
     files_write(&c->files, "main.lua", "local d = require 'dozor' d.sim.note('seed ' .. d.sim.seed())");
-    expect_run(c, "--seed 7 --time 1000 --nodes 2 --replay ~/main.lua", 0);
+    expect_run(c, "--seed 7 --time-ms 1000 --nodes 2 --replay ~/main.lua", 0);
     expect_text(c->captured.out, "seed 7: ok, hash ");
-    expect_run(c, "--first 18446744073709551614 --seeds 2 --time 1000 --nodes 1 ~/main.lua", 0);
+    expect_run(c, "--first 18446744073709551614 --runs 2 --time-ms 1000 --nodes 1 ~/main.lua", 0);
     expect_text(c->captured.out, "2 seeds, 0 failed");
-    expect_run(c, "--seed 7 --time 1000 --nodes 1 --trace ~/main.lua", 0);
+    expect_run(c, "--seed 7 --time-ms 1000 --nodes 1 --trace ~/main.lua", 0);
     expect_text(c->captured.out, "n1@127.0.0.1:4001: seed 7");
 }
 
@@ -94,7 +94,7 @@ static void a_cluster_finds_its_scripts_and_behaviours_beside_it(void **state)
                 "local d = require 'dozor' assert(d.spawn('mine')) d.sim.note('spawned')");
     files_dir(&c->files, "behaviors");
     files_write(&c->files, "behaviors/mine.lua", "return { init = function() return 1 end }");
-    expect_run(c, "--seed 1 --time 1000 --trace ~/up.lua", 0);
+    expect_run(c, "--seed 1 --time-ms 1000 --trace ~/up.lua", 0);
     expect_text(c->captured.out, "a@127.0.0.1:4601: spawned");
 }
 
@@ -104,16 +104,36 @@ static void multiple_seeds_are_counted_and_failures_reported(void **state)
     files_write(&c->files, "main.lua",
                 "local d = require 'dozor' d.sim.check('not six', function() return d.sim.seed() ~= 6, 'it "
                 "is six' end)");
-    expect_run(c, "--seeds 3 --first 5 --jobs 2 --time 1000 --faults none --nodes 1 ~/main.lua", EXIT_FAILED);
+    expect_run(c, "--runs 3 --first 5 --jobs 2 --time-ms 1000 --faults none --nodes 1 ~/main.lua",
+               EXIT_FAILED);
     expect_text(c->captured.out, "seed 6 at ");
     expect_text(c->captured.out, "n1@127.0.0.1:4001: not six: it is six\n");
-    expect_text(c->captured.out, "  replay: dozor sim --seed 6 --trace --time 1000 --faults none --nodes 1 ");
+    expect_text(c->captured.out,
+                "  replay: dozor sim --seed 6 --trace --time-ms 1000 --faults none --nodes 1 ");
     expect_text(c->captured.out, "3 seeds, 1 failed; ");
-    expect_run(c, "--seeds 30 --first 5 --jobs 1 --stop --time 1000 --faults none --nodes 1 ~/main.lua",
+    expect_run(c, "--runs 30 --first 5 --jobs 1 --stop --time-ms 1000 --faults none --nodes 1 ~/main.lua",
                EXIT_FAILED);
     expect_text(c->captured.out, "2 seeds, 1 failed; ");
-    expect_run(c, "--seeds 1 --first 5 --time 1000 --faults cut,slow --nodes 1 ~/main.lua", 0);
+    expect_run(c, "--runs 1 --first 5 --time-ms 1000 --faults cut,slow --nodes 1 ~/main.lua", 0);
     expect_text(c->captured.out, "1 seeds, 0 failed; ");
+}
+
+static void old_option_names_work_with_one_warning_each(void **state)
+{
+    static const char warning[] = "warning: --time has been renamed to --time-ms";
+    struct command *c = *state;
+    files_write(&c->files, "main.lua", "require('dozor').sim.check('never', function() return false end)");
+    expect_run(c, "--seeds 2 --time=1000 --calm 1000 --faults none --nodes 1 ~/main.lua", EXIT_FAILED);
+    expect_text(c->captured.out, "2 seeds, 2 failed; ");
+    expect_text(c->captured.out, "replay: dozor sim --seed 2 --trace --time=1000 --calm 1000 --faults");
+    expect_text(c->captured.err, "warning: --seeds has been renamed to --runs");
+    expect_text(c->captured.err, "warning: --calm has been renamed to --calm-ms");
+    expect_text(c->captured.err, warning);
+    assert_null(strstr(strstr(c->captured.err, warning) + 1, warning));
+    expect_run(c, "--runs 2 --seeds 2 ~/main.lua", EXIT_USAGE);
+    expect_text(c->captured.err, "--seeds is the old name of --runs; give only --runs");
+    expect_run(c, "--time 2 --time-ms 2 ~/main.lua", EXIT_USAGE);
+    expect_text(c->captured.err, "--time is the old name of --time-ms; give only --time-ms");
 }
 
 static void aborted_run_counts_as_failed(void **state)
@@ -121,7 +141,7 @@ static void aborted_run_counts_as_failed(void **state)
     struct command *c = *state;
     files_write(&c->files, "main.lua",
                 "local ffi = require 'ffi' ffi.cdef 'void _exit(int code);' ffi.C._exit(0)");
-    expect_run(c, "--seed 3 --time 1000 --faults none --nodes 1 ~/main.lua", EXIT_FAILED);
+    expect_run(c, "--seed 3 --time-ms 1000 --faults none --nodes 1 ~/main.lua", EXIT_FAILED);
     expect_text(c->captured.out, "seed 3: FAILED");
 }
 
@@ -138,6 +158,7 @@ int main(int argc, char **argv)
                                         command_teardown),
         cmocka_unit_test_setup_teardown(multiple_seeds_are_counted_and_failures_reported, setup,
                                         command_teardown),
+        cmocka_unit_test_setup_teardown(old_option_names_work_with_one_warning_each, setup, command_teardown),
         cmocka_unit_test_setup_teardown(aborted_run_counts_as_failed, setup, command_teardown),
     };
     if (argc > 1 && strcmp(argv[1], cli_sim.name) == 0)

@@ -178,7 +178,7 @@ static void child_that_does_not_stop_in_time_is_killed_once(void **state)
 {
     (void)state;
     struct world *w =
-        world_started("{ children = { { id = \"a\", behavior = \"w\", shutdown_timeout = 50 } } }");
+        world_started("{ children = { { id = \"a\", behavior = \"w\", shutdown_timeout_ms = 50 } } }");
     w->hold_stops = true;
     world_terminate_child(w, 1, "a");
     world_pass(w, 49);

@@ -207,7 +207,7 @@ static void timed_out_start_fails_after_its_late_process_exits(void **state)
     (void)state;
     struct world *w = world_started("{}");
     w->hold_starts = w->hold_stops = true;
-    world_start_child(w, 1, "{ id = \"a\", behavior = \"w\", start_timeout = 100 }");
+    world_start_child(w, 1, "{ id = \"a\", behavior = \"w\", start_timeout_ms = 100 }");
     world_pass(w, 99);
     world_expect(w, "start a@0\n");
     world_pass(w, 1);
@@ -226,7 +226,7 @@ static void terminate_child_cancels_a_start_that_is_stopping_its_late_process(vo
     (void)state;
     struct world *w = world_started("{}");
     w->hold_starts = w->hold_stops = true;
-    world_start_child(w, 1, "{ id = \"a\", behavior = \"w\", start_timeout = 100 }");
+    world_start_child(w, 1, "{ id = \"a\", behavior = \"w\", start_timeout_ms = 100 }");
     world_pass(w, 100);
     world_answer_start(w, &w->starts[w->start_next++], 0, false);
     world_terminate_child(w, 2, "a");

@@ -5,8 +5,8 @@ static void stop_actions_carry_the_shutdown_timeout(void **state)
 {
     (void)state;
     struct world *w = world_started(
-        "{ children = { { id = \"a\", behavior = \"w\", shutdown_timeout = \"brutal_kill\" },"
-        "{ id = \"b\", supervisor = {} }, { id = \"c\", behavior = \"w\", shutdown_timeout = 7 } } }");
+        "{ children = { { id = \"a\", behavior = \"w\", shutdown_timeout_ms = \"brutal_kill\" },"
+        "{ id = \"b\", supervisor = {} }, { id = \"c\", behavior = \"w\", shutdown_timeout_ms = 7 } } }");
     world_stop(w, 1, "\"bye\"");
     world_expect(w, "stop c 7\n+ stopped c shutdown\nstop b infinity\n+ stopped b shutdown\nstop a kill\n"
                     "+ stopped a shutdown\n+ supervisor_stopped bye\nexit bye\nreply 1 ok\n");

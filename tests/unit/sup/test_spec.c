@@ -30,8 +30,8 @@ static void every_field_is_parsed(void **state)
         "= \"stop\", "
         "children = { { id = \"a\", behavior = table, args = { 1 = 1, 3 = \"x\" }, name = \"n\", global = "
         "\"m\", "
-        "restart = \"transient\", node_selector = { selector = \"mine\" }, shutdown_timeout = inf, "
-        "start_timeout = 1.5, "
+        "restart = \"transient\", node_selector = { selector = \"mine\" }, shutdown_timeout_ms = inf, "
+        "start_timeout_ms = 1.5, "
         "mailbox_limit = { messages = 10, bytes = 20 }, significant = true, "
         "backoff = { initial_ms = 1, max_ms = 9, factor = 3, jitter = 0.5, reset_after_ms = 7 } } } }");
     const struct child_spec *a = &s->children[0];
@@ -131,8 +131,8 @@ static void errors_for_invalid_values_describe_the_valid_ones(void **state)
                  "children[1].supervisor", "");
     expect_error("{ children = { { id = \"a\", behavior = function } } }", ERR_SPEC, "children[1].behavior",
                  "behaviour table");
-    expect_error("{ children = { { id = \"a\", behavior = \"w\", shutdown_timeout = \"never\" } } }",
-                 ERR_SPEC, "children[1].shutdown_timeout", "\"brutal_kill\" or \"infinity\"");
+    expect_error("{ children = { { id = \"a\", behavior = \"w\", shutdown_timeout_ms = \"never\" } } }",
+                 ERR_SPEC, "children[1].shutdown_timeout_ms", "\"brutal_kill\" or \"infinity\"");
     expect_error("{ children = { { id = \"a\", behavior = \"w\", args = { x = 1 } } } }", ERR_SPEC,
                  "children[1].args", "list");
     expect_error("{ children = { { id = \"a\", behavior = \"w\", args = { 1000000 = 1 } } } }", ERR_SPEC,
@@ -162,7 +162,7 @@ static void check_reports_each_problem_once(void **state)
         "{ id = \"a\", behavior = \"w\", restart = 1, args = 2 }, { id = \"b\" }, "
         "{ id = \"s\", supervisor = { children = { { id = \"i\" } } } }, "
         "{ id = \"c\", behavior = \"w\" }, { id = \"c\", behavior = \"w\" } } }");
-    assert_int_equal(sup_spec_check(term.data, term.len, add_message, all), ERR_SPEC);
+    assert_int_equal(sup_spec_check_as(ROLE_PLAIN, term.data, term.len, add_message, all), ERR_SPEC);
     buf_fini(&term);
     const char *const parts[] = {
         "invalid_spec: strategy: expected",
@@ -182,7 +182,7 @@ static void check_reports_each_problem_once(void **state)
     for (size_t i = 0; i < sizeof parts / sizeof parts[0]; i++)
         if (strstr(all, parts[i]) == NULL)
             fail_msg("\"%s\" lacks \"%s\"", all, parts[i]);
-    assert_int_equal(sup_spec_check((const uint8_t *)"\x80", 1, add_message, all), OK);
+    assert_int_equal(sup_spec_check_as(ROLE_PLAIN, (const uint8_t *)"\x80", 1, add_message, all), OK);
 }
 
 static void structural_mistakes_have_specific_error_codes(void **state)
@@ -349,7 +349,8 @@ static void invalid_child_specs_are_rejected(void **state)
     refused("{ id = \"a\", behavior = \"w\", restart = \"always\" }", "restart",
             "\"permanent\", \"transient\" or \"temporary\"");
     refused("{ id = \"a\", behavior = \"w\", significant = 1 }", "significant", "true or false");
-    refused("{ id = \"a\", behavior = \"w\", start_timeout = \"soon\" }", "start_timeout", "milliseconds");
+    refused("{ id = \"a\", behavior = \"w\", start_timeout_ms = \"soon\" }", "start_timeout_ms",
+            "milliseconds");
     refused("{ id = \"a\", behavior = \"w\", mailbox_limit = {} }", "mailbox_limit",
             "a positive integer or { messages = N, bytes = N }");
     refused("{ id = \"a\", behavior = \"w\", mailbox_limit = { messages = 1.5 } }", "mailbox_limit.messages",
@@ -384,7 +385,7 @@ static void times_and_limits_are_taken_as_given(void **state)
 {
     (void)state;
     struct child_spec *c =
-        child("{ id = \"a\", behavior = \"w\", start_timeout = 7, shutdown_timeout = \"brutal_kill\", "
+        child("{ id = \"a\", behavior = \"w\", start_timeout_ms = 7, shutdown_timeout_ms = \"brutal_kill\", "
               "mailbox_limit = { messages = 5, bytes = 4096 } }");
     assert_int_equal(c->start_local_ms, 7);
     assert_int_equal(c->start_remote_ms, 7);
@@ -393,7 +394,7 @@ static void times_and_limits_are_taken_as_given(void **state)
     assert_int_equal(c->mailbox_messages, 5);
     assert_int_equal(c->mailbox_bytes, 4096);
     child_spec_delete(c);
-    c = child("{ id = \"a\", behavior = \"w\", mailbox_limit = 9, shutdown_timeout = inf, name = \"n\", "
+    c = child("{ id = \"a\", behavior = \"w\", mailbox_limit = 9, shutdown_timeout_ms = inf, name = \"n\", "
               "global = \"g\" }");
     assert_int_equal(c->mailbox_messages, 9);
     assert_int_equal(c->mailbox_bytes, 0);

@@ -107,11 +107,11 @@ static void put_child(struct buf *out, uint64_t *seed, const char *id, uint32_t 
 {
     static const char *const restarts[] = {"permanent", "transient", "temporary"};
     bool remote = pick(seed, 5) == 0;
-    buf_printf(
-        out,
-        "{ id = \"%s\", behavior = \"%s\", restart = \"%s\", start_timeout = 150, shutdown_timeout = %u%s }",
-        id, behaviors[pick(seed, kinds)], restarts[pick(seed, 3)], 20 + 60 * pick(seed, 2),
-        remote ? ", node_selector = \"round_robin\"" : "");
+    buf_printf(out,
+               "{ id = \"%s\", behavior = \"%s\", restart = \"%s\", start_timeout_ms = 150, "
+               "shutdown_timeout_ms = %u%s }",
+               id, behaviors[pick(seed, kinds)], restarts[pick(seed, 3)], 20 + 60 * pick(seed, 2),
+               remote ? ", node_selector = \"round_robin\"" : "");
 }
 
 static void start_at_random(struct tree *w, uint64_t *seed)

@@ -252,11 +252,12 @@ static void child_killed_after_its_shutdown_timeout_is_logged(void **state)
     struct tree w;
     struct log log;
     up(&w, &log,
-       "{ name = \"shop\", children = { { id = \"a\", behavior = \"stubborn\", shutdown_timeout = 200 } } }");
+       "{ name = \"shop\", children = { { id = \"a\", behavior = \"stubborn\", shutdown_timeout_ms = 200 } } "
+       "}");
     tree_stop(&w);
     stepped_pass_ms(&w.runtime, 200);
-    tree_expect(&w, "end a shutdown;warn: child did not exit within its shutdown_timeout and was killed "
-                    "supervisor=shop child=shop/a shutdown_timeout=200;gone a;#2 nil;");
+    tree_expect(&w, "end a shutdown;warn: child did not exit within its shutdown_timeout_ms and was killed "
+                    "supervisor=shop child=shop/a shutdown_timeout_ms=200;gone a;#2 nil;");
     tree_fini(&w);
 }
 

@@ -75,7 +75,7 @@ static void a_start_that_takes_too_long_is_cancelled(void **state)
     struct tree w;
     tree_init(&w);
     tree_up(&w, "{ children = {} }");
-    tree_ask(&w, REQ_START_CHILD, "{ id = \"a\", behavior = \"never\", start_timeout = 300 }");
+    tree_ask(&w, REQ_START_CHILD, "{ id = \"a\", behavior = \"never\", start_timeout_ms = 300 }");
     stepped_pass_ms(&w.runtime, 299);
     tree_expect(&w, "init a;");
     stepped_pass_ms(&w.runtime, 1);
@@ -91,7 +91,7 @@ static void a_start_that_completes_too_late_is_stopped(void **state)
     struct tree w;
     tree_init(&w);
     tree_up(&w, "{ children = {} }");
-    tree_ask(&w, REQ_START_CHILD, "{ id = \"a\", behavior = \"slow\", start_timeout = 100 }");
+    tree_ask(&w, REQ_START_CHILD, "{ id = \"a\", behavior = \"slow\", start_timeout_ms = 100 }");
     tree_expect(&w, "init a;");
     w.runtime.now_ns += 100 * STEPPED_MS;
     for (uint32_t i = 1; i < STEPPED_THREADS; i++) { /* the child's thread is ahead of the supervisor's */
@@ -127,7 +127,7 @@ static void a_start_function_that_takes_too_long_is_ended(void **state)
     struct tree w;
     tree_init(&w);
     w.function = TREE_IS_SILENT;
-    tree_start(&w, "{ children = { { id = \"s\", start = function, start_timeout = 100 } } }");
+    tree_start(&w, "{ children = { { id = \"s\", start = function, start_timeout_ms = 100 } } }");
     stepped_pass_ms(&w.runtime, 100);
     tree_expect(&w, "function [];#1 !timeout s ;");
     tree_fini(&w);
@@ -140,7 +140,7 @@ static void remote_process_that_starts_too_late_is_stopped(void **state)
     tree_init(&w);
     w.remote_there = w.remote_holds = w.remote_disobeys = true;
     tree_up(&w, "{ children = {} }");
-    tree_ask(&w, REQ_START_CHILD, "{ id = \"a\", behavior = \"ok\", start_timeout = 100, " ON_REMOTE " }");
+    tree_ask(&w, REQ_START_CHILD, "{ id = \"a\", behavior = \"ok\", start_timeout_ms = 100, " ON_REMOTE " }");
     stepped_pass_ms(&w.runtime, 100);
     tree_expect(&w, "far spawn a sup_1@local@127.0.0.1:0#7956156453446585/a 2;far cancel a;");
     tree_remote_up(&w, tree_remote(&w, "a"));
@@ -300,7 +300,7 @@ static void begin_to_fail(struct tree *w)
     tree_init(w);
     w->function = TREE_MAKES_ONE_AND_RAISES;
     tree_up(w, "{ children = {} }");
-    tree_ask(w, REQ_START_CHILD, "{ id = \"f\", start = function, start_timeout = 20 }");
+    tree_ask(w, REQ_START_CHILD, "{ id = \"f\", start = function, start_timeout_ms = 20 }");
     tree_expect(w, "function [];end made shutdown;");
 }
 

@@ -8,7 +8,7 @@ static struct tree_remote *stop_twins(struct tree *w)
 {
     w->remote_there = w->remote_disobeys = true;
     tree_up(w, "{ strategy = \"simple_one_for_one\", node_selector = \"round_robin\", "
-               "child_template = { behavior = \"stubborn\", shutdown_timeout = 100 } }");
+               "child_template = { behavior = \"stubborn\", shutdown_timeout_ms = 100 } }");
     tree_ask(w, REQ_START_CHILD, "{}");
     struct pid here = tree_find(w, "child_1")->pid;
     w->remote_holds = true;
@@ -31,8 +31,8 @@ static void stop_runs_in_reverse_order_and_kills_slow_children(void **state)
     struct tree w;
     tree_init(&w);
     tree_up(&w, "{ children = { { id = \"a\", behavior = \"ok\" }, { id = \"b\", behavior = \"stubborn\", "
-                "shutdown_timeout = 200 }, "
-                "{ id = \"c\", behavior = \"lazy\" }, { id = \"d\", behavior = \"ok\", shutdown_timeout = "
+                "shutdown_timeout_ms = 200 }, "
+                "{ id = \"c\", behavior = \"lazy\" }, { id = \"d\", behavior = \"ok\", shutdown_timeout_ms = "
                 "\"brutal_kill\" } } }");
     tree_stop(&w);
     tree_expect(&w, "gone d;+child_stopped d killed;end c shutdown;");
@@ -130,8 +130,9 @@ static void brutal_kill_runs_no_terminate(void **state)
     (void)state;
     struct tree w;
     tree_init(&w);
-    tree_up(&w,
-            "{ children = { { id = \"a\", behavior = \"stubborn\", shutdown_timeout = \"brutal_kill\" } } }");
+    tree_up(
+        &w,
+        "{ children = { { id = \"a\", behavior = \"stubborn\", shutdown_timeout_ms = \"brutal_kill\" } } }");
     tree_stop(&w);
     tree_expect(&w, "gone a;+child_stopped a killed;+supervisor_stopped normal;#2 nil;");
     tree_fini(&w);
@@ -143,7 +144,7 @@ static void infinite_shutdown_timeout_never_kills(void **state)
     struct tree w;
     tree_init(&w);
     tree_up(&w,
-            "{ children = { { id = \"a\", behavior = \"stubborn\", shutdown_timeout = \"infinity\" } } }");
+            "{ children = { { id = \"a\", behavior = \"stubborn\", shutdown_timeout_ms = \"infinity\" } } }");
     tree_ask(&w, REQ_TERMINATE_CHILD, "\"a\"");
     stepped_pass_ms(&w.runtime, 10000000);
     tree_expect(&w, "end a shutdown;");
@@ -159,8 +160,8 @@ static void kill_is_sent_exactly_at_the_shutdown_timeout(void **state)
     (void)state;
     struct tree w;
     tree_init(&w);
-    tree_up(&w, "{ children = { { id = \"a\", behavior = \"stubborn\", shutdown_timeout = 100 }, "
-                "{ id = \"b\", behavior = \"lazy\", shutdown_timeout = 100 } } }");
+    tree_up(&w, "{ children = { { id = \"a\", behavior = \"stubborn\", shutdown_timeout_ms = 100 }, "
+                "{ id = \"b\", behavior = \"lazy\", shutdown_timeout_ms = 100 } } }");
     tree_stop(&w);
     stepped_pass_ms(&w.runtime, 49);
     tree_expect(&w, "end b shutdown;");

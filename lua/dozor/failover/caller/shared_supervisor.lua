@@ -71,8 +71,9 @@ local function registration_of(spec, name, kind, supervisor)
     registration.children[child.id] = child_info(spec, child, found)
   end
   registration.template = spec.child_template and child_info(spec, spec.child_template, found)
-  local never_sleeps = spec.idle_timeout == "infinity" or spec.idle_timeout == math.huge
-  if not never_sleeps then registration.idle_timeout = spec.idle_timeout or nil end
+  local idle_ms = spec.idle_timeout_ms or spec.idle_timeout -- the core has warned of the old name
+  local never_sleeps = idle_ms == "infinity" or idle_ms == math.huge
+  if not never_sleeps then registration.idle_timeout_ms = idle_ms end
   registration.max_children = spec.max_children
   registration.keep_ids_ms = spec.keep_ids_ms
   registration.rebalance = spec.rebalance

@@ -1,5 +1,5 @@
 --- admission.lua - limits how many units start at once, so that each `init` gets its turn within its
---- start_timeout when thousands of children wake together.
+--- start_timeout_ms when thousands of children wake together.
 ---
 --- A start may depend on one that has not been admitted yet, for example when `init` calls a sleeping child.
 --- So the limit doubles whenever no start has finished for STALL_MS, until no start is waiting.

@@ -19,7 +19,7 @@ local GREETING_MS = 1000
 ---@field children table<string, dozor.failover.ChildInfo> the static children, by id
 ---@field order string[] the ids of the static children, in start order
 ---@field template? dozor.failover.ChildInfo
----@field idle_timeout? number
+---@field idle_timeout_ms? number
 ---@field max_children? integer
 ---@field keep_ids_ms? integer
 ---@field rebalance? boolean
@@ -37,7 +37,7 @@ local GREETING_MS = 1000
 ---@class dozor.failover.Profile what a node announces about itself
 ---@field node string
 ---@field pid dozor.Pid the node's coordinator
----@field monitor? dozor.Ref this node's monitor of that coordinator
+---@field monitor? dozor.Monitor this node's monitor of that coordinator
 ---@field serial integer is incremented by every change
 ---@field registrations table<string, dozor.failover.Registration> by name
 ---@field holder? string identifies the node in its lease, if the store is shared

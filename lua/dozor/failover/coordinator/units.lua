@@ -205,7 +205,7 @@ function M.grant(request)
   unit.has_work = nil
   unit.is_forgotten = nil
   unit.idle_ms = nil
-  if unit.mode == "on_demand" then unit.idle_ms = unit.registration.idle_timeout or math.huge end
+  if unit.mode == "on_demand" then unit.idle_ms = unit.registration.idle_timeout_ms or math.huge end
   local grant = record --[[@as dozor.failover.Grant]]
   grant.idle_ms = unit.idle_ms
   grant.keep_ids_ms = unit.registration.keep_ids_ms
@@ -429,7 +429,7 @@ local function outcome_of_error(unit, request, err)
     return outcome_of_taken_name(unit, err)
   end
   if err.code == "timeout" then
-    M.fail(request, "child_start_failed", "failed to start: init did not return within start_timeout", err)
+    M.fail(request, "child_start_failed", "failed to start: init did not return within start_timeout_ms", err)
   end
   error(err, 0)
 end

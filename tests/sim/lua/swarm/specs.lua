@@ -36,7 +36,7 @@ local function ensure_witnesses()
   S.ensure {
     name = "rooms",
     child_template = witness "rooms",
-    idle_timeout = mix.choose("idle_timeout", idle_timeouts),
+    idle_timeout_ms = mix.choose("idle_timeout", idle_timeouts),
     max_children = mix.max_children and 1 or nil,
     rebalance = mix.choose("rebalance", { true, false }),
     restart_intensity = TOLERANT,
@@ -85,18 +85,18 @@ end
 
 function M.start()
   ensure_witnesses()
-  S.ensure { name = "ghosts", child_template = { behavior = "witness", args = { { supervisor = "ghosts" } } }, idle_timeout = 20 }
+  S.ensure { name = "ghosts", child_template = { behavior = "witness", args = { { supervisor = "ghosts" } } }, idle_timeout_ms = 20 }
   if mix.start_timeout then
-    local template = { behavior = "witness", args = { { supervisor = "sluggish", slow_init = true } }, start_timeout = 300 }
-    S.ensure { name = "sluggish", child_template = template, idle_timeout = 20 }
+    local template = { behavior = "witness", args = { { supervisor = "sluggish", slow_init = true } }, start_timeout_ms = 300 }
+    S.ensure { name = "sluggish", child_template = template, idle_timeout_ms = 20 }
   end
-  if mix.old_code then S.ensure { name = "orders", child_template = { behavior = "order", args = { "orders" } }, idle_timeout = 1000 } end
+  if mix.old_code then S.ensure { name = "orders", child_template = { behavior = "order", args = { "orders" } }, idle_timeout_ms = 1000 } end
   if mix.alarm_in_nested_child then
     local orders = { strategy = "simple_one_for_one", child_template = { behavior = "order", args = { "shop/orders" } } }
     S.ensure { name = "shop", children = { { id = "orders", supervisor = orders } }, restart_intensity = TOLERANT }
   end
   if mix.forget then S.ensure { name = "memos", child_template = { behavior = "memo" } } end
-  if mix.workflow then S.ensure { name = "errands", child_template = { behavior = "errand" }, idle_timeout = 100 } end
+  if mix.workflow then S.ensure { name = "errands", child_template = { behavior = "errand" }, idle_timeout_ms = 100 } end
   if mix.spread_tree then ensure_spread_tickers() end
   if mix.changed_strategy then ensure_changed_strategy() end
   if mix.rival_supervisors and not mix.is_graceful then

@@ -9,7 +9,7 @@ local function cpu_ms() return tonumber(ffi.C.shared_test_clock()) / 1000 end
 
 local S = dozor.supervisor
 local DAY_MS = 24 * 3600 * 1000
-local TILLS = { name = "tills", child_template = { behavior = "till" }, idle_timeout = 60000 }
+local TILLS = { name = "tills", child_template = { behavior = "till" }, idle_timeout_ms = 60000 }
 
 S.ensure { name = "office", children = { { id = "safe", behavior = "till" } } }
 

@@ -3,6 +3,6 @@
 return {
   name = "pages",
   child_template = { behavior = "page" },
-  idle_timeout = 600000, -- after ten minutes without a visit, a page sleeps and uses no memory
+  idle_timeout_ms = 600000, -- after ten minutes without a visit, a page sleeps and uses no memory
   rebalance = true, -- a node that joins or returns takes over some of the pages
 }

@@ -1,6 +1,7 @@
 /* lib_json.c - `dozor.json`. Values are converted to and from JSON through their term encoding. Decoded
  * arrays get a marker metatable, so that an empty array is encoded as an array again. */
 #include "base/err.h"
+#include "base/utf8.h"
 #include "term/json.h"
 #include "vm/decode.h"
 #include "vm/encode.h"
@@ -90,5 +91,23 @@ static int decode(lua_State *L)
     return run(L, read_text, ENCODE_JSON);
 }
 
-const luaL_Reg lib_json[] = {
-    {"json_encode", encode}, {"json_encode_lossy", encode_lossy}, {"json_decode", decode}, {NULL, NULL}};
+/* utf8_length(text) -> the number of characters, or nothing if the text is not valid UTF-8 */
+static int count_characters(lua_State *L)
+{
+    size_t len, count = 0;
+    const uint8_t *text = (const uint8_t *)luaL_checklstring(L, 1, &len);
+    for (size_t at = 0; at < len; count++) {
+        size_t size = utf8_len(text + at, len - at);
+        if (size == 0)
+            return 0;
+        at += size;
+    }
+    lua_pushnumber(L, (lua_Number)count);
+    return 1;
+}
+
+const luaL_Reg lib_json[] = {{"json_encode", encode},
+                             {"json_encode_lossy", encode_lossy},
+                             {"json_decode", decode},
+                             {"utf8_length", count_characters},
+                             {NULL, NULL}};

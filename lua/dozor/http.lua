@@ -162,7 +162,7 @@ end
 
 --- Returns a function that raises `invalid_input` unless a request's decoded body matches the schema.
 local function body_validator(body_schema, argument)
-  local error_of = schema.checker(body_schema, argument, "the request body")
+  local error_of = schema.json_checker(body_schema, argument, "the request body")
   return function(json)
     if json == nil then
       error(http_errors.invalid_input "the request must have a body with the content type application/json")

@@ -40,8 +40,10 @@ local LAZY = {
   http = function() return require "dozor.http" end,
   listener = function() return require "dozor.listener" end,
   metrics = function() return require "dozor.metrics" end,
+  object = function() return require("dozor.runtime.schema").object end,
   query = function() return require("dozor.query").query end,
   uv = function() return require "dozor.uv" end,
+  validate = function() return require("dozor.runtime.schema").validate end,
   workflow = function() return require "dozor.workflow" end,
 }
 

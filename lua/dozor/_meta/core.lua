@@ -835,6 +835,11 @@ function core.json_encode_lossy(value) end
 ---@return any
 function core.json_decode(text) end
 
+---Returns the number of characters in a string, or nothing if it is not valid UTF-8.
+---@param text string
+---@return integer?
+function core.utf8_length(text) end
+
 ---Returns JSON, a form, a URL or Lua source with `<redacted>` in place of each credential that has a name
 ---such as `password`.
 ---@param text string

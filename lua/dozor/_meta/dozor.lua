@@ -396,6 +396,25 @@ function dozor.registered() end
 ---@return fun() unsubscribe
 function dozor.on_event(handler, opts) end
 
+---Checks a value against a JSON Schema (draft 2020-12). Returns true, or nil and an error with the code
+---`invalid_input`. The error's `field` is the path of the first invalid value, such as "seats[0].row", in
+---which lists count from 0. It is nil if the value as a whole is invalid. Raises `bad_argument` for an
+---invalid schema. A schema is read at its first use, so later changes to that table have no effect.
+---
+---A table is an object if all its keys are strings, and an array if its keys are 1 to n. An empty table can
+---be either, unless it is marked as a list. nil is null, and 64-bit cdata is an integer. Any other value
+---matches only the schema `true`. The parts of the value that the schema does not describe are not examined.
+---@param value any
+---@param schema dozor.Schema|boolean
+---@return true? is_valid, dozor.Error? err
+function dozor.validate(value, schema) end
+
+---Returns the schema of an object that has all of these fields, and no others. Raises `bad_argument` for an
+---invalid schema of a field.
+---@param properties table<string, dozor.Schema|boolean> the schema of each field
+---@return dozor.Schema
+function dozor.object(properties) end
+
 ---Registers a function to run when the host shuts down. The function runs before the host's servers and
 ---supervisors stop. The function may take up to 5 s. Waits.
 ---@param fn fun()

@@ -505,6 +505,7 @@
 ---apply to the schema's `type`. As a nested schema, `true` accepts any value, and `false` accepts none.
 ---@class dozor.Schema
 ---@field type? dozor.JsonType|dozor.JsonType[] by default, a value may have any type
+---@field description? string documents the value, and does not constrain it
 ---@field enum? any[] the allowed values: strings, numbers, booleans or `dozor.json.null`
 ---@field properties? table<string, dozor.Schema|boolean> the schemas of an object's fields
 ---@field required? string[] the fields that an object must have

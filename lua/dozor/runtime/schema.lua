@@ -1,5 +1,6 @@
---- schema.lua - validates decoded JSON against a subset of JSON Schema (draft 2020-12). Each keyword that is
---- supported has its standard meaning, and any other keyword is an error.
+--- schema.lua - validates Lua values against a subset of JSON Schema (draft 2020-12). Each keyword that is
+--- supported has its standard meaning, and any other keyword is an error. Checking a valid value allocates
+--- nothing and runs no metamethod. Only the schema's depth bounds the recursion, so a cycle does no harm.
 
 local core = require "dozor.core"
 local check = require "dozor.check"
@@ -11,6 +12,9 @@ local error_meta = debug.getregistry()["dozor.error"]
 
 local MAX_DEPTH = 32 -- also stops a schema that contains itself
 local SHOWN_KEY_BYTES = 64
+local MAX_TYPO_CANDIDATES = 32 -- bounds the cost of a suggestion for a hostile object
+
+local null, utf8_length = core.json_null, core.utf8_length
 
 local TYPES = {
   array = "an array",
@@ -37,16 +41,9 @@ local APPLIES_TO = {
   properties = "object",
   required = "object",
 }
-local KEYWORDS = util.append({ "type", "enum" }, util.sorted_keys(APPLIES_TO))
+local KEYWORDS = util.append({ "type", "enum", "description" }, util.sorted_keys(APPLIES_TO))
 
 local function is_finite(value) return type(value) == "number" and value - value == 0 end
-
---- A list that has been sent in a message keeps its metatable only if it is empty.
-local function type_of(value)
-  if value == core.json_null then return "null" end
-  if type(value) ~= "table" then return type(value) end
-  return (value[1] ~= nil or getmetatable(value) == core.json_list) and "array" or "object"
-end
 
 -- ------------------------------------------------------------------------------------------------ schemas --
 
@@ -55,7 +52,7 @@ local function is_type_name(value) return TYPES[value] ~= nil end
 local function is_string(value) return type(value) == "string" end
 
 local function is_scalar(value)
-  return is_string(value) or is_finite(value) or type(value) == "boolean" or value == core.json_null
+  return is_string(value) or is_finite(value) or type(value) == "boolean" or rawequal(value, null)
 end
 
 local function check_list(argument, expected, list, is_item, min_count)
@@ -103,7 +100,13 @@ local function compile_properties(properties, at, depth)
   return rules
 end
 
---- Returns a rule: a checked copy of the schema, with the fields that `compile_type` adds.
+local function expects_list(rule)
+  if rule.types then return rule.types.array and not rule.types.object end
+  return rule.items ~= nil or rule.minItems ~= nil or rule.maxItems ~= nil
+end
+
+--- Returns a rule: a checked copy of the schema, with `expects_list`, the set `allowed` for an enum, and the
+--- fields that `compile_type` adds.
 function compile(schema, at, depth)
   if type(schema) == "boolean" then return schema end
   if type(schema) ~= "table" then check.fail(at, "a schema (a table or a boolean)", schema) end
@@ -112,7 +115,9 @@ function compile(schema, at, depth)
   if rule.type ~= nil then compile_type(rule, at) end
   if rule.enum ~= nil then
     check_list(at .. ".enum", "a list of strings, numbers, booleans or null", rule.enum, is_scalar, 1)
+    rule.allowed = util.set_of(rule.enum)
   end
+  if rule.description ~= nil then check.text(at .. ".description", rule.description) end
   for keyword in pairs(APPLIES_TO) do
     if rule[keyword] ~= nil then check_keyword(rule, keyword, at .. "." .. keyword) end
   end
@@ -122,13 +127,55 @@ function compile(schema, at, depth)
   for _, keyword in ipairs { "items", "additionalProperties" } do
     if rule[keyword] ~= nil then rule[keyword] = compile(rule[keyword], at .. "." .. keyword, depth + 1) end
   end
+  rule.expects_list = expects_list(rule)
   return rule
 end
 
 -- ------------------------------------------------------------------------------------------------- values --
 
+local function is_int64(value)
+  local ffi = require "ffi"
+  return ffi.istype("int64_t", value) or ffi.istype("uint64_t", value)
+end
+
+--- Lua has one empty table, so an unmarked one is a list wherever the rule expects a list. In decoded JSON
+--- every list is marked, and such a table was `{}`.
+local function table_type(rule, value, source)
+  local names, others = 0, 0
+  for key in next, value do
+    if type(key) == "string" then
+      names = names + 1
+    else
+      others = others + 1
+    end
+  end
+  if names > 0 then return others == 0 and "object" or nil end
+  for i = 1, others do
+    if rawget(value, i) == nil then return nil end
+  end
+  if others > 0 or getmetatable(value) == core.json_list then return "array" end
+  return source == "lua" and rule.expects_list and "array" or "object"
+end
+
+--- Returns the value's JSON type, in which an integer is a "number", or nil if JSON has no such value.
+local function type_of(rule, value, source)
+  local kind = type(value)
+  if kind == "string" or kind == "number" or kind == "boolean" then return kind end
+  if kind == "table" then return table_type(rule, value, source) end
+  if kind == "nil" or rawequal(value, null) then return "null" end
+  if kind == "cdata" and is_int64(value) then return "number" end
+end
+
+--- Returns a number with the sign of `value - bound`. A 64-bit integer is split into two parts that doubles
+--- represent exactly, because LuaJIT would convert the bound to an integer.
+local function difference(value, bound)
+  if type(value) == "number" then return value - bound end
+  local low = value % 2048
+  return tonumber(value - low) - bound + tonumber(low)
+end
+
 --- The functions below return nil for a valid value. Otherwise they return the problem, and the path from the
---- value to the invalid field, such as ".seats[0]".
+--- value to the invalid field, such as ".seats[0]". `source` is "lua" or "json".
 local problem_of
 local PROBLEM_BY_TYPE = {}
 
@@ -141,66 +188,138 @@ end
 
 function PROBLEM_BY_TYPE.number(rule, value)
   local text = core.json_encode
-  if not is_finite(value) then return "is out of range" end -- 1e999 is decoded as infinity
-  if rule.minimum and value < rule.minimum then return "must be at least " .. text(rule.minimum) end
-  if rule.maximum and value > rule.maximum then return "must be at most " .. text(rule.maximum) end
+  if not is_finite(tonumber(value)) then return "is out of range" end -- 1e999 is decoded as infinity
+  local min, max = rule.minimum, rule.maximum
+  if min and difference(value, min) < 0 then return "must be at least " .. text(min) end
+  if max and difference(value, max) > 0 then return "must be at most " .. text(max) end
   local above, below = rule.exclusiveMinimum, rule.exclusiveMaximum
-  if above and value <= above then return "must be greater than " .. text(above) end
-  if below and value >= below then return "must be less than " .. text(below) end
+  if above and difference(value, above) <= 0 then return "must be greater than " .. text(above) end
+  if below and difference(value, below) >= 0 then return "must be less than " .. text(below) end
 end
 
---- Lengths count characters. Without the check of the encoding, any number of continuation bytes would pass.
 function PROBLEM_BY_TYPE.string(rule, value)
-  local length = #value
-  if value:find "[\128-\255]" then
-    if not pcall(core.json_encode, value) then return "must be valid UTF-8" end
-    length = #value:gsub("[\128-\191]+", "")
-  end
+  local length = utf8_length(value)
+  if not length then return "must be valid UTF-8" end
   return size_problem(length, rule.minLength, rule.maxLength, "character")
 end
 
-function PROBLEM_BY_TYPE.array(rule, list)
-  local wrong_size = size_problem(#list, rule.minItems, rule.maxItems, "item")
+function PROBLEM_BY_TYPE.array(rule, list, source)
+  local size = #list
+  local wrong_size = size_problem(size, rule.minItems, rule.maxItems, "item")
   if wrong_size or rule.items == nil then return wrong_size end
-  for i, item in ipairs(list) do
-    local problem, path = problem_of(rule.items, item)
+  for i = 1, size do
+    local problem, path = problem_of(rule.items, list[i], source)
     if problem then return problem, ("[%d]%s"):format(i - 1, path or "") end
   end
 end
 
---- The keys are sorted, so that the same body always gets the same response.
-function PROBLEM_BY_TYPE.object(rule, object)
-  for _, name in ipairs(rule.required or {}) do
-    if object[name] == nil then return "is required", "." .. name end
+local function step(name) return "." .. name:sub(1, SHOWN_KEY_BYTES) end
+
+--- Returns the name of which `word` is probably a misspelling, if there is one.
+local function meant_by(word, names)
+  if #word > SHOWN_KEY_BYTES then return nil end
+  local name, changes = check.nearest(word, names)
+  if changes <= #word / 3 + 1 and changes < #word then return name end
+end
+
+--- Returns a field of the object that the schema does not name, and the absent field that it probably means.
+---@param wanted string[] the names that may have been meant
+local function find_typo(rule, object, wanted)
+  local known = util.merge(util.set_of(rule.required or {}), rule.properties)
+  local absent, unknown = {}, {}
+  for _, name in ipairs(wanted) do
+    if rawget(object, name) == nil and known[name] then absent[#absent + 1] = name end
   end
-  for _, name in ipairs(util.sorted_keys(object)) do
-    local field_rule = rule.properties and rule.properties[name]
-    if field_rule == nil then field_rule = rule.additionalProperties end
-    local problem, path = problem_of(field_rule, object[name])
-    if problem then return problem, "." .. name:sub(1, SHOWN_KEY_BYTES) .. (path or "") end
+  for name in next, object do
+    if known[name] == nil then unknown[#unknown + 1] = name end
+    if #unknown > MAX_TYPO_CANDIDATES then return nil end
+  end
+  table.sort(unknown)
+  for _, typo in ipairs(unknown) do
+    local meant = meant_by(typo, absent)
+    if meant then return typo, meant end
   end
 end
 
-local function enum_problem(allowed, value)
-  for _, each in ipairs(allowed) do
-    if value == each then return nil end
-  end
-  return "must be one of " .. core.json_encode_lossy(allowed)
+--- For an object that allows no other fields: the problem with a misspelt one, if it has any.
+local function typo_problem(rule, object)
+  if rule.additionalProperties ~= false or not rule.properties then return nil end
+  local typo, meant = find_typo(rule, object, util.sorted_keys(rule.properties))
+  if typo then return ("is not allowed; did you mean '%s'?"):format(meant), step(typo) end
 end
 
-function problem_of(rule, value)
+local function missing_problem(rule, object, name)
+  local problem, path = typo_problem(rule, object)
+  if problem then return problem, path end
+  local typo = find_typo(rule, object, { name })
+  if typo then return ("is required; did you mean it instead of '%s'?"):format(typo), step(name) end
+  return "is required", step(name)
+end
+
+--- Of several invalid fields, the first in alphabetical order is reported, so that the same value always
+--- gets the same error.
+function PROBLEM_BY_TYPE.object(rule, object, source)
+  local required, properties = rule.required, rule.properties
+  for i = 1, required and #required or 0 do
+    if rawget(object, required[i]) == nil then return missing_problem(rule, object, required[i]) end
+  end
+  local first, first_problem, first_path
+  for name, value in next, object do
+    if first == nil or name < first then
+      local field_rule = properties and properties[name]
+      if field_rule == nil then field_rule = rule.additionalProperties end
+      local problem, path = problem_of(field_rule, value, source)
+      if problem then
+        first = name
+        first_problem = problem
+        first_path = path
+      end
+    end
+  end
+  if first == nil then return nil end
+  local problem, path = typo_problem(rule, object)
+  if problem then return problem, path end
+  return first_problem, step(first) .. (first_path or "")
+end
+
+local function is_allowed(allowed, value)
+  if type(value) == "nil" then return allowed[null] end
+  if type(value) ~= "cdata" then return allowed[value] end
+  local rounded = tonumber(value)
+  return allowed[rounded] and difference(value, rounded) == 0
+end
+
+local function type_problem(rule, value)
+  local what = "a " .. type(value)
+  if type(value) == "table" then what = "a table with holes, or with keys that are not all strings" end
+  return ("must be %s, not %s"):format(rule.type_text or "a JSON value", what)
+end
+
+function problem_of(rule, value, source)
   if rule == nil or rule == true then return nil end
   if rule == false then return "is not allowed" end
-  local kind, types = type_of(value), rule.types
-  if types and not (types[kind] or types.integer and util.is_integer(value, -math.huge)) then
-    return "must be " .. rule.type_text
+  local kind, types = type_of(rule, value, source), rule.types
+  if not kind then return type_problem(rule, value) end
+  if types and not types[kind] then
+    local is_integer = kind == "number" and tonumber(value) % 1 == 0
+    if not (is_integer and types.integer) then return "must be " .. rule.type_text end
   end
-  local not_listed = rule.enum and enum_problem(rule.enum, value)
-  if not_listed or not PROBLEM_BY_TYPE[kind] then return not_listed end
-  return PROBLEM_BY_TYPE[kind](rule, value)
+  if rule.allowed and not is_allowed(rule.allowed, value) then
+    return "must be one of " .. core.json_encode_lossy(rule.enum)
+  end
+  local problem_by_type = PROBLEM_BY_TYPE[kind]
+  if problem_by_type then return problem_by_type(rule, value, source) end
 end
 
---- Returns a function that checks a value against the schema. It returns nothing for a valid value, and
+local function error_of(rule, value, source, subject)
+  local problem, path = problem_of(rule, value, source)
+  if not problem then return nil end
+  local field = path and path:gsub("^%.", "")
+  local message = ("%s %s"):format(field or subject, problem)
+  return setmetatable({ code = "invalid_input", message = message, field = field }, error_meta)
+end
+
+--- Returns a function that checks a value against the schema. It returns nil for a valid value, and
 --- otherwise an `invalid_input` error. Raises `bad_argument` for an invalid schema.
 ---@param schema dozor.Schema|boolean
 ---@param argument string the schema's name in errors
@@ -208,13 +327,38 @@ end
 ---@return fun(value: any): dozor.Error?
 function M.checker(schema, argument, subject)
   local rule = compile(schema, argument, 1)
-  return function(value)
-    local problem, path = problem_of(rule, value)
-    if not problem then return nil end
-    local field = path and path:gsub("^%.", "")
-    local message = ("%s %s"):format(field or subject, problem)
-    return setmetatable({ code = "invalid_input", message = message, field = field }, error_meta)
+  return function(value) return error_of(rule, value, "lua", subject) end
+end
+
+--- Like `checker`, for decoded JSON, in which `{}` is not a list.
+---@param schema dozor.Schema|boolean
+---@param argument string
+---@param subject string
+---@return fun(value: any): dozor.Error?
+function M.json_checker(schema, argument, subject)
+  local rule = compile(schema, argument, 1)
+  return function(value) return error_of(rule, value, "json", subject) end
+end
+
+local rules = setmetatable({}, { __mode = "k" }) -- by schema
+
+--- `dozor.validate`
+function M.validate(value, schema)
+  local rule = rules[schema]
+  if rule == nil then
+    rule = compile(schema, "schema", 1)
+    rules[schema] = rule
   end
+  local err = error_of(rule, value, "lua", "the value")
+  if err then return nil, err end
+  return true
+end
+
+--- `dozor.object`
+function M.object(properties)
+  compile_properties(properties, "properties", 2)
+  local required = util.sorted_keys(properties)
+  return { type = "object", properties = properties, required = required, additionalProperties = false }
 end
 
 return M

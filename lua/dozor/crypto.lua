@@ -5,6 +5,7 @@ local bit = require "bit"
 local buffer = require "string.buffer"
 local core = require "dozor.core"
 local check = require "dozor.check"
+local errors = require "dozor.runtime.errors"
 
 local M = {}
 
@@ -16,23 +17,24 @@ M.equal = core.secrets_equal
 local band, lshift, rshift, byte, char = bit.band, bit.lshift, bit.rshift, string.byte, string.char
 
 ---@class dozor.crypto.Alphabet
+---@field name string
 ---@field digits string
 ---@field width integer the number of bits in one digit
 ---@field values table<integer, integer> the value of each digit, by its character code
 
 ---@return dozor.crypto.Alphabet
-local function new_alphabet(digits, width)
+local function new_alphabet(name, digits, width)
   local values = {}
   for i = 1, #digits do
     values[byte(digits, i)] = i - 1
   end
-  return { digits = digits, width = width, values = values }
+  return { name = name, digits = digits, width = width, values = values }
 end
 
 local ALPHANUMERIC = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789"
-local HEX = new_alphabet("0123456789abcdef", 4)
-local BASE64 = new_alphabet(ALPHANUMERIC .. "+/", 6)
-local BASE64URL = new_alphabet(ALPHANUMERIC .. "-_", 6)
+local HEX = new_alphabet("hex", "0123456789abcdef", 4)
+local BASE64 = new_alphabet("base64", ALPHANUMERIC .. "+/", 6)
+local BASE64URL = new_alphabet("base64url", ALPHANUMERIC .. "-_", 6)
 
 local function check_string(argument, value)
   if type(value) ~= "string" then check.fail(argument, "a string", value) end
@@ -58,6 +60,12 @@ local function encode(alphabet, data)
   return out:tostring()
 end
 
+--- The error does not quote the text, which may be a credential.
+---@param alphabet dozor.crypto.Alphabet
+local function fail_invalid(alphabet, reason)
+  errors.raise("bad_argument", ("invalid %s: %s"):format(alphabet.name, reason), { argument = "text" })
+end
+
 --- Decodes digits without padding. Unused bits at the end must be zero (RFC 4648, section 3.5); otherwise
 --- several strings would decode to the same signature.
 ---@param alphabet dozor.crypto.Alphabet
@@ -67,7 +75,7 @@ local function decode(alphabet, text)
   local pending, count = 0, 0
   for i = 1, #text do
     local value = values[byte(text, i)]
-    if not value then return nil, ("invalid character at position %d"):format(i) end
+    if not value then fail_invalid(alphabet, ("unexpected character at position %d"):format(i)) end
     pending = lshift(pending, width) + value
     count = count + width
     if count >= 8 then
@@ -76,8 +84,8 @@ local function decode(alphabet, text)
       pending = band(pending, lshift(1, count) - 1)
     end
   end
-  if count >= width then return nil, "invalid length" end
-  if pending ~= 0 then return nil, "the unused bits of the last character are not zero" end
+  if count >= width then fail_invalid(alphabet, "wrong length") end
+  if pending ~= 0 then fail_invalid(alphabet, "the unused bits of the last character are not zero") end
   return out:tostring()
 end
 
@@ -86,7 +94,7 @@ end
 function M.hex_encode(data) return encode(HEX, data) end
 
 ---@param text string
----@return string? data, string? reason
+---@return string
 function M.hex_decode(text)
   check_string("text", text)
   return decode(HEX, text:lower())
@@ -100,10 +108,10 @@ function M.base64_encode(data)
 end
 
 ---@param text string
----@return string? data, string? reason
+---@return string
 function M.base64_decode(text)
   check_string("text", text)
-  if #text % 4 ~= 0 then return nil, "invalid length" end
+  if #text % 4 ~= 0 then fail_invalid(BASE64, "wrong length") end
   local padding = text:sub(-2):match "=?=?$"
   return decode(BASE64, text:sub(1, #text - #padding))
 end
@@ -113,7 +121,7 @@ end
 function M.base64url_encode(data) return encode(BASE64URL, data) end
 
 ---@param text string
----@return string? data, string? reason
+---@return string
 function M.base64url_decode(text)
   check_string("text", text)
   return decode(BASE64URL, text)

@@ -101,9 +101,13 @@ local function cursor_of(order, row, query)
   return crypto.base64url_encode(core.pack { order, row.id, value })
 end
 
+local function unpack_cursor(cursor)
+  if type(cursor) ~= "string" or #cursor > MAX_CURSOR_BYTES then return nil end
+  return core.unpack(crypto.base64url_decode(cursor))
+end
+
 local function position_of(cursor, order, query)
-  local bytes = type(cursor) == "string" and #cursor <= MAX_CURSOR_BYTES and crypto.base64url_decode(cursor)
-  local is_packed, list = pcall(core.unpack, bytes)
+  local is_packed, list = pcall(unpack_cursor, cursor)
   if is_packed and type(list) == "table" and list[1] == order and type(list[2]) == "string" then
     local value = list[3]
     if value == nil or query.order_by and durable.is_comparable(value) then

@@ -71,11 +71,10 @@ describe("an encoding", function()
       base64url = { "Zg==", "Zh", "Zm9", "A", "Zm9vA", "+/8A", "Zm9v\n", "Zm\0v" },
     } do
       for _, text in ipairs(texts) do
-        local data, reason = crypto[name .. "_decode"](text)
-        equal({ name, text, data, type(reason) }, { name, text, nil, "string" })
+        contains(raises("bad_argument", crypto[name .. "_decode"], text).message, "invalid " .. name .. ": ")
       end
     end
-    equal({ crypto.base64url_decode "Zm.v" }, { nil, "invalid character at position 3" })
+    equal(raises("bad_argument", crypto.base64url_decode, "Zm.v").message, "invalid base64url: unexpected character at position 3")
   end)
 end)
 

@@ -902,7 +902,7 @@ function json.list(list) end
 
 ---Hashes, random bytes and encodings, for signed tokens and webhooks. Hashes and random bytes are binary
 ---strings, so encode them before you put them in JSON or a URL. None of these functions waits. An argument of
----the wrong type raises `bad_argument`.
+---the wrong type raises `bad_argument`, and so does text that cannot be decoded. The error does not quote it.
 ---@class dozor.crypto
 local crypto = {}
 dozor.crypto = crypto
@@ -937,8 +937,7 @@ function crypto.hex_encode(data) end
 
 ---Decodes hexadecimal digits, in upper or lower case.
 ---@param text string
----@return string? data nil if `text` is invalid
----@return string? reason
+---@return string data
 function crypto.hex_decode(text) end
 
 ---Encodes as base64 with padding (RFC 4648, section 4).
@@ -948,8 +947,7 @@ function crypto.base64_encode(data) end
 
 ---Decodes base64. Accepts only what `base64_encode` returns: padding is required, and white space is invalid.
 ---@param text string
----@return string? data nil if `text` is invalid
----@return string? reason
+---@return string data
 function crypto.base64_decode(text) end
 
 ---Encodes as base64url without padding (RFC 4648, section 5), as in JSON Web Tokens. The result is safe in a
@@ -960,8 +958,7 @@ function crypto.base64url_encode(data) end
 
 ---Decodes base64url. Accepts only what `base64url_encode` returns, so padding is invalid.
 ---@param text string
----@return string? data nil if `text` is invalid
----@return string? reason
+---@return string data
 function crypto.base64url_decode(text) end
 
 ---Checks and trace notes for `dozor sim`. These functions have no effect under `dozor run` and `dozor up`.

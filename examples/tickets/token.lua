@@ -3,7 +3,7 @@
 local crypto = require("dozor").crypto
 local sim = require("dozor").sim
 
-local is_rehearsal = sim.is_test() or sim.phase() ~= nil -- under `dozor test` or `dozor sim`
+local is_rehearsal = sim.seed() ~= nil -- under `dozor test` or `dozor sim`
 local SECRET = is_rehearsal and ("t"):rep(32) or os.getenv "TICKETS_SECRET" or ""
 
 local M = {}

@@ -1,4 +1,4 @@
---- workflow.lua - `dozor.workflow`: turns a function into a durable behaviour, using only the public API.
+--- workflow.lua - `dozor.workflow`: turns a function into a durable behaviour.
 --- _meta/dozor.lua and docs/workflows.md describe it.
 ---
 --- The child owns the saved state, and `run` executes in a linked helper (workflow/flow.lua). Whenever the
@@ -6,6 +6,7 @@
 --- a replay, ends a wait, and resumes the workflow after the loss of its node. A bug in `run` is raised by
 --- the alarm's turn, so dozor retries it with backoff and reports it, like any failing alarm.
 
+local alarm_failures = require "dozor.failover.child.alarm_failures"
 local check = require "dozor.check"
 local crypto = require "dozor.crypto"
 local flow = require "dozor.workflow.flow"
@@ -116,7 +117,7 @@ end
 --- Sets the alarm of a step that has failed so often, which makes `dozor status` report the workflow.
 local function set_retry_alarm(step, at, failures)
   local cause = ("the step '%s': %s"):format(step.name, step.error.message or step.error.code)
-  process.set_alarm(ALARM, { at = at, failures = failures, cause = cause })
+  process.set_alarm(ALARM, alarm_failures.retry(at, failures, cause))
 end
 
 --- Lets the helper exit, and sets the alarm to `wake_at`. Returns the reply to the helper's request.

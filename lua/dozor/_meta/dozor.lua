@@ -970,24 +970,10 @@ local sim = {}
 ---@return "storm"|"calm"|"settled"|nil
 function sim.phase() end
 
----Returns the seed of this run, or nil outside the simulator.
+---Returns the seed of this run, or nil outside the simulator. `dozor test` has a seed too, unless it runs
+---with `--real-time`.
 ---@return integer|nil
 function sim.seed() end
-
----Whether the code runs under `dozor test`, on any of the test's nodes.
----@return boolean
-function sim.is_test() end
-
----Calls `fn(...)`, to test code that must be deterministic and have no effects, and returns its first result.
----Meanwhile the calling process sees a time that is `ms` later in `os.time`, `os.date`, `dozor.wall_ms` and
----`dozor.now`. If it uses `call`, `cast`, `count`, `enqueue`, `query`, `send` or `http.request` through the
----module `dozor`, `on_effect(name)` runs instead. Raises the errors of `fn`, and waits only if `fn` does.
----@param ms number
----@param on_effect fun(name: string)
----@param fn function
----@param ... any
----@return any
-function sim.rehearse(ms, on_effect, fn, ...) end
 
 ---Returns the kinds of faults that this run injects, such as `{ crash = true, stop = true }`. With `--swarm`,
 ---they depend on the seed. The table is empty outside the simulator.

@@ -110,10 +110,7 @@
 ---is due now. `cron` has five fields (minute, hour, day of the month, month, day of the week), as in
 ---"0 3 * * mon-fri", or is one of "@hourly", "@daily", "@weekly", "@monthly" and "@yearly". `zone` is an
 ---IANA name such as "Europe/Prague"; the default is "UTC".
----
----An alarm that retries the process's own work can say how often that has failed, and why. `dozor status`
----then reports it like an alarm whose handler has failed that often.
----@alias dozor.AlarmTime number|{at: number, failures: integer?, cause: any}|{cron: string, zone: string?}
+---@alias dozor.AlarmTime number|{at: number}|{cron: string, zone: string?}
 
 ---The result of `dozor.get_alarm`.
 ---@class dozor.Alarm

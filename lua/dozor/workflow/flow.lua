@@ -1,13 +1,13 @@
 --- flow.lua - the body of a workflow's helper process, and the `flow` that it passes to `run`. A step that is
 --- in the history returns its saved outcome. Any other step is a *request* to the workflow's child
---- (workflow.lua), whose reply comes after the commit. Like the child, this file uses only the public API.
+--- (workflow.lua), whose reply comes after the commit.
 
 local check = require "dozor.check"
 local crypto = require "dozor.crypto"
 local ffi = require "ffi"
 local json = require "dozor.json"
 local process = require "dozor.process"
-local sim = require "dozor.sim"
+local rehearsal = require "dozor.workflow.rehearsal"
 
 local M = {}
 
@@ -317,8 +317,8 @@ local function on_effect(name) coroutine.yield { [M.REQUEST] = "effect", name = 
 
 --- Replays `run` a day later, up to its next request. Returns an error if that differs from the real request.
 local function check_replay(run, id, history, request)
-  local rehearsal = coroutine.wrap(replay_from_top)
-  local other = sim.rehearse(DAY_MS, on_effect, rehearsal, run, id, history, coroutine.yield)
+  local replay = coroutine.wrap(replay_from_top)
+  local other = rehearsal.run(DAY_MS, on_effect, replay, run, id, history, coroutine.yield)
   if other[M.REQUEST] == "effect" then
     local text = "run calls dozor.%s outside a step, so every replay would repeat it; use flow.call, "
       .. "flow.enqueue or flow.step"
@@ -359,7 +359,7 @@ function M.helper(run)
       return process.receive("infinity", is_for_helper)
     end
     local function checked_send(request)
-      local err = request.state and sim.is_test() and check_replay(run, id, history, request)
+      local err = request.state and rehearsal.is_enabled() and check_replay(run, id, history, request)
       return send(err and { [M.REQUEST] = "bug", error = err } or request)
     end
     replay_from_top(run, id, history, function(request)

@@ -1,6 +1,7 @@
 --- health_test.lua - how `dozor status` and the metrics report failing and overdue alarms, in simulated time.
 
 local dozor = require "dozor"
+local alarm_failures = require "dozor.failover.child.alarm_failures"
 local core = require "dozor.core"
 local metrics = require "dozor.operate.metrics"
 local queries = require "dozor.operate.queries"
@@ -16,7 +17,10 @@ dozor.behaviors.register("clock", {
   durable = { "rings" },
   init = function() return { rings = 0 } end,
   handle_call = function(message)
-    for name, when in pairs(message.alarms or {}) do dozor.set_alarm(name, when) end
+    for name, when in pairs(message.alarms or {}) do
+      if type(when) == "table" and when.failures then when = alarm_failures.retry(when.at, when.failures, when.cause) end
+      dozor.set_alarm(name, when)
+    end
     if message.block_ms then dozor.sleep(message.block_ms) end
     return true
   end,

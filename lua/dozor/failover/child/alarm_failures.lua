@@ -21,6 +21,22 @@ function M.note(alarm, cause)
   alarm.cause = text:sub(1, MAX_CAUSE_BYTES)
 end
 
+local Retry = {}
+
+--- Returns a `when` for `dozor.set_alarm`, for an alarm that retries its process's own work. `dozor status`
+--- reports it like an alarm whose handler has failed that often.
+---@param at number in ms since 1970
+---@param failures integer at least 1
+---@param cause any
+---@return table
+function M.retry(at, failures, cause)
+  return setmetatable({ at = at, failures = failures, cause = cause }, Retry)
+end
+
+--- True for a result of `retry`.
+---@return boolean
+function M.is_retry(when) return getmetatable(when) == Retry end
+
 --- Returns how many attempts are known to have failed. An attempt that kills its host is counted when the
 --- next one begins.
 ---@param alarm dozor.failover.Alarm

@@ -204,10 +204,7 @@ local function is_time(ms) return type(ms) == "number" and math.abs(ms) < 2 ^ 50
 local function once(at) return { at = math.max(math.ceil(at), 0) } end
 
 local function repeating(when)
-  for _, field in ipairs { "at", "failures", "cause" } do
-    local value = when[field]
-    if value ~= nil then check.fail("when." .. field, "absent if there is a cron or a zone", value) end
-  end
+  if when.at ~= nil then check.fail("when.at", "absent if there is a cron or a zone", when.at) end
   if type(when.cron) == "string" and #when.cron > 255 then
     check.fail("cron", "at most 255 bytes", when.cron)
   end
@@ -215,12 +212,8 @@ local function repeating(when)
 end
 
 local function retry_of(when)
-  local failures = when.failures
-  if type(failures) ~= "number" or not (failures >= 1 and failures < 2 ^ 31) or failures % 1 ~= 0 then
-    check.fail("when.failures", "an integer >= 1", failures)
-  end
   local alarm = once(when.at)
-  alarm.tries = failures
+  alarm.tries = when.failures
   alarm_failures.note(alarm, when.cause)
   return alarm
 end
@@ -228,11 +221,11 @@ end
 --- Converts the argument `when` of `dozor.set_alarm` to an alarm. Raises `bad_argument`.
 ---@return dozor.failover.Alarm
 function M.new(when)
+  if alarm_failures.is_retry(when) then return retry_of(when) end
   if type(when) == "table" then
-    check.options("when", when, { "at", "cron", "zone", "failures", "cause" })
+    check.options("when", when, { "at", "cron", "zone" })
     if when.cron ~= nil or when.zone ~= nil then return repeating(when) end
     if not is_time(when.at) then check.fail("when.at", "milliseconds since 1970", when.at) end
-    if when.failures ~= nil or when.cause ~= nil then return retry_of(when) end
     return once(when.at)
   end
   if not is_time(when) then
@@ -265,7 +258,7 @@ local function check_can_fire(owner)
   end
 end
 
---- An alarm that is set with `failures` continues the failures of the alarm that it replaces.
+--- A retry (alarm_failures.lua) continues the failures of the alarm that it replaces.
 local function failing_since(owner, name, old)
   if turn.kind(owner) == "alarm" and owner.turn.name == name then old = owner.turn.retry end
   return old and old.since or math.floor(core.wall_ms())

@@ -288,7 +288,7 @@ static void put_stats(struct build *b, const struct supervisor *s)
     if (per_child)
         build_kbool(b, "per_child", true);
     if (sup_is_local_supervisor(sup))
-        build_kbool(b, "part", true);
+        build_kbool(b, "is_local_supervisor", true);
     if (selects) {
         read_init(&selector, spec->source + spec->selector_at, spec->source_len - spec->selector_at);
         build_key(b, "node_selector");

@@ -114,7 +114,7 @@ end
 local function first_in_queue(state)
   while state.queued > 0 do
     local job = state.queue[state.first]
-    if job and process.awaits(job.from) then return job end
+    if job and process.is_waiting(job.from) then return job end
     if job then drop(state, job) end
     state.first = state.first + 1
   end

@@ -161,7 +161,7 @@ function M.reject(err)
   log.warn("an invalid message was dropped", { reason = err.message })
 end
 
-M.awaits = core.awaits
+M.is_waiting = core.awaits
 
 local is_address = path.is_address
 local id_prefix, id_count = nil, 0

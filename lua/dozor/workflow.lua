@@ -152,7 +152,7 @@ end
 
 local function is_moving(state)
   local mover = unsaved(state).mover
-  return mover ~= nil and process.awaits(mover)
+  return mover ~= nil and process.is_waiting(mover)
 end
 
 --- Returns the reply that lets the helper continue with this step.
@@ -408,7 +408,7 @@ local function await(state, from)
   if stands_still(state) then return view_of(state) end
   local awaiting = { from }
   for _, other in ipairs(unsaved(state).awaiting) do
-    if process.awaits(other) then awaiting[#awaiting + 1] = other end
+    if process.is_waiting(other) then awaiting[#awaiting + 1] = other end
   end
   unsaved(state).awaiting = awaiting
   return process.NOREPLY

@@ -56,8 +56,8 @@ end
 --- Replies to waiting callers while the bucket has enough tokens, then sets the timer for the next caller.
 local function serve(state, bucket)
   local first = bucket.waiting[1]
-  while first and (not dozor.awaits(first.from) or bucket.tokens + 1e-9 >= first.tokens) do
-    if dozor.awaits(first.from) then
+  while first and (not dozor.is_waiting(first.from) or bucket.tokens + 1e-9 >= first.tokens) do
+    if dozor.is_waiting(first.from) then
       bucket.tokens = bucket.tokens - first.tokens
       dozor.reply(first.from, true)
     end

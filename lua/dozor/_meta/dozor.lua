@@ -172,7 +172,7 @@ function dozor.call_all(dests, msg, timeout_ms) end
 ---received a reply or ended. Only the process that received the call can use this function.
 ---@param from dozor.From
 ---@return boolean
-function dozor.awaits(from) end
+function dozor.is_waiting(from) end
 
 ---Sends a message to `handle_cast`, and expects no reply. A plain process (a spawned function) gets the
 ---message from `receive`. Waits and raises errors under the same conditions as `send`.

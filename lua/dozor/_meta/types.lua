@@ -331,7 +331,7 @@
 ---@field max_restarts? integer from the restart intensity; nil if there is no limit
 ---@field within_ms? integer from the restart intensity; -1 stands for "infinity"
 ---@field per_child? boolean true if these limits apply to each child separately
----@field part? boolean true if this supervisor is a *part*: one node's share of a shared supervisor
+---@field is_local_supervisor? boolean true if this supervisor is one node's share of a shared supervisor
 ---@field restarts_left? integer how many more restarts the limit allows at this moment
 ---@field total_restarts integer the number of restarts and moves; siblings that restart together count once
 ---@field node_failure_restarts integer the number of moves caused by the loss of a node

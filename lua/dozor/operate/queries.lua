@@ -377,7 +377,7 @@ function M.summary(args)
     util.add_counts(found.by_node, stats.children_by_node)
     local entry = {
       path = stats.path,
-      is_local_supervisor = stats.part,
+      is_local_supervisor = stats.is_local_supervisor,
       restarts = stats.total_restarts,
       left = stats.restarts_left,
       most = stats.max_restarts,
@@ -428,7 +428,7 @@ local function trees_of(args)
       path = stats.path,
       id = stats.id,
       pid = pid,
-      is_local_supervisor = stats.part,
+      is_local_supervisor = stats.is_local_supervisor,
       strategy = stats.strategy,
       count = stats.child_count,
       by_status = stats.children_by_status,
@@ -481,7 +481,7 @@ function M.pulse(server) return require("dozor.operate.pulse").keep(server) end
 function M.supervisors_of(node)
   local list = {}
   each_supervisor(core.now() + QUERY_MS, function(stats, pid)
-    if stats.children_by_node[node] and not stats.part then
+    if stats.children_by_node[node] and not stats.is_local_supervisor then
       list[#list + 1] = { pid = pid, path = stats.path }
     end
   end)
@@ -611,15 +611,20 @@ function M.find(args)
   each_supervisor(core.now() + QUERY_MS, function(stats, sup)
     if stats.path == word or stats.id == word or sup == pid then
       known[sup] = true
-      found[#found + 1] =
-        { path = stats.path, sup = sup, is_supervisor = true, is_local_supervisor = stats.part }
+      found[#found + 1] = {
+        path = stats.path,
+        sup = sup,
+        is_supervisor = true,
+        is_local_supervisor = stats.is_local_supervisor,
+      }
     end
     local child = request.call(sup, request.CHILD, word, "infinity")
     if not child and pid then child = request.call(sup, request.CHILD, pid, "infinity") end
     if child then
       if child.pid then known[child.pid] = true end
       found[#found + 1] = { path = child_path(stats.path, child.id), sup = sup, child = find.plain(child) }
-      found[#found].unit = stats.part and { name = stats.id, id = child.id, kind = "units" } or nil
+      found[#found].unit = stats.is_local_supervisor and { name = stats.id, id = child.id, kind = "units" }
+        or nil
     end
   end)
   if pid and not known[pid] then found[#found + 1] = { path = word, pid = pid } end

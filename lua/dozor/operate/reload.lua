@@ -60,8 +60,12 @@ local function children_with(name)
     local stats = supervisor.stats(sup)
     find.each_child(sup, function(child)
       if child.spec.behavior ~= name then return end
-      children[#children + 1] =
-        { sup = sup, name = stats.part and stats.id, id = child.id, path = paths.join(stats.path, child.id) }
+      children[#children + 1] = {
+        sup = sup,
+        name = stats.is_local_supervisor and stats.id,
+        id = child.id,
+        path = paths.join(stats.path, child.id),
+      }
     end, "running")
   end
   local replies, silent = nodes.query "supervisors"

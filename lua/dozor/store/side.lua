@@ -106,7 +106,7 @@ function take_next(state, slot)
     local request = state.waiting[state.first]
     state.waiting[state.first] = nil
     state.first = state.first + 1
-    if process.awaits(request.from) then
+    if process.is_waiting(request.from) then
       slot.request = request
       slot.timer:start(request.timeout_ms, 0, function() on_timeout(state, slot) end)
       if not slot.agent then return start_agent(state, slot) end

@@ -32,21 +32,31 @@ void process_begin_exit(struct thread *t, struct proc *p, struct blob *reason, u
     lease_resume(t, p);
 }
 
-/* Fails a request with {code=, message=, reason=<the exit reason>}. The field `interrupted` is added if the
- * process did nothing to cause its exit. */
+/* Returns why a request did nothing to cause the exit of its process, or NULL if it may have. */
+static const char *interruption_of(const struct rt *rt, const struct proc *p, const struct msg *request)
+{
+    if (p->exit_how == EXIT_FENCED)
+        return "fenced";
+    if (request->kind == MSG_CALL && request->code == OWNER_REPEATABLE)
+        return "deferred";
+    bool is_superseded = p->exit == rt->reasons[REASON_SUPERSEDED] ||
+                         (p->exit_how == EXIT_SUPERSEDED && (p->flags & PROC_SYSTEM));
+    return is_superseded ? "superseded" : NULL;
+}
+
+/* Fails a request with {code=, message=, reason=<the exit reason>, interrupted=}. */
 static void fail_with_reason(struct thread *t, struct proc *p, struct msg *request, int err)
 {
     struct buf buf;
     struct build b;
     buf_init(&buf);
     build_init(&b, &buf);
-    bool is_interrupted = p->exit_how == EXIT_FENCED || p->exit == t->rt->reasons[REASON_SUPERSEDED] ||
-                          (p->exit_how == EXIT_SUPERSEDED && (p->flags & PROC_SYSTEM));
-    build_map(&b, is_interrupted ? 4 : 3);
+    const char *interruption = interruption_of(t->rt, p, request);
+    build_map(&b, interruption ? 4 : 3);
     build_kstring(&b, "code", err_name(err));
     build_kstring(&b, "message", err_text(err));
-    if (is_interrupted)
-        build_kstring(&b, "interrupted", p->exit_how == EXIT_FENCED ? "fenced" : "superseded");
+    if (interruption)
+        build_kstring(&b, "interrupted", interruption);
     build_kraw(&b, "reason", p->exit->data, p->exit->len);
     if (build_done(&b) == 0)
         proc_send_failure(t, p->pid, request->from, request->ref, buf.data, buf.len);

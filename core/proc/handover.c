@@ -64,7 +64,16 @@ static bool is_sent_by(const struct msg *m, struct pid pid)
     return m->from.node == pid.node && table_key(m->from) == table_key(pid);
 }
 
-static bool must_handle(const struct rt *rt, const struct proc *p, const struct msg *m)
+/* True if the process has a pending call that would fail if it exited now. */
+static bool owes_reply(const struct proc *p)
+{
+    const struct msg *m = calls_next(&p->calls, NULL);
+    while (m && m->kind == MSG_CALL && m->code == OWNER_REPEATABLE)
+        m = calls_next(&p->calls, m);
+    return m != NULL;
+}
+
+static bool must_handle(const struct rt *rt, const struct proc *p, const struct msg *m, bool is_busy)
 {
     const struct handover *h = p->handover;
     if (m->kind == MSG_STOP || is_orphan(rt, m) || is_call_of_member(rt, h, m))
@@ -76,10 +85,10 @@ static bool must_handle(const struct rt *rt, const struct proc *p, const struct 
     if (h->state == HANDOVER_READY)
         return false;
     if (msg_is_addressed(m))
-        return h->state == HANDOVER_SERVING && p->calls.count > 0;
+        return h->state == HANDOVER_SERVING && is_busy;
     if (h->state == HANDOVER_STOPPING && (m->kind == MSG_CALL || m->kind == MSG_CAST))
         return true;
-    return h->marker || p->calls.count > 0;
+    return h->marker || is_busy;
 }
 
 /* Returns true if earlier messages of the same sender may have been set aside, and must be handled first. */
@@ -104,7 +113,9 @@ void handover_sift(struct thread *t, struct proc *p)
         h->state = HANDOVER_STOPPING;
         restore(p);
     }
-    if (h->state == HANDOVER_SERVING && p->calls.count > 0)
+    bool is_settled = h->state == HANDOVER_READY && pid_is_none(h->requester);
+    bool is_busy = !is_settled && owes_reply(p);
+    if (h->state == HANDOVER_SERVING && is_busy)
         restore(p);
     while ((m = mailbox_peek(&p->mail)) != NULL) {
         if (m == h->marker) {
@@ -112,14 +123,14 @@ void handover_sift(struct thread *t, struct proc *p)
             msg_free(mailbox_pop(&p->mail));
         } else if (needs_earlier_messages(t->rt, h, m)) {
             restore(p);
-        } else if (must_handle(t->rt, p, m)) {
+        } else if (must_handle(t->rt, p, m, is_busy)) {
             return;
         } else {
             mailbox_push(&h->aside, mailbox_pop(&p->mail)); /* the message keeps its reserved room */
         }
     }
     h->urgent.num = 0;
-    if (p->calls.count > 0)
+    if (is_busy)
         return;
     h->state = HANDOVER_READY;
     reply_to_requester(t, p);

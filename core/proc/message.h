@@ -105,6 +105,9 @@ enum owner_code {
     /* CAST: read the durable messages from the store. A process has at most one of these *hints* in its
      * mailbox, where it takes no room, and only a durable process gets any. */
     OWNER_DELIVER,
+    /* A pending CALL that has changed nothing, and that its caller repeats if the process exits. It holds up
+     * no handover. */
+    OWNER_REPEATABLE,
     OWNER_RESUME, /* CAST: continue with the alarms and durable messages; it goes to the front of the mailbox */
 };
 

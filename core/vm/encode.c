@@ -282,10 +282,17 @@ static void unsendable(struct encoder *e, const struct level *at)
         [LUA_TLIGHTUSERDATA] = "userdata", [LUA_TUSERDATA] = "userdata",    [LUA_TFUNCTION] = "a function",
         [LUA_TTHREAD] = "a coroutine",     [TCDATA] = "cdata of this type",
     };
-    if (e->flags & ENCODE_LOSSY)
+    int type = lua_type(e->L, -1);
+    if (e->flags & ENCODE_LOSSY) {
         as_text(e, at);
-    else
-        refuse_kind(e, at, kinds[lua_type(e->L, -1)]);
+        return;
+    }
+    if (at && at->table) { /* an object such as a reference can explain why it cannot be sent */
+        stack_push(e->L, tvalue_of_table(at->table));
+        if (luaL_getmetafield(e->L, lua_gettop(e->L), "__unsendable") && lua_isstring(e->L, -1))
+            refuse(e, at->up, lua_tostring(e->L, -1));
+    }
+    refuse_kind(e, at, kinds[type]);
 }
 
 static void cdata(struct encoder *e, const GCcdata *cd, const struct level *at)

@@ -7,6 +7,7 @@
 #include "term/read.h"
 #include "vm/error.h"
 #include "vm/exit.h"
+#include "vm/ident.h"
 #include "vm/lib.h"
 #include "vm/unsent.h"
 #include "vm/wait.h"
@@ -160,9 +161,28 @@ static int waiting_ids(lua_State *L)
     return count > 0;
 }
 
+/* mark_repeatable(from): gives a pending call to the address the code OWNER_REPEATABLE. */
+static int mark_repeatable(lua_State *L)
+{
+    struct ref from;
+    struct msg *m = vm_to_ref(L, 1, &from) ? calls_find(&vm_self(L)->calls, from.owner, from.num) : NULL;
+    if (m && msg_is_addressed(m))
+        m->code = OWNER_REPEATABLE;
+    return 0;
+}
+
 const luaL_Reg lib_group[] = {
-    {"has_backlog", has_backlog},   {"mark_backlog", mark_backlog},   {"seal_outgoing", seal_outgoing},
-    {"flush_sealed", flush_sealed}, {"set_unsaved", set_unsaved},     {"must_commit", must_commit},
-    {"is_fenced", is_fenced},       {"waiting_ids", waiting_ids},     {"is_holding", is_holding},
-    {"has_mail", has_mail},         {"describe_turn", describe_turn}, {NULL, NULL},
+    {"mark_repeatable", mark_repeatable},
+    {"has_backlog", has_backlog},
+    {"mark_backlog", mark_backlog},
+    {"seal_outgoing", seal_outgoing},
+    {"flush_sealed", flush_sealed},
+    {"set_unsaved", set_unsaved},
+    {"must_commit", must_commit},
+    {"is_fenced", is_fenced},
+    {"waiting_ids", waiting_ids},
+    {"is_holding", is_holding},
+    {"has_mail", has_mail},
+    {"describe_turn", describe_turn},
+    {NULL, NULL},
 };

@@ -155,13 +155,20 @@ end
 ---@param err any
 ---@return any
 function M.reject(err)
+  if core.is_holding() and ports.owner.refuse(err) then return core.NOREPLY end
   if type(err) ~= "table" then error(err, 0) end
   local from = core.handled_from()
   if from then return M.reply_error(from, err) end
   log.warn("an invalid message was dropped", { reason = err.message })
 end
 
-M.is_waiting = core.awaits
+---@param from dozor.From
+---@return boolean
+function M.is_waiting(from)
+  local call = request.identified_calls[from]
+  if call then return call:is_awaited() end
+  return core.awaits(from)
+end
 
 local is_address = path.is_address
 local id_prefix, id_count = nil, 0
@@ -203,7 +210,8 @@ end
 
 ---@param name string
 ---@param when dozor.AlarmTime
-function M.set_alarm(name, when) return ports.owner.set_alarm(name, when) end
+---@param msg? any
+function M.set_alarm(name, when, msg) return ports.owner.set_alarm(name, when, msg) end
 
 ---@param name string
 ---@return dozor.Alarm?

@@ -7,6 +7,7 @@
 --- the alarm's turn, so dozor retries it with backoff and reports it, like any failing alarm.
 
 local alarm_failures = require "dozor.failover.child.alarm_failures"
+local behaviors = require "dozor.runtime.behaviors"
 local check = require "dozor.check"
 local crypto = require "dozor.crypto"
 local flow = require "dozor.workflow.flow"
@@ -463,6 +464,7 @@ return function(definition)
   end
   local helper_body = flow.helper(definition.run)
   local M = { durable = true, version = version, indexes = definition.indexes }
+  M[behaviors.IDLE_TIMEOUT] = behaviors.DEFAULT_IDLE_TIMEOUT_MS
 
   function M.init()
     process.trap_exit(true)

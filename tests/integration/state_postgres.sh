@@ -405,7 +405,7 @@ nothing_is_acknowledged_before_the_standby_has_it() {
   local save='"save", lease = 1, token = 1, version = 1'
   local from_sql="SELECT waits_enqueue('s', 'a', '1', 'id')"
   local -A repeats=(
-    [save]="{ $save, key = 'saved', requests = { 'id', 'reply' } }"
+    [save]="{ $save, key = 'saved', requests = { 'id', 'reply', 60000 } }"
     [reply]='{ "find_request", "saved", "id" }'
     [enqueue]='{ "enqueue", "saved", "message", "body", "id", 0 }'
     [erase]='{ "erase", "erased", 1, 1 }'

@@ -64,7 +64,7 @@ describe("_meta", function()
     local real = {}
     for name, value in pairs(dozor) do real[name] = value end
     real.uv, real.listener, real.http, real.metrics = nil, dozor.listener, dozor.http, dozor.metrics -- loaded on first use
-    for _, name in ipairs { "count", "crypto", "object", "query", "validate", "workflow" } do real[name] = dozor[name] end
+    for _, name in ipairs { "count", "crypto", "entity", "object", "query", "queue", "ref", "validate", "workflow" } do real[name] = dozor[name] end
     compare("dozor", meta, real)
     for _, name in ipairs { "test", "pool", "pg" } do
       compare("dozor." .. name, assert(loadstring(read("lua/dozor/_meta/" .. name .. ".lua")))(), require("dozor." .. name))

@@ -47,7 +47,7 @@ end
 
 local function save(key, holder, token, version, value, id, reply)
   local operation = { "save", key = key, lease = holder, token = token, version = version, value = value }
-  operation.requests, operation.at = id and { id, reply }, core.wall_ms()
+  operation.requests, operation.at = id and { id, reply, DAY_MS }, core.wall_ms()
   return store.run(operation)
 end
 
@@ -207,7 +207,7 @@ describe("a save", function()
     local keys = at_once(4, function(i)
       local key, token = claimed(holder)
       local operation = { "save", key = key, lease = holder, token = token + i % 2, version = 1, value = "v" }
-      operation.requests, operation.at = { "a", "a" .. i, "b", "b" .. i }, core.wall_ms()
+      operation.requests, operation.at = { "a", "a" .. i, DAY_MS, "b", "b" .. i, DAY_MS }, core.wall_ms()
       equal(store.run(operation), i % 2 == 0)
       return key
     end)
@@ -226,12 +226,13 @@ describe("a save", function()
     end), { { false, false }, { "always", "args" } })
   end)
 
-  it("can have its reply replaced later", function()
+  it("adds a request id, or replaces its reply", function()
     local holder = new_lease()
     local key, token = claimed(holder)
     for version, id in ipairs { "a", "b", "c" } do save(key, holder, token, version, "v", id, "old") end
-    store.call_all { { "set_reply", key, "a", "new a" }, { "set_reply", key, "b", "new b" }, { "set_reply", key, "d", "new d" } }
-    equal(at_once(4, function(i) return call("find_request", key, ("abcd"):sub(i, i)) end), { "new a", "new b", "old", false })
+    local requests = { "a", "new a", DAY_MS, "b", "new b", DAY_MS, "d", "new d", DAY_MS }
+    store.run { "save", key = key, lease = holder, token = token, version = 4, value = "v", requests = requests, at = core.wall_ms() }
+    equal(at_once(4, function(i) return call("find_request", key, ("abcd"):sub(i, i)) end), { "new a", "new b", "old", "new d" })
   end)
 
   it("of large values can be read and listed, although they exceed one message", function()
@@ -447,9 +448,13 @@ describe("large records", function()
 end)
 
 describe("a purge", function()
-  local function save_ids(key, holder, token, value, keep_ms, requests)
+  local function save_ids(key, holder, token, value, keep_ms, ids_and_replies)
+    local requests = {}
+    for i = 1, #ids_and_replies, 2 do
+      table.move({ ids_and_replies[i], ids_and_replies[i + 1], keep_ms or DAY_MS }, 1, 3, #requests + 1, requests)
+    end
     return store.run { "save", key = key, lease = holder, token = token, version = 1, value = value, requests = requests,
-      keep_ms = keep_ms, at = core.wall_ms() }
+      at = core.wall_ms() }
   end
 
   it("deletes expired request ids, and empty records without a lease", function()

@@ -291,6 +291,11 @@ function core.is_fenced() end
 ---@return string[]? ids nil if there are none
 function core.waiting_ids(limit) end
 
+---Notes that a pending call to the address has changed nothing, so that it holds up no move, and its caller
+---repeats it if this process exits.
+---@param from dozor.From
+function core.mark_repeatable(from) end
+
 -- ------------------------------------------------------------------------- waiting: lib_wait.c and wait.c --
 
 ---Ends the wait of a function that has parked, and returns the reply, if it was a wait for one. Raises the

@@ -118,14 +118,75 @@ function dozor.address(name, id) end
 ---@return string
 function dozor.unique_id() end
 
+---Returns a durable behaviour for a class. Run it as the `child_template` of `supervisor.ensure`, and reach
+---each *entity* by its id, with `dozor.ref` and `dozor.queue`. An entity sleeps after a minute without a
+---message, unless its supervisor has an `idle_timeout_ms`.
+---
+---The class's functions are the *operations*, and its other fields are the saved state, with their initial
+---values. Each entity gets its own copy of them. Declare a field without a value as `dozor.none`. `self.id`
+---is the entity's id, and is read-only. Reading or writing any other name raises an error. In a reply or a
+---message, `self` is a copy of the saved fields.
+---
+---A message is `"name"` or `{ name = argument }`. It runs `class.name(self, argument, context)`, where
+---`context` is a call's `dozor.From`, a durable message's `dozor.Delivery`, or an alarm's `{ name = }`. The
+---operation returns at most one value, which is the reply to a call. It may instead return
+---`dozor.reject(err)` or `dozor.NOREPLY`. A call for an unknown operation raises `unhandled_call`, a cast is
+---logged, and a durable message waits for code that has the operation. None of them crashes the entity.
+---
+---Raises `bad_argument` for an invalid class or option, and `bad_message` for an initial value that cannot
+---be saved. Does not wait.
+---@param class table
+---@param options? dozor.EntityOptions
+---@return dozor.Behavior
+function dozor.entity(class, options) end
+
+---Declares a field of an entity's class that has no initial value. The field reads as nil.
+---@type any
+dozor.none = nil
+
+---Returns a reference to an entity. `reference:name(argument)` calls that operation, waits for the reply and
+---returns it. It raises the operation's refusal, `invalid_input`, `not_found`, and the errors of
+---`dozor.call`.
+---
+---Such a call survives the loss of a node, and changes the called entity at most once, because dozor gives it
+---a request id. That id is saved only if the operation changes something, and is kept for 10 minutes after
+---the call's timeout (24 hours without a timeout). With `retry = true` the call is repeated without an id,
+---with `retry = false` it is never repeated, and `id` replaces dozor's id for every call through the
+---reference. A durable handler or a workflow's step may itself run again, with new ids. If it changes another
+---entity through a reference without `id` or `retry`, a test fails, and production logs a warning.
+---
+---A reference cannot be sent or saved. `dozor.ref` itself raises `bad_argument`, and does not wait. The
+---editor takes the reference's type from the class that is named like the supervisor.
+---@generic T
+---@param supervisor `T` the supervisor's name
+---@param id string the entity's id, 1 to 255 bytes
+---@param options? dozor.Time|dozor.CallOptions a timeout, or the options of `dozor.call`
+---@return T
+function dozor.ref(supervisor, id, options) end
+
+---Like `dozor.ref`, but `reference:name(argument)` sends a durable message, and returns nothing. It waits and
+---raises errors like `dozor.enqueue`. If this node has ensured the supervisor, it also raises
+---`unhandled_call` for an unknown operation, and `invalid_input` for an argument that the operation does not
+---accept.
+---@generic T
+---@param supervisor `T` the supervisor's name
+---@param id string the entity's id, 1 to 255 bytes
+---@param options? dozor.EnqueueOptions not allowed in a durable handler, which needs none
+---@return T
+function dozor.queue(supervisor, id, options) end
+
 ---Sets an alarm for this process, or changes the time of the alarm with that name. The alarm is saved
 ---together with the current handler's state changes, and survives crashes and moves to another node. An alarm
 ---wakes a sleeping child at most 1 s after the alarm's due time.
 ---
----When the alarm fires, `handle_info` receives `{ type = "alarm", name = name }`. Unless the handler sets the
----alarm again, the alarm is removed when the handler's changes are saved. If the handler raises an error, the
----alarm is delivered again after a delay that doubles from 1 s up to 1 h. A saved alarm takes precedence over
----an alarm with the same name that is set in `init` or `restored`.
+---In an entity, the alarm runs the operation that `msg` names, by default the one with the alarm's name. This
+---function raises `bad_argument` if the entity has no such operation, or would not accept the argument. In
+---any other behaviour, `handle_info` receives `{ type = "alarm", name = name, message = msg }`.
+---
+---Unless the handler sets the alarm again, the alarm is removed when the handler's changes are saved. If the
+---handler raises an error or the operation refuses, the alarm is delivered again after a delay that doubles
+---from 1 s up to 1 h. A saved alarm takes precedence over an alarm with the same name that is set in `init`
+---or `restored`.
 ---
 ---An alarm with a `cron` schedule repeats until it is cancelled or replaced, and fires once for all the times
 ---that it has missed. A schedule that is set in `init` or `restored` replaces a different saved schedule.
@@ -136,7 +197,8 @@ function dozor.unique_id() end
 ---`bad_argument`. Does not wait.
 ---@param name string 1 to 255 bytes
 ---@param when dozor.AlarmTime
-function dozor.set_alarm(name, when) end
+---@param msg? any is saved with the alarm, and counts towards the record's limit of 1 MiB
+function dozor.set_alarm(name, when, msg) end
 
 ---Returns an alarm of this process, or nil if it is not set. While an alarm is being handled, the result is
 ---nil, or the next time of its schedule. `init` does not see the saved alarms, which are loaded later.
@@ -146,7 +208,8 @@ function dozor.set_alarm(name, when) end
 function dozor.get_alarm(name) end
 
 ---Removes an alarm of this process. The removal is saved together with the current handler's state changes.
----Raises the same errors as `set_alarm`. Does not wait.
+---In an entity, a name that is not set and is a near miss of an operation fails a test, here and in
+---`get_alarm`. Raises the same errors as `set_alarm`. Does not wait.
 ---@param name string
 ---@return boolean was_set
 function dozor.cancel_alarm(name) end
@@ -169,7 +232,9 @@ function dozor.fencing_token() end
 function dozor.call_all(dests, msg, timeout_ms) end
 
 ---Returns true if the caller is still waiting for the reply. Returns false once the caller has timed out,
----received a reply or ended. Only the process that received the call can use this function.
+---received a reply or ended. Only the process that received the call can use this function. For a call with
+---a request id, a repeat that is waiting counts too. After false, a repeat runs the handler again, so do not
+---act on the old call any more.
 ---@param from dozor.From
 ---@return boolean
 function dozor.is_waiting(from) end
@@ -270,12 +335,20 @@ function dozor.reply(from, value) end
 ---@return any NOREPLY
 function dozor.reply_error(from, err) end
 
----Rejects the message being handled, without crashing the process. Use it as `return dozor.reject(err)`. In
----`handle_call`, the caller's `dozor.call` raises `err`, as with `reply_error`. In `handle_cast` and
----`handle_info`, the error is logged as a warning. If `err` is not a table, `reject` raises it, so an
----ordinary Lua error that `pcall` has caught still crashes the process. Does not wait.
----@param err { code: string, message: string }|any such as an error of `dozor.check`
----@return any NOREPLY in `handle_call`, otherwise nothing
+---Refuses the message being handled, without crashing the process. Use it as `return dozor.reject(err)`. A
+---caller's call raises `err`. Does not wait.
+---
+---In an entity, a refusal changes nothing, and a string is the error's code. An operation that refuses
+---although it has changed its state or alarms, enqueued a message or called `forget` crashes, which discards
+---those changes. A refused durable message or alarm is retried like one that has failed, and a refused cast
+---is logged. An operation that does not catch the refusal of a call that it has made refuses with the same
+---error.
+---
+---In other behaviours, `reject` *keeps* the handler's changes. In `handle_cast` and `handle_info` it logs the
+---error as a warning, and a durable message or an alarm counts as handled. If `err` is not a table, `reject`
+---raises it there, so an ordinary Lua error that `pcall` has caught still crashes the process.
+---@param err { code: string, message: string? }|string|any such as an error of `dozor.check`
+---@return any
 function dozor.reject(err) end
 
 ---Removes the oldest message from the mailbox and returns it. If `match` is given, removes the first message

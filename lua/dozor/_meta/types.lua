@@ -20,7 +20,8 @@
 ---@class dozor.CallOptions
 ---@field timeout_ms? dozor.Time the total time limit for all attempts
 ---Marks the call as safe to repeat. If the child's node is lost, the call is sent again, unless another node
----that it was sent to is still down. Valid only for calls to an address.
+---that it was sent to is still down. Valid only for calls to an address. With false, the call is never sent
+---again, even if it has an `id`.
 ---@field retry? boolean
 ---1 to 255 bytes; implies `retry`. If a durable process receives the same id again within 24 hours, it
 ---returns the saved reply instead of handling the call again. The same id with a different message raises
@@ -29,6 +30,29 @@
 ---With `id`: when the call was first attempted, in ms since 1970. If the receiver does not know the id, and
 ---may have forgotten it since then, the call fails with `outcome_unknown` and is not handled.
 ---@field first_sent_at? number
+
+---The options of `dozor.entity`. Each callback but `upgrade` takes the entity's `self` first.
+---@class dozor.EntityOptions
+---The schema of each operation's argument. A violation is the refusal `invalid_input`, whose `field` names
+---the invalid field; see `dozor.validate`.
+---@field accepts? table<string, dozor.Schema|boolean>
+---The operations that create an entity. Until one of them has succeeded, and again after `dozor.forget`, any
+---other operation is refused with `not_found`.
+---@field created_by? string[]
+---The fields that are not saved. They get their initial values again when the entity sleeps, moves or
+---crashes, which also ends its monitors and timers.
+---@field unsaved? string[]
+---@field indexes? string[][] see `dozor.Behavior`
+---@field version? number the version of the saved fields; default 1
+---Converts the saved fields of an older version, in place or by returning a new table.
+---@field upgrade? fun(saved: table, version: number): table?
+---Runs at every start, before the saved fields are restored, with the child's arguments. What it changes, and
+---the alarms that it sets, are saved with the first operation that does not refuse.
+---@field init? fun(self: any, ...)
+---@field restored? fun(self: any) runs after the saved fields have been restored, if there were any
+---@field before_move? fun(self: any, from: dozor.From): any see `dozor.Behavior`
+---@field terminate? fun(self: any, reason: any) see `dozor.Behavior`
+---@field handle_info? fun(self: any, msg: any) handles messages from `send`, timers and monitors
 
 ---The options of `dozor.enqueue` outside a durable handler.
 ---@class dozor.EnqueueOptions
@@ -117,6 +141,7 @@
 ---@field at number when the alarm fires or is retried next, in ms since 1970
 ---@field cron? string the schedule of an alarm that repeats
 ---@field zone? string the time zone of the schedule
+---@field message? any the third argument of `set_alarm`
 
 ---A duration in milliseconds. `math.huge` is the same as "infinity".
 ---@alias dozor.Time number|"infinity"

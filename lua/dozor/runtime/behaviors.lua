@@ -16,6 +16,12 @@ local M = { public = {} }
 local CALLBACKS = { "init", "handle_call", "handle_cast", "handle_info", "terminate" }
 M.CALLBACKS = CALLBACKS
 
+--- The keys of the fields that only dozor gives a behaviour. The newline avoids clashes with users' fields.
+M.ENTITY = "\nentity" -- a dozor.failover.Entity
+M.IDLE_TIMEOUT = "\nidle_timeout_ms" -- the default for a supervisor that has the behaviour as its template
+
+M.DEFAULT_IDLE_TIMEOUT_MS = 60000 -- of entities and workflows
+
 --- Every field of a behaviour that dozor reads, with its type. store/durable.lua checks the lists.
 local FIELDS = {
   before_move = "function",

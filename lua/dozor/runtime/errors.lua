@@ -1,6 +1,8 @@
 --- errors.lua - raises error tables, formats them as text, and converts Lua errors to exit reasons.
 
 local core = require "dozor.core"
+local check = require "dozor.check"
+local util = require "dozor.runtime.util"
 
 local meta = debug.getregistry()["dozor.error"]
 
@@ -16,6 +18,20 @@ function M.raise(code, message, fields) error(core.make_error(code, message, fie
 function M.as_table(err)
   if type(err) == "table" then return err end
   return { code = "error", message = tostring(err) }
+end
+
+--- Converts the argument of `dozor.reject` in an entity to an error with a code and a message. Raises
+--- `bad_argument`.
+---@param err any
+---@return { code: string, message: string }
+function M.as_refusal(err)
+  if type(err) == "string" then err = { code = err } end
+  local code = type(err) == "table" and err.code
+  if type(code) ~= "string" or code == "" or type(err.message or "") ~= "string" then
+    check.fail("err", "a code, or a table with the string fields code and, optionally, message", err)
+  end
+  if err.message then return err end
+  return util.merge({ message = (code:gsub("_", " ")) }, err)
 end
 
 --- Formats an exit reason, followed by its chain of causes. For example, the cause of a supervisor's exit is

@@ -9,8 +9,12 @@ local M = core.request_codes()
 
 --- The unanswered calls that have a request id, keyed by `from`. `dozor.reply` and `dozor.reply_error` pass
 --- their value to the entry's `on_reply`, so that the reply can be saved with the id.
----@type table<dozor.From, { on_reply: fun(self: table, ok: boolean, value: any) }>
+---@type table<dozor.From, dozor.failover.IdentifiedCall>
 M.identified_calls = setmetatable({}, { __mode = "v" })
+
+--- The execution of `run` in each of this worker's workflow helpers, keyed by the helper's pid.
+---@type table<dozor.Pid, dozor.workflow.Replay>
+M.replays = setmetatable({}, { __mode = "v" })
 
 local retain_outgoing = core.retain_outgoing
 

@@ -4,6 +4,7 @@
 --- `init`.
 
 local core = require "dozor.core"
+local behaviors = require "dozor.runtime.behaviors"
 local check = require "dozor.check"
 local errors = require "dozor.runtime.errors"
 local log = require "dozor.log"
@@ -76,7 +77,8 @@ function M.check(what, behavior)
     local text = ("%s: %s must be %s, got a %s"):format(what, field, expected, got)
     errors.raise("bad_argument", text, { argument = field, expected = expected, got = got })
   end
-  if behavior.durable ~= true and not is_list_of_names(behavior.durable) then
+  local is_entity = behavior[behaviors.ENTITY] ~= nil -- which may have no saved field
+  if not is_entity and behavior.durable ~= true and not is_list_of_names(behavior.durable) then
     wrong("durable", "true or a list of the state's fields")
   end
   if behavior.indexes ~= nil then check_indexes(what, behavior) end

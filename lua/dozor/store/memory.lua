@@ -92,12 +92,10 @@ function operations.claim(self, key, lease, token_seen)
 end
 
 --- Returns false if the id was saved before.
-local function add_request(self, key, id, reply, expires_at)
+local function set_request(self, key, id, reply, expires_at)
   local requests = self.requests[key] or {}
   self.requests[key] = requests
-  if requests[id] then return false end
   requests[id] = { reply = reply, expires_at = expires_at }
-  return true
 end
 
 ---@param save dozor.store.Save
@@ -120,15 +118,9 @@ local function run_save(self, save)
     record.args = false
   end
   index(self, key, record)
-  for i = 1, added and #added or 0, 2 do ---@cast added -?
-    add_request(self, key, added[i], added[i + 1], save.at + (save.keep_ms or common.KEEP_IDS_MS))
+  for i = 1, added and #added or 0, 3 do ---@cast added -?
+    set_request(self, key, added[i], added[i + 1], save.at + added[i + 2])
   end
-  return true
-end
-
-function operations.set_reply(self, key, id, reply)
-  local request = self.requests[key] and self.requests[key][id]
-  if request then request.reply = reply end
   return true
 end
 
@@ -166,9 +158,9 @@ end
 
 function operations.enqueue(self, key, id, body, request_id, now_ms, digest)
   local ids_key, receipt = common.enqueue_key(key), common.enqueue_receipt(digest)
-  if not add_request(self, ids_key, request_id, receipt, now_ms + common.KEEP_IDS_MS) then
-    return common.repeated_enqueue(self.requests[ids_key][request_id].reply, digest)
-  end
+  local earlier = operations.find_request(self, ids_key, request_id)
+  if earlier then return common.repeated_enqueue(earlier, digest) end
+  set_request(self, ids_key, request_id, receipt, now_ms + common.KEEP_IDS_MS)
   self.queue:add(key, id, id, body, now_ms)
   return true
 end

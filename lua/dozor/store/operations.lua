@@ -18,7 +18,6 @@
 ---   save { ... }                      see dozor.store.Save. True if lease and token match, the stored
 ---                                     version is `version - 1`, and all its messages still exist. Also true,
 ---                                     without any effect, if the stored version is already `version`
----   set_reply(key, id, reply)         true. Replaces the reply of a saved request id
 ---   mark(key, lease, token, mark, args, clear_alarms)
 ---                                     true if lease and token match
 ---   release(key, lease, token, has_crashed)
@@ -125,8 +124,7 @@ local M = {}
 ---@field alarms? string|false
 ---@field alarm_at? integer|false
 ---@field failing_alarms? integer|false
----@field requests? string[] the request ids to add, each followed by its reply
----@field keep_ms? number how long those ids are kept; default KEEP_IDS_MS
+---@field requests? any[] distinct request ids to add or replace, each with its reply and its lifetime in ms
 ---@field sent? string[] the messages to add, each as its receiver, its id and its body
 ---@field handled? any[] the messages to delete, each as its seq and its id
 ---@field parked? dozor.store.Parking[] no message may be listed twice, or also in `handled`
@@ -239,8 +237,7 @@ end
 M.READS = set_of_words [[store_id look_up read find_request list query count read_messages old_snapshot
   find_message count_messages list_messages queue_totals due_always_on due_alarms due_messages due_retries
   list_failing list_overdue]]
-M.WRITES = set_of_words [[claim save set_reply mark release erase purge_requests purge_records enqueue
-  build_index]]
+M.WRITES = set_of_words [[claim save mark release erase purge_requests purge_records enqueue build_index]]
 M.LEASES = set_of_words "enter renew expire leave"
 
 --- Returns the key under which the request ids of a receiver's `enqueue` operations are saved. No record has

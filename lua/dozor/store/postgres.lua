@@ -29,7 +29,6 @@ local ENCODINGS = { UTF8 = true, SQL_ASCII = true } -- SQL_ASCII stores any byte
 --- be too large for the server's send buffer.
 local ORDER = {
   "save",
-  "set_reply",
   "enqueue",
   "mark",
   "release",
@@ -43,12 +42,12 @@ local ORDER = {
   "count_messages",
 }
 --- A lost claim would give a record two owners, so only these may use the server's asynchronous commit.
-local FOLLOWS_SERVER = util.set_of { "save", "has_version", "find_request", "set_reply", "enqueue" }
+local FOLLOWS_SERVER = util.set_of { "save", "has_version", "find_request", "enqueue" }
 local IS_LAZY = { insert = true, locked = true, locked_messages = true } -- the claim flushes the insert
-local CHANGES_NO_RECORD = { set_reply = true, enqueue = true, locked_messages = true }
+local CHANGES_NO_RECORD = { enqueue = true, locked_messages = true }
 local HAS_FLOOR = { read = true, read_messages = true }
 local NO_RECORD = { token = 0, lease = false, mark = false }
-local DEFAULT_RESULTS = { release = true, set_reply = true, look_up = NO_RECORD }
+local DEFAULT_RESULTS = { release = true, look_up = NO_RECORD }
 local TYPES = { bytes = "bytea", integer = "bigint", text = "text", boolean = "boolean" }
 
 -- --------------------------------------------------------------------------------------------- statements --
@@ -149,7 +148,7 @@ local function add_part_rows(rows, part, save)
   local items, columns = save[part.field], part.columns
   if items == true then return table.insert(rows, save) end
   for i = 1, #items, part.width or 1 do
-    local row = part.width and { keep_ms = save.keep_ms } or items[i]
+    local row = part.width and {} or items[i]
     row.key = save.key
     for column = 1, part.width or 0 do
       row[columns[column + 1].field] = items[i + column - 1]

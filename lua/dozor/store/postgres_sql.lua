@@ -310,10 +310,6 @@ M.KEYED = {
         SELECT key, id, id, body FROM fresh ORDER BY position)
       SELECT $POSITIONS FROM fresh]],
   },
-  set_reply = {
-    columns = "key:bytes id:bytes reply:bytes",
-    sql = "UPDATE dozor_request q SET reply = n.reply FROM $ARGUMENTS WHERE q.key = n.key AND q.id = n.id",
-  },
   mark = {
     columns = "key:bytes lease:integer token:integer mark:text args:bytes clears:boolean",
     sql = [[WITH marked AS (UPDATE dozor_record r SET mark = n.mark, args = n.args,
@@ -374,11 +370,11 @@ M.SAVE = {
 M.SAVE_PARTS = {
   {
     field = "requests",
-    width = 2,
+    width = 3,
     columns = ".key:bytes .id:bytes .reply:bytes .keep_ms:integer",
     AFTER = [[, noted AS (INSERT INTO dozor_request (key, id, expires_at, reply)
-      SELECT key, id, $NOW_MS + coalesce(keep_ms, $KEEP_IDS_MS),
-      reply FROM $ARGUMENTS WHERE $IS_SAVED ON CONFLICT DO NOTHING)]],
+      SELECT key, id, $NOW_MS + keep_ms, reply FROM $ARGUMENTS WHERE $IS_SAVED
+      ON CONFLICT (key, id) DO UPDATE SET expires_at = excluded.expires_at, reply = excluded.reply)]],
   },
   {
     field = "sent",

@@ -231,9 +231,8 @@ end
 ---@param save dozor.store.Save
 local function save_extras(self, save)
   local key, requests, sent, handled = save.key, save.requests, save.sent, save.handled
-  for i = 1, requests and #requests or 0, 2 do ---@cast requests -?
-    local expires_at = save.at + (save.keep_ms or common.KEEP_IDS_MS)
-    change(self, "add_request", key, requests[i], expires_at, requests[i + 1])
+  for i = 1, requests and #requests or 0, 3 do ---@cast requests -?
+    change(self, "set_request", key, requests[i], save.at + requests[i + 2], requests[i + 1])
   end
   for i = 1, handled and #handled or 0, 2 do ---@cast handled -?
     change(self, "delete_message", key, handled[i])
@@ -281,11 +280,6 @@ local function run_save(self, save)
   local adds_rows = save.requests or save.sent
   local has_flags = save.retries_now or save.resumes or save.unmarks
   if adds_rows or changes_messages or has_flags then save_extras(self, save) end
-  return true
-end
-
-function operations.set_reply(self, key, id, reply)
-  change(self, "set_reply", key, id, reply)
   return true
 end
 

@@ -120,7 +120,8 @@ M.STATEMENTS = {
   has_version = "SELECT 1 FROM dozor_record WHERE $HELD AND version = ?4",
   add_request = [[INSERT INTO dozor_request (key, id, expires_at, reply) VALUES (?1, ?2, ?3, ?4)
     ON CONFLICT DO NOTHING]],
-  set_reply = "UPDATE dozor_request SET reply = ?3 WHERE key = ?1 AND id = ?2",
+  set_request = [[INSERT INTO dozor_request (key, id, expires_at, reply) VALUES (?1, ?2, ?3, ?4)
+    ON CONFLICT (key, id) DO UPDATE SET expires_at = ?3, reply = ?4]],
   mark = [[UPDATE dozor_record SET mark = CAST(?4 AS TEXT), args = ?5,
     alarms = iif(?6, NULL, alarms), alarm_at = iif(?6, NULL, alarm_at),
     failing_alarms = iif(?6, NULL, failing_alarms) WHERE $HELD]],

@@ -45,6 +45,8 @@ end
 
 function M.call(dest, ...) return observe(dest, pcall(address.call, dest, ...)) end
 
+function M.call_once(dest, ...) return observe(dest, pcall(address.call_once, dest, ...)) end
+
 function M.finish(dest, ...) return observe(dest, pcall(address.finish, dest, ...)) end
 
 return setmetatable(M, { __index = address })

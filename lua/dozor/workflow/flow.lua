@@ -8,6 +8,7 @@ local ffi = require "ffi"
 local json = require "dozor.json"
 local process = require "dozor.process"
 local rehearsal = require "dozor.workflow.rehearsal"
+local replays = require("dozor.runtime.request").replays
 
 local M = {}
 
@@ -179,6 +180,7 @@ local function run_step(replay, fields, attempt)
   step = replay.request(fields)
   if step.status == "running" then
     replay.running = fields.name
+    replays[process.self()] = replay
     local request = attempt(("%s-%d"):format(replay.history.key, index), step)
     replay.running = nil
     request[M.REQUEST] = "finish"
@@ -210,12 +212,10 @@ end
 
 --- Converts the error of a call to the fields of the request "finish".
 local function failure_of_call(err)
-  local is_repeat_error = err.code == "call_failed" and err.is_reply
-  if is_repeat_error and err.reason == "reply_lost" then
+  if err.code == "call_failed" and err.is_reply and err.reason == "reply_lost" then
     return { error = { code = "outcome_unknown", message = err.message }, is_final = true }
   end
-  local is_pending = is_repeat_error and err.reason == "reply_pending"
-  if not err.is_reply or is_pending or err.code == "unhandled_call" then return { error = as_error(err) } end
+  if not err.is_reply or err.code == "unhandled_call" then return { error = as_error(err) } end
   local saved = {}
   for key, value in pairs(err) do
     saved[key] = value

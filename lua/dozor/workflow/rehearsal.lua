@@ -2,6 +2,7 @@
 --- that the code is deterministic.
 
 local core = require "dozor.core"
+local references = require "dozor.entity.references"
 
 local M = {}
 
@@ -40,6 +41,9 @@ function M.run(ms, on_effect, fn, ...)
   end
   for _, name in ipairs(EFFECTS) do
     replace(api, name, function() return on_effect(name) end)
+  end
+  for _, kind in ipairs { "ref", "queue" } do
+    replace(references.senders, kind, function() return on_effect(kind) end)
   end
   replace(api.http, "request", function() return on_effect "http.request" end)
   local ok, result = pcall(fn, ...)

@@ -7,10 +7,13 @@ local cluster = require "dozor.cluster"
 local coordinator = require "dozor.failover.caller.coordinator"
 local errors = require "dozor.runtime.errors"
 local path = require "dozor.runtime.path"
+local process = require "dozor.process"
 
 local M = {}
 
 local TIMEOUT_MS, PID_TIMEOUT_MS = 15000, 5000
+local ID_MARGIN_MS = 600000 -- an automatic request id is kept this long after its call's timeout
+local UNLIMITED_ID_MS = 24 * 3600 * 1000 -- or this long, if the call has no timeout
 local OPTIONS = { "timeout_ms", "retry", "id", "first_sent_at" }
 local is_address = path.is_address
 local call_with, result, now, huge = core.call_with, core.result, core.now, math.huge
@@ -46,10 +49,11 @@ end
 ---@field address dozor.Address
 ---@field message any
 ---@field timeout_ms number
+---@field began number
 ---@field deadline number
 ---@field has_id boolean
 ---@field is_repeatable boolean
----@field interruption? "fenced"|"stopped"|"lost" why an earlier attempt, which may have run, has ended
+---@field interruption? "harmless"|"stopped"|"lost" why an earlier attempt, which may have run, has ended
 ---@field lost? string the id of that attempt's node, if the node was lost
 
 ---@return dozor.failover.Call
@@ -58,6 +62,7 @@ local function new_call(address, message, timeout_ms, began, has_id, is_repeatab
     address = address,
     message = message,
     timeout_ms = timeout_ms,
+    began = began,
     deadline = began + timeout_ms,
     has_id = has_id,
     is_repeatable = is_repeatable,
@@ -65,7 +70,7 @@ local function new_call(address, message, timeout_ms, began, has_id, is_repeatab
 end
 
 local function interruption_of(err)
-  if err.interrupted == "fenced" then return "fenced" end
+  if err.interrupted == "fenced" or err.interrupted == "deferred" then return "harmless" end
   if err.code == "noconnection" then return "lost" end
   if err.interrupted or err.code == "call_failed" and STOPPED[err.reason] then return "stopped" end
 end
@@ -77,19 +82,30 @@ end
 
 --- Records an interruption, and returns true if the call may be sent again. The call itself may have crashed
 --- its node, and must not crash every node. It therefore has one retry, which it regains when the lost node
---- is back. A call cannot cause the loss of a lease, so a retry after `fenced` is not counted.
+--- is back. A call can cause neither the loss of a lease, nor an exit after its handler has deferred the
+--- reply, so a retry after those is not counted.
 ---@param call dozor.failover.Call
 local function take_retry(call, interruption)
-  if interruption == "fenced" then
+  if interruption == "harmless" then
     call.interruption = call.interruption or interruption
     return true
   end
   local node = core.node_of(core.last_callee())
   local is_back = call.lost and (call.lost == node or is_up(call.lost))
-  if call.interruption and call.interruption ~= "fenced" and not is_back then return false end
+  if call.interruption and call.interruption ~= "harmless" and not is_back then return false end
   call.interruption = interruption
   call.lost = interruption == "lost" and node or nil
   return true
+end
+
+--- Makes the child look up an automatic request id, because an earlier attempt may have been handled.
+---@param call dozor.failover.Call
+local function mark_as_repeat(call)
+  local request = call.message
+  if not (call.has_id and request.new_id) then return end
+  request.id = request.new_id
+  request.new_id = nil
+  request.first_sent_at = core.wall_ms() - (now() - call.began)
 end
 
 --- Raises the error of an attempt, unless the call may be sent again.
@@ -105,7 +121,7 @@ local function after_failure(call, err, is_repeatable)
   if err.code == "noproc" then return end -- no process has begun to handle the call
   if err.code == "timeout" then fail_timeout(address, call.timeout_ms) end
   local interruption = interruption_of(err)
-  if interruption and is_repeatable and take_retry(call, interruption) then return end
+  if interruption and is_repeatable and take_retry(call, interruption) then return mark_as_repeat(call) end
   if interruption == "lost" then
     local message = "the connection to the node was lost before the reply arrived"
     errors.raise("call_failed", message, { dest = address, reason = "noconnection" })
@@ -149,6 +165,7 @@ local function limit(timeout_ms, default)
   return timeout_ms or default
 end
 
+--- Raises `bad_argument` unless the table contains valid options for a call to `dest`.
 local function check_options(options, dest)
   check.options("options", options, OPTIONS)
   local id, retry = options.id, options.retry
@@ -166,6 +183,16 @@ local function check_options(options, dest)
   if retry ~= nil and type(retry) ~= "boolean" then check.fail("options.retry", "true or false", retry) end
   if retry and not is_address(dest) then check.fail("dest", "an address when options.retry is set", dest) end
 end
+M.check_options = check_options
+
+local function call_address(address, message, timeout_ms, has_id, is_repeatable)
+  local began = now()
+  local ok, reply, has_reply = pcall(send, address, message, timeout_ms, has_id, true)
+  if ok and has_reply then return reply end
+  local call = new_call(address, message, timeout_ms, began, has_id, is_repeatable)
+  if not ok then after_failure(call, reply, is_repeatable) end
+  return call_slowly(call)
+end
 
 --- Implements `dozor.call` for a call that the core's fast path has not sent.
 ---@param dest dozor.Dest
@@ -180,13 +207,20 @@ function M.call(dest, message, options)
   if not is_address(dest) then
     return (send(dest, message, limit(options.timeout_ms, PID_TIMEOUT_MS), has_id))
   end
-  local timeout_ms = limit(options.timeout_ms, TIMEOUT_MS)
-  local began = now()
-  local ok, reply, has_reply = pcall(send, dest, message, timeout_ms, has_id, true)
-  if ok and has_reply then return reply end
-  local call = new_call(dest, message, timeout_ms, began, has_id, has_id or options.retry == true)
-  if not ok then after_failure(call, reply, call.is_repeatable) end
-  return call_slowly(call)
+  local is_repeatable = options.retry
+  if is_repeatable == nil then is_repeatable = has_id end
+  return call_address(dest, message, limit(options.timeout_ms, TIMEOUT_MS), has_id, is_repeatable)
+end
+
+--- Calls an address with an automatic request id; see failover/child/request_ids.lua.
+---@param address dozor.Address
+---@param timeout_ms? dozor.Time
+---@param sender? string see dozor.failover.IdentifiedRequest
+function M.call_once(address, message, timeout_ms, sender)
+  timeout_ms = limit(timeout_ms, TIMEOUT_MS)
+  local keep_ms = timeout_ms < 2 ^ 40 and math.ceil(timeout_ms) + ID_MARGIN_MS or UNLIMITED_ID_MS
+  local request = { new_id = process.unique_id(), keep_ms = keep_ms, message = message, sender = sender }
+  return call_address(address, request, timeout_ms, true, true)
 end
 
 --- Completes a `dozor.call` to an address that the core's fast path has sent, after the caller has resumed.

@@ -9,7 +9,10 @@ local cron = require "dozor.runtime.cron"
 local errors = require "dozor.runtime.errors"
 local inbox = require "dozor.failover.child.inbox"
 local log = require "dozor.log"
+local mistakes = require "dozor.runtime.mistakes"
+local operations = require "dozor.failover.child.operations"
 local parking = require "dozor.failover.child.parking"
+local refusals = require "dozor.failover.child.refusals"
 local timer = require "dozor.failover.child.timer"
 local turn = require "dozor.failover.child.turn"
 local util = require "dozor.runtime.util"
@@ -31,6 +34,7 @@ local now = core.now
 ---@field since? number when the first of the `tries` was made, in milliseconds since 1970
 ---@field cron? string the schedule of an alarm that repeats
 ---@field zone? string the time zone of `cron`
+---@field message? string packed
 
 local function precedes(alarm, name, other, other_name)
   local due_at, other_due_at = alarm.due_at or alarm.at, other.due_at or other.at
@@ -62,6 +66,7 @@ end
 local function postponed(alarm)
   local tries = (alarm.tries or 0) + 1
   local retry = { at = parking.retry_at(tries), tries = tries, cron = alarm.cron, zone = alarm.zone }
+  retry.message = alarm.message
   retry.is_unfinished = true
   retry.cause = alarm.cause
   retry.since = alarm.since or math.floor(core.wall_ms())
@@ -92,6 +97,27 @@ function M.correct_schedules(owner)
   end
 end
 
+--- Returns what replaces an alarm that has been handled: nil, unless it has a schedule.
+local function successor_of(alarm)
+  if not alarm.cron then return nil end
+  local successor = scheduled(alarm.cron, alarm.zone)
+  successor.message = alarm.message
+  return successor
+end
+
+--- Returns the alarm that retries the running turn, which has failed.
+local function retry_after(firing, reason)
+  firing.retry.at = parking.retry_at(firing.retry.tries) -- the pause begins when the turn has failed
+  alarm_failures.note(firing.retry, reason)
+  return firing.retry
+end
+
+local function postpone_refused(owner, firing)
+  local err = refusals.take(owner)
+  owner.alarms[firing.name] = retry_after(firing, err)
+  log.warn("an alarm was refused, and will be tried again", { alarm = firing.name, cause = err.message })
+end
+
 --- The commit of the turn removes the alarm, or moves it to the next time of its schedule. `on_exit`
 --- postpones it if the turn fails. A turn that kills its host saves nothing, so an alarm that may have done
 --- that is postponed before its turn.
@@ -100,6 +126,7 @@ end
 function M.fire(owner, name)
   local alarm, handle_info = owner.alarms[name], owner.class.behavior.handle_info
   local message = { type = "alarm", name = name }
+  if alarm.message then message.message = core.unpack(alarm.message) end
   core.describe_turn(TIMER, core.pack(message))
   local firing = { kind = "alarm", name = name, retry = postponed(alarm) }
   firing.began_at = math.floor(core.wall_ms())
@@ -114,10 +141,11 @@ function M.fire(owner, name)
     return log.warn("an alarm was postponed", { alarm = name, cause = NO_HANDLER })
   end
   owner.turn = firing -- first, because `scheduled` raises on a node that lacks the time zone
-  owner.alarms[name] = alarm.cron and scheduled(alarm.cron, alarm.zone)
-  owner.has_new_alarms = true
+  owner.alarms[name] = successor_of(alarm)
   if owner.layout then core.hold_outgoing() end
   commit.take_results(owner, "handle_info", handle_info(message, owner.state))
+  if firing.refusal then postpone_refused(owner, firing) end
+  owner.has_new_alarms = true -- only now, because an operation that refuses must not have changed any alarm
   commit.commit_turn(owner)
 end
 
@@ -150,9 +178,7 @@ end
 
 local function save_failure(owner, firing, reason)
   local saved = owner.saved_alarms and core.unpack(owner.saved_alarms) or {}
-  firing.retry.at = parking.retry_at(firing.retry.tries) -- the pause begins when the turn has failed
-  alarm_failures.note(firing.retry, reason)
-  saved[firing.name] = firing.retry
+  saved[firing.name] = retry_after(firing, reason)
   owner.alarms = saved
   commit.note_alarms(owner)
   commit.save_failure(owner)
@@ -165,13 +191,26 @@ function M.on_exit(owner, reason)
   if turn.kind(owner) == "alarm" and owner.key then save_failure(owner, owner.turn, reason) end
 end
 
+local function has_same_message(a, b)
+  if a.message == b.message then return true end
+  if not (a.message and b.message) then return false end
+  return core.digest(core.unpack(a.message)) == core.digest(core.unpack(b.message))
+end
+
 --- Decides between a saved alarm and one that `init` or `restored` sets. The saved alarm takes precedence,
---- because it may have woken the child, but a deployment can change its schedule or give it one.
+--- because it may have woken the child, but a deployment can give it a schedule, or change that
+--- schedule and its message.
 local function merged(saved, new)
   if not saved then return new end
-  if not new.cron or new.cron == saved.cron and new.zone == saved.zone then return saved end
-  if saved.cron then return new end
-  return util.merge(util.merge({}, saved), { cron = new.cron, zone = new.zone })
+  if not new.cron then return saved end
+  local has_same_schedule = new.cron == saved.cron and new.zone == saved.zone
+  if has_same_schedule and has_same_message(saved, new) then return saved end
+  if saved.cron and not has_same_schedule then return new end
+  local kept = util.merge({}, saved)
+  kept.cron = new.cron
+  kept.zone = new.zone
+  kept.message = new.message
+  return kept
 end
 
 --- Adds the record's alarms to those that `init` has set.
@@ -258,6 +297,30 @@ local function check_can_fire(owner)
   end
 end
 
+--- Adds the argument `msg` of `dozor.set_alarm` to a new alarm. Raises `bad_message`, and `bad_argument` if
+--- the owner is an entity that would not accept the message.
+---@param owner dozor.failover.Owner
+---@param name string
+---@param alarm dozor.failover.Alarm
+---@param message any
+function M.give_message(owner, name, alarm, message)
+  if message ~= nil then alarm.message = core.pack(message, "msg") end
+  local entity = owner.class.entity
+  if not entity then return end
+  local err = operations.error_of(entity, owner.class.name, message == nil and name or message)
+  if err then refuse(err.message) end
+end
+
+--- An alarm with a message may have any name, so only a word that is close to an operation is suspect.
+local function report_near_miss(owner, function_name, name)
+  local entity = owner.class.entity
+  if not entity or entity.operations[name] or name:find "[^%a_]" then return end
+  local near, distance = check.nearest(name, entity.names)
+  if distance > math.min(2, #name / 3) then return end
+  local text = "dozor.%s: the entity '%s' has no alarm '%s'; did you mean '%s'?"
+  mistakes.report(text:format(function_name, owner.class.name, name, near))
+end
+
 --- A retry (alarm_failures.lua) continues the failures of the alarm that it replaces.
 local function failing_since(owner, name, old)
   if turn.kind(owner) == "alarm" and owner.turn.name == name then old = owner.turn.retry end
@@ -271,9 +334,11 @@ function M.set(owner, name, alarm)
   check_can_fire(owner)
   owner.alarms = owner.alarms or {}
   local old = owner.alarms[name]
-  if turn.kind(owner) == "restoring" then alarm = merged(old, alarm) end
   local has_same_schedule = old and alarm.cron and alarm.cron == old.cron and alarm.zone == old.zone
-  if alarm == old or has_same_schedule then return end -- the old alarm may already be due
+  if has_same_schedule or turn.kind(owner) == "restoring" then -- the old alarm may already be due
+    alarm = merged(old, alarm)
+  end
+  if alarm == old then return end
   owner.alarms[name] = alarm
   owner.has_new_alarms = true
   owner.has_added_alarm = true
@@ -281,7 +346,7 @@ function M.set(owner, name, alarm)
   local began_at = owner.turn and owner.turn.began_at
   if began_at and alarm.at < began_at then alarm.due_at = began_at end
   inbox.note_alarm(owner, alarm.due_at or alarm.at)
-  if alarm.tries then alarm.since = failing_since(owner, name, old) end
+  if alarm.tries and not alarm.since then alarm.since = failing_since(owner, name, old) end
   if owner.is_loaded then timer.wake_by(owner, alarm.at) end
 end
 
@@ -290,7 +355,13 @@ end
 ---@return dozor.Alarm?
 function M.get(owner, name)
   local alarm = owner.alarms and owner.alarms[name]
-  return alarm and { at = alarm.at, cron = alarm.cron, zone = alarm.zone }
+  if not alarm then
+    report_near_miss(owner, "get_alarm", name)
+    return nil
+  end
+  local found = { at = alarm.at, cron = alarm.cron, zone = alarm.zone }
+  if alarm.message then found.message = core.unpack(alarm.message) end
+  return found
 end
 
 --- Returns true if the alarm was set.
@@ -298,7 +369,10 @@ end
 ---@param name string
 ---@return boolean
 function M.cancel(owner, name)
-  if not owner.alarms or not owner.alarms[name] then return false end
+  if not owner.alarms or not owner.alarms[name] then
+    report_near_miss(owner, "cancel_alarm", name)
+    return false
+  end
   owner.alarms[name] = nil
   owner.has_new_alarms = true
   return true

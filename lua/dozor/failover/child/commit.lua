@@ -20,6 +20,7 @@ local durable = require "dozor.store.durable"
 local errors = require "dozor.runtime.errors"
 local log = require "dozor.log"
 local outgoing = require "dozor.failover.child.outgoing"
+local timer = require "dozor.failover.child.timer"
 local turn = require "dozor.failover.child.turn"
 local util = require "dozor.runtime.util"
 
@@ -40,12 +41,12 @@ local MAX_GROUP_MS = 10 -- limits how long slow handlers delay the replies of ea
 ---@field turns integer
 ---@field messages integer
 ---@field bytes integer
----@field requests? string[] see dozor.store.Save, like the next four
+---@field positions? table<string, integer> the index of each id in `requests`
+---@field requests? any[] see dozor.store.Save, like the next four
 ---@field sent? string[]
 ---@field handled? any[]
 ---@field parked? dozor.store.Parking[]
 ---@field unmarks? boolean
----@field late_receipts? any[][]
 
 --- Takes over a new process's copy of its record.
 ---@param owner dozor.failover.Owner
@@ -57,6 +58,14 @@ function M.load(owner, grant)
   owner.saved_alarms = grant.alarms
   owner.alarm_at = grant.alarm_at
   if grant.failing_alarms then owner.failing_alarms = grant.failing_alarms end
+end
+
+--- Notes the state that a new durable process has restored, or has got from `init`.
+---@param owner dozor.failover.Owner
+---@param value? string the encoded state; nil if the record lacks a part of it
+function M.note_restored(owner, value)
+  owner.value = value or value_of(owner.layout, owner.state)
+  if not value then owner.first_save = "due" end
 end
 
 --- Adopts the state that a callback has returned. A durable state that is a table changes only in place, so
@@ -88,13 +97,30 @@ function M.take_results(owner, callback, state, err)
   error(text:format(fn.short_src, fn.linedefined, callback, tostring(err)), 0)
 end
 
---- Whether the running turn has changed a durable owner's state or alarms, or has enqueued a message.
+--- Returns a durable owner's encoded state, for the functions below that take a `value`.
+---@param owner dozor.failover.Owner
+---@return string
+function M.encode(owner) return value_of(owner.layout, owner.state) end
+
+--- Whether the running turn has changed a durable owner's alarms, has enqueued a message, or has called
+--- `dozor.forget`.
 ---@param owner dozor.failover.Owner
 ---@return boolean
-function M.has_changes(owner)
+function M.has_effects(owner)
   local running = owner.turn
-  if owner.has_new_alarms or running and (running.sent or running.is_forgetting) then return true end
-  return value_of(owner.layout, owner.state) ~= owner.value
+  if running and (running.sent or running.is_forgetting) then return true end
+  return owner.has_new_alarms == true
+end
+
+--- Whether the running turn has had an effect, or has changed the state. The order of a table's keys can
+--- change by itself. This function ignores that, so it is slower than a comparison of the bytes.
+---@param owner dozor.failover.Owner
+---@param value string
+---@return boolean
+function M.has_changed(owner, value)
+  if M.has_effects(owner) then return true end
+  if value == owner.value then return false end
+  return core.digest(core.unpack(value)) ~= core.digest(core.unpack(owner.value))
 end
 
 --- Returns the size of a record with this value, and the number of its alarms. An alarm counts with a fixed
@@ -104,6 +130,7 @@ local function size_with_alarms(owner, value)
   for name, alarm in pairs(owner.alarms) do
     bytes = bytes + #name + ALARM_BYTES
     if alarm.cron then bytes = bytes + #alarm.cron + #alarm.zone + ALARM_BYTES end
+    if alarm.message then bytes = bytes + #alarm.message end
     count = count + 1
   end
   return bytes, count
@@ -145,11 +172,11 @@ end
 --- Updates the owner's copy of the record at the end of a turn. Returns true if the state or the alarms have
 --- changed. Raises if the state cannot be saved. A request id or a message alone does not give a record a
 --- value, so such a record is deleted when its ids have expired.
-local function note_changes(owner)
+local function note_changes(owner, value)
   if turn.is_forgetting(owner) then return note_forgetting(owner) end
-  local layout, value = owner.layout, owner.value
-  if layout then value = value_of(layout, owner.state) end
-  if value == owner.value and not owner.has_new_alarms then return false end
+  local layout = owner.layout
+  if not value then value = layout and value_of(layout, owner.state) or owner.value end
+  if value == owner.value and not owner.has_new_alarms and owner.first_save ~= "due" then return false end
   if layout then ---@cast value string
     owner.has_warned =
       durable.check_size(owner.key, layout, owner.state, value, owner.saved_value, owner.has_warned)
@@ -160,18 +187,36 @@ local function note_changes(owner)
   end
   owner.value = value
   owner.saved_value = value
-  if owner.has_new_alarms then M.note_alarms(owner) end
+  local has_initial_alarms = owner.first_save and owner.alarms
+  if owner.has_new_alarms or has_initial_alarms then M.note_alarms(owner) end
+  if has_initial_alarms then timer.set(owner) end
+  if owner.first_save then owner.first_save = nil end
   return true
 end
 
+--- Adds the ids of the deferred calls that have had their replies since the last turn.
+local function add_late_requests(owner, requests, has_changed)
+  for id, call in pairs(owner.answered) do
+    if has_changed or call.needs_receipt then
+      requests = util.append(requests or {}, { id, call.receipt, call.keep_ms })
+    end
+  end
+  owner.answered = nil
+  return requests
+end
+
 --- Finishes the running turn, so that an exit no longer counts it as a failure. Returns whether it needs a
---- save, and the messages that it has enqueued.
-local function finish_turn(owner)
-  local has_changed = note_changes(owner)
-  local finished = owner.turn
-  if not finished then return has_changed, nil end
-  owner.turn = finished.is_forgetting and { kind = "forgotten", is_forgetting = true } or nil
-  return has_changed or finished.sent ~= nil, finished.sent
+--- save, the messages that it has enqueued, and its request ids.
+local function finish_turn(owner, value, requests)
+  local has_changed = note_changes(owner, value)
+  local finished, sent = owner.turn, nil
+  if finished then
+    sent = finished.sent
+    has_changed = has_changed or sent ~= nil
+    owner.turn = finished.is_forgetting and { kind = "forgotten", is_forgetting = true } or nil
+  end
+  if owner.answered then requests = add_late_requests(owner, requests, has_changed) end
+  return has_changed or requests ~= nil, sent, requests
 end
 
 --- Every save on this worker reuses this table, because allocating one would add 20% to the cost of a turn.
@@ -202,7 +247,6 @@ local function save(owner, requests, sent, change)
   fields.alarm_at = owner.alarm_at
   fields.failing_alarms = owner.failing_alarms
   fields.requests = requests
-  fields.keep_ms = requests and owner.keep_ids_ms
   fields.sent = sent
   fields.at = (requests or sent) and core.wall_ms()
   if sent then outgoing.before_save() end
@@ -223,14 +267,11 @@ local function take_size(sent)
 end
 
 --- Commits a turn that is in no group.
-local function commit_alone(owner, must_save, sent, id, receipt)
+local function commit_alone(owner, must_save, sent, requests)
   if sent then take_size(sent) end
-  local late_receipts = owner.late_receipts
-  if late_receipts then owner.late_receipts = nil end
-  if owner.key and (must_save or late_receipts) then
+  if owner.key and must_save then
     retain_outgoing(true)
-    if must_save and not save(owner, id and { id, receipt }, sent) then core.exit_as "superseded" end
-    if late_receipts then client.call_all(late_receipts) end
+    if not save(owner, requests, sent) then core.exit_as "superseded" end
   end
   if owner.idle_ms then owner.used_at = now() end
   if not owner.class.layout then return end
@@ -247,8 +288,19 @@ local function commit_after_backlog(owner)
   core.mark_backlog()
 end
 
+--- The reply to a deferred call replaces its provisional receipt, because a save lists each id only once.
+local function add_requests(group, requests)
+  group.requests = group.requests or {}
+  group.positions = group.positions or {}
+  for i = 1, #requests, 3 do
+    local position = group.positions[requests[i]] or #group.requests + 1
+    group.positions[requests[i]] = position
+    table.move(requests, i, i + 2, position, group.requests)
+  end
+end
+
 --- Adds the turn that has just ended to the group. Returns true if the group has reached a limit.
-local function join_group(owner, sent, id, receipt)
+local function join_group(owner, sent, requests)
   local messages, bytes = core.seal_outgoing()
   if not owner.group then
     owner.group = { state = "open", began = now(), turns = 0, messages = 0, bytes = 0 }
@@ -261,11 +313,7 @@ local function join_group(owner, sent, id, receipt)
     group.sent = group.sent and util.append(group.sent, sent) or sent
   end
   if turn.is_forgetting(owner) and not owner.is_listed then group.unmarks = true end
-  if id then group.requests = util.append(group.requests or {}, { id, receipt }) end
-  if owner.late_receipts then
-    group.late_receipts = util.append(group.late_receipts or {}, owner.late_receipts)
-    owner.late_receipts = nil
-  end
+  if requests then add_requests(group, requests) end
   group.turns = group.turns + 1
   group.messages = group.messages + messages
   group.bytes = group.bytes + bytes
@@ -276,9 +324,7 @@ end
 
 local function write_group(owner, group)
   local has_change = group.handled or group.unmarks
-  if not save(owner, group.requests, group.sent, has_change and group or nil) then return false end
-  if group.late_receipts then client.call_all(group.late_receipts) end
-  return true
+  return save(owner, group.requests, group.sent, has_change and group or nil)
 end
 
 --- Saves the group and sends its output. Returns false if the save was rejected. The running turn, if there
@@ -369,9 +415,10 @@ end
 ---@param owner dozor.failover.Owner
 function M.commit_turn(owner)
   if owner.group then finish_interrupted_save(owner) end
-  local must_save, sent = finish_turn(owner)
-  if not owner.group and not turn.is_forgetting(owner) then return commit_alone(owner, must_save, sent) end
-  join_group(owner, sent)
+  local must_save, sent, requests = finish_turn(owner)
+  local needs_group = owner.group or turn.is_forgetting(owner)
+  if not needs_group then return commit_alone(owner, must_save, sent, requests) end
+  join_group(owner, sent, requests)
   commit_now(owner)
 end
 
@@ -389,8 +436,8 @@ end
 ---@param successor? dozor.store.Parking the next message of the same lane
 function M.end_delivery(owner, message, successor)
   if owner.group then finish_interrupted_save(owner) end
-  local _, sent = finish_turn(owner)
-  local is_full = join_group(owner, sent)
+  local _, sent, requests = finish_turn(owner)
+  local is_full = join_group(owner, sent, requests)
   local group = assert(owner.group)
   local handled = group.handled or {}
   handled[#handled + 1] = message.seq
@@ -405,12 +452,14 @@ end
 
 local function has_reply(reply) return reply ~= core.NOREPLY and core.handled_from() ~= nil end
 
---- Like `end_turn`, for a call that has reached no handler. It does not save the state that `init` has
---- returned, which would bring back a child that has been forgotten.
+--- Like `end_turn`, for a turn that has changed nothing because it has reached no handler, or has refused. It
+--- does not save the state that `init` has returned, which would create a record, or bring back a child that
+--- has been forgotten.
 ---@param owner dozor.failover.Owner
 ---@param reply any
 function M.end_unhandled_turn(owner, reply)
-  if owner.group then return M.end_turn(owner, reply) end
+  if owner.group or owner.answered then return M.end_turn(owner, reply) end
+  owner.turn = nil
   commit_alone(owner, false)
   return reply
 end
@@ -420,27 +469,25 @@ end
 --- has the reply.
 ---@param owner dozor.failover.Owner
 ---@param reply? any the reply or NOREPLY, if the turn has handled a call
----@param id? string the call's request id
----@param receipt? string saved with the id; see request_ids.lua
-function M.end_turn(owner, reply, id, receipt)
+---@param value? string the result of `encode`, if the caller has it
+---@param request? any[] the call's request id, as in dozor.store.Save; see request_ids.lua
+function M.end_turn(owner, reply, value, request)
   if owner.group then finish_interrupted_save(owner) end
-  local is_large = receipt and #receipt > MAX_GROUP_BYTES
-  if is_large then M.commit_finished_turns(owner) end
+  if request and #request[2] > MAX_GROUP_BYTES then M.commit_finished_turns(owner) end
   if owner.group and has_reply(reply) then
     -- This may raise, and must do so before the group's save includes this turn's changes.
     core.reply(core.handled_from(), reply)
     reply = core.NOREPLY
   end
-  local must_save, sent = finish_turn(owner)
-  must_save = must_save or id ~= nil
-  local can_open_group = must_save and owner.layout and owner.key and not is_large
+  local must_save, sent, requests = finish_turn(owner, value, request)
+  local can_open_group = must_save and owner.layout and owner.key
   local needs_group = owner.group or turn.is_forgetting(owner)
   if not needs_group and not (can_open_group and has_backlog()) then
-    commit_alone(owner, must_save, sent, id, receipt)
+    commit_alone(owner, must_save, sent, requests)
     return reply
   end
   if has_reply(reply) then core.reply(core.handled_from(), reply) end
-  if join_group(owner, sent, id, receipt) or turn.is_forgetting(owner) then
+  if join_group(owner, sent, requests) or turn.is_forgetting(owner) then
     commit_now(owner)
   else
     M.commit_unless_backlog(owner)

@@ -13,6 +13,7 @@ local json = require "dozor.json"
 local log = require "dozor.log"
 local operations = require "dozor.store.operations"
 local parking = require "dozor.failover.child.parking"
+local refusals = require "dozor.failover.child.refusals"
 
 local M = {}
 
@@ -238,6 +239,28 @@ local function body_of(owner, message)
   return core.unpack(bytes)
 end
 
+--- Parks a message that its operation has refused, and drops its sender's later messages from the page. A
+--- message for an unknown operation has had no attempt, so new code gets it as soon as it runs the entity.
+local function park_refused(owner, message)
+  local err = refusals.take(owner)
+  commit.end_unhandled_turn(owner)
+  local parked
+  if err.code == "unhandled_call" then
+    parked = parking.postponed(message, { cause = err })
+  else
+    parked = parking.failed(message, ("refused with %s: %s"):format(err.code, err.message))
+    log.warn("a durable message was refused, and will be tried again", { id = message.id, code = err.code })
+  end
+  commit.change_messages(owner, { parked = { parked } })
+  local inbox, others = owner.inbox, {}
+  for i = inbox.next, #inbox.fresh do
+    if inbox.fresh[i].sender ~= message.sender then table.insert(others, inbox.fresh[i]) end
+  end
+  if #others <= #inbox.fresh - inbox.next then inbox.must_read = true end -- the read parks the dropped ones
+  inbox.fresh = others
+  inbox.next = 1
+end
+
 --- Runs the turn of one message. An attempt that might kill the host is counted before it begins.
 local function handle(owner, message)
   if message.attempts > 0 or message.seq <= (owner.inbox.suspect_seq or 0) then
@@ -248,6 +271,7 @@ local function handle(owner, message)
   core.hold_outgoing()
   local delivery = { id = message.id, attempt = message.attempts + 1, enqueued_at = message.enqueued_at }
   commit.take_results(owner, "handle_cast", owner.class.behavior.handle_cast(body, owner.state, delivery))
+  if owner.turn.refusal then return park_refused(owner, message) end
   local successor = message.successor
   commit.end_delivery(owner, message, successor and parking.promoted(successor.seq, successor.id))
 end

@@ -9,6 +9,7 @@
 local core = require "dozor.core"
 local agenda = require "dozor.failover.child.agenda"
 local alarms = require "dozor.failover.child.alarms"
+local behaviors = require "dozor.runtime.behaviors"
 local client = require "dozor.store.client"
 local commit = require "dozor.failover.child.commit"
 local coordinator = require "dozor.failover.caller.coordinator"
@@ -18,6 +19,7 @@ local identity = require "dozor.failover.child.identity"
 local inbox = require "dozor.failover.child.inbox"
 local outgoing = require "dozor.failover.child.outgoing"
 local path = require "dozor.runtime.path"
+local refusals = require "dozor.failover.child.refusals"
 local request_ids = require "dozor.failover.child.request_ids"
 local turn = require "dozor.failover.child.turn"
 
@@ -37,6 +39,7 @@ local PEEK_MS = 500
 ---@field name string
 ---@field behavior table
 ---@field layout? dozor.store.Layout nil if the behaviour is not durable
+---@field entity? dozor.failover.Entity if `dozor.entity` has made the behaviour
 ---@field traits dozor.failover.Traits
 ---@field is_busy? fun(): boolean returns true to keep an idle unit awake
 ---@field changes_in_place boolean no callback may replace a state that is a table
@@ -63,6 +66,8 @@ local PEEK_MS = 500
 --- commit.lua
 ---@field version? integer the record's version, which each save increments
 ---@field value string|false|nil the encoded state after the last turn; a turn saves only if it differs
+---@field first_save? "due"|"optional" the record lacks something from `init` or `upgrade`. The next turn that
+---   does not refuse saves it, or if it is optional, the next turn that changes something
 ---@field saved_value? string|false the record's value after the last turn; false while the state is blank
 ---@field saved_alarms? string|false the record's alarms after the last turn
 ---@field alarm_at? integer|false
@@ -87,7 +92,8 @@ local PEEK_MS = 500
 --- request_ids.lua
 ---@field look_ahead? dozor.failover.LookAhead
 ---@field deferred? dozor.failover.Deferred
----@field late_receipts? any[][] the store operations for the deferred calls that this turn has replied to
+---@field answered? table<string, dozor.failover.IdentifiedCall> the deferred calls that have had their
+---   replies since the last turn; commit.lua saves and removes them
 local Owner = {}
 
 local starting = setmetatable({}, { __mode = "v" }) -- the owners whose `init` is running, by pid
@@ -143,7 +149,19 @@ local function restore_state(self, value)
     durable.restore(class.name, class.behavior, class.layout, self.state, saved, path.last(self.key))
   self.state = state
   self.layout = layout
-  self.value = current
+  commit.note_restored(self, current)
+end
+
+--- A message that starts an entity may yet be refused, and must then leave no record, whatever `init` has
+--- done. The class's own state needs no record at all.
+local function delay_first_save(self, grant)
+  local entity = self.class.entity
+  local is_on_demand = grant.idle_ms ~= nil
+  if self.has_new_alarms and not is_on_demand and not entity.has_created_by then return end
+  local is_initial = not self.first_save or core.digest(self.state) == entity.initial_digest
+  local is_optional = entity.has_created_by or is_initial and not self.has_new_alarms
+  self.first_save = is_optional and "optional" or "due"
+  self.has_new_alarms = nil
 end
 
 local function load(self)
@@ -164,6 +182,7 @@ local function load(self)
     behavior.restored(self.state)
     self.turn = nil
   end
+  if self.class.entity and not grant.value then delay_first_save(self, grant) end
   if self.has_new_alarms then commit.commit_turn(self) end
   inbox.load(self, grant)
   local would_lose_state = grant.idle_ms == math.huge and not self.layout
@@ -244,6 +263,7 @@ end
 local function finish_call(self, ...)
   local reply, state = ...
   if state ~= nil then take_state(self, state, "handle_call") end
+  if self.turn and self.turn.refusal then return refusals.refuse_call(self, core.handled_from()) end
   if reply ~= nil or select("#", ...) > 0 then return end_turn(self, reply) end
   commit.commit_turn(self)
 end
@@ -269,7 +289,7 @@ local function on_owner_message(message, self, from)
     if message.edit then return inbox.edit(self, message.edit) end
     if message.is_moving then return before_move(self, from) end
     if message.saves then return save_version(self) end
-    if not message.id then return true end -- see await_load
+    if not (message.id or message.new_id) then return true end -- see await_load
     return request_ids.handle_call(self, message, from)
   end
   if message == C.OWNER_COMMIT then commit.on_end_of_backlog(self) end
@@ -293,6 +313,7 @@ local function wrap_one_way(handler, is_durable, callback)
     if not self.is_loaded then load(self) end
     if is_durable then hold_outgoing() end
     take_results(self, callback, handler(message, self.state))
+    if self.turn and self.turn.refusal then return (refusals.drop(self)) end
     end_turn(self)
   end
 end
@@ -314,6 +335,7 @@ end
 function M.wrap(name, behavior, is_unit, native)
   local is_durable = behavior.durable ~= nil
   local class = { name = name, behavior = behavior, is_busy = native and native.is_busy }
+  class.entity = behavior[behaviors.ENTITY]
   class.changes_in_place = is_durable and not native
   class.traits = { is_durable = is_durable, has_before_move = behavior.before_move ~= nil }
   if is_durable then class.layout = durable.layout(name, behavior) end
@@ -344,6 +366,7 @@ local function find_current()
   local self = starting[me] or select(2, core.state_of(me))
   if getmetatable(self) == Owner then return self end
 end
+M.find_current = find_current
 
 --- Returns the owner of the calling process, or raises `bad_argument`.
 local function current(function_name)
@@ -355,10 +378,12 @@ local function current(function_name)
 end
 
 --- See `dozor.set_alarm`.
-function M.set_alarm(name, when)
+function M.set_alarm(name, when, message)
   alarms.check_name(name)
   local alarm = alarms.new(when)
-  alarms.set(current "set_alarm", name, alarm)
+  local self = current "set_alarm"
+  alarms.give_message(self, name, alarm, message)
+  alarms.set(self, name, alarm)
 end
 
 --- See `dozor.get_alarm`.
@@ -400,6 +425,16 @@ function M.forget()
   end
   check_in_handler(self, "forget")
   turn.of(self).is_forgetting = true
+end
+
+--- Makes the running turn refuse, if it is an entity's. Returns false otherwise. See `dozor.reject`.
+---@param err any
+---@return boolean
+function M.refuse(err)
+  local self = find_current()
+  if not (self and self.class.entity) then return false end
+  refusals.note(self, errors.as_refusal(err))
+  return true
 end
 
 --- See runtime/gate.lua.

@@ -53,9 +53,9 @@ end
 --- Parks a message that cannot reach its handler. That is not an attempt. The pause is as long as the message
 --- has waited, so it doubles too.
 ---@param message dozor.store.Message
----@param edit dozor.failover.Edit
+---@param edit { cause: any, is_misdirected: boolean? }
 ---@return dozor.store.Parking
-local function postponed(message, edit)
+function M.postponed(message, edit)
   local now_ms = core.wall_ms()
   local pause_ms = math.min(math.max(now_ms - message.enqueued_at, FIRST_PAUSE_MS), LONGEST_POSTPONEMENT_MS)
   return {
@@ -86,7 +86,7 @@ function edits.postpone(key, edit)
   for _, list in ipairs { page.retries, page.ready } do
     for _, message in ipairs(list) do
       if not has_failed[message.sender] and not message.is_behind then
-        parked[#parked + 1] = postponed(message, edit)
+        parked[#parked + 1] = M.postponed(message, edit)
       elseif list == page.ready then
         parked[#parked + 1] = M.behind(message)
       end

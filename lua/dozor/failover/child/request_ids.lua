@@ -1,18 +1,27 @@
 --- request_ids.lua - calls with a request id. The store keeps a *receipt* for each id: the packed list
 --- { ok, reply or error, digest of the message }. commit.lua saves it in the same statement as the state.
 ---
---- The receipt of a call whose reply is deferred contains an error at first. It is replaced when the reply is
---- sent.
+--- An *automatic* id, which a reference makes (failover/caller/address.lua), is saved only with a change. Its
+--- first attempt needs no look-up, because no other attempt can have been handled before it: an attempt goes
+--- to one process, whose mailbox keeps the order, and that process cannot save once it has a successor.
+---
+--- A call whose reply is deferred has no receipt if its turn has changed nothing, so its caller repeats it
+--- after the process has exited. Otherwise its receipt contains an error at first. The turn that replies
+--- saves the real receipt. Until then, a repeat *joins* the call, and gets the same reply.
 
 local core = require "dozor.core"
 local client = require "dozor.store.client"
 local commit = require "dozor.failover.child.commit"
 local identified_calls = require("dozor.runtime.request").identified_calls
+local mistakes = require "dozor.runtime.mistakes"
+local operations = require "dozor.failover.child.operations"
 local process = require "dozor.process"
+local refusals = require "dozor.failover.child.refusals"
 
 local M = {}
 
 local pack = core.pack
+local NOREPLY = core.NOREPLY
 
 M.UNHANDLED_CALL = { code = "unhandled_call", message = "the behaviour did not handle the call" }
 local REPLY_NOT_SAVED = {
@@ -20,12 +29,6 @@ local REPLY_NOT_SAVED = {
   message = "a call with this request id was already handled, but its reply was deferred and is not saved",
   reason = "reply_lost",
 }
-local REPLY_PENDING = {
-  code = "call_failed",
-  message = "a call with this request id was already handled, and its deferred reply has not been sent yet",
-  reason = "reply_pending",
-}
-
 local ID_EXPIRED = {
   code = "outcome_unknown",
   message = "the call was first sent so long ago that its request id may have expired",
@@ -36,20 +39,33 @@ local LOOK_AHEAD = 1000 -- the number of waiting messages whose ids are looked u
 local LOOK_AHEAD_BYTES = 4096 -- a larger receipt is fetched when its call is handled
 local TOO_LARGE = ""
 local FIRST_SWEEP_AT = 64
-local ABANDONED_MS = 600000 -- a deferred call is kept at least this long, because its caller may retry
+
+---@class dozor.failover.IdentifiedRequest a call with a request id, as its caller sends it
+---@field message any
+---@field id? string
+---@field new_id? string replaces `id` in the first attempt with an automatic id
+---@field keep_ms? integer the lifetime of an automatic id
+---@field first_sent_at? number Unix ms
+---@field sender? string describes the caller, if a failure may run its code again with a new id
 
 ---@class dozor.failover.IdentifiedCall
 ---@field owner dozor.failover.Owner
 ---@field id string
----@field digest integer the message's digest
+---@field digest? integer the message's digest; nil if the id is automatic
+---@field keep_ms integer
 ---@field from dozor.From
 ---@field receipt? string set by the first reply
 ---@field is_error? boolean the first reply is an error
+---@field deferred_at? number on the clock of `core.now`
+---@field has_changed? boolean the turn that has deferred the call has changed something
+---@field needs_receipt? boolean the receipt is saved even if the turn that replies changes nothing
+---@field repeats? dozor.From[] the attempts that have joined the call
 local Call = {}
 Call.__index = Call
 
 ---@class dozor.failover.Deferred an owner's calls whose handlers have returned without a reply
----@field calls table<dozor.failover.IdentifiedCall, number> the time at which each call was deferred
+---@field calls table<string, dozor.failover.IdentifiedCall> by id
+---@field pid dozor.Pid the owner's process
 ---@field count integer
 ---@field sweep_at integer the count at which abandoned calls are removed
 
@@ -62,6 +78,20 @@ local function update_look_ahead(owner, id, receipt)
   owner.look_ahead.receipts[id] = #receipt <= LOOK_AHEAD_BYTES and receipt or TOO_LARGE
 end
 
+local function refuse(from, err)
+  core.reply_error(from, err)
+  return NOREPLY
+end
+
+-- ----------------------------------------------------------------------------------------- deferred calls --
+
+local function remove_deferred(call)
+  local deferred = call.owner.deferred
+  if deferred.calls[call.id] ~= call then return end
+  deferred.calls[call.id] = nil
+  deferred.count = deferred.count - 1
+end
+
 --- Records the first reply to the call. Raises `bad_message` for a value that cannot be sent.
 ---@param ok boolean
 ---@param value any the reply, or the error
@@ -69,81 +99,68 @@ function Call:on_reply(ok, value)
   self.receipt = pack({ ok, value, self.digest }, "reply")
   self.is_error = not ok
   identified_calls[self.from] = nil
+  if not self.deferred_at then return end
   local owner = self.owner
-  local deferred = owner.deferred
-  if not deferred or not deferred.calls[self] then return end
-  deferred.calls[self] = nil
-  deferred.count = deferred.count - 1
+  remove_deferred(self)
+  self.needs_receipt = self.has_changed or ok and self.digest ~= nil
+  owner.answered = owner.answered or {}
+  owner.answered[self.id] = self
   update_look_ahead(owner, self.id, self.receipt)
-  owner.late_receipts = owner.late_receipts or {}
-  table.insert(owner.late_receipts, { "set_reply", owner.key, self.id, self.receipt })
+  local send = ok and core.reply or core.reply_error
+  for _, from in ipairs(self.repeats or {}) do
+    send(from, value)
+  end
 end
 
+local function has_waiting_attempt(call)
+  for _, from in ipairs(call.repeats or {}) do
+    if core.awaits(from) then return true end
+  end
+  return core.awaits(call.from)
+end
+
+--- Whether some attempt of the call is waiting. A behaviour that learns that none is will not reply, so a
+--- later repeat must not join the call.
+---@return boolean
+function Call:is_awaited()
+  if has_waiting_attempt(self) then return true end
+  if self.deferred_at and self.owner.deferred.pid == core.self() then remove_deferred(self) end
+  return false
+end
+
+--- A call is kept for as long as its id would be, because its caller may repeat it.
 local function sweep(deferred)
-  for call, deferred_at in pairs(deferred.calls) do
-    if core.now() - deferred_at > ABANDONED_MS and not core.awaits(call.from) then
-      deferred.calls[call] = nil
-      deferred.count = deferred.count - 1
-    end
+  for _, call in pairs(deferred.calls) do
+    local has_expired = core.now() - call.deferred_at > call.keep_ms
+    if has_expired and not has_waiting_attempt(call) then remove_deferred(call) end
   end
   deferred.sweep_at = math.max(2 * deferred.count, FIRST_SWEEP_AT)
 end
 
---- Records that the handler has returned without a reply. Returns the provisional receipt.
----@return string
-function Call:defer()
-  local deferred = self.owner.deferred or { calls = {}, count = 0, sweep_at = FIRST_SWEEP_AT }
-  self.owner.deferred = deferred
+--- Records that the handler has returned without a reply.
+local function defer(call, has_changed)
+  local deferred = call.owner.deferred
+    or { calls = {}, count = 0, sweep_at = FIRST_SWEEP_AT, pid = core.self() }
+  call.owner.deferred = deferred
   if deferred.count >= deferred.sweep_at then sweep(deferred) end
-  deferred.calls[self] = core.now()
+  deferred.calls[call.id] = call
   deferred.count = deferred.count + 1
-  return pack { false, REPLY_NOT_SAVED, self.digest }
+  call.deferred_at = core.now()
+  call.has_changed = has_changed
+  if not has_changed then core.mark_repeatable(call.from) end
 end
 
-local function refuse(from, err)
-  core.reply_error(from, err)
-  return core.NOREPLY
-end
-
-local function is_deferred(owner, id)
-  for call in pairs(owner.deferred and owner.deferred.calls or {}) do
-    if call.id == id then return true end
+local function join(call, from)
+  local repeats = { from }
+  for _, earlier in ipairs(call.repeats or {}) do
+    if core.awaits(earlier) then table.insert(repeats, earlier) end
   end
-  return false
+  call.repeats = repeats
+  if not call.has_changed then core.mark_repeatable(from) end
+  return NOREPLY
 end
 
---- Returns the saved reply to a repeated call, or fails the call with the saved error.
-local function replay(owner, receipt, digest, id, from)
-  local ok, value, saved_digest = unpack(core.unpack(receipt), 1, 3)
-  if saved_digest and saved_digest ~= digest then -- version 0.1.0 saved no digest
-    local text = "the request id %q was already used for a different message to %s"
-    return refuse(from, { code = "id_conflict", message = text:format(id, owner.key), id = id })
-  end
-  if ok then return value end
-  if is_deferred(owner, id) then return refuse(from, REPLY_PENDING) end
-  return refuse(from, value or REPLY_NOT_SAVED)
-end
-
---- Commits a turn together with its request id. A call that fails without a change does not use up its id, so
---- it can be tried again.
----@param call dozor.failover.IdentifiedCall
----@param ... any the results of `handle_call`
-local function finish(call, ...)
-  local owner = call.owner
-  local reply, state = ...
-  if state ~= nil then commit.take_state(owner, state, "handle_call") end
-  if call.receipt then
-    reply = core.NOREPLY
-  elseif select("#", ...) == 0 then
-    reply = process.reply_error(call.from, M.UNHANDLED_CALL)
-  elseif reply ~= core.NOREPLY then
-    call:on_reply(true, reply)
-  end
-  if call.is_error and not commit.has_changes(owner) then return commit.end_turn(owner, reply) end
-  local receipt = call.receipt or call:defer()
-  update_look_ahead(owner, call.id, receipt)
-  return commit.end_turn(owner, reply, call.id, receipt)
-end
+-- ------------------------------------------------------------------------------------------------ repeats --
 
 --- Looks up an id together with the ids of the calls in the mailbox, whose results go to `owner.look_ahead`.
 --- Returns the id's receipt, or false.
@@ -152,17 +169,17 @@ local function look_up(owner, id)
   if owner.look_ahead then owner.look_ahead = nil end
   local ids = core.waiting_ids(LOOK_AHEAD)
   if not ids then return client.call("find_request", owner.key, id) end
-  local operations, receipts = {}, { [id] = false }
+  local reads, receipts = {}, { [id] = false }
   for _, other in ipairs(ids) do
     if receipts[other] == nil then
       receipts[other] = false
-      table.insert(operations, { "find_request", owner.key, other, LOOK_AHEAD_BYTES })
+      table.insert(reads, { "find_request", owner.key, other, LOOK_AHEAD_BYTES })
     end
   end
-  table.insert(operations, { "find_request", owner.key, id })
-  local results = client.call_all(operations)
-  for i, operation in ipairs(operations) do
-    receipts[operation[3]] = results[i]
+  table.insert(reads, { "find_request", owner.key, id })
+  local results = client.call_all(reads)
+  for i, read in ipairs(reads) do
+    receipts[read[3]] = results[i]
   end
   owner.look_ahead = { receipts = receipts, calls = #ids }
   return receipts[id]
@@ -180,32 +197,117 @@ local function find_receipt(owner, id)
   return client.call("find_request", owner.key, id)
 end
 
---- The margin allows for the difference between the caller's clock and the store's.
-local function may_have_expired(owner, first_sent_at)
-  return core.wall_ms() - first_sent_at > 0.9 * (owner.keep_ids_ms or KEEP_IDS_MS)
+local function refuse_conflict(call)
+  local text = "the request id %q was already used for a different message to %s"
+  return refuse(
+    call.from,
+    { code = "id_conflict", message = text:format(call.id, call.owner.key), id = call.id }
+  )
 end
 
---- Runs the turn for a call with a request id, unless the store has a receipt for that id. Returns the reply.
----@param owner dozor.failover.Owner
----@param request { id: string, message: any, first_sent_at: number? }
----@param from dozor.From
-function M.handle_call(owner, request, from)
-  local id, message = request.id, request.message
-  if not owner.layout then
-    local text = "options.id: the called process is not durable, so it cannot remember request ids"
-    return refuse(from, { code = "bad_argument", message = text })
-  end
-  if not owner.class.behavior.handle_call then return refuse(from, M.UNHANDLED_CALL) end
-  local digest = core.digest(message)
+--- Returns the saved reply to a repeated call, or fails the call with the saved error.
+local function replay(call, receipt)
+  local ok, value, digest = unpack(core.unpack(receipt), 1, 3)
+  if digest and digest ~= call.digest then return refuse_conflict(call) end -- version 0.1.0 saved no digest
+  if ok then return value end
+  return refuse(call.from, value or REPLY_NOT_SAVED)
+end
+
+--- The margin allows for the difference between the caller's clock and the store's.
+local function may_have_expired(call, first_sent_at)
+  return first_sent_at ~= nil and core.wall_ms() - first_sent_at > 0.9 * call.keep_ms
+end
+
+--- Answers a call that an earlier attempt may have made, or joins that attempt. Returns false if the handler
+--- must run, and otherwise true and the reply. The age is checked last, because the id may expire while the
+--- look-up waits.
+local function answer_repeat(call, first_sent_at)
+  local owner, id = call.owner, call.id
   local receipt = owner.key and find_receipt(owner, id)
   core.hold_outgoing()
-  if receipt then return commit.end_unhandled_turn(owner, replay(owner, receipt, digest, id, from)) end
-  if request.first_sent_at and may_have_expired(owner, request.first_sent_at) then
-    return commit.end_unhandled_turn(owner, refuse(from, ID_EXPIRED))
+  local pending = owner.deferred and owner.deferred.calls[id]
+  if pending and pending.digest ~= call.digest then return true, refuse_conflict(call) end
+  if pending then return true, join(pending, call.from) end
+  local answered = owner.answered and owner.answered[id]
+  if answered then receipt = answered.receipt end
+  if receipt then return true, replay(call, receipt) end
+  if may_have_expired(call, first_sent_at) then return true, refuse(call.from, ID_EXPIRED) end
+  return false
+end
+
+-- -------------------------------------------------------------------------------------------------- turns --
+
+local function report_nested_change(owner, request)
+  local text = "%s changes another entity with dozor.ref (the operation '%s' of '%s'), and would change it "
+    .. "again after a crash; use dozor.queue or flow.call, or give the reference an id or retry"
+  mistakes.report(text:format(request.sender, operations.name_of(request.message), owner.class.name))
+end
+
+--- Commits a turn together with its request id. A call that fails without a change does not use up its id, so
+--- it can be tried again.
+---@param call dozor.failover.IdentifiedCall
+---@param request dozor.failover.IdentifiedRequest
+---@param ... any the results of `handle_call`
+local function finish(call, request, ...)
+  local owner = call.owner
+  local reply, state = ...
+  if state ~= nil then commit.take_state(owner, state, "handle_call") end
+  if owner.turn and owner.turn.refusal then return refusals.refuse_call(owner, call.from) end
+  if call.receipt then
+    reply = NOREPLY
+  elseif select("#", ...) == 0 then
+    reply = process.reply_error(call.from, M.UNHANDLED_CALL)
   end
-  local call = { owner = owner, id = id, digest = digest, from = from, receipt = nil, is_error = nil }
+  local value = commit.encode(owner)
+  local has_changed = value ~= owner.value or commit.has_effects(owner)
+  if has_changed and request.sender and commit.has_changed(owner, value) then
+    report_nested_change(owner, request)
+  end
+  local receipt = call.receipt
+  if reply == NOREPLY and not receipt then
+    has_changed = has_changed and commit.has_changed(owner, value)
+    defer(call, has_changed)
+    if not has_changed then return commit.end_turn(owner, reply, value) end
+    receipt = pack { false, REPLY_NOT_SAVED, call.digest }
+  else
+    identified_calls[call.from] = nil
+    local needs_receipt = has_changed or call.digest and not call.is_error
+    if not needs_receipt then return commit.end_turn(owner, reply, value) end
+    receipt = receipt or pack({ true, reply, call.digest }, "reply")
+  end
+  update_look_ahead(owner, call.id, receipt)
+  return commit.end_turn(owner, reply, value, { call.id, receipt, call.keep_ms })
+end
+
+local function refuse_volatile(request, from)
+  local text = "options.id: the called process is not durable, so it cannot remember request ids"
+  if request.keep_ms then
+    text = "the called process is not durable, so its reference needs the option retry (true or false)"
+  end
+  return refuse(from, { code = "bad_argument", message = text })
+end
+
+--- Runs the turn for a call with a request id, unless an earlier attempt has run it. Returns the reply.
+---@param owner dozor.failover.Owner
+---@param request dozor.failover.IdentifiedRequest
+---@param from dozor.From
+function M.handle_call(owner, request, from)
+  if not owner.layout then return refuse_volatile(request, from) end
+  local handler = owner.class.behavior.handle_call
+  if not handler then return refuse(from, M.UNHANDLED_CALL) end
+  local call = { owner = owner, id = request.id or request.new_id, from = from, keep_ms = request.keep_ms }
+  if not request.keep_ms then
+    call.keep_ms = owner.keep_ids_ms or KEEP_IDS_MS
+    call.digest = core.digest(request.message)
+  end
+  if request.new_id then
+    core.hold_outgoing()
+  else
+    local is_answered, reply = answer_repeat(call, request.first_sent_at)
+    if is_answered then return commit.end_unhandled_turn(owner, reply) end
+  end
   identified_calls[from] = setmetatable(call, Call)
-  return finish(call, owner.class.behavior.handle_call(message, owner.state, from))
+  return finish(call, request, handler(request.message, owner.state, from))
 end
 
 return M

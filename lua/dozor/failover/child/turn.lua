@@ -15,6 +15,7 @@ local M = {}
 ---@field kind dozor.failover.TurnKind
 ---@field sent? { bytes: integer, [integer]: string } the messages that the turn has enqueued
 ---@field is_forgetting? boolean the turn has called `dozor.forget`
+---@field refusal? { code: string, message: string } see refusals.lua
 ---@field message? dozor.store.Message for a delivery
 ---@field name? string for an alarm, like the next two
 ---@field retry? dozor.failover.Alarm replaces the alarm if the turn fails

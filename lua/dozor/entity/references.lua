@@ -1,0 +1,125 @@
+--- references.lua - `dozor.ref` and `dozor.queue`. A reference is the list { address, options, function }, so
+--- that every name is free for an operation. The function keeps it from being sent or saved.
+
+local core = require "dozor.core"
+local behaviors = require "dozor.runtime.behaviors"
+local check = require "dozor.check"
+local ensured = require "dozor.failover.caller.ensured"
+local errors = require "dozor.runtime.errors"
+local operations = require "dozor.failover.child.operations"
+local path = require "dozor.runtime.path"
+local ports = require "dozor.runtime.ports"
+local process = require "dozor.process"
+local request = require "dozor.runtime.request"
+
+local M = {}
+
+local getmetatable, setmetatable, type = getmetatable, setmetatable, type
+
+--- The function that sends a message, for each kind of reference. workflow/rehearsal.lua replaces them.
+---@type table<"ref"|"queue", fun(address: dozor.Address, message: any, options: any): any>
+local senders = {}
+M.senders = senders
+
+local function fail(text, ...) errors.raise("bad_argument", text:format(...), { argument = "argument" }) end
+
+local function message_of(name, argument)
+  if argument == nil then return name end
+  return { [name] = argument }
+end
+
+--- Returns the metatable for one kind of reference.
+---@param kind "ref"|"queue"
+local function new_kind(kind)
+  local meta = {}
+
+  local function new_method(methods, name)
+    if type(name) ~= "string" then return nil end
+    local function method(self, argument, extra)
+      if getmetatable(self) ~= meta then
+        fail("write dozor.%s(...):%s(...) with a colon, not a dot", kind, name)
+      end
+      if extra ~= nil then
+        fail("an operation has at most one argument; write :%s { a = ..., b = ... }", name)
+      end
+      return senders[kind](self[1], message_of(name, argument), self[2])
+    end
+    methods[name] = method
+    return method
+  end
+
+  meta.__index = setmetatable({}, { __index = new_method, __mode = "v" })
+  meta.__unsendable = "a reference cannot be sent or saved; use the id, and make a new reference from it"
+
+  function meta.__newindex(_, name)
+    fail("cannot assign to '%s' through a reference; call an operation that changes it", tostring(name))
+  end
+
+  function meta.__tostring(self) return ("dozor.%s %s"):format(kind, path.of_address(self[1])) end
+
+  return meta
+end
+
+-- -------------------------------------------------------------------------------------------------- calls --
+
+--- Describes the running code if a failure may run it again, with new automatic ids for its calls.
+local function repeatable_sender()
+  if core.is_holding() then return ("a handler of '%s'"):format(ports.owner.find_current().class.name) end
+  local replay = next(request.replays) and request.replays[core.self()]
+  return replay and replay.running and ("the step '%s'"):format(replay.running)
+end
+
+function senders.ref(address, message, options)
+  local timeout_ms = options or nil
+  if type(options) == "table" then
+    if options.retry or options.id then return process.call(address, message, options) end
+    if options.retry == false then return process.call(address, message, options.timeout_ms) end
+    timeout_ms = options.timeout_ms
+  end
+  return ports.address.call_once(address, message, timeout_ms, repeatable_sender())
+end
+
+local Ref = new_kind "ref"
+
+---@param supervisor string
+---@param id string
+---@param options? dozor.Time|dozor.CallOptions
+function M.ref(supervisor, id, options)
+  local address = process.address(supervisor, id)
+  if type(options) == "table" then
+    ports.address.check_options(options, address)
+  elseif options ~= nil then
+    check.time("options", options)
+  end
+  return setmetatable({ address, options or false, print }, Ref)
+end
+
+-- --------------------------------------------------------------------------------------- durable messages --
+
+--- Raises if this node's code of the receiver would never accept the message.
+local function check_message(address, message)
+  local name, id = path.parse_address(address)
+  local supervisor = ensured.get(assert(name))
+  local child = supervisor and (supervisor.children[id] or supervisor.template)
+  if not child then return end
+  local behavior = ensured.behavior_of(child)
+  local entity = behavior and behavior[behaviors.ENTITY]
+  local err = entity and operations.error_of(entity, child.behavior, message)
+  if err then errors.raise(err.code, err.message, { field = err.field, dest = address }) end
+end
+
+function senders.queue(address, message, options)
+  check_message(address, message)
+  process.enqueue(address, message, options or nil)
+end
+
+local Queue = new_kind "queue"
+
+---@param supervisor string
+---@param id string
+---@param options? dozor.EnqueueOptions
+function M.queue(supervisor, id, options)
+  return setmetatable({ process.address(supervisor, id), options or false, print }, Queue)
+end
+
+return M

@@ -1,0 +1,66 @@
+--- refusals.lua - `dozor.reject` in an entity. A refusal only marks the turn. When the operation has
+--- returned, a turn that has changed something crashes, which discards the changes, so nothing is ever rolled
+--- back. Any other turn ends without a save. inbox.lua and alarms.lua then retry a durable message or an
+--- alarm.
+
+local core = require "dozor.core"
+local commit = require "dozor.failover.child.commit"
+local log = require "dozor.log"
+local process = require "dozor.process"
+local turn = require "dozor.failover.child.turn"
+local util = require "dozor.runtime.util"
+
+local M = {}
+
+--- Makes the running turn refuse. If it refuses twice, the first error counts.
+---@param owner dozor.failover.Owner
+---@param err { code: string, message: string }
+function M.note(owner, err)
+  local running = turn.of(owner)
+  running.refusal = running.refusal or err
+end
+
+local function changed_field(owner, value)
+  local before, after = core.unpack(owner.value)[4], core.unpack(value)[4]
+  for _, field in ipairs(util.sorted_keys(owner.class.layout.is_durable)) do
+    if core.digest(before[field]) ~= core.digest(after[field]) then return field end
+  end
+end
+
+local function describe_change(owner, value)
+  if owner.turn.sent then return "has enqueued a message" end
+  if owner.turn.is_forgetting then return "has called dozor.forget" end
+  if owner.has_new_alarms then return "has changed an alarm" end
+  return ("has changed the field '%s'"):format(changed_field(owner, value))
+end
+
+--- Returns the error of a turn that has refused, and raises if that turn has changed something.
+---@param owner dozor.failover.Owner
+---@return { code: string, message: string }
+function M.take(owner)
+  local err, value = assert(owner.turn.refusal), commit.encode(owner)
+  if not commit.has_changed(owner, value) then return err end
+  local text = "an operation of '%s' refuses with '%s', but %s; a refusal must change nothing, so write "
+    .. "`return dozor.reject(...)`, and make the calls that may refuse, before the first change"
+  error(text:format(owner.class.name, err.code, describe_change(owner, value)), 0)
+end
+
+--- Ends the turn of a call that has been refused. Returns the value that `handle_call` must return to the
+--- core.
+---@param owner dozor.failover.Owner
+---@param from dozor.From
+function M.refuse_call(owner, from)
+  return commit.end_unhandled_turn(owner, process.reply_error(from, M.take(owner)))
+end
+
+--- Ends the turn of a cast or another message that has been refused, and whose sender expects no reply.
+---@param owner dozor.failover.Owner
+function M.drop(owner)
+  local err = M.take(owner)
+  if err.code ~= "unhandled_call" then -- entity/class.lua has reported that
+    log.warn("a message was refused and dropped", { code = err.code, reason = err.message })
+  end
+  commit.end_unhandled_turn(owner)
+end
+
+return M

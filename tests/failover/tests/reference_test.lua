@@ -1,0 +1,264 @@
+--- reference_test.lua - dozor.ref, dozor.queue and automatic request ids. Run: dozor test tests/failover
+
+local core = require "dozor.core"
+local dozor = require "dozor"
+local store = require "dozor.store.client"
+local test = require "dozor.test"
+
+local S = dozor.supervisor
+local MINUTE = 60000
+local ADDRESS = dozor.address("wallets", "a")
+local wallet = dozor.ref("wallets", "a")
+
+local function wallets() S.ensure { name = "wallets", child_template = { behavior = "wallet" } } end
+
+--- Starts another node, and moves the wallet there. Returns the node.
+local function wallet_elsewhere()
+  local other = test.start_node()
+  wallets()
+  S.ensure_child("wallets", "a")
+  test.eventually(function() return pcall(S.restart_child, "wallets", "a", other) end)
+  wallet:get()
+  return other
+end
+
+--- Runs `fn` in a new process. Returns a function that waits for its result, or for its error's code.
+local function in_background(fn)
+  local outcome
+  dozor.spawn(function()
+    local ok, result = pcall(fn)
+    outcome = { ok and result or not ok and result.code or nil }
+  end)
+  return function() return test.eventually(function() return outcome end)[1] end
+end
+
+--- Sends the wallet what a reference would send.
+local function attempt(request, timeout_ms)
+  request.keep_ms = request.keep_ms or 10 * MINUTE
+  local reply, has_reply = core.call_with(dozor.whereis(ADDRESS), request, timeout_ms or MINUTE, true, true)
+  if has_reply then return reply end
+  return core.result()
+end
+
+local function saved_id(id) return store.call("find_request", "wallets/a", id) end
+
+--- Returns the id of the next call that this worker makes through a reference.
+local function next_id()
+  local prefix, count = dozor.unique_id():match "^(.*%-)(%d+)$"
+  return prefix .. count + 1
+end
+
+local function await_waiters(count) test.eventually(function() return wallet:count_waiters() == count end) end
+
+test("a wrong use of a reference says what to write", function()
+  wallets()
+  for _, reference in ipairs { wallet, dozor.queue("wallets", "a") } do
+    test.raises(":deposit(...) with a colon", function() reference.deposit(5) end)
+    test.raises(":get(...) with a colon", function() reference.get() end)
+    test.raises("at most one argument", function() reference:deposit(5, "EUR") end)
+    test.raises("cannot assign to 'balance'", function() reference.balance = 1 end)
+    test.raises("message.note.to: a reference cannot be sent or saved", dozor.call, ADDRESS, { note = { to = reference } })
+  end
+  test.raises("did you mean 'timeout_ms'?", dozor.ref, "wallets", "a", { timeout = 5 })
+  test.raises("id must be a string", dozor.ref, "wallets", 7)
+  test.equal(wallet:get().balance, 0)
+end)
+
+test("dozor.queue checks the name and the argument in the sender", function()
+  wallets()
+  local queue = dozor.queue("wallets", "a")
+  test.raises("did you mean 'deposit'?", function() queue:depsit(5) end)
+  test.equal(test.raises("must be an integer", function() queue:deposit "5" end).code, "invalid_input")
+  for _ = 1, 2 do
+    dozor.queue("wallets", "a", { id = "once" }):deposit(5)
+  end
+  dozor.sleep(2000)
+  test.equal(wallet:get().balance, 5)
+end)
+
+test("a call whose node dies before the commit is repeated", function()
+  local other, me = wallet_elsewhere(), dozor.self()
+  local outcome = in_background(function() return wallet:deposit_slowly { cents = 5, observer = me, ms = 1000 } end)
+  test.equal(dozor.receive(), "running")
+  test.crash_node(other)
+  test.equal(outcome(), 5)
+  test.equal(wallet:get().balance, 5)
+end)
+
+test("with retry = false, a call is never repeated", function()
+  local other, me = wallet_elsewhere(), dozor.self()
+  local order = { cents = 5, observer = me, ms = 1000 }
+  local outcome = in_background(function() return dozor.ref("wallets", "a", { retry = false }):deposit_slowly(order) end)
+  test.equal(dozor.receive(), "running")
+  test.crash_node(other)
+  test.equal(outcome(), "call_failed")
+  test.equal(wallet:get().balance, 0)
+end)
+
+test("a call whose process is killed between the commit and the reply changes the entity once", function()
+  local killed_at
+  dozor.behaviors.register("counter", dozor.entity {
+    count = 0,
+    add = function(self)
+      self.count = self.count + 1
+      return self.count
+    end,
+  })
+  S.ensure { name = "counters", child_template = { behavior = "counter" } }
+  local run = store.run
+  function store.run(operation)
+    local result = run(operation)
+    if operation[1] == "save" and not killed_at then
+      killed_at = operation.version
+      dozor.kill(dozor.self())
+    end
+    return result
+  end
+  local ok, count = pcall(function() return dozor.ref("counters", "c"):add() end)
+  store.run = run
+  test.equal({ ok, count, killed_at, dozor.query("counters")[1].state.count }, { true, 1, 1, 1 })
+end)
+
+test("an automatic id is saved only with a change, until 10 minutes after the timeout", function()
+  wallets()
+  wallet:get()
+  local id = next_id()
+  wallet:get()
+  test.equal(saved_id(id), false)
+  for keep_ms, timeout_ms in pairs { [10 * MINUTE + 2000] = 2000, [24 * 60 * MINUTE] = "infinity" } do
+    local before = dozor.wall_ms()
+    id = next_id()
+    dozor.ref("wallets", "a", timeout_ms):deposit(1)
+    store.call("purge_requests", before + keep_ms - 1, 0)
+    assert(saved_id(id))
+    store.call("purge_requests", dozor.wall_ms() + keep_ms + 1, 0)
+    test.equal(saved_id(id), false)
+  end
+end)
+
+test("only a repeat is looked up, and one that may have outlived its id is not handled", function()
+  wallets()
+  wallet:get()
+  local now = dozor.wall_ms()
+  test.equal(attempt { new_id = "x", message = { deposit = 5 } }, 5)
+  test.equal(attempt { id = "x", first_sent_at = now, message = { deposit = 5 } }, 5)
+  test.equal(attempt { id = "x", first_sent_at = now - 10 * MINUTE, message = { deposit = 5 } }, 5)
+  test.raises("outcome_unknown", attempt, { id = "y", first_sent_at = now - 10 * MINUTE, message = { deposit = 5 } })
+  test.equal(attempt { id = "y", first_sent_at = now, message = { deposit = 5 } }, 10)
+end)
+
+test("a repeat that waits behind its first attempt gets the same reply", function()
+  wallets()
+  wallet:get()
+  local now, outcomes = dozor.wall_ms(), {}
+  for i, request in ipairs { { id = "other" }, { new_id = "x" }, { id = "x" } } do
+    request.first_sent_at = request.id and now
+    request.message = { deposit = 5 }
+    outcomes[i] = in_background(function() return attempt(request) end)
+  end
+  test.equal({ outcomes[1](), outcomes[2](), outcomes[3]() }, { 5, 10, 10 })
+end)
+
+test("a long poll survives crashes and the loss of a node", function()
+  test.expect_crash "a planned crash"
+  local other = wallet_elsewhere()
+  local outcome = in_background(function() return dozor.ref("wallets", "a", "infinity"):await_deposit() end)
+  for _ = 1, 2 do
+    await_waiters(1)
+    test.raises("call_failed", wallet.crash, wallet)
+  end
+  await_waiters(1)
+  test.crash_node(other)
+  await_waiters(1)
+  wallet:deposit(5)
+  test.equal(outcome(), 5)
+end)
+
+test("a long poll holds up no move, with any id", function()
+  wallet_elsewhere()
+  local automatic = in_background(function() return wallet:await_deposit() end)
+  local explicit = in_background(function() return dozor.call(ADDRESS, "await_deposit", { id = "poll" }) end)
+  await_waiters(2)
+  local began = dozor.now()
+  S.restart_child("wallets", "a", dozor.node())
+  assert(dozor.now() - began < 500)
+  await_waiters(2)
+  wallet:deposit(5)
+  test.equal({ automatic(), explicit() }, { 5, 5 })
+end)
+
+test("a repeat joins a deferred call, whose id is saved by the turn that replies", function()
+  wallets()
+  wallet:get()
+  test.raises("timeout", attempt, { new_id = "x", message = "await_deposit" }, 100)
+  local outcome = in_background(function() return attempt { id = "x", message = "await_deposit" } end)
+  dozor.sleep(100)
+  test.equal({ wallet:count_waiters(), saved_id "x" }, { 1, false })
+  wallet:deposit(5)
+  test.equal(outcome(), 5)
+  dozor.kill(dozor.whereis(ADDRESS))
+  wallet:deposit(5)
+  test.equal(attempt { id = "x", message = "await_deposit" }, 5)
+end)
+
+test("a deferred call leaves no automatic id if neither turn has changed anything", function()
+  wallets()
+  wallet:get()
+  local outcome = in_background(function() return attempt { new_id = "x", message = "await_deposit" } end)
+  await_waiters(1)
+  wallet:wake()
+  test.equal({ outcome(), saved_id "x" }, { 0, false })
+end)
+
+test("a repeat does not join a call that the entity has found abandoned", function()
+  wallets()
+  wallet:get()
+  test.raises("timeout", attempt, { new_id = "x", message = "await_deposit" }, 100)
+  wallet:wake()
+  local outcome = in_background(function() return attempt { id = "x", message = "await_deposit" } end)
+  await_waiters(1)
+  wallet:deposit(5)
+  test.equal(outcome(), 5)
+end)
+
+test("a durable handler that changes another entity without an id fails a test", function()
+  wallets()
+  dozor.behaviors.register("shop", dozor.entity {
+    read = function() return wallet:get().balance end,
+    pay = function(_, options) dozor.ref("wallets", "a", options):deposit(1) end,
+  })
+  S.ensure { name = "shops", child_template = { behavior = "shop" } }
+  local shop = dozor.ref("shops", "s")
+  shop:pay { id = "p1" }
+  shop:pay { retry = false }
+  test.equal({ shop:read(), core.take_crashes() }, { 2, 0, "" })
+  shop:pay()
+  local count, report = core.take_crashes()
+  test.equal({ count, report:match "a handler of 'shop' changes" }, { 1, "a handler of 'shop' changes" })
+  assert(report:find("the operation 'deposit' of 'wallet'", 1, true) and report:find("dozor.queue", 1, true))
+end)
+
+test("so does a workflow's step, and a reference outside a step", function()
+  wallets()
+  dozor.behaviors.register("payment", dozor.workflow {
+    run = function(flow, input)
+      if input.is_outside then wallet:get() end
+      flow.step("pay", function() return wallet:deposit(1) end)
+    end,
+  })
+  S.ensure { name = "payments", child_template = { behavior = "payment" } }
+  dozor.ref("payments", "p"):start {}
+  test.equal(dozor.ref("payments", "p"):await().workflow.status, "done")
+  test.equal(select(2, core.take_crashes()):match "the step 'pay' changes", "the step 'pay' changes")
+  dozor.ref("payments", "q"):start { is_outside = true }
+  dozor.sleep(100)
+  assert(select(2, core.take_crashes()):find("run calls dozor.ref outside a step", 1, true))
+  test.expect_crash "outside a step"
+end)
+
+test("a reference to a child that is not durable needs the option retry", function()
+  dozor.behaviors.register("echo", { init = function() return {} end, handle_call = function(message) return message end })
+  S.ensure { name = "echoes", child_template = { behavior = "echo" } }
+  test.raises("needs the option retry", function() dozor.ref("echoes", "e"):hello() end)
+  test.equal(dozor.ref("echoes", "e", { retry = true }):hello(false), { hello = false })
+end)

@@ -167,6 +167,23 @@ set_tests_properties(sim/failover_mutant_needless_start PROPERTIES ENVIRONMENT "
 dz_failover_mutant(progress_no_pause "healthy work is served in time" none ${progress})
 dz_failover_mutant(progress_retries_first "healthy work is served in time" none ${progress})
 
+function(dz_entity_mutant mistake broken faults features)
+  dz_failover_mutant(${mistake} "${broken}" ${faults} ${busy})
+  set_tests_properties(sim/failover_mutant_${mistake} PROPERTIES ENVIRONMENT "MISTAKE=${mistake};SWARM=${features}")
+endfunction()
+set(twice "a change is applied twice")
+set(losses crash,partition,tangle)
+dz_entity_mutant(auto_id_unsaved "${twice}" ${losses} reference,refused_message)
+dz_entity_mutant(auto_id_always_saved "a read has left a record" none reference)
+dz_entity_mutant(auto_id_short_life "a call fails.*outcome_unknown" ${losses} reference)
+dz_entity_mutant(auto_id_no_look_up "${twice}" ${losses} reference,refused_message)
+dz_entity_mutant(auto_id_no_age_check "${twice}" ${losses} expired_ids)
+dz_entity_mutant(auto_id_overtaken "${twice}|a refused call is applied" none reference)
+dz_entity_mutant(deferred_no_join "${twice}" none long_poll)
+dz_entity_mutant(deferred_id_unsaved "${twice}" ${losses} long_poll)
+dz_entity_mutant(deferred_not_repeated "a call fails" none long_poll)
+dz_entity_mutant(refusal_drops_message "a refused message is lost" none refused_message)
+
 # A lease stops a unit before its save can be rejected, so this mistake needs the store that the spec controls.
 add_test(NAME sim/failover_mutant_group_rejected_output COMMAND dozor-mutant-17 run --store memory --log-level off
   ${PROJECT_SOURCE_DIR}/tests/spec/run.lua ${PROJECT_SOURCE_DIR}/tests/spec/group_commit_spec.lua)

@@ -196,6 +196,38 @@ static const struct replacement {
      "choice and -NEVER or NEVER"},
     /* A stale hint starts a child that has no messages. */
     {"needless_start", "dozor.failover.coordinator.units", "if not request.only_for_work or", "if true or"},
+    /* An automatic request id is not saved with its change. */
+    {"auto_id_unsaved", "dozor.failover.child.request_ids", "needs_receipt = has_changed or",
+     "needs_receipt ="},
+    /* It is saved even by a read. */
+    {"auto_id_always_saved", "dozor.failover.child.request_ids", "needs_receipt = has_changed or",
+     "needs_receipt = true or"},
+    /* It expires before its call does. */
+    {"auto_id_short_life", "dozor.failover.caller.address", "math.ceil(timeout_ms) + M.ID_MARGIN_MS", "1"},
+    /* A repeat is not looked up. */
+    {"auto_id_no_look_up", "dozor.failover.caller.address", "return mark_as_repeat(call)", "return"},
+    /* A repeat is handled although its id may have expired. */
+    {"auto_id_no_age_check", "dozor.failover.child.request_ids",
+     "if may_have_expired(call, first_sent_at) then", "if false then"},
+    /* A first attempt is delayed, and is handled after its repeat. */
+    {"auto_id_overtaken", "dozor.failover.caller.address",
+     "return call_address(address, request, timeout_ms, true, true)",
+     "local first = core.unpack(core.pack(request))"
+     " process.spawn(function() process.sleep(300) pcall(call_address, address, first, 1000, true, false) "
+     "end)"
+     " request.id, request.new_id = request.new_id, nil"
+     " return call_address(address, request, timeout_ms, true, true)"},
+    /* A repeat of a deferred call runs the handler again. */
+    {"deferred_no_join", "dozor.failover.child.request_ids", "if pending then return true, join(",
+     "if false then return true, join("},
+    /* The turn that replies to a deferred call does not save its automatic id. */
+    {"deferred_id_unsaved", "dozor.failover.child.commit", "if has_changed or call.needs_receipt",
+     "if call.needs_receipt"},
+    /* A deferred call fails when its process exits. */
+    {"deferred_not_repeated", "dozor.failover.child.request_ids",
+     "if not has_changed then core.mark_repeatable(call.from) end", ""},
+    /* A durable message that has been refused counts as handled. */
+    {"refusal_drops_message", "dozor.failover.child.inbox", "if owner.turn.refusal then", "if false then"},
     /* A new process runs its failing work before the calls that the crash has returned. */
     {"progress_no_pause", "dozor.failover.coordinator.pauses", "if streak.resumes_at > now then",
      "if false then"},

@@ -147,6 +147,24 @@ test("only a repeat is looked up, and one that may have outlived its id is not h
   test.equal(attempt { id = "y", first_sent_at = now, message = { deposit = 5 } }, 10)
 end)
 
+test("a repeat checks its age after the look-up, during which its id may expire", function()
+  dozor.behaviors.register("wallet_on_this_worker", require("dozor.runtime.util").merge({}, dozor.behaviors.get "wallet"))
+  S.ensure { name = "wallets", child_template = { behavior = "wallet_on_this_worker" } }
+  wallet:get()
+  local first_sent_at, call = dozor.wall_ms(), store.call
+  attempt { new_id = "x", message = { deposit = 5 } }
+  function store.call(name, ...)
+    if name == "find_request" then
+      dozor.sleep(11 * MINUTE)
+      call("purge_requests", dozor.wall_ms(), 0)
+    end
+    return call(name, ...)
+  end
+  local _, err = pcall(attempt, { id = "x", first_sent_at = first_sent_at, message = { deposit = 5 } }, 20 * MINUTE)
+  store.call = call
+  test.equal({ err.code, wallet:get().balance }, { "outcome_unknown", 5 })
+end)
+
 test("a repeat that waits behind its first attempt gets the same reply", function()
   wallets()
   wallet:get()

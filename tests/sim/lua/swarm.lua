@@ -6,6 +6,7 @@ local clients = require "swarm.clients"
 local dozor = require "dozor"
 local coordinator = require "dozor.failover.caller.coordinator"
 local mix = require "swarm.mix"
+local orders = require "swarm.orders"
 local specs = require "swarm.specs"
 local store = require "dozor.store.client"
 local test = require "dozor.test"
@@ -107,6 +108,7 @@ local function check_cluster()
   for _, key in ipairs(specs.always_on) do check_running(key) end
   each_note("on", check_running)
   check_messages()
+  if mix.reference then orders.check() end
   if mix.workflow then check_errands() end
   if mix.max_children then wake_rooms() end
   each_note("alarm", function(alarm) expect(remembered()["rang " .. alarm], "an alarm is lost", alarm) end)

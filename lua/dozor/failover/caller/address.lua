@@ -12,7 +12,7 @@ local process = require "dozor.process"
 local M = {}
 
 local TIMEOUT_MS, PID_TIMEOUT_MS = 15000, 5000
-local ID_MARGIN_MS = 600000 -- an automatic request id is kept this long after its call's timeout
+M.ID_MARGIN_MS = 600000 -- an automatic request id is kept this long after its call's timeout
 local UNLIMITED_ID_MS = 24 * 3600 * 1000 -- or this long, if the call has no timeout
 local OPTIONS = { "timeout_ms", "retry", "id", "first_sent_at" }
 local is_address = path.is_address
@@ -218,7 +218,7 @@ end
 ---@param sender? string see dozor.failover.IdentifiedRequest
 function M.call_once(address, message, timeout_ms, sender)
   timeout_ms = limit(timeout_ms, TIMEOUT_MS)
-  local keep_ms = timeout_ms < 2 ^ 40 and math.ceil(timeout_ms) + ID_MARGIN_MS or UNLIMITED_ID_MS
+  local keep_ms = timeout_ms < 2 ^ 40 and math.ceil(timeout_ms) + M.ID_MARGIN_MS or UNLIMITED_ID_MS
   local request = { new_id = process.unique_id(), keep_ms = keep_ms, message = message, sender = sender }
   return call_address(address, request, timeout_ms, true, true)
 end

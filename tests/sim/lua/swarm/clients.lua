@@ -4,6 +4,7 @@ local core = require "dozor.core"
 local dozor = require "dozor"
 local coordinator = require "dozor.failover.caller.coordinator"
 local mix = require "swarm.mix"
+local orders = require "swarm.orders"
 local request = require "dozor.runtime.request"
 local specs = require "swarm.specs"
 local verdict = require "verdict"
@@ -302,6 +303,17 @@ local function be_client(name)
   M.running = M.running - 1
 end
 
+local function be_customer(name, role)
+  local numbers = { name = name, number = 0 }
+  local client = { next_name = function() return next_name(numbers) end, is_stopping = function() return is_stopping end }
+  M.running = M.running + 1
+  while is_storm() do
+    orders[role](client)
+    dozor.sleep(random(300))
+  end
+  M.running = M.running - 1
+end
+
 --- Only handlers that fail send messages to the observers.
 local function observe()
   dozor.groups.join "observers"
@@ -374,6 +386,9 @@ function M.start()
   local life = ("%s.%d"):format(dozor.node():match "^[^@]+", random(1e6))
   if mix.monitor_before_raise or mix.group_before_raise then observer = spawn(observe) end
   for i = 1, 2 do spawn(be_client, life .. "." .. i) end
+  for i = 1, mix.reference and 2 or 0 do spawn(be_customer, life .. ".c" .. i, "act") end
+  if mix.long_poll then spawn(be_customer, life .. ".p", "poll") end
+  if mix.expired_ids then spawn(orders.expire_ids) end
   spawn(be_operator)
 end
 

@@ -97,6 +97,10 @@ function M.start()
   end
   if mix.forget then S.ensure { name = "memos", child_template = { behavior = "memo" } } end
   if mix.workflow then S.ensure { name = "errands", child_template = { behavior = "errand" }, idle_timeout_ms = 100 } end
+  if mix.reference then
+    local idle_timeout_ms = mix.choose("vault", { 50, 1000, 60000 })
+    S.ensure { name = "vaults", child_template = { behavior = "vault" }, idle_timeout_ms = idle_timeout_ms, restart_intensity = TOLERANT }
+  end
   if mix.spread_tree then ensure_spread_tickers() end
   if mix.changed_strategy then ensure_changed_strategy() end
   if mix.rival_supervisors and not mix.is_graceful then

@@ -1,0 +1,123 @@
+--- The clients of swarm.lua that use references. They order from the entities of behaviors/vault.lua.
+
+local dozor = require "dozor"
+local mix = require "swarm.mix"
+local store = require "dozor.store.client"
+local verdict = require "verdict"
+
+local random, remember, remembered = math.random, dozor.sim.remember, dozor.sim.remembered
+
+local M = { VAULTS = { "1", "2" } }
+
+local BY_FAULTS = { timeout = true, call_failed = true, child_start_failed = true, supervisor_not_found = true, overloaded = true }
+
+local function is_explained(err, operation, options)
+  if err.code == "empty" then return operation == "take" end
+  if err.code == "outcome_unknown" then return mix.expired_ids end
+  if not mix.is_graceful then return BY_FAULTS[err.code] end
+  if err.code == "timeout" then return operation == "take_or_wait" end
+  if err.code == "overloaded" then return options.timeout_ms < 15000 end
+  return operation == "crash" and tostring(err):find "a planned crash" ~= nil
+end
+
+--- Returns the reply, or nil and the error.
+local function call(client, id, operation, argument, options)
+  options = options or { timeout_ms = mix.is_graceful and 30000 or 15000 }
+  local vault = dozor.ref("vaults", id, options)
+  local ok, result = pcall(vault[operation], vault, argument)
+  if ok then return result end
+  if not client.is_stopping() and not is_explained(result, operation, options) then
+    verdict.fail("a call fails", "vaults/%s (%s): %s", id, operation, tostring(result))
+  end
+  return nil, result
+end
+
+local function order(client, id, operation, name, options)
+  local reply, err = call(client, id, operation, name, options)
+  if reply and reply ~= name then verdict.fail("a call gets another's reply", "%s gets %s", name, reply) end
+  if reply then remember(("filled %s %s"):format(id, name), true) end
+  if err and err.code == "empty" then remember("refused " .. name, true) end
+  return reply
+end
+
+local actions = {}
+
+function actions.take(client, id) order(client, id, "take", client.next_name()) end
+
+function actions.restock(client, id) call(client, id, "restock", random(3)) end
+
+function actions.wait(client, id) order(client, id, "take_or_wait", client.next_name(), { timeout_ms = random(200, 15000) }) end
+
+--- Repeats a long poll with its own id, also after the reply.
+function actions.wait_with_id(client, id)
+  local name = client.next_name()
+  for _ = 1, 3 do
+    order(client, id, "take_or_wait", name, { id = name, timeout_ms = random(100, 500) })
+  end
+end
+
+function actions.enqueue(client, id)
+  local name = client.next_name()
+  if pcall(function() dozor.queue("vaults", id):take(name) end) then remember(("queued %s %s"):format(id, name), true) end
+end
+
+function actions.crash(client, id) call(client, id, "crash") end
+
+--- A refusal and a read must leave neither a state nor a request id.
+function actions.probe(client)
+  local id = "unused " .. random(1000)
+  call(client, id, random(2) == 1 and "take" or "count", client.next_name())
+end
+
+function actions.move(_, id)
+  local nodes = dozor.cluster.nodes()
+  pcall(dozor.supervisor.restart_child, "vaults", id, nodes[random(#nodes)].id)
+end
+
+local CHOICES = { "take", "take", "take", "take", "take", "take", "restock", "restock", "restock", "probe" }
+if mix.refused_message then table.insert(CHOICES, "enqueue") end
+
+--- Makes one order, or now and then disturbs a vault.
+---@param client { next_name: fun(): string, is_stopping: fun(): boolean }
+function M.act(client)
+  local name = random(60) == 1 and (random(2) == 1 and "crash" or "move") or CHOICES[random(#CHOICES)]
+  actions[name](client, M.VAULTS[random(#M.VAULTS)])
+end
+
+--- Makes one long poll.
+function M.poll(client) actions[random(4) == 1 and "wait_with_id" or "wait"](client, M.VAULTS[random(#M.VAULTS)]) end
+
+--- Makes every automatic request id expire at once, and deletes those ids. A repeat must then never be handled.
+function M.expire_ids()
+  require("dozor.failover.caller.address").ID_MARGIN_MS = -3600000
+  while dozor.sim.phase() == "storm" do
+    pcall(store.call, "purge_requests", dozor.wall_ms() - 600000, 0)
+    dozor.sleep(500)
+  end
+end
+
+--- Checks the saved states, after the cluster has settled.
+function M.check()
+  local notes, filled, is_waiting = {}, {}, {}
+  for _, id in ipairs(M.VAULTS) do is_waiting[id] = store.call("count_messages", "vaults/" .. id) > 0 end
+  for _, row in ipairs(dozor.query "vaults") do
+    if row.id:find "unused" or row.state.stock < 0 then verdict.fail("a refusal or a crash has changed the state", "%s", row.id) end
+    for name in pairs(row.state.filled) do
+      filled[row.id .. " " .. name] = true
+      if remembered()["refused " .. name] then verdict.fail("a refused call is applied", "%s in %s", name, row.id) end
+    end
+  end
+  for key in pairs(remembered()) do table.insert(notes, key) end
+  table.sort(notes)
+  for _, key in ipairs(notes) do
+    local kind, id, name = key:match "^(%a+) (%d) (.*)$"
+    local is_missing = kind and not filled[id .. " " .. name]
+    if is_missing and kind == "filled" then verdict.fail("a change is lost", "%s in vaults/%s", name, id) end
+    if is_missing and kind == "queued" and not is_waiting[id] then verdict.fail("a refused message is lost", "%s in vaults/%s", name, id) end
+  end
+  for _, row in ipairs(store.call("list", "vaults/unused", "vaults/unusee")) do
+    if store.call("read", row.key).version > 0 then verdict.fail("a read has left a record", "%s", row.key) end
+  end
+end
+
+return M

@@ -5,6 +5,7 @@ local check = require "dozor.check"
 local cluster = require "dozor.cluster"
 local events = require "dozor.events"
 local process = require "dozor.process"
+local unknown_field = require "dozor.runtime.unknown_field"
 local util = require "dozor.runtime.util"
 
 local M = util.merge({}, process)
@@ -45,15 +46,19 @@ local LAZY = {
   none = function() return require("dozor.entity.class").none end,
   queue = function() return require("dozor.entity.references").queue end,
   ref = function() return require("dozor.entity.references").ref end,
+  pg = function() return require "dozor.pg" end,
+  pool = function() return require "dozor.pool" end,
   query = function() return require("dozor.query").query end,
   uv = function() return require "dozor.uv" end,
   validate = function() return require("dozor.runtime.schema").validate end,
   workflow = function() return require "dozor.workflow" end,
 }
 
+local function field_names() return util.sorted_keys(util.merge(util.merge({}, LAZY), M)) end
+
 return setmetatable(M, {
   __index = function(self, key)
-    if not LAZY[key] then return nil end
+    if not LAZY[key] then return unknown_field.read("dozor", key, field_names()) end
     rawset(self, key, LAZY[key]())
     return self[key]
   end,

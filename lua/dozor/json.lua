@@ -4,6 +4,8 @@
 
 local core = require "dozor.core"
 local check = require "dozor.check"
+local unknown_field = require "dozor.runtime.unknown_field"
+local util = require "dozor.runtime.util"
 
 local M = {}
 
@@ -22,4 +24,9 @@ function M.list(list)
 end
 
 --- Each read of `json.empty_array` returns a new list.
-return setmetatable(M, { __index = function(_, key) return key == "empty_array" and M.list() or nil end })
+local function read_field(_, key)
+  if key == "empty_array" then return M.list() end
+  return unknown_field.read("dozor.json", key, util.append({ "empty_array" }, util.sorted_keys(M)))
+end
+
+return setmetatable(M, { __index = read_field })

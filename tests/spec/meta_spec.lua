@@ -71,6 +71,22 @@ describe("_meta", function()
     end
   end)
 
+  it("has no module that must be required first, except dozor.test", function()
+    truthy(dozor.pool == require "dozor.pool" and dozor.pg == require "dozor.pg")
+  end)
+
+  it("makes a field that it does not declare an error, with a suggestion", function()
+    local function message_of(module, key) return raises("bad_argument", function() return module[key] end).message end
+    equal(message_of(dozor, "enqeue"), "dozor.enqeue does not exist; did you mean dozor.enqueue?")
+    for key, meant in pairs { NOREPLAY = "NOREPLY", noreply = "NOREPLY", Metric = "metrics", awaits = "is_waiting" } do
+      contains(message_of(dozor, key), "did you mean dozor." .. meant .. "?")
+    end
+    equal(message_of(dozor, "transaction"), "dozor.transaction does not exist")
+    contains(message_of(dozor.json, "nul"), "did you mean dozor.json.null?")
+    contains(message_of(dozor.json, "emptyArray"), "did you mean dozor.json.empty_array?")
+    equal({ dozor[1], dozor.__tostring, dozor.json._VERSION }, {})
+  end)
+
   it("declares exactly the fields that a behaviour can have", function()
     local sorted_keys = require("dozor.runtime.util").sorted_keys
     equal(sorted_keys(fields_of "dozor.Behavior"), sorted_keys(require("dozor.runtime.behaviors").FIELDS))

@@ -1,7 +1,8 @@
 ---@meta dozor
 --- The functions of `require "dozor"`. A function that "waits" suspends only the calling process. Such a
 --- function raises `cannot_wait` where Lua cannot yield: in a `sort` comparator, a `gsub` callback, a
---- finaliser or a luv callback. An invalid argument raises `bad_argument`, at the caller's line.
+--- finaliser or a luv callback. An invalid argument raises `bad_argument`, at the caller's line. So does
+--- reading a field that `dozor` or `dozor.json` does not have.
 
 ---@class dozor
 ---@field NOREPLY any return this value from `handle_call` to reply later, with `dozor.reply`
@@ -18,6 +19,8 @@
 ---@field metrics dozor.metrics counters, gauges and histograms
 ---@field sim dozor.sim checks for the simulator
 ---@field json dozor.json JSON encoding and decoding
+---@field pool dozor.pool the client functions of the `pool` behaviour
+---@field pg dozor.pg a single connection to PostgreSQL
 ---The libuv binding luv, on this worker's event loop. A luv callback runs as part of the process that
 ---registered it. The callback must not wait, and an error in the callback ends that process. A handle is
 ---closed when its process ends. The script's process stays alive as long as it has active handles.

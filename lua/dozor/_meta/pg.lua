@@ -1,5 +1,5 @@
 ---@meta dozor.pg
---- `require "dozor.pg"` provides a single connection to PostgreSQL. Most programs use the `postgres`
+--- `dozor.pg` provides a single connection to PostgreSQL. Most programs use the `postgres`
 --- behaviour, which is a pool of these connections. behaviors/postgres.lua describes how values are
 --- converted.
 

@@ -1,5 +1,5 @@
 ---@meta dozor.pool
---- `require "dozor.pool"` provides the client functions of the `pool` behaviour. The module also exports the
+--- `dozor.pool` provides the client functions of the `pool` behaviour. The module also exports the
 --- callbacks, so that you can build a specialised pool, as the `postgres` behaviour does.
 
 ---@class dozor.PoolOptions

@@ -1,0 +1,38 @@
+--- unknown_field.lua - the error for reading a field that a public module does not have. A misspelt function
+--- fails anyway when it is called, but a misspelt constant, such as `dozor.NOREPLAY`, would pass for nil.
+
+local check = require "dozor.check"
+local errors = require "dozor.runtime.errors"
+
+local M = {}
+
+--- What is meant by the names for which the nearest field would be the wrong suggestion.
+local MEANT = { ["dozor.awaits"] = "dozor.is_waiting", ["dozor.test"] = 'require "dozor.test"' }
+
+local function suggest(module, key, fields)
+  local best, least = nil, #key / 3 + 1
+  for _, field in ipairs(fields) do
+    local _, distance = check.nearest(key:lower(), { field:lower() })
+    if distance < least then
+      best = module .. "." .. field
+      least = distance
+    end
+  end
+  return best
+end
+
+--- Raises `bad_argument` with a suggestion. Returns nil for a key that is not a name, and for a name that
+--- begins with an underscore, because libraries probe arbitrary tables for `[1]` or `__tostring`.
+---@param module string the module's name, as users write it
+---@param key any
+---@param fields string[] the fields that the module has
+---@return nil
+function M.read(module, key, fields)
+  if type(key) ~= "string" or not key:find "^%a" then return nil end
+  local name = module .. "." .. key
+  local meant = MEANT[name] or suggest(module, key, fields)
+  local hint = meant and ("; did you mean %s?"):format(meant) or ""
+  errors.raise("bad_argument", name .. " does not exist" .. hint, { argument = name })
+end
+
+return M

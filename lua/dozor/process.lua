@@ -313,31 +313,52 @@ function M.await(fn, timeout_ms)
   return unpack(results, 1, count)
 end
 
---- Calls several processes concurrently, and waits until all have replied or the timeout expires. Both
---- results are keyed by the elements of `dests`. A process that replied with nil is in neither table.
+--- Checks the arguments of `call_all` before any call is sent, and returns the limit for all calls together.
+---@return dozor.Time timeout_ms
+local function check_call_all(dests, options)
+  if type(dests) ~= "table" then check.fail("dests", "a list of pids or names", dests) end
+  local has_options, default_ms = type(options) == "table", 5000
+  for i = 1, table.maxn(dests) do
+    if dests[i] == nil then check.fail(("dests[%d]"):format(i), "a pid or a name", nil) end
+    if is_address(dests[i]) then default_ms = 15000 end
+    if has_options then ports.address.check_options(options, dests[i]) end
+  end
+  local timeout_ms = options
+  if has_options then timeout_ms = options.timeout_ms end
+  if timeout_ms == nil then return default_ms end
+  check.time("timeout_ms", timeout_ms)
+  return timeout_ms
+end
+
+--- Returns the options of `call` with another timeout.
+local function with_timeout(options, timeout_ms)
+  if type(options) ~= "table" then return timeout_ms end
+  local copy = util.merge({}, options)
+  copy.timeout_ms = timeout_ms
+  return copy
+end
+
+--- Calls several processes concurrently. See `dozor.call_all` in _meta/dozor.lua.
 ---@param dests dozor.Dest[]
 ---@param msg any
----@param timeout_ms? number|"infinity" the limit for all calls together; default 5000, or 15000 for addresses
+---@param options? dozor.Time|dozor.CallOptions
 ---@return table<dozor.Dest, any> replies
 ---@return table<dozor.Dest, dozor.Error> errors
-function M.call_all(dests, msg, timeout_ms, extra)
-  if extra ~= nil then check.fail("argument #4", "absent in call_all(dests, msg, timeout_ms)", extra) end
-  if type(dests) ~= "table" then check.fail("dests", "a list of pids or names", dests) end
-  if timeout_ms == nil then timeout_ms = is_address(dests[1]) and 15000 or 5000 end
-  check.time("timeout_ms", timeout_ms)
+function M.call_all(dests, msg, options, extra)
+  if extra ~= nil then check.fail("argument #4", "absent in call_all(dests, msg, options)", extra) end
+  local timeout_ms = check_call_all(dests, options)
   gate.pass()
   local replies, failures, deadline = {}, {}, deadline_after(timeout_ms)
   local left, is_called, me = table.maxn(dests), {}, M.self()
   local finish ---@type function
   for i = 1, left do
-    if dests[i] == nil then check.fail(("dests[%d]"):format(i), "a pid or a name", nil) end
     if dests[i] == me then -- the caller cannot reply while it is waiting
       is_called[me] = true
       failures[me] = select(2, pcall(check.fail, "dest", "another process", me))
     end
   end
   local function call_one(dest)
-    local ok, reply = pcall(M.call, dest, msg, remaining(deadline))
+    local ok, reply = pcall(M.call, dest, msg, with_timeout(options, remaining(deadline)))
     local results = ok and replies or failures
     results[dest] = reply
     left = left - 1
@@ -358,8 +379,9 @@ function M.call_all(dests, msg, timeout_ms, extra)
     if left == 0 then return done() end
     core.describe_wait("call_all", helpers)
   end)
-  local _, err = next(failures)
-  if err and err.code == "bad_message" then error(err, 0) end
+  for _, err in pairs(failures) do
+    if err.code == "bad_message" and not err.is_reply then error(err, 0) end
+  end
   return replies, failures
 end
 

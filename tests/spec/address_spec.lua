@@ -79,6 +79,27 @@ it("send, send_after and call_all take addresses", function()
   end)
 end)
 
+it("call_all takes the options of call, and checks them before it sends anything", function()
+  with("till", function(address)
+    local a, b = address "a", address "b"
+    equal(raises("bad_argument", dozor.call_all, { a, "name" }, { "add", 100 }, { retry = true }).argument, "dest")
+    contains(raises("bad_argument", dozor.call_all, { a }, { "add", 100 }, { timeout = 1 }), "did you mean 'timeout_ms'?")
+    equal(dozor.call(a, { "add", 1 }, { id = "once" }), 1)
+    for _ = 1, 2 do equal({ dozor.call_all({ a, b }, { "add", 1 }, { id = "once" }) }, { { [a] = 1, [b] = 1 }, {} }) end
+
+    local killer = dozor.spawn(function()
+      dozor.kill(dozor.receive())
+      dozor.send(dozor.receive(), "go on")
+    end)
+    equal({ dozor.call_all({ a }, { "block", killer }, { retry = true }) }, { { [a] = 2 }, {} })
+
+    local _, errors = dozor.call_all({ a }, { "block", dozor.self() }, { timeout_ms = 20, retry = true })
+    equal(errors[a].code, "timeout")
+    dozor.kill(dozor.whereis(a))
+    dozor.receive(0)
+  end)
+end)
+
 it("a luv callback can send to an address that is not known yet", function()
   with("recorder", function(address)
     local timer = dozor.uv.new_timer()

@@ -226,13 +226,15 @@ function dozor.fencing_token() end
 
 ---Sends the same call to several processes at once, and waits until all have replied or the timeout expires.
 ---Both results are keyed by the elements of `dests`. A process that replies with nil appears in neither
----table. Raises `bad_message`. Waits.
+---table. Every call has the same `options`. One `id` serves them all, because each process has its own ids.
+---Raises `bad_argument` and `bad_message`. Waits.
 ---@param dests (dozor.Dest|dozor.Address)[]
 ---@param msg any
----@param timeout_ms? dozor.Time the total time limit for all the calls; default 5000
+---@param options? dozor.Time|dozor.CallOptions as in `call`. The timeout applies to all the calls together;
+---  the default is 5000, or 15000 if there is an address among `dests`
 ---@return table<dozor.Dest, any> replies
 ---@return table<dozor.Dest, dozor.Error> errors
-function dozor.call_all(dests, msg, timeout_ms) end
+function dozor.call_all(dests, msg, options) end
 
 ---Returns true if the caller is still waiting for the reply. Returns false once the caller has timed out,
 ---received a reply or ended. Only the process that received the call can use this function. For a call with

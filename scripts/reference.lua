@@ -100,7 +100,8 @@ local function parse(source)
   return items
 end
 
---- Classes with a name in lower case are modules. `types` has the other classes and the aliases, also by name.
+--- Classes with a name in lower case are modules. `types` has the other classes and the aliases. Both are lists
+--- that are also indexed by name.
 local modules, types = {}, {}
 for _, file in ipairs(lua_files "lua/dozor/_meta") do
   local is_public = file ~= "core"
@@ -108,7 +109,7 @@ for _, file in ipairs(lua_files "lua/dozor/_meta") do
   for _, item in ipairs(items) do
     if item.kind == "class" and not item.name:find "%u" then
       if item.name == items[1].name then item.text = { unpack(items[1].text) } end
-      modules[#modules + 1] = item
+      modules[#modules + 1], modules[item.name] = item, item
     elseif item.kind == "class" or item.kind == "alias" then
       item.short = item.name:gsub("^dozor%.", "")
       types[#types + 1], types[item.short] = item, item
@@ -216,6 +217,7 @@ local function add_function(out, prefix, fn)
   local name = prefix .. fn.call .. fn.name
   out[#out + 1] = ("#### %s\n\n`%s%s`"):format(name, name, fn.parameters)
   add_body(out, fn)
+  fn.is_shown = true
 end
 
 local function add_type(out, item)
@@ -233,6 +235,44 @@ end
 --- Each `@@NAME ARGUMENT...` line of reference.md.in is replaced with the output of the function with that name.
 local SECTIONS = {}
 
+local template = read "scripts/reference.md.in"
+
+local MAX_ESSENTIALS = 50
+
+--- Takes a name without "dozor.", such as "call" or "http.routes".
+local function find_function(name)
+  for _, module in ipairs(modules) do
+    for _, fn in ipairs(module.functions) do
+      if module.name .. "." .. fn.name == "dozor." .. name then return module, fn end
+    end
+  end
+  fail("there is no function dozor.%s", name)
+end
+
+--- A table of the groups: each `@@group` line, with the heading above it.
+function SECTIONS.groups(out)
+  local rows, count = {}, 0
+  for heading, names in template:gmatch "\n### ([^\n]+)\n[^@]-\n@@group ([^\n]+)" do
+    local links = {}
+    for name in names:gmatch "%S+" do
+      links[#links + 1] = link(name, "dozor." .. name)
+    end
+    rows[#rows + 1] = { ("[%s](%s)"):format(heading, anchor(heading)), table.concat(links, ", ") }
+    count = count + #links
+  end
+  if count > MAX_ESSENTIALS then
+    fail("the groups have %d functions; the limit is %d", count, MAX_ESSENTIALS)
+  end
+  add_table(out, { "group", "functions" }, rows)
+end
+
+function SECTIONS.group(out, names)
+  for name in names:gmatch "%S+" do
+    local module, fn = find_function(name)
+    add_function(out, module.name, fn)
+  end
+end
+
 function SECTIONS.index(out)
   local rows = {}
   for i, module in ipairs(modules) do
@@ -245,13 +285,25 @@ function SECTIONS.index(out)
   add_table(out, { "module", "functions" }, rows)
 end
 
-function SECTIONS.functions(out)
+--- Adds a module, without the functions that a group has shown.
+local function add_module(out, module)
+  out[#out + 1] = "### " .. module.name
+  add_body(out, module)
+  for _, fn in ipairs(module.functions) do
+    if not fn.is_shown then add_function(out, module.name, fn) end
+  end
+  module.is_shown = true
+end
+
+function SECTIONS.modules(out, names)
+  for name in names:gmatch "%S+" do
+    add_module(out, modules[name] or fail("there is no module %s", name))
+  end
+end
+
+function SECTIONS.other_modules(out)
   for _, module in ipairs(modules) do
-    out[#out + 1] = "### " .. module.name
-    add_body(out, module)
-    for _, fn in ipairs(module.functions) do
-      add_function(out, module.name, fn)
-    end
+    if not module.is_shown then add_module(out, module) end
   end
 end
 
@@ -291,7 +343,7 @@ function SECTIONS.behaviors(out)
   end
 end
 
-local page = read("scripts/reference.md.in"):gsub("\n@@([%l_]+) ?([^\n]*)", function(name, arguments)
+local page = template:gsub("\n@@([%l_]+) ?([^\n]*)", function(name, arguments)
   local out = {}
   SECTIONS[name](out, arguments)
   return "\n" .. table.concat(out, "\n\n")

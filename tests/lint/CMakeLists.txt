@@ -5,6 +5,8 @@ if(TARGET dozor-bin)
   add_test(NAME lint/reference COMMAND dozor-bin run ${PROJECT_SOURCE_DIR}/scripts/reference.lua --check)
   add_test(NAME lint/core COMMAND dozor-bin run ${CMAKE_CURRENT_SOURCE_DIR}/core.lua ${PROJECT_SOURCE_DIR})
   set_tests_properties(lint/source lint/planted lint/links lint/reference lint/core PROPERTIES TIMEOUT 120 LABELS lint)
+  add_test(NAME lint/public_names COMMAND dozor-bin run ${CMAKE_CURRENT_SOURCE_DIR}/public_names.lua ${PROJECT_SOURCE_DIR})
+  set_tests_properties(lint/public_names PROPERTIES TIMEOUT 120 LABELS lint)
 endif()
 
 set(archives "")

@@ -24,6 +24,14 @@ local function parameters(fn)
   return names
 end
 
+--- Returns the fields of a class: name -> { optional, type }.
+local function fields_of(class)
+  local fields = {}
+  local body = types:match("%-%-%-@class " .. class:gsub("%p", "%%%0") .. "%f[^%w_.][^\n]*\n(.-)\n\n") or ""
+  for name, optional, kind in body:gmatch "%-%-%-@field ([%w_]+)(%??) ([^ \n]+)" do fields[name] = { optional ~= "", kind } end
+  return fields
+end
+
 --- Both sides must have the same names, and functions must have the same parameters. C functions have no parameter names to
 --- compare.
 local function compare(path, told, real)
@@ -37,15 +45,7 @@ local function compare(path, told, real)
       compare(at, value, real[name])
     end
   end
-  for name in pairs(real) do truthy(told[name] ~= nil or types:find("%-%-%-@field " .. name .. " "), ("%s.%s in _meta"):format(path, name)) end
-end
-
---- Returns the fields of a class: name -> { optional, type }.
-local function fields_of(class)
-  local fields = {}
-  local body = types:match("%-%-%-@class " .. class:gsub("%p", "%%%0") .. "[^\n]*\n(.-)\n\n")
-  for name, optional, kind in body:gmatch "%-%-%-@field ([%w_]+)(%??) ([^ \n]+)" do fields[name] = { optional ~= "", kind } end
-  return fields
+  for name in pairs(real) do truthy(told[name] ~= nil or fields_of(path)[name], ("%s.%s in _meta"):format(path, name)) end
 end
 
 local function check_record(class, record)
@@ -62,9 +62,8 @@ end
 describe("_meta", function()
   it("declares exactly the functions of the API, with their parameters", function()
     local real = {}
+    for name in read("lua/dozor/init.lua"):match("local LAZY = (%b{})"):gmatch "\n  ([%w_]+) =" do real[name] = dozor[name] end
     for name, value in pairs(dozor) do real[name] = value end
-    real.uv, real.listener, real.http, real.metrics = nil, dozor.listener, dozor.http, dozor.metrics -- loaded on first use
-    for _, name in ipairs { "count", "crypto", "entity", "object", "query", "queue", "ref", "validate", "workflow" } do real[name] = dozor[name] end
     compare("dozor", meta, real)
     for _, name in ipairs { "test", "pool", "pg" } do
       compare("dozor." .. name, assert(loadstring(read("lua/dozor/_meta/" .. name .. ".lua")))(), require("dozor." .. name))

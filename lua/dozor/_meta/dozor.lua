@@ -6,6 +6,7 @@
 
 ---@class dozor
 ---@field NOREPLY any return this value from `handle_call` to reply later, with `dozor.reply`
+---@field none any declares a field of an entity's class that has no initial value; the field reads as nil
 ---@field supervisor dozor.supervisor supervisors and their children
 ---@field check dozor.check argument checks
 ---@field listener dozor.listener the socket listener of the built-in servers
@@ -142,10 +143,6 @@ function dozor.unique_id() end
 ---@param options? dozor.EntityOptions
 ---@return dozor.Behavior
 function dozor.entity(class, options) end
-
----Declares a field of an entity's class that has no initial value. The field reads as nil.
----@type any
-dozor.none = nil
 
 ---Returns a reference to an entity. `reference:name(argument)` calls that operation, waits for the reply and
 ---returns it. It raises the operation's refusal, `invalid_input`, `not_found`, and the errors of

@@ -233,8 +233,6 @@ function M.finish(address, message, timeout_ms)
   return call_slowly(call)
 end
 
-M.check_options = check_options
-
 --- Implements `dozor.whereis` for an address.
 ---@return dozor.Pid?
 function M.whereis(address)

@@ -463,7 +463,7 @@ static void build_message(struct build *b, const struct http *h, struct parsed *
     if (!json)
         return;
     build_key(b, "json");
-    if (json_read(b, body, len, &why, &at) == 0)
+    if (json_read(b, body, len, JSON_OMIT_NULLS, &why, &at) == 0)
         return;
     b->buf->len = begin;
     b->err = 0;

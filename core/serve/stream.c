@@ -40,7 +40,7 @@ static bool read_json(const uint8_t *line, size_t len, struct build *value, stru
 {
     const char *why;
     size_t at, begin = value->buf->len;
-    int err = json_read(value, (const char *)line, len, &why, &at);
+    int err = json_read(value, (const char *)line, len, JSON_KEEP_NULLS, &why, &at);
     if (!err)
         return true;
     value->buf->len = begin;

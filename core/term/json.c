@@ -32,6 +32,8 @@ struct reader {
     int err;
     int depth;
     int max_depth;
+    bool omits_nulls; /* an object's null field becomes nil */
+    bool marks_lists; /* see TERM_MARKED_LIST */
 };
 
 static void parse_value(struct reader *r);
@@ -289,16 +291,18 @@ static void parse_text(struct reader *r)
 
 /* Writes the header of a list or map once its count is known. One byte was reserved at offset `head`; if the
  * header needs more, the elements are moved up. */
-static void close_head(struct reader *r, size_t head, uint8_t small, uint8_t wide, uint32_t count)
+static void close_head(struct reader *r, size_t head, bool map, uint32_t count)
 {
     struct buf *b = r->out->buf;
+    uint8_t small = map ? 0x80 : 0x90, wide = map ? 0xde : 0xdc;
+    bool is_marked = !map && r->marks_lists;
     if (r->err || r->out->err)
         return;
-    if (count <= 15) {
+    if (count <= 15 && !is_marked) {
         b->data[head] = (uint8_t)(small | count);
         return;
     }
-    size_t more = count <= UINT16_MAX ? 2 : 4;
+    size_t more = count <= UINT16_MAX && !is_marked ? 2 : 4;
     r->out->err = buf_reserve(b, more);
     if (r->out->err)
         return;
@@ -337,6 +341,18 @@ static void parse_key(struct reader *r)
         fail(r, ERR_FORMAT, "expected ':'");
 }
 
+static void parse_field(struct reader *r)
+{
+    parse_key(r);
+    skip_space(r);
+    if (r->err)
+        return;
+    if (r->omits_nulls && skip_word(r, "null"))
+        build_nil(r->out);
+    else
+        parse_value(r);
+}
+
 static void parse_elements(struct reader *r, bool map)
 {
     size_t head = r->out->buf->len;
@@ -355,12 +371,12 @@ static void parse_elements(struct reader *r, bool map)
     build_nil(r->out);
     do {
         if (map)
-            parse_key(r);
-        if (!r->err)
+            parse_field(r);
+        else
             parse_value(r);
         count++;
     } while (goes_on(r, end));
-    close_head(r, head, map ? 0x80 : 0x90, map ? 0xde : 0xdc, count);
+    close_head(r, head, map, count);
 }
 
 static void parse_value(struct reader *r)
@@ -388,9 +404,13 @@ static void parse_value(struct reader *r)
     }
 }
 
-static int parse(struct reader *r, struct build *out, const char *text, size_t len, int max_depth)
+/* The caller has set the reader's options. */
+static int parse(struct reader *r, struct build *out, const char *text, size_t len)
 {
-    *r = (struct reader){.begin = text, .at = text, .end = text + len, .out = out, .max_depth = max_depth};
+    r->begin = text;
+    r->at = text;
+    r->end = text + len;
+    r->out = out;
     buf_init(&r->text);
     parse_value(r);
     skip_space(r);
@@ -400,10 +420,11 @@ static int parse(struct reader *r, struct build *out, const char *text, size_t l
     return r->err ? r->err : build_done(out);
 }
 
-int json_read(struct build *out, const char *text, size_t len, const char **why, size_t *at)
+int json_read(struct build *out, const char *text, size_t len, enum json_nulls nulls, const char **why,
+              size_t *at)
 {
-    struct reader r;
-    int err = parse(&r, out, text, len, MAX_LEVELS);
+    struct reader r = {.max_depth = MAX_LEVELS, .omits_nulls = nulls == JSON_OMIT_NULLS, .marks_lists = true};
+    int err = parse(&r, out, text, len);
     *why = r.why;
     *at = (size_t)(r.at - r.begin);
     return err;
@@ -411,8 +432,8 @@ int json_read(struct build *out, const char *text, size_t len, const char **why,
 
 int json_read_nested(struct build *out, const char *text, size_t len, int max_depth)
 {
-    struct reader r;
-    return parse(&r, out, text, len, max_depth);
+    struct reader r = {.max_depth = max_depth};
+    return parse(&r, out, text, len);
 }
 
 /* --- writing --- */

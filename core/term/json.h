@@ -2,17 +2,25 @@
  * Threads: any; everything here is pure.
  * Fails:   ERR_FORMAT, ERR_TOODEEP, ERR_NOMEM, ERR_TOOLARGE.
  * Values survive a round trip. Integers keep all their digits, and other numbers are written with enough
- * digits to be read back exactly. JSON null is preserved as EXT_NULL, and an empty list remains a list. */
+ * digits to be read back exactly. JSON null is preserved as EXT_NULL, and every list is marked as one (types.h). */
 #ifndef TERM_JSON_H
 #define TERM_JSON_H
 
 #include "base/buf.h"
 #include "term/build.h"
 
+/* What becomes of an object's null fields. A null in a list, or on its own, is always kept. */
+enum json_nulls {
+    JSON_KEEP_NULLS,
+    JSON_OMIT_NULLS, /* the field's value is nil, so a Lua table does not have the field */
+};
+
 /* Parses the whole text as one JSON value and appends the value to `out`. On failure, *why describes the
  * error and *at is the byte offset of the error. */
-int json_read(struct build *out, const char *text, size_t len, const char **why, size_t *at);
-/* Like json_read, with another limit on the depth. The result may be too deep for term_check. */
+int json_read(struct build *out, const char *text, size_t len, enum json_nulls nulls, const char **why,
+              size_t *at);
+/* Like json_read with JSON_KEEP_NULLS, but has another limit on the depth, and marks only empty lists. The
+ * result may be too deep for term_check. */
 int json_read_nested(struct build *out, const char *text, size_t len, int max_depth);
 /* Appends the JSON text of a value that has passed term_check. Pids and 64-bit integers are written as
  * strings. NaN, infinities and holes in lists are written as null. Each byte that is not valid UTF-8 is

@@ -21,6 +21,9 @@ enum term_ext {
 /* Marks an empty table that is written to JSON as a list. The marker is an empty array with a longer header
  * than necessary. */
 #define TERM_EMPTY_LIST "\xdc\0\0"
+/* Marks a list that has items, so that it becomes a TERM_EMPTY_LIST once they are removed. The marker is the
+ * longest header of an array: this byte, and a count of 4 bytes. */
+#define TERM_MARKED_LIST 0xdd
 
 #define TERM_MAX_DEPTH 64
 #define TERM_MAX_BYTES (16u * 1024u * 1024u)

@@ -110,6 +110,13 @@ static inline bool number(const struct value *v, tvalue *out)
     return v->type == TERM_INT || v->type == TERM_UINT || v->type == TERM_FLOAT;
 }
 
+static bool is_marked(const struct decoder *d, const uint8_t *at, const struct value *array)
+{
+    if (array->as.count == 0)
+        return read_is_empty_list(at, array);
+    return *at == TERM_MARKED_LIST || (d->flags & ENCODE_RECORD);
+}
+
 static tvalue other(struct decoder *d, int depth)
 {
     struct value v;
@@ -127,7 +134,7 @@ static tvalue other(struct decoder *d, int depth)
     case TERM_REF:
         return tvalue_of_string(lj_str_new(d->L, v.as.str.bytes, v.as.str.len));
     case TERM_ARRAY:
-        return list(d, v.as.count, (d->flags & ENCODE_JSON) || read_is_empty_list(from, &v), depth);
+        return list(d, v.as.count, is_marked(d, from, &v), depth);
     case TERM_MAP:
         return map(d, v.as.count, depth);
     case TERM_INT64:

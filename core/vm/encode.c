@@ -379,7 +379,10 @@ static void map(struct encoder *e, uint32_t count, struct level *here)
 static void list(struct encoder *e, uint32_t count, struct level *here)
 {
     room(e, MAX_HEAD, here->up);
-    e->at = put_count(e->at, 0x90, count);
+    if (count > 0 && !(e->flags & ENCODE_RECORD) && vm_is_list(e->vm, here->table))
+        e->at = put(e->at, TERM_MARKED_LIST, count, 4);
+    else
+        e->at = put_count(e->at, 0x90, count);
     for (uint32_t i = 1; i <= count; i++) {
         const TValue *v = lj_tab_getint((GCtab *)(uintptr_t)here->table, (int32_t)i);
         here->key = tvalue_of_number(i);

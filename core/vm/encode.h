@@ -19,11 +19,13 @@ enum encode_flag {
     /* A value that cannot be sent is converted with tostring instead of raising an error. Used for exit
      * reasons and logs. */
     ENCODE_LOSSY = 2,
-    /* Encode for JSON: errors are bad_argument and mention JSON, the limit is 64 MiB, and lists are
-     * marked. */
+    /* Encode for JSON: errors are bad_argument and mention JSON, and the limit is 64 MiB. */
     ENCODE_JSON = 4,
     ENCODE_ITEM = 8,  /* the caller wraps the value in a list, which counts as one nesting level */
     ENCODE_UTF8 = 16, /* a string that is not valid UTF-8 is an error */
+    /* A saved state. The JSON of the SQL stores cannot mark a list that has items, so no such list is marked
+     * in the encoding, and every one is marked when it is decoded. */
+    ENCODE_RECORD = 32,
 };
 
 /* Appends the value at idx to `out`. `what` is the first component of the path in error messages ("message",

@@ -23,18 +23,19 @@ static int pack(lua_State *L)
     const char *head = luaL_optlstring(L, 3, "", &len);
     if (buf_append(b, head, len))
         return vm_raise(L, ERR_NOMEM, "out of memory");
-    encode_value(L, 1, luaL_optstring(L, 2, "value"), len > 0 ? ENCODE_ITEM : 0, b);
+    encode_value(L, 1, luaL_optstring(L, 2, "value"), len > 0 ? ENCODE_ITEM | ENCODE_RECORD : 0, b);
     lua_pushlstring(L, (const char *)b->data, b->len);
     return 1;
 }
 
+/* unpack(bytes, is_record) -> the value */
 static int unpack(lua_State *L)
 {
     size_t len;
     const char *bytes = luaL_checklstring(L, 1, &len);
     if (term_check((const uint8_t *)bytes, len, 0))
         return vm_raise(L, ERR_FORMAT, "malformed data");
-    decode_value(L, (const uint8_t *)bytes, len, 0);
+    decode_value(L, (const uint8_t *)bytes, len, lua_toboolean(L, 2) ? ENCODE_RECORD : 0);
     return 1;
 }
 

@@ -1,5 +1,4 @@
-/* lib_json.c - `dozor.json`. Values are converted to and from JSON through their term encoding. Decoded
- * arrays get a marker metatable, so that an empty array is encoded as an array again. */
+/* lib_json.c - `dozor.json`. Values are converted to and from JSON through their term encoding. */
 #include "base/err.h"
 #include "base/utf8.h"
 #include "term/json.h"
@@ -12,6 +11,7 @@ struct conversion {
     struct buf bytes;
     struct buf text;
     unsigned flags; /* enum encode_flag */
+    enum json_nulls nulls;
 };
 
 static int write_text(lua_State *L)
@@ -47,19 +47,18 @@ static int read_text(lua_State *L)
     size_t len, at;
     const char *text = lua_tolstring(L, 2, &len);
     build_init(&b, &c->bytes);
-    int err = json_read(&b, text, len, &why, &at);
+    int err = json_read(&b, text, len, c->nulls, &why, &at);
     if (err && why)
         return raise_syntax_error(L, text, len, at, why);
     if (err)
         return vm_raise(L, err, "%s", err_text(err));
-    decode_value(L, c->bytes.data, c->bytes.len, c->flags);
+    decode_value(L, c->bytes.data, c->bytes.len, 0);
     return 1;
 }
 
 /* Calls convert(conversion, first argument), which may raise, and frees the conversion's buffers. */
-static int run(lua_State *L, lua_CFunction convert, unsigned flags)
+static int run(lua_State *L, lua_CFunction convert, struct conversion c)
 {
-    struct conversion c = {.flags = flags};
     buf_init(&c.bytes);
     buf_init(&c.text);
     lua_pushcfunction(L, convert);
@@ -74,21 +73,28 @@ static int run(lua_State *L, lua_CFunction convert, unsigned flags)
 static int encode(lua_State *L)
 {
     luaL_checkany(L, 1);
-    return run(L, write_text, ENCODE_JSON | ENCODE_UTF8);
+    return run(L, write_text, (struct conversion){.flags = ENCODE_JSON | ENCODE_UTF8});
 }
 
 /* json_encode_lossy(value) -> text, in which U+FFFD replaces bytes that are not UTF-8 */
 static int encode_lossy(lua_State *L)
 {
     luaL_checkany(L, 1);
-    return run(L, write_text, ENCODE_JSON);
+    return run(L, write_text, (struct conversion){.flags = ENCODE_JSON});
 }
 
 static int decode(lua_State *L)
 {
     if (lua_type(L, 1) != LUA_TSTRING)
         return vm_raise_argument(L, "text", "a string", 1);
-    return run(L, read_text, ENCODE_JSON);
+    return run(L, read_text, (struct conversion){.nulls = JSON_KEEP_NULLS});
+}
+
+/* json_decode_omitting_nulls(text) -> the value, without the null fields of its objects */
+static int decode_omitting_nulls(lua_State *L)
+{
+    luaL_checktype(L, 1, LUA_TSTRING);
+    return run(L, read_text, (struct conversion){.nulls = JSON_OMIT_NULLS});
 }
 
 /* utf8_length(text) -> the number of characters, or nothing if the text is not valid UTF-8 */
@@ -106,8 +112,7 @@ static int count_characters(lua_State *L)
     return 1;
 }
 
-const luaL_Reg lib_json[] = {{"json_encode", encode},
-                             {"json_encode_lossy", encode_lossy},
-                             {"json_decode", decode},
-                             {"utf8_length", count_characters},
-                             {NULL, NULL}};
+const luaL_Reg lib_json[] = {
+    {"json_encode", encode},           {"json_encode_lossy", encode_lossy},
+    {"json_decode", decode},           {"json_decode_omitting_nulls", decode_omitting_nulls},
+    {"utf8_length", count_characters}, {NULL, NULL}};

@@ -259,7 +259,7 @@ struct vm {
     const GCtab *registry;  /* the registry, see stack.h */
     const void *infinity;   /* the address of the string "infinity", which is pinned */
     const void *globals;    /* the table _G */
-    const GCtab *list_meta; /* the metatable of lists decoded from JSON */
+    const GCtab *list_meta; /* the metatable that marks a list */
     /* The fields from here to `routes` are registry references. This table is weak, and maps a reference
      * number to its function or table. */
     int functions;

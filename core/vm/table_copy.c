@@ -5,6 +5,7 @@
 #include <lj_tab.h>
 
 #include "vm/stack.h"
+#include "vm/state.h"
 
 #define MAX_DEPTH  32
 #define MAX_WEIGHT (1u << 20) /* approximate size limit in bytes; larger tables are encoded instead */
@@ -43,15 +44,22 @@ static inline bool is_key(tvalue key)
     return type == T_STRING || type <= T_NUMBER_MAX || type == T_TRUE || type == T_FALSE;
 }
 
+static bool is_sequence(const GCtab *t)
+{
+    struct tab_size size = tab_measure(t);
+    return size.only_indices && size.entries == size.largest;
+}
+
 /* Nothing here runs the garbage collector, so the copies are safe even though they are not on the stack yet.
- * An empty table with a metatable is left to the codec, because it may be a JSON list and must remain one. */
+ * As in the codec, the only metatable that survives is the mark of a list. */
 static GCtab *copy(struct copying *c, const GCtab *t, int depth)
 {
     uint32_t nodes = t->hmask ? t->hmask + 1 : 0;
-    if (depth > MAX_DEPTH || !weighs(c, (t->asize + nodes) * 8) ||
-        (gcrefu(t->metatable) && tab_measure(t).entries == 0))
+    if (depth > MAX_DEPTH || !weighs(c, (t->asize + nodes) * 8))
         return NULL;
     GCtab *duplicate = lj_tab_dup(c->L, t);
+    if (gcrefu(t->metatable) && vm_is_list(vm_state(c->L), t) && is_sequence(t))
+        setgcrefr(duplicate->metatable, t->metatable);
     for (uint32_t i = 0; i < duplicate->asize; i++)
         if (!copy_value(c, &tvref(duplicate->array)[i], depth))
             return NULL;

@@ -172,16 +172,21 @@ local function body_validator(body_schema, argument)
   end
 end
 
---- Returns a route's handler, and the function that validates its body if the route has a schema.
-local function read_definition(route, definition)
-  local argument = ("routes['%s']"):format(route)
-  if type(definition) == "function" then return definition end
+local ROUTE_FIELDS = { "handler", "body", "keep_nulls" }
+
+--- Returns a route without its path: the `handler`, and how to `decode` and `validate` its body.
+local function read_definition(pattern, definition)
+  local argument = ("routes['%s']"):format(pattern)
+  if type(definition) == "function" then definition = { handler = definition } end
   if type(definition) ~= "table" then
     check.fail(argument, "a function or { body =, handler = }", definition)
   end
-  check.options(argument, definition, { "body", "handler" })
+  check.options(argument, definition, ROUTE_FIELDS)
   check.func(argument .. ".handler", definition.handler)
-  return definition.handler, body_validator(definition.body, argument .. ".body")
+  local route = util.merge({ pattern = pattern }, definition)
+  route.decode = http_json.decoder(argument .. ".keep_nulls", route.keep_nulls)
+  if route.body ~= nil then route.validate = body_validator(route.body, argument .. ".body") end
+  return route
 end
 
 local function add(root, route, definition)
@@ -190,7 +195,7 @@ local function add(root, route, definition)
     local expected = 'a method and a path, as in "GET /meters/:id", or one of before, errors and message'
     check.fail("route", expected, route)
   end
-  local handler, validate = read_definition(route, definition)
+  local entry = read_definition(route, definition)
   local node, names, is_used = root, {}, {}
   for segment, after in path:gmatch "/([^/]*)()" do
     local name = parameter_of(route, segment, after > #path)
@@ -206,7 +211,8 @@ local function add(root, route, definition)
   if other then
     check.fail("route", ('different from "%s" in more than its parameter names'):format(other.pattern), route)
   end
-  node.methods[method] = { handler = handler, validate = validate, names = names, pattern = route }
+  entry.names = names
+  node.methods[method] = entry
 end
 
 --- Returns the tree node's route for the method. If there is none, adds its other methods to `found.allowed`.
@@ -256,13 +262,14 @@ local function no_route(allowed)
   return M.response { status = 405, headers = headers, body = "Method Not Allowed" }
 end
 
---- Sets `request.json` if the body is JSON and has not been decoded yet. Raises `invalid_input` for invalid
---- JSON.
-local function decode_body(request)
+--- Sets `request.json` if the body is JSON, unless the server has already decoded it as the route needs it.
+--- Raises `invalid_input` for invalid JSON.
+local function decode_body(route, request)
   local body, headers = request.body, request.headers
-  if not body or body == "" or request.json ~= nil then return end
+  if not body or body == "" then return end
+  if request.json ~= nil and not route.keep_nulls then return end
   if not (headers and http_json.is_json(headers["content-type"])) then return end
-  local ok, result = pcall(core.json_decode, body)
+  local ok, result = pcall(route.decode, body)
   if ok then
     request.json = result
     return
@@ -277,7 +284,7 @@ local function run(route, before, request, state, from)
     local response = before(request, state, from)
     if response ~= nil then return response end
   end
-  decode_body(request)
+  decode_body(route, request)
   if route.validate then route.validate(request.json) end
   return route.handler(request, state, from)
 end

@@ -14,7 +14,7 @@ M.encode = core.json_encode
 M.decode = core.json_decode
 
 --- Marks a table as a list, so that it is encoded as `[]` when empty, and returns the table. `decode` marks
---- the lists that it creates. An empty list keeps its mark when it is sent in a message.
+--- the lists that it creates. A list keeps its mark when it is sent in a message.
 ---@param list? table default: a new table
 ---@return table
 function M.list(list)

@@ -284,12 +284,12 @@ end
 
 -- ------------------------------------------------------------------------------------------------- routes --
 
-local REQUEST_OPTIONS = { "headers", "body", "json", "args", "timeout_ms" }
+local REQUEST_OPTIONS = { "headers", "body", "json", "args", "timeout_ms", "keep_nulls" }
 
-local function json_of(headers, body)
+local function json_of(headers, body, decode)
   local content_type = headers["content-type"]
   if type(content_type) == "table" or not http_json.is_json(content_type) then return nil end
-  local ok, value = pcall(json.decode, body)
+  local ok, value = pcall(decode, body)
   if ok then return value end
 end
 
@@ -316,13 +316,13 @@ local function write_request(line, options)
   return table.concat(lines, "\r\n") .. "\r\n\r\n" .. body
 end
 
-local function read_response(bytes)
+local function read_response(bytes, decode)
   local status, head, body = bytes:match "^HTTP/1%.1 (%d+)(.-)\r\n\r\n(.*)$"
   local headers = http_client.parse_head(head)
   for _, name in ipairs { "date", "connection", "content-length" } do -- the server's own
     headers[name] = nil
   end
-  return { status = tonumber(status), headers = headers, body = body, json = json_of(headers, body) }
+  return { status = tonumber(status), headers = headers, body = body, json = json_of(headers, body, decode) }
 end
 
 --- Passes a request to a new process. Returns the process, whether it has replied, and its reply or error.
@@ -346,15 +346,16 @@ end
 function M.request(behavior, request, options)
   check.text("behavior", behavior)
   options = check.options("options", options, REQUEST_OPTIONS)
+  local decode = http_json.decoder("options.keep_nulls", options.keep_nulls)
   local bytes = write_request(request, options)
   local is_router = http_json.routers[behaviors.get(behavior).handle_call] == true
   local function respond(ok, reply) return core.http_respond(bytes, is_router, core.pack(reply), not ok) end
   local message, is_refusal = core.http_parse(bytes, is_router)
-  if is_refusal then return read_response((respond(true, message))) end
+  if is_refusal then return read_response(respond(true, message), decode) end
   local connection, ok, reply = call_handler(behavior, message, options)
   local response, is_open = respond(ok, reply)
   if not is_open then pcall(process.stop, connection) end -- it may have crashed
-  return read_response(response)
+  return read_response(response, decode)
 end
 
 return setmetatable(M, {

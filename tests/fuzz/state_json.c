@@ -119,7 +119,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
 
     buf_clear(&term);
     build_init(&b, &term);
-    if (json_read(&b, (const char *)data, len, &why, &at) == 0) {
+    if (json_read(&b, (const char *)data, len, JSON_KEEP_NULLS, &why, &at) == 0) {
         FUZZ_CHECK(term_check(term.data, term.len, 0) == 0);
         round_trip(term.data, term.len);
     }

@@ -53,6 +53,10 @@ sql_messages_are_delivered_after_their_commit_in_any_order() {
   local took_ms=$(((${EPOCHREALTIME/[.,]/} - began) / 1000))
   [ "$took_ms" -le 2000 ] || fail "the delivery took $took_ms ms"
   is 0 "SELECT count(*) FROM dozor_message" || fail "a message is left"
+  ask "SELECT dozor_enqueue('boxes', 'nulls', '{\"a\": null, \"b\": [null]}'),
+    dozor_enqueue('boxes', 'kept', '{\"a\": null}', keep_nulls => true)" >/dev/null
+  becomes '[{"b": [null]}]' "SELECT state -> 'got' FROM dozor_state WHERE id = 'nulls'"
+  becomes '[{"a": null}]' "SELECT state -> 'got' FROM dozor_state WHERE id = 'kept'"
 
   refused() {
     run 1 psql "$POSTGRES" -c "SELECT dozor_enqueue($2)"

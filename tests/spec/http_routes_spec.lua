@@ -268,7 +268,7 @@ describe("a schema", function()
     equal(verdict({ properties = { never = false } }, '{"never":1}'), "never is not allowed")
     equal(verdict({ properties = { a = true } }, '{"b":1}'), "valid")
     equal(verdict({ properties = { a = true }, additionalProperties = { type = "string" } }, '{"a":1,"b":2}'), "b must be a string")
-    equal(verdict({ required = { "a", "b" } }, '{"a":null,"b":false}'), "valid")
+    equal(verdict({ required = { "a", "b" } }, '{"a":0,"b":false}'), "valid")
   end)
 
   it("is refused when the routes are defined, if a keyword is unknown or misused", function()
@@ -288,12 +288,49 @@ describe("a schema", function()
     contains(refusal { enum = { {} } }, "body.enum must be a list of strings")
     contains(refusal { properties = { "name" } }, "body.properties must be a table that maps field names")
     contains(refusal { properties = { name = "string" } }, "body.properties.name must be a schema")
-    contains(refusal(nil), "body must be a schema")
+    contains(refusal "object", "body must be a schema")
     local endless = {}
     endless.items = endless
     contains(refusal(endless), "at most 32 levels")
     contains(raises("bad_argument", http.routes, { ["POST /"] = { body = {} } }).message, "handler must be a function")
     contains(raises("bad_argument", http.routes, { ["POST /"] = { schema = {}, handler = print } }).message, "unknown key 'schema'")
+  end)
+end)
+
+describe("a null field", function()
+  local test = require "dozor.test"
+  local BODY, OMITTED = '{"a":1,"a": null,"b":[null,{"c":null}]}', '{"b":[null,{}]}'
+  local LOSSLESS = dozor.json.decode(BODY)
+  local JSON = { ["content-type"] = "application/json" }
+  local function encoded(request) return dozor.json.encode(request.json) end
+  local routes = {
+    ["POST /"] = encoded,
+    ["POST /kept"] = { keep_nulls = true, body = { required = { "a" } }, handler = function(request) return request.json end },
+  }
+
+  it("is omitted from a request before validation, unless the route keeps it", function()
+    local router = http.routes(routes)
+    dozor.behaviors.register("spec_nulls", server { handle_call = router })
+    dozor.behaviors.register("spec_nulls_wrapped", server { handle_call = function(...) return router(...) end })
+    for _, behavior in ipairs { "spec_nulls", "spec_nulls_wrapped" } do
+      equal(test.request(behavior, "POST /", { body = BODY, headers = JSON }).body, OMITTED)
+      equal(test.request(behavior, "POST /kept", { body = BODY, headers = JSON, keep_nulls = true }).json, LOSSLESS)
+      equal(test.request(behavior, "POST /kept", { body = BODY, headers = JSON }).json, dozor.json.decode(OMITTED))
+    end
+    equal(verdict({ required = { "a" } }, BODY), "a is required")
+    equal(verdict({ properties = { a = { type = "string" } } }, BODY), "valid")
+    contains(verdict(true, '{"a":nul}'), "invalid JSON")
+    contains(raises("bad_argument", http.routes, { ["POST /"] = { keep_nulls = 1, handler = print } }).message, "keep_nulls")
+  end)
+
+  it("is omitted from a response, unless the request keeps it", function()
+    dozor.behaviors.register("spec_null_server", server { handle_call = http.routes(routes) })
+    local pid = dozor.spawn("http_server", { { port = 0, behavior = "spec_null_server" } })
+    local url = ("http://127.0.0.1:%d/kept"):format(dozor.behaviors.get("http_server").port(pid))
+    local headers = { connection = "close" }
+    equal(http.request({ url = url, json = LOSSLESS, headers = headers }).json, dozor.json.decode(OMITTED))
+    equal(http.request({ url = url, json = LOSSLESS, headers = headers, keep_nulls = true }).json, LOSSLESS)
+    dozor.stop(pid)
   end)
 end)
 
@@ -348,6 +385,14 @@ describe("test.request", function()
       local function view(r) return { line, r.status, #r.body, r.json or r.body, r.headers["content-type"], r.headers.location } end
       equal(view(got), view(real))
     end
+  end)
+
+  it("passes lists that stay lists when they are emptied", function()
+    dozor.behaviors.register("spec_emptying", server { handle_call = function(request)
+      table.remove(request.json.items)
+      return request.json
+    end })
+    equal(test.request("spec_emptying", "POST /", { json = { items = { 1 } } }).body, '{"items":[]}')
   end)
 
   it("rejects a request without a method, and raises a timeout", function()

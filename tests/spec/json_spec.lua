@@ -74,6 +74,23 @@ describe("a table", function()
     equal(json.encode(json.list()), "[]")
   end)
 
+  it("is still a list when another process has emptied it", function()
+    local function emptied(msg)
+      for _, items in pairs(msg) do
+        for key in pairs(items) do items[key] = nil end
+      end
+      return json.encode { msg.decoded, msg.marked, msg.plain, msg.mixed }
+    end
+    local msg = { decoded = json.decode "[1]", marked = json.list { 1, 2 }, plain = { 1 }, mixed = json.list { 1, a = 2 } }
+    local pid = dozor.spawn(server { handle_call = emptied })
+    for _ = 1, 40 do -- a direct call copies its tables, and a send encodes them
+      equal(dozor.call(pid, msg), "[[],[],{},{}]")
+      dozor.send(dozor.self(), msg)
+      equal(emptied(dozor.receive()), "[[],[],{},{}]")
+    end
+    dozor.stop(pid)
+  end)
+
   it("keeps its nulls and empty lists in a message", function()
     truthy(json.null ~= nil)
     equal(json.decode "null", json.null)

@@ -133,6 +133,31 @@ it("random values come back unchanged", function()
   check_round_trip(FIELD, lists)
 end)
 
+it("a list that is emptied after a restore is still a list", function()
+  local start = starter({
+    durable = true,
+    init = function() return { items = json.list() } end,
+    handle_call = function(message, state)
+      if message == "empty" then
+        table.remove(state.items)
+        table.remove(state.order.lines)
+      elseif message ~= "get" then
+        state.items[1], state.order = "tea", message
+      end
+      return { state.items, state.order }
+    end,
+  }, 1)
+  for _, step in ipairs {
+    { json.decode '{"lines":[1]}', '[["tea"],{"lines":[1]}]' },
+    { "empty", '[[],{"lines":[]}]' },
+    { "get", '[[],{"lines":[]}]' },
+  } do
+    local sup = start()
+    equal(json.encode(call(sup, 1, step[1])), step[2])
+    S.stop(sup)
+  end
+end)
+
 it("any value can be the whole state", function()
   math.randomseed(SEED)
   local values = { false, 0, "", 0 / 0, "\255", json.null, json.empty_array, {} }

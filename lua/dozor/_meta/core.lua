@@ -696,14 +696,15 @@ function core.last_callee() end
 ---Serializes a value as a message. Raises `bad_message` if the value cannot be sent.
 ---@param value any
 ---@param what? string the beginning of the path in that error; default "value"
----@param head? string bytes to put first, which open the list or map that the value is an item of
+---@param head? string the beginning of a record, whose last item is the value
 ---@return string
 function core.pack(value, what, head) end
 
 ---The inverse of `pack`. Raises if the bytes are malformed.
 ---@param bytes string
+---@param is_record? boolean mark every list that has items; see ENCODE_RECORD in encode.h
 ---@return any
-function core.unpack(bytes) end
+function core.unpack(bytes, is_record) end
 
 ---The size of a packed value for the store's limits (core/term/state_json.h). It is at least `#bytes`.
 ---@param bytes string
@@ -839,6 +840,11 @@ function core.json_encode_lossy(value) end
 ---@param text string
 ---@return any
 function core.json_decode(text) end
+
+---Like `json_decode`, but omits the null fields of objects.
+---@param text string
+---@return any
+function core.json_decode_omitting_nulls(text) end
 
 ---Returns the number of characters in a string, or nothing if it is not valid UTF-8.
 ---@param text string

@@ -970,7 +970,8 @@ function json.encode(value) end
 function json.decode(text) end
 
 ---Marks a table as a list, and returns it. An empty list is encoded as `[]`, and any other empty table as
----`{}`. An empty list remains marked as a list when it is sent in a message.
+---`{}`. A list keeps its mark in messages and in saved state, so it is still a list after its last item has
+---been removed. When a state is restored, every table with the keys 1 to n gets the mark.
 ---@param list? table default: a new table
 ---@return table
 function json.list(list) end

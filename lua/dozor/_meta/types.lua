@@ -452,6 +452,7 @@
 ---@field ca_file? string
 ---@field cert_file? string a PEM client certificate
 ---@field key_file? string the client certificate's unencrypted key; by default read from `cert_file`
+---@field keep_nulls? boolean the response's `json` keeps the null fields of objects, as `dozor.json.null`
 
 ---@class dozor.ClientResponse
 ---@field status integer
@@ -460,7 +461,9 @@
 ---removed, except in a 204 or 304 response or a response to HEAD. Trailers are ignored.
 ---@field headers table<string, string|string[]>
 ---@field body string
----@field json? any the decoded body, if the content type is JSON and the body is valid JSON
+---The decoded body, if the content type is JSON and the body is valid JSON. The null fields of objects are
+---omitted, unless the request has `keep_nulls`.
+---@field json? any
 ---@field url string the final URL, after any redirects
 
 ---The options of `test.request`.
@@ -470,6 +473,7 @@
 ---@field json? any sent as the body, with the content type application/json
 ---@field args? any[] the server's option `args`
 ---@field timeout_ms? dozor.Time default 60000
+---@field keep_nulls? boolean the response's `json` keeps the null fields of objects
 
 ---The result of `test.request`.
 ---@class dozor.TestResponse
@@ -492,7 +496,9 @@
 ---@field query table<string, string>
 ---@field headers table<string, string> keyed by lower-case name; repeated headers are joined
 ---@field body string
----@field json? any the decoded body, if its content type is application/json or ends with +json
+---The decoded body, if its content type is application/json or ends with +json. The null fields of objects
+---are omitted, unless the route has `keep_nulls`.
+---@field json? any
 ---@field params? table<string, string> the route's parameters, when `dozor.http.routes` is used
 ---@field route? string the route's key, such as "GET /meters/:id", when `dozor.http.routes` is used
 ---@field [string] any whatever `before` has added, such as the user
@@ -513,13 +519,17 @@
 ---@field errors? table<string, integer|false>
 ---Handles WebSocket messages. A route must first accept the WebSocket by responding with status 101.
 ---@field message? fun(data: string, state: any, from: dozor.From, type: "text"|"binary"): any, any
----@field [string] dozor.RouteHandler|dozor.ValidatedRoute the routes, by method and path
+---@field [string] dozor.RouteHandler|dozor.Route the routes, by method and path
 
----A route whose handler runs only if the request has a JSON body that matches a schema. Otherwise the route
----raises `invalid_input`, whose `field` is the path of the first invalid value, such as "seats[0].row".
----@class dozor.ValidatedRoute
----@field body dozor.Schema
+---A route with options.
+---@class dozor.Route
 ---@field handler dozor.RouteHandler
+---The handler runs only if the request has a JSON body that matches this schema. Otherwise the route raises
+---`invalid_input`, whose `field` is the path of the first invalid value, such as "seats[0].row".
+---@field body? dozor.Schema|boolean
+---`request.json` keeps the null fields of objects, as `dozor.json.null`. By default they are omitted before
+---the body is validated, so a required field cannot be null.
+---@field keep_nulls? boolean
 
 ---@alias dozor.JsonType "object"|"array"|"string"|"number"|"integer"|"boolean"|"null"
 

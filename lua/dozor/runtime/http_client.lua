@@ -5,6 +5,7 @@ local core = require "dozor.core"
 local check = require "dozor.check"
 local errors = require "dozor.runtime.errors"
 local gate = require "dozor.runtime.gate"
+local http_json = require "dozor.runtime.http_json"
 local io = require "dozor.runtime.io"
 local settings = require "dozor.runtime.settings"
 local util = require "dozor.runtime.util"
@@ -16,7 +17,7 @@ local TIMEOUT_MS, MAX_BODY_BYTES, MAX_REDIRECTS = 30000, 16 * 1024 * 1024, 10
 -- stylua: ignore
 local OPTIONS = {
   "url", "method", "headers", "body", "json", "timeout_ms", "max_body_bytes", "max_redirects", "public_only",
-  "ca_file", "cert_file", "key_file",
+  "ca_file", "cert_file", "key_file", "keep_nulls",
 }
 local TOKEN = "^[%w!#$%%&'*+.^_`|~-]+$" -- RFC 9110, 5.6.2
 local HAS_BODY = { POST = true, PUT = true, PATCH = true }
@@ -124,6 +125,7 @@ local function read_request(options)
     ca_file = read_path(options, "ca_file") or SYSTEM_CA_FILE,
     cert_file = read_path(options, "cert_file"),
     key_file = read_path(options, "key_file"),
+    decode = http_json.decoder("keep_nulls", options.keep_nulls),
   }
   read_body(request, options)
   return request
@@ -174,15 +176,16 @@ local function decoded_headers(request, status, head, body)
 end
 
 --- The decoded body, if it is labelled as JSON and is valid.
-local function json_of(headers, body)
+local function json_of(headers, body, decode)
   local media_type = (headers["content-type"] or ""):match "^[^;%s]*"
   if not body or not media_type:lower():find "[/+]json$" then return nil end
-  local ok, value = pcall(core.json_decode, body)
+  local ok, value = pcall(decode, body)
   if ok then return value end
 end
 
 local function response_of(request, status, headers, body)
-  return { status = status, headers = headers, body = body, json = json_of(headers, body), url = request.url }
+  local json = json_of(headers, body, request.decode)
+  return { status = status, headers = headers, body = body, json = json, url = request.url }
 end
 
 -- ------------------------------------------------------------------------------------------------ network --
@@ -298,7 +301,7 @@ local function call_stub(request)
     url = request.url,
     headers = request.headers,
     body = request.body or "",
-    json = json_of(request.headers, request.body),
+    json = json_of(request.headers, request.body, core.json_decode_omitting_nulls),
   })
   if not delivered and ok.code == "timeout" then fail_timeout(request) end
   if not delivered then

@@ -1,5 +1,8 @@
---- http_json.lua - decides which request bodies are JSON, and tracks the handlers that decode them
---- themselves.
+--- http_json.lua - decides which HTTP bodies are JSON, decodes them, and tracks the handlers that decode
+--- request bodies themselves.
+
+local core = require "dozor.core"
+local check = require "dozor.check"
 
 local M = {}
 
@@ -15,6 +18,18 @@ function M.is_json(content_type)
   if content_type == "application/json" then return true end
   local media_type = (content_type or ""):match("^[^;%s]*"):lower()
   return media_type == "application/json" or media_type:find ".%+json$" ~= nil
+end
+
+--- Validates the option `keep_nulls`, and returns the function that decodes a body. The null fields of
+--- objects are omitted by default, because `dozor.json.null` is true in a condition.
+---@param argument string the option's name in errors
+---@param keep_nulls? boolean
+---@return fun(body: string): any
+function M.decoder(argument, keep_nulls)
+  if keep_nulls ~= nil and type(keep_nulls) ~= "boolean" then
+    check.fail(argument, "true or false", keep_nulls)
+  end
+  return keep_nulls and core.json_decode or core.json_decode_omitting_nulls
 end
 
 return M

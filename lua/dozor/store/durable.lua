@@ -97,7 +97,7 @@ end
 ---@param value string
 ---@return dozor.store.Saved
 function M.decode(value)
-  local behavior, version, known, fields = unpack(core.unpack(value), 1, 4)
+  local behavior, version, known, fields = unpack(core.unpack(value, true), 1, 4)
   if type(behavior) ~= "string" or type(version) ~= "number" or type(known) ~= "table" then
     error("the record is damaged: it does not contain a valid saved state", 0)
   end

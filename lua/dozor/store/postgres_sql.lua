@@ -34,6 +34,7 @@ M.ENQUEUE_BODY = [[
       WHEN message @? 'strict $.**{60}' THEN 'message must be nested less than 60 levels deep' END;
   BEGIN
     IF problem IS NOT NULL THEN RAISE invalid_parameter_value USING MESSAGE = problem; END IF;
+    IF keep_nulls IS NOT TRUE THEN message := jsonb_strip_nulls(message); END IF;
     IF request_id IS NOT NULL THEN
       receipt := decode('02', 'hex') || int8send(jsonb_hash_extended(message, 0));
       INSERT INTO dozor_request (key, id, expires_at, reply)
@@ -55,13 +56,17 @@ M.ENQUEUE_BODY = [[
   END]]
 
 --- Creates the function in the schema of the tables, and makes that schema its search path. The creator's own
---- path would not do, because "$user" in it means another schema for each caller.
+--- path would not do, because "$user" in it means another schema for each caller. The function of dozor 0.2 has
+--- four parameters, and would make every call ambiguous.
 M.ENQUEUE_FUNCTION = [[DO $do$ DECLARE own_path text := current_setting('search_path');
   BEGIN
     PERFORM set_config('search_path', relnamespace::regnamespace || ', pg_temp', true) FROM $MESSAGE_TABLE;
+    IF to_regprocedure('dozor_enqueue(text, text, jsonb, text)') IS NOT NULL THEN
+      DROP FUNCTION dozor_enqueue(text, text, jsonb, text);
+    END IF;
     CREATE OR REPLACE FUNCTION dozor_enqueue(supervisor text, child_id text, message jsonb,
-      request_id text DEFAULT NULL) RETURNS void LANGUAGE plpgsql SET search_path FROM CURRENT
-      AS $body$]] .. M.ENQUEUE_BODY .. [[$body$;
+      request_id text DEFAULT NULL, keep_nulls boolean DEFAULT false) RETURNS void LANGUAGE plpgsql
+      SET search_path FROM CURRENT AS $body$]] .. M.ENQUEUE_BODY .. [[$body$;
     PERFORM set_config('search_path', own_path, true);
   END $do$]]
 

@@ -13,7 +13,7 @@ static int convert(const char *text, size_t len, struct buf *out, size_t *at)
     const char *why;
     buf_init(&term);
     build_init(&b, &term);
-    int err = json_read(&b, text, len, &why, at);
+    int err = json_read(&b, text, len, JSON_KEEP_NULLS, &why, at);
     if (!err) {
         assert_int_equal(term_check(term.data, term.len, 0), 0);
         assert_int_equal(json_write(out, term.data, term.len), 0);

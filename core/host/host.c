@@ -15,6 +15,7 @@
 #include "host/events.h"
 #include "host/service.h"
 #include "proc/send.h"
+#include "serve/connection.h"
 #include "serve/listener.h"
 #include "term/build.h"
 #include "vm/function.h"
@@ -110,6 +111,8 @@ static void spawn(void *ctx, struct thread *t, struct slot *slot, struct msg *ms
         process_refuse_with(t, slot, msg, err, NULL);
     else if (listener_is(&s))
         listener_spawn(&host->listeners, t, slot, msg);
+    else if (connection_is_requested(&s))
+        connection_spawn(t, slot, &s, msg);
     else if (s.what == SPAWN_SUPERVISOR)
         driver_spawn(&host->driver, t, slot, msg);
     else if (!host->extension->spawn(host, t, slot, &s, msg))

@@ -58,6 +58,7 @@ struct connection {
     uv_tcp_t tcp;
     struct serve_options *options;
     struct pid handler;   /* PID_NONE once the handler has exited */
+    struct pid client;    /* the process that replaces the socket, or PID_NONE: see connection_spawn */
     uint64_t call_count;  /* number of the last request */
     uint64_t reply_count; /* number of the last request whose reply has been written */
     struct msg *early;    /* replies that arrived out of order */
@@ -96,6 +97,11 @@ static struct thread *thread_of(const struct connection *c)
 static bool has_pending_calls(const struct connection *c)
 {
     return c->call_count != c->reply_count;
+}
+
+static bool has_socket(const struct connection *c)
+{
+    return pid_is_none(c->client);
 }
 
 static bool is_streaming(const struct connection *c)
@@ -481,6 +487,21 @@ static void get_buffer(uv_handle_t *handle, size_t suggested, uv_buf_t *out)
     out->len = out->base ? READ_BYTES : 0;
 }
 
+/* Handles a message from the process that replaces the socket. */
+static void on_client_input(struct connection *c, const struct msg *m)
+{
+    struct read r;
+    const char *data;
+    size_t len;
+    read_init(&r, m->data, m->len);
+    if (read_string(&r, &data, &len)) {
+        c->received_eof = true;
+        enter(c, PHASE_REPLYING);
+    } else if (c->phase == PHASE_OPEN) {
+        on_input(c, (const uint8_t *)data, len);
+    }
+}
+
 static void on_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *buffer)
 {
     struct connection *c = stream->data;
@@ -507,7 +528,7 @@ static void update_reading(struct connection *c)
     bool thrown_away = c->phase != PHASE_OPEN && c->phase != PHASE_CUT;
     bool wanted =
         !c->received_eof && (thrown_away || (may_call(c) && !c->sending && !stream_waits(&c->stream)));
-    if (wanted == c->reading)
+    if (wanted == c->reading || !has_socket(c))
         return;
     int err = wanted ? uv_read_start(stream, get_buffer, on_read) : uv_read_stop(stream);
     c->reading = wanted && !err;
@@ -578,10 +599,37 @@ static void send_later(struct connection *c, size_t sent)
     watch(c);
 }
 
+/* Sends the output to the process that replaces the socket. */
+static void send_to_client(struct connection *c)
+{
+    for (size_t at = 0; at < c->out.len && c->phase != PHASE_CUT; at += READ_BYTES) {
+        struct buf bytes;
+        struct build b;
+        buf_init(&bytes);
+        build_init(&b, &bytes);
+        build_string(&b, (const char *)c->out.data + at,
+                     c->out.len - at < READ_BYTES ? c->out.len - at : READ_BYTES);
+        struct msg *m = build_done(&b) ? NULL : msg_new_copy(MSG_SEND, bytes.data, bytes.len);
+        buf_fini(&bytes);
+        if (m) {
+            m->from = c->proc.pid;
+            m->to = c->client;
+        }
+        if (!m || proc_send(thread_of(c), &m))
+            enter(c, PHASE_CUT);
+        msg_free(m);
+    }
+    buf_fini(&c->out);
+}
+
 static void send_out(struct connection *c)
 {
     if (c->out.len == 0 || c->sending)
         return;
+    if (!has_socket(c)) {
+        send_to_client(c);
+        return;
+    }
     uv_buf_t all = uv_buf_init((char *)c->out.data, (unsigned)c->out.len);
     int sent = uv_try_write((uv_stream_t *)&c->tcp, &all, 1);
     if (sent == UV_EAGAIN)
@@ -907,6 +955,10 @@ static void on_message(struct thread *t, struct connection *c, struct msg *m)
     case MSG_SEND:
     case MSG_CAST:
     case MSG_CALL:
+        if (!has_socket(c) && pid_eq(m->from, c->client)) {
+            on_client_input(c, m);
+            break;
+        }
         if (c->received_eof || sends_heartbeats(c)) /* the write will detect a dead client */
             c->active_ns = t->now_ns;
         push(c, m);
@@ -1065,21 +1117,33 @@ static void give_up(struct thread *t, const struct connection_start *s, struct s
     proc_send_signal(t, MSG_CHILD_EXIT, s->pid, s->listener, 0, t->rt->reasons[REASON_OUT_OF_MEMORY]);
 }
 
-static struct connection *open_connection(struct thread *t, const struct connection_start *s)
+/* On success, the connection takes over the options and the socket. `fd` is -1 if there is no socket. */
+static struct connection *open_connection(struct thread *t, struct serve_options *options, int fd)
 {
     struct connection *c = mem_zalloc(1, sizeof *c);
     if (!c)
         return NULL;
     uv_tcp_init(&worker_of_thread(t)->loop, &c->tcp);
     c->tcp.data = c;
-    if (uv_tcp_open(&c->tcp, s->fd)) {
+    if (fd >= 0 && uv_tcp_open(&c->tcp, fd)) {
         uv_close((uv_handle_t *)&c->tcp, on_closed);
         return NULL;
     }
-    c->options = s->options;
+    c->options = options;
+    c->client = PID_NONE;
     c->active_ns = t->now_ns;
     timer_init(&c->timer, on_time);
     return c;
+}
+
+static void start_serving(struct thread *t, struct connection *c, const char *peer)
+{
+    int err = start_handler(t, c, peer);
+    if (!err)
+        return;
+    log_error(t->rt->log, "a connection's handler process failed to start", "reason", err_text(err), NULL);
+    enter(c, PHASE_CUT);
+    wake(c);
 }
 
 static void begin(struct thread *t, void *arg)
@@ -1087,7 +1151,7 @@ static void begin(struct thread *t, void *arg)
     struct connection_start s;
     memcpy(&s, arg, sizeof s);
     struct slot *slot = table_find(&t->rt->table, s.pid);
-    struct connection *c = slot ? open_connection(t, &s) : NULL;
+    struct connection *c = slot ? open_connection(t, s.options, s.fd) : NULL;
     if (!c) {
         give_up(t, &s, slot);
         return;
@@ -1095,17 +1159,37 @@ static void begin(struct thread *t, void *arg)
     c->proc.parent = s.listener;
     spawn_note_parent(t->rt, slot, s.listener);
     process_init(t, &c->proc, &connection_kind, slot, s.pid, NULL);
-    int err = start_handler(t, c, s.peer);
-    if (err) {
-        log_error(t->rt->log, "a connection's handler process failed to start", "reason", err_text(err),
-                  NULL);
-        enter(c, PHASE_CUT);
-        wake(c);
-    }
+    start_serving(t, c, s.peer);
     if (s.draining)
         drain(c);
     update_reading(c);
     watch(c);
+}
+
+bool connection_is_requested(const struct spawn *s)
+{
+    static const char name[] = "@connection";
+    return s->what == SPAWN_BEHAVIOR && s->name.len == sizeof name - 1 &&
+           memcmp(s->name.s, name, s->name.len) == 0;
+}
+
+void connection_spawn(struct thread *t, struct slot *slot, const struct spawn *s, struct msg *spawn)
+{
+    struct serve_options *options = NULL;
+    struct pid owner, client = spawn->from;
+    int err = serve_options_new(&options, s->args, s->args_len);
+    struct connection *c = err ? NULL : open_connection(t, options, -1);
+    if (!c) {
+        serve_options_unref(options);
+        process_refuse_with(t, slot, spawn, err ? err : ERR_NOMEM, NULL);
+        return;
+    }
+    c->client = client;
+    process_init(t, &c->proc, &connection_kind, slot, spawn->to, spawn);
+    if (spawn_apply(t, &c->proc, s, client, &owner))
+        process_begin_exit(t, &c->proc, t->rt->reasons[REASON_OUT_OF_MEMORY], 0);
+    else
+        start_serving(t, c, "127.0.0.1:1");
 }
 
 int connection_start(struct thread *from, uint32_t thread, const struct connection_start *start)

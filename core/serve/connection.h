@@ -30,6 +30,12 @@ struct connection_start {
 /* Creates the connection process on `thread`. The listener receives a CHILD_EXIT when the process exits or
  * fails to start. Returns 0 or ERR_NOMEM; on failure the caller still owns `options` and `fd`. */
 int connection_start(struct thread *from, uint32_t thread, const struct connection_start *start);
+/* Returns true if the SPAWN message names the behaviour "@connection". */
+bool connection_is_requested(const struct spawn *s);
+/* Starts a connection without a socket or a listener, for tests. Its argument is a listener's options. The
+ * process that has sent the SPAWN is the client: a string from it is input, any other value ends the input,
+ * and the output is sent to it as strings. Takes ownership of the message, which `s` was unpacked from. */
+void connection_spawn(struct thread *t, struct slot *slot, const struct spawn *s, struct msg *spawn);
 /* Attributes the request with this ref to a route in the HTTP metrics. Does nothing unless `pid` is a
  * connection on this thread. */
 void connection_name_route(struct thread *t, struct pid pid, uint64_t ref, const char *route, size_t len);

@@ -5,6 +5,7 @@ local core = require "dozor.core"
 local check = require "dozor.check"
 local http_errors = require "dozor.http.errors"
 local http_json = require "dozor.runtime.http_json"
+local protocols = require "dozor.http.protocols"
 local schema = require "dozor.runtime.schema"
 local util = require "dozor.runtime.util"
 
@@ -172,7 +173,7 @@ local function body_validator(body_schema, argument)
   end
 end
 
-local ROUTE_FIELDS = { "handler", "body", "keep_nulls" }
+local ROUTE_FIELDS = { "handler", "body", "keep_nulls", "protocols" }
 
 --- Returns a route without its path: the `handler`, and how to `decode` and `validate` its body.
 local function read_definition(pattern, definition)
@@ -186,6 +187,10 @@ local function read_definition(pattern, definition)
   local route = util.merge({ pattern = pattern }, definition)
   route.decode = http_json.decoder(argument .. ".keep_nulls", route.keep_nulls)
   if route.body ~= nil then route.validate = body_validator(route.body, argument .. ".body") end
+  if route.protocols ~= nil then
+    protocols.check(argument .. ".protocols", route.protocols)
+    route.handler = protocols.negotiating(route.protocols, route.handler)
+  end
   return route
 end
 

@@ -358,6 +358,44 @@ function M.request(behavior, request, options)
   return read_response(response, decode)
 end
 
+local WEBSOCKET_OPTIONS = { "headers", "protocols", "args", "timeout_ms" }
+
+local function upgrade_headers(options)
+  local headers = {
+    connection = "upgrade",
+    upgrade = "websocket",
+    ["sec-websocket-version"] = "13",
+    ["sec-websocket-key"] = ("A"):rep(22) .. "==",
+  }
+  if options.protocols ~= nil then
+    require("dozor.http.protocols").check("options.protocols", options.protocols)
+    headers["sec-websocket-protocol"] = table.concat(options.protocols, ", ")
+  end
+  return util.merge(headers, http_client.read_headers(options.headers))
+end
+
+--- Opens a WebSocket to a behaviour, as a client of `http_server` would. See _meta/test.lua.
+---@param behavior string
+---@param request string
+---@param options? dozor.TestSocketOptions
+---@return dozor.TestSocket? socket, dozor.TestResponse response
+function M.websocket(behavior, request, options)
+  check.text("behavior", behavior)
+  options = check.options("options", options, WEBSOCKET_OPTIONS)
+  if not tostring(request):find "^GET " then
+    check.fail("request", 'GET and a path, as in "GET /live"', request)
+  end
+  if not behaviors.has(behavior) then behaviors.not_found(behavior) end
+  local upgrade = write_request(request, { headers = upgrade_headers(options) })
+  local open = require("dozor.http.test_socket").open
+  local bytes, socket = open(behavior, options.args or {}, upgrade, options.timeout_ms or EVENTUALLY_MS)
+  local response = read_response(bytes, core.json_decode_omitting_nulls)
+  if socket then
+    socket.protocol = response.headers["sec-websocket-protocol"] --[[@as string?]]
+  end
+  return socket, response
+end
+
 return setmetatable(M, {
   __call = function(_, name, fn)
     check.text("name", name)

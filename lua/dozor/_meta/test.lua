@@ -47,7 +47,7 @@ function test.crash_node(node_id) end
 ---client would get. Each request has a new process, which is stopped afterwards. If that process crashes, the
 ---status is 500. After a streaming response the process keeps running, and its chunks arrive in the caller's
 ---mailbox. The request is parsed, and may be refused, by the server's own code. The server's options, such as
----`max_message_bytes`, do not apply, and WebSockets are not supported.
+---`max_message_bytes`, do not apply. For a WebSocket, use `test.websocket`.
 ---
 ---Raises `timeout` and `bad_argument`. Also works in scripts run by `dozor sim`. Waits.
 ---@param behavior string the name that the server's option `behavior` has
@@ -55,6 +55,17 @@ function test.crash_node(node_id) end
 ---@param options? dozor.TestRequestOptions
 ---@return dozor.TestResponse
 function test.request(behavior, request, options) end
+
+---Opens a WebSocket to a behaviour as a client of `http_server` would, without a socket. Returns the client's
+---end and the response to the upgrade request. If the status is not 101, the first result is nil. The server's
+---own code runs the connection, but without its limits and timeouts.
+---
+---Raises `timeout` and `bad_argument`. Also works in scripts run by `dozor sim`. Waits.
+---@param behavior string the name that the server's option `behavior` has
+---@param request string GET and a path, as in "GET /live"
+---@param options? dozor.TestSocketOptions
+---@return dozor.TestSocket? socket, dozor.TestResponse response
+function test.websocket(behavior, request, options) end
 
 ---Handles every `dozor.http.request` on all nodes until the test ends. If `test.http` is called outside a
 ---test, the handler applies to every test in the file. Waits.

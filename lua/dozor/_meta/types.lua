@@ -482,6 +482,26 @@
 ---@field body string
 ---@field json? any the decoded body, if its content type is JSON
 
+---The options of `test.websocket`.
+---@class dozor.TestSocketOptions
+---@field headers? table<string, string|number>
+---@field protocols? string[] the subprotocols that the client offers
+---@field args? any[] the server's option `args`
+---@field timeout_ms? dozor.Time for the upgrade, for `receive` and for `close`; default 60000
+
+---The client's end of a WebSocket, from `test.websocket`. Its methods wait, and may raise `timeout`.
+---@class dozor.TestSocket
+---@field protocol? string the subprotocol that the server has chosen
+---Sends a string as a text message, the result of `dozor.http.binary` as a binary message, and any other value
+---as JSON. Raises `closed` if the server has closed the WebSocket.
+---@field send fun(self: dozor.TestSocket, data: any)
+---Returns the next message and its type, "text" or "binary". After the last message of a closed WebSocket,
+---returns nil and the `{ code, reason }` of its close frame.
+---@field receive fun(self: dozor.TestSocket, timeout_ms?: dozor.Time): string?, any
+---Closes the WebSocket, by default with the code 1000, and waits until the connection's process has exited.
+---Messages that were not received are dropped.
+---@field close fun(self: dozor.TestSocket, code?: integer, reason?: string)
+
 ---The request that the handler of `test.http` receives.
 ---@class dozor.TestRequest : dozor.Request
 ---@field url string
@@ -501,6 +521,7 @@
 ---@field json? any
 ---@field params? table<string, string> the route's parameters, when `dozor.http.routes` is used
 ---@field route? string the route's key, such as "GET /meters/:id", when `dozor.http.routes` is used
+---@field protocol? string the chosen subprotocol, if the route has `protocols`
 ---@field [string] any whatever `before` has added, such as the user
 
 ---@alias dozor.RouteHandler fun(request: dozor.Request, state: any, from: dozor.From): any, any
@@ -530,6 +551,10 @@
 ---`request.json` keeps the null fields of objects, as `dozor.json.null`. By default they are omitted before
 ---the body is validated, so a required field cannot be null.
 ---@field keep_nulls? boolean
+---The subprotocols of a WebSocket, in the server's order of preference. The first one that the client offers
+---becomes `request.protocol`, and is named in the response with status 101 that the handler returns. If the
+---client offers none of them, the route raises `invalid_input`.
+---@field protocols? string[]
 
 ---@alias dozor.JsonType "object"|"array"|"string"|"number"|"integer"|"boolean"|"null"
 

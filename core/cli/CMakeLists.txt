@@ -7,6 +7,7 @@ dz_layer(cli
     config_up.c
     launcher.c
     notify.c
+    openapi.c
     run.c
     signals.c
     sim.c

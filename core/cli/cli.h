@@ -37,6 +37,7 @@ extern const struct cli_command cli_up;
 extern const struct cli_command cli_check;
 extern const struct cli_command cli_sim;
 extern const struct cli_command cli_test;
+extern const struct cli_command cli_openapi;
 
 /* The host options of a command line, stored both in parsed form and as arguments to pass to another
  * `dozor run`. */

@@ -15,7 +15,8 @@
 #define EXIT_PIPE 141  /* 128 + SIGPIPE: the reader of stdout has gone away */
 #define WORDS_MAX 4000 /* maximum number of arguments; they must fit on the Lua stack */
 
-static const struct cli_command *const commands[] = {&cli_run, &cli_up, &cli_check, &cli_sim, &cli_test};
+static const struct cli_command *const commands[] = {&cli_run, &cli_up,   &cli_check,
+                                                     &cli_sim, &cli_test, &cli_openapi};
 #define COMMANDS (sizeof commands / sizeof commands[0])
 
 /* Calls `main` in main.lua with the directory of the control sockets, the names of the C commands, and the

@@ -173,15 +173,37 @@ local function body_validator(body_schema, argument)
   end
 end
 
+---@param operations table<string, string[]>
+---@return dozor.ExposedRoute
+function M.expose(operations)
+  return { [KIND] = "exposed", exposed = require("dozor.http.expose").read(operations) }
+end
+
+--- A reply is always sent as JSON, even if it is a string, nil, or looks like a response.
+local function exposed_route(pattern, exposed, settings)
+  local expose = require "dozor.http.expose"
+  expose.check_route(pattern, settings.before)
+  local serve = expose.server(exposed, settings.statuses)
+  local route =
+    { pattern = pattern, exposed = exposed, admit = expose.admit, decode = core.json_decode_omitting_nulls }
+  function route.handler(request)
+    local status, value = serve(request)
+    local headers = { ["content-type"] = "application/json" }
+    return M.response { status = status, headers = headers, body = core.json_encode_lossy(value) }
+  end
+  return route
+end
+
 local ROUTE_FIELDS = { "handler", "body", "keep_nulls", "protocols" }
 
 --- Returns a route without its path: the `handler`, and how to `decode` and `validate` its body.
-local function read_definition(pattern, definition)
+local function read_definition(pattern, definition, settings)
   local argument = ("routes['%s']"):format(pattern)
   if type(definition) == "function" then definition = { handler = definition } end
   if type(definition) ~= "table" then
     check.fail(argument, "a function or { body =, handler = }", definition)
   end
+  if definition[KIND] == "exposed" then return exposed_route(pattern, definition.exposed, settings) end
   check.options(argument, definition, ROUTE_FIELDS)
   check.func(argument .. ".handler", definition.handler)
   local route = util.merge({ pattern = pattern }, definition)
@@ -194,13 +216,14 @@ local function read_definition(pattern, definition)
   return route
 end
 
-local function add(root, route, definition)
+--- Adds a route to the tree, and returns its summary.
+local function add(root, route, definition, settings)
   local method, path = tostring(route):match "^(%u+) (/.*)$"
   if not method then
     local expected = 'a method and a path, as in "GET /meters/:id", or one of before, errors and message'
     check.fail("route", expected, route)
   end
-  local entry = read_definition(route, definition)
+  local entry = read_definition(route, definition, settings)
   local node, names, is_used = root, {}, {}
   for segment, after in path:gmatch "/([^/]*)()" do
     local name = parameter_of(route, segment, after > #path)
@@ -218,6 +241,7 @@ local function add(root, route, definition)
   end
   entry.names = names
   node.methods[method] = entry
+  return { pattern = route, body = entry.body, protocols = entry.protocols, exposed = entry.exposed }
 end
 
 --- Returns the tree node's route for the method. If there is none, adds its other methods to `found.allowed`.
@@ -289,6 +313,10 @@ local function run(route, before, request, state, from)
     local response = before(request, state, from)
     if response ~= nil then return response end
   end
+  if route.admit then
+    local status, body = route.admit(request)
+    if status then return M.response { status = status, body = body } end
+  end
   decode_body(route, request)
   if route.validate then route.validate(request.json) end
   return route.handler(request, state, from)
@@ -317,8 +345,9 @@ function M.routes(routes)
   if before ~= nil then check.func("routes.before", before) end
   if on_message ~= nil then check.func("routes.message", on_message) end
   local statuses = http_errors.statuses(routes.errors)
+  local summaries, settings = {}, { before = before, statuses = statuses }
   for route, definition in pairs(routes) do
-    if not IS_SETTING[route] then add(root, route, definition) end
+    if not IS_SETTING[route] then summaries[#summaries + 1] = add(root, route, definition, settings) end
   end
   local function router(request, state, from)
     if type(request) == "string" or request[KIND] then
@@ -339,7 +368,7 @@ function M.routes(routes)
     end
     return finish(statuses, request, from, xpcall(run, with_traceback, route, before, request, state, from))
   end
-  http_json.routers[router] = true
+  http_json.routers[router] = { routes = summaries, statuses = statuses }
   return router
 end
 

@@ -348,7 +348,7 @@ function M.request(behavior, request, options)
   options = check.options("options", options, REQUEST_OPTIONS)
   local decode = http_json.decoder("options.keep_nulls", options.keep_nulls)
   local bytes = write_request(request, options)
-  local is_router = http_json.routers[behaviors.get(behavior).handle_call] == true
+  local is_router = http_json.routers[behaviors.get(behavior).handle_call] ~= nil
   local function respond(ok, reply) return core.http_respond(bytes, is_router, core.pack(reply), not ok) end
   local message, is_refusal = core.http_parse(bytes, is_router)
   if is_refusal then return read_response(respond(true, message), decode) end

@@ -13,6 +13,7 @@ local crypto = require "dozor.crypto"
 local flow = require "dozor.workflow.flow"
 local log = require "dozor.log"
 local process = require "dozor.process"
+local schema = require "dozor.runtime.schema"
 
 local REQUEST, now = flow.REQUEST, process.wall_ms
 
@@ -456,7 +457,7 @@ return function(definition)
   if type(definition) ~= "table" then
     check.fail("definition", "a table with the function run", definition)
   end
-  check.options("definition", definition, { "run", "indexes", "version", "keep_ms" })
+  check.options("definition", definition, { "run", "indexes", "version", "keep_ms", "input" })
   check.func("definition.run", definition.run)
   local keep_ms, version = definition.keep_ms, definition.version or 1
   if keep_ms ~= nil and not (type(keep_ms) == "number" and keep_ms >= 0 and keep_ms < 2 ^ 48) then
@@ -465,6 +466,16 @@ return function(definition)
   local helper_body = flow.helper(definition.run)
   local M = { durable = true, version = version, indexes = definition.indexes }
   M[behaviors.IDLE_TIMEOUT] = behaviors.DEFAULT_IDLE_TIMEOUT_MS
+  M[behaviors.WORKFLOW] = true
+  M.operations = { start = { accepts = definition.input }, get = {}, await = {}, retry = {}, forget = {} }
+  local check_input = definition.input ~= nil
+    and schema.checker(definition.input, "definition.input", "the input")
+
+  local function input_error(message)
+    if check_input and type(message) == "table" and message.start ~= nil then
+      return check_input(message.start)
+    end
+  end
 
   function M.init()
     process.trap_exit(true)
@@ -487,7 +498,7 @@ return function(definition)
     end
     local err
     if message ~= "get" and message ~= "await" then
-      err = handle(state, message, version, true)
+      err = input_error(message) or handle(state, message, version, true)
     elseif not has_started(state) then
       err = NOT_STARTED
     end
@@ -498,7 +509,8 @@ return function(definition)
   end
 
   function M.handle_cast(message, state, delivery)
-    local err = handle(state, message, version, false, delivery and delivery.enqueued_at)
+    local err = input_error(message)
+      or handle(state, message, version, false, delivery and delivery.enqueued_at)
     if err then process.reject(err) end
   end
 

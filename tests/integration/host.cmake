@@ -17,6 +17,8 @@ add_test(NAME integration/state_postgres COMMAND bash ${PROJECT_SOURCE_DIR}/test
 set_tests_properties(integration/storm integration/storm_postgres integration/state_postgres PROPERTIES TIMEOUT 180 LABELS integration)
 set_tests_properties(integration/storm_postgres integration/state_postgres PROPERTIES SKIP_RETURN_CODE 77)
 
+add_test(NAME integration/openapi COMMAND bash ${PROJECT_SOURCE_DIR}/tests/integration/openapi.sh $<TARGET_FILE:dozor-bin>)
+set_tests_properties(integration/openapi PROPERTIES TIMEOUT 120 LABELS integration)
 add_test(NAME integration/migrate COMMAND bash ${PROJECT_SOURCE_DIR}/tests/integration/migrate.sh $<TARGET_FILE:dozor-bin>)
 add_test(NAME integration/migrate_postgres COMMAND bash ${PROJECT_SOURCE_DIR}/tests/support/with_postgres.sh
   bash ${PROJECT_SOURCE_DIR}/tests/integration/migrate.sh $<TARGET_FILE:dozor-bin>)

@@ -25,6 +25,8 @@ add_test(NAME spec/stubs COMMAND dozor-bin test ${CMAKE_CURRENT_LIST_DIR}/stubs)
 add_test(NAME spec/stubs_real_time COMMAND dozor-bin test --real-time ${CMAKE_CURRENT_LIST_DIR}/stubs/tests/stubs_test.lua)
 add_test(NAME spec/websocket_real_time COMMAND dozor-bin test --real-time ${CMAKE_CURRENT_LIST_DIR}/stubs/tests/websocket_test.lua)
 add_test(NAME spec/stubs_sim COMMAND dozor-bin sim --runs 3 ${CMAKE_CURRENT_LIST_DIR}/stubs/sim.lua)
+add_test(NAME spec/expose COMMAND dozor-bin test ${CMAKE_CURRENT_LIST_DIR}/expose)
+set_tests_properties(spec/expose PROPERTIES TIMEOUT 120 LABELS spec)
 add_test(NAME spec/shared_in_tests COMMAND dozor-bin test ${CMAKE_CURRENT_LIST_DIR}/shared)
 set_tests_properties(spec/shared_in_tests spec/stubs spec/stubs_real_time spec/websocket_real_time spec/stubs_sim
   PROPERTIES TIMEOUT 120 LABELS spec)

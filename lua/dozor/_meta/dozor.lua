@@ -811,6 +811,24 @@ local http = {}
 ---@return fun(request: dozor.Request, state: any, from: dozor.From): any, any
 function http.routes(routes) end
 
+---Returns a route that calls operations of entities and workflows, for clients that are trusted with every
+---id. Its key must be POST and a path with the parameters `:supervisor`, `:id` and `:operation`. The JSON
+---body is the argument, and the reply is sent as JSON. This node must have ensured the supervisors.
+---
+---The routes must have a `before` that authenticates the client, and sets `request.client` to its name.
+---Without a name the response is 401. It is 415 unless the content type is application/json, and 404 for an
+---operation that is not listed. It is 400 for an invalid argument, or for a body if the operation has no
+---schema. Each object in a schema must state `additionalProperties`. A refusal has the status that `errors`
+---gives its code, or else 409.
+---
+---The header `Idempotency-Key` and the client's name make the call's request id. Without the header, the
+---call is like any call through `dozor.ref`. A workflow has the operations `start`, whose schema is `input`,
+---`get`, `await`, `retry` and `forget`. Of its field `workflow`, a client sees only `status`, `step` and
+---`error.code`.
+---@param operations table<string, string[]> the names of the operations, by supervisor
+---@return dozor.ExposedRoute
+function http.expose(operations) end
+
 ---Creates a response for `handle_call` or `dozor.reply`. Any other table is treated as data, and is sent as
 ---JSON with the status 200. A response can be sent in a message. Decoded JSON is never mistaken for a
 ---response. A response with status 101 accepts a WebSocket upgrade.

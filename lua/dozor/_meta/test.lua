@@ -57,8 +57,8 @@ function test.crash_node(node_id) end
 function test.request(behavior, request, options) end
 
 ---Opens a WebSocket to a behaviour as a client of `http_server` would, without a socket. Returns the client's
----end and the response to the upgrade request. If the status is not 101, the first result is nil. The server's
----own code runs the connection, but without its limits and timeouts.
+---end and the response to the upgrade request. If the status is not 101, the first result is nil. The
+---server's own code runs the connection, but without its limits and timeouts.
 ---
 ---Raises `timeout` and `bad_argument`. Also works in scripts run by `dozor sim`. Waits.
 ---@param behavior string the name that the server's option `behavior` has

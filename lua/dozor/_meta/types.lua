@@ -90,6 +90,7 @@
 ---@field run fun(flow: dozor.Flow, state: table): any
 ---@field indexes? string[][] as in a behaviour
 ---@field version? number as in a behaviour, by default 1; see `flow.version`
+---@field input? dozor.Schema|boolean the schema of `start`; any other input is refused with `invalid_input`
 ---@field keep_ms? number forget a workflow this long after it has ended; by default it is kept
 
 ---The field `workflow` of a workflow's state.
@@ -492,8 +493,8 @@
 ---The client's end of a WebSocket, from `test.websocket`. Its methods wait, and may raise `timeout`.
 ---@class dozor.TestSocket
 ---@field protocol? string the subprotocol that the server has chosen
----Sends a string as a text message, the result of `dozor.http.binary` as a binary message, and any other value
----as JSON. Raises `closed` if the server has closed the WebSocket.
+---Sends a string as a text message, the result of `dozor.http.binary` as a binary message, and any other
+---value as JSON. Raises `closed` if the server has closed the WebSocket.
 ---@field send fun(self: dozor.TestSocket, data: any)
 ---Returns the next message and its type, "text" or "binary". After the last message of a closed WebSocket,
 ---returns nil and the `{ code, reason }` of its close frame.
@@ -522,6 +523,7 @@
 ---@field params? table<string, string> the route's parameters, when `dozor.http.routes` is used
 ---@field route? string the route's key, such as "GET /meters/:id", when `dozor.http.routes` is used
 ---@field protocol? string the chosen subprotocol, if the route has `protocols`
+---@field client? string the authenticated client's name, which `before` sets for `dozor.http.expose`
 ---@field [string] any whatever `before` has added, such as the user
 
 ---@alias dozor.RouteHandler fun(request: dozor.Request, state: any, from: dozor.From): any, any
@@ -534,13 +536,17 @@
 ---Maps error codes to statuses from 400 to 599. If `before` or a route raises an error with such a code, the
 ---response is the JSON object `{ code, message, field }`, and the process does not crash. From status 500
 ---upwards, the error's own message is logged instead of being sent. The defaults are `invalid_input` 400,
----`not_started` 404, `already_finished` 409, `too_large` 413, `id_conflict` 422, `overloaded`,
----`noconnection` and `store_unavailable` 503, and `timeout` 504; `false` removes a default. A string that is
----not a valid id for `dozor.address` or `dozor.call`, and an invalid cursor, count as `invalid_input`.
+---`not_found` and `not_started` 404, `already_finished` 409, `too_large` 413, `id_conflict` 422,
+---`overloaded`, `noconnection` and `store_unavailable` 503, and `timeout` 504; `false` removes a default. A
+---string that is not a valid id for `dozor.address` or `dozor.call`, and an invalid cursor, count as
+---`invalid_input`.
 ---@field errors? table<string, integer|false>
 ---Handles WebSocket messages. A route must first accept the WebSocket by responding with status 101.
 ---@field message? fun(data: string, state: any, from: dozor.From, type: "text"|"binary"): any, any
----@field [string] dozor.RouteHandler|dozor.Route the routes, by method and path
+---@field [string] dozor.RouteHandler|dozor.Route|dozor.ExposedRoute the routes, by method and path
+
+---The result of `dozor.http.expose`, which only `dozor.http.routes` reads.
+---@class dozor.ExposedRoute
 
 ---A route with options.
 ---@class dozor.Route

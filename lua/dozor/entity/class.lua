@@ -208,6 +208,7 @@ end
 local function is_refusal(err)
   return type(err) == "table" and rawget(err, "is_reply") and not NOT_REFUSALS[err.code]
 end
+M.is_refusal = is_refusal
 
 --- Keeps the traceback of an error that `finish` raises again.
 local function with_traceback(err)

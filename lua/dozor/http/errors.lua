@@ -11,6 +11,7 @@ local M = {}
 
 local DEFAULTS = {
   invalid_input = 400,
+  not_found = 404,
   not_started = 404,
   already_finished = 409,
   too_large = 413,

@@ -68,7 +68,7 @@ local function read_frame(bytes, at)
   return first % 16, bytes:sub(from, from + length - 1), from + length
 end
 
--- --------------------------------------------------------------------------------------- the client process --
+-- ------------------------------------------------------------------------------------- the client process --
 
 ---@class dozor.http.TestClient
 ---@field connection dozor.Pid
@@ -105,7 +105,7 @@ local function read_frames(state)
   local at = 1
   while true do
     local opcode, payload, after = read_frame(state.input, at)
-    if not opcode then break end
+    if not (payload and after) then break end
     at = after
     if opcode == OPCODES.close then
       state.close = { code = number_of(payload:sub(1, 2)), reason = payload:sub(3) }

@@ -63,7 +63,7 @@ local function bind_value(name, value, is_local, is_unit)
   behaviors.assert_behavior(("behaviour '%s'"):format(name), value)
   local run = value
   if is_unit or value.durable ~= nil then run = ports.owner.wrap(name, value, is_unit) end
-  local routes = http_json.routers[value.handle_call]
+  local routes = http_json.routers[value.handle_call] ~= nil
   core.behavior_bind(name, 0, run, takes_from(value), is_local, counts_args(value.init), is_unit, routes)
 end
 

@@ -6,9 +6,14 @@ local check = require "dozor.check"
 
 local M = {}
 
---- The functions that `dozor.http.routes` has returned, as a set. Such a function decodes a request's JSON
---- once it has found the route, so a connection whose handle_call is one of them leaves the body undecoded.
----@type table<function, true>
+--- What `dozor openapi` needs of a router. It contains no handler, which could keep its weak key alive.
+---@class dozor.http.RouterSummary
+---@field routes { pattern: string, body: any, protocols: string[]?, exposed: table? }[]
+---@field statuses table<string, integer|false> by error code
+
+--- The functions that `dozor.http.routes` has returned. Such a function decodes a request's JSON once it has
+--- found the route, so a connection whose handle_call is one of them leaves the body undecoded.
+---@type table<function, dozor.http.RouterSummary>
 M.routers = setmetatable({}, { __mode = "k" })
 
 --- True for application/json and for types with the suffix +json (RFC 6839), as in core/serve/http.c.

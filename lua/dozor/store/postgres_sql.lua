@@ -56,8 +56,8 @@ M.ENQUEUE_BODY = [[
   END]]
 
 --- Creates the function in the schema of the tables, and makes that schema its search path. The creator's own
---- path would not do, because "$user" in it means another schema for each caller. The function of dozor 0.2 has
---- four parameters, and would make every call ambiguous.
+--- path would not do, because "$user" in it means another schema for each caller. The function of dozor 0.2
+--- has four parameters, and would make every call ambiguous.
 M.ENQUEUE_FUNCTION = [[DO $do$ DECLARE own_path text := current_setting('search_path');
   BEGIN
     PERFORM set_config('search_path', relnamespace::regnamespace || ', pg_temp', true) FROM $MESSAGE_TABLE;

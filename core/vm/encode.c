@@ -34,6 +34,7 @@ struct encoder {
     const char *what;
     unsigned flags;
     int depth;
+    struct encode_losses *losses; /* NULL except in encode_state */
 };
 
 static void value(struct encoder *e, tvalue v, const struct level *at);
@@ -390,6 +391,42 @@ static void list(struct encoder *e, uint32_t count, struct level *here)
     }
 }
 
+static inline void note_table(struct encoder *e, const GCtab *t)
+{
+    struct buf *b = &e->vm->met;
+    const GCtab *meta = tabref(t->metatable);
+    if (meta && meta != e->vm->list_meta && meta != e->vm->error_meta_address)
+        e->losses->metatables++;
+    uintptr_t address = (uintptr_t)t;
+    if (b->cap - b->len < sizeof address && buf_reserve(b, sizeof address))
+        vm_raise(e->L, ERR_NOMEM, "out of memory");
+    memcpy(b->data + b->len, &address, sizeof address);
+    b->len += sizeof address;
+}
+
+/* Searches the noted addresses for a duplicate, with a hash set that follows them in their buffer. */
+static bool has_repeated_table(struct encoder *e)
+{
+    struct buf *b = &e->vm->met;
+    size_t count = b->len / sizeof(uintptr_t);
+    if (count < 3) /* the outermost table could occur again only in a cycle */
+        return false;
+    int shift = __builtin_clzll(count) - 1;
+    size_t slots = (size_t)1 << (64 - shift); /* two to four for each address */
+    if (buf_reserve(b, slots * sizeof(uintptr_t)))
+        vm_raise(e->L, ERR_NOMEM, "out of memory");
+    uintptr_t *addresses = (uintptr_t *)(void *)b->data, *set = addresses + count;
+    memset(set, 0, slots * sizeof *set);
+    for (size_t i = 1; i < count; i++) {
+        size_t slot = (size_t)(addresses[i] * 0x9e3779b97f4a7c15u >> shift);
+        for (; set[slot]; slot = (slot + 1) & (slots - 1))
+            if (set[slot] == addresses[i])
+                return true;
+        set[slot] = addresses[i];
+    }
+    return false;
+}
+
 /* The table is pushed on the stack while it is encoded, so that it is not collected if a finaliser removes
  * the last other reference to it. */
 static void table(struct encoder *e, tvalue v, const struct level *at)
@@ -405,6 +442,8 @@ static void table(struct encoder *e, tvalue v, const struct level *at)
     if (e->depth++ >= TERM_MAX_DEPTH)
         refuse_size(e, find_level(at, here.table) ? &here : at,
                     "the value is nested more than 64 levels deep");
+    if (e->losses)
+        note_table(e, here.table);
     struct tab_size size = tab_measure(here.table);
     room(e, MAX_HEAD, at);
     if (size.entries == 0 && vm_is_list(e->vm, here.table))
@@ -455,6 +494,29 @@ void encode_value(lua_State *L, int idx, const char *what, unsigned flags, struc
     pause(&e);
 }
 
+/* A buffer that has grown beyond VM_SCRATCH_MAX is freed, so that one large value does not pin memory. */
+static struct buf *emptied(struct buf *b)
+{
+    if (b->cap > VM_SCRATCH_MAX) {
+        buf_fini(b);
+        buf_init(b);
+    }
+    b->len = 0;
+    return b;
+}
+
+struct encode_losses encode_state(lua_State *L, int idx, struct buf *out)
+{
+    struct encode_losses losses = {0};
+    struct encoder e = begin(L, "state", ENCODE_ITEM, out);
+    e.losses = &losses;
+    emptied(&e.vm->met);
+    value(&e, stack_get(L, idx), NULL);
+    pause(&e);
+    losses.has_repeated_table = has_repeated_table(&e);
+    return losses;
+}
+
 void encode_args(lua_State *L, int idx, const char *what, unsigned flags, struct buf *out)
 {
     struct encoder e = begin(L, what, flags, out);
@@ -473,15 +535,9 @@ void encode_args(lua_State *L, int idx, const char *what, unsigned flags, struct
     pause(&e);
 }
 
-/* A buffer that has grown beyond VM_SCRATCH_MAX is freed, so that one large message does not pin memory. */
 struct buf *encode_scratch(struct vm *vm)
 {
-    if (vm->scratch.cap > VM_SCRATCH_MAX) {
-        buf_fini(&vm->scratch);
-        buf_init(&vm->scratch);
-    }
-    buf_clear(&vm->scratch);
-    return &vm->scratch;
+    return emptied(&vm->scratch);
 }
 
 size_t encode_scalar(lua_State *L, int idx, uint8_t out[ENCODE_SCALAR])

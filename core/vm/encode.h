@@ -31,6 +31,13 @@ enum encode_flag {
 /* Appends the value at idx to `out`. `what` is the first component of the path in error messages ("message",
  * "args", "spec"). */
 void encode_value(lua_State *L, int idx, const char *what, unsigned flags, struct buf *out);
+/* What the encoded form of a value does not preserve. */
+struct encode_losses {
+    uint32_t metatables;     /* the tables with a metatable, other than JSON lists and dozor's errors */
+    bool has_repeated_table; /* a table occurs twice, and is decoded as two tables */
+};
+/* Appends a saved state as an item of a list. `idx` must be positive. */
+struct encode_losses encode_state(lua_State *L, int idx, struct buf *out);
 /* Appends the argument table at idx as an array, up to its largest integer key. A nil or absent value
  * gives an empty array. */
 void encode_args(lua_State *L, int idx, const char *what, unsigned flags, struct buf *out);

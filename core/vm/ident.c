@@ -209,3 +209,17 @@ uint64_t vm_check_time(lua_State *L, int idx, const char *argument, uint64_t abs
         vm_raise_argument(L, argument, "milliseconds (a number >= 0) or \"infinity\"", idx);
     return ms * NS_PER_MS >= 9e18 ? TIME_FOREVER : (uint64_t)(ms * NS_PER_MS);
 }
+
+/* As delays, these are 51 and 95 years, so a round 50 or 100 years can still stand for "never". */
+#define YEAR_2020_MS 1.6e12
+#define YEAR_2065_MS 3e12
+
+uint64_t vm_check_delay(lua_State *L, int idx, const char *argument)
+{
+    if (lua_isnoneornil(L, idx))
+        vm_raise_argument(L, argument, "milliseconds (a number >= 0) or \"infinity\"", idx);
+    uint64_t ns = vm_check_time(L, idx, argument, 0);
+    if (ns >= (uint64_t)(YEAR_2020_MS * NS_PER_MS) && ns < (uint64_t)(YEAR_2065_MS * NS_PER_MS))
+        vm_raise_argument(L, argument, "a delay, not a time since 1970 (subtract dozor.wall_ms())", idx);
+    return ns;
+}

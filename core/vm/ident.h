@@ -23,6 +23,8 @@ bool vm_check_named(lua_State *L, int idx, const char *argument, struct named_de
 /* Converts the milliseconds at idx to nanoseconds. The value must be a number >= 0, "infinity" or nil.
  * "infinity" and math.huge give TIME_FOREVER, and nil gives `absent_ns`. */
 uint64_t vm_check_time(lua_State *L, int idx, const char *argument, uint64_t absent_ns);
+/* Like vm_check_time for a required delay, but also refuses one that can only be a time since 1970. */
+uint64_t vm_check_delay(lua_State *L, int idx, const char *argument);
 
 /* Returns the set of cache entries in which this string may be stored. Cached strings are pinned in a Lua
  * table, so their addresses are not reused. */

@@ -28,6 +28,21 @@ static int pack(lua_State *L)
     return 1;
 }
 
+/* pack_state(state, head) -> the result of pack(state, "state", head), and the fields of encode_losses */
+static int pack_state(lua_State *L)
+{
+    struct buf *b = encode_scratch(vm_state(L));
+    size_t len;
+    const char *head = luaL_checklstring(L, 2, &len);
+    if (buf_append(b, head, len))
+        return vm_raise(L, ERR_NOMEM, "out of memory");
+    struct encode_losses losses = encode_state(L, 1, b);
+    lua_pushlstring(L, (const char *)b->data, b->len);
+    stack_push(L, tvalue_of_number(losses.metatables));
+    stack_push(L, tvalue_of_boolean(losses.has_repeated_table));
+    return 3;
+}
+
 /* unpack(bytes, is_record) -> the value */
 static int unpack(lua_State *L)
 {
@@ -201,6 +216,7 @@ const luaL_Reg lib_durable[] = {{"guard", guard},
                                 {"is_stopping", is_stopping},
                                 {"random_id", random_id},
                                 {"pack", pack},
+                                {"pack_state", pack_state},
                                 {"unpack", unpack},
                                 {"stored_size", stored_size},
                                 {"digest", digest},

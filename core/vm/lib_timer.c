@@ -137,11 +137,16 @@ static int send_after(lua_State *L)
     struct named_dest n = {0};
     (void)vm_self(L);
     vm_check_count(L, "send_after(ms, dest, msg)", 3);
-    if (lua_isnoneornil(L, 1))
-        return vm_raise_argument(L, "ms", "milliseconds (a number >= 0) or \"infinity\"", 1);
-    uint64_t delay = vm_check_time(L, 1, "ms", 0);
+    uint64_t delay = vm_check_delay(L, 1, "ms");
     struct msg *m = message_for(L, 2, &n);
     return begin(L, make(L, m, n), delay, co && co->holds_outgoing);
+}
+
+/* check_delay(argument, ms): raises like send_after for an invalid delay */
+static int check_delay(lua_State *L)
+{
+    (void)vm_check_delay(L, 2, luaL_checkstring(L, 1));
+    return 0;
 }
 
 /* notify_owner(pid, code [, delay_ms]) -> a timer if `delay_ms` is given. Sends a cast with this enum
@@ -248,6 +253,10 @@ void vm_free_inherited_timers(struct vm_shared *shared, struct thread *system)
     free_all(system, &shared->inherited_timers);
 }
 
-const luaL_Reg lib_timer[] = {{"send_after", send_after},     {"notify_owner", notify_owner},
-                              {"cancel_timer", cancel_timer}, {"now", now},
-                              {"wall_ms", wall_ms},           {NULL, NULL}};
+const luaL_Reg lib_timer[] = {{"send_after", send_after},
+                              {"check_delay", check_delay},
+                              {"notify_owner", notify_owner},
+                              {"cancel_timer", cancel_timer},
+                              {"now", now},
+                              {"wall_ms", wall_ms},
+                              {NULL, NULL}};

@@ -522,9 +522,7 @@ static int received(lua_State *L)
 static int sleep_(lua_State *L)
 {
     vm_check_wait(L, "sleep");
-    if (lua_isnoneornil(L, 1))
-        return vm_raise_argument(L, "ms", "milliseconds (a number >= 0) or \"infinity\"", 1);
-    uint64_t time = vm_check_time(L, 1, "ms", 0);
+    uint64_t time = vm_check_delay(L, 1, "ms");
     wait_begin(vm_state(L), WAIT_TIME, 0, PID_NONE, time);
     return wait_park(L);
 }

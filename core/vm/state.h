@@ -245,6 +245,7 @@ struct vm {
     uint32_t pooled;
     struct list cos;
     struct buf scratch;   /* encode buffer */
+    struct buf met;       /* the addresses of the tables that encode_state has met */
     struct smap handlers; /* name -> struct handlers */
     struct map tables;    /* number of a function reference -> struct handlers */
     struct list unused;   /* behaviour tables that no process is using, least recently used first */
@@ -254,12 +255,13 @@ struct vm {
     struct map at_end;     /* slot -> hooks to run when that process exits (exit.c) */
     /* The placeholder behaviour of plain processes; used only to rate-limit their crash reports. */
     struct handlers plain;
-    struct pages states;    /* the state values of processes */
-    struct pages threads;   /* the coroutines */
-    const GCtab *registry;  /* the registry, see stack.h */
-    const void *infinity;   /* the address of the string "infinity", which is pinned */
-    const void *globals;    /* the table _G */
-    const GCtab *list_meta; /* the metatable that marks a list */
+    struct pages states;             /* the state values of processes */
+    struct pages threads;            /* the coroutines */
+    const GCtab *registry;           /* the registry, see stack.h */
+    const void *infinity;            /* the address of the string "infinity", which is pinned */
+    const void *globals;             /* the table _G */
+    const GCtab *list_meta;          /* the metatable that marks a list */
+    const GCtab *error_meta_address; /* of `error_meta` */
     /* The fields from here to `routes` are registry references. This table is weak, and maps a reference
      * number to its function or table. */
     int functions;

@@ -155,6 +155,7 @@ static void boot(lua_State *L, struct vm *vm)
 static void make_error_meta(lua_State *L, struct vm *vm)
 {
     lua_newtable(L);
+    vm->error_meta_address = lua_topointer(L, -1);
     lua_pushvalue(L, -1);
     lua_setfield(L, LUA_REGISTRYINDEX, "dozor.error");
     vm->error_meta = luaL_ref(L, LUA_REGISTRYINDEX);
@@ -262,6 +263,7 @@ static void init_fields(struct vm *vm, struct thread *t, struct vm_shared *share
     list_init(&vm->cos);
     activity_init(vm);
     buf_init(&vm->scratch);
+    buf_init(&vm->met);
     smap_init(&vm->handlers);
     report_init(&vm->plain);
     map_init(&vm->tables);
@@ -354,6 +356,7 @@ void vm_free(struct vm *vm)
     slab_fini(&vm->procs);
     slab_pool_fini(&vm->blank);
     buf_fini(&vm->scratch);
+    buf_fini(&vm->met);
     pages_fini(&vm->states);
     pages_fini(&vm->threads);
     vm->thread->vm = NULL;

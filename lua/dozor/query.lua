@@ -10,6 +10,7 @@ local ensured = require "dozor.failover.caller.ensured"
 local errors = require "dozor.runtime.errors"
 local json = require "dozor.json"
 local path = require "dozor.runtime.path"
+local query_fields = require "dozor.failover.caller.query_fields"
 local request = require "dozor.runtime.request"
 local util = require "dozor.runtime.util"
 
@@ -127,7 +128,7 @@ local function is_known(name, query)
   return not page or page.rows[1] ~= nil
 end
 
---- A name that no node knows, and that has no records, is probably misspelt.
+--- A name that no node knows, and that has no records, is probably misspelt. So is a field that is not saved.
 local function run_now(operation, name, query)
   local result = client.query(operation, query)
   if not result then
@@ -136,8 +137,13 @@ local function run_now(operation, name, query)
   end
   local is_empty = result.count == 0 or result.rows and not result.rows[1]
   if is_empty and not is_known(name, query) then
-    errors.raise("supervisor_not_found", "no such supervisor: " .. name, { supervisor = name })
+    local text = "no such supervisor: " .. name .. ensured.hint(name)
+    errors.raise("supervisor_not_found", text, { supervisor = name })
   end
+  for _, condition in ipairs(is_empty and query.where or {}) do -- a match proves that the fields are saved
+    query_fields.check("the field of a condition", condition.field, name, query)
+  end
+  if query.order_by then query_fields.check("options.order_by", query.order_by, name, query) end
   return result
 end
 

@@ -55,7 +55,12 @@ end
 
 local function not_found(sup)
   local shown = type(sup) == "table" and tostring(sup.name) or sup
-  errors.raise("supervisor_not_found", "no such supervisor: " .. tostring(shown), { supervisor = sup })
+  local hint = type(sup) == "string" and require("dozor.failover.caller.ensured").hint(sup) or ""
+  errors.raise(
+    "supervisor_not_found",
+    "no such supervisor: " .. tostring(shown) .. hint,
+    { supervisor = sup }
+  )
 end
 
 --- Raises a supervisor's error. If a durable child has failed to start because its spec does not allow it a

@@ -129,7 +129,7 @@ local function suspend(state, status, wake_at, step)
   state.workflow.status = status
   stop_helper(state)
   if step and step.error then
-    state.workflow.error = step.error
+    state.workflow.error = flow.copy(step.error)
     state.workflow.failures = step.attempts
     set_retry_alarm(step, wake_at, step.attempts)
   elseif wake_at then
@@ -326,7 +326,7 @@ local function start(state, input, version)
   if err then return err end
   local signals = state.workflow and state.workflow.dozor_history.signals or {}
   local key = crypto.hex_encode(crypto.random_bytes(16))
-  assign(state, input)
+  assign(state, flow.copy(input))
   state.workflow = { status = "running" }
   state.workflow.dozor_history =
     { input = input, key = key, version = version, steps = {}, signals = signals }

@@ -208,6 +208,29 @@ LUA
   curl -sf -o /dev/null "127.0.0.1:$port/" || fail "it was ready before its server"
 }
 
+what_a_restart_would_lose_is_logged_once_however_late_it_appears() {
+  write losses.lua <<'LUA'
+local dozor = require "dozor"
+dozor.behaviors.register("cart", {
+  durable = { "lines", "last" },
+  init = function() return { lines = {} } end,
+  handle_call = function(n, cart)
+    if n == 500 then cart.last = cart.lines end
+    if n == 501 then cart.last = nil end
+    if n > 510 then cart.lines[n - 510] = setmetatable({}, {}) end
+    return true
+  end,
+})
+dozor.supervisor.ensure { name = "carts", child_template = { behavior = "cart" } }
+for n = 1, 520 do dozor.call(dozor.address("carts", "a"), n) end
+dozor.shutdown(0)
+LUA
+  timeout 30 "$dozor" run --store memory "$work/losses.lua" >"$work/losses.log" 2>&1 || fail "exit code $?"
+  expect losses "'cart' saves one table as both state.last and state.lines"
+  expect losses "'cart' saves state.lines[1], whose metatable"
+  [ "$(grep -c "'cart' saves" "$work/losses.log")" = 2 ] || fail "a mistake was logged again"
+}
+
 misspelt_durable_fields_and_behaviour_names_are_logged() {
   write typos.lua <<'LUA'
 local dozor = require "dozor"
@@ -217,7 +240,7 @@ dozor.supervisor.ensure { name = "meters", child_template = { behavior = "metre"
 dozor.shutdown(0)
 LUA
   timeout 30 "$dozor" run --store memory "$work/typos.lua" >"$work/typos.log" 2>&1 || fail "exit code $?"
-  expect typos "init does not set the durable field 'piad'; did you mean 'paid'?"
+  expect typos "the durable field 'piad' is not set, but a similar field is; did you mean 'paid'?"
   expect typos "this node has no behaviour 'metre'"
   ! says typos "'note'" || fail "a field that starts as nil was reported"
   ! says typos "no behaviour 'account'" || fail "a registered behaviour was reported"
@@ -302,6 +325,7 @@ run_tests \
   old_field_names_work_with_one_warning_each_also_in_a_saved_spec \
   a_shutdown_that_runs_out_of_time_leaves_every_child_always_on \
   misspelt_durable_fields_and_behaviour_names_are_logged \
+  what_a_restart_would_lose_is_logged_once_however_late_it_appears \
   seedless_first_node_finds_its_peers_and_their_state_after_a_restart \
   a_node_that_leaves_reports_every_child_that_it_has_moved \
   joining_node_with_a_different_store_reports_it_and_releases_its_lease \

@@ -11,7 +11,7 @@ local INDEXES = { { "a" }, { "a", "b" }, { "b", "n.x", "a" } }
 
 local function behavior(indexes)
   return {
-    durable = { "a", "b", "n", "padding" },
+    durable = { "a", "b", "n", "padding", "missing" },
     indexes = indexes,
     init = function() return {} end,
     handle_call = function(fields, state)

@@ -475,6 +475,11 @@ function core.wall_ms() end
 ---@return dozor.core.Timer timer
 function core.send_after(ms, dest, msg) end
 
+---Raises `bad_argument` for a delay that `send_after` would refuse, such as a time since 1970.
+---@param argument string
+---@param ms any
+function core.check_delay(argument, ms) end
+
 ---Cancels a timer that was started on this worker.
 ---@param timer dozor.core.Timer
 ---@return boolean was_pending
@@ -699,6 +704,14 @@ function core.last_callee() end
 ---@param head? string the beginning of a record, whose last item is the value
 ---@return string
 function core.pack(value, what, head) end
+
+---Like `pack(state, "state", head)`, and also returns what the bytes do not preserve.
+---@param state any
+---@param head string
+---@return string bytes
+---@return integer metatables how many tables have a metatable, other than JSON lists and dozor's errors
+---@return boolean has_repeated_table
+function core.pack_state(state, head) end
 
 ---The inverse of `pack`. Raises if the bytes are malformed.
 ---@param bytes string

@@ -194,7 +194,8 @@ function dozor.queue(supervisor, id, options) end
 ---The process must have `handle_info`, and must either be durable or be a unit (an independently placed
 ---child) of `supervisor.ensure`. A child that is not a unit must be listed in its supervisor's spec, because
 ---nothing would start a child that was added at run time. Otherwise, and in `terminate`, this function raises
----`bad_argument`. Does not wait.
+---`bad_argument`. It also does so for an `at` that can only be in seconds, and for a delay that can only be a
+---time since 1970. Does not wait.
 ---@param name string 1 to 255 bytes
 ---@param when dozor.AlarmTime
 ---@param msg? any is saved with the alarm, and counts towards the record's limit of 1 MiB
@@ -284,7 +285,8 @@ function dozor.forget() end
 ---page ends after `limit` rows or 16 MiB.
 ---
 ---Raises `bad_argument`, `timeout` and `store_unavailable`. Raises `supervisor_not_found` if no connected
----node has the supervisor and the store has no record of it. Waits.
+---node has the supervisor and the store has no record of it. Raises `bad_argument` for a field that is in no
+---`durable` list of a supervisor that this node has ensured, unless a record has it. Waits.
 ---@param supervisor string the supervisor's name
 ---@param options? dozor.QueryOptions
 ---@return dozor.Row[] rows
@@ -414,13 +416,13 @@ function dozor.monitor(dest) end
 ---@param ref dozor.Monitor
 function dozor.demonitor(ref) end
 
----Suspends the calling process. Waits.
+---Suspends the calling process. Raises `bad_argument` if `ms` can only be a time since 1970. Waits.
 ---@param ms dozor.Time
 function dozor.sleep(ms) end
 
 ---Sends `msg` after `ms` milliseconds. The timer fires even if the calling process has ended or its worker
 ---has been lost. The timer is lost if its node goes down. For a timer that survives the loss of a node, use
----`set_alarm`.
+---`set_alarm`. Raises `bad_argument` if `ms` can only be a time since 1970.
 ---@param ms number
 ---@param dest dozor.Dest|dozor.Address
 ---@param msg any

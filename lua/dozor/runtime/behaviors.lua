@@ -9,6 +9,7 @@ local errors = require "dozor.runtime.errors"
 local loading = require "dozor.runtime.loading"
 local ports = require "dozor.runtime.ports"
 local settings = require "dozor.runtime.settings"
+local spelling = require "dozor.runtime.spelling"
 local util = require "dozor.runtime.util"
 
 local M = { public = {} }
@@ -60,22 +61,6 @@ local function is_spec(value)
 end
 M.is_spec = is_spec
 
-local function initials(name) return (name:gsub("([^_])[^_]*", "%1")) end
-
-local function sorted_letters(name)
-  local letters = { name:byte(1, -1) }
-  table.sort(letters)
-  return string.char(unpack(letters))
-end
-
---- How many edits may separate a misspelling from the known name. Other initials suggest another word, as in
---- `session` and `version`, or `before_save` and `before_move`.
-local function edits_allowed(word, known)
-  if #word == #known and sorted_letters(word) == sorted_letters(known) then return 2 end -- swapped letters
-  local edits = #known > 3 and 2 or 1
-  return initials(word) == initials(known) and edits or edits - 1
-end
-
 local function could_be_value_of(known, value)
   if FIELDS[known] ~= "list" then return type(value) == FIELDS[known] end
   return type(value) == "table" and rawget(value, 1) ~= nil or known == "durable" and value == true
@@ -87,9 +72,8 @@ end
 local function misspelt_field(field, behavior)
   local value, word = behavior[field], field:lower()
   if type(value) == "function" and field:find "^handle_" then return (check.nearest(field, CALLBACKS)) end
-  local known, distance = check.nearest(word, FIELD_NAMES)
-  if behavior[known] ~= nil or not could_be_value_of(known, value) then return nil end
-  return distance <= edits_allowed(word, known) and known or nil
+  local known = spelling.meant(word, FIELD_NAMES)
+  if known and behavior[known] == nil and could_be_value_of(known, value) then return known end
 end
 
 local HANDLERS = "the handlers are handle_call, handle_cast and handle_info, which also receives alarms"

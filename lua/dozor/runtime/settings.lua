@@ -277,6 +277,18 @@ function M.get(name)
   return variables[name]
 end
 
+--- The rest of each name that begins with the prefix, and that `M.set` has given a value other than false.
+---@param prefix string
+---@return string[]
+function M.names_after(prefix)
+  M.catch_up()
+  local names = {}
+  for name, value in pairs(variables) do
+    if value and name:sub(1, #prefix) == prefix then names[#names + 1] = name:sub(#prefix + 1) end
+  end
+  return names
+end
+
 -- --------------------------------------------------------------------------------------------- the script --
 
 --- Called in the script's Lua state before the script runs. From then on, changes to the script's settings

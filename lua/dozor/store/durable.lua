@@ -8,12 +8,15 @@ local behaviors = require "dozor.runtime.behaviors"
 local check = require "dozor.check"
 local errors = require "dozor.runtime.errors"
 local log = require "dozor.log"
+local metatables = require "dozor.store.metatables"
 local operations = require "dozor.store.operations"
+local spelling = require "dozor.runtime.spelling"
+local state_mistakes = require "dozor.store.state_mistakes"
 local util = require "dozor.runtime.util"
 
 local M = {}
 
-local pack = core.pack
+local pack, pack_state = core.pack, core.pack_state
 local WARN_BYTES, MAX_BYTES = 64 * 1024, 1024 * 1024
 M.MAX_BYTES = MAX_BYTES
 local ALWAYS_FITS_BYTES = 16 * 1024 -- see core.stored_size: 9 packed bytes count as at most 333
@@ -45,6 +48,16 @@ function M.parse_field(argument, name)
   return names
 end
 
+--- Raises `bad_argument` for a field of a query or an index that is not among the saved fields.
+---@param argument string
+---@param field string the first name of the field
+---@param saved string[]
+function M.fail_unsaved(argument, field, saved)
+  local expected = "one of the durable fields: " .. table.concat(saved, ", ")
+  local text = ('%s must be %s, got "%s"%s'):format(argument, expected, field, spelling.hint(field, saved))
+  errors.raise("bad_argument", text, { argument = argument, expected = expected, got = field })
+end
+
 local function check_indexes(what, behavior)
   local indexes, argument = behavior.indexes, what .. ": indexes"
   local expected = 'a list of at most 16 indexes, as in { { "customer", "created" } }'
@@ -61,9 +74,7 @@ local function check_indexes(what, behavior)
     for j, name in ipairs(names) do
       local field_at = ("%s[%d]"):format(at, j)
       local field = M.parse_field(field_at, name)[1]
-      if is_saved and not is_saved[field] then
-        check.fail(field_at, "one of the durable fields: " .. table.concat(behavior.durable, ", "), name)
-      end
+      if is_saved and not is_saved[field] then M.fail_unsaved(field_at, field, behavior.durable) end
     end
   end
 end
@@ -177,7 +188,8 @@ end
 ---@field names? string[] the durable fields, or nil if the whole state is durable
 ---@field is_durable? table<string, true> `names` as a set
 ---@field picked? table reused to collect the durable fields; also keeps the fields that only newer code knows
----@field is_checked? boolean the names have been checked for misspellings
+---@field shape? dozor.store.Shape the metatables that `init` has given the saved part of the state
+---@field watch dozor.store.Watch
 
 --- Returns the behaviour's layout. If the behaviour lists its durable fields, its processes can share the
 --- layout.
@@ -185,22 +197,37 @@ end
 function M.layout(name, behavior)
   local names = behavior.durable ~= true and behavior.durable or nil
   local head = head_of(name, behavior.version or 1, names or {})
-  return { head = head, names = names, is_durable = names and util.set_of(names), picked = names and {} }
+  local layout = { head = head, names = names, watch = state_mistakes.new(name, behavior) }
+  layout.is_durable = names and util.set_of(names)
+  layout.picked = names and {}
+  return layout
 end
 
---- Returns the record's value for a state.
----@param layout dozor.store.Layout
----@return string
-function M.value(layout, state)
+--- Returns the state itself, or a table of its durable fields that the next call overwrites.
+local function saved_part(layout, state)
   local names, picked = layout.names, layout.picked
-  if not names then return pack(state, "state", layout.head) end
+  if not names then return state end
   if type(state) ~= "table" then
     error(("a state with durable fields must be a table, but init returned a %s"):format(type(state)), 0)
   end
   for i = 1, #names do
     picked[names[i]] = state[names[i]]
   end
-  return pack(picked, "state", layout.head)
+  return picked
+end
+
+--- Returns the record's value for a state, and reports what a restore would not bring back.
+---@param layout dozor.store.Layout
+---@return string
+function M.value(layout, state)
+  local saved, shape, watch = saved_part(layout, state), layout.shape, layout.watch
+  local restorable = shape and metatables.maintain(shape, saved) or 0
+  local value, metatable_count, has_repeated_table = pack_state(saved, layout.head)
+  if metatable_count > restorable or has_repeated_table then
+    state_mistakes.report_losses(watch, shape, saved)
+  end
+  if watch.unset then state_mistakes.check_names(watch, state) end
+  return value
 end
 
 local function largest_field(layout, state)
@@ -256,7 +283,7 @@ end
 
 --- Restores a state with `durable = true`. The saved fields are merged into the table from `init`, because
 --- that table may have a metatable, and callbacks may refer to it.
-local function restore_whole(name, behavior, state, saved)
+local function restore_whole(name, behavior, layout, state, saved)
   local known, is_complete = saved and saved.known or {}, true
   local is_known = util.set_of(known)
   local merges = type(state) == "table" and (not saved or type(saved.fields) == "table")
@@ -270,7 +297,7 @@ local function restore_whole(name, behavior, state, saved)
   end
   if saved and merges then util.merge(state, saved.fields) end
   if saved and not merges then state = saved.fields end
-  return state, { head = head_of(name, behavior.version or 1, known) }, is_complete
+  return state, { head = head_of(name, behavior.version or 1, known), watch = layout.watch }, is_complete
 end
 
 --- Restores the listed durable fields. Fields that only newer code of the same version knows are preserved
@@ -294,30 +321,7 @@ local function restore_fields(name, behavior, layout, state, saved)
   end
   if #known == #layout.names then return state, layout, is_complete end
   local head = head_of(name, behavior.version or 1, known)
-  return state, { head = head, names = layout.names, picked = picked }, is_complete
-end
-
---- Returns the state's field of which the durable `field` is probably a misspelling, if there is one.
-local function likely_spelling(layout, state, field)
-  local similar = {}
-  for other in pairs(state) do
-    local is_unsaved = type(other) == "string" and not layout.is_durable[other]
-    if is_unsaved and math.abs(#other - #field) <= 1 then similar[#similar + 1] = other end
-  end
-  table.sort(similar)
-  local near, distance = check.nearest(field, similar)
-  return distance <= math.min(2, #field / 2) and near or nil
-end
-
---- A durable field may start as nil, so a misspelt one would silently save nothing.
-local function warn_of_misspellings(name, layout, state)
-  for _, field in ipairs(layout.names) do
-    local near = type(state) == "table" and state[field] == nil and likely_spelling(layout, state, field)
-    if near then
-      local text = "init does not set the durable field '%s'; did you mean '%s'?"
-      log.warn(text:format(field, near), { behavior = name })
-    end
-  end
+  return state, { head = head, names = layout.names, picked = picked, watch = layout.watch }, is_complete
 end
 
 --- Merges a record into the state that `init` has returned.
@@ -328,16 +332,17 @@ end
 ---@return dozor.store.Layout layout the layout for this process
 ---@return string? value the encoded state, or nil if the first turn must save the state
 function M.restore(name, behavior, layout, state, saved, id)
-  if layout.names and not layout.is_checked then
-    layout.is_checked = true
-    warn_of_misspellings(name, layout, state)
-  end
+  local shape = metatables.shape_of(saved_part(layout, state))
+  if layout.watch.unset then state_mistakes.check_names(layout.watch, state) end
   local is_complete
   if not layout.names then
-    state, layout, is_complete = restore_whole(name, behavior, state, saved)
+    state, layout, is_complete = restore_whole(name, behavior, layout, state, saved)
   elseif saved then
-    M.value(layout, state) -- raises unless the state is a table
     state, layout, is_complete = restore_fields(name, behavior, layout, state, saved)
+  end
+  if shape then
+    layout = util.merge({ shape = shape }, layout) -- `init` may give each process other metatables
+    if saved then metatables.restore(shape, saved_part(layout, state)) end
   end
   if saved and (saved.is_upgraded or not is_complete) then return state, layout, nil end
   if not saved and not is_blank(layout, state, id) then return state, layout, nil end

@@ -9,6 +9,7 @@ local json = require "dozor.json"
 local process = require "dozor.process"
 local rehearsal = require "dozor.workflow.rehearsal"
 local replays = require("dozor.runtime.request").replays
+local times = require "dozor.runtime.times"
 
 local M = {}
 
@@ -82,6 +83,7 @@ local function copy(value)
   end
   return result
 end
+M.copy = copy
 
 -- ------------------------------------------------------------------------------------------------ replays --
 
@@ -205,9 +207,10 @@ end
 
 --- A negative time counts as 0, because it is usually the time until a deadline that has passed.
 local function time_to_wait(argument, ms)
-  if type(ms) == "number" and ms < 0 then return 0 end
-  check_duration(argument, ms)
-  return ms
+  local is_past = type(ms) == "number" and ms < 0
+  if not is_past then check_duration(argument, ms) end
+  times.check_delay(argument, ms)
+  return math.max(ms, 0)
 end
 
 --- Converts the error of a call to the fields of the request "finish".

@@ -5,6 +5,7 @@ local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
 local request = require "dozor.runtime.request"
 local settings = require "dozor.runtime.settings"
+local spelling = require "dozor.runtime.spelling"
 
 local M = {}
 
@@ -35,6 +36,11 @@ function M.withdraw(name) settings.set("ensured:" .. name, false) end
 ---@param name string the supervisor
 ---@return dozor.failover.Ensured?
 function M.get(name) return settings.get("ensured:" .. name) or nil end
+
+--- Returns the end of an error about an unknown supervisor; see `spelling.hint`.
+---@param name string
+---@return string
+function M.hint(name) return spelling.hint(name, settings.names_after "ensured:") end
 
 --- Returns this node's code of a child's Lua behaviour, or nil if this worker cannot load it.
 ---@param child? dozor.failover.EnsuredChild

@@ -14,6 +14,7 @@ local operations = require "dozor.failover.child.operations"
 local parking = require "dozor.failover.child.parking"
 local refusals = require "dozor.failover.child.refusals"
 local timer = require "dozor.failover.child.timer"
+local times = require "dozor.runtime.times"
 local turn = require "dozor.failover.child.turn"
 local util = require "dozor.runtime.util"
 
@@ -265,6 +266,7 @@ function M.new(when)
     check.options("when", when, { "at", "cron", "zone" })
     if when.cron ~= nil or when.zone ~= nil then return repeating(when) end
     if not is_time(when.at) then check.fail("when.at", "milliseconds since 1970", when.at) end
+    times.check_at("when.at", when.at)
     return once(when.at)
   end
   if not is_time(when) then
@@ -274,6 +276,7 @@ function M.new(when)
       when
     )
   end
+  times.check_delay("when", when)
   return once(core.wall_ms() + when)
 end
 

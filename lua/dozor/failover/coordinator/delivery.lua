@@ -5,12 +5,15 @@ local core = require "dozor.core"
 local claims = require "dozor.failover.coordinator.claims"
 local client = require "dozor.store.client"
 local directory = require "dozor.failover.coordinator.directory"
+local log = require "dozor.log"
 local outgoing = require "dozor.failover.child.outgoing"
 local parking = require "dozor.failover.child.parking"
 local path = require "dozor.runtime.path"
 local peers = require "dozor.failover.coordinator.peers"
 local process_claims = require "dozor.failover.coordinator.process_claims"
+local spelling = require "dozor.runtime.spelling"
 local tasks = require "dozor.failover.coordinator.tasks"
+local util = require "dozor.runtime.util"
 
 local M = {}
 
@@ -87,11 +90,20 @@ end
 ---@return dozor.failover.Edit
 local function misdirected(cause) return { action = "postpone", cause = cause, is_misdirected = true } end
 
+local has_warned = {} -- by hint, because there are only as many hints as supervisors
+
+--- A supervisor may be ensured later, so only a name that is close to a known one deserves a warning.
 local function without_supervisor(key)
   local name = path.split(key)[1]
   local is_valid, pid = pcall(core.whereis_dest, name) -- another program may have enqueued for any name
   if peers.kinds[name] == "tree" or is_valid and pid then return misdirected(outgoing.UNFIT) end
-  return misdirected(("unknown receiver: no connected node has ensured the supervisor '%s'"):format(name))
+  local hint = spelling.hint(name, util.sorted_keys(peers.kinds))
+  local cause = ("unknown receiver: no connected node has ensured the supervisor '%s'%s"):format(name, hint)
+  if hint ~= "" and not has_warned[hint] then
+    has_warned[hint] = true
+    log.warn("durable messages were postponed", { cause = cause })
+  end
+  return misdirected(cause)
 end
 
 --- The errors of a start that say nothing about the child.

@@ -11,8 +11,10 @@ local core_request = require "dozor.runtime.request"
 local errors = require "dozor.runtime.errors"
 local peers = require "dozor.failover.coordinator.peers"
 local process = require "dozor.process"
+local spelling = require "dozor.runtime.spelling"
 local tasks = require "dozor.failover.coordinator.tasks"
 local units = require "dozor.failover.coordinator.units"
+local util = require "dozor.runtime.util"
 
 local M = {}
 
@@ -280,7 +282,8 @@ local function locate_child(request)
   if not sup then
     if request.only_if_running then return { kind = "absent" } end
     if peers.kinds[name] == "tree" then return start_tree(name) end
-    error({ code = "supervisor_not_found", message = "no such supervisor: " .. name }, 0)
+    local hint = spelling.hint(name, util.sorted_keys(peers.kinds))
+    error({ code = "supervisor_not_found", message = "no such supervisor: " .. name .. hint }, 0)
   end
   local ok, outcome = pcall(query_supervisor, sup, request)
   if ok then return outcome end

@@ -1,0 +1,30 @@
+--- times.lua - refuses a time that can only be in the wrong unit.
+
+local core = require "dozor.core"
+local check = require "dozor.check"
+
+local M = {}
+
+--- As seconds, these numbers are the years 2001 to 5138. As milliseconds, they all precede April 1973.
+local function is_in_seconds(at) return at >= 1e9 and at < 1e11 end
+
+--- Raises `bad_argument` if a time in milliseconds since 1970 can only be in seconds.
+---@param argument string
+---@param at number
+function M.check_at(argument, at)
+  if is_in_seconds(at) then
+    check.fail(argument, "milliseconds since 1970, not seconds (multiply by 1000)", at)
+  end
+end
+
+--- Raises `bad_argument` if a delay can only be a time since 1970, or the time until one that is in seconds.
+---@param argument string
+---@param ms number may be negative
+function M.check_delay(argument, ms)
+  if ms >= 0 then return core.check_delay(argument, ms) end
+  if is_in_seconds(core.wall_ms() + ms) then
+    check.fail(argument, "a delay in milliseconds, not seconds since 1970 minus dozor.wall_ms()", ms)
+  end
+end
+
+return M

@@ -1,6 +1,6 @@
 --- reference.lua - writes docs/reference.md from the LuaLS annotations in lua/dozor/_meta, the comments at the
 --- top of behaviors/*.lua and the output of `dozor run --help`. The page's own text is in reference.md.in.
---- It fails if the C code has an error code, an event type or a field that the annotations leave out.
+--- It fails if the C code has an event type or a field that the annotations leave out.
 ---
 ---     dozor run scripts/reference.lua            write the page
 ---     dozor run scripts/reference.lua --check    fail if the page is out of date
@@ -138,9 +138,6 @@ local host_table = read("core/host/config.c"):match "struct field host_fields%b[
 local is_host_option = {}
 for name in matches("host options", host_table, '{"([%l_]+)", FIELD_') do
   is_host_option[name] = true
-end
-for code in matches("error codes", read "core/base/err.h", 'X%(ERR_%u+, %-%d+, "([%l_]+)"') do
-  require_described("error code", code, { "ErrorCode" })
 end
 local event_types = read("core/proc/request.h"):match "#define EVENT_TYPES(.-)\n\n"
 for name in matches("event types", event_types, '"([%l_]+)"') do

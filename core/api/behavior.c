@@ -108,7 +108,7 @@ static void exit_with_error(struct thread *t, struct c_process *c, const char *m
     buf_init(&buf);
     build_init(&b, &buf);
     build_map(&b, 2);
-    build_kstring(&b, "code", "error");
+    build_kstring(&b, "code", err_name(ERR_ERROR));
     build_kstring(&b, "message", message);
     struct blob *reason = build_done(&b) ? NULL : blob_new(buf.data, buf.len);
     buf_fini(&buf);

@@ -229,13 +229,13 @@ static int code_of(const uint8_t *data, size_t len)
 {
     const char *code;
     size_t code_len;
-    char name[64];
-    if (!read_find_string(data, len, "code", &code, &code_len) || code_len >= sizeof name)
-        return ERR_CALLFAILED;
-    memcpy(name, code, code_len);
-    name[code_len] = 0;
+    char name[64] = "";
+    if (!read_find_string(data, len, "code", &code, &code_len))
+        return ERR_ERROR;
+    if (code_len < sizeof name)
+        memcpy(name, code, code_len);
     int err = err_from_name(name);
-    return err ? err : ERR_CALLFAILED;
+    return err ? err : ERR_APPLICATION;
 }
 
 /* Takes ownership of the message. */

@@ -180,7 +180,7 @@ bool http_address_is_public(const char *address)
 #define FAIL(t, code, ...)                                                                                   \
     do {                                                                                                     \
         if (!(t)->result.error) {                                                                            \
-            (t)->result.error = (code);                                                                      \
+            (t)->result.error = err_name(code);                                                              \
             snprintf((t)->message, sizeof(t)->message, __VA_ARGS__);                                         \
         }                                                                                                    \
     } while (0)
@@ -188,7 +188,7 @@ bool http_address_is_public(const char *address)
 static size_t append_received(struct http_transfer *t, struct buf *into, const char *data, size_t len)
 {
     if (buf_append(into, data, len))
-        FAIL(t, "out_of_memory", "out of memory");
+        FAIL(t, ERR_NOMEM, "out of memory");
     return t->result.error ? CURL_WRITEFUNC_ERROR : len;
 }
 
@@ -235,10 +235,10 @@ static size_t on_header(char *line, size_t size, size_t len, void *ctx)
     (void)size; /* always 1 */
     t->head_bytes += len;
     if (t->head_bytes > MAX_HEAD_BYTES)
-        FAIL(t, "too_large", "the response headers exceed %u bytes", MAX_HEAD_BYTES);
+        FAIL(t, ERR_TOOLARGE, "the response headers exceed %u bytes", MAX_HEAD_BYTES);
     t->codings += count_codings(line, len);
     if (t->codings > 1)
-        FAIL(t, "connect_failed", "the response is compressed more than once");
+        FAIL(t, ERR_CONNECT, "the response is compressed more than once");
     if (t->stage == STAGE_BODY) /* trailers are dropped: RFC 9110, section 6.5.1 */
         return t->result.error ? CURL_WRITEFUNC_ERROR : len;
     size_t taken = append_received(t, &t->result.head, line, len);
@@ -253,7 +253,7 @@ static size_t on_body(char *data, size_t size, size_t len, void *ctx)
     (void)size;
     if (len <= t->request.max_body_bytes - t->result.body.len)
         return append_received(t, &t->result.body, data, len);
-    FAIL(t, "too_large", "the response body exceeds max_body_bytes (%zu)", t->request.max_body_bytes);
+    FAIL(t, ERR_TOOLARGE, "the response body exceeds max_body_bytes (%zu)", t->request.max_body_bytes);
     return CURL_WRITEFUNC_ERROR;
 }
 
@@ -283,7 +283,7 @@ static bool may_send(struct http_transfer *t)
         return false;
     if (t->stage == STAGE_LOOKUP || t->stage == STAGE_CONNECTING || is_idempotent(t->request.method))
         return true;
-    FAIL(t, "connect_failed", "the connection closed without a response; the request was not resent");
+    FAIL(t, ERR_CONNECT, "the connection closed without a response; the request was not resent");
     return false;
 }
 
@@ -479,14 +479,14 @@ static CURLcode set_options(const struct libcurl *curl, struct http_transfer *t)
     return err;
 }
 
-static const char *error_code(CURLcode err)
+static int error_code(CURLcode err)
 {
     switch ((int)err) {
     case CURLE_OPERATION_TIMEDOUT:
-        return "timeout";
+        return ERR_TIMEOUT;
     case CURLE_URL_MALFORMAT:
     case CURLE_UNSUPPORTED_PROTOCOL:
-        return "bad_argument";
+        return ERR_ARGUMENT;
     case CURLE_SSL_CONNECT_ERROR:
     case CURLE_PEER_FAILED_VERIFICATION:
     case CURLE_SSL_CERTPROBLEM:
@@ -494,13 +494,13 @@ static const char *error_code(CURLcode err)
     case CURLE_SSL_CACERT_BADFILE:
     case CURLE_SSL_CLIENTCERT:
     case CURLE_BAD_FUNCTION_ARGUMENT: /* a key that cannot be loaded */
-        return "tls_failed";
+        return ERR_TLS;
     case CURLE_OUT_OF_MEMORY: /* before libcurl 8.6, also a header line of more than 100 KB */
     case CURLE_FILESIZE_EXCEEDED:
     case TOO_LARGE:
-        return "too_large";
+        return ERR_TOOLARGE;
     default:
-        return "connect_failed";
+        return ERR_CONNECT;
     }
 }
 
@@ -511,16 +511,16 @@ static void describe_failure(const struct libcurl *curl, struct http_transfer *t
     if (t->result.error)
         return;
     if (was_refused) {
-        t->result.error = "connect_failed";
+        t->result.error = err_name(ERR_CONNECT);
         return;
     }
     if (t->easy)
         curl->easy_getinfo(t->easy, CURLINFO_REQUEST_SIZE, &sent);
     if (sent && err == CURLE_UNSUPPORTED_PROTOCOL)
-        FAIL(t, "connect_failed", "the response is not valid HTTP/1.1");
+        FAIL(t, ERR_CONNECT, "the response is not valid HTTP/1.1");
     /* In TLS 1.3, a server rejects a client certificate only after the handshake. */
     else if (err == CURLE_RECV_ERROR && strstr(t->curl_message, " alert "))
-        FAIL(t, "tls_failed", "%s", t->curl_message);
+        FAIL(t, ERR_TLS, "%s", t->curl_message);
     else
         FAIL(t, error_code(err), "%s", t->curl_message[0] ? t->curl_message : curl->easy_strerror(err));
 }
@@ -589,7 +589,7 @@ static void finish(struct http_client *c, struct http_transfer *t, CURLcode err)
         watch_idle(c, t);
     }
     if (location && !(t->result.location = mem_strndup(location, strlen(location))))
-        FAIL(t, "out_of_memory", "out of memory");
+        FAIL(t, ERR_NOMEM, "out of memory");
     stop(c, t);
     pthread_mutex_lock(&c->lock);
     t->is_finished = true;
@@ -644,7 +644,7 @@ static void start(struct http_client *c, struct http_transfer *t)
 {
     CURLcode err = CURLE_OUT_OF_MEMORY;
     if (c->load_error[0]) {
-        FAIL(t, "io", "%s", c->load_error);
+        FAIL(t, ERR_IO, "%s", c->load_error);
     } else if (open_multi(c) && (t->easy = c->curl.easy_init())) {
         c->running++;
         c->idle_ms = NEVER;

@@ -8,6 +8,8 @@ local root = assert(..., "usage: dozor run tests/lint/planted.lua SOURCE_DIR")
 local function requiring(module) return ('return require "%s"\n'):format(module) end
 local function covering(path) return ("--- a_spec.lua\n--- Covers: %s\n"):format(path) end
 
+local TIMEOUT_ONLY = '#define ERRORS(X) X(ERR_TIMEOUT, -6, "timeout", "timed out")\n'
+
 local CASES = {
   {
     name = "a tree without faults passes, whatever its strings and comments say",
@@ -69,6 +71,34 @@ local CASES = {
     name = "patterns that are anchored, cannot fail after their repeat or are plain text pass",
     ["lua/dozor/a.lua"] = 'local s = ...\nreturn s:match "^.*/", s:gmatch "([^&]+)=?(.*)", s:find("a*b", 1, true),\n'
       .. 's:match "%f[%d]%d+$", (s .. ","):gmatch "([^,]*),"\n',
+  },
+  {
+    name = "known error codes and an application's own codes pass",
+    ["core/base/err.h"] = TIMEOUT_ONLY,
+    ["lua/dozor/a.lua"] = 'local e = ...\nreturn { code = e.kind == "x" and "timeout" or e.code, message = "m" }\n',
+    ["examples/a.lua"] = 'error { code = "sold_out" }\n',
+  },
+  {
+    name = "an unknown error code in a table",
+    finds = "a.lua:1: the error code 'timout' is not in core/base/err.h",
+    ["core/base/err.h"] = TIMEOUT_ONLY,
+    ["behaviors/a.lua"] = 'error { code = (...) and "timeout" or "timout" }\n',
+  },
+  {
+    name = "an unknown error code that is passed to another module",
+    finds = "b.lua:3: the error code 'timout'",
+    ["lua/dozor/a.lua"] = "local M = {}\nfunction M.fail(what, code) error { what, code = code } end\nreturn M\n",
+    ["lua/dozor/b.lua"] = 'local a = require "dozor.a"\na.fail({ 1, 2 },\n  "timout")\n',
+  },
+  {
+    name = "a comparison with an unknown error code",
+    finds = "the error code 'timout'",
+    ["lua/dozor/a.lua"] = 'return (...).code ~= "timout"\n',
+  },
+  {
+    name = "a literal error code in C",
+    finds = "write the error code 'timeout' as err_name",
+    ["core/base/a.h"] = 'build_kstring(&b, "code", "timeout");\n',
   },
   { name = "a warning of luacheck in lua/", finds = "unused variable 'x'", ["lua/dozor/a.lua"] = "local x\n" },
   { name = "a warning of luacheck in a test", finds = "global variable 'x'", ["tests/a.lua"] = "x = 1\n" },

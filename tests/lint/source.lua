@@ -7,7 +7,9 @@
 ---   - a comment names an identifier that does not exist, usually after a rename;
 ---   - a file's header comment only refers to another file;
 ---   - the Lua modules break a rule of requires.lua, or a pattern breaks the rule of patterns.lua;
+---   - dozor raises or compares an error code that core/base/err.h lacks (codes.lua);
 ---   - luacheck warns; .luacheckrc has its settings, among them the limit of 110 columns.
+local check_codes = require "codes"
 local check_patterns = require "patterns"
 local check_requires = require "requires"
 local graph = require "graph"
@@ -256,6 +258,7 @@ check_comments(comments, known)
 check_heads(comments)
 check_requires(sources, problem)
 check_patterns(sources, problem)
+check_codes(sources, files, problem)
 run_luacheck()
 
 table.sort(problems)

@@ -37,4 +37,9 @@ local function tokens_of(text)
   return tokens
 end
 
-return tokens_of
+local by_text = {} -- several checks read each file
+
+return function(text)
+  by_text[text] = by_text[text] or tokens_of(text)
+  return by_text[text]
+end

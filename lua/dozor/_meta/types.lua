@@ -721,28 +721,33 @@
 
 ---@alias dozor.ErrorCode
 ---| "address_in_use" Another socket is already listening on the address.
+---| "already_finished" The workflow has ended, so it refuses a signal or a retry.
 ---| "already_started" The cluster or the host has already been started.
 ---| "bad_argument" A function was called with an invalid argument. Fields: `argument`, `expected`, `got`.
 ---| "bad_format" Encoded data is malformed.
 ---| "bad_message" The value cannot be sent, for example because it contains a function. Field: `path`.
 ---| "behavior_not_found" There is no behaviour with this name.
 ---| "call_failed" The process ended without replying. The call may have been handled. Field: `reason`.
----| "deadlock" The call was part of a cycle of calls, and was not handled. Field: `cycle`, a list of paths.
 ---| "cannot_wait" A function needed to wait where Lua cannot yield, or where waiting would deadlock.
 ---| "child_not_found" The supervisor has no child with this id.
 ---| "child_start_failed" A child could not start. Field: `cause`.
 ---| "closed" The connection or handle is closed.
 ---| "connect_failed" An HTTP request or a SQL statement could not get a working connection.
 ---| "connection_lost" The connection to PostgreSQL broke. The statement may have been executed.
+---| "deadlock" The call was part of a cycle of calls, and was not handled. Field: `cycle`, a list of paths.
 ---| "duplicate_child" The supervisor already has a child with this id.
+---| "error" Lua code raised an error that has no code, or a C callback failed.
 ---| "exists" The object to be created already exists.
 ---The node has lost its lease in the store. The node must therefore stop its durable processes and the
 ---children of its shared supervisors.
 ---| "fenced"
+---| "history_mismatch" A workflow's code does not match its saved steps.
 ---| "id_conflict" The request id was already used for a different message. Field: `id`.
 ---| "init_failed" `init` raised an error, or the behaviour's code did not load. Field: `reason`.
+---| "interrupted" A workflow's process or its node stopped during an attempt of a step.
 ---| "invalid_config" A host or cluster setting is not valid.
----| "invalid_input" An HTTP request is not valid. `dozor.http.routes` responds with 400. Field: `field`.
+---An HTTP request or an operation's argument is not valid. The HTTP status is 400. Field: `field`.
+---| "invalid_input"
 ---| "invalid_node_id" A node id does not have the form `name@host:port`.
 ---| "invalid_simple_one_for_one" The spec or the operation is not allowed with `simple_one_for_one`.
 ---| "invalid_spec" A supervisor spec or a child spec is not valid. Field: `field`.
@@ -753,8 +758,14 @@
 ---| "no_available_node" The child's selector found no node that can run the child.
 ---| "noconnection" The process's node is not connected, or the connection was lost.
 ---| "noproc" The process does not exist. For an address: the child is stopped.
+---| "not_deterministic" In a test, a replay of a workflow differed from its first run.
+---| "not_found" The entity has not been created, or the child has no saved state.
 ---| "not_in_simulation" The operation is not available under `dozor test` or `dozor sim`.
+---| "not_started" The workflow has not been started.
 ---| "out_of_memory" An allocation failed, or a worker exceeded `worker_memory_mb`.
+---A repeated call was not handled, because its request id may have expired. An earlier attempt may have taken
+---effect.
+---| "outcome_unknown"
 ---| "overloaded" A mailbox, queue, buffer or node is full, or a child could not answer in time.
 ---| "owned_elsewhere" Another process owns this child's saved state.
 ---The external program run by the `program` behaviour has failed. Field: `exit_code` or `signal`.
@@ -764,15 +775,19 @@
 ---| "saved_by_newer" This child's state was saved by a newer `version` of the behaviour.
 ---| "script_error" The script raised an error.
 ---| "shutdown" The host or the supervisor is shutting down.
----| "socket_busy" Another process is already waiting on this LuaSocket socket.
+---| "socket_busy" Another process is already waiting on this LuaSocket socket or file descriptor.
 ---| "sql_error" PostgreSQL rejected the statement. Fields: `sqlstate`, `detail`, `hint`, `constraint`.
+---| "step_failed" A step of a workflow has failed for the last time. Fields: `step`, `cause`.
 ---| "store_unavailable" The store cannot be reached or written.
 ---| "superseded" A newer process has replaced this process.
 ---| "supervisor_not_found" There is no such supervisor, or the process is not a supervisor.
+---| "test_failed" An assertion of `dozor.test` has failed. Field: `at`.
 ---| "timeout" The operation did not finish in time. The operation may still take effect.
 ---| "tls_failed" The server's certificate was rejected, or the TLS handshake failed.
 ---| "too_deep" A value is nested more deeply than the limit allows.
 ---| "too_large" A size or a count exceeds its limit.
+---| "too_many_signals" 100 signals are already waiting for the workflow.
+---| "too_many_steps" A workflow has exceeded the limit on its steps.
 ---| "unauthenticated" The other node could not prove that it knows the cluster's secret.
 ---| "unhandled_call" The behaviour has no `handle_call`, or `handle_call` returned no value.
 ---| "version_mismatch" The other node has an incompatible version.

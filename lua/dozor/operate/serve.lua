@@ -149,7 +149,7 @@ function M.error_text(err) return tostring(type(err) == "table" and err.message 
 --- Converts the result of pcall(M.run) to an exit code, and prints the error if there is one.
 local function exit_code(client, ok, result)
   if ok then return result end
-  local is_usage = type(result) == "table" and result.code == "usage" -- `refuse` has formatted its message
+  local is_usage = type(result) == "table" and result.is_usage -- `refuse` has formatted its message
   client.err("dozor: %s\n", is_usage and mark_lines(result.message) or M.error_text(result))
   if client.command == "status" then return 3 end
   return is_usage and 2 or 1
@@ -188,7 +188,9 @@ end
 
 --- Raises a usage error, which is printed without a traceback.
 ---@return any ... it never returns, so `return refuse(...)` may end any function
-function M.refuse(template, ...) error({ code = "usage", message = format(template, ...) }, 0) end
+function M.refuse(template, ...)
+  error({ code = "bad_argument", message = format(template, ...), is_usage = true }, 0)
+end
 
 ---@param fd integer
 function M.serve(fd)

@@ -202,7 +202,7 @@ local function must_be_child_path(path)
   end
 end
 
-local REFUSALS = { not_saved = true, in_use = true, owned_elsewhere = true }
+local REFUSALS = { not_found = true, exists = true, owned_elsewhere = true }
 
 --- Runs an operation in the coordinator of the node whose store contains the record.
 local function change(record, operation, job)

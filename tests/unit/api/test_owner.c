@@ -87,6 +87,7 @@ static void a_request_id_changes_the_state_once(void **state)
         assert_string_equal(hosted_text(f, &reply, NULL), "5");
         crash(f, A, "{ op = \"crash\" }", "asked to crash");
     }
+    assert_int_equal(call_with(f, A, "{ n = 6 }", &options, NULL), DZ_ERROR_ID_CONFLICT);
     assert_int_equal(call_number(f, A, "{}"), 5);
 }
 

@@ -225,7 +225,7 @@ static void a_program_enqueues_once_for_each_id(void **state)
         assert_int_equal(enqueue(f, B, i < 2 ? "{ n = 100 }" : "{ n = 1 }", ids[i]), 0);
     dz_reader error, code;
     dz_host_enqueue(f->host, B, hosted_value(f, "{ n = 7 }"), 20000, "first", dz_answer_done, f->answer);
-    assert_int_equal(dz_answer_wait(f->answer, &error), ERR_CALLFAILED);
+    assert_int_equal(dz_answer_wait(f->answer, &error), DZ_ERROR_ID_CONFLICT);
     assert_true(dz_reader_find(&error, "code", &code) && dz_reader_is(&code, "id_conflict"));
     seen_await(&f->heard, 4);
     assert_int_equal(call_number(f, B, "{}"), 103);

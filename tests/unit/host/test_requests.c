@@ -96,7 +96,7 @@ static void error_reply_maps_to_the_code_in_its_table(void **state)
     proc_send_error(&f->thread, PID_NONE, d->pid, ref, ERR_NAMETAKEN, NULL);
     assert_int_equal(ask(f, TIME_FOREVER, &ref), 0);
     proc_send_failure(&f->thread, PID_NONE, d->pid, ref, odd.data, odd.len);
-    heard("name_taken \"name_taken\";call_failed \"of my own\";");
+    heard("name_taken \"name_taken\";application \"of my own\";");
     buf_fini(&odd);
 }
 

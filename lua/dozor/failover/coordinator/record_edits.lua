@@ -39,13 +39,13 @@ local function retry_everywhere()
 end
 
 --- Moves a record's state and alarms to a key that has neither. Marks and request ids stay where they are.
---- The copy is committed first, so a failure in between loses nothing. Raises `not_saved` and `in_use`.
+--- The copy is committed first, so a failure in between loses nothing. Raises `not_found` and `exists`.
 ---@param job { from: string, to: string }
 function M.move(job)
   edit(job.from, function(source, save_source)
-    if not source.value and not source.alarms then fail("not_saved", "%s has no saved state", job.from) end
+    if not source.value and not source.alarms then fail("not_found", "%s has no saved state", job.from) end
     edit(job.to, function(target, save_target)
-      if target.value or target.alarms then fail("in_use", "%s already has saved state", job.to) end
+      if target.value or target.alarms then fail("exists", "%s already has saved state", job.to) end
       save_target(source)
     end)
     save_source {}
@@ -53,12 +53,12 @@ function M.move(job)
   retry_everywhere()
 end
 
---- Assigns a record to another behaviour, and returns the previous behaviour's name. Raises `not_saved`.
+--- Assigns a record to another behaviour, and returns the previous behaviour's name. Raises `not_found`.
 ---@param job { key: string, behavior: string }
 ---@return string
 function M.adopt(job)
   local former = edit(job.key, function(record, save)
-    if not record.value then fail("not_saved", "%s has no saved state", job.key) end
+    if not record.value then fail("not_found", "%s has no saved state", job.key) end
     local saved = durable.decode(record.value)
     local name = saved.behavior
     saved.behavior = job.behavior

@@ -43,7 +43,7 @@ int dz_host_register_behavior(dz_host *host, const char *name, const dz_native_b
     if (!b)
         return ERR_NOMEM;
     memcpy(&b->callbacks, behavior, behavior->size);
-    if (!b->callbacks.save != !b->callbacks.restore || b->callbacks.version > UINT32_MAX) {
+    if (!b->callbacks.save != !b->callbacks.load || b->callbacks.version > UINT32_MAX) {
         mem_free(b);
         return ERR_ARGUMENT;
     }

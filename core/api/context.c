@@ -236,11 +236,6 @@ int dz_context_start_timer(dz_context *context, uint64_t delay_ms, const dz_buil
     return leave_core(context, err);
 }
 
-int dz_context_send_after(dz_context *context, uint64_t delay_ms, const dz_builder *message)
-{
-    return dz_context_start_timer(context, delay_ms, message, NULL);
-}
-
 bool dz_context_cancel_timer(dz_context *context, uint64_t timer)
 {
     if (!context)

@@ -269,7 +269,7 @@ int dz_host_start(dz_host *host)
     return host ? host_start(&host->core) : ERR_ARGUMENT;
 }
 
-void dz_host_stop(dz_host *host, int exit_code)
+void dz_host_shutdown(dz_host *host, int exit_code)
 {
     if (host)
         host_stop(&host->core, exit_code);

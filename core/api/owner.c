@@ -117,7 +117,7 @@ static int dispatch(struct dz_context *context, const struct vm_native_call *cal
     case NATIVE_SAVE:
         return b->save(context, c->state, out);
     case NATIVE_RESTORE:
-        return b->restore(context, c->state, in);
+        return b->load(context, c->state, in);
     case NATIVE_UPGRADE:
         return b->upgrade(context, in, call->version, out);
     default:

@@ -165,8 +165,8 @@ int dz_host_enqueue(dz_host *host, const char *address, const dz_builder *messag
                : api_request_gateway(host, &request, API_REPLY_PLAIN, done, ctx);
 }
 
-int dz_host_end(dz_host *host, dz_process process, const dz_builder *reason, uint64_t timeout_ms,
-                dz_done done, void *ctx)
+int dz_host_stop_process(dz_host *host, dz_process process, const dz_builder *reason, uint64_t timeout_ms,
+                         dz_done done, void *ctx)
 {
     struct pid pid;
     const char *name = gateway_supervisor_name(host, process);
@@ -250,7 +250,7 @@ int dz_host_cast_address(dz_host *host, const char *address, const dz_builder *m
     return send_to_address(host, GATEWAY_CAST, address, message);
 }
 
-dz_process dz_host_whereis(dz_host *host, const char *name)
+dz_process dz_host_find_process(dz_host *host, const char *name)
 {
     if (!host || !api_is_name(name))
         return (dz_process)DZ_NO_PROCESS_INIT;
@@ -339,8 +339,8 @@ int dz_host_spawn(dz_host *host, const char *behavior, const dz_builder *args,
         .args_len = args ? args->buf.len : 0,
         .local_name = text_of(o->name),
         .global_name = text_of(o->global),
-        .max_messages = o->max_messages,
-        .max_bytes = o->max_bytes,
+        .max_messages = o->mailbox_limit,
+        .max_bytes = o->mailbox_limit_bytes,
         .timeout_ms = o->timeout_ms ? o->timeout_ms
                       : o->node     ? SPAWN_REMOTE_MS
                                     : SPAWN_LOCAL_MS,

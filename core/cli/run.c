@@ -436,9 +436,9 @@ static int run_host(struct run *run, const char *script, int argc, char **argv)
         code = cli_fail(EXIT_FAILED, "%s", dz_error_text(err));
     }
     if (code)
-        dz_host_stop(run->host, code);
+        dz_host_shutdown(run->host, code);
     else if (!stops && (err = boot_begin(&run->boot, run->host)) != OK)
-        dz_host_stop(run->host, cli_fail(EXIT_FAILED, "%s", dz_error_text(err)));
+        dz_host_shutdown(run->host, cli_fail(EXIT_FAILED, "%s", dz_error_text(err)));
     run_loop_until(run, &run->is_finished);
     notify_close(&run->notify);
     control_close(&run->control);

@@ -519,7 +519,7 @@ static void stop(void *ctx, int host)
     struct sim_node *n = ((struct sim_run *)ctx)->nodes[host];
     if (n->finished)
         return;
-    dz_host_stop(n->host, 0);
+    dz_host_shutdown(n->host, 0);
     sim_env_changed(&n->own);
 }
 

@@ -43,9 +43,11 @@ extern "C" {
 #endif
 
 #if defined(__GNUC__)
-#define DZ_API __attribute__((visibility("default")))
+#define DZ_API           __attribute__((visibility("default")))
+#define DZ_RENAMED(name) __attribute__((deprecated("use " name)))
 #else
 #define DZ_API
+#define DZ_RENAMED(name)
 #endif
 
 #define DZ_VERSION "0.2.0"
@@ -233,15 +235,15 @@ DZ_API int dz_host_run_script(dz_host *host, const char *path, int argc, const c
 DZ_API int dz_host_run_code(dz_host *host, const char *name, const char *code, size_t len, int argc,
                             const char *const *argv);
 
-/* Begins a graceful shutdown. The host first runs its shutdown hooks and moves the children of shared
- * supervisors to other nodes. The remaining supervisors are then stopped in reverse start order. Finally, the
- * host leaves the cluster and stops its threads. Returns immediately; use dz_host_wait to wait for the
- * shutdown to finish. If this function is called more than once, the exit code from the first call is used.
- * Does nothing before the host has started. */
-DZ_API void dz_host_stop(dz_host *host, int exit_code);
+/* Begins a graceful shutdown, as dozor.shutdown does. The host first runs its shutdown hooks and moves the
+ * children of shared supervisors to other nodes. The remaining supervisors are then stopped in reverse start
+ * order. Finally, the host leaves the cluster and stops its threads. Returns immediately; use dz_host_wait to
+ * wait for the shutdown to finish. If this function is called more than once, the exit code from the first
+ * call is used. Does nothing before the host has started. */
+DZ_API void dz_host_shutdown(dz_host *host, int exit_code);
 
 /* Waits until the host has stopped and its threads have exited. Returns the exit code. A host is stopped by
- * dz_host_stop, dozor.shutdown or the end of its script. Several threads may wait at once. Returns 0
+ * dz_host_shutdown, dozor.shutdown or the end of its script. Several threads may wait at once. Returns 0
  * immediately if the host was never started. Returns cannot_wait if called from one of the host's own
  * threads. */
 DZ_API int dz_host_wait(dz_host *host);
@@ -271,8 +273,8 @@ DZ_API const char *dz_host_node(const dz_host *host);
 /* Returns the number of live processes, not counting dozor's internal processes. */
 DZ_API size_t dz_host_process_count(const dz_host *host);
 
-/* Like `dz_host_stop(host, 0)`, but async-signal-safe: call it from your own signal handler. A second call
- * terminates the whole program immediately with exit code 130. If the host has not started yet, it stops
+/* Like `dz_host_shutdown(host, 0)`, but async-signal-safe: call it from your own signal handler. A second
+ * call terminates the whole program immediately with exit code 130. If the host has not started yet, it stops
  * immediately after starting. */
 DZ_API void dz_host_interrupt(dz_host *host);
 
@@ -428,7 +430,7 @@ typedef void (*dz_done)(void *ctx, int err, const dz_reader *value);
  * ctx:
  *
  *     dz_answer *answer = dz_answer_new();
- *     dz_host_call(host, dz_host_whereis(host, "counter"), message, 5000, dz_answer_done, answer);
+ *     dz_host_call(host, dz_host_find_process(host, "counter"), message, 5000, dz_answer_done, answer);
  *     int err = dz_answer_wait(answer, &value);
  *     dz_answer_delete(answer);
  *
@@ -457,9 +459,16 @@ typedef struct dz_spawn_options {
     /* The time limit for init. A process that exceeds the limit is stopped. 0 selects the default: 5000 on
      * this node, or 10000 on another node. */
     uint64_t timeout_ms;
-    uint32_t max_messages; /* the mailbox limit in messages; 0: the default */
-    uint64_t max_bytes;    /* the mailbox limit in bytes; 0: the default */
-    bool own_worker;       /* run on a dedicated worker, for code that blocks */
+    /* The mailbox limit in messages and in bytes. 0 selects the default. */
+    union {
+        uint32_t mailbox_limit;
+        uint32_t max_messages DZ_RENAMED("mailbox_limit");
+    };
+    union {
+        uint64_t mailbox_limit_bytes;
+        uint64_t max_bytes DZ_RENAMED("mailbox_limit_bytes");
+    };
+    bool own_worker; /* run on a dedicated worker, for code that blocks */
 } dz_spawn_options;
 
 /* Starts a process that runs the named Lua or C behaviour. If `behavior` is the name of a supervisor spec,
@@ -478,24 +487,25 @@ DZ_API int dz_host_cast(dz_host *host, dz_process to, const dz_builder *message)
 
 /* Calls a process. The request fails with timeout, noproc, noconnection, overloaded, call_failed or
  * unhandled_call. A reply that arrives after the timeout is discarded. Errors: noproc (`to` is the null
- * process id, for example because dz_host_whereis did not find the name), overloaded, bad_argument (`to`
+ * process id, for example because dz_host_find_process did not find the name), overloaded, bad_argument (`to`
  * belongs to another host). */
 DZ_API int dz_host_call(dz_host *host, dz_process to, const dz_builder *message, uint64_t timeout_ms,
                         dz_done done, void *ctx);
 
-/* Stops a process gracefully. The process handles the messages that were sent before this request, and then
- * runs its terminate callback. A supervisor first stops its children in reverse order. `reason` may be NULL
- * for "normal". The reply is nil, sent when the process has ended. After half of timeout_ms, a handler that
- * is still waiting is aborted. After timeout_ms the process is killed, and the request fails with timeout.
+/* Stops a process gracefully, as dozor.stop does. The process handles the messages that were sent before this
+ * request, and then runs its terminate callback. A supervisor first stops its children in reverse order.
+ * `reason` may be NULL for "normal". The reply is nil, sent when the process has ended. After half of
+ * timeout_ms, a handler that is still waiting is aborted. After timeout_ms the process is killed, and the
+ * request fails with timeout.
  *
  * Given a handle from dz_host_supervisor, this function behaves like supervisor.stop in Lua. A shared
  * supervisor stops on all nodes, and nothing is killed after the timeout. Errors: same as dz_host_call. */
-DZ_API int dz_host_end(dz_host *host, dz_process process, const dz_builder *reason, uint64_t timeout_ms,
-                       dz_done done, void *ctx);
+DZ_API int dz_host_stop_process(dz_host *host, dz_process process, const dz_builder *reason,
+                                uint64_t timeout_ms, dz_done done, void *ctx);
 
 /* Looks up a process by name, first among the local names and then among the cluster-wide names. Returns the
  * null process id if the name is not registered. Does not wait. */
-DZ_API dz_process dz_host_whereis(dz_host *host, const char *name);
+DZ_API dz_process dz_host_find_process(dz_host *host, const char *name);
 
 /* Called once when a monitored process ends, unless the monitor was removed first. `reason` is the exit
  * reason: "noproc" if the process had already ended, and "noconnection" if its node was lost. */
@@ -556,13 +566,13 @@ DZ_API int dz_host_call_address(dz_host *host, const char *address, const dz_bui
 
 /* Sends a *durable message*, as dozor.enqueue does. A committed message changes its receiver's saved state
  * exactly once. The receiver is a durable child that a shared supervisor runs independently of its siblings.
- * The reply is nil, and is sent when the message is committed. Messages sent with this function have no order.
- * In a durable behaviour, use dz_context_enqueue instead.
+ * The reply is nil, and is sent when the message is committed. Messages sent with this function have no
+ * order. In a durable behaviour, use dz_context_enqueue instead.
  *
  * `id` is NULL, or 1 to 255 bytes. A message with the same id for the same receiver within 24 hours is not
  * enqueued again. The request fails with timeout (the message may still be delivered, so repeat it with the
- * same id), bad_argument (this node knows that the child cannot receive durable messages), id_conflict (the id
- * was used for a different message) or store_unavailable (the database has rejected the message). Errors:
+ * same id), bad_argument (this node knows that the child cannot receive durable messages), id_conflict (the
+ * id was used for a different message) or store_unavailable (the database has rejected the message). Errors:
  * bad_argument (an invalid address or id), too_large (more than 1 MiB), overloaded, closed, the builder's
  * error. */
 DZ_API int dz_host_enqueue(dz_host *host, const char *address, const dz_builder *message, uint64_t timeout_ms,
@@ -573,7 +583,7 @@ DZ_API int dz_host_enqueue(dz_host *host, const char *address, const dz_builder 
 /* Starts a supervisor. `spec` is the map that dozor.supervisor.start takes (children, strategy, ...). The
  * reply is the supervisor's process id. The reply is sent once the supervisor's children are running. The
  * request fails with invalid_spec, child_start_failed or another error of supervisor.start. Stop the
- * supervisor with dz_host_end. */
+ * supervisor with dz_host_stop_process. */
 DZ_API int dz_host_start_supervisor(dz_host *host, const dz_builder *spec, dz_done done, void *ctx);
 
 /* Runs a shared supervisor, as dozor.supervisor.ensure does. All nodes that make this request with the same
@@ -584,10 +594,10 @@ DZ_API int dz_host_start_supervisor(dz_host *host, const dz_builder *spec, dz_do
 DZ_API int dz_host_ensure_supervisor(dz_host *host, const dz_builder *spec, dz_done done, void *ctx);
 
 /* Returns a handle that refers to a supervisor by name, for use with the functions below and with
- * dz_host_end. A handle works for any named supervisor. A shared supervisor is not a single process, and can
- * be referred to only by a handle. The name is looked up on each request. The handle is not a process id, so
- * other functions reject it with bad_argument. Each distinct name stays in memory until the host is freed.
- * Returns the null process id if the name is invalid or memory runs out. Does not wait. */
+ * dz_host_stop_process. A handle works for any named supervisor. A shared supervisor is not a single process,
+ * and can be referred to only by a handle. The name is looked up on each request. The handle is not a process
+ * id, so other functions reject it with bad_argument. Each distinct name stays in memory until the host is
+ * freed. Returns the null process id if the name is invalid or memory runs out. Does not wait. */
 DZ_API dz_process dz_host_supervisor(dz_host *host, const char *name);
 
 /* The following functions send a request to a supervisor on any node. The supervisor is identified by its
@@ -699,7 +709,7 @@ typedef struct dz_from {
  * dz_context_is_lost regularly. The abandoned thread's stack and memory are leaked, and its locks are never
  * released. Neither `terminate` nor `free_state` runs for the C processes of that worker.
  *
- * Durability. A behaviour with `save` and `restore` is durable, like a Lua behaviour with `durable = true`. A
+ * Durability. A behaviour with `save` and `load` is durable, like a Lua behaviour with `durable = true`. A
  * durable behaviour needs a named supervisor. Messages sent from the `call`, `cast` and `info` callbacks are
  * held back until the new state is committed. This applies to replies, sends, casts and calls. If the
  * callback fails, those messages are discarded along with the state change.
@@ -737,11 +747,14 @@ typedef struct dz_native_behavior {
     int (*save)(dz_context *context, const void *state, dz_builder *value);
     /* Overwrites the state from `init` with a value that `save` built. This callback is called before the
      * first message, if the store has a record for the child. */
-    int (*restore)(dz_context *context, void *state, dz_reader *value);
+    union {
+        int (*load)(dz_context *context, void *state, dz_reader *value);
+        int (*restore)(dz_context *context, void *state, dz_reader *value) DZ_RENAMED("load");
+    };
     /* The version of the saved value, at most UINT32_MAX; 0 means 1. If the stored record has a newer
      * version, the process fails with saved_by_newer. */
     uint64_t version;
-    /* Converts a value saved by an older version to the current version. The result is passed to `restore`.
+    /* Converts a value saved by an older version to the current version. The result is passed to `load`.
      * This callback may be called more than once. If `upgrade` is NULL, old values are restored unchanged. */
     int (*upgrade)(dz_context *context, dz_reader *saved, uint64_t saved_version, dz_builder *value);
 } dz_native_behavior;
@@ -750,7 +763,7 @@ typedef struct dz_native_behavior {
  * the behaviour by name, just like a Lua behaviour. `behavior` is copied. A behaviour may be registered
  * before or after dz_host_start, but must be registered before its first use. Repeating an identical
  * registration is not an error. Errors: exists (another C behaviour has the name), bad_argument (also if
- * `size` or `version` is invalid, or if only one of `save` and `restore` is set), out_of_memory. */
+ * `size` or `version` is invalid, or if only one of `save` and `load` is set), out_of_memory. */
 DZ_API int dz_host_register_behavior(dz_host *host, const char *name, const dz_native_behavior *behavior);
 
 DZ_API dz_host *dz_context_host(dz_context *context);
@@ -769,7 +782,7 @@ DZ_API int dz_context_fail(dz_context *context, int err, const char *message);
 DZ_API void dz_context_exit(dz_context *context, const dz_builder *reason);
 /* These functions send a message. Sending to a process that has ended is not an error. Errors: overloaded
  * (the mailbox or the send buffer for the receiver's node is full, and nothing was sent; use
- * dz_context_send_after to try again later), noconnection, out_of_memory, bad_argument (`to` belongs to
+ * dz_context_start_timer to try again later), noconnection, out_of_memory, bad_argument (`to` belongs to
  * another host), the builder's error. A message that is held back until a commit behaves as in Lua. Such a
  * message waits if the send buffer is full, and is dropped if the mailbox is full. */
 DZ_API int dz_context_send(dz_context *context, dz_process to, const dz_builder *message);
@@ -779,10 +792,8 @@ DZ_API int dz_context_cast(dz_context *context, dz_process to, const dz_builder 
  * error. */
 DZ_API int dz_context_reply(dz_context *context, dz_from from, const dz_builder *value);
 /* Sends a message to this process's `info` after delay_ms. The timer is cancelled when the process ends or
- * goes to sleep. Use an alarm if the timer must outlive the process. */
-DZ_API int dz_context_send_after(dz_context *context, uint64_t delay_ms, const dz_builder *message);
-/* Like dz_context_send_after. If `timer` is not NULL, *timer is set to a nonzero id for
- * dz_context_cancel_timer. */
+ * goes to sleep. Use an alarm if the timer must outlive the process. If `timer` is not NULL, *timer is set to
+ * a nonzero id for dz_context_cancel_timer. */
 DZ_API int dz_context_start_timer(dz_context *context, uint64_t delay_ms, const dz_builder *message,
                                   uint64_t *timer);
 /* Returns true if the timer was cancelled, and false if it has already fired. The message of a timer that has
@@ -808,23 +819,24 @@ DZ_API int dz_context_call_address(dz_context *context, const char *address, con
                                    uint64_t timeout_ms, const dz_call_options *options, uint64_t *number);
 DZ_API int dz_context_ensure_supervisor(dz_context *context, const dz_builder *spec, uint64_t *number);
 /* Sends a durable message (see dz_host_enqueue) from the `call`, `cast` or `info` callback of a durable
- * behaviour. The message is saved together with the callback's state changes, and is discarded if the callback
- * fails. The messages from one durable child to another are handled in order. Errors: bad_argument (an invalid
- * address, another callback, or a behaviour that is not durable), too_large (a message over 1 MiB, or more than
- * 16 MiB in one callback), out_of_memory, the builder's error. The callback fails after it returns if this node
- * knows that the receiver cannot receive durable messages. */
+ * behaviour. The message is saved together with the callback's state changes, and is discarded if the
+ * callback fails. The messages from one durable child to another are handled in order. Errors: bad_argument
+ * (an invalid address, another callback, or a behaviour that is not durable), too_large (a message over 1
+ * MiB, or more than 16 MiB in one callback), out_of_memory, the builder's error. The callback fails after it
+ * returns if this node knows that the receiver cannot receive durable messages. */
 DZ_API int dz_context_enqueue(dz_context *context, const char *address, const dz_builder *message);
-/* These functions describe the durable message that `cast` is handling. They return NULL and 0 for an ordinary
- * cast, and in other callbacks. The id is unique and never changes, so it can be an idempotency key for another
- * service. The string is valid until the callback returns. The first attempt is 1. If the callback fails, the
- * message is tried again after 1 s, doubling up to 1 h. Any other result, including DZ_UNHANDLED, consumes the
- * message. `enqueued_at` is when the message was saved, in milliseconds since 1970 by the database's clock. */
+/* These functions describe the durable message that `cast` is handling. They return NULL and 0 for an
+ * ordinary cast, and in other callbacks. The id is unique and never changes, so it can be an idempotency key
+ * for another service. The string is valid until the callback returns. The first attempt is 1. If the
+ * callback fails, the message is tried again after 1 s, doubling up to 1 h. Any other result, including
+ * DZ_UNHANDLED, consumes the message. `enqueued_at` is when the message was saved, in milliseconds since 1970
+ * by the database's clock. */
 DZ_API const char *dz_context_delivery_id(dz_context *context);
 DZ_API uint64_t dz_context_delivery_attempt(dz_context *context);
 DZ_API uint64_t dz_context_delivery_enqueued_at(dz_context *context);
 /* Deletes this child's saved state, alarms and always-on mark when the callback's turn is committed, as
- * dozor.forget does. The reply and the enqueued messages still go out, and the process then ends with the reason
- * "idle". Errors: bad_argument (not in the `call`, `cast` or `info` callback of a durable behaviour),
+ * dozor.forget does. The reply and the enqueued messages still go out, and the process then ends with the
+ * reason "idle". Errors: bad_argument (not in the `call`, `cast` or `info` callback of a durable behaviour),
  * out_of_memory. The callback fails after it returns if the process is not a unit. */
 DZ_API int dz_context_forget(dz_context *context);
 /* These functions set an alarm that fires after a delay or at a Unix time in ms, as dozor.set_alarm does. The
@@ -844,7 +856,7 @@ DZ_API int dz_context_cancel_alarm(dz_context *context, const char *name);
  * can use the token to reject writes from a process that has been replaced. Returns 0 if the process has no
  * supervisor, or is neither durable nor a unit of a shared supervisor. A durable process that is not a unit
  * claims its stored record only after `init`. For such a process, the token first becomes available in
- * `restore` or while the first message is being handled. */
+ * `load` or while the first message is being handled. */
 DZ_API uint64_t dz_context_fencing_token(dz_context *context);
 /* Monitors a process: `info` receives { type = "down", ref = ..., pid = ..., reason = ... } once. Errors:
  * noproc (`other` is the null process id), bad_argument (`other` belongs to another host), out_of_memory. */
@@ -899,7 +911,7 @@ DZ_API int dozor_plugin(dz_host *host);
 /* The version of the binary interface that this header describes. This number is embedded in any code that is
  * compiled with the header. A plug-in with a different number is rejected with version_mismatch instead of
  * crashing the program. */
-#define DZ_ABI 1
+#define DZ_ABI 2
 #if defined(__GNUC__)
 extern DZ_API const unsigned dozor_plugin_abi __attribute__((weak));
 const unsigned dozor_plugin_abi = DZ_ABI;
@@ -913,6 +925,33 @@ typedef int (*dz_plugin)(dz_host *host);
  * Errors: io (the library cannot be loaded), bad_argument (no path, or no entry point), version_mismatch (the
  * plug-in was built for a different DZ_ABI), or the error that dozor_plugin returned. */
 DZ_API int dz_host_load_plugin(dz_host *host, const char *path, char **why);
+
+/* ---------------------------------------------------------------------------------------- older names --- */
+
+/* These names of version 0.2 keep their meaning, and will be removed in version 1.0. */
+
+DZ_RENAMED("dz_host_shutdown") static inline void dz_host_stop(dz_host *host, int exit_code)
+{
+    dz_host_shutdown(host, exit_code);
+}
+
+DZ_RENAMED("dz_host_stop_process")
+static inline int dz_host_end(dz_host *host, dz_process process, const dz_builder *reason,
+                              uint64_t timeout_ms, dz_done done, void *ctx)
+{
+    return dz_host_stop_process(host, process, reason, timeout_ms, done, ctx);
+}
+
+DZ_RENAMED("dz_host_find_process") static inline dz_process dz_host_whereis(dz_host *host, const char *name)
+{
+    return dz_host_find_process(host, name);
+}
+
+DZ_RENAMED("dz_context_start_timer")
+static inline int dz_context_send_after(dz_context *context, uint64_t delay_ms, const dz_builder *message)
+{
+    return dz_context_start_timer(context, delay_ms, message, NULL);
+}
 
 #ifdef __cplusplus
 }

@@ -72,7 +72,7 @@ static int call(dz_host *host, const char *name, dz_builder *message, int64_t *n
 {
     dz_answer *answer = dz_answer_new();
     dz_reader value;
-    dz_host_call(host, dz_host_whereis(host, name), message, 5000, dz_answer_done, answer);
+    dz_host_call(host, dz_host_find_process(host, name), message, 5000, dz_answer_done, answer);
     int err = dz_answer_wait(answer, &value);
     if (!err && !dz_reader_int(&value, number))
         *number = -1;
@@ -155,12 +155,12 @@ int main(int argc, char **argv)
     crash_and_wait(host, message);
 
     dz_answer *stopped = dz_answer_new();
-    dz_host_end(host, supervisor, NULL, 5000, dz_answer_done, stopped);
+    dz_host_stop_process(host, supervisor, NULL, 5000, dz_answer_done, stopped);
     dz_answer_wait(stopped, NULL);
     printf("processes left: %zu\n", dz_host_process_count(host));
     dz_answer_delete(stopped);
     dz_builder_delete(message);
-    dz_host_stop(host, 0);
+    dz_host_shutdown(host, 0);
     int code = dz_host_wait(host);
     dz_host_free(host);
     return code;

@@ -40,7 +40,7 @@ static int account_save(dz_context *context, const void *state, dz_builder *valu
     return 0;
 }
 
-static int account_restore(dz_context *context, void *state, dz_reader *value)
+static int account_load(dz_context *context, void *state, dz_reader *value)
 {
     struct account *account = state;
     dz_reader balance;
@@ -57,7 +57,7 @@ int dozor_plugin(dz_host *host)
         .call = account_call,
         .free_state = free,
         .save = account_save,
-        .restore = account_restore,
+        .load = account_load,
     };
     return dz_host_register_behavior(host, "account", &account);
 }

@@ -159,7 +159,7 @@ static double mesh(int count)
     wait_for_mesh(hosts, pids, count);
     dz_process named = spawn_census(hosts[count - 1], "everybody's");
     for (int i = 0; i < count; i++)
-        assert_false(dz_process_is_none(dz_host_whereis(hosts[i], "everybody's")));
+        assert_false(dz_process_is_none(dz_host_find_process(hosts[i], "everybody's")));
     assert_int_equal(nodes_up(hosts[count - 1], named), count);
 
     double cpu = seconds_of(CLOCK_PROCESS_CPUTIME_ID), wall = seconds_of(CLOCK_MONOTONIC);
@@ -168,7 +168,7 @@ static double mesh(int count)
     wall = seconds_of(CLOCK_MONOTONIC) - wall;
     wait_for_mesh(hosts, pids, count); /* no node was wrongly declared down */
     for (int i = count - 1; i >= 0; i--)
-        dz_host_stop(hosts[i], 0);
+        dz_host_shutdown(hosts[i], 0);
     for (int i = count - 1; i >= 0; i--) {
         assert_int_equal(dz_host_wait(hosts[i]), 0);
         dz_host_free(hosts[i]);

@@ -12,7 +12,7 @@ static int init(dz_context *context, dz_reader *args, void **state)
     (void)args;
     *state = NULL;
     dz_builder_nil(message);
-    int err = dz_context_send_after(context, 600, message); /* still pending when the worker is lost */
+    int err = dz_context_start_timer(context, 600, message, NULL); /* still pending when the worker is lost */
     dz_builder_delete(message);
     return err;
 }

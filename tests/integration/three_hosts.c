@@ -164,7 +164,7 @@ static dz_process child_of(dz_host *host, int child)
 {
     char id[16];
     snprintf(id, sizeof id, "c%d", child);
-    dz_process pid = dz_host_whereis(host, id);
+    dz_process pid = dz_host_find_process(host, id);
     assert_false(dz_process_is_none(pid));
     return pid;
 }
@@ -216,7 +216,7 @@ static void children_of_a_lost_host_restart_on_the_remaining_hosts(void **state)
     assert_int_equal(there[2], 2);
 
     snprintf(lost, sizeof lost, "%s", dz_host_node(hosts[2]));
-    dz_host_stop(hosts[2], 0);
+    dz_host_shutdown(hosts[2], 0);
     assert_int_equal(dz_host_wait(hosts[2]), 0);
     dz_host_free(hosts[2]);
     wait_until(&seen, all_moved, "the lost host's two children migrated");
@@ -235,7 +235,7 @@ static void children_of_a_lost_host_restart_on_the_remaining_hosts(void **state)
 
     dz_host_unsubscribe(hosts[0], subscription);
     for (int h = 1; h >= 0; h--) {
-        dz_host_stop(hosts[h], 0);
+        dz_host_shutdown(hosts[h], 0);
         assert_int_equal(dz_host_wait(hosts[h]), 0);
         dz_host_free(hosts[h]);
     }
@@ -256,9 +256,9 @@ static void hosts_with_the_same_names_do_not_see_each_other(void **state)
         dz_answer_delete(answer);
     }
     for (int h = 0; h < 2; h++) {
-        assert_true(dz_process_equal(dz_host_whereis(hosts[h], "only"), pids[h]));
+        assert_true(dz_process_equal(dz_host_find_process(hosts[h], "only"), pids[h]));
         assert_int_equal(work_and_count(hosts[h], pids[h]), 1);
-        dz_host_stop(hosts[h], 0);
+        dz_host_shutdown(hosts[h], 0);
         assert_int_equal(dz_host_wait(hosts[h]), 0);
         dz_host_free(hosts[h]);
     }

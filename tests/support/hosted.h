@@ -219,7 +219,7 @@ static inline int hosted_spawn(struct hosted *f, const char *behavior, const cha
 /* Starts a `recorder` process whose mailbox is too small for any message. */
 static inline dz_process hosted_full_recorder(struct hosted *f)
 {
-    dz_spawn_options options = {.max_bytes = 1};
+    dz_spawn_options options = {.mailbox_limit_bytes = 1};
     dz_reader value;
     dz_process recorder;
     hosted_value(f, "{}");
@@ -246,7 +246,8 @@ static inline int hosted_call(struct hosted *f, dz_process to, const char *messa
 static inline int hosted_end(struct hosted *f, dz_process process, const char *reason)
 {
     return hosted_wait(
-        f, dz_host_end(f->host, process, hosted_value(f, reason), 30000, dz_answer_done, f->answer), NULL);
+        f, dz_host_stop_process(f->host, process, hosted_value(f, reason), 30000, dz_answer_done, f->answer),
+        NULL);
 }
 
 static inline int hosted_supervise(struct hosted *f, const char *spec, dz_process *out)

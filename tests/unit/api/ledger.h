@@ -28,7 +28,7 @@ static inline int notify_recorder(dz_context *context, const dz_reader *value)
 {
     dz_builder *b = dz_builder_new();
     dz_builder_copy(b, value);
-    int err = dz_context_cast(context, dz_host_whereis(dz_context_host(context), "recorder"), b);
+    int err = dz_context_cast(context, dz_host_find_process(dz_context_host(context), "recorder"), b);
     dz_builder_delete(b);
     return err;
 }
@@ -66,12 +66,12 @@ static inline int ledger_forward(dz_context *context, const dz_reader *op, const
     else if (dz_reader_is(op, "call_other"))
         err = dz_context_call_address(context, address, b, 20000, &options, NULL);
     else if (dz_reader_is(op, "call_recorder"))
-        err = dz_context_call(context, dz_host_whereis(dz_context_host(context), "recorder"), b, DZ_FOREVER,
-                              NULL);
+        err = dz_context_call(context, dz_host_find_process(dz_context_host(context), "recorder"), b,
+                              DZ_FOREVER, NULL);
     else if (dz_reader_is(op, "ensure"))
         err = dz_context_ensure_supervisor(context, b, NULL);
     else if (dz_reader_is(op, "timer"))
-        err = dz_context_send_after(context, (uint64_t)int_field(message, "ms"), b);
+        err = dz_context_start_timer(context, (uint64_t)int_field(message, "ms"), b, NULL);
     dz_builder_delete(b);
     return err;
 }
@@ -152,7 +152,7 @@ static inline int ledger_save(dz_context *context, const void *state, dz_builder
     return 0;
 }
 
-static inline int ledger_restore(dz_context *context, void *state, dz_reader *value)
+static inline int ledger_load(dz_context *context, void *state, dz_reader *value)
 {
     (void)context;
     ((struct ledger *)state)->sum = int_field(value, "sum");
@@ -167,7 +167,7 @@ static const dz_native_behavior ledger = {
     .info = ledger_info,
     .free_state = ledger_free,
     .save = ledger_save,
-    .restore = ledger_restore,
+    .load = ledger_load,
 };
 
 static inline int ensure(struct hosted *f, const char *spec, dz_reader *value)

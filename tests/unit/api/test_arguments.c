@@ -52,7 +52,7 @@ static void ask_everything(dz_host *host, dz_process p, const dz_builder *value,
 {
     const int results[12] = {
         dz_host_call(host, p, value, 1, done, ctx),
-        dz_host_end(host, p, value, 1, done, ctx),
+        dz_host_stop_process(host, p, value, 1, done, ctx),
         dz_host_start_supervisor(host, value, done, ctx),
         dz_host_start_child(host, p, value, done, ctx),
         dz_host_terminate_child(host, p, "id", done, ctx),
@@ -94,7 +94,7 @@ static void null_host_is_an_error_or_a_no_op(void **state)
     assert_int_equal(dz_host_wait(NULL), ERR_ARGUMENT);
     assert_int_equal(dz_host_run(NULL), 70);
     assert_int_equal(dz_host_run_script(NULL, "x.lua", 0, NULL), ERR_ARGUMENT);
-    dz_host_stop(NULL, 0);
+    dz_host_shutdown(NULL, 0);
     dz_host_free(NULL);
     dz_host_interrupt(NULL);
     assert_string_equal(dz_host_node(NULL), "");
@@ -104,7 +104,7 @@ static void null_host_is_an_error_or_a_no_op(void **state)
     assert_int_equal(dz_host_spawn(NULL, "recorder", NULL, NULL, on_done, NULL), ERR_ARGUMENT);
     assert_int_equal(dz_host_send(NULL, p, f->b), ERR_ARGUMENT);
     assert_int_equal(dz_host_cast(NULL, p, f->b), ERR_ARGUMENT);
-    assert_true(dz_process_is_none(dz_host_whereis(NULL, "recorder")));
+    assert_true(dz_process_is_none(dz_host_find_process(NULL, "recorder")));
     assert_int_equal(dz_host_monitor(NULL, p, on_down, NULL, &monitor), ERR_ARGUMENT);
     assert_int_equal(monitor, 0);
     assert_false(dz_host_demonitor(NULL, 1));
@@ -199,7 +199,7 @@ static void empty_and_overlong_names_are_rejected(void **state)
         assert_int_equal(dz_host_child(f->host, recorder, name, on_done, NULL), ERR_ARGUMENT);
         assert_int_equal(dz_host_register_behavior(f->host, name, &quiet), ERR_ARGUMENT);
         assert_int_equal(dz_host_register_selector(f->host, name, select_nothing, NULL), ERR_ARGUMENT);
-        assert_true(dz_process_is_none(dz_host_whereis(f->host, name)));
+        assert_true(dz_process_is_none(dz_host_find_process(f->host, name)));
         assert_int_equal(dz_host_run_script(f->host, i == 2 ? NULL : name, 0, NULL), ERR_ARGUMENT);
         if (!name)
             continue;
@@ -325,7 +325,7 @@ static void wait_inside(void *ctx, int err, const dz_reader *value)
     struct inside *x = ctx;
     (void)err;
     (void)value;
-    dz_host_call(x->f->host, dz_host_whereis(x->f->host, "recorder"), x->f->b, 1000, dz_answer_done,
+    dz_host_call(x->f->host, dz_host_find_process(x->f->host, "recorder"), x->f->b, 1000, dz_answer_done,
                  x->f->answer);
     x->answer = dz_answer_wait(x->f->answer, NULL);
     x->waited = dz_host_wait(x->f->host);
@@ -378,7 +378,7 @@ static void event_handler_may_cancel_its_own_subscription(void **state)
     for (int i = 0; i < 3; i++)
         assert_int_equal(hosted_supervise(f, "{ children = {} }", &sup), 0);
     seen_await(&x.seen, 1);
-    dz_host_stop(f->host, 0);
+    dz_host_shutdown(f->host, 0);
     dz_host_wait(f->host);
     assert_int_equal(seen_count(&x.seen), 1);
     sem_destroy(&x.known);
@@ -405,7 +405,7 @@ static void calls_return_closed_before_start_and_after_stop(void **state)
         assert_int_equal(dz_host_wait(f->host), 0);
         if (round == 0)
             assert_int_equal(dz_host_start(f->host), 0);
-        dz_host_stop(f->host, 0);
+        dz_host_shutdown(f->host, 0);
         dz_host_wait(f->host);
     }
     assert_int_equal(dz_host_start(f->host), ERR_STARTED);

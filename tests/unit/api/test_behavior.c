@@ -197,7 +197,7 @@ static void caller_receives_the_reply_from_the_callback(void **state)
     assert_int_equal(hosted_call(f, p, "\"unhandled\"", NULL), ERR_UNHANDLED);
     assert_int_equal(hosted_call(f, p, "\"fail\"", &value), ERR_CALLFAILED);
     expect_text(hosted_text(f, &value, "reason"), "as you wish");
-    assert_true(dz_process_is_none(dz_host_whereis(f->host, "all")));
+    assert_true(dz_process_is_none(dz_host_find_process(f->host, "all")));
 }
 
 static void callback_that_builds_an_invalid_value_has_failed(void **state)
@@ -211,7 +211,7 @@ static void callback_that_builds_an_invalid_value_has_failed(void **state)
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
         assert_int_equal(hosted_call(f, start_all(f), cases[i][0], &value), ERR_CALLFAILED);
         expect_text(hosted_text(f, &value, "reason"), cases[i][1]);
-        assert_true(dz_process_is_none(dz_host_whereis(f->host, "all")));
+        assert_true(dz_process_is_none(dz_host_find_process(f->host, "all")));
     }
 }
 
@@ -235,11 +235,11 @@ static void unknown_callback_result_is_reported_as_a_failure(void **state)
     dz_process p;
     dz_reader value;
     start_all(f);
-    assert_int_equal(hosted_call(f, dz_host_whereis(f->host, "all"), "{ returns = -1 }", &value),
+    assert_int_equal(hosted_call(f, dz_host_find_process(f->host, "all"), "{ returns = -1 }", &value),
                      ERR_CALLFAILED);
     expect_text(hosted_text(f, &value, "reason"), "a C callback failed with return code -1");
     start_all(f);
-    assert_int_equal(hosted_call(f, dz_host_whereis(f->host, "all"), "{ returns = 12 }", &value),
+    assert_int_equal(hosted_call(f, dz_host_find_process(f->host, "all"), "{ returns = 12 }", &value),
                      ERR_CALLFAILED);
     expect_text(hosted_text(f, &value, "reason"), "a C callback failed with return code 12");
     dz_builder_clear(f->b);
@@ -362,14 +362,14 @@ static void global_name_is_unique_and_registered_before_init(void **state)
     assert_int_equal(
         hosted_wait(f, dz_host_spawn(f->host, "all", f->b, &options, dz_answer_done, f->answer), &value), 0);
     assert_true(dz_reader_process(&value, &p));
-    assert_true(dz_process_equal(dz_host_whereis(f->host, "one"), p));
+    assert_true(dz_process_equal(dz_host_find_process(f->host, "one"), p));
     heard(f, "init {};");
     assert_int_equal(
         hosted_wait(f, dz_host_spawn(f->host, "all", f->b, &options, dz_answer_done, f->answer), &value),
         ERR_NAMETAKEN);
     assert_int_equal(seen_count(&f->heard), 0);
     assert_int_equal(hosted_end(f, p, "\"normal\""), 0);
-    assert_true(dz_process_is_none(dz_host_whereis(f->host, "one")));
+    assert_true(dz_process_is_none(dz_host_find_process(f->host, "one")));
 }
 
 static void missing_callbacks_are_skipped(void **state)
@@ -420,7 +420,7 @@ static void failed_call_does_not_count_against_the_per_child_restart_limit(void 
                                       "children = { { id = \"a\", behavior = \"all\", name = \"a\" } } }",
                                       &sup),
                      0);
-    assert_int_equal(hosted_call(f, dz_host_whereis(f->host, "a"), "\"fail\"", &value), ERR_CALLFAILED);
+    assert_int_equal(hosted_call(f, dz_host_find_process(f->host, "a"), "\"fail\"", &value), ERR_CALLFAILED);
     seen_await_text(&f->heard, 5, "init"); /* after init, call, terminate and free */
     assert_null(strstr(hosted_log(f), "restarting too often"));
 }

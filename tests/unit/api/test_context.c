@@ -35,7 +35,7 @@ static int act(dz_context *context, dz_reader *message)
     } else if (word(message, "later")) {
         assert_true(dz_reader_int(message, &ms));
         dz_builder_copy(b, message);
-        last_result = dz_context_send_after(context, (uint64_t)ms, b);
+        last_result = dz_context_start_timer(context, (uint64_t)ms, b, NULL);
     } else if (word(message, "timer")) {
         assert_true(dz_reader_int(message, &ms));
         dz_builder_copy(b, message);

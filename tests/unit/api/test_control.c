@@ -63,7 +63,7 @@ static void socket_opened_on_a_running_host_stays_open_until_it_stops(void **sta
     assert_int_equal(dz_host_open_control(second), ERR_EXIST);
     dz_host_free(second);
 
-    dz_host_stop(f->host, 0);
+    dz_host_shutdown(f->host, 0);
     assert_int_equal(dz_host_wait(f->host), 0);
     assert_int_equal(access(path, F_OK), -1);
     assert_int_equal(dz_host_open_control(f->host), ERR_CLOSED);

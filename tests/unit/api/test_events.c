@@ -114,7 +114,7 @@ static void subscription_can_be_freed_after_the_host_has_stopped(void **state)
     struct hosted *f = *state;
     struct seen seen = SEEN_INIT;
     dz_subscription *s = subscribe(f, NULL, 0, &seen);
-    dz_host_stop(f->host, 0);
+    dz_host_shutdown(f->host, 0);
     dz_host_wait(f->host);
     dz_host_unsubscribe(f->host, s);
     dz_host_unsubscribe(f->host, NULL);
@@ -147,7 +147,7 @@ static void end_host_with_events_left(struct hosted *f, struct late *l)
     l->host = f->host;
     assert_int_equal(dz_host_subscribe(f->host, NULL, 0, false, on_event_late, l, &l->subscription), 0);
     assert_int_equal(hosted_supervise(f, spec, &sup), 0);
-    dz_host_stop(f->host, 0);
+    dz_host_shutdown(f->host, 0);
     dz_host_wait(f->host);
 }
 
@@ -191,7 +191,7 @@ static void invalid_arguments_and_a_host_that_is_not_running_are_rejected(void *
     assert_int_equal(dz_host_subscribe(f->host, types, 2, false, on_event, NULL, &s), ERR_ARGUMENT);
     assert_int_equal(dz_host_subscribe(f->host, NULL, 1, false, on_event, NULL, &s), ERR_ARGUMENT);
     assert_null(s);
-    dz_host_stop(f->host, 0);
+    dz_host_shutdown(f->host, 0);
     dz_host_wait(f->host);
     assert_int_equal(dz_host_subscribe(f->host, NULL, 0, false, on_event, NULL, &s), ERR_CLOSED);
 }

@@ -91,7 +91,7 @@ static void invalid_arguments_are_rejected_immediately(void **state)
     assert_int_equal(dz_host_cast(f->host, dz_host_supervisor(f->host, "ledgers"), f->b), ERR_ARGUMENT);
     assert_true(dz_process_is_none(dz_host_supervisor(f->host, "")));
     assert_int_equal(dz_context_cast_address(NULL, A, f->b), ERR_ARGUMENT);
-    dz_host_stop(f->host, 0);
+    dz_host_shutdown(f->host, 0);
     dz_host_wait(f->host);
     assert_int_equal(dz_host_cast_address(f->host, A, f->b), ERR_CLOSED);
 }

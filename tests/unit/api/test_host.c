@@ -151,15 +151,15 @@ static void allocation_failure_is_reported_without_leaks(void **state)
 static void host_starts_and_stops_once_and_can_be_awaited_repeatedly(void **state)
 {
     struct hosted *f = *state;
-    dz_host_stop(f->host, 9);                   /* the host has not started, so there is nothing to stop */
+    dz_host_shutdown(f->host, 9);               /* the host has not started, so there is nothing to stop */
     assert_int_equal(dz_host_wait(f->host), 0); /* and nothing to wait for */
     assert_int_equal(dz_host_start(f->host), 0);
     assert_int_equal(dz_host_start(f->host), ERR_STARTED);
-    dz_host_stop(f->host, 7);
+    dz_host_shutdown(f->host, 7);
     assert_int_equal(dz_host_wait(f->host), 7);
     assert_int_equal(dz_host_wait(f->host), 7);
     assert_int_equal(dz_host_start(f->host), ERR_STARTED);
-    dz_host_stop(f->host, 8);
+    dz_host_shutdown(f->host, 8);
     assert_int_equal(dz_host_wait(f->host), 7);
 }
 
@@ -176,7 +176,7 @@ static void concurrent_waiters_return_after_the_threads_exit(void **state)
     void *phase;
     for (size_t i = 0; i < 4; i++)
         assert_int_equal(pthread_create(&waiting[i], NULL, wait_for_it, f->host), 0);
-    dz_host_stop(f->host, 0);
+    dz_host_shutdown(f->host, 0);
     for (size_t i = 0; i < 4; i++) {
         assert_int_equal(pthread_join(waiting[i], &phase), 0);
         assert_int_equal((uintptr_t)phase, HOST_JOINED);
@@ -226,8 +226,8 @@ static void external_event_loop_is_notified_once_when_the_host_stops(void **stat
     f->host->core.on_finished_ctx = &finished_times;
     assert_int_equal(dz_host_start(f->host), 0);
     assert_int_equal(finished_times, 0);
-    dz_host_stop(f->host, 1);
-    dz_host_stop(f->host, 1);
+    dz_host_shutdown(f->host, 1);
+    dz_host_shutdown(f->host, 1);
     assert_int_equal(dz_host_wait(f->host), 1);
     assert_int_equal(finished_times, 1);
 }

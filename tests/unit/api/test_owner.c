@@ -219,7 +219,7 @@ static void save_and_restore_are_registered_together(void **state)
 {
     struct hosted *f = *state;
     dz_native_behavior half = ledger;
-    half.restore = NULL;
+    half.load = NULL;
     assert_int_equal(dz_host_register_behavior(f->host, "half", &half), ERR_ARGUMENT);
 }
 

@@ -107,7 +107,7 @@ static int post_cast(dz_context *context, void *state, dz_reader *message)
                                      : "same id");
     dz_builder *b = dz_builder_new();
     dz_builder_string(b, text);
-    err = err ? err : dz_context_cast(context, dz_host_whereis(dz_context_host(context), "recorder"), b);
+    err = err ? err : dz_context_cast(context, dz_host_find_process(dz_context_host(context), "recorder"), b);
     dz_builder_delete(b);
     return err;
 }
@@ -117,7 +117,7 @@ static int post_info(dz_context *context, void *state, dz_reader *message)
     (void)message;
     dz_builder *b = dz_builder_new();
     dz_builder_int(b, ((struct ledger *)state)->sum);
-    int err = dz_context_cast(context, dz_host_whereis(dz_context_host(context), "recorder"), b);
+    int err = dz_context_cast(context, dz_host_find_process(dz_context_host(context), "recorder"), b);
     dz_builder_delete(b);
     return err;
 }
@@ -134,10 +134,10 @@ static int post_save(dz_context *context, const void *state, dz_builder *value)
     return ledger_save(context, state, value);
 }
 
-static int post_restore(dz_context *context, void *state, dz_reader *value)
+static int post_load(dz_context *context, void *state, dz_reader *value)
 {
     count_refusal(context, IN_RESTORE);
-    return ledger_restore(context, state, value);
+    return ledger_load(context, state, value);
 }
 
 static int post_upgrade(dz_context *context, dz_reader *saved, uint64_t version, dz_builder *value)
@@ -164,7 +164,7 @@ static int post_setup(void **state)
                                .terminate = post_terminate,
                                .free_state = ledger_free,
                                .save = post_save,
-                               .restore = post_restore,
+                               .load = post_load,
                                .version = 2,
                                .upgrade = post_upgrade};
     ledger_setup(state);

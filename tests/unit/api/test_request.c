@@ -19,7 +19,7 @@ static void c_process_handles_casts_and_calls_in_order(void **state)
     dz_reader value;
     int64_t n = 0;
     assert_int_equal(spawn(f, "number_server", "k", &p), 0);
-    assert_true(dz_process_equal(dz_host_whereis(f->host, "k"), p));
+    assert_true(dz_process_equal(dz_host_find_process(f->host, "k"), p));
     dz_builder_clear(f->b);
     dz_builder_int(f->b, 42);
     assert_int_equal(dz_host_cast(f->host, p, f->b), 0);
@@ -40,7 +40,7 @@ static void each_kind_of_failed_call_returns_its_error_code(void **state)
     assert_string_equal(dz_error_name(call(f, p, "crash", 5000, NULL)), "call_failed");
     assert_string_equal(dz_error_name(call(f, p, "get", 5000, NULL)), "noproc");
     assert_string_equal(dz_error_name(spawn(f, "nobody_knows_it", NULL, &none)), "behavior_not_found");
-    assert_true(dz_process_is_none(dz_host_whereis(f->host, "k")));
+    assert_true(dz_process_is_none(dz_host_find_process(f->host, "k")));
 }
 
 /* --- abandoned requests --- */
@@ -73,7 +73,7 @@ static void process_that_starts_after_the_spawn_timeout_is_stopped(void **state)
     assert_string_equal(dz_error_name(err), "timeout");
     sem_post(&gate);
     hosted_until(f, is_empty);
-    assert_true(dz_process_is_none(dz_host_whereis(f->host, "late")));
+    assert_true(dz_process_is_none(dz_host_find_process(f->host, "late")));
     sem_destroy(&gate);
 }
 
@@ -141,19 +141,19 @@ static void process_of_another_host_is_distinguished(void **state)
     dz_builder_clear(f->b);
     dz_builder_int(f->b, 1);
     assert_int_equal(dz_host_call(f->host, foreign, f->b, 100, NULL, NULL), ERR_ARGUMENT);
-    assert_int_equal(dz_host_end(f->host, foreign, NULL, 100, NULL, NULL), ERR_ARGUMENT);
+    assert_int_equal(dz_host_stop_process(f->host, foreign, NULL, 100, NULL, NULL), ERR_ARGUMENT);
     assert_int_equal(dz_host_monitor(f->host, foreign, on_down, NULL, NULL), ERR_ARGUMENT);
     assert_int_equal(dz_host_cast(f->host, foreign, f->b), ERR_ARGUMENT);
-    dz_process nobody = dz_host_whereis(f->host, "nobody");
+    dz_process nobody = dz_host_find_process(f->host, "nobody");
     assert_int_equal(dz_host_call(f->host, nobody, f->b, 100, NULL, NULL), ERR_NOPROC);
-    assert_int_equal(dz_host_end(f->host, nobody, NULL, 100, NULL, NULL), ERR_NOPROC);
+    assert_int_equal(dz_host_stop_process(f->host, nobody, NULL, 100, NULL, NULL), ERR_NOPROC);
     assert_int_equal(dz_host_monitor(f->host, nobody, on_down, NULL, NULL), ERR_NOPROC);
     assert_int_equal(dz_host_process_text(f->host, foreign, text, sizeof text), 0);
     foreign.opaque[0] = UINT32_MAX;
     dz_builder_clear(f->b);
     dz_builder_process(f->b, f->host, foreign);
     assert_int_equal(dz_builder_error(f->b), ERR_ARGUMENT);
-    assert_true(dz_process_is_none(dz_host_whereis(f->host, NULL)));
+    assert_true(dz_process_is_none(dz_host_find_process(f->host, NULL)));
     assert_int_equal(dz_host_new(NULL, NULL), ERR_ARGUMENT);
 }
 
@@ -172,7 +172,7 @@ static void process_of_an_identically_configured_host_is_distinguished(void **st
     assert_int_equal(dz_host_cast(f->host, theirs, hosted_value(f, "5")), ERR_ARGUMENT);
     assert_int_equal(dz_host_send(f->host, theirs, f->b), ERR_ARGUMENT);
     assert_int_equal(dz_host_call(f->host, theirs, f->b, 100, NULL, NULL), ERR_ARGUMENT);
-    assert_int_equal(dz_host_end(f->host, theirs, NULL, 100, NULL, NULL), ERR_ARGUMENT);
+    assert_int_equal(dz_host_stop_process(f->host, theirs, NULL, 100, NULL, NULL), ERR_ARGUMENT);
     assert_int_equal(dz_host_monitor(f->host, theirs, on_down, NULL, NULL), ERR_ARGUMENT);
     hosted_free(other);
 }
@@ -214,7 +214,7 @@ static void a_monitor_fires_once_with_the_reason(void **state)
     assert_false(dz_host_demonitor(f->host, second));
     dz_builder_clear(f->b);
     dz_builder_string(f->b, "enough");
-    assert_int_equal(dz_host_end(f->host, p, f->b, 5000, dz_answer_done, f->answer), 0);
+    assert_int_equal(dz_host_stop_process(f->host, p, f->b, 5000, dz_answer_done, f->answer), 0);
     assert_int_equal(dz_answer_wait(f->answer, NULL), 0);
     seen_await(&seen, 1);
     assert_non_null(strstr(seen.last, "enough"));
@@ -232,7 +232,7 @@ static void pending_calls_fail_when_the_host_stops(void **state)
     dz_builder_clear(f->b);
     dz_builder_string(f->b, "silence");
     assert_int_equal(dz_host_call(f->host, p, f->b, DZ_FOREVER, dz_answer_done, f->answer), 0);
-    dz_host_stop(f->host, 9);
+    dz_host_shutdown(f->host, 9);
     assert_int_equal(dz_host_wait(f->host), 9);
     assert_int_not_equal(dz_answer_wait(f->answer, NULL), 0);
     assert_string_equal(dz_error_name(dz_host_call(f->host, p, f->b, 1, dz_answer_done, f->answer)),
@@ -248,7 +248,7 @@ static void hosts_in_one_program_are_isolated(void **state)
     for (size_t i = 0; i < 4; i++) {
         assert_int_equal(dz_host_new(&hosts[i], NULL), 0);
         assert_int_equal(dz_host_start(hosts[i]), 0);
-        assert_true(dz_process_is_none(dz_host_whereis(hosts[i], "k")));
+        assert_true(dz_process_is_none(dz_host_find_process(hosts[i], "k")));
     }
     for (size_t i = 0; i < 4; i++)
         dz_host_free(hosts[i]);

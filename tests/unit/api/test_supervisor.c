@@ -49,7 +49,7 @@ static void supervisor_calls_the_c_selector_and_emits_events(void **state)
     seen_await(&seen, 1);
     assert_string_equal(seen.last, "\"child_started\"");
     assert_int_equal(asked, 1);
-    call(f, dz_host_whereis(f->host, "k"), "crash", 5000, NULL);
+    call(f, dz_host_find_process(f->host, "k"), "crash", 5000, NULL);
     seen_await(&seen, 2);
     assert_string_equal(seen.last, "\"child_restarted\"");
     dz_host_unsubscribe(f->host, subscription);

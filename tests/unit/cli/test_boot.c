@@ -110,7 +110,7 @@ static void a_descriptor_that_cannot_be_read_is_an_error(void **state)
 
 static bool the_last_runs(struct hosted *f)
 {
-    return !dz_process_is_none(dz_host_whereis(f->host, "two"));
+    return !dz_process_is_none(dz_host_find_process(f->host, "two"));
 }
 
 static void the_supervisors_start_one_after_another(void **state)
@@ -123,7 +123,7 @@ static void the_supervisors_start_one_after_another(void **state)
                      0);
     boot_begin(&boot, f->host);
     hosted_until(f, the_last_runs);
-    assert_false(dz_process_is_none(dz_host_whereis(f->host, "one")));
+    assert_false(dz_process_is_none(dz_host_find_process(f->host, "one")));
     boot_fini(&boot);
 }
 
@@ -174,7 +174,7 @@ static void waiting_for_a_missing_node_is_logged_once(void **state)
         hosted_skip(f, 10001);
     assert_null(strstr(strstr(hosted_log(f), "waiting for a node") + 1, "waiting for a node"));
     assert_int_equal(dz_host_process_count(f->host), 0);
-    dz_host_stop(f->host, 0);
+    dz_host_shutdown(f->host, 0);
     assert_int_equal(dz_host_wait(f->host), 0);
     boot_fini(&boot);
 }

@@ -49,7 +49,7 @@ static void stop_all(void)
 {
     for (size_t i = 0; i < run.options.up->node_count; i++)
         if (!run.nodes[i]->finished)
-            dz_host_stop(run.nodes[i]->host, 0);
+            dz_host_shutdown(run.nodes[i]->host, 0);
     go_on(60000);
     for (size_t i = 0; i < run.options.up->node_count; i++)
         assert_true(run.nodes[i]->finished);

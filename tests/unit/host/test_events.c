@@ -131,7 +131,8 @@ static void only_the_subscriber_with_a_full_mailbox_loses_the_event(void **state
 static void hub_is_found_by_name_but_not_counted_as_a_process(void **state)
 {
     struct hosted *f = *state;
-    assert_true(pid_eq(pid_from_process(dz_host_whereis(f->host, EVENTS_NAME)), f->host->core.rt.events));
+    assert_true(
+        pid_eq(pid_from_process(dz_host_find_process(f->host, EVENTS_NAME)), f->host->core.rt.events));
     assert_int_equal(dz_host_process_count(f->host), 0);
 }
 
@@ -151,7 +152,7 @@ static void events_emitted_before_shutdown_are_delivered(void **state)
     assert_int_equal(dz_host_subscribe(f->host, NULL, 0, false, on_event, &seen, &s), 0);
     assert_int_equal(hosted_supervise(f, "{ children = { { id = \"c\", behavior = \"recorder\" } } }", &sup),
                      0);
-    dz_host_stop(f->host, 0);
+    dz_host_shutdown(f->host, 0);
     dz_host_wait(f->host);
     dz_host_unsubscribe(f->host, s);
     expect_text(seen.all, "\"child_stopped\";\"supervisor_stopped\";");

@@ -44,7 +44,7 @@ static void system_processes_exist_only_while_the_host_is_running(void **state)
     assert_non_null(table_find(&rt->table, rt->events));
     assert_non_null(table_find(&rt->table, requests));
     assert_true(atomic_load(&f->host->core.interruptible));
-    dz_host_stop(f->host, 0);
+    dz_host_shutdown(f->host, 0);
     dz_host_wait(f->host);
     assert_null(table_find(&rt->table, rt->system));
     assert_null(table_find(&rt->table, rt->events));

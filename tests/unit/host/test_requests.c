@@ -251,7 +251,7 @@ static void pending_requests_fail_once_with_closed_at_shutdown(void **state)
         assert_int_equal(ask(f, i ? TIME_FOREVER : 100000, &ref), 0);
     assert_int_equal(requests_monitor(d, &f->thread, f->host->core.rt.system, on_down, on_drop, &mark, NULL),
                      0);
-    dz_host_stop(f->host, 0);
+    dz_host_shutdown(f->host, 0);
     dz_host_wait(f->host);
     int closed = 0;
     for (const char *p = mark.seen.all; (p = strstr(p, "closed \"closed\"")) != NULL; p++)

@@ -114,9 +114,9 @@ static void remaining_process_keeps_the_host_running(void **state)
                          "d.spawn(function() d.register('left') d.receive('infinity') end)");
     assert_int_equal(dz_host_start(f->host), 0);
     while (!table_next(&f->host->core.rt.table, &index, &pid) ||
-           dz_process_is_none(dz_host_whereis(f->host, "left")))
+           dz_process_is_none(dz_host_find_process(f->host, "left")))
         index = 0;
-    assert_int_equal(dz_host_send(f->host, dz_host_whereis(f->host, "left"), hosted_value(f, "1")), 0);
+    assert_int_equal(dz_host_send(f->host, dz_host_find_process(f->host, "left"), hosted_value(f, "1")), 0);
     assert_int_equal(dz_host_wait(f->host), 0);
 }
 

@@ -90,7 +90,7 @@ static void supervise(struct hosted *f, const char *a, const char *b)
 
 static int stop_and_wait(struct hosted *f, int code)
 {
-    dz_host_stop(f->host, code);
+    dz_host_shutdown(f->host, code);
     return dz_host_wait(f->host);
 }
 
@@ -116,7 +116,7 @@ static void a_step_that_hangs_leaves_time_for_the_later_ones(void **state)
     struct hosted *f = *state;
     dz_process late = start_witness(f, "late");
     assert_int_equal(add_hook(f, start_witness(f, "deaf"), SHUTDOWN_UNITS), 0);
-    dz_host_stop(f->host, 0);
+    dz_host_shutdown(f->host, 0);
     seen_await(&f->heard, 1);
     hosted_skip(f, 2 * SHUTDOWN_HOOK_MS); /* the limit of the user's hooks does not apply */
     assert_int_equal(add_hook(f, late, SHUTDOWN_UNITS), ERR_SHUTDOWN);
@@ -158,7 +158,7 @@ static void a_hook_that_does_not_end_in_time_is_killed(void **state)
     struct hosted *f = *state;
     start_witness(f, "rest");
     assert_int_equal(add_hook(f, start_witness(f, "deaf"), SHUTDOWN_HOOKS), 0);
-    dz_host_stop(f->host, 0);
+    dz_host_shutdown(f->host, 0);
     seen_await(&f->heard, 1);
     hosted_skip(f, SHUTDOWN_HOOK_MS + 1);
     assert_int_equal(dz_host_wait(f->host), 0);
@@ -172,7 +172,7 @@ static void hook_that_cannot_be_monitored_leaves_no_stale_timeout(void **state)
     for (int i = 0; i < 2; i++)
         assert_int_equal(add_hook(f, start_witness(f, "deaf"), SHUTDOWN_HOOKS), 0);
     atomic_store(&watch_fails, true);
-    dz_host_stop(f->host, 0);
+    dz_host_shutdown(f->host, 0);
     seen_await(&f->heard, 2);
     assert_false(atomic_load(&watch_fails));
     hosted_skip(f, SHUTDOWN_HOOK_MS + 1);
@@ -184,7 +184,7 @@ static void hook_that_cannot_be_monitored_leaves_no_stale_timeout(void **state)
 
 static bool is_ready(struct hosted *f)
 {
-    return !dz_process_is_none(dz_host_whereis(f->host, "ready"));
+    return !dz_process_is_none(dz_host_find_process(f->host, "ready"));
 }
 
 static bool is_terminating(struct hosted *f)
@@ -200,7 +200,7 @@ static void a_process_that_does_not_end_in_time_is_killed(void **state)
                          "  terminate = function() d.log.info('on and on') d.sleep('infinity') end })\n"
                          "d.register('ready') d.sleep('infinity')");
     hosted_until(f, is_ready);
-    dz_host_stop(f->host, 4);
+    dz_host_shutdown(f->host, 4);
     hosted_until(f, is_terminating);
     hosted_skip(f, SHUTDOWN_PROCESS_MS + 1);
     assert_int_equal(dz_host_wait(f->host), 4);
@@ -211,10 +211,10 @@ static void first_exit_code_wins(void **state)
 {
     struct hosted *f = *state;
     assert_int_equal(add_hook(f, start_witness(f, "deaf"), SHUTDOWN_HOOKS), 0);
-    dz_host_stop(f->host, 5);
-    dz_host_stop(f->host, 6);
+    dz_host_shutdown(f->host, 5);
+    dz_host_shutdown(f->host, 6);
     seen_await(&f->heard, 1);
-    dz_host_stop(f->host, 7);
+    dz_host_shutdown(f->host, 7);
     hosted_skip(f, SHUTDOWN_HOOK_MS + 1);
     assert_int_equal(dz_host_wait(f->host), 5);
     assert_string_equal(f->heard.all, "hook deaf;");

@@ -5,6 +5,7 @@
 #include <string.h>
 #include <time.h>
 
+#include "api/values.h"
 #include "base/alloc.h"
 #include "base/err.h"
 
@@ -20,6 +21,7 @@ struct dz_answer {
     uint8_t *data;
     size_t len;
     const dz_host *host;
+    struct dz_conversion *conversions; /* made by the readers of `data`, which do not take the lock */
 };
 
 dz_answer *dz_answer_new(void)
@@ -45,6 +47,7 @@ static void unlock(dz_answer *a)
         return;
     pthread_cond_destroy(&a->changed);
     pthread_mutex_destroy(&a->lock);
+    conversion_free_all(&a->conversions);
     mem_free(a->data);
     mem_free(a);
 }
@@ -76,6 +79,7 @@ static void store_reply(dz_answer *a, int err, const dz_reader *value)
     uint8_t *copy = len ? mem_alloc(len) : NULL;
     if (copy)
         memcpy(copy, value->at, len);
+    conversion_free_all(&a->conversions);
     mem_free(a->data);
     a->data = copy;
     a->len = copy ? len : 0;
@@ -131,7 +135,7 @@ int dz_answer_wait_for(dz_answer *answer, uint64_t timeout_ms, dz_reader *value)
     static const uint64_t century_ms = UINT64_C(100) * 366 * 86400 * 1000;
     struct timespec due = after(timeout_ms < century_ms ? timeout_ms : century_ms);
     if (value)
-        *value = (dz_reader){NULL, NULL, NULL};
+        *value = (dz_reader){.at = NULL};
     if (!answer)
         return ERR_NOMEM;
     pthread_mutex_lock(&answer->lock);
@@ -139,7 +143,7 @@ int dz_answer_wait_for(dz_answer *answer, uint64_t timeout_ms, dz_reader *value)
     if (answer->answered || !answer->request_host || !host_is_inside(&answer->request_host->core))
         err = wait_until(answer, timeout_ms < century_ms ? &due : NULL) ? answer->err : ERR_TIMEOUT;
     if (answer->answered && value)
-        *value = (dz_reader){answer->data, answer->data + answer->len, answer->host};
+        *value = reader_over(answer->data, answer->len, answer->host, &answer->conversions);
     answer->answered = false;
     pthread_mutex_unlock(&answer->lock);
     return err;

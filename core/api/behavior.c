@@ -76,7 +76,10 @@ static int enter(struct dz_context *context, enum callback which, dz_reader *val
 {
     struct c_process *c = container_of(context->c, struct c_process, instance);
     const dz_native_behavior *b = &c->instance.behavior->callbacks;
+    struct dz_conversion *conversions = NULL;
     int err = OK;
+    if (value)
+        value->conversions = &conversions;
     interrupt_c_begin(context->t->vm, &c->proc);
     if (which == CALL_INIT)
         err = b->init(context, value, &c->instance.state);
@@ -91,6 +94,7 @@ static int enter(struct dz_context *context, enum callback which, dz_reader *val
     else
         b->free_state(c->instance.state);
     interrupt_c_end(context->t->vm);
+    conversion_free_all(&conversions);
     return err;
 }
 
@@ -141,8 +145,7 @@ static struct dz_context context_of(struct thread *t, struct c_process *c)
 static dz_reader reader_of(struct c_process *c, const uint8_t *data, size_t len)
 {
     static const uint8_t nil[] = {0xc0};
-    return len ? (dz_reader){data, data + len, c->instance.host}
-               : (dz_reader){nil, nil + 1, c->instance.host};
+    return reader_over(len ? data : nil, len ? len : sizeof nil, c->instance.host, NULL);
 }
 
 /* --- starting --- */

@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "api/request.h"
+#include "api/values.h"
 #include "base/alloc.h"
 #include "base/err.h"
 #include "host/events.h"
@@ -117,11 +118,13 @@ static void *run(void *arg)
     struct msg *m;
     pthread_mutex_lock(&s->lock);
     while ((m = next_event(s)) != NULL) {
-        dz_reader reader = {m->data, m->data + m->len, s->host};
+        struct dz_conversion *conversions = NULL;
+        dz_reader reader = reader_over(m->data, m->len, s->host, &conversions);
         s->began_ns = env_now_ns(s->host->core.rt.env);
         s->reported = false;
         pthread_mutex_unlock(&s->lock);
         s->handler(s->ctx, &reader);
+        conversion_free_all(&conversions);
         msg_free(m);
         pthread_mutex_lock(&s->lock);
         if (!s->closed)

@@ -53,11 +53,13 @@ bool module_find(void *ctx, const char *name, size_t len, struct vm_module *out)
 int module_call(void *ctx, void *function, struct buf *value)
 {
     const struct c_module *m = function;
-    dz_reader args = {value->data, value->data + value->len, m->host};
+    struct dz_conversion *conversions = NULL;
+    dz_reader args = reader_over(value->data, value->len, m->host, &conversions);
     struct dz_builder result;
     (void)ctx;
     builder_init(&result);
     int err = m->function(m->ctx, &args, &result);
+    conversion_free_all(&conversions);
     bool built = !builder_is_empty(&result);
     int wrong = built ? dz_builder_error(&result) : OK;
     buf_clear(value);

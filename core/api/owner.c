@@ -167,7 +167,8 @@ static int run_callback(struct dz_context *context, const struct vm_native_call 
 {
     struct instance *c = context->c;
     enum vm_native_step step = call->step;
-    dz_reader in = {call->value->data, call->value->data + call->value->len, c->host};
+    struct dz_conversion *conversions = NULL;
+    dz_reader in = reader_over(call->value->data, call->value->len, c->host, &conversions);
     if (step == NATIVE_INFO)
         note_reply(c->owner, &in);
     if (step == NATIVE_RESTORE)
@@ -175,6 +176,7 @@ static int run_callback(struct dz_context *context, const struct vm_native_call 
     interrupt_c_begin(context->t->vm, c->proc);
     int result = dispatch(context, call, &in, out);
     interrupt_c_end(context->t->vm);
+    conversion_free_all(&conversions);
     c->initialised = c->initialised || (step == NATIVE_INIT && result == OK);
     result = context_check_result(context, result, step == NATIVE_CALL ? out : NULL);
     if (!result && (step == NATIVE_SAVE || step == NATIVE_UPGRADE))

@@ -22,6 +22,7 @@ struct api_request {
     void *ctx;
     uint64_t number;   /* if `ctx` is a dz_answer: the result of answer_begin */
     struct pid target; /* the process to kill if the request times out, or PID_NONE */
+    struct dz_conversion *conversions;
 };
 
 /* Completes and frees the request. A NULL `value` means that the request was never sent. In that case a
@@ -34,6 +35,7 @@ static void finish(struct api_request *a, int err, const dz_reader *value)
         answer_end(a->ctx, a->number, err, value);
     else if (a->done && value)
         a->done(a->ctx, err, value);
+    conversion_free_all(&a->conversions);
     mem_free(a);
 }
 
@@ -45,14 +47,15 @@ static void finish_without_supervisor(struct api_request *a)
     build_init(&b, &buf);
     error_build(&b, ERR_NOSUPERVISOR, NULL);
     size_t len = build_done(&b) ? 0 : buf.len;
-    finish(a, ERR_NOSUPERVISOR, &(dz_reader){buf.data, buf.data + len, a->host});
+    dz_reader error = reader_over(buf.data, len, a->host, &a->conversions);
+    finish(a, ERR_NOSUPERVISOR, &error);
     buf_fini(&buf);
 }
 
 static void on_reply(void *ctx, struct thread *t, int err, const uint8_t *data, size_t len)
 {
     struct api_request *a = ctx;
-    dz_reader reader = {data, data + len, a->host};
+    dz_reader reader = reader_over(data, len, a->host, &a->conversions);
     if (err == ERR_TIMEOUT && !pid_is_none(a->target))
         proc_send_signal(t, MSG_KILL, PID_NONE, a->target, 0, t->rt->reasons[REASON_KILLED]);
     if (a->kind != API_REPLY_PLAIN && (err == ERR_NOPROC || err == ERR_UNHANDLED)) {
@@ -360,8 +363,10 @@ static void down(void *ctx, struct thread *t, struct pid pid, const uint8_t *rea
 {
     struct monitor *w = ctx;
     (void)t;
-    dz_reader reader = {reason, reason + len, w->host};
+    struct dz_conversion *conversions = NULL;
+    dz_reader reader = reader_over(reason, len, w->host, &conversions);
     w->down(w->ctx, process_of(w->host, pid), &reader);
+    conversion_free_all(&conversions);
 }
 
 int dz_host_monitor(dz_host *host, dz_process process, dz_down fn, void *ctx, uint64_t *monitor)

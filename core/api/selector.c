@@ -7,6 +7,7 @@
 
 #include <string.h>
 
+#include "api/values.h"
 #include "base/alloc.h"
 #include "base/err.h"
 #include "proc/process.h"
@@ -104,9 +105,11 @@ static bool choose(struct dz_host *host, const struct c_selector *selector, cons
         return false;
     memcpy(child_id, id, id_len);
     child_id[id_len] = 0;
-    dz_reader reader = {nodes, nodes + nodes_len, host};
+    struct dz_conversion *conversions = NULL;
+    dz_reader reader = reader_over(nodes, nodes_len, host, &conversions);
     out[0] = 0;
     int err = selector->fn(selector->ctx, &reader, child_id, out, NODE_TEXT_MAX);
+    conversion_free_all(&conversions);
     return err == 0 && memchr(out, 0, NODE_TEXT_MAX) != NULL;
 }
 

@@ -43,7 +43,7 @@ static bool read_typed(dz_reader *reader, dz_type type, struct value *v)
     struct read r = cursor(reader);
     if (dz_reader_type(reader) != type || read_next(&r, v))
         return false;
-    reader->at = r.at;
+    conversion_advance(reader, r.at);
     return true;
 }
 
@@ -83,7 +83,7 @@ bool dz_reader_int(dz_reader *reader, int64_t *out)
         return false;
     if (out)
         *out = n;
-    reader->at = r.at;
+    conversion_advance(reader, r.at);
     return true;
 }
 
@@ -95,7 +95,7 @@ bool dz_reader_number(dz_reader *reader, double *out)
         return false;
     if (out)
         *out = n;
-    reader->at = r.at;
+    conversion_advance(reader, r.at);
     return true;
 }
 
@@ -136,14 +136,15 @@ bool dz_reader_process(dz_reader *reader, dz_process *out)
     if (out)
         *out = found ? process_of(reader->host, pid) : (dz_process)DZ_NO_PROCESS_INIT;
     if (found)
-        reader->at = r.at;
+        conversion_advance(reader, r.at);
     return found;
 }
 
 static bool read_table_head(dz_reader *reader, dz_type type, uint32_t *count)
 {
     struct value v;
-    bool found = read_typed(reader, type, &v);
+    bool found =
+        read_typed(reader, type, &v) || (conversion_begin(reader, type) && read_typed(reader, type, &v));
     if (count)
         *count = found ? v.as.count : 0;
     return found;
@@ -164,7 +165,7 @@ bool dz_reader_skip(dz_reader *reader)
     struct read r = cursor(reader);
     if (read_at_end(&r) || read_skip(&r, NULL, NULL))
         return false;
-    reader->at = r.at;
+    conversion_advance(reader, r.at);
     return true;
 }
 
@@ -172,11 +173,12 @@ bool dz_reader_find(const dz_reader *reader, const char *key, dz_reader *value)
 {
     struct read r = cursor(reader);
     struct read place = {NULL, NULL};
-    const dz_host *host = reader ? reader->host : NULL; /* `value` may be the reader itself */
+    dz_reader map = reader ? *reader : (dz_reader){.at = NULL}; /* `value` may be the reader itself */
     bool found =
         key && dz_reader_type(reader) == DZ_TYPE_MAP && read_find(r.at, (size_t)(r.end - r.at), key, &place);
     if (value)
-        *value = found ? (dz_reader){place.at, place.end, host} : (dz_reader){NULL, NULL, host};
+        *value =
+            reader_over(found ? place.at : NULL, (size_t)(place.end - place.at), map.host, map.conversions);
     return found;
 }
 
@@ -209,10 +211,12 @@ void builder_init(struct dz_builder *b)
     buf_init(&b->buf);
     b->buf.limit = TERM_MAX_BYTES;
     build_init(&b->build, &b->buf);
+    b->conversions = NULL;
 }
 
 void builder_fini(struct dz_builder *b)
 {
+    conversion_free_all(&b->conversions);
     buf_fini(&b->buf);
 }
 
@@ -241,6 +245,7 @@ void dz_builder_clear(dz_builder *builder)
 {
     if (!builder)
         return;
+    conversion_free_all(&builder->conversions);
     buf_clear(&builder->buf);
     build_init(&builder->build, &builder->buf);
 }
@@ -356,9 +361,8 @@ int dz_builder_lua(dz_builder *builder, const char *code, char **why)
 
 dz_reader dz_builder_read(const dz_builder *builder)
 {
-    if (!builder || !builder->buf.data)
-        return (dz_reader){NULL, NULL, NULL};
-    return (dz_reader){builder->buf.data, builder->buf.data + builder->buf.len, NULL};
+    dz_builder *b = (dz_builder *)(uintptr_t)builder; /* reading does not change the contents */
+    return b ? reader_over(b->buf.data, b->buf.len, NULL, &b->conversions) : (dz_reader){.at = NULL};
 }
 
 /* --- process ids --- */

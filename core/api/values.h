@@ -6,13 +6,23 @@
 #define API_VALUES_H
 
 #include "api/api.h"
+#include "api/conversion.h"
 #include "base/buf.h"
 #include "term/build.h"
 
 struct dz_builder {
     struct buf buf;
     struct build build;
+    struct dz_conversion *conversions; /* made by the readers of the builder's contents */
 };
+
+/* Returns a reader of `len` bytes. When the reader is no longer valid, pass `conversions` to
+ * conversion_free_all. */
+static inline dz_reader reader_over(const uint8_t *data, size_t len, const dz_host *host,
+                                    struct dz_conversion **conversions)
+{
+    return (dz_reader){.at = data, .end = data ? data + len : NULL, .host = host, .conversions = conversions};
+}
 
 void builder_init(struct dz_builder *b);
 void builder_fini(struct dz_builder *b);

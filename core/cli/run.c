@@ -287,7 +287,7 @@ static void watch_sigquit(struct run *run)
 static int cluster_config(struct run *run, dz_builder *config)
 {
     if (run->boot.cluster) {
-        dz_reader reader = {run->boot.cluster, run->boot.cluster + run->boot.cluster_len, NULL};
+        dz_reader reader = {.at = run->boot.cluster, .end = run->boot.cluster + run->boot.cluster_len};
         dz_builder_copy(config, &reader);
         return dz_builder_error(config);
     }

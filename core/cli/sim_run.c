@@ -382,7 +382,7 @@ static int join(struct sim_node *n)
     buf_fini(&bytes);
     dz_builder *config = err ? NULL : dz_builder_new();
     if (config) {
-        dz_reader reader = {n->boot.cluster, n->boot.cluster + n->boot.cluster_len, NULL};
+        dz_reader reader = {.at = n->boot.cluster, .end = n->boot.cluster + n->boot.cluster_len};
         dz_builder_copy(config, &reader);
         err = dz_host_cluster_start(n->host, config, joined, n);
     }

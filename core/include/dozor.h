@@ -337,7 +337,9 @@ typedef enum dz_type {
 typedef struct dz_reader {
     const uint8_t *at;
     const uint8_t *end;
-    const dz_host *host; /* resolves process ids; NULL if the reader came from a builder */
+    const dz_host *host;                    /* resolves process ids; NULL if the reader came from a builder */
+    struct dz_conversion **conversions;     /* private */
+    const struct dz_conversion *conversion; /* private */
 } dz_reader;
 
 /* Returns the type of the next value, or DZ_TYPE_NONE at the end. */
@@ -356,10 +358,15 @@ DZ_API bool dz_reader_id_text(dz_reader *reader, const char **out, size_t *len);
 /* Reads a process id. The reader must have come from a host, and that host must have been connected to the
  * process's host. Otherwise use dz_reader_id_text. */
 DZ_API bool dz_reader_process(dz_reader *reader, dz_process *out);
-/* Reads the header of an array. The next `count` values are the array's elements. An empty Lua table is an
- * array with 0 elements. */
+/* These functions read the header of an array or a map. An array's header is followed by `count` elements. A
+ * map's header is followed by `count` key-value pairs, in no particular order.
+ *
+ * Lua has one type for both, so a value that has passed through Lua or the store may arrive in the other
+ * form. Each function therefore accepts both. dz_reader_map reads an array as a map with the keys 1, 2 and so
+ * on. dz_reader_array reads a map whose keys are all positive integers, with nil for each of up to 2^20
+ * missing keys. Such a read copies the table, and the copy is kept for as long as the reader is valid. To
+ * find out in which form a value has arrived, call dz_reader_type. */
 DZ_API bool dz_reader_array(dz_reader *reader, uint32_t *count);
-/* Reads the header of a map. The header is followed by `count` key-value pairs, in no particular order. */
 DZ_API bool dz_reader_map(dz_reader *reader, uint32_t *count);
 /* Skips the next value, including any nested values. Returns false at the end of the data. */
 DZ_API bool dz_reader_skip(dz_reader *reader);
@@ -718,9 +725,9 @@ typedef struct dz_from {
  * is durable or is a unit is called an *owner*. An owner runs only while its node holds a valid lease in the
  * store. Owners can use alarms and a fencing token. A unit that has been idle for its supervisor's
  * idle_timeout_ms goes to sleep, which means that its process ends with the reason "idle". The next message
- * or alarm starts the unit again. The values that an owner sends and receives are converted to Lua values in
- * transit. The same conversion applies to all messages sent to addresses. As a result, an empty map arrives
- * as an empty array, and nil in a map or at the end of an array is omitted. */
+ * or alarm starts the unit again. The values that an owner sends, receives and saves are converted to Lua
+ * values in transit. The same conversion applies to all messages sent to addresses. As a result, nil in a map
+ * or at the end of an array is omitted. See also dz_reader_map. */
 typedef struct dz_native_behavior {
     size_t size; /* sizeof(dz_native_behavior) */
     /* Creates the process's state in *state. Free the state in `terminate` or `free_state`. `args` is an

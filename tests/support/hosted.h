@@ -190,7 +190,7 @@ static inline int hosted_teardown(void **state)
 static inline dz_builder *hosted_value(struct hosted *f, const char *text)
 {
     struct buf term = literal(text);
-    dz_reader reader = {term.data, term.data + term.len, NULL};
+    dz_reader reader = {.at = term.data, .end = term.data + term.len};
     dz_builder_clear(f->b);
     dz_builder_copy(f->b, &reader);
     buf_fini(&term);
@@ -272,7 +272,7 @@ static inline int hosted_join(struct hosted *f, const char *name, const char *mo
 static inline void hosted_answered(void *ctx, struct thread *t, int err, const uint8_t *data, size_t len)
 {
     struct hosted *f = ctx;
-    dz_reader reader = {data, data + len, f->host};
+    dz_reader reader = {.at = data, .end = data + len, .host = f->host};
     (void)t;
     dz_answer_done(f->answer, err, &reader);
 }

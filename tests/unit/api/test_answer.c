@@ -30,7 +30,7 @@ static int teardown(void **state)
 
 static dz_reader value_of(struct buf *buf)
 {
-    return (dz_reader){buf->data, buf->data + buf->len, NULL};
+    return (dz_reader){.at = buf->data, .end = buf->data + buf->len};
 }
 
 static void reply_that_arrives_before_the_wait_is_stored(void **state)

@@ -161,7 +161,7 @@ static void answer_allocation_failure_is_reported_to_sender_and_waiter(void **st
 {
     static const int all[12] = {[0 ... 11] = ERR_NOMEM};
     struct hosted *f = *state;
-    dz_reader value = {(const uint8_t *)"x", (const uint8_t *)"y", NULL};
+    dz_reader value = {.at = (const uint8_t *)"x", .end = (const uint8_t *)"y"};
     ask_everything(f->host, hosted_recorder(f), hosted_value(f, "1"), dz_answer_done, NULL, all);
     assert_int_equal(dz_host_spawn(f->host, "recorder", NULL, NULL, dz_answer_done, NULL), ERR_NOMEM);
     assert_int_equal(dz_answer_wait(NULL, &value), ERR_NOMEM);

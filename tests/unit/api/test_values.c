@@ -113,7 +113,7 @@ static void boxed_number_beyond_int64_is_not_an_int(void **state)
 static void field_lookup_matches_whole_keys_without_advancing(void **state)
 {
     struct buf term = literal("{ name = \"n\", names = 2, 5 = 3 }");
-    dz_reader r = {term.data, term.data + term.len, NULL}, v;
+    dz_reader r = {.at = term.data, .end = term.data + term.len}, v;
     int64_t i = 0;
     (void)state;
     assert_true(dz_reader_find(&r, "names", &v) && dz_reader_int(&v, &i));
@@ -134,7 +134,7 @@ static void truncated_input_is_not_read_past_its_end(void **state)
     for (size_t len = 0; len < term.len; len++) {
         uint8_t *cut = malloc(len + 1);
         memcpy(cut, term.data, len);
-        dz_reader r = {cut, cut + len, NULL};
+        dz_reader r = {.at = cut, .end = cut + len};
         char out[16];
         assert_false(dz_reader_skip(&r));
         assert_int_equal(dz_reader_print(&r, out, sizeof out), 0);
@@ -173,7 +173,7 @@ static void anything_but_exactly_one_value_is_an_error(void **state)
 static void first_error_persists_until_the_builder_is_cleared(void **state)
 {
     dz_builder *b = *state;
-    dz_reader none = {NULL, NULL, NULL};
+    dz_reader none = {.at = NULL, .end = NULL};
     dz_builder_array(b, 1);
     dz_builder_copy(b, &none);
     assert_int_equal(dz_builder_error(b), ERR_FORMAT);
@@ -209,7 +209,7 @@ static void a_copy_takes_one_whole_value(void **state)
 {
     dz_builder *b = *state;
     struct buf term = literal("{ { 1, 2 }, 3 }");
-    dz_reader r = {term.data + 1, term.data + term.len, NULL};
+    dz_reader r = {.at = term.data + 1, .end = term.data + term.len};
     char out[32];
     dz_builder_copy(b, &r);
     assert_int_equal(dz_builder_error(b), 0);

@@ -14,7 +14,7 @@ static void on_answer(void *ctx, struct thread *t, int err, const uint8_t *data,
 {
     struct mark *m = ctx;
     char text[256];
-    dz_reader r = {data, data + len, m->f->host};
+    dz_reader r = {.at = data, .end = data + len, .host = m->f->host};
     assert_non_null(t);
     int n = snprintf(text, sizeof text, "%s ", err_name(err));
     if (err) {
@@ -29,7 +29,7 @@ static void on_answer(void *ctx, struct thread *t, int err, const uint8_t *data,
 static void on_down(void *ctx, struct thread *t, struct pid pid, const uint8_t *reason, size_t len)
 {
     struct mark *m = ctx;
-    dz_reader r = {reason, reason + len, m->f->host};
+    dz_reader r = {.at = reason, .end = reason + len, .host = m->f->host};
     (void)t;
     assert_false(pid_is_none(pid));
     seen_value(&m->seen, &r);

@@ -8,8 +8,8 @@
 #include "base/err.h"
 
 /* Programs allocate these structs, and the library cannot detect their size. Changing one of them breaks
- * every compiled program, and so requires a new DZ_ABI and a new SONAME. dz_host_options, dz_call_options and
- * dz_native_behavior have a `size` field, so new members may be appended to them. */
+ * every compiled program, and so requires a new DZ_ABI and a new SONAME. dz_host_options, dz_call_options,
+ * dz_metric_options and dz_native_behavior have a `size` field, so new members may be appended to them. */
 static_assert(sizeof(dz_spawn_options) == 56 && sizeof(dz_reader) == 40 && sizeof(dz_process) == 16 &&
                   sizeof(dz_from) == 24,
               "the size of a struct in the binary interface has changed");

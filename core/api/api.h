@@ -19,6 +19,7 @@ struct dz_host {
     pthread_mutex_t lock;          /* guards the fields below */
     struct smap behaviors;         /* name -> struct c_behavior; entries are never removed */
     struct smap modules;           /* name -> struct c_module; entries are never removed */
+    struct smap metrics;           /* name -> struct dz_metric; entries are never removed */
     struct smap supervisors;       /* name -> struct supervisor_name; entries are never removed */
     struct map supervisor_numbers; /* the entries of `supervisors`, indexed by number */
     pthread_mutex_t gateway_lock;  /* guards the next two fields; taken before `lock` */

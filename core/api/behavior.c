@@ -9,6 +9,7 @@
 #include "api/context.h"
 #include "api/values.h"
 #include "base/alloc.h"
+#include "base/ascii.h"
 #include "base/assert.h"
 #include "base/err.h"
 #include "proc/deadline.h"
@@ -19,6 +20,7 @@
 #include "proc/dependent.h"
 #include "proc/send.h"
 #include "sup/strategy.h"
+#include "term/digest.h"
 #include "vm/interrupt.h"
 
 struct c_process {
@@ -32,24 +34,100 @@ struct c_process {
 
 /* --- registering --- */
 
+/* These repeat the limits of store/durable.lua. */
+#define MAX_INDEXES      16u
+#define MAX_INDEX_FIELDS 3u
+#define MAX_FIELD_BYTES  255u
+
+/* Returns the end of the field that begins at `at`, such as "address.city", or NULL if it is not valid. */
+static const char *field_end(const char *at)
+{
+    for (;; at++) {
+        size_t len = ascii_identifier_length(at);
+        at += len;
+        if (len == 0 || *at != '.')
+            return len ? at : NULL;
+    }
+}
+
+/* Encodes "a, b" as the list { "a", "b" }. Returns false if the text is not a valid index. */
+static bool build_index(struct build *b, const char *text)
+{
+    uint32_t count = 1;
+    for (const char *at = text; *at; at++)
+        count += *at == ',';
+    build_array(b, count);
+    for (uint32_t i = 1; i <= count; i++) {
+        const char *field = text + strspn(text, " "), *end = field_end(field);
+        if (!end || (size_t)(end - field) > MAX_FIELD_BYTES)
+            return false;
+        build_string(b, field, (size_t)(end - field));
+        text = end + strspn(end, " ");
+        if (*text++ != (i < count ? ',' : 0))
+            return false;
+    }
+    return count <= MAX_INDEX_FIELDS;
+}
+
+static int encode_indexes(struct dz_host *host, const char *name, const dz_native_behavior *callbacks,
+                          struct buf *out)
+{
+    struct build b;
+    uint32_t count = 0;
+    while (callbacks->indexes && callbacks->indexes[count])
+        count++;
+    if (count == 0)
+        return OK;
+    build_init(&b, out);
+    build_array(&b, count);
+    for (uint32_t i = 0; i < count; i++) {
+        if (callbacks->save && i < MAX_INDEXES && build_index(&b, callbacks->indexes[i]))
+            continue;
+        log_error(&host->core.log,
+                  "invalid index: a behaviour with `save` may have up to 16 indexes, each of 1 to 3 fields, "
+                  "as in \"site, address.city\"",
+                  "behavior", name, "index", callbacks->indexes[i], NULL);
+        return ERR_ARGUMENT;
+    }
+    return build_done(&b);
+}
+
+static int add_behavior(struct dz_host *host, const char *name, const dz_native_behavior *callbacks,
+                        const struct buf *indexes)
+{
+    size_t name_size = strlen(name) + 1;
+    struct c_behavior *b = mem_zalloc(1, sizeof *b + name_size + indexes->len);
+    if (!b)
+        return ERR_NOMEM;
+    b->callbacks = *callbacks;
+    b->callbacks.indexes = NULL;
+    b->host = host;
+    memcpy(b->name, name, name_size);
+    if (indexes->len) {
+        b->indexes = memcpy(b->name + name_size, indexes->data, indexes->len);
+        b->indexes_len = indexes->len;
+        b->indexes_digest = digest_of(indexes->data, indexes->len);
+    }
+    return api_register(host, &host->behaviors, name, b, offsetof(struct c_behavior, indexes));
+}
+
 int dz_host_register_behavior(dz_host *host, const char *name, const dz_native_behavior *behavior)
 {
+    dz_native_behavior callbacks = {.size = 0};
+    struct buf indexes;
     /* A program built with an older dozor.h passes a shorter struct. */
     bool known = behavior && behavior->size >= offsetof(dz_native_behavior, call) &&
                  behavior->size <= sizeof *behavior;
     if (!host || !api_is_name(name) || !known || !behavior->init)
         return ERR_ARGUMENT;
-    struct c_behavior *b = mem_zalloc(1, sizeof *b + strlen(name) + 1);
-    if (!b)
-        return ERR_NOMEM;
-    memcpy(&b->callbacks, behavior, behavior->size);
-    if (!b->callbacks.save != !b->callbacks.load || b->callbacks.version > UINT32_MAX) {
-        mem_free(b);
+    memcpy(&callbacks, behavior, behavior->size);
+    if (!callbacks.save != !callbacks.load || callbacks.version > UINT32_MAX)
         return ERR_ARGUMENT;
-    }
-    b->host = host;
-    strcpy(b->name, name);
-    return api_register(host, &host->behaviors, name, b, sizeof b->callbacks);
+    buf_init(&indexes);
+    int err = encode_indexes(host, name, &callbacks, &indexes);
+    err = err ? err : add_behavior(host, name, &callbacks, &indexes);
+    buf_fini(&indexes);
+    return err;
 }
 
 struct c_behavior *behavior_find(struct dz_host *host, const char *name, size_t len)
@@ -414,7 +492,7 @@ static void dispose(struct thread *t, struct proc *p)
 {
     struct c_process *c = (struct c_process *)(void *)p;
     bool lost = t->vm && vm_is_lost(t->vm);
-    context_drop_timers(t, &c->instance);
+    context_cancel_waits(t, &c->instance);
     if (lost) { /* this is the system thread, which must not run callbacks */
         if (interrupt_c_process(t->vm) != p)
             mem_free(c);
@@ -453,6 +531,7 @@ bool behavior_spawn(struct dz_host *host, struct thread *t, struct slot *slot, c
     }
     c->instance = (struct instance){.proc = &c->proc, .pid = msg->to, .host = host, .behavior = behavior};
     map_init(&c->instance.timers);
+    list_init(&c->instance.watches);
     c->args = s->args; /* points into the message, which stays pending until the process has started */
     c->args_len = s->args_len;
     c->global = s->global_name;

@@ -1,6 +1,7 @@
 /* context.c - the dz_context functions, which the callbacks of a C behaviour call. */
 #include "api/context.h"
 
+#include <poll.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -10,6 +11,7 @@
 #include "base/err.h"
 #include "proc/links.h"
 #include "proc/send.h"
+#include "vm/lib_io.h"
 #include "vm/unsent.h"
 
 /* A callback must enter the core's section before it uses the core. If the worker has been lost in the
@@ -46,27 +48,21 @@ static int emit(dz_context *context, struct msg *m)
     return err;
 }
 
+static struct pid caller_of(dz_from from)
+{
+    return (struct pid){from.opaque[0], from.opaque[1], from.opaque[2]};
+}
+
 void context_reply(struct dz_context *context, dz_from from, const struct dz_builder *value)
 {
     struct thread *t = context->t;
     struct pid self = context->c->pid;
-    struct pid to = {from.opaque[0], from.opaque[1], from.opaque[2]};
+    struct pid to = caller_of(from);
     msg_free(calls_remove(&context->c->proc->calls, to, from.number));
     int err =
         value ? proc_send_reply(t, self, to, from.number, value->buf.data, value->buf.len) : ERR_UNHANDLED;
     if (err)
         proc_send_error(t, self, to, from.number, err, NULL);
-}
-
-static int hold_reply(dz_context *context, dz_from from, const dz_builder *value)
-{
-    struct msg *m = msg_new_copy(MSG_REPLY, value->buf.data, value->buf.len);
-    if (!m)
-        return ERR_NOMEM;
-    m->to = (struct pid){from.opaque[0], from.opaque[1], from.opaque[2]};
-    m->from = context->c->pid;
-    m->ref = from.number;
-    return emit(context, m);
 }
 
 static int fail_on_value(struct dz_context *context, int err, const char *what)
@@ -107,6 +103,11 @@ dz_host *dz_context_host(dz_context *context)
 dz_process dz_context_self(dz_context *context)
 {
     return context ? process_of(context->c->host, context->c->pid) : (dz_process)DZ_NO_PROCESS_INIT;
+}
+
+void *dz_context_user_data(dz_context *context)
+{
+    return context ? context->c->behavior->callbacks.user_data : NULL;
 }
 
 bool dz_context_is_lost(dz_context *context)
@@ -164,19 +165,6 @@ int dz_context_send(dz_context *context, dz_process to, const dz_builder *messag
 int dz_context_cast(dz_context *context, dz_process to, const dz_builder *message)
 {
     return send_value(context, MSG_CAST, to, message);
-}
-
-int dz_context_reply(dz_context *context, dz_from from, const dz_builder *value)
-{
-    int err = context && from.opaque[3] == context->c->host->mark ? dz_builder_error(value) : ERR_ARGUMENT;
-    if (!context)
-        return err;
-    enter_core(context);
-    if (!err && holds_messages(context))
-        err = hold_reply(context, from, value);
-    else if (!err)
-        context_reply(context, from, value);
-    return leave_core(context, err);
 }
 
 static void fire(struct thread *t, struct timer *timer)
@@ -248,7 +236,18 @@ bool dz_context_cancel_timer(dz_context *context, uint64_t timer)
     return l != NULL;
 }
 
-void context_drop_timers(struct thread *t, struct instance *c)
+int dz_context_watch_fd(dz_context *context, int fd, unsigned events)
+{
+    if (!context || !context->c->behavior->callbacks.info || fd < 0 ||
+        (events & ~(DZ_READABLE | DZ_WRITABLE)))
+        return ERR_ARGUMENT;
+    uint32_t polled = (events & DZ_READABLE ? POLLIN : 0u) | (events & DZ_WRITABLE ? POLLOUT : 0u);
+    enter_core(context);
+    return leave_core(context,
+                      lib_io_watch(context->t->vm, &context->c->watches, context->c->pid, fd, polled));
+}
+
+void context_cancel_waits(struct thread *t, struct instance *c)
 {
     uint32_t it = 0;
     uint64_t number;
@@ -256,6 +255,7 @@ void context_drop_timers(struct thread *t, struct instance *c)
     while (map_next(&c->timers, &it, &number, &value))
         later_delete(t, value);
     map_fini(&c->timers);
+    lib_io_unwatch_all(t->vm, &c->watches);
 }
 
 /* Identifies a pending call: the calling process, and the call number that its callback was given. */
@@ -339,14 +339,17 @@ int dz_context_call(dz_context *context, dz_process to, const dz_builder *messag
     return leave_core(context, send_call(context, m, timeout_ms, number));
 }
 
-/* --- addresses and shared supervisors --- */
+/* --- addresses, shared supervisors and queries --- */
 
 static int through_gateway(dz_context *context, const struct gateway_request *request, uint64_t *number)
 {
     struct msg *m;
     if (number)
         *number = 0;
-    int err = context ? dz_builder_error(request->value) : ERR_ARGUMENT;
+    bool is_omitted = !request->value && request->operation >= GATEWAY_QUERY;
+    if (!context)
+        return ERR_ARGUMENT;
+    int err = is_omitted ? OK : dz_builder_error(request->value);
     if (err)
         return err;
     enter_core(context);
@@ -383,6 +386,19 @@ int dz_context_ensure_supervisor(dz_context *context, const dz_builder *spec, ui
     return through_gateway(context, &request, number);
 }
 
+int dz_context_query(dz_context *context, const char *supervisor, const dz_builder *options, uint64_t *number)
+{
+    struct gateway_request request = {GATEWAY_QUERY, supervisor, options, TIME_FOREVER, NULL};
+    return through_gateway(context, &request, number);
+}
+
+int dz_context_count(dz_context *context, const char *supervisor, const dz_builder *where,
+                     uint64_t timeout_ms, uint64_t *number)
+{
+    struct gateway_request request = {GATEWAY_COUNT, supervisor, where, timeout_ms, NULL};
+    return through_gateway(context, &request, number);
+}
+
 /* --- actions: what failover/child/native.lua does for a callback that has returned successfully --- */
 
 struct action {
@@ -390,7 +406,7 @@ struct action {
     size_t start;
 };
 
-/* Begins the list [function, arguments...], where `function` names a function of failover/child/owner.lua. */
+/* Begins the list [function, arguments...], where `function` is a key of ACTIONS in native.lua. */
 static void begin_action(dz_context *context, struct action *a, const char *function, uint32_t arguments)
 {
     enter_core(context);
@@ -410,9 +426,95 @@ static int end_action(dz_context *context, struct action *a)
     return leave_core(context, err);
 }
 
+/* --- replies --- */
+
+/* A durable process replies through Lua, which saves the reply with the call's request id. Call this function
+ * inside the core, which it leaves. */
+static int reply_after_commit(dz_context *context, const char *function, dz_from from,
+                              const dz_builder *value)
+{
+    struct action a;
+    char text[TERM_MAX_ID];
+    if (!nodes_has(&context->t->rt->nodes, caller_of(from).node))
+        return leave_core(context, OK); /* the caller's node was lost long ago */
+    begin_action(context, &a, function, 2);
+    size_t len = ref_format(&context->t->rt->nodes, (struct ref){caller_of(from), from.number}, text);
+    build_ref(&a.b, text, len);
+    build_raw(&a.b, value->buf.data, value->buf.len);
+    return end_action(context, &a);
+}
+
+static int check_reply(const dz_context *context, dz_from from, const dz_builder *value)
+{
+    return context && from.opaque[3] == context->c->host->mark ? dz_builder_error(value) : ERR_ARGUMENT;
+}
+
+int dz_context_reply(dz_context *context, dz_from from, const dz_builder *value)
+{
+    int err = check_reply(context, from, value);
+    if (err)
+        return err;
+    enter_core(context);
+    if (holds_messages(context))
+        return reply_after_commit(context, "reply", from, value);
+    context_reply(context, from, value);
+    return leave_core(context, OK);
+}
+
+static int build_error(dz_builder *error, const char *code, const char *message, const dz_builder *fields)
+{
+    dz_reader rest = dz_builder_read(fields);
+    uint32_t count = 0;
+    int err = fields ? dz_builder_error(fields) : OK;
+    if (err)
+        return err;
+    if (!api_is_name(code) || !message || dz_reader_find(&rest, "code", NULL) ||
+        dz_reader_find(&rest, "message", NULL) || (fields && !dz_reader_map(&rest, &count)))
+        return ERR_ARGUMENT;
+    dz_builder_map(error, count + 2);
+    build_kstring(&error->build, "code", code);
+    build_kstring(&error->build, "message", message);
+    for (uint32_t i = 0; i < 2 * count; i++) {
+        dz_builder_copy(error, &rest);
+        dz_reader_skip(&rest);
+    }
+    return OK;
+}
+
+static int refuse(dz_context *context, dz_from from, const dz_builder *error)
+{
+    enter_core(context);
+    if (holds_messages(context))
+        return reply_after_commit(context, "reply_error", from, error);
+    struct msg *m = msg_new_copy(MSG_REPLY, error->buf.data, error->buf.len);
+    if (!m)
+        return leave_core(context, ERR_NOMEM);
+    m->to = caller_of(from);
+    m->from = context->c->pid;
+    m->ref = from.number;
+    m->flags |= MSG_FAILED;
+    m->code = REPLY_REFUSAL;
+    msg_free(calls_remove(&context->c->proc->calls, m->to, m->ref));
+    proc_send_must(context->t, m);
+    return leave_core(context, OK);
+}
+
+int dz_context_reply_error(dz_context *context, dz_from from, const char *code, const char *message,
+                           const dz_builder *fields)
+{
+    struct dz_builder error;
+    builder_init(&error);
+    int err = build_error(&error, code, message, fields);
+    err = err ? err : check_reply(context, from, &error);
+    err = err ? err : refuse(context, from, &error);
+    builder_fini(&error);
+    return err ? err : DZ_NO_REPLY;
+}
+
 /* --- durable messages --- */
 
-/* These repeat the limit of failover/child/outgoing.lua, so that the call can fail instead of the whole turn. */
+/* These repeat the limit of failover/child/outgoing.lua, so that the call can fail instead of the whole
+ * turn. */
 #define TURN_MAX_BYTES         (16u << 20)
 #define MESSAGE_OVERHEAD_BYTES 64u
 

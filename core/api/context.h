@@ -1,6 +1,6 @@
 /* context.h - the data that the callbacks of a C behaviour use. The same data serves plain C processes and
  * owners (processes that are durable or are placed by a shared supervisor).
- * Owns:    the timers of each instance. The process's state is owned by the behaviour's callbacks.
+ * Owns:    the timers and watches of each instance. The behaviour's callbacks own the process's state.
  * Threads: the worker of the process. */
 #ifndef API_CONTEXT_H
 #define API_CONTEXT_H
@@ -12,7 +12,10 @@
 
 /* A registered C behaviour. */
 struct c_behavior {
-    dz_native_behavior callbacks;
+    dz_native_behavior callbacks; /* its `indexes` is NULL */
+    uint64_t indexes_digest;      /* a repeated registration must match up to here */
+    const uint8_t *indexes;       /* encoded; follows the name */
+    size_t indexes_len;
     struct dz_host *host;
     struct crash_rate crashes; /* guarded by the host's lock */
     char name[];
@@ -37,6 +40,7 @@ struct instance {
     struct c_behavior *behavior;
     void *state;
     struct map timers;   /* number -> struct later */
+    struct list watches; /* see vm/lib_io.h */
     struct owner *owner; /* NULL in a plain C process */
 };
 
@@ -63,6 +67,7 @@ void context_reply(struct dz_context *context, dz_from from, const struct dz_bui
 int context_check_result(struct dz_context *context, int result, const struct dz_builder *reply);
 /* Sets `failure` to the description of a callback's result, unless the callback has already set a message. */
 void context_describe_failure(struct dz_context *context, int result);
-void context_drop_timers(struct thread *t, struct instance *c);
+/* Cancels the instance's timers and its watches of file descriptors. */
+void context_cancel_waits(struct thread *t, struct instance *c);
 
 #endif

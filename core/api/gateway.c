@@ -175,8 +175,11 @@ static void write_request(struct dz_host *host, dz_builder *b, const struct gate
         [GATEWAY_CHILDREN] = "children",
         [GATEWAY_CHILD] = "child",
         [GATEWAY_STATS] = "stats",
+        [GATEWAY_QUERY] = "query",
+        [GATEWAY_COUNT] = "count",
     };
-    bool has_options = request->operation == GATEWAY_CALL || request->operation == GATEWAY_ENQUEUE;
+    bool has_options = request->operation == GATEWAY_CALL || request->operation == GATEWAY_ENQUEUE ||
+                       request->operation == GATEWAY_COUNT;
     dz_builder_array(b, has_options ? 6 : 3);
     dz_builder_string(b, names[request->operation]);
     dz_builder_string(b, request->to);
@@ -201,7 +204,8 @@ int gateway_message(struct dz_host *host, const struct gateway_request *request,
     struct pid pid;
     *out = NULL;
     if (copy_options(&options, request->options) ||
-        (request->operation <= GATEWAY_CALL && !is_address(request->to)))
+        (request->operation <= GATEWAY_CALL && !is_address(request->to)) ||
+        (request->operation > GATEWAY_ENSURE && !api_is_name(request->to)))
         return ERR_ARGUMENT;
     int err = host_is_running(&host->core) ? find_or_start(host, &pid) : ERR_CLOSED;
     if (err)

@@ -1,6 +1,6 @@
-/* gateway.h - gives C code access to addresses and shared supervisors. Requests are sent as messages to a
- * hidden Lua process, lua/dozor/failover/caller/gateway.lua, which calls the Lua API. The gateway process has a
- * dedicated worker and starts on first use.
+/* gateway.h - gives C code access to addresses, shared supervisors and queries. Requests are sent as messages
+ * to a hidden Lua process, lua/dozor/failover/caller/gateway.lua, which calls the Lua API. The gateway
+ * process has a dedicated worker and starts on first use.
  * Owns:    the gateway's pid, and the supervisor names for which dz_host_supervisor has returned handles.
  * Threads: any.
  * Fails:   ERR_ARGUMENT, ERR_NOMEM, ERR_CLOSED, ERR_TOOLARGE, ERR_TOODEEP. */
@@ -9,7 +9,7 @@
 
 #include "api/api.h"
 
-/* The first four operations take an address. The last seven operations take a supervisor's name. */
+/* The first four operations take an address. The operations after GATEWAY_ENSURE take a supervisor's name. */
 enum gateway_operation {
     GATEWAY_SEND,
     GATEWAY_CAST,
@@ -23,6 +23,8 @@ enum gateway_operation {
     GATEWAY_CHILDREN,
     GATEWAY_CHILD,
     GATEWAY_STATS,
+    GATEWAY_QUERY,
+    GATEWAY_COUNT,
 };
 
 struct gateway_request {

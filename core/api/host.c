@@ -173,6 +173,7 @@ static void delete (struct dz_host *host)
 {
     free_all(&host->behaviors);
     free_all(&host->modules);
+    free_all(&host->metrics);
     free_all(&host->supervisors);
     map_fini(&host->supervisor_numbers);
     pthread_mutex_destroy(&host->gateway_lock);
@@ -190,6 +191,7 @@ static int init(struct dz_host *host, const struct host_setup *setup)
     list_init(&host->subscriptions);
     smap_init(&host->behaviors);
     smap_init(&host->modules);
+    smap_init(&host->metrics);
     smap_init(&host->supervisors);
     map_init(&host->supervisor_numbers);
     pthread_mutex_init(&host->gateway_lock, NULL);

@@ -24,6 +24,8 @@ bool owner_describe(void *host, const char *name, size_t len, struct vm_native *
         return false;
     const dz_native_behavior *b = &found->callbacks;
     *out = (struct vm_native){.version = b->version ? (uint32_t)b->version : 1,
+                              .indexes = found->indexes,
+                              .indexes_len = found->indexes_len,
                               .has = {[NATIVE_CALL] = b->call != NULL,
                                       [NATIVE_CAST] = b->cast != NULL,
                                       [NATIVE_INFO] = b->info != NULL,
@@ -50,7 +52,7 @@ static void end_calls(struct thread *t, struct instance *c)
 static void delete_instance(struct vm *vm, void *arg)
 {
     struct instance *c = arg;
-    context_drop_timers(vm->thread, c);
+    context_cancel_waits(vm->thread, c);
     end_calls(vm->thread, c);
     if (c->initialised && c->behavior->callbacks.free_state) {
         interrupt_c_begin(vm, c->proc);
@@ -76,23 +78,24 @@ static struct instance *new_instance(struct dz_host *host, struct thread *t, str
     o->instance =
         (struct instance){.proc = p, .pid = p->pid, .host = host, .behavior = behavior, .owner = &o->owner};
     map_init(&o->instance.timers);
+    list_init(&o->instance.watches);
     map_init(&o->owner.calls);
     buf_init(&o->owner.actions);
     buf_init(&o->owner.saved);
     return &o->instance;
 }
 
-static void drop_timers_of(void *ctx, struct thread *t, struct proc *p)
+static void cancel_waits_of(void *ctx, struct thread *t, struct proc *p)
 {
     struct instance *c = vm_at_end_find(t->vm, p, delete_instance);
     (void)ctx;
     if (c)
-        context_drop_timers(t, c);
+        context_cancel_waits(t, c);
 }
 
 void owner_worker_lost(struct thread *t)
 {
-    sched_each_process(worker_of_thread(t), drop_timers_of, NULL);
+    sched_each_process(worker_of_thread(t), cancel_waits_of, NULL);
 }
 
 /* --- callbacks --- */
@@ -243,5 +246,5 @@ int owner_run(void *host, struct thread *t, struct proc *p, const struct vm_nati
         return call->step == NATIVE_INIT ? ERR_NOMEM : ERR_ARGUMENT;
     if (call->step == NATIVE_END_TURN && c->owner->exit)
         process_begin_exit(t, p, c->owner->exit, 0);
-    return call->step == NATIVE_AWAITS_REPLY && c->owner->calls.count > 0;
+    return call->step == NATIVE_IS_WAITING && (c->owner->calls.count > 0 || !list_empty(&c->watches));
 }

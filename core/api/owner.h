@@ -12,7 +12,7 @@
 /* The describe_native and run_native callbacks of struct vm_shared. */
 bool owner_describe(void *host, const char *name, size_t len, struct vm_native *out);
 int owner_run(void *host, struct thread *t, struct proc *p, const struct vm_native_call *call);
-/* Stops the timers of all owner processes on a worker that has been lost. */
+/* Cancels the timers and watches of all owner processes on a worker that has been lost. */
 void owner_worker_lost(struct thread *t);
 
 #endif

@@ -1,5 +1,5 @@
-/* request.c - the section "requests" of dozor.h. Each request has a struct api_request, which is freed when
- * the reply has been passed to the callback. */
+/* request.c - the sections "requests", "addresses" and "queries" of dozor.h. Each request has a struct
+ * api_request, which is freed when the reply has been passed to the callback. */
 #include "api/request.h"
 
 #include <string.h>
@@ -166,6 +166,19 @@ int dz_host_enqueue(dz_host *host, const char *address, const dz_builder *messag
     int err = id && !api_is_name(id) ? ERR_ARGUMENT : gateway_check_enqueue(address, message);
     return err ? api_request_refuse(done, ctx, err)
                : api_request_gateway(host, &request, API_REPLY_PLAIN, done, ctx);
+}
+
+int dz_host_query(dz_host *host, const char *supervisor, const dz_builder *options, dz_done done, void *ctx)
+{
+    struct gateway_request request = {GATEWAY_QUERY, supervisor, options, TIME_FOREVER, NULL};
+    return api_request_gateway(host, &request, API_REPLY_PLAIN, done, ctx);
+}
+
+int dz_host_count(dz_host *host, const char *supervisor, const dz_builder *where, uint64_t timeout_ms,
+                  dz_done done, void *ctx)
+{
+    struct gateway_request request = {GATEWAY_COUNT, supervisor, where, timeout_ms, NULL};
+    return api_request_gateway(host, &request, API_REPLY_PLAIN, done, ctx);
 }
 
 int dz_host_stop_process(dz_host *host, dz_process process, const dz_builder *reason, uint64_t timeout_ms,

@@ -5,6 +5,7 @@
 
 #include <stdbool.h>
 #include <stddef.h>
+#include <string.h>
 
 static inline bool ascii_is_letter(char c)
 {
@@ -28,6 +29,15 @@ static inline int ascii_casecmp(const char *a, const char *b, size_t len)
         if (ascii_lower(a[i]) != ascii_lower(b[i]))
             return ascii_lower(a[i]) - ascii_lower(b[i]);
     return 0;
+}
+
+/* Returns the length of the identifier (letters, digits and _, not beginning with a digit) at the start of a
+ * string, or 0 if there is none. */
+static inline size_t ascii_identifier_length(const char *text)
+{
+    if (*text >= '0' && *text <= '9')
+        return 0;
+    return strspn(text, "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789_");
 }
 
 #endif

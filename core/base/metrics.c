@@ -57,6 +57,15 @@ static struct metric *add_metric(struct metrics *all, const struct metric_spec *
     return m;
 }
 
+const char *const *metrics_suffixes(const char *type)
+{
+    static const char *const counter[] = {"_total", NULL};
+    static const char *const histogram[] = {"_bucket", "_count", "_sum", NULL};
+    if (strcmp(type, "counter") == 0)
+        return counter;
+    return strcmp(type, "histogram") == 0 ? histogram : NULL;
+}
+
 /* True if `name` is the name of the metric or of one of its samples. */
 static bool uses_name(const struct metric_spec *spec, const char *name)
 {

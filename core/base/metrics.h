@@ -51,6 +51,8 @@ struct metrics {
 
 void metrics_init(struct metrics *all);
 void metrics_fini(struct metrics *all);
+/* Returns the `suffixes` of a "counter", a "gauge" or a "histogram". */
+const char *const *metrics_suffixes(const char *type);
 /* Returns the metric named in `spec`, creating it if necessary. The first definition takes precedence:
  * compare the result's `spec` to detect a conflict. The result has a different name if one of the two metrics
  * is named like a sample of the other. */

@@ -585,6 +585,23 @@ DZ_API int dz_host_call_address(dz_host *host, const char *address, const dz_bui
 DZ_API int dz_host_enqueue(dz_host *host, const char *address, const dz_builder *message, uint64_t timeout_ms,
                            const char *id, dz_done done, void *ctx);
 
+/* -------------------------------------------------------------------------------------------- queries --- */
+
+/* Finds the children of a supervisor by their saved state, as dozor.query does, and wakes none of them.
+ * `supervisor` is a name. `options` is NULL, or the map that dozor.query takes (where, order_by, descending,
+ * limit, after, timeout_ms). The reply is
+ *
+ *     { rows = { { id = ..., version = ..., state = ... }, ... }, cursor = ... }
+ *
+ * Pass the cursor as `after` to get the next page. The last page has no cursor. The request fails with
+ * bad_argument, supervisor_not_found, store_unavailable or timeout (by default after 15000 ms). */
+DZ_API int dz_host_query(dz_host *host, const char *supervisor, const dz_builder *options, dz_done done,
+                         void *ctx);
+/* Counts children by their saved state, as dozor.count does. `where` is NULL, or an array of conditions such
+ * as { "site", "=", "north" }. The reply is an integer. The request fails like that of dz_host_query. */
+DZ_API int dz_host_count(dz_host *host, const char *supervisor, const dz_builder *where, uint64_t timeout_ms,
+                         dz_done done, void *ctx);
+
 /* ---------------------------------------------------------------------------------------- supervisors --- */
 
 /* Starts a supervisor. `spec` is the map that dozor.supervisor.start takes (children, strategy, ...). The
@@ -683,6 +700,48 @@ typedef int (*dz_selector)(void *ctx, const dz_reader *nodes, const char *child_
  * bad_argument, out_of_memory. */
 DZ_API int dz_host_register_selector(dz_host *host, const char *name, dz_selector selector, void *ctx);
 
+/* -------------------------------------------------------------------------------------------- metrics --- */
+
+/* A counter, a gauge or a histogram, which /metrics and the dashboard show. C and Lua share a host's metrics:
+ * a name that both define refers to the same values. */
+typedef struct dz_metric dz_metric;
+
+typedef enum dz_metric_type { DZ_METRIC_COUNTER = 1, DZ_METRIC_GAUGE, DZ_METRIC_HISTOGRAM } dz_metric_type;
+
+/* The definition of a metric, with the rules of dozor.metrics. The struct and its contents are copied. */
+typedef struct dz_metric_options {
+    size_t size; /* sizeof(dz_metric_options) */
+    dz_metric_type type;
+    const char *help;          /* a human-readable description, or NULL */
+    const char *const *labels; /* NULL, or up to 16 label names followed by NULL */
+    /* A histogram's ascending upper bounds, at most 64. The default, for a count of 0, is 0.001 to 10. */
+    const double *buckets;
+    size_t bucket_count;
+    /* The limit on distinct combinations of label values, at most 10000. The default, 0, means 1000. Updates
+     * beyond the limit are dropped, and are counted in dozor_metrics_dropped. */
+    uint32_t max_series;
+} dz_metric_options;
+
+/* Defines a metric, or finds the one with this name. The host need not have started. *out is valid until the
+ * host is freed. The name consists of letters, digits and _, and must not begin with "dozor_". /metrics
+ * appends _total to a counter's name. Errors, whose causes are logged: bad_argument, exists (the name has
+ * another type, other labels or other buckets, or is used by another metric's samples), too_large (the host
+ * has 1000 metrics), out_of_memory. */
+DZ_API int dz_host_define_metric(dz_host *host, const char *name, const dz_metric_options *options,
+                                 dz_metric **out);
+
+/* These functions update a metric from any thread. An update takes effect at once, even in a durable callback
+ * that later fails. `labels` has one string for each label name, in the same order, and is NULL for a metric
+ * without labels. The strings are truncated to 256 bytes. Errors: bad_argument (the wrong type of metric, a
+ * number that is not finite, or a NULL label).
+ *
+ * dz_metric_inc adds to a counter or a gauge. Only a gauge accepts a negative amount. */
+DZ_API int dz_metric_inc(dz_metric *metric, double amount, const char *const *labels);
+/* Sets a gauge. */
+DZ_API int dz_metric_set(dz_metric *metric, double value, const char *const *labels);
+/* Records a value in a histogram. */
+DZ_API int dz_metric_observe(dz_metric *metric, double value, const char *const *labels);
+
 /* --------------------------------------------------------------------------------------- C behaviours --- */
 
 /* The process on whose behalf a callback is running. A context is valid only inside that callback. */
@@ -706,15 +765,17 @@ typedef struct dz_from {
  * Failure. A callback that returns anything other than 0, DZ_NO_REPLY or DZ_UNHANDLED has failed. The process
  * then ends with the reason { code = "error", message = ... }, which a supervisor treats as a crash. The
  * message is the string passed to dz_context_fail, or by default the description of the returned error code.
+ * To refuse a call without a crash, use dz_context_reply_error.
  *
- * Blocking. Callbacks must not block. Run blocking work on a thread of your own, and have that thread notify
- * the process with dz_host_cast. A worker is abandoned if a callback runs longer than max_turn_ms, or if a
- * callback does not return after its process was killed. All processes on that worker end with worker_stuck.
- * Supervised processes then restart on a new worker. The callback itself cannot be stopped. The abandoned
- * callback keeps running until it returns or calls a dz_context function. Such a call blocks forever. The
- * callback can run in parallel with the restarted process. A long-running callback should check
- * dz_context_is_lost regularly. The abandoned thread's stack and memory are leaked, and its locks are never
- * released. Neither `terminate` nor `free_state` runs for the C processes of that worker.
+ * Blocking. Callbacks must not block. Wait for a file descriptor with dz_context_watch_fd. Run blocking work
+ * on a thread of your own, and have that thread notify the process with dz_host_cast. A worker is abandoned
+ * if a callback runs longer than max_turn_ms, or if a callback does not return after its process was killed.
+ * All processes on that worker end with worker_stuck. Supervised processes then restart on a new worker. The
+ * callback itself cannot be stopped. The abandoned callback keeps running until it returns or calls a
+ * dz_context function. Such a call blocks forever. The callback can run in parallel with the restarted
+ * process. A long-running callback should check dz_context_is_lost regularly. The abandoned thread's stack
+ * and memory are leaked, and its locks are never released. Neither `terminate` nor `free_state` runs for the
+ * C processes of that worker.
  *
  * Durability. A behaviour with `save` and `load` is durable, like a Lua behaviour with `durable = true`. A
  * durable behaviour needs a named supervisor. Messages sent from the `call`, `cast` and `info` callbacks are
@@ -739,7 +800,7 @@ typedef struct dz_native_behavior {
     /* Receives casts and durable messages; see dz_context_delivery_id. */
     int (*cast)(dz_context *context, void *state, dz_reader *message);
     /* Receives ordinary messages, timer messages, and { type = "down" | "exit" | "reply" | "alarm" |
-     * "name_conflict", ... }. */
+     * "ready" | "name_conflict", ... }. */
     int (*info)(dz_context *context, void *state, dz_reader *message);
     /* Runs when a started process ends. Does not run if the process is killed or its worker is lost. Changes
      * that this callback makes to the state are not saved. */
@@ -764,17 +825,26 @@ typedef struct dz_native_behavior {
     /* Converts a value saved by an older version to the current version. The result is passed to `load`.
      * This callback may be called more than once. If `upgrade` is NULL, old values are restored unchanged. */
     int (*upgrade)(dz_context *context, dz_reader *saved, uint64_t saved_version, dz_builder *value);
+    /* The result of dz_context_user_data. dozor never reads or frees what it points to, which must stay valid
+     * until the host is freed. Callbacks of different processes may use it in parallel. */
+    void *user_data;
+    /* The indexes for dz_host_query, like `indexes` in a Lua behaviour: NULL, or up to 16 strings followed by
+     * NULL. Each string names 1 to 3 keys of the map that `save` builds, such as "site, address.city". */
+    const char *const *indexes;
 } dz_native_behavior;
 
 /* Registers a behaviour. Child specs and spawn requests, including those from other nodes, can then refer to
- * the behaviour by name, just like a Lua behaviour. `behavior` is copied. A behaviour may be registered
- * before or after dz_host_start, but must be registered before its first use. Repeating an identical
- * registration is not an error. Errors: exists (another C behaviour has the name), bad_argument (also if
- * `size` or `version` is invalid, or if only one of `save` and `load` is set), out_of_memory. */
+ * the behaviour by name, just like a Lua behaviour. `behavior` and its indexes are copied. A behaviour may be
+ * registered before or after dz_host_start, but must be registered before its first use. Repeating an
+ * identical registration is not an error. Errors: exists (another C behaviour has the name), bad_argument
+ * (also if `size` or `version` is invalid, if only one of `save` and `load` is set, or for invalid `indexes`,
+ * which are logged), out_of_memory. */
 DZ_API int dz_host_register_behavior(dz_host *host, const char *name, const dz_native_behavior *behavior);
 
 DZ_API dz_host *dz_context_host(dz_context *context);
 DZ_API dz_process dz_context_self(dz_context *context);
+/* Returns the `user_data` with which this process's behaviour was registered. */
+DZ_API void *dz_context_user_data(dz_context *context);
 /* Returns true if this callback took too long and its worker was abandoned. Another process may have taken
  * over the work by now, so the callback should return without any further side effects. This function never
  * blocks, and may be called even after dz_host_free. */
@@ -798,6 +868,17 @@ DZ_API int dz_context_cast(dz_context *context, dz_process to, const dz_builder 
  * caller gets overloaded. Errors: bad_argument (`from` belongs to another host), out_of_memory, the builder's
  * error. */
 DZ_API int dz_context_reply(dz_context *context, dz_from from, const dz_builder *value);
+/* Refuses a call with an error of your own, as dozor.reply_error does. The process keeps running. `fields` is
+ * NULL, or a map of further fields for the error. Returns DZ_NO_REPLY on success, so that `call` can end with
+ *
+ *     return dz_context_reply_error(context, from, "sold_out", "no seat is left", NULL);
+ *
+ * A durable process still commits the callback's changes, so refuse before you change the state. If it has
+ * not changed, a call with the same request id is handled again. Errors: those of dz_context_reply, and
+ * bad_argument (`code` is not 1 to 255 bytes long, or `fields` is not a map or contains `code` or
+ * `message`). */
+DZ_API int dz_context_reply_error(dz_context *context, dz_from from, const char *code, const char *message,
+                                  const dz_builder *fields);
 /* Sends a message to this process's `info` after delay_ms. The timer is cancelled when the process ends or
  * goes to sleep. Use an alarm if the timer must outlive the process. If `timer` is not NULL, *timer is set to
  * a nonzero id for dz_context_cancel_timer. */
@@ -806,6 +887,26 @@ DZ_API int dz_context_start_timer(dz_context *context, uint64_t delay_ms, const 
 /* Returns true if the timer was cancelled, and false if it has already fired. The message of a timer that has
  * fired may still be in the mailbox. */
 DZ_API bool dz_context_cancel_timer(dz_context *context, uint64_t timer);
+
+#define DZ_READABLE 1u
+#define DZ_WRITABLE 2u
+
+/* Asks for one message when a file descriptor is ready. `events` is DZ_READABLE, DZ_WRITABLE or both, and
+ * replaces the events of this process's earlier watch of `fd`. 0 cancels the watch. `info` later receives
+ *
+ *     { type = "ready", fd = FD, readable = true or false, writable = true or false }
+ *
+ * and the watch ends. Call this function again for the next message, as with EPOLLONESHOT in epoll(7). The
+ * end of the input and an error count as ready, and a regular file is always ready. A message may be out of
+ * date, so make the descriptor non-blocking and expect EAGAIN.
+ *
+ * The descriptor remains yours. Cancel its watch before you close it, unless the process is ending, which
+ * cancels all its watches. A unit does not go to sleep while it has a watch. Only one process at a time may
+ * watch a descriptor. Errors: bad_argument (`fd` is not open, `events` is invalid, or the behaviour has no
+ * `info`), socket_busy (another process of this worker is watching `fd`), io, out_of_memory,
+ * not_in_simulation. */
+DZ_API int dz_context_watch_fd(dz_context *context, int fd, unsigned events);
+
 /* Calls another process without waiting. `info` later receives exactly one of
  *
  *     { type = "reply", number = N, value = ... }
@@ -825,6 +926,12 @@ DZ_API int dz_context_cast_address(dz_context *context, const char *address, con
 DZ_API int dz_context_call_address(dz_context *context, const char *address, const dz_builder *message,
                                    uint64_t timeout_ms, const dz_call_options *options, uint64_t *number);
 DZ_API int dz_context_ensure_supervisor(dz_context *context, const dz_builder *spec, uint64_t *number);
+/* Like dz_host_query and dz_host_count. The reply is delivered to `info`, as with dz_context_call. The query
+ * of a durable process runs after the callback's changes have been committed. */
+DZ_API int dz_context_query(dz_context *context, const char *supervisor, const dz_builder *options,
+                            uint64_t *number);
+DZ_API int dz_context_count(dz_context *context, const char *supervisor, const dz_builder *where,
+                            uint64_t timeout_ms, uint64_t *number);
 /* Sends a durable message (see dz_host_enqueue) from the `call`, `cast` or `info` callback of a durable
  * behaviour. The message is saved together with the callback's state changes, and is discarded if the
  * callback fails. The messages from one durable child to another are handled in order. Errors: bad_argument

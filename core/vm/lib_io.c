@@ -13,7 +13,9 @@
 #include "base/err.h"
 #include "net/http_client.h"
 #include "net/lookup.h"
+#include "proc/send.h"
 #include "sched/sched.h"
+#include "term/build.h"
 #include "vm/exit.h"
 #include "vm/error.h"
 #include "vm/ident.h"
@@ -21,19 +23,28 @@
 #include "vm/lib_wait.h"
 #include "vm/state.h"
 
-#define EVENTS 256 /* the maximum number of events per epoll_wait */
+#define EVENTS      256 /* the maximum number of events per epoll_wait */
+#define READY_BYTES 128 /* enough for the message of send_ready */
 
-/* A process and the token of its `await`. */
+/* A C behaviour's request for a message about a descriptor. */
+struct watch {
+    struct list node;
+    int fd;
+    uint32_t events;
+};
+
+/* A process and the token of its `await`, or its watch. */
 struct waiter {
     struct pid pid;
     uint64_t token;
+    struct watch *watch; /* NULL for an `await` */
 };
 
 struct vm_io {
     struct vm *vm;
     int epoll;
     uv_poll_t poll;
-    struct waiter *waiters; /* indexed by descriptor: the last process that waited for it */
+    struct waiter *waiters; /* indexed by descriptor: the process that waits for it */
     size_t waiter_count;
     uv_async_t async;
     pthread_mutex_t lock;
@@ -52,16 +63,57 @@ struct job {
 
 /* --- the loop --- */
 
+/* Deletes the watch, if there is one, and leaves the descriptor without a waiter. */
+static void clear_waiter(struct waiter *w)
+{
+    if (w->watch)
+        list_remove(&w->watch->node);
+    mem_free(w->watch);
+    *w = (struct waiter){.pid = PID_NONE};
+}
+
+/* The message is exempt from the mailbox limit, because the process would otherwise wait forever. */
+static void send_ready(struct vm *vm, struct pid pid, int fd, uint32_t events)
+{
+    struct buf buf;
+    struct build b;
+    buf_init(&buf);
+    buf_reserve_must(&buf, READY_BYTES);
+    build_init(&b, &buf);
+    build_map(&b, 4);
+    build_kstring(&b, "type", "ready");
+    build_kint(&b, "fd", fd);
+    build_kbool(&b, "readable", events & EPOLLIN);
+    build_kbool(&b, "writable", events & EPOLLOUT);
+    ASSERT(!build_done(&b));
+    struct msg *m = msg_new_must(MSG_INFO, NULL, buf.len);
+    memcpy(m->bytes, buf.data, buf.len);
+    buf_fini(&buf);
+    m->to = pid;
+    proc_send_must(vm->thread, m);
+}
+
+static void notify(struct vm_io *io, int fd, uint32_t events)
+{
+    struct waiter w = io->waiters[fd];
+    bool is_watch = w.watch != NULL;
+    if (is_watch && (events & (EPOLLERR | EPOLLHUP)))
+        events = w.watch->events;
+    clear_waiter(&io->waiters[fd]);
+    if (is_watch)
+        send_ready(io->vm, w.pid, fd, events);
+    else if (!pid_is_none(w.pid))
+        vm_wake(io->vm, w.pid, w.token);
+}
+
 static void on_ready(uv_poll_t *poll, int status, int what)
 {
     struct vm_io *io = poll->data;
     struct epoll_event events[EVENTS];
     (void)status, (void)what;
     int count = epoll_wait(io->epoll, events, EVENTS, 0);
-    for (int i = 0; i < count; i++) {
-        const struct waiter *w = &io->waiters[events[i].data.fd];
-        vm_wake(io->vm, w->pid, w->token);
-    }
+    for (int i = 0; i < count; i++)
+        notify(io, events[i].data.fd, events[i].events);
 }
 
 static void on_finished(uv_async_t *async)
@@ -75,21 +127,19 @@ static void on_finished(uv_async_t *async)
     pthread_mutex_unlock(&io->lock);
 }
 
-static struct vm_io *io_of(lua_State *L)
+/* Creates vm->io on first use. Sets errno if the result is ERR_IO. */
+static int open_io(struct vm *vm)
 {
-    struct vm *vm = vm_state(L);
     if (vm->io)
-        return vm->io;
+        return OK;
     if (vm->shared->simulation || !vm->thread->sched)
-        vm_raise(L, ERR_SIMULATION, "the network is not available under the simulator");
+        return ERR_SIMULATION;
     uv_loop_t *loop = &worker_of_thread(vm->thread)->loop;
+    int epoll = epoll_create1(EPOLL_CLOEXEC);
+    if (epoll < 0)
+        return ERR_IO;
     struct vm_io *io = zalloc_must(1, sizeof *io);
-    io->epoll = epoll_create1(EPOLL_CLOEXEC);
-    if (io->epoll < 0) {
-        int err = errno;
-        mem_free(io);
-        vm_raise(L, ERR_IO, "cannot poll for network events: %s", strerror(err));
-    }
+    io->epoll = epoll;
     io->vm = vm;
     pthread_mutex_init(&io->lock, NULL);
     list_init(&io->finished);
@@ -97,7 +147,18 @@ static struct vm_io *io_of(lua_State *L)
            uv_async_init(loop, &io->async, on_finished) == 0);
     io->poll.data = io->async.data = io;
     uv_poll_start(&io->poll, UV_READABLE, on_ready);
-    return vm->io = io;
+    vm->io = io;
+    return OK;
+}
+
+static struct vm_io *io_of(lua_State *L)
+{
+    int err = open_io(vm_state(L));
+    if (err == ERR_SIMULATION)
+        vm_raise(L, err, "the network is not available under the simulator");
+    if (err)
+        vm_raise(L, err, "cannot poll for network events: %s", strerror(errno));
+    return vm_state(L)->io;
 }
 
 static void on_closed(uv_handle_t *handle)
@@ -125,21 +186,32 @@ void lib_io_close(struct vm *vm)
 
 static struct waiter waiter_of(lua_State *L)
 {
-    return (struct waiter){vm_self(L)->pid, (uint64_t)luaL_checknumber(L, 1)};
+    return (struct waiter){.pid = vm_self(L)->pid, .token = (uint64_t)luaL_checknumber(L, 1)};
 }
 
 /* --- descriptors --- */
 
-static void reserve_waiter(lua_State *L, struct vm_io *io, size_t fd)
+static int reserve_waiter(struct vm_io *io, size_t fd)
 {
     if (fd < io->waiter_count)
-        return;
+        return OK;
     size_t count = 2 * fd + 1;
     struct waiter *waiters = mem_realloc(io->waiters, count * sizeof *waiters);
     if (!waiters)
-        vm_raise(L, ERR_NOMEM, "out of memory");
+        return ERR_NOMEM;
+    memset(waiters + io->waiter_count, 0, (count - io->waiter_count) * sizeof *waiters);
     io->waiters = waiters;
     io->waiter_count = count;
+    return OK;
+}
+
+/* Returns 0, or the value of errno. */
+static int arm(struct vm_io *io, int fd, uint32_t events)
+{
+    struct epoll_event event = {.events = events | EPOLLONESHOT, .data.fd = fd};
+    if (epoll_ctl(io->epoll, EPOLL_CTL_MOD, fd, &event) == 0)
+        return 0;
+    return epoll_ctl(io->epoll, EPOLL_CTL_ADD, fd, &event) ? errno : 0;
 }
 
 /* io_watch(token, fd, events): ends the `await` when one of these poll(2) events occurs on the descriptor. */
@@ -148,15 +220,77 @@ static int io_watch(lua_State *L)
     struct vm_io *io = io_of(L);
     struct waiter waiter = waiter_of(L);
     int fd = (int)luaL_checkinteger(L, 2);
-    struct epoll_event event = {.events = (uint32_t)luaL_checkinteger(L, 3) | EPOLLONESHOT, .data.fd = fd};
+    uint32_t events = (uint32_t)luaL_checkinteger(L, 3);
     luaL_argcheck(L, fd >= 0, 2, "invalid file descriptor");
-    reserve_waiter(L, io, (size_t)fd);
+    if (reserve_waiter(io, (size_t)fd))
+        return vm_raise(L, ERR_NOMEM, "out of memory");
+    clear_waiter(&io->waiters[fd]);
     io->waiters[fd] = waiter;
-    if (epoll_ctl(io->epoll, EPOLL_CTL_MOD, fd, &event) == 0)
-        return 0;
-    if (epoll_ctl(io->epoll, EPOLL_CTL_ADD, fd, &event))
-        return vm_raise(L, ERR_IO, "cannot poll file descriptor %d: %s", fd, strerror(errno));
-    return 0;
+    int cause = arm(io, fd, events);
+    return cause ? vm_raise(L, ERR_IO, "cannot poll file descriptor %d: %s", fd, strerror(cause)) : 0;
+}
+
+static const struct waiter *find_watcher(const struct vm_io *io, int fd)
+{
+    return io && (size_t)fd < io->waiter_count && io->waiters[fd].watch ? &io->waiters[fd] : NULL;
+}
+
+static void unwatch(struct vm_io *io, int fd)
+{
+    (void)epoll_ctl(io->epoll, EPOLL_CTL_DEL, fd, NULL); /* fails if the descriptor has been closed */
+    clear_waiter(&io->waiters[fd]);
+}
+
+/* True if another process watches this descriptor, as opposed to a closed one that had the same number. */
+static bool is_watched_by_other(struct vm_io *io, int fd, struct pid pid)
+{
+    const struct waiter *w = find_watcher(io, fd);
+    if (!w || pid_eq(w->pid, pid))
+        return false;
+    struct epoll_event unchanged = {.events = w->watch->events | EPOLLONESHOT, .data.fd = fd};
+    return epoll_ctl(io->epoll, EPOLL_CTL_MOD, fd, &unchanged) == 0;
+}
+
+static int add_watch(struct vm_io *io, struct list *watches, struct pid pid, int fd, uint32_t events)
+{
+    if (is_watched_by_other(io, fd, pid))
+        return ERR_SOCKETBUSY;
+    int cause = arm(io, fd, events);
+    if (cause == EPERM) { /* a regular file, which poll(2) reports as always ready */
+        send_ready(io->vm, pid, fd, events);
+        return OK;
+    }
+    if (cause)
+        return cause == EBADF ? ERR_ARGUMENT : ERR_IO;
+    struct watch *watch = reserve_waiter(io, (size_t)fd) ? NULL : mem_alloc(sizeof *watch);
+    if (!watch) {
+        (void)epoll_ctl(io->epoll, EPOLL_CTL_DEL, fd, NULL);
+        return ERR_NOMEM;
+    }
+    *watch = (struct watch){.fd = fd, .events = events};
+    list_init(&watch->node);
+    list_push_back(watches, &watch->node);
+    clear_waiter(&io->waiters[fd]);
+    io->waiters[fd] = (struct waiter){.pid = pid, .watch = watch};
+    return OK;
+}
+
+int lib_io_watch(struct vm *vm, struct list *watches, struct pid pid, int fd, uint32_t events)
+{
+    if (events) {
+        int err = open_io(vm);
+        return err ? err : add_watch(vm->io, watches, pid, fd, events);
+    }
+    const struct waiter *w = find_watcher(vm->io, fd);
+    if (w && pid_eq(w->pid, pid))
+        unwatch(vm->io, fd);
+    return OK;
+}
+
+void lib_io_unwatch_all(struct vm *vm, struct list *watches)
+{
+    while (!list_empty(watches))
+        unwatch(vm->io, list_entry(watches->next, struct watch, node)->fd);
 }
 
 /* --- jobs --- */

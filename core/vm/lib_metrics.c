@@ -19,11 +19,9 @@ static void *check_pointer(lua_State *L, int idx)
  * it was first defined. Returns nothing if there are too many metrics. */
 static int metric_define(lua_State *L)
 {
-    static const char *const types[] = {"gauge", "counter", "histogram", NULL};
-    static const char *const suffixes[][4] = {{NULL}, {"_total", NULL}, {"_bucket", "_count", "_sum", NULL}};
     struct metric_spec spec = {luaL_checkstring(L, 1), luaL_checkstring(L, 2),
                                (uint32_t)luaL_checkinteger(L, 3), (uint32_t)luaL_checkinteger(L, 4),
-                               suffixes[luaL_checkoption(L, 5, "gauge", types)]};
+                               metrics_suffixes(luaL_optstring(L, 5, "gauge"))};
     struct metric *m = metrics_define(vm_state(L)->shared->metrics, &spec);
     if (!m)
         return 0;

@@ -108,6 +108,10 @@ static int describe_native(lua_State *L)
     lua_setfield(L, -2, "version");
     lua_pushboolean(L, native.has[NATIVE_SAVE]);
     lua_setfield(L, -2, "durable");
+    if (native.indexes_len) {
+        decode_value(L, native.indexes, native.indexes_len, 0);
+        lua_setfield(L, -2, "indexes");
+    }
     return 1;
 }
 
@@ -178,7 +182,7 @@ static int constants(lua_State *L)
     EXPORT(OWNER_RESUME);
     EXPORT(NATIVE_INIT), EXPORT(NATIVE_CALL), EXPORT(NATIVE_CAST), EXPORT(NATIVE_INFO);
     EXPORT(NATIVE_TERMINATE), EXPORT(NATIVE_SAVE), EXPORT(NATIVE_RESTORE), EXPORT(NATIVE_UPGRADE);
-    EXPORT(NATIVE_END_TURN), EXPORT(NATIVE_AWAITS_REPLY), EXPORT(NATIVE_NO_REPLY), EXPORT(NATIVE_UNHANDLED);
+    EXPORT(NATIVE_END_TURN), EXPORT(NATIVE_IS_WAITING), EXPORT(NATIVE_NO_REPLY), EXPORT(NATIVE_UNHANDLED);
     return 1;
 }
 

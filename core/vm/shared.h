@@ -86,8 +86,8 @@ enum vm_native_step {
     NATIVE_SAVE,
     NATIVE_RESTORE,
     NATIVE_UPGRADE,
-    NATIVE_END_TURN,     /* not a callback: begins the exit that a callback has requested */
-    NATIVE_AWAITS_REPLY, /* not a callback: returns 1 while the process is waiting for the reply to a call */
+    NATIVE_END_TURN,   /* not a callback: begins the exit that a callback has requested */
+    NATIVE_IS_WAITING, /* not a callback: returns 1 while the process waits for a reply or a descriptor */
     NATIVE_STEPS,
 };
 
@@ -98,6 +98,8 @@ enum vm_native_result { NATIVE_NO_REPLY = 1, NATIVE_UNHANDLED };
 struct vm_native {
     uint32_t version;
     bool has[NATIVE_STEPS]; /* which optional callbacks the behaviour implements */
+    const uint8_t *indexes; /* encoded as in a Lua behaviour; valid for the lifetime of the host */
+    size_t indexes_len;     /* 0: none */
 };
 
 struct vm_native_call {

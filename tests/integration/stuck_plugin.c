@@ -9,12 +9,21 @@ static volatile unsigned turns;
 static int init(dz_context *context, dz_reader *args, void **state)
 {
     dz_builder *message = dz_builder_new();
+    int silent[2];
     (void)args;
     *state = NULL;
     dz_builder_nil(message);
     int err = dz_context_start_timer(context, 600, message, NULL); /* still pending when the worker is lost */
     dz_builder_delete(message);
-    return err;
+    if (err || pipe(silent))
+        return -1;
+    return dz_context_watch_fd(context, silent[0], DZ_READABLE); /* likewise */
+}
+
+static int info(dz_context *context, void *state, dz_reader *message)
+{
+    (void)context, (void)state, (void)message;
+    return 0;
 }
 
 static void ask_the_core(dz_context *context)
@@ -66,6 +75,7 @@ DZ_API int dozor_plugin(dz_host *host);
 
 DZ_API int dozor_plugin(dz_host *host)
 {
-    static const dz_native_behavior stuck = {.size = sizeof stuck, .init = init, .call = call, .cast = cast};
+    static const dz_native_behavior stuck = {
+        .size = sizeof stuck, .init = init, .call = call, .cast = cast, .info = info};
     return dz_host_register_behavior(host, "stuck", &stuck);
 }

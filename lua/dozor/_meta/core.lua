@@ -799,7 +799,7 @@ function core.find_module(name) end
 ---Describes a behaviour written in C; nothing if there is none. The result also maps each
 ---`enum vm_native_step` (shared.h) to whether the behaviour implements that callback.
 ---@param name string
----@return { version: integer, durable: boolean, [integer]: boolean }?
+---@return { version: integer, durable: boolean, indexes: string[][]?, [integer]: boolean }?
 function core.describe_native(name) end
 
 ---Runs one callback of a C behaviour as this process. After a failure, returns nil and the error message.
@@ -811,7 +811,7 @@ function core.describe_native(name) end
 ---@param detail? any
 ---@return integer? result the callback's return code
 ---@return any value the value that the callback has built
----@return any[][]? actions each is the name of a function of failover/child/owner.lua and its arguments
+---@return any[][]? actions each is a key of ACTIONS in failover/child/native.lua, and its arguments
 function core.run_native(step, argument, fencing_token, detail) end
 
 ---The process that uses addresses on behalf of C code (failover/caller/gateway.lua), if there is one.

@@ -116,7 +116,9 @@ return function(internals)
   function internals.deadlock(pids) require("dozor.runtime.deadlock").examine(pids) end
 
   --- Uses addresses and shared supervisors on behalf of C code.
-  function internals.gateway() require("dozor.failover.caller.gateway").run(require "dozor.supervisor") end
+  function internals.gateway()
+    require("dozor.failover.caller.gateway").run(require "dozor.supervisor", require "dozor.query")
+  end
 
   --- Starts the supervisors of a cluster config once all of its nodes are up.
   function internals.boot(nodes, supervisors)

@@ -70,10 +70,38 @@ static inline int ledger_forward(dz_context *context, const dz_reader *op, const
                               DZ_FOREVER, NULL);
     else if (dz_reader_is(op, "ensure"))
         err = dz_context_ensure_supervisor(context, b, NULL);
+    else if (dz_reader_is(op, "query"))
+        err = dz_context_query(context, "ledgers", b, NULL);
+    else if (dz_reader_is(op, "count"))
+        err = dz_context_count(context, "ledgers", NULL, 20000, NULL);
     else if (dz_reader_is(op, "timer"))
         err = dz_context_start_timer(context, (uint64_t)int_field(message, "ms"), b, NULL);
     dz_builder_delete(b);
     return err;
+}
+
+/* Refuses a call. The message's `body` field contains the error's further fields. */
+static inline int ledger_refuse(dz_context *context, dz_from from, const dz_reader *message)
+{
+    dz_reader body;
+    dz_builder *fields = dz_reader_find(message, "body", &body) ? dz_builder_new() : NULL;
+    dz_builder_copy(fields, &body);
+    int result = dz_context_reply_error(context, from, "sold_out", "none left", fields);
+    dz_builder_delete(fields);
+    return result;
+}
+
+static inline int64_t ledger_reply(dz_context *context, const struct ledger *l, const dz_reader *op,
+                                   const dz_reader *message)
+{
+    if (dz_reader_is(op, "token"))
+        return (int64_t)dz_context_fencing_token(context);
+    if (dz_reader_is(op, "user_data"))
+        return (intptr_t)dz_context_user_data(context);
+    if (dz_reader_is(op, "watch"))
+        return dz_context_watch_fd(context, (int)int_field(message, "fd"),
+                                   (unsigned)int_field(message, "events"));
+    return dz_reader_is(op, "out_of_order") ? l->out_of_order : l->sum;
 }
 
 static inline int ledger_call(dz_context *context, void *state, dz_reader *message, dz_from from,
@@ -93,9 +121,7 @@ static inline int ledger_call(dz_context *context, void *state, dz_reader *messa
         dz_builder_int(reply, l->sum);
         return 0;
     }
-    dz_builder_int(reply, dz_reader_is(&op, "token")          ? (int64_t)dz_context_fencing_token(context)
-                          : dz_reader_is(&op, "out_of_order") ? l->out_of_order
-                                                              : l->sum);
+    dz_builder_int(reply, ledger_reply(context, l, &op, message));
     if (dz_reader_is(&op, "crash"))
         result = dz_context_fail(context, -1, "asked to crash");
     else if (dz_reader_is(&op, "exit"))
@@ -106,12 +132,17 @@ static inline int ledger_call(dz_context *context, void *state, dz_reader *messa
         l->waiting = from, result = DZ_NO_REPLY;
     else if (dz_reader_is(&op, "release"))
         result = dz_context_reply(context, l->waiting, reply);
+    else if (dz_reader_is(&op, "refuse"))
+        result = ledger_refuse(context, from, message);
+    else if (dz_reader_is(&op, "refuse_waiting"))
+        result = ledger_refuse(context, l->waiting, message) == DZ_NO_REPLY ? 0 : -1;
     else if (dz_reader_is(&op, "alarm"))
         result = dz_context_set_alarm(context, "ring", (uint64_t)int_field(message, "ms"));
     else if (dz_reader_is(&op, "two_alarms"))
         result = dz_context_set_alarm(context, "first", 1) || dz_context_set_alarm_at(context, "second", 2) ||
                  dz_context_set_alarm(context, "third", 30) || dz_context_cancel_alarm(context, "first");
-    else if (!dz_reader_is(&op, "token") && !dz_reader_is(&op, "out_of_order"))
+    else if (!dz_reader_is(&op, "token") && !dz_reader_is(&op, "out_of_order") &&
+             !dz_reader_is(&op, "user_data") && !dz_reader_is(&op, "watch"))
         result = ledger_forward(context, &op, message);
     return result;
 }
@@ -126,11 +157,27 @@ static inline int ledger_cast(dz_context *context, void *state, dz_reader *messa
     return 0;
 }
 
+/* Reports a `ready` message as "ready FD READABLE WRITABLE". */
+static inline int ledger_ready(const dz_reader *message)
+{
+    char text[80];
+    dz_reader field;
+    bool readable = false, writable = false;
+    if (!dz_reader_find(message, "readable", &field) || !dz_reader_bool(&field, &readable) ||
+        !dz_reader_find(message, "writable", &field) || !dz_reader_bool(&field, &writable))
+        return -1;
+    snprintf(text, sizeof text, "\"ready %d %d %d\"", (int)int_field(message, "fd"), readable, writable);
+    seen_note(&hosted_of_recorder->heard, text);
+    return 0;
+}
+
 /* Forwards a reply's value or error code, an alarm's name, or any other message to the `recorder` process. */
 static inline int ledger_info(dz_context *context, void *state, dz_reader *message)
 {
     dz_reader field = *message, error;
     (void)state;
+    if (dz_reader_find(message, "type", &error) && dz_reader_is(&error, "ready"))
+        return ledger_ready(message);
     if (dz_reader_find(message, "error", &error))
         dz_reader_find(&error, "code", &field);
     else if (!dz_reader_find(message, "value", &error) && !dz_reader_find(message, "name", &error))
@@ -177,7 +224,7 @@ static inline int ensure(struct hosted *f, const char *spec, dz_reader *value)
 }
 
 /* "tally" is the ledger behaviour, registered as a program built with an older dozor.h would register it. */
-static inline int ledger_setup(void **state)
+static inline int ledger_setup_with(void **state, unsigned workers)
 {
     static const dz_native_behavior recorder = {
         .size = sizeof recorder, .init = recorder_init, .cast = recorder_take, .info = recorder_take};
@@ -186,6 +233,7 @@ static inline int ledger_setup(void **state)
     struct hosted *f = *state = hosted_of_recorder = hosted_empty();
     tally.size = offsetof(dz_native_behavior, save);
     hosted_options(f, &options);
+    options.workers = workers;
     options.store = "memory";
     assert_int_equal(dz_host_new(&f->host, &options), 0);
     assert_int_equal(dz_host_register_behavior(f->host, "recorder", &recorder), 0);
@@ -196,6 +244,11 @@ static inline int ledger_setup(void **state)
     assert_int_equal(ensure(f, "{ name = \"ledgers\", child_template = { behavior = \"ledger\" } }", NULL),
                      0);
     return 0;
+}
+
+static inline int ledger_setup(void **state)
+{
+    return ledger_setup_with(state, 2);
 }
 
 static inline int ledger_teardown(void **state)

@@ -174,6 +174,48 @@ static void a_plain_c_process_ensures_a_supervisor_and_uses_addresses(void **sta
     assert_string_equal(f->heard.last, "\"sent\"");
 }
 
+static int query(struct hosted *f, const char *supervisor, const char *options, dz_reader *page)
+{
+    dz_host_query(f->host, supervisor, options ? hosted_value(f, options) : NULL, dz_answer_done, f->answer);
+    return dz_answer_wait(f->answer, page);
+}
+
+static void a_program_queries_and_counts_saved_state(void **state)
+{
+    struct hosted *f = *state;
+    char options[200];
+    dz_reader page, rows;
+    uint32_t count;
+    call_number(f, "<@ledgers/a>", "{ n = 9 }");
+    call_number(f, "<@ledgers/b>", "{ n = 3 }");
+    assert_int_equal(query(f, "ledgers", NULL, &page), 0);
+    assert_true(dz_reader_find(&page, "rows", &rows) && dz_reader_array(&rows, &count) && count == 2);
+    assert_int_equal(query(f, "ledgers", "{ order_by = \"sum\", limit = 1 }", &page), 0);
+    snprintf(options, sizeof options, "{ order_by = \"sum\", after = %.100s }",
+             hosted_text(f, &page, "cursor"));
+    assert_int_equal(query(f, "ledgers", options, &page), 0);
+    assert_true(dz_reader_find(&page, "rows", &rows) && dz_reader_array(&rows, &count) && count == 1);
+    assert_string_equal(hosted_text(f, &rows, "state"), "{sum = 9}");
+    assert_false(dz_reader_find(&page, "cursor", NULL));
+    dz_host_count(f->host, "ledgers", hosted_value(f, "{ { \"sum\", \">\", 5 } }"), DZ_FOREVER,
+                  dz_answer_done, f->answer);
+    assert_int_equal(dz_answer_wait(f->answer, &page), 0);
+    assert_string_equal(hosted_text(f, &page, NULL), "1");
+    assert_int_equal(query(f, "ledgers", "{ limt = 1 }", NULL), ERR_ARGUMENT);
+    assert_int_equal(query(f, NULL, NULL, NULL), ERR_ARGUMENT);
+    assert_int_equal(query(f, "legders", NULL, NULL), ERR_NOSUPERVISOR);
+}
+
+static void the_query_of_a_callback_sees_its_change(void **state)
+{
+    struct hosted *f = *state;
+    call_number(f, A, "{ op = \"count\", n = 4 }");
+    seen_await(&f->heard, 1);
+    assert_string_equal(f->heard.last, "1");
+    call_number(f, A, "{ op = \"query\", n = 1, body = { where = { { \"sum\", \"=\", 5 } } } }");
+    seen_await_text(&f->heard, 2, "state = {sum = 5}");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -187,6 +229,8 @@ int main(void)
         LEDGER_TEST(a_call_with_retry_is_sent_again_when_its_child_is_stopped),
         LEDGER_TEST(supervisor_functions_take_the_name_of_a_shared_supervisor),
         LEDGER_TEST(a_plain_c_process_ensures_a_supervisor_and_uses_addresses),
+        LEDGER_TEST(a_program_queries_and_counts_saved_state),
+        LEDGER_TEST(the_query_of_a_callback_sees_its_change),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

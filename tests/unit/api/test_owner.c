@@ -215,12 +215,117 @@ static void reading_a_new_child_leaves_no_record(void **state)
     assert_string_equal(f->heard.last, "0");
 }
 
-static void save_and_restore_are_registered_together(void **state)
+static void save_and_load_are_registered_together(void **state)
 {
     struct hosted *f = *state;
     dz_native_behavior half = ledger;
     half.load = NULL;
     assert_int_equal(dz_host_register_behavior(f->host, "half", &half), ERR_ARGUMENT);
+}
+
+static void a_refusal_has_its_own_code_and_crashes_nothing(void **state)
+{
+    struct hosted *f = *state;
+    dz_process supervisor;
+    dz_reader error;
+    const char *addresses[] = {A, "<@plain/a>"};
+    const char *spec = "{ name = \"plain\", children = { { id = \"a\", behavior = \"tally\" } } }";
+    assert_int_equal(hosted_supervise(f, spec, &supervisor), 0);
+    for (int i = 0; i < 2; i++) {
+        call_number(f, addresses[i], "{ n = 5 }");
+        int64_t token = call_number(f, addresses[i], "{ op = \"token\" }");
+        assert_int_equal(call_with(f, addresses[i], "{ op = \"refuse\", body = { left = 0 } }", NULL, &error),
+                         DZ_ERROR_APPLICATION);
+        assert_string_equal(hosted_text(f, &error, "code"), "\"sold_out\"");
+        assert_string_equal(hosted_text(f, &error, "message"), "\"none left\"");
+        assert_string_equal(hosted_text(f, &error, "left"), "0");
+        assert_int_equal(call_number(f, addresses[i], "{}"), 5);
+        assert_int_equal(call_number(f, addresses[i], "{ op = \"token\" }"), token);
+        crash(f, addresses[i], "{ op = \"refuse\", body = { code = 1 } }", "bad argument");
+    }
+    crash(f, A, "{ op = \"refuse\", cannot_save = true }", "exactly one value");
+}
+
+static void a_refusal_uses_up_its_request_id_only_after_a_change(void **state)
+{
+    struct hosted *f = *state;
+    dz_call_options options = {.size = sizeof options, .id = "order-1"};
+    assert_int_equal(call_with(f, A, "{ op = \"refuse\" }", &options, NULL), DZ_ERROR_APPLICATION);
+    for (int i = 0; i < 2; i++)
+        assert_int_equal(call_with(f, A, "{ op = \"refuse\", n = 1 }", &options, NULL), DZ_ERROR_APPLICATION);
+    assert_int_equal(call_number(f, A, "{}"), 1);
+}
+
+static void a_late_reply_or_refusal_is_saved_with_its_request_id(void **state)
+{
+    struct hosted *f = *state;
+    const char *endings[] = {"{ op = \"release\" }", "{ op = \"refuse_waiting\" }"};
+    const char *wait = "{ op = \"wait\", n = 1, tell = 1 }";
+    dz_answer *waiting = dz_answer_new();
+    for (int i = 0; i < 2; i++) {
+        dz_call_options options = {.size = sizeof options, .id = endings[i]};
+        dz_host_call_address(f->host, A, hosted_value(f, wait), 20000, &options, dz_answer_done, waiting);
+        seen_await(&f->heard, i + 1);
+        call_number(f, A, endings[i]);
+        assert_int_equal(dz_answer_wait(waiting, NULL), i ? DZ_ERROR_APPLICATION : 0);
+        assert_int_equal(call_with(f, A, wait, &options, NULL), i ? DZ_ERROR_APPLICATION : 0);
+    }
+    assert_int_equal(call_number(f, A, "{}"), 2);
+    dz_answer_delete(waiting);
+}
+
+static void each_registration_has_its_own_user_data(void **state)
+{
+    struct hosted *f = *state;
+    dz_native_behavior durable = ledger, plain = {.size = sizeof plain,
+                                                  .init = ledger_init,
+                                                  .call = ledger_call,
+                                                  .free_state = ledger_free};
+    dz_process supervisor;
+    durable.user_data = &durable;
+    plain.user_data = &plain;
+    assert_int_equal(dz_host_register_behavior(f->host, "d", &durable) ||
+                         dz_host_register_behavior(f->host, "p", &plain),
+                     0);
+    assert_int_equal(dz_host_register_behavior(f->host, "ledger", &durable), ERR_EXIST);
+    const char *spec =
+        "{ name = \"s\", children = { { id = \"d\", behavior = \"d\" }, { id = \"p\", behavior = \"p\" } } }";
+    assert_int_equal(hosted_supervise(f, spec, &supervisor), 0);
+    assert_int_equal(call_number(f, "<@s/d>", "{ op = \"user_data\" }"), (intptr_t)&durable);
+    assert_int_equal(call_number(f, "<@s/p>", "{ op = \"user_data\" }"), (intptr_t)&plain);
+    assert_int_equal(call_number(f, A, "{ op = \"user_data\" }"), 0);
+}
+
+static void indexes_are_checked_and_copied(void **state)
+{
+    struct hosted *f = *state;
+    char text[] = " sum ,address.city";
+    const char *indexes[18] = {"sum"};
+    const char *invalid[] = {"", "a,", "a b", "a..b", "1a", "a')", "a,b,c,d"};
+    dz_native_behavior b = ledger;
+    b.indexes = indexes;
+    for (size_t i = 0; i < sizeof invalid / sizeof invalid[0]; i++) {
+        indexes[1] = invalid[i];
+        assert_int_equal(dz_host_register_behavior(f->host, "indexed", &b), ERR_ARGUMENT);
+    }
+    assert_non_null(strstr(hosted_log(f), "index=a,b,c,d"));
+    indexes[1] = text;
+    assert_int_equal(dz_host_register_behavior(f->host, "indexed", &b), 0);
+    indexes[1] = "sum, address.city";
+    assert_int_equal(dz_host_register_behavior(f->host, "indexed", &b), 0);
+    text[1] = 'X';
+    for (int i = 1; i < 17; i++)
+        indexes[i] = "sum";
+    assert_int_equal(dz_host_register_behavior(f->host, "indexed", &b), ERR_ARGUMENT);
+    indexes[16] = NULL;
+    assert_int_equal(dz_host_register_behavior(f->host, "indexed", &b), ERR_EXIST);
+    b.save = NULL;
+    b.load = NULL;
+    assert_int_equal(dz_host_register_behavior(f->host, "not durable", &b), ERR_ARGUMENT);
+    hosted_run_script(
+        f, "require('dozor').cast('recorder', require('dozor.core').describe_native('indexed').indexes)");
+    seen_await(&f->heard, 1);
+    assert_string_equal(f->heard.last, "{{\"sum\"}, {\"sum\", \"address.city\"}}");
 }
 
 int main(void)
@@ -240,7 +345,12 @@ int main(void)
         LEDGER_TEST(a_unit_that_is_not_durable_rejects_request_ids),
         LEDGER_TEST(old_record_is_upgraded_and_newer_record_is_rejected),
         LEDGER_TEST(reading_a_new_child_leaves_no_record),
-        LEDGER_TEST(save_and_restore_are_registered_together),
+        LEDGER_TEST(a_refusal_has_its_own_code_and_crashes_nothing),
+        LEDGER_TEST(a_refusal_uses_up_its_request_id_only_after_a_change),
+        LEDGER_TEST(a_late_reply_or_refusal_is_saved_with_its_request_id),
+        LEDGER_TEST(each_registration_has_its_own_user_data),
+        LEDGER_TEST(indexes_are_checked_and_copied),
+        LEDGER_TEST(save_and_load_are_registered_together),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

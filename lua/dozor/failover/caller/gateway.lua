@@ -1,6 +1,6 @@
---- gateway.lua - the process through which C code uses addresses and shared supervisors (core/api/gateway.c).
---- A request is the list { operation, to, value }; `call` and `enqueue` also have a deadline, an id and a
---- retry flag.
+--- gateway.lua - the process through which C code uses addresses, shared supervisors and queries
+--- (core/api/gateway.c). A request is the list { operation, to, value }; `call`, `enqueue` and `count` also
+--- have a deadline, an id and a retry flag.
 ---
 --- The gateway sends casts itself, in their order of arrival. Each request that must wait runs in a new
 --- process on the same worker, so it uses the same router and cannot overtake an earlier cast.
@@ -13,7 +13,7 @@ local spawn = require "dozor.runtime.spawn"
 
 local M = {}
 
-local supervisor -- dozor.supervisor
+local supervisor, query -- dozor.supervisor and dozor.query
 local ONE_WAY = { send = process.send, cast = process.cast }
 
 --- An operation that is not in this table runs the function with the same name in `dozor.supervisor`.
@@ -31,6 +31,15 @@ end
 
 function operations.enqueue(address, message, deadline, id)
   process.enqueue(address, message, { timeout_ms = time_left(address, deadline), id = id })
+end
+
+function operations.query(name, options)
+  local rows, cursor = query.query(name, options)
+  return { rows = rows, cursor = cursor }
+end
+
+function operations.count(name, where, deadline)
+  return query.count(name, where, { timeout_ms = time_left(name, deadline) })
 end
 
 function operations.ensure(_, spec) return supervisor.ensure(spec) end
@@ -51,8 +60,10 @@ end
 
 --- The body of the gateway's process.
 ---@param supervisor_api table `dozor.supervisor`, which belongs to a higher layer
-function M.run(supervisor_api)
+---@param query_api table `dozor.query`, likewise
+function M.run(supervisor_api, query_api)
   supervisor = supervisor_api
+  query = query_api
   while true do
     local message = process.receive()
     if message.type == "call" then

@@ -12,10 +12,19 @@ local M = {}
 local C = core.constants()
 local run_native = core.run_native
 
---- Performs the actions that a successful callback has requested, such as `set_alarm` and `enqueue`.
+local ACTIONS = {
+  cancel_alarm = owner.cancel_alarm,
+  enqueue = owner.enqueue,
+  forget = owner.forget,
+  reply = process.reply,
+  reply_error = process.reply_error,
+  set_alarm = owner.set_alarm,
+}
+
+--- Performs the actions that a successful callback has requested.
 local function perform(actions)
   for _, action in ipairs(actions) do
-    owner[action[1]](action[2], action[3])
+    ACTIONS[action[1]](action[2], action[3])
   end
 end
 
@@ -74,7 +83,7 @@ local function behavior_of(name, native, is_unit)
   return behavior
 end
 
-local function awaits_reply() return run_native(C.NATIVE_AWAITS_REPLY) == 1 end
+local function is_waiting() return run_native(C.NATIVE_IS_WAITING) == 1 end
 
 --- An exit that a callback has requested begins after the turn's commit, and before its reply.
 local function end_turn(...)
@@ -88,7 +97,7 @@ end
 ---@return table
 function M.wrap(name, is_unit)
   local behavior = behavior_of(name, core.describe_native(name), is_unit)
-  local callbacks = owner.wrap(name, behavior, is_unit, { is_busy = awaits_reply })
+  local callbacks = owner.wrap(name, behavior, is_unit, { is_busy = is_waiting })
   local wrapped = {}
   for key, callback in pairs(callbacks) do
     wrapped[key] = function(...) return end_turn(callback(...)) end

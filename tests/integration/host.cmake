@@ -63,3 +63,11 @@ target_include_directories(accounts_plugin PRIVATE ${PROJECT_SOURCE_DIR}/core/in
 add_test(NAME integration/plugin COMMAND bash ${PROJECT_SOURCE_DIR}/tests/integration/plugin.sh $<TARGET_FILE:dozor-bin>
   $<TARGET_FILE:accounts_plugin>)
 set_tests_properties(integration/plugin PROPERTIES TIMEOUT 180 LABELS integration)
+
+foreach(plugin sensor server)
+  add_library(gateway_${plugin} MODULE ${PROJECT_SOURCE_DIR}/examples/gateway/${plugin}.c)
+  target_include_directories(gateway_${plugin} PRIVATE ${PROJECT_SOURCE_DIR}/core/include)
+endforeach()
+add_test(NAME integration/gateway COMMAND bash ${PROJECT_SOURCE_DIR}/tests/integration/gateway.sh $<TARGET_FILE:dozor-bin>
+  $<TARGET_FILE:gateway_sensor> $<TARGET_FILE:gateway_server>)
+set_tests_properties(integration/gateway PROPERTIES TIMEOUT 180 LABELS integration)

@@ -44,6 +44,13 @@ static int has_backlog(lua_State *L)
     return 1;
 }
 
+/* has_stop_request() -> true if a request to stop is waiting in the mailbox */
+static int has_stop_request(lua_State *L)
+{
+    lua_pushboolean(L, vm_self(L)->flags & PROC_STOP_MAILED);
+    return 1;
+}
+
 /* has_mail() -> true if a call or a message is waiting in the mailbox, apart from the owner's own casts */
 static int has_mail(lua_State *L)
 {
@@ -184,5 +191,6 @@ const luaL_Reg lib_group[] = {
     {"is_holding", is_holding},
     {"has_mail", has_mail},
     {"describe_turn", describe_turn},
+    {"has_stop_request", has_stop_request},
     {NULL, NULL},
 };

@@ -252,6 +252,10 @@ function core.has_backlog() end
 ---@return boolean
 function core.has_mail() end
 
+---Whether a request to stop is waiting in the calling process's mailbox.
+---@return boolean
+function core.has_stop_request() end
+
 ---Makes reports describe the running turn, which must be that of an owner's cast, as an alarm or a message.
 ---@param code integer OWNER_TIMER or OWNER_DELIVER
 ---@param bytes string the serialized message

@@ -6,6 +6,7 @@
 ---   3. Retries run in the order of their times, and before fresh work that has arrived later.
 ---   4. The work runs in slices, and the mailbox gets as much time as each slice has taken.
 ---   5. After a crash, the work may pause for the mail that the crash has returned (pauses.lua).
+---   6. A process that is asked to stop begins no more work, so that its mailbox gets all the remaining time.
 
 local core = require "dozor.core"
 local alarms = require "dozor.failover.child.alarms"
@@ -61,6 +62,7 @@ end
 
 --- Runs one turn, or reads a page of messages. Returns "turn", "read", or "end" if the slice must end.
 local function step(owner, agenda)
+  if core.has_stop_request() then return "end" end
   local time = core.wall_ms()
   agenda.cutoff = math.min(agenda.cutoff or time, time) -- the clock may have been set back
   local choice, after = choose(owner, agenda.cutoff, time)

@@ -147,10 +147,12 @@ function M.current_error()
   return reply or nil
 end
 
---- Fetches results that are too large for one message, see connection.reply.
-local function fetch_pieces(dest, count)
+--- Returns the results for which a reply stands; see `reply` and `give_results` in connection.lua.
+local function results_of(dest, reply)
+  if reply.is_by_reference then return connection.take_results() end
+  if not reply.pieces then return reply end
   local bytes = buffer.new()
-  for i = 1, count do
+  for i = 1, reply.pieces do
     bytes:put(send_and_wait(dest, { piece = i, pid = self() }, "infinity"))
   end
   return bytes:decode()
@@ -171,9 +173,7 @@ local function send_batch(message)
   local dest = store or start()
   store = dest
   if #message[1] > PIECE_BYTES then message = send_pieces(dest, message) end
-  local reply = send_and_wait(dest, message, "infinity")
-  if reply.pieces then return fetch_pieces(dest, reply.pieces) end
-  return reply
+  return results_of(dest, send_and_wait(dest, message, "infinity"))
 end
 
 --- Sends a batch and returns the reply. Sends the batch again whenever the agent is killed.
@@ -494,8 +494,7 @@ local function run_aside(role, operation, timeout_ms, wait_ms)
   operation.timeline = M.timeline()
   describe_wait "store"
   local reply = send_and_wait(dest, { operation = operation, timeout_ms = timeout_ms, pid = self() }, wait_ms)
-  if reply.pieces then return fetch_pieces(dest, reply.pieces) end
-  return reply
+  return results_of(dest, reply)
 end
 
 --- If the store is not shared, no other node can expire the lease, so lease operations need no separate

@@ -18,6 +18,8 @@ M.__index = M
 M.SILENT_MS = 5000
 
 local pieces_for = {} -- pid -> the pieces of a large result, until the last one is fetched
+local results_for = {} -- pid -> the results for a caller on this worker, until it takes them
+local BY_REFERENCE = { is_by_reference = true }
 
 --- Replies with the results. If they are too large for a message, the reply is { pieces = count }, and the
 --- caller fetches each piece with { piece = number, pid = }.
@@ -32,6 +34,27 @@ function M.reply(from, pid, results)
   end
   pieces_for[pid] = pieces
   process.reply(from, { pieces = #pieces })
+end
+
+--- Like `reply`, for results to which nothing else refers. They are not encoded and decoded again for a
+--- caller on this worker, which gets { is_by_reference = true } and must call `take_results`.
+---@param from dozor.From
+---@param pid dozor.Pid the caller
+---@param results any[]
+function M.give_results(from, pid, results)
+  local is_here = pid and core.worker_of(pid) == core.worker_of(core.self())
+  if not is_here or not process.is_waiting(from) then return M.reply(from, pid, results) end
+  results_for[pid] = results
+  process.reply(from, BY_REFERENCE)
+end
+
+--- Returns the results that `give_results` has left for the calling process.
+---@return any[]
+function M.take_results()
+  local pid = core.self()
+  local results = results_for[pid]
+  results_for[pid] = nil
+  return results
 end
 
 ---@param message { piece: integer, pid: dozor.Pid }
@@ -92,7 +115,7 @@ local function on_results(self, results)
   for _, caller in ipairs(callers) do
     local part = table.move(results, at + 1, at + caller.count, 1, {})
     at = at + caller.count
-    if not caller.has_failed then M.reply(caller.from, caller.pid, part) end
+    if not caller.has_failed then M.give_results(caller.from, caller.pid, part) end
   end
 end
 

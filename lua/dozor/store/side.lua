@@ -44,7 +44,7 @@ local function finish(state, slot, reply)
   local request, idle_ms = slot.request, ROLES[state.role].idle_ms
   slot.request = nil
   slot.timer:stop()
-  if request then connection.reply(request.from, request.pid, reply) end
+  if request then connection.give_results(request.from, request.pid, reply) end
   if idle_ms and slot.agent then slot.timer:start(idle_ms, 0, function() close_agent(slot) end) end
   take_next(state, slot)
 end

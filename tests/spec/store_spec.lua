@@ -325,11 +325,14 @@ describe("due and list", function()
   it("consider only existing leases", function()
     local living, ended = new_lease(), new_lease()
     local folder, after = new_folder()
+    local tokens = {}
     local function add(name, holder, mark, alarm_at)
       local key, token = claimed(holder, folder .. name)
       save_alarms(key, holder, token, name, alarm_at and "alarms", alarm_at)
       call("mark", key, holder, token, mark, "args", false)
+      tokens[name] = token
     end
+    local function row(name, at) return { key = folder .. name, at = at, token = tokens[name], last_lease = ended } end
     add("a", ended, false, 100)
     add("b", ended, "always", 500)
     add("c", ended, "stopped", 100)
@@ -338,9 +341,9 @@ describe("due and list", function()
     add("f", ended, false, false)
     equal({ due("due_alarms", 100, folder), (due("due_always_on", 100, folder)) }, { {}, {} })
     lease("leave", ended)
-    equal(due("due_always_on", 100, folder), { { key = folder .. "b", at = ended } })
-    equal(due("due_alarms", 100, folder), { { key = folder .. "a", at = 100 } })
-    equal(due("due_alarms", 101, folder), { { key = folder .. "a", at = 100 }, { key = folder .. "d", at = 101 } })
+    equal(due("due_always_on", 100, folder), { row("b", ended) })
+    equal(due("due_alarms", 100, folder), { row("a", 100) })
+    equal(due("due_alarms", 101, folder), { row("a", 100), row("d", 101) })
     equal(call("list", folder .. "c", folder .. "f"), {
       { key = folder .. "d", lease = false, mark = false, alarm_at = 101, value = "d", args = "args" },
       { key = folder .. "e", lease = living, mark = "always", alarm_at = 100, value = "e", args = "args" },
@@ -392,12 +395,13 @@ describe("due and list", function()
     at_once(2200, function(i)
       local group = i % 3 -- 0: released
       local key, token = claimed(10 + group, key_of(i))
+      local last_lease = group > 0 and 10 + group
       if i <= 1100 then
         call("mark", key, 10 + group, token, "always", false, false)
-        always_on[i] = { key = key, at = group == 0 and 0 or 10 + group }
+        always_on[i] = { key = key, at = last_lease or 0, token = token, last_lease = last_lease }
       else
         save_alarms(key, 10 + group, token, false, "alarms", group)
-        alarms[i - 1100] = { key = key, at = group }
+        alarms[i - 1100] = { key = key, at = group, token = token, last_lease = last_lease }
       end
       if group == 0 then call("release", key, 10, token) end
     end)

@@ -169,12 +169,21 @@ for _, name in ipairs(memory_queue.READS) do
   operations[name] = function(self, ...) return self.queue[name](self.queue, ...) end
 end
 
+local function with_tokens(self, rows)
+  for _, row in ipairs(rows) do
+    local record = self.waking[row.key]
+    row.token = record.token
+    row.last_lease = record.lease
+  end
+  return rows
+end
+
 function operations.due_always_on(self, _, after_at, after_key)
   local page = memory_queue.due_page(after_at, after_key)
   for key, record in pairs(self.waking) do
     if record.mark and not existing_lease(self, record) then page.add(record.lease or 0, key) end
   end
-  return page.rows()
+  return with_tokens(self, page.rows())
 end
 
 function operations.due_alarms(self, now_ms, after_at, after_key)
@@ -183,7 +192,7 @@ function operations.due_alarms(self, now_ms, after_at, after_key)
     local is_due = not record.mark and record.alarm_at <= now_ms
     if is_due and not existing_lease(self, record) then page.add(record.alarm_at, key) end
   end
-  return page.rows()
+  return with_tokens(self, page.rows())
 end
 
 function operations.query(self, query) return memory_query.query(self.records, query) end

@@ -70,7 +70,8 @@
 ---   old_snapshot()                    a dozor.store.OldSnapshot, or false. Only for PostgreSQL
 ---
 --- Four operations find work for the scan. Each takes (now_ms, after_at, after_key), and returns the next
---- PAGE rows { at, key } in that order.
+--- PAGE rows { at, key } in that order. The rows of the first two also have the `token` and `last_lease` that
+--- `look_up` would return.
 ---
 ---   due_always_on                     records that are marked "always" and name no existing lease; `at` is
 ---                                     the lease that they name, or 0

@@ -433,11 +433,12 @@ M.SINGLE = {
   -- `= at` the index scan would begin at the lease's first record instead of the cursor.
   due_always_on = [[WITH RECURSIVE owners (at) AS (SELECT ($NEXT_OWNER >= $1::bigint ORDER BY 1 LIMIT 1)
       UNION ALL SELECT ($NEXT_OWNER > at ORDER BY 1 LIMIT 1) FROM owners WHERE at IS NOT NULL)
-    SELECT at, found.key FROM owners, LATERAL (SELECT key FROM dozor_record WHERE always_on_lease <= at
+    SELECT at, found.* FROM owners, LATERAL (SELECT key, token, lease AS last_lease FROM dozor_record
+      WHERE always_on_lease <= at
         AND (always_on_lease, key) > (at, CASE WHEN at = $1 THEN $2::bytea ELSE '' END)
         ORDER BY always_on_lease, key LIMIT $PAGE) found
       WHERE at NOT IN (SELECT id FROM dozor_lease) LIMIT $PAGE]],
-  due_alarms = [[SELECT alarm_at AS at, key FROM dozor_record r
+  due_alarms = [[SELECT alarm_at AS at, key, token, lease AS last_lease FROM dozor_record r
     WHERE mark IS NULL AND (alarm_at, key) > ($1::bigint, $2::bytea) AND alarm_at <= $3::bigint
       AND $LEASE IS NULL ORDER BY alarm_at, key LIMIT $PAGE]],
   -- $2 is the floor of all receivers. The index is not read at all if no seq above it has been drawn.

@@ -181,9 +181,10 @@ M.STATEMENTS = {
   due_always_on = [[WITH RECURSIVE owners (at) AS (
       SELECT (SELECT min($OWNER) FROM $ALWAYS_ON AND $OWNER >= ?2)
       UNION ALL SELECT (SELECT min($OWNER) FROM $ALWAYS_ON AND $OWNER > at) FROM owners WHERE at IS NOT NULL)
-    SELECT at, key FROM owners CROSS JOIN $ALWAYS_ON AND $OWNER = +at AND key > iif(at = ?2, ?3, x'')
-      AND at NOT IN (SELECT id FROM dozor_lease) LIMIT $PAGE]],
-  due_alarms = [[SELECT alarm_at AS at, key FROM dozor_record r INDEXED BY dozor_record_alarm
+    SELECT at, key, token, lease AS last_lease FROM owners CROSS JOIN $ALWAYS_ON AND $OWNER = +at
+      AND key > iif(at = ?2, ?3, x'') AND at NOT IN (SELECT id FROM dozor_lease) LIMIT $PAGE]],
+  due_alarms = [[SELECT alarm_at AS at, key, token, lease AS last_lease
+    FROM dozor_record r INDEXED BY dozor_record_alarm
     WHERE $HAS_ALARM AND (alarm_at, key) > (?2, ?3) AND alarm_at <= ?1 AND $LEASE IS NULL
     ORDER BY alarm_at, key LIMIT $PAGE]],
   due_messages = [[WITH RECURSIVE found (key) AS (SELECT ?3 UNION ALL

@@ -402,7 +402,8 @@ local function on_event(event)
   if event.type == "node_up" then return tasks.start(peers.greet, event.node_id) end
   notify_routers { type = "node_down", node = event.node_id }
   lease_driver.on_node_down(event)
-  if me.lease then scan.wake() end -- an earlier scan may have left the node's share of the work to it
+  -- An earlier scan may have left the node's share of the work to it. The end of its lease also starts a scan.
+  if me.lease and not lease_driver.has_lease(event.node_id) then scan.wake() end
 end
 
 local function serve(operation, argument, from)
@@ -414,6 +415,7 @@ end
 
 local function dispatch(message, from)
   local name, argument = message[1], message[2]
+  if name == "grant_unit" and units.has_record(argument[1]) then return serve(units.grant, argument, from) end
   if waiting[name] then return tasks.start(serve, waiting[name], argument, from) end
   serve(immediate[name] or function() error("unknown operation " .. tostring(name), 0) end, argument, from)
 end

@@ -203,12 +203,14 @@ end
 
 ---@return dozor.failover.Outcome
 local function locate_unit(operation, request)
+  local seen = request.scanned
+  if seen then request.scanned = nil end
   if units.find(request) then return run_on(me, operation, request) end
   local registration = me.registrations[request.name]
   if not registration or not me.is_ready then
     return delegate(operation, request, peers.nodes_with(request.name, is_ready_peer))
   end
-  local seen = client.call("look_up", units.key(request.name, request.id))
+  seen = seen or client.call("look_up", units.key(request.name, request.id))
   request.token = nil
   if seen.lease then return run_on_holder(seen.lease, operation, request) end
   return locate_free(registration, operation, request, seen)

@@ -17,8 +17,9 @@ local util = require "dozor.runtime.util"
 
 local M = {}
 
---- The agent of a lost node is about to end that node's lease, so the leases are read more often for a while.
-local WATCH_EVERY_MS, WATCH_FOR_MS = 20, 1000
+--- The agent of a lost node is about to end that node's lease, so the leases are read more often for a while,
+--- until it has ended. That usually takes a few milliseconds, so the pauses begin short.
+local SHORTEST_WATCH_MS, LONGEST_WATCH_MS, WATCH_FOR_MS = 2, 20, 1000
 local WARN_AFTER_MS = 1000
 local GREETING_MS = 1000
 --- How long a node keeps its lease while only its connection for records fails. The time doubles whenever it
@@ -38,7 +39,7 @@ local due = {} -- a condition that makes the driver act now
 local renewed = {} -- a condition that is signalled when the store has replied to a renewal
 local retired = {} -- a condition that is signalled when the driver has ended
 local last_read_at = -math.huge -- the send time of the last renewal that got a reply
-local watch_until = 0
+local last_loss_at = -math.huge
 local lost_at = {} -- node id -> when the node was lost, for the losses since `last_read_at`
 local former_holder -- this node's holder before its node id changed
 local foreign_node -- a node that has used the cluster's store, if this node uses another store
@@ -363,7 +364,10 @@ local function renew()
 end
 
 local function pause_ms(began)
-  if core.now() < watch_until then return WATCH_EVERY_MS end
+  local lost_for_ms = core.now() - last_loss_at
+  if lost_for_ms < WATCH_FOR_MS and not sees_all_holders() then
+    return math.min(math.max(math.floor(lost_for_ms / 2), SHORTEST_WATCH_MS), LONGEST_WATCH_MS)
+  end
   return math.min(began + lease.RENEW_MS - core.now(), math.ceil(state.decide_at - core.boot_ms()))
 end
 
@@ -466,12 +470,22 @@ end
 ---@return boolean
 function M.exists(id) return state.others[id] ~= nil end
 
+--- Whether another node had a lease when this node last read the leases.
+---@param node string
+---@return boolean
+function M.has_lease(node)
+  for _, row in pairs(state.others) do
+    if lease.node_of(row.holder) == node then return true end
+  end
+  return false
+end
+
 --- Handles the event `node_down`, and reads the leases often for a while.
 ---@param event dozor.Event
 function M.on_node_down(event)
   local may_be_running = event.reason ~= "goodbye"
   if phase == "renewing" then lost_at[event.node_id] = may_be_running and core.boot_ms() or nil end
-  watch_until = core.now() + WATCH_FOR_MS
+  last_loss_at = core.now()
   tasks.wake(due)
 end
 

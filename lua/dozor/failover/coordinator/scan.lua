@@ -22,6 +22,8 @@ local scan_outage = require "dozor.failover.coordinator.scan_outage"
 local tasks = require "dozor.failover.coordinator.tasks"
 local util = require "dozor.runtime.util"
 
+local table_new = require "table.new"
+
 local M = {}
 
 local EVERY_MS = 1000
@@ -71,13 +73,26 @@ M.unstarted = {}
 
 local function is_ready(profile) return profile.is_ready and not profile.is_closed end
 
---- Returns a request for the unit with this key, or nil if the key does not belong to a unit.
-local function request_for(key)
-  local ids = path.split(key)
-  local kind = peers.kinds[ids[1]]
-  if kind == "units" and #ids == 2 or kind == "tree" and #ids == 1 then
-    return { name = ids[1], id = ids[2] or false, only_for_work = true }
-  end
+--- Returns the supervisor and the id of the unit with this key, or nothing if the key is not a unit's.
+---@return string? name
+---@return string|false? id
+local function unit_of(key)
+  local slash = key:find("/", 1, true)
+  local name = path.unescape(slash and key:sub(1, slash - 1) or key)
+  local kind = peers.kinds[name]
+  if kind == "tree" and not slash then return name, false end
+  local is_child = slash and not key:find("/", slash + 1, true)
+  if kind == "units" and is_child then return name, path.unescape(key:sub(slash + 1)) end
+end
+
+---@return dozor.failover.Request
+local function new_request(name, id)
+  local request = table_new(0, 16) -- directory.lua adds more fields
+  request.name = name
+  request.id = id
+  request.only_for_work = true
+  request.has_no_caller = true
+  return request
 end
 
 local function back_off(key, cause, source)
@@ -176,21 +191,24 @@ local function ready_nodes()
   return nodes
 end
 
---- Returns whether this node is the one to act on a key, and the request for the key's unit. Any node can
+--- Returns whether this node is the one to act on a row, and the request for the row's unit. Any node can
 --- postpone the messages of a receiver that no connected node could run.
 ---@param directories table<string|false, string[]> caches the nodes of each supervisor
-local function is_mine(source, key, directories)
-  local request = request_for(key)
-  if request and not directories[request.name] then
-    directories[request.name] = able_to_scan(peers.nodes_with(request.name, is_ready))
+local function is_mine(source, row, directories)
+  local name, id = unit_of(row.key)
+  if name and not directories[name] then
+    directories[name] = able_to_scan(peers.nodes_with(name, is_ready))
   end
-  if request and directories[request.name][1] then
-    return core.rendezvous(request.id or request.name, directories[request.name]) == core.node(), request
+  if name and directories[name][1] then
+    if core.rendezvous(id or name, directories[name]) ~= core.node() then return false end
+    local request = new_request(name, id)
+    if row.token then request.scanned = row end
+    return true, request
   end
   if not source.delivers then return false end
-  if request and peers.nodes_with(request.name)[1] then return false end -- its nodes are about to be ready
+  if name and peers.nodes_with(name)[1] then return false end -- its nodes are about to be ready
   directories[false] = directories[false] or able_to_scan(ready_nodes())
-  return core.rendezvous(key, directories[false]) == core.node()
+  return core.rendezvous(row.key, directories[false]) == core.node()
 end
 
 --- Calls `visit(row, request)` for each row after `last` that this node must act on.
@@ -198,7 +216,7 @@ local function each_own_row(source, last, visit)
   each_page(source, last, function(rows)
     local directories = {}
     for _, row in ipairs(rows) do
-      local is_responsible, request = is_mine(source, row.key, directories)
+      local is_responsible, request = is_mine(source, row, directories)
       if is_responsible then visit(row, request) end
     end
     return not is_ready(me)
@@ -280,10 +298,9 @@ local function begin_scans()
 end
 
 local function is_running(key)
-  local request = request_for(key)
-  if not request then return false end
-  request.only_if_running = true
-  return directory.locate("start", request).pid ~= nil
+  local name, id = unit_of(key)
+  if not name then return false end
+  return directory.locate("start", { name = name, id = id or false, only_if_running = true }).pid ~= nil
 end
 
 --- Returns the starts that keep failing on this node. Waits for the store.
@@ -380,10 +397,10 @@ function M.missing()
   if me.scan_outage then error({ code = "store_unavailable", message = me.scan_outage.cause }, 0) end
   local missing = {}
   local function add(key)
-    local request = request_for(key)
-    if not request then return end
-    local entry = missing[request.name] or { count = 0, first = {} }
-    missing[request.name] = entry
+    local name = unit_of(key)
+    if not name then return end
+    local entry = missing[name] or { count = 0, first = {} }
+    missing[name] = entry
     entry.count = entry.count + 1
     if entry.count <= 20 then
       entry.first[entry.count] = { path = key, cause = (M.failure(key) or {}).cause }

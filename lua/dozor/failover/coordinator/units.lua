@@ -46,6 +46,8 @@ local me = peers.me
 ---@field name string the supervisor
 ---@field id string|false the child's id, or false for a whole tree
 ---@field token? integer the record's token, if the record is free or is being handed over
+---@field scanned? table the scan's row for the free record, which takes the place of the first `look_up`
+---@field has_no_caller? boolean the request may wait for the store even after this node has lost its lease
 ---@field was_released? boolean see `claims.acquire`
 ---@field always_on? boolean mark the record, so that the unit runs without being called
 ---@field with? any[]|dozor.ChildSpec the arguments or the spec of a child that is added at run time
@@ -188,6 +190,14 @@ local function record_for_process(unit)
   if claims.owns(unit) and lifecycle.has_process(unit) then return claims.acquire(unit, unit.token) end
 end
 
+--- Whether `grant` can reply without waiting for the store.
+---@param key string
+---@return boolean
+function M.has_record(key)
+  local unit = get(key)
+  return unit ~= nil and unit.record ~= nil
+end
+
 --- Gives a unit's process its record. Raises `superseded` if this node has lost the record.
 ---@param request { [1]: string, [2]: dozor.failover.Traits } the unit's key, and its behaviour's traits
 ---@return dozor.failover.Grant
@@ -202,9 +212,9 @@ function M.grant(request)
   unit.has_owner = true
   unit.is_durable = request[2].is_durable
   if request[2].has_before_move then unit.has_before_move = true end
-  unit.has_work = nil
-  unit.is_forgotten = nil
-  unit.idle_ms = nil
+  if unit.has_work then unit.has_work = nil end -- even a nil would make the table grow
+  if unit.is_forgotten then unit.is_forgotten = nil end
+  if unit.idle_ms then unit.idle_ms = nil end
   if unit.mode == "on_demand" then unit.idle_ms = unit.registration.idle_timeout_ms or math.huge end
   local grant = record --[[@as dozor.failover.Grant]]
   grant.idle_ms = unit.idle_ms
@@ -601,7 +611,11 @@ function M.start(request, has_room)
   end
   eviction.note_start(request.name)
   unit = add(key, request, "start")
-  tasks.start(run_start, unit, request) -- the store may hang, and a fence must still end this request
+  if request.has_no_caller then
+    run_start(unit, request)
+  else
+    tasks.start(run_start, unit, request) -- the store may hang, and a fence must still end this request
+  end
   local outcome = await_outcome(unit, request)
   if outcome.kind == "running" then outcome.created = true end
   return outcome

@@ -1,5 +1,5 @@
---- greeting_test.lua - the first exchange of profiles between two coordinators. Run: dozor test tests/failover
---- A node keeps its coordinator from one test to the next, so a test that needs a node without one has a file of its own.
+--- greeting.lua - the first exchange of profiles between two coordinators. Run: dozor test tests/failover/tests/greeting.lua
+--- It needs a node that has no coordinator yet, so its name keeps it out of the run of the whole folder.
 
 local core = require "dozor.core"
 local dozor = require "dozor"

@@ -37,7 +37,8 @@ dz_schedule(PROCESSORS 2 ${busy})
 dz_schedule(COST 300 bench/quick)
 dz_schedule(COST 200 ${busy})
 dz_schedule(COST 100 integration/state_postgres integration/ensure integration/runaway spec/runaway integration/chaos
-  integration/partition integration/operate integration/operate_shared integration/state)
+  integration/partition integration/operate integration/operate_shared integration/state spec/store spec/store_postgres
+  spec/failover)
 # `cmake --install` writes to the build directory.
 dz_schedule(RESOURCE_LOCK install integration/embed integration/docs integration/tutorial)
 

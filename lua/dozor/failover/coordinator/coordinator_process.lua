@@ -402,7 +402,7 @@ local function on_event(event)
   if event.type == "node_up" then return tasks.start(peers.greet, event.node_id) end
   notify_routers { type = "node_down", node = event.node_id }
   lease_driver.on_node_down(event)
-  -- An earlier scan may have left the node's share of the work to it. The end of its lease also starts a scan.
+  -- An earlier scan may have left the node's share of the work to it. Its lease's end also starts a scan.
   if me.lease and not lease_driver.has_lease(event.node_id) then scan.wake() end
 end
 

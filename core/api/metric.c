@@ -123,7 +123,8 @@ static int compare_with_first(const struct metric *metric, const dz_builder *abo
     const char *why;
     size_t at;
     builder_init(&first);
-    int err = json_read(&first.build, metric->spec.about, strlen(metric->spec.about), &why, &at);
+    int err =
+        json_read(&first.build, metric->spec.about, strlen(metric->spec.about), JSON_KEEP_NULLS, &why, &at);
     for (size_t i = 0; !err && i < sizeof keys / sizeof keys[0]; i++)
         err = digest_of_field(&first, keys[i]) == digest_of_field(about, keys[i]) ? OK : ERR_EXIST;
     builder_fini(&first);

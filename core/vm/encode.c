@@ -508,7 +508,7 @@ static struct buf *emptied(struct buf *b)
 struct encode_losses encode_state(lua_State *L, int idx, struct buf *out)
 {
     struct encode_losses losses = {0};
-    struct encoder e = begin(L, "state", ENCODE_ITEM, out);
+    struct encoder e = begin(L, "state", ENCODE_ITEM | ENCODE_RECORD, out);
     e.losses = &losses;
     emptied(&e.vm->met);
     value(&e, stack_get(L, idx), NULL);

@@ -8,6 +8,7 @@ local coordinator = require "dozor.failover.caller.coordinator"
 local errors = require "dozor.runtime.errors"
 local path = require "dozor.runtime.path"
 local process = require "dozor.process"
+local times = require "dozor.runtime.times"
 
 local M = {}
 
@@ -180,6 +181,7 @@ local function check_options(options, dest)
       options.first_sent_at
     )
   end
+  if options.first_sent_at then times.check_at("options.first_sent_at", options.first_sent_at) end
   if retry ~= nil and type(retry) ~= "boolean" then check.fail("options.retry", "true or false", retry) end
   if retry and not is_address(dest) then check.fail("dest", "an address when options.retry is set", dest) end
 end

@@ -175,7 +175,7 @@ function(dz_entity_mutant mistake broken faults features)
   set_tests_properties(sim/failover_mutant_${mistake} PROPERTIES ENVIRONMENT "MISTAKE=${mistake};SWARM=${features}")
 endfunction()
 set(twice "a change is applied twice")
-set(losses crash,partition,tangle)
+set(losses cut) # with any fault, the vaults also kill themselves
 dz_entity_mutant(auto_id_unsaved "${twice}" ${losses} reference,refused_message)
 dz_entity_mutant(auto_id_always_saved "a read has left a record" none reference)
 dz_entity_mutant(auto_id_short_life "a call fails.*outcome_unknown" ${losses} reference)

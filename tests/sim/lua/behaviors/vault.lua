@@ -6,7 +6,17 @@ local verdict = require "verdict"
 
 local Vault = { stock = 0, filled = {}, waiting = {} }
 
+--- A kill during the save leaves a change that is committed, but has had no reply.
+local function sometimes_die_soon()
+  if mix.is_graceful or math.random(15) > 1 then return end
+  dozor.spawn(function(vault)
+    dozor.sleep(math.random(0, 3))
+    dozor.kill(vault)
+  end, { dozor.self() })
+end
+
 local function fill(self, name)
+  sometimes_die_soon()
   if self.filled[name] then verdict.fail("a change is applied twice", "%s in %s", name, self.id) end
   if dozor.sim.remembered()["refused " .. name] then verdict.fail("a refused call is applied", "%s in %s", name, self.id) end
   self.stock = self.stock - 1

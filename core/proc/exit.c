@@ -32,13 +32,21 @@ void process_begin_exit(struct thread *t, struct proc *p, struct blob *reason, u
     lease_resume(t, p);
 }
 
-/* Returns why a request did nothing to cause the exit of its process, or NULL if it may have. */
+/* True for a crash that no call or cast has caused, such as that of a helper which a deferred call began. */
+static bool may_follow_from_call(const struct proc *p)
+{
+    const struct blob *reason = p->exit;
+    return p->exit_how == EXIT_BY_ITSELF && !reason_is(reason->data, reason->len, "shutdown") &&
+           !reason_is(reason->data, reason->len, "killed");
+}
+
+/* Returns why a request may be sent again after the exit of its process, or NULL. */
 static const char *interruption_of(const struct rt *rt, const struct proc *p, const struct msg *request)
 {
     if (p->exit_how == EXIT_FENCED)
         return "fenced";
     if (request->kind == MSG_CALL && request->code == OWNER_REPEATABLE)
-        return "deferred";
+        return may_follow_from_call(p) ? "crashed" : "deferred";
     bool is_superseded = p->exit == rt->reasons[REASON_SUPERSEDED] ||
                          (p->exit_how == EXIT_SUPERSEDED && (p->flags & PROC_SYSTEM));
     return is_superseded ? "superseded" : NULL;

@@ -223,7 +223,7 @@ local function fail_second_result(operation, name)
   error(text:format(where.short_src, where.linedefined, name), 0)
 end
 
---- An operation in `created_by` creates the record even if it changes nothing.
+--- An operation in `created_by` that returns its reply creates the record, even if it changes nothing.
 local function note_creation()
   local current = assert(owner.find_current())
   if not current.saved_value and not turn.of(current).refusal then current.first_save = "due" end
@@ -240,7 +240,7 @@ local function finish(operation, name, ok, reply, ...)
     error(reply, 0)
   end
   if select("#", ...) > 0 then fail_second_result(operation, name) end
-  if operation.creation == "creates" then note_creation() end
+  if operation.creation == "creates" and reply ~= core.NOREPLY then note_creation() end
   return reply
 end
 
@@ -283,6 +283,8 @@ local function info_handler(entity, handle_info)
   return function(message, self)
     if is_alarm(message) then
       dispatch(entity, self, message.message == nil and message.name or message.message, message)
+    elseif entity.has_created_by and not assert(owner.find_current()).saved_value then
+      refuse_missing(self)
     elseif handle_info then
       handle_info(self, message)
     else

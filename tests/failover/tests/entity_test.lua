@@ -317,6 +317,10 @@ test("a table whose keys have only changed their order counts as unchanged", fun
     codes[select(2, pcall(a.run, dozor.ref("things", "id" .. i))).code] = true
   end
   test.equal({ codes.reordered, codes.call_failed }, { true })
+  for i = 1, 20 do
+    dozor.ref("things", "id" .. i):get()
+  end
+  test.equal(dozor.count "things", 0)
 end)
 
 test("refusals and changes that share a commit stay apart", function()
@@ -460,4 +464,37 @@ test("a saved alarm whose operation is gone fails, and is reported", function()
   dozor.behaviors.get("thing" .. defined)["\nentity"].operations.expire = nil -- as after a reload
   dozor.sleep(10000)
   contains(require("dozor.operate.alarms").totals(1000).examples[1].cause, "has no operation 'expire'")
+end)
+
+-- What happens outside operations
+
+test("what restored changes is saved by the next operation, and is not blamed on a refusal", function()
+  local a = run_in({ starts = 0, n = 0 }, function(self, n)
+    if not n then return dozor.reject "no" end
+    self.n = n
+  end, { restored = function(self) self.starts = self.starts + 1 end })
+  a:run(1)
+  await_sleep(thing())
+  test.equal(test.raises("no", a.run, a).code, "no")
+  a:get()
+  test.equal(dozor.query("things")[1].state, { starts = 1, n = 1 })
+end)
+
+test("neither handle_info nor reply_error creates an entity", function()
+  local a = start({
+    n = 0,
+    open = function(_, _, from) return dozor.reply_error(from, { code = "closed" }) end,
+    get = function(self) return self end,
+  }, { created_by = { "open" }, handle_info = function(self) self.n = 1 end })
+  dozor.send(thing(), "tick")
+  test.raises("closed", a.open, a)
+  test.raises("not_found", a.get, a)
+  test.equal(dozor.count "things", 0)
+end)
+
+test("an entity without a supervisor refuses like any other", function()
+  local pid = dozor.spawn "wallet"
+  test.raises("insufficient_funds", dozor.call, pid, { withdraw = 1 })
+  test.equal(dozor.call(pid, { deposit = 2 }), 2)
+  test.raises("insufficient_funds", dozor.call, pid, { withdraw = 3 })
 end)

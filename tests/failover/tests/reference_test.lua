@@ -192,6 +192,24 @@ test("a long poll survives crashes and the loss of a node", function()
   test.equal(outcome(), 5)
 end)
 
+test("a deferred call that causes a crash is repeated once, or ever more slowly", function()
+  test.expect_crash "a planned crash"
+  local runs = { link = 0, cast = 0 }
+  dozor.behaviors.register("fragile", dozor.entity {
+    fail = function() error "a planned crash" end,
+    start = function(self, how)
+      runs[how] = runs[how] + 1
+      if how == "cast" then dozor.cast(dozor.address("fragiles", self.id), "fail") end
+      if how == "link" then dozor.spawn(function() dozor.sleep(1) error "a planned crash" end, {}, { link = true }) end
+      return dozor.NOREPLY
+    end,
+  })
+  S.ensure { name = "fragiles", child_template = { behavior = "fragile" } }
+  test.raises("a planned crash", function() dozor.ref("fragiles", "a"):start "link" end)
+  test.raises("timeout", function() dozor.ref("fragiles", "b", 5000):start "cast" end)
+  test.equal({ runs.link, runs.cast < 15 }, { 2, true })
+end)
+
 test("a long poll holds up no move, with any id", function()
   wallet_elsewhere()
   local automatic = in_background(function() return wallet:await_deposit() end)

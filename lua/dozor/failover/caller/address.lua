@@ -15,6 +15,7 @@ local M = {}
 local TIMEOUT_MS, PID_TIMEOUT_MS = 15000, 5000
 M.ID_MARGIN_MS = 600000 -- an automatic request id is kept this long after its call's timeout
 local UNLIMITED_ID_MS = 24 * 3600 * 1000 -- or this long, if the call has no timeout
+local FIRST_PAUSE_MS, LONGEST_PAUSE_MS = 20, 1000
 local OPTIONS = { "timeout_ms", "retry", "id", "first_sent_at" }
 local is_address = path.is_address
 local call_with, result, now, huge = core.call_with, core.result, core.now, math.huge
@@ -55,6 +56,7 @@ end
 ---@field has_id boolean
 ---@field is_repeatable boolean
 ---@field interruption? "harmless"|"stopped"|"lost" why an earlier attempt, which may have run, has ended
+---@field pause_ms? number the wait before the next retry that is not counted
 ---@field lost? string the id of that attempt's node, if the node was lost
 
 ---@return dozor.failover.Call
@@ -83,12 +85,15 @@ end
 
 --- Records an interruption, and returns true if the call may be sent again. The call itself may have crashed
 --- its node, and must not crash every node. It therefore has one retry, which it regains when the lost node
---- is back. A call can cause neither the loss of a lease, nor an exit after its handler has deferred the
---- reply, so a retry after those is not counted.
+--- is back. A call cannot cause the loss of a lease, so a retry after that is not counted. Neither is that of
+--- a deferred call after a move, a kill or another message's crash. Such a message may still come from the
+--- call's own handler, so those retries slow down.
 ---@param call dozor.failover.Call
 local function take_retry(call, interruption)
   if interruption == "harmless" then
     call.interruption = call.interruption or interruption
+    if call.pause_ms then process.sleep(math.max(math.min(call.pause_ms, call.deadline - now()), 0)) end
+    call.pause_ms = math.min(2 * (call.pause_ms or FIRST_PAUSE_MS / 2), LONGEST_PAUSE_MS)
     return true
   end
   local node = core.node_of(core.last_callee())

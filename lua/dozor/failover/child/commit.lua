@@ -68,6 +68,12 @@ function M.note_restored(owner, value)
   if not value then owner.first_save = "due" end
 end
 
+--- Notes what `restored` has changed, so that the first turn saves it, but is not blamed for it.
+---@param owner dozor.failover.Owner
+function M.note_restored_changes(owner)
+  if value_of(owner.layout, owner.state) ~= owner.value then M.note_restored(owner, nil) end
+end
+
 --- Adopts the state that a callback has returned. A durable state that is a table changes only in place, so
 --- that a result such as that of `return nil, "refused"` cannot replace the record by accident.
 ---@param owner dozor.failover.Owner
@@ -120,7 +126,9 @@ end
 function M.has_changed(owner, value)
   if M.has_effects(owner) then return true end
   if value == owner.value then return false end
-  return core.digest(core.unpack(value)) ~= core.digest(core.unpack(owner.value))
+  if core.digest(core.unpack(value)) ~= core.digest(core.unpack(owner.value)) then return true end
+  owner.value = value -- so that the new order causes no save
+  return false
 end
 
 --- Returns the size of a record with this value, and the number of its alarms. An alarm counts with a fixed

@@ -181,6 +181,7 @@ local function load(self)
     self.turn = { kind = "restoring" }
     behavior.restored(self.state)
     self.turn = nil
+    if self.class.entity then commit.note_restored_changes(self) end
   end
   if self.class.entity and not grant.value then delay_first_save(self, grant) end
   if self.has_new_alarms then commit.commit_turn(self) end
@@ -228,6 +229,9 @@ local function init(class, is_unit, ...)
   elseif key then
     if behavior.upgrade then upgrade_early(self) end
     core.notify_owner(me, C.OWNER_LOAD)
+  elseif class.entity then -- it saves nothing, but its refusals are checked
+    self.layout = class.layout
+    commit.note_restored(self, commit.encode(self))
   end
   starting[me] = nil
   return self

@@ -30,6 +30,7 @@ local CALLS = {
     close = {},
     event = { { data = "x" } },
     event_stream = {},
+    expose = { { accounts = { "get" } } },
     files = { "public" },
     request = false,
     response = {},

@@ -47,7 +47,7 @@ add_test(NAME spec/store_postgres COMMAND bash ${PROJECT_SOURCE_DIR}/tests/suppo
 set_tests_properties(spec/store spec/store_postgres PROPERTIES TIMEOUT 240 LABELS spec SKIP_RETURN_CODE 77)
 
 add_test(NAME spec/failover COMMAND dozor-bin test ${PROJECT_SOURCE_DIR}/tests/failover)
-add_test(NAME spec/greeting COMMAND dozor-bin test ${PROJECT_SOURCE_DIR}/tests/failover/tests/greeting.lua)
+add_test(NAME spec/greeting COMMAND dozor-bin test ${PROJECT_SOURCE_DIR}/tests/failover/greeting.lua)
 set_tests_properties(spec/failover spec/greeting PROPERTIES TIMEOUT 180 LABELS spec)
 
 add_test(NAME spec/halt_order COMMAND ${CMAKE_COMMAND} -DPROGRAM=$<TARGET_FILE:dozor-bin>

@@ -1,5 +1,5 @@
---- greeting.lua - the first exchange of profiles between two coordinators. Run: dozor test tests/failover/tests/greeting.lua
---- It needs a node that has no coordinator yet, so its name keeps it out of the run of the whole folder.
+--- greeting.lua - the first exchange of profiles between two coordinators. Run: dozor test tests/failover/greeting.lua
+--- It needs a node that has no coordinator yet, so it is kept out of the run of the whole folder.
 
 local core = require "dozor.core"
 local dozor = require "dozor"

@@ -141,7 +141,9 @@
     /* A workflow has exceeded the limit on its steps. */                                                    \
     X(ERR_STEPS, -65, "too_many_steps", "the workflow has too many steps")                                   \
     /* An assertion of `dozor.test` has failed. Field: `at`. */                                              \
-    X(ERR_TEST, -66, "test_failed", "an assertion of a test has failed")
+    X(ERR_TEST, -66, "test_failed", "an assertion of a test has failed")                                     \
+    /* A client of `http.expose` has not been authenticated. The HTTP status is 401. */                      \
+    X(ERR_UNAUTHORIZED, -67, "unauthorized", "the client has not been authenticated")
 /* clang-format on */
 
 enum err {

@@ -127,6 +127,7 @@ typedef enum dz_error {
     DZ_ERROR_TOO_MANY_SIGNALS = -64,           /* too many signals are waiting */
     DZ_ERROR_TOO_MANY_STEPS = -65,             /* the workflow has too many steps */
     DZ_ERROR_TEST_FAILED = -66,                /* an assertion of a test has failed */
+    DZ_ERROR_UNAUTHORIZED = -67,               /* the client has not been authenticated */
 } dz_error;
 
 /* dz_error_name returns the name of a result code, such as "noproc". The name is "ok" for 0, and "unknown"

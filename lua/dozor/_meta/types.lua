@@ -789,5 +789,6 @@
 ---| "too_many_signals" 100 signals are already waiting for the workflow.
 ---| "too_many_steps" A workflow has exceeded the limit on its steps.
 ---| "unauthenticated" The other node could not prove that it knows the cluster's secret.
+---| "unauthorized" A client of `http.expose` has not been authenticated. The HTTP status is 401.
 ---| "unhandled_call" The behaviour has no `handle_call`, or `handle_call` returned no value.
 ---| "version_mismatch" The other node has an incompatible version.

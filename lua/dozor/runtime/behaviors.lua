@@ -83,6 +83,12 @@ local function advice_for(field, known)
   return distance <= 2 and ("did you mean '%s'?"):format(known) or HANDLERS
 end
 
+local function fail_missing_init(what, behavior)
+  local has_handler = behavior.handle_call or behavior.handle_cast or behavior.handle_info
+  local hint = has_handler and "" or "; the file of a class must end with `return dozor.entity(Class)`"
+  fail_invalid(what, "init must be a function, got no value" .. hint, "init", "a function", "no value")
+end
+
 --- Calls `report` with an error for each problem in a behaviour table.
 ---@param what string describes the table; each error message begins with it
 ---@param behavior table
@@ -106,7 +112,7 @@ function M.check_behavior(what, behavior, report)
       try(wrong_type, field, "a " .. wanted, value)
     end
   end
-  if behavior.init == nil then try(wrong_type, "init", "a function", nil) end
+  if behavior.init == nil then try(fail_missing_init, behavior) end
   if behavior.durable ~= nil or behavior.indexes ~= nil then try(ports.owner.check, behavior) end
 end
 

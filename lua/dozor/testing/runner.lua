@@ -316,7 +316,10 @@ function M.run(filter, ...)
         core.expect_crash(text)
       end
       local known = list_existing()
-      local problem = test.problem or run(test) or take_crashes() or find_misdirected_message()
+      local problem = test.problem or run(test)
+      local cause = not test.problem and (take_crashes() or find_misdirected_message()) or nil
+      if problem and cause then problem.text = ("%s\nalso, %s"):format(problem.text, cause.text) end
+      problem = problem or cause
       print((problem and "  FAIL " or "  ok   ") .. test.name)
       if problem then print_failure(problem, core.sim_logged()) end
       clean_up(known)

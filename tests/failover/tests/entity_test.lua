@@ -163,6 +163,7 @@ test("a mistake in a class or its options is refused at once", function()
   } do
     test.raises(text, dozor.entity, class(), options)
   end
+  test.raises("must end with `return dozor.entity(Class)`", dozor.behaviors.register, "bare", class())
   test.raises("self.id is the entity's id", dozor.entity, { id = "" })
   test.raises("class.on.click: a function cannot be sent", dozor.entity, { on = { click = print } })
   test.raises("balanse", dozor.behaviors.register, "indexed", dozor.entity(class(), { indexes = { { "balanse" } } }))
@@ -452,8 +453,9 @@ test("cancel_alarm and get_alarm fail a test for a near miss", function()
   end
   test.equal(core.take_crashes(), 0)
   a:run "expiry"
+  a:run "rnu"
   local count, report = core.take_crashes()
-  test.equal(count, 2)
+  test.equal(count, 4)
   contains(report, "has no alarm 'expiry'; did you mean 'expire'?")
 end)
 

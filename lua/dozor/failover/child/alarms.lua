@@ -13,6 +13,7 @@ local mistakes = require "dozor.runtime.mistakes"
 local operations = require "dozor.failover.child.operations"
 local parking = require "dozor.failover.child.parking"
 local refusals = require "dozor.failover.child.refusals"
+local spelling = require "dozor.runtime.spelling"
 local timer = require "dozor.failover.child.timer"
 local times = require "dozor.runtime.times"
 local turn = require "dozor.failover.child.turn"
@@ -318,8 +319,8 @@ end
 local function report_near_miss(owner, function_name, name)
   local entity = owner.class.entity
   if not entity or entity.operations[name] or name:find "[^%a_]" then return end
-  local near, distance = check.nearest(name, entity.names)
-  if distance > math.min(2, #name / 3) then return end
+  local near = spelling.meant(name:lower(), entity.names)
+  if not near then return end
   local text = "dozor.%s: the entity '%s' has no alarm '%s'; did you mean '%s'?"
   mistakes.report(text:format(function_name, owner.class.name, name, near))
 end

@@ -164,7 +164,9 @@ end
 
 --- Returns the message and location of an error that a test has raised.
 local function describe(err)
-  if type(err) == "table" and err.code == "test_failed" then return { at = err.at, text = err.message } end
+  if type(err) == "table" and err.code == "test_failed" then
+    return { at = err.at, text = err.message, is_check = true }
+  end
   local is_error_table = type(err) == "table" and (err.code or err.message)
   local text = is_error_table and errors.text(err) or tostring(err)
   local trace = debug.traceback("", 2):gsub("^%s*stack traceback:\n", "")
@@ -273,6 +275,16 @@ local function run(test)
   end
 end
 
+--- Returns a test's failure, or the crash or the lost message that it has left. A failed check shows only the
+--- symptom, so it gets such a cause added.
+local function with_cause(problem)
+  if problem and not problem.is_check then return problem end
+  local cause = take_crashes() or find_misdirected_message()
+  if not (problem and cause) then return problem or cause end
+  problem.text = ("%s\nalso, %s"):format(problem.text, cause.text)
+  return problem
+end
+
 -- ---------------------------------------------------------------------------------------------- reporting --
 
 local function indented(text) return "       " .. (text:match "^.*%S" or ""):gsub("\n", "\n       ") end
@@ -316,10 +328,7 @@ function M.run(filter, ...)
         core.expect_crash(text)
       end
       local known = list_existing()
-      local problem = test.problem or run(test)
-      local cause = not test.problem and (take_crashes() or find_misdirected_message()) or nil
-      if problem and cause then problem.text = ("%s\nalso, %s"):format(problem.text, cause.text) end
-      problem = problem or cause
+      local problem = test.problem or with_cause(run(test))
       print((problem and "  FAIL " or "  ok   ") .. test.name)
       if problem then print_failure(problem, core.sim_logged()) end
       clean_up(known)

@@ -87,7 +87,8 @@ local Ref = new_kind "ref"
 function M.ref(supervisor, id, options)
   local address = process.address(supervisor, id)
   if type(options) == "table" then
-    ports.address.check_options(options, address)
+    local is_checked_by_call = options.retry or options.id
+    if not is_checked_by_call then ports.address.check_options(options, address) end
   elseif options ~= nil then
     check.time("options", options)
   end

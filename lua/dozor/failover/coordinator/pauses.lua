@@ -22,6 +22,9 @@ local KEEP_MS = 60000
 ---@field resumes_at number the end of the last pause
 ---@field crashed_at number
 ---@field is_awaited boolean a crash since the last pause has returned mail
+---A kill after a pause may come from a call that has used up the pause, so the mail behind that call gets one
+---more. Further ones would starve the work.
+---@field may_repeat? boolean
 
 local streaks = {} ---@type table<string, dozor.failover.Streak>
 local is_sweeping = false
@@ -56,13 +59,17 @@ end
 --- Returns how long a child's new process must wait before it runs an alarm or a durable message.
 ---@param key string
 ---@param has_crashed? boolean the last process has ended on this node, and may not have reported it
+---@param was_killed? boolean
 ---@return number? pause_ms
-function M.before_work(key, has_crashed)
+function M.before_work(key, has_crashed, was_killed)
   local streak = has_crashed and note_crash(key) or streaks[key]
   local now = core.now()
   if not streak or now - streak.crashed_at > UNAWAITED_MS then return nil end
-  if now - streak.resumes_at >= (streak.is_awaited and AWAITED_MS or UNAWAITED_MS) then
+  local is_repeat = was_killed and streak.may_repeat
+  local interval_ms = (streak.is_awaited or is_repeat) and AWAITED_MS or UNAWAITED_MS
+  if now - streak.resumes_at >= interval_ms then
     streak.resumes_at = now + PAUSE_MS
+    streak.may_repeat = not is_repeat
     streak.is_awaited = false
   end
   if streak.resumes_at > now then return streak.resumes_at - now end

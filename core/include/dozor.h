@@ -573,7 +573,7 @@ DZ_API int dz_host_call_address(dz_host *host, const char *address, const dz_bui
                                 uint64_t timeout_ms, const dz_call_options *options, dz_done done, void *ctx);
 
 /* Sends a *durable message*, as dozor.enqueue does. A committed message changes its receiver's saved state
- * exactly once. The receiver is a durable child that a shared supervisor runs independently of its siblings.
+ * exactly once. The receiver is an entity, or any other durable behaviour that runs as a unit (see below).
  * The reply is nil, and is sent when the message is committed. Messages sent with this function have no
  * order. In a durable behaviour, use dz_context_enqueue instead.
  *

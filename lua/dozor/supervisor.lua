@@ -329,8 +329,8 @@ function M.forget_child(sup, id)
     errors.raise("invalid_spec", text, { field = "name", supervisor_id = stats.id })
   end
   if child and child.pid == core.self() then
-    local text = "forget_child waits for the child to exit, so the child cannot call it; a child that "
-      .. "supervisor.ensure runs independently of its siblings can use dozor.forget()"
+    local text = "forget_child waits for the child to exit, so the child cannot call it; "
+      .. "an entity can use dozor.forget()"
     errors.raise("cannot_wait", text, { supervisor_id = stats.id, child_id = id })
   end
   local ok, err = pcall(call_supervisor, sup, request.TERMINATE_CHILD, id)

@@ -249,9 +249,9 @@ function dozor.is_waiting(from) end
 function dozor.cast(dest, msg) end
 
 ---Sends a *durable message*, which changes its receiver's saved state exactly once, whatever fails. The
----receiver is a durable child that `supervisor.ensure` runs independently of its siblings. The message wakes
----the child, and goes to `handle_cast(msg, state, delivery)`. If that turn fails, the message is tried again
----after 1 s, doubling up to 1 h, without end.
+---receiver is an entity, which the message wakes. Any other durable behaviour that is a unit of
+---`supervisor.ensure` can do what an entity can, and gets the message in `handle_cast(msg, state, delivery)`.
+---If the receiver's turn fails, the message is tried again after 1 s, doubling up to 1 h, without end.
 ---
 ---In a handler of a durable process, `enqueue` does not wait. The message is saved by the commit of that
 ---turn, and is discarded if the handler raises. The messages from one durable child to another are handled in
@@ -272,8 +272,8 @@ function dozor.enqueue(address, msg, options) end
 ---expire, so that a retried call does not run twice. A child that is listed in its supervisor's spec stays
 ---always on.
 ---
----Raises `bad_argument` outside the handlers of a durable child that `supervisor.ensure` runs independently
----of its siblings. Does not wait.
+---Raises `bad_argument` outside the handlers of an entity, or of another receiver of `dozor.enqueue`.
+---Does not wait.
 function dozor.forget() end
 
 ---Returns a page of the saved states of a supervisor's children, including those that sleep. A query sees

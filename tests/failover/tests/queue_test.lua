@@ -205,8 +205,8 @@ test("a receiver that turns out to be unfit loses nothing", function()
   boxes { name = "plain", child_template = { behavior = "plain" } }
   boxes { name = "deaf", child_template = { behavior = "deaf" } }
   dozor.sleep(60000)
-  test.equal({ parked()[1].cause:match "has no handle_cast", parked()[2].cause:match "only a durable child" },
-    { "has no handle_cast", "only a durable child" })
+  test.equal({ parked()[1].cause:match "has no handle_cast", parked()[2].cause:match "only an entity" },
+    { "has no handle_cast", "only an entity" })
 end)
 
 test("forget_child and terminate_child report the waiting messages, which start the child again", function()
@@ -273,7 +273,7 @@ test("bad input raises an error that names the problem, and enqueues nothing", f
   S.start { name = "started", children = { { id = "x", behavior = "inbox" } } }
   for _, wrong in ipairs { "boxes/b", dozor.self(), "<@boxes>", 7 } do test.raises("address must be an address", dozor.enqueue, wrong, {}) end
   for _, name in ipairs { "volatile", "tree", "started" } do
-    test.raises("only a durable child", dozor.enqueue, dozor.address(name, "x"), {})
+    test.raises("only an entity", dozor.enqueue, dozor.address(name, "x"), {})
   end
   test.raises("message.f: a function", dozor.enqueue, box "b", { f = print })
   test.raises("the limit is 1 MiB", dozor.enqueue, box "b", ("x"):rep(2 ^ 20))

@@ -376,8 +376,7 @@ M.find_current = find_current
 local function current(function_name)
   local self = find_current()
   if self then return self end
-  local text = "dozor.%s can be called only from a durable behaviour or from a child that supervisor.ensure "
-    .. "runs independently of its siblings"
+  local text = "dozor.%s can be called only from a durable behaviour or from a unit of supervisor.ensure"
   errors.raise("bad_argument", text:format(function_name), { call = function_name })
 end
 
@@ -423,8 +422,8 @@ end
 function M.forget()
   local self = find_current()
   if not (self and self.class.layout and self.is_unit) then
-    local text = "dozor.forget can be called only from a durable child that supervisor.ensure runs "
-      .. "independently of its siblings"
+    local text =
+      "dozor.forget can be called only from an entity, or another durable unit of supervisor.ensure"
     return errors.raise("bad_argument", text, { call = "forget" })
   end
   check_in_handler(self, "forget")

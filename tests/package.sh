@@ -33,7 +33,7 @@ inside bash -ec 'source /usr/share/bash-completion/completions/dozor
   COMP_WORDS=(dozor ne) COMP_CWORD=1 && _dozor && [ "${COMPREPLY[*]}" = new ]
   COMP_WORDS=(dozor test --fi) COMP_CWORD=2 && _dozor && [ "${COMPREPLY[*]}" = --filter ]'
 inside sh -ec 'cd /tmp && dozor new shop && cd shop && dozor check main.lua cluster.lua behaviors/*.lua && dozor test'
-inside sh -ec 'grep -q /usr/share/dozor/lua/dozor/_meta /tmp/shop/.luarc.json && test -e /usr/share/dozor/lua/dozor/_meta/dozor.lua'
+inside sh -ec 'diff -r /usr/share/dozor/lua/dozor/_meta /tmp/shop/dozor-types'
 inside test ! -e /usr/share/dozor/lua/dozor/_meta/core.lua
 
 step "the service, under a systemd of its own"

@@ -1,8 +1,8 @@
-# Files embedded in the program: the modules of lua/dozor, the built-in behaviours, the templates of `dozor new` and the
-# dashboard. The next build finds new files.
+# Files embedded in the program: the modules of lua/dozor, the built-in behaviours, the templates of `dozor new`, the API
+# declarations that it copies, and the dashboard. The next build finds new files.
 file(GLOB_RECURSE embedded LIST_DIRECTORIES false RELATIVE ${PROJECT_SOURCE_DIR} CONFIGURE_DEPENDS
   ${PROJECT_SOURCE_DIR}/lua/dozor/* ${PROJECT_SOURCE_DIR}/behaviors/*.lua)
-list(FILTER embedded EXCLUDE REGEX "^lua/dozor/_meta/")
+list(FILTER embedded EXCLUDE REGEX "^lua/dozor/_meta/core.lua$") # dozor.core is internal
 list(TRANSFORM embedded PREPEND ${PROJECT_SOURCE_DIR}/ OUTPUT_VARIABLE embedded_paths)
 add_executable(embed embed.c)
 target_link_libraries(embed PRIVATE lua)

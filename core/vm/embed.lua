@@ -5,7 +5,9 @@ local out_path, root = ...
 
 --- Returns the file's name in the table, its path for tracebacks, and whether the file is a module.
 local function describe(file)
-  local text = file:match "^lua/dozor/cli/(new/.+)" or file:match "^lua/dozor/operate/(dashboard/assets/.+)"
+  local text = file:match "^lua/dozor/cli/(new/.+)"
+    or file:match "^lua/dozor/(_meta/.+)"
+    or file:match "^lua/dozor/operate/(dashboard/assets/.+)"
   if text then return text, text, false end
   local behavior = file:match "^behaviors/(.+)%.lua$" or file:match "^lua/dozor/operate/behaviors/(.+)%.lua$"
   if behavior then return "behaviors/" .. behavior, "[builtin]/" .. behavior .. ".lua", false end

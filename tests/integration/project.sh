@@ -2,6 +2,7 @@
 # project.sh DOZOR - a project as a new user meets it: made, checked, run, tested, on one node and on three.
 dozor="$1"
 source "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
+declarations="$(realpath "$(dirname "${BASH_SOURCE[0]}")/../../lua/dozor/_meta")"
 cd "$work" || exit 1
 
 a_new_project_is_valid_and_its_tests_pass() {
@@ -15,11 +16,12 @@ a_new_project_is_valid_and_its_tests_pass() {
   grep -qx secret .gitignore && grep -qx secret .dockerignore || fail "the cluster's secret would be published"
 }
 
-editor_settings_name_the_declarations_of_a_copied_program() {
-  mkdir -p copy/of/bin data/dozor/lua/dozor/_meta
+a_copied_program_gives_a_project_the_public_declarations() {
+  mkdir -p copy/of/bin
   cp "$dozor" copy/of/bin/dozor
-  XDG_DATA_DIRS="/nowhere:$work/data" run 0 copy/of/bin/dozor new edited
-  grep -qF "$(realpath data)/dozor/lua/dozor/_meta" edited/.luarc.json || fail "it names: $(cat edited/.luarc.json)"
+  run 0 copy/of/bin/dozor new edited
+  diff -r -x core.lua "$declarations" edited/dozor-types || fail "the declarations differ"
+  grep -qF '["dozor-types"]' edited/.luarc.json || fail "it names: $(cat edited/.luarc.json)"
 }
 
 invalid_name_and_existing_directory_are_rejected() {
@@ -358,7 +360,7 @@ run_tests \
   an_unexpected_crash_fails_a_simulation \
   a_check_that_fails_in_another_process_fails_the_test \
   a_new_project_is_valid_and_its_tests_pass \
-  editor_settings_name_the_declarations_of_a_copied_program \
+  a_copied_program_gives_a_project_the_public_declarations \
   invalid_name_and_existing_directory_are_rejected \
   new_project_survives_a_crash_and_runs_until_stopped \
   new_project_runs_on_three_nodes \

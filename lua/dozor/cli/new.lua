@@ -19,7 +19,9 @@ local FILES = {
   { "project.service", "@NAME@.service" },
   { "Dockerfile" },
 }
-local FOLDERS = { "", "/behaviors", "/tests" }
+--- The files of lua/dozor/_meta. A project has its own copy, so that an editor finds them on any machine.
+local DECLARATIONS = { "dozor.lua", "pg.lua", "pool.lua", "test.lua", "types.lua" }
+local FOLDERS = { "", "/behaviors", "/tests", "/dozor-types" }
 local FOLDER_MODE = 493 -- rwxr-xr-x
 local NEXT = [[
 Created @NAME@. Next steps:
@@ -27,11 +29,6 @@ Created @NAME@. Next steps:
   @DOZOR@ run main.lua      run one node; press Ctrl-C to stop it
   @DOZOR@ test              run the tests
   @DOZOR@ up cluster.lua    run three nodes on this machine]]
-
-local NO_DECLARATIONS = [[
-dozor: the API declarations are not installed; for completion in your editor, add the directory
-lua/dozor/_meta of dozor's source to workspace.library in .luarc.json
-]]
 
 --- Without /proc the program's path is unknown.
 local PROGRAM = uv.exepath() or "/usr/bin/dozor"
@@ -48,32 +45,6 @@ local function check_name(name)
   local rule = "use up to 64 letters, digits, _ and -, starting with a letter"
   local example = near ~= "" and (", for example '%s'"):format(near) or ""
   error({ misuse = ("'%s' is not a valid project name: %s%s"):format(name, rule, example) })
-end
-
---- Returns the directory of dozor's API declarations: in the installation or the source tree that contains
---- this program, or else in one of the system's data directories.
----@return string?
-local function find_declarations()
-  local above = PROGRAM:match "^(.*)/[^/]*$" .. "/.."
-  local roots = { above .. "/share/dozor", above .. "/..", above }
-  local data_dirs = (os.getenv "XDG_DATA_DIRS" or "") .. ":/usr/local/share:/usr/share"
-  for dir in data_dirs:gmatch "[^:]+" do
-    roots[#roots + 1] = dir .. "/dozor"
-  end
-  for _, root in ipairs(roots) do
-    local found = uv.fs_realpath(root .. "/lua/dozor/_meta")
-    if found then return found end
-  end
-end
-
---- Returns the entries of `workspace.library` as JSON strings. The Debian package's directory is always
---- listed, because the project may be edited on other machines too.
-local function library()
-  local packaged = "/usr/share/dozor/lua/dozor/_meta"
-  local found = find_declarations()
-  if not found then io.stderr:write(NO_DECLARATIONS) end
-  if not found or found == packaged then return ('"%s"'):format(packaged) end
-  return ('"%s", "%s"'):format(found:gsub('["\\]', "\\%0"), packaged)
 end
 
 --- Returns the command that runs this program: "dozor" if PATH resolves to it, and otherwise its full path.
@@ -101,10 +72,13 @@ return function(path)
     local made, why = uv.fs_mkdir(path .. folder, FOLDER_MODE)
     if not made then refuse("%s", why) end
   end
-  local words = { NAME = name, LIBRARY = library() }
+  local words = { NAME = name }
   for _, file in ipairs(FILES) do
     local to = (file[2] or file[1]):gsub("@NAME@", name)
     write(path .. "/" .. to, (core.embedded("new/" .. file[1]):gsub("@(%u+)@", words)))
+  end
+  for _, file in ipairs(DECLARATIONS) do
+    write(path .. "/dozor-types/" .. file, core.embedded("_meta/" .. file))
   end
   words.PATH = path
   words.DOZOR = typed()

@@ -6,22 +6,22 @@ local M = {}
 
 function M.init() return {} end
 
---- Ends the request with a 400 response that names the field.
-local function invalid(field, rule)
-  error { code = "invalid_input", field = field, message = field .. " must have " .. rule }
-end
-
---- A call with an id is retried if the page's node fails, and the visit is still counted only once.
---- The id and the reply are saved for 24 hours, so limit the size of everything that a client supplies.
-local function visit(request, visitor)
-  local key = request.headers["idempotency-key"] or dozor.unique_id()
-  if #key > 120 or not key:find "^[!-~]+$" then
-    invalid("Idempotency-Key", "1 to 120 ASCII characters, without spaces")
+--- A visit is counted once, even if the page's node fails during the call. A client that repeats its own
+--- request sends an Idempotency-Key, which becomes the request id. That id and the reply are saved for
+--- 24 hours, so limit the size of everything that a client supplies.
+---@param request dozor.Request
+---@param visit Visit
+---@return string greeting
+local function count_visit(request, visit)
+  local key = request.headers["idempotency-key"]
+  if key and (#key > 120 or not key:find "^[!-~]+$") then
+    local message = "Idempotency-Key must have 1 to 120 ASCII characters, without spaces"
+    error { code = "invalid_input", field = "Idempotency-Key", message = message }
   end
   -- Two clients may choose the same key, so the id also names the visitor. If your service has accounts,
   -- use the authenticated user instead.
-  local id = ("%s %s"):format(key, visitor or "")
-  return dozor.call(request.page, { visitor = visitor }, { id = id })
+  local id = key and ("%s %s"):format(key, visit.visitor or "")
+  return dozor.ref("pages", request.params.page, { id = id }):visit(visit)
 end
 
 M.handle_call = dozor.http.routes {
@@ -31,33 +31,22 @@ M.handle_call = dozor.http.routes {
   -- Runs before every route. This is also the place for authentication.
   before = function(request)
     local name = request.params.page
-    if not name then return end
-    if #name > 64 or not name:find "^[%w-]+$" then
+    if name and (#name > 64 or not name:find "^[%w-]+$") then
       error { code = "no_such_page", message = "a page's name has 1 to 64 letters, digits and hyphens" }
     end
-    request.page = dozor.address("pages", name)
   end,
 
-  ["GET /:page"] = function(request)
-    local visitor = request.query.visitor
-    if visitor and (#visitor < 1 or #visitor > 64) then invalid("visitor", "1 to 64 bytes") end
-    return visit(request, visitor)
-  end,
+  -- If the page refuses the argument, the response has status 400 and names the invalid field.
+  ["GET /:page"] = function(request) return count_visit(request, { visitor = request.query.visitor }) end,
 
   -- The handler runs only if the body matches this JSON Schema.
   ["POST /:page"] = {
-    body = {
-      type = "object",
-      required = { "visitor" },
-      additionalProperties = false,
-      properties = { visitor = { type = "string", minLength = 1, maxLength = 32 } },
-    },
-    handler = function(request) return visit(request, request.json.visitor) end,
+    body = { type = "object", required = { "visitor" } },
+    handler = function(request) return count_visit(request, request.json) end,
   },
 
-  -- A read-only call is safe to retry, so it needs no id.
   ["GET /:page/count"] = function(request)
-    return { count = dozor.call(request.page, "count", { retry = true }) }
+    return { count = dozor.ref("pages", request.params.page):get_count() }
   end,
 }
 

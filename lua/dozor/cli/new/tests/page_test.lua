@@ -3,30 +3,29 @@
 local dozor = require "dozor"
 local test = require "dozor.test"
 
-local news = dozor.address("pages", "news")
+local news = dozor.ref("pages", "news")
 
 test("a page greets and counts its visitors", function()
   dozor.supervisor.ensure "pages"
-  test.equal(dozor.call(news, { visitor = "Ann" }), "Hello ANN, you are visitor 1 of news.\n")
-  dozor.call(news, { visitor = "Ben" })
-  test.equal(dozor.call(news, "count"), 2)
+  test.equal(news:visit { visitor = "Ann" }, "Hello ANN, you are visitor 1 of news.\n")
+  news:visit { visitor = "Ben" }
+  test.equal(news:get_count(), 2)
 end)
 
-test("a page keeps its count when it crashes", function()
+test("a page keeps its count when its process is killed", function()
   dozor.supervisor.ensure "pages"
-  dozor.call(news, { visitor = "Ann" })
-  test.expect_crash "behaviors/page.lua" -- a crash that is not expected fails the test
-  test.raises("call_failed", dozor.call, news, "nonsense")
-  test.equal(dozor.call(news, "count"), 1)
+  news:visit { visitor = "Ann" }
+  dozor.kill(assert(dozor.whereis(dozor.address("pages", "news"))))
+  test.equal(news:get_count(), 1)
 end)
 
 test("a page keeps its count when its node is lost", function()
   dozor.supervisor.ensure "pages"
   local node = test.start_node()
-  dozor.call(news, { visitor = "Ann" })
+  news:visit { visitor = "Ann" }
   dozor.supervisor.restart_child("pages", "news", node)
   test.crash_node(node)
-  test.equal(dozor.call(news, "count", { retry = true }), 1)
+  test.equal(news:get_count(), 1)
 end)
 
 test("a repeated request counts once, and an invalid one gets the field's name", function()

@@ -148,6 +148,7 @@ function M.current_error()
 end
 
 --- Returns the results for which a reply stands; see `reply` and `give_results` in connection.lua.
+---@return any
 local function results_of(dest, reply)
   if reply.is_by_reference then return connection.take_results() end
   if not reply.pieces then return reply end

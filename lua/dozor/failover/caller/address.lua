@@ -92,8 +92,9 @@ end
 local function take_retry(call, interruption)
   if interruption == "harmless" then
     call.interruption = call.interruption or interruption
-    if call.pause_ms then process.sleep(math.max(math.min(call.pause_ms, call.deadline - now()), 0)) end
-    call.pause_ms = math.min(2 * (call.pause_ms or FIRST_PAUSE_MS / 2), LONGEST_PAUSE_MS)
+    local pause_ms = call.pause_ms or 0
+    if pause_ms > 0 then process.sleep(math.max(math.min(pause_ms, call.deadline - now()), 0)) end
+    call.pause_ms = math.min(math.max(2 * pause_ms, FIRST_PAUSE_MS), LONGEST_PAUSE_MS)
     return true
   end
   local node = core.node_of(core.last_callee())

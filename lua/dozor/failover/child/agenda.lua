@@ -160,7 +160,7 @@ function M.on_exit(owner, reason, can_save)
     alarms.on_exit(owner, reason)
     inbox.on_exit(owner, reason)
   end
-  if not owner.key or not (has_failed or is_forgetting) then return end
+  if not owner.key or not (has_failed or is_forgetting or owner.agenda) then return end
   local report = { key = owner.key, has_failed = has_failed, has_mail = core.has_mail() }
   report.has_work = has_work(owner)
   report.is_forgetting = is_forgetting

@@ -151,9 +151,11 @@ end
 immediate.watch_owner = process_claims.watch
 immediate.watch_supervisor = registrations.watch
 
---- Handles the report of an owner that exits after a failed alarm or message, or after `dozor.forget`.
+--- Handles the report of an owner that exits with alarms or messages to handle, or after `dozor.forget`.
 ---@param report dozor.failover.ExitReport
 function immediate.owner_exits(report)
+  pauses.note_report(report.key)
+  if not (report.has_failed or report.is_forgetting) then return end
   if report.has_failed or report.has_work then pauses.note_failure(report.key, report.has_mail) end
   units.note_exit(report)
 end

@@ -22,8 +22,8 @@ local KEEP_MS = 60000
 ---@field resumes_at number the end of the last pause
 ---@field crashed_at number
 ---@field is_awaited boolean a crash since the last pause has returned mail
----A kill after a pause may come from a call that has used up the pause, so the mail behind that call gets one
----more. Further ones would starve the work.
+---True after a pause, until an exit is reported. A kill reports nothing, and may come from a call that has
+---used up the pause, so the mail behind that call gets one more. Further ones would starve the work.
 ---@field may_repeat? boolean
 
 local streaks = {} ---@type table<string, dozor.failover.Streak>
@@ -56,16 +56,21 @@ function M.note_failure(key, has_mail)
   if has_mail then streak.is_awaited = true end
 end
 
+--- Records that a child's process has reported its exit, so it was not killed.
+---@param key string
+function M.note_report(key)
+  if streaks[key] then streaks[key].may_repeat = false end
+end
+
 --- Returns how long a child's new process must wait before it runs an alarm or a durable message.
 ---@param key string
 ---@param has_crashed? boolean the last process has ended on this node, and may not have reported it
----@param was_killed? boolean
 ---@return number? pause_ms
-function M.before_work(key, has_crashed, was_killed)
+function M.before_work(key, has_crashed)
   local streak = has_crashed and note_crash(key) or streaks[key]
   local now = core.now()
   if not streak or now - streak.crashed_at > UNAWAITED_MS then return nil end
-  local is_repeat = was_killed and streak.may_repeat
+  local is_repeat = has_crashed and streak.may_repeat
   local interval_ms = (streak.is_awaited or is_repeat) and AWAITED_MS or UNAWAITED_MS
   if now - streak.resumes_at >= interval_ms then
     streak.resumes_at = now + PAUSE_MS

@@ -219,7 +219,7 @@ function M.grant(request)
   local grant = record --[[@as dozor.failover.Grant]]
   grant.idle_ms = unit.idle_ms
   grant.keep_ids_ms = unit.registration.keep_ids_ms
-  grant.pause_ms = pauses.before_work(key, unit.has_run, unit.reason == "killed")
+  grant.pause_ms = pauses.before_work(key, unit.has_run)
   grant.is_listed = is_static(unit) or nil
   grant.was_stopped = record.mark == "stopped" and unit.is_durable or nil
   return grant

@@ -34,10 +34,11 @@ sim.check("every acknowledged event is delivered, and has one receipt", function
 end)
 
 local function post(name)
-  local customer, id = dozor.address("customers", name), dozor.unique_id()
+  local customer = dozor.ref("customers", name)
+  local id = dozor.unique_id()
   local body = dozor.json.encode { id = id }
-  dozor.call(customer, { url = "https://receiver.example/" .. name }, { retry = true })
-  local reply = dozor.call(customer, { event = body }, { id = id })
+  customer:set_url("https://receiver.example/" .. name)
+  local reply = customer:accept(body)
   sim.remember(("acknowledged %s/%d %s"):format(name, reply.id, id), body)
 end
 

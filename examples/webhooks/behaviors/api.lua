@@ -6,14 +6,13 @@ local http = dozor.http
 local URL = { type = "string", maxLength = 2000 }
 
 local function invalid(message) error { code = "invalid_input", message = message } end
-local function customer(request) return dozor.address("customers", request.params.name) end
 
 local M = {}
 
 function M.init(connection) return connection end
 
 M.handle_call = http.routes {
-  errors = { no_endpoint = 404 },
+  errors = { not_found = 404 },
   before = function(request)
     local name = request.params.name
     if #name > 64 or name:find "[^%w_-]" then invalid "a name has 1 to 64 of A-Z a-z 0-9 _ -" end
@@ -23,17 +22,17 @@ M.handle_call = http.routes {
     body = { type = "object", properties = { url = URL }, required = { "url" } },
     handler = function(request)
       if not request.json.url:find "^https://[!-~]+$" then invalid "url must be an https URL" end
-      return dozor.call(customer(request), { url = request.json.url }, { retry = true })
+      return dozor.ref("customers", request.params.name):set_url(request.json.url)
     end,
   },
 
-  ["GET /customers/:name"] = function(request) return dozor.call(customer(request), "status", { retry = true }) end,
+  ["GET /customers/:name"] = function(request) return dozor.ref("customers", request.params.name):status() end,
 
   ["POST /customers/:name/events"] = {
     body = { type = "object" },
     handler = function(request)
-      local id = request.headers["idempotency-key"] or dozor.unique_id()
-      return http.response { status = 202, body = dozor.call(customer(request), { event = request.body }, { id = id }) }
+      local customer = dozor.ref("customers", request.params.name, { id = request.headers["idempotency-key"] })
+      return http.response { status = 202, body = customer:accept(request.body) }
     end,
   },
 

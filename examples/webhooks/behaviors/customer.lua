@@ -2,18 +2,25 @@
 
 local dozor = require "dozor"
 
-local M = { durable = { "url", "accepted" } }
+---@class (exact) customers
+---@field id string
+---@field url string
+---@field accepted integer
+local Customer = { url = "", accepted = 0 }
 
-function M.init(name) return { name = name, accepted = 0 } end
+function Customer:status() return { url = self.url, accepted = self.accepted } end
 
-function M.handle_call(msg, customer, from)
-  customer.url = msg.url or customer.url
-  if not customer.url then return dozor.reply_error(from, { code = "no_endpoint", message = "set a URL first" }) end
-  if not msg.event then return { url = customer.url, accepted = customer.accepted } end
-
-  customer.accepted = customer.accepted + 1
-  dozor.enqueue(dozor.address("senders", customer.name), { id = customer.accepted, body = msg.event })
-  return { id = customer.accepted } -- sent once the event is saved
+---@param url string
+function Customer:set_url(url)
+  self.url = url
+  return self:status()
 end
 
-return M
+---@param body string
+function Customer:accept(body)
+  self.accepted = self.accepted + 1
+  dozor.queue("senders", self.id):deliver { id = self.accepted, body = body }
+  return { id = self.accepted } -- sent once the event is saved
+end
+
+return dozor.entity(Customer, { created_by = { "set_url" } })

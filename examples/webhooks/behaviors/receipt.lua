@@ -2,16 +2,19 @@
 
 local dozor = require "dozor"
 
-local M = { durable = true, indexes = { { "customer", "event" } } }
+---@class receipts
+local Receipt = { customer = "", event = 0, attempts = 0, at = 0 }
 
-function M.init() return {} end
-
-function M.handle_cast(receipt, state)
+---@param receipt { customer: string, event: integer, attempts: integer, at: integer }
+function Receipt:record(receipt)
+  self.customer = receipt.customer
+  self.event = receipt.event
+  self.attempts = receipt.attempts
+  self.at = receipt.at
   dozor.set_alarm("expire", 3 * 24 * 3600 * 1000)
-  dozor.groups.send("feed/" .. receipt.customer, receipt)
-  for field, value in pairs(receipt) do state[field] = value end
+  dozor.groups.send("feed/" .. self.customer, self)
 end
 
-function M.handle_info() dozor.forget() end
+function Receipt:expire() dozor.forget() end
 
-return M
+return dozor.entity(Receipt, { indexes = { { "customer", "event" } } })

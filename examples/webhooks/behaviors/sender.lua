@@ -1,15 +1,16 @@
---- sender.lua - delivers one customer's events. If the handler raises, dozor retries the event, and the later
---- ones wait. The sender is a child of its own, so that a slow endpoint does not delay the customer's calls.
+--- sender.lua - delivers one customer's events. If `deliver` raises, dozor retries the event, and the later
+--- ones wait. The sender is an entity of its own, so that a slow endpoint does not delay the customer's calls.
 
 local dozor = require "dozor"
 
-local M = { durable = true }
+---@class senders
+---@field id string the customer's name
+local Sender = {}
 
-function M.init(customer) return customer end
-
-function M.handle_cast(event, customer, delivery)
+---@param event { id: integer, body: string }
+function Sender:deliver(event, delivery)
   local response = dozor.http.request {
-    url = dozor.call(dozor.address("customers", customer), "status", { retry = true }).url,
+    url = dozor.ref("customers", self.id):status().url,
     headers = { ["content-type"] = "application/json", ["idempotency-key"] = delivery.id },
     body = event.body,
     timeout_ms = 10000,
@@ -18,8 +19,8 @@ function M.handle_cast(event, customer, delivery)
     public_only = os.getenv "ALLOW_PRIVATE_URLS" ~= "1",
   }
   if response.status >= 300 then error { code = "refused", message = "status " .. response.status } end
-  local receipt = { customer = customer, event = event.id, attempts = delivery.attempt, at = os.time() }
-  dozor.enqueue(dozor.address("receipts", delivery.id), receipt)
+  local receipt = { customer = self.id, event = event.id, attempts = delivery.attempt, at = os.time() }
+  dozor.queue("receipts", delivery.id):record(receipt)
 end
 
-return M
+return dozor.entity(Sender)

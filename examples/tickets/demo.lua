@@ -18,7 +18,7 @@ print(("Serving port %s. To crash this node: kill -9 %d"):format(arg[1], dozor.u
 
 if arg[2] == "seed" then
   for id, event in pairs(EVENTS) do
-    dozor.call(dozor.address("events", id), { create = event }, { retry = true })
+    dozor.ref("events", id):create(event)
   end
   print(("The shop is open at http://127.0.0.1:%s/"):format(arg[1]))
   print("ADMIN=" .. token.issue "admin")

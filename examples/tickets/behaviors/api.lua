@@ -39,17 +39,22 @@ local function outcome(request)
   return view(order)
 end
 
---- Returns one page of a query, with each state converted by `show`, or else by `view`.
+--- Returns one page of a query, with each state and id converted by `show`, or else by `view`.
 local function page(request, supervisor, options, show)
   options.after = request.query.after
   local rows, cursor = dozor.query(supervisor, options)
   for i, row in ipairs(rows) do
-    rows[i] = (show or view)(row.state)
+    rows[i] = (show or view)(row.state, row.id)
   end
   return { items = rows, next = cursor }
 end
 
 -- Visitors and customers
+
+local function with_id(event, id)
+  event.id = id
+  return event
+end
 
 local function watch_seats()
   dozor.groups.join "seats"
@@ -59,7 +64,7 @@ end
 local function place_order(request)
   local body = request.json
   if not body.email:find "^[^@%s%c]+@[^@%s%c]+$" then invalid("email", "email must be an email address") end
-  dozor.call(dozor.address("events", body.event), "get", RETRY) -- an unknown event leaves no order behind
+  dozor.ref("events", body.event):get() -- an unknown event leaves no order behind
   local order = { event = body.event, seats = body.seats, email = body.email, status = "new" }
   order.name = request.params.name
   order.customer = request.user
@@ -80,22 +85,19 @@ local function list_orders(request)
 end
 
 local function erase(request)
-  local customer = dozor.address("customers", request.user)
-  return http.response { status = 202, body = dozor.call(customer, "erase", RETRY) }
+  return http.response { status = 202, body = dozor.ref("customers", request.user):erase() }
 end
 
 -- The administrator
 
-local function create_event(request)
-  return dozor.call(dozor.address("events", request.params.name), { create = request.json }, RETRY)
-end
+local function create_event(request) return dozor.ref("events", request.params.name):create(request.json) end
 
 local function list_unpaid(request)
   local where = { { "status", "in", { "held", "charging" } }, { "created_at", "<", os.time() - 60 } }
   return page(request, "orders", { where = where, order_by = "created_at" })
 end
 
-local function revenue(event) return { id = event.id, sold = event.sold, cents = event.sold * event.price } end
+local function revenue(event, id) return { id = id, sold = event.sold, cents = event.sold * event.price } end
 
 return {
   init = function(connection) return connection end,
@@ -105,7 +107,7 @@ return {
     errors = { unauthorized = 401, forbidden = 403, no_such_event = 404, erased = 410 },
     ["GET /*"] = http.files "public",
     ["POST /guests"] = function() return { token = token.issue() } end,
-    ["GET /events"] = function(request) return page(request, "events", {}) end,
+    ["GET /events"] = function(request) return page(request, "events", {}, with_id) end,
     ["GET /seats"] = watch_seats,
     ["PUT /me/orders/:name"] = { body = ORDER, handler = place_order },
     ["PUT /me/orders/:name/payment"] = { body = object({ card = TEXT }, { "card" }), handler = pay },

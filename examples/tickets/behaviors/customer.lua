@@ -5,9 +5,8 @@ local dozor = require "dozor"
 
 local CANCEL = { signal = "payment", value = "cancel" }
 
-local M = { durable = true }
-
-function M.init() return { status = "active" } end
+---@class customers
+local Customer = { status = "active" }
 
 --- Cancels the orders that have no payment yet. An order is deleted at its end, so no seat or cent is lost.
 local function erase_orders(after)
@@ -21,15 +20,16 @@ local function erase_orders(after)
   if cursor then erase_orders(cursor) end
 end
 
---- Takes { new_order = id } or "erase".
-function M.handle_call(msg, customer)
-  if msg == "erase" and customer.status == "active" then
-    erase_orders()
-    customer.status = "erased"
-  elseif msg.new_order and customer.status == "erased" then
-    dozor.enqueue(dozor.address("orders", msg.new_order), "forget")
-  end
-  return customer
+function Customer:erase()
+  if self.status == "active" then erase_orders() end
+  self.status = "erased"
+  return self
 end
 
-return M
+---@param order_id string
+function Customer:new_order(order_id)
+  if self.status == "erased" then dozor.enqueue(dozor.address("orders", order_id), "forget") end
+  return self
+end
+
+return dozor.entity(Customer)

@@ -1,40 +1,63 @@
 --- event.lua - one event, with its seats. A seat is free, held by an order, or sold.
---- An event handles one message at a time, so no seat can be held twice.
+--- An event runs one operation at a time, so no seat can be held twice.
 
 local dozor = require "dozor"
 
-local M = { durable = true }
-
-function M.init(id) return { id = id, sold = 0, revision = 0 } end
+---@class events
+---@field id string
+local Event = { title = "", price = 0, seats = 0, free = 0, sold = 0, revision = 0 }
 
 --- Sends the event to the open pages, once the change is saved. A page ignores an older revision.
+---@param event events
 local function publish(event)
   event.revision = event.revision + 1
-  dozor.groups.send("seats", event)
+  dozor.groups.send("seats", event:get())
 end
 
---- Takes { create = }, { hold = seats } or "get". A hold returns its price, or false if seats are lacking.
-function M.handle_call(msg, event, from)
-  if msg.create and not event.seats then
-    event.title = msg.create.title
-    event.price = msg.create.price
-    event.seats = msg.create.seats
-    event.free = msg.create.seats
-    publish(event)
-  end
-  if not event.seats then return dozor.reply_error(from, { code = "no_such_event" }) end
-  if not msg.hold then return event end
-  if msg.hold > event.free then return false end
-  event.free = event.free - msg.hold
-  publish(event)
-  return msg.hold * event.price
+function Event:get()
+  if self.seats == 0 then return dozor.reject "no_such_event" end
+  return {
+    id = self.id,
+    title = self.title,
+    price = self.price,
+    seats = self.seats,
+    free = self.free,
+    sold = self.sold,
+    revision = self.revision,
+  }
 end
 
---- Ends a hold, with { confirm = seats } or { release = seats }.
-function M.handle_cast(msg, event)
-  event.sold = event.sold + (msg.confirm or 0)
-  event.free = event.free + (msg.release or 0)
-  publish(event)
+--- An event that exists already stays as it is.
+---@param details { title: string, price: integer, seats: integer }
+function Event:create(details)
+  if self.seats > 0 then return self:get() end
+  self.title = details.title
+  self.price = details.price
+  self.seats = details.seats
+  self.free = details.seats
+  publish(self)
+  return self:get()
 end
 
-return M
+--- Returns the price of the seats, or false if too few are free.
+---@param seats integer
+function Event:hold(seats)
+  if seats > self.free then return false end
+  self.free = self.free - seats
+  publish(self)
+  return seats * self.price
+end
+
+---@param seats integer
+function Event:confirm(seats)
+  self.sold = self.sold + seats
+  publish(self)
+end
+
+---@param seats integer
+function Event:release(seats)
+  self.free = self.free + seats
+  publish(self)
+end
+
+return dozor.entity(Event)

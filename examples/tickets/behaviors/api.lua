@@ -4,14 +4,12 @@ local dozor = require "dozor"
 local token = require "token"
 local http = dozor.http
 
-local RETRY = { retry = true } -- for calls that are safe to repeat, so that they survive the loss of a node
 local IS_OPEN = { ["GET /*"] = true, ["GET /events"] = true, ["GET /seats"] = true, ["POST /guests"] = true }
 
 local TEXT = { type = "string", minLength = 1, maxLength = 100 }
 local function up_to(maximum) return { type = "integer", minimum = 1, maximum = maximum } end
-local function object(fields, names) return { type = "object", properties = fields, required = names } end
-local ORDER = object({ event = TEXT, seats = up_to(8), email = TEXT }, { "event", "seats", "email" })
-local EVENT = object({ title = TEXT, seats = up_to(1e6), price = up_to(1e7) }, { "title", "seats", "price" })
+local ORDER = dozor.object { event = TEXT, seats = up_to(8), email = TEXT }
+local EVENT = dozor.object { title = TEXT, seats = up_to(1e6), price = up_to(1e7) }
 
 local function invalid(field, message) error { code = "invalid_input", field = field, message = message } end
 
@@ -24,7 +22,7 @@ local function authenticate(request)
 end
 
 --- The client names its order, so that it can repeat any request. The prefix keeps customers apart.
-local function order_of(request) return dozor.address("orders", request.user .. "." .. request.params.name) end
+local function order_id(request) return request.user .. "." .. request.params.name end
 
 --- Removes the field that belongs to dozor.
 local function view(state)
@@ -34,7 +32,7 @@ end
 
 --- Waits until the order stands still, and returns it.
 local function outcome(request)
-  local order = dozor.call(order_of(request), "await", RETRY)
+  local order = dozor.ref("orders", order_id(request)):await()
   if order.workflow.status == "failed" then error(order.workflow.error) end
   return view(order)
 end
@@ -51,6 +49,7 @@ end
 
 -- Visitors and customers
 
+---@param event events
 local function with_id(event, id)
   event.id = id
   return event
@@ -65,19 +64,26 @@ local function place_order(request)
   local body = request.json
   if not body.email:find "^[^@%s%c]+@[^@%s%c]+$" then invalid("email", "email must be an email address") end
   dozor.ref("events", body.event):get() -- an unknown event leaves no order behind
-  local order = { event = body.event, seats = body.seats, email = body.email, status = "new" }
-  order.name = request.params.name
-  order.customer = request.user
-  order.created_at = os.time()
-  dozor.call(order_of(request), { start = order }, RETRY)
+  dozor.ref("orders", order_id(request)):start {
+    name = request.params.name,
+    customer = request.user,
+    event = body.event,
+    seats = body.seats,
+    email = body.email,
+    created_at = os.time(),
+    status = "new",
+  }
   return outcome(request)
 end
 
 local function pay(request)
   local signal = { signal = "payment", value = { card = request.json.card } }
-  dozor.call(order_of(request), signal, { id = "payment" }) -- a repeat succeeds, even after the order's end
+  local order = dozor.address("orders", order_id(request))
+  dozor.call(order, signal, { id = "payment" }) -- a repeat succeeds, even after the order's end
   return outcome(request)
 end
+
+local function get_order(request) return view(dozor.ref("orders", order_id(request)):get()) end
 
 local function list_orders(request)
   local where = { { "customer", "=", request.user } }
@@ -97,6 +103,7 @@ local function list_unpaid(request)
   return page(request, "orders", { where = where, order_by = "created_at" })
 end
 
+---@param event events
 local function revenue(event, id) return { id = id, sold = event.sold, cents = event.sold * event.price } end
 
 return {
@@ -104,14 +111,14 @@ return {
   handle_info = function(event, connection) dozor.cast(connection.pid, http.event { data = event }) end,
   handle_call = http.routes {
     before = authenticate,
-    errors = { unauthorized = 401, forbidden = 403, no_such_event = 404, erased = 410 },
+    errors = { unauthorized = 401, forbidden = 403, erased = 410 },
     ["GET /*"] = http.files "public",
     ["POST /guests"] = function() return { token = token.issue() } end,
     ["GET /events"] = function(request) return page(request, "events", {}, with_id) end,
     ["GET /seats"] = watch_seats,
     ["PUT /me/orders/:name"] = { body = ORDER, handler = place_order },
-    ["PUT /me/orders/:name/payment"] = { body = object({ card = TEXT }, { "card" }), handler = pay },
-    ["GET /me/orders/:name"] = function(request) return view(dozor.call(order_of(request), "get", RETRY)) end,
+    ["PUT /me/orders/:name/payment"] = { body = dozor.object { card = TEXT }, handler = pay },
+    ["GET /me/orders/:name"] = get_order,
     ["GET /me/orders"] = list_orders,
     ["DELETE /me"] = erase,
     ["PUT /admin/events/:name"] = { body = EVENT, handler = create_event },

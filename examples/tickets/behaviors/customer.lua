@@ -5,31 +5,34 @@ local dozor = require "dozor"
 
 local CANCEL = { signal = "payment", value = "cancel" }
 
----@class customers
+---@class (exact) customers
+---@field id string
+---@field status "active"|"erased"
 local Customer = { status = "active" }
 
 --- Cancels the orders that have no payment yet. An order is deleted at its end, so no seat or cent is lost.
-local function erase_orders(after)
-  local where = { { "customer", "=", dozor.child_id() } }
+---@param customer string
+---@param after? string the cursor of the previous page
+local function erase_orders(customer, after)
+  local where = { { "customer", "=", customer } }
   local rows, cursor = dozor.query("orders", { where = where, after = after })
   for _, row in ipairs(rows) do
-    local order = dozor.address("orders", row.id)
-    if row.state.workflow.status ~= "done" then dozor.enqueue(order, CANCEL) end
-    dozor.enqueue(order, "forget")
+    if row.state.workflow.status ~= "done" then dozor.enqueue(dozor.address("orders", row.id), CANCEL) end
+    dozor.queue("orders", row.id):forget()
   end
-  if cursor then erase_orders(cursor) end
+  if cursor then erase_orders(customer, cursor) end
 end
 
 function Customer:erase()
-  if self.status == "active" then erase_orders() end
+  if self.status == "active" then erase_orders(self.id) end
   self.status = "erased"
   return self
 end
 
 ---@param order_id string
 function Customer:new_order(order_id)
-  if self.status == "erased" then dozor.enqueue(dozor.address("orders", order_id), "forget") end
+  if self.status == "erased" then dozor.queue("orders", order_id):forget() end
   return self
 end
 
-return dozor.entity(Customer)
+return dozor.entity(Customer, { accepts = { new_order = { type = "string" } } })

@@ -3,8 +3,19 @@
 
 local dozor = require "dozor"
 
----@class events
+---@class (exact) EventDetails
+---@field title string
+---@field price integer of one seat, in cents
+---@field seats integer
+
+---@class (exact) events
 ---@field id string
+---@field title string
+---@field price integer
+---@field seats integer
+---@field free integer
+---@field sold integer
+---@field revision integer
 local Event = { title = "", price = 0, seats = 0, free = 0, sold = 0, revision = 0 }
 
 --- Sends the event to the open pages, once the change is saved. A page ignores an older revision.
@@ -15,7 +26,6 @@ local function publish(event)
 end
 
 function Event:get()
-  if self.seats == 0 then return dozor.reject "no_such_event" end
   return {
     id = self.id,
     title = self.title,
@@ -28,7 +38,7 @@ function Event:get()
 end
 
 --- An event that exists already stays as it is.
----@param details { title: string, price: integer, seats: integer }
+---@param details EventDetails
 function Event:create(details)
   if self.seats > 0 then return self:get() end
   self.title = details.title
@@ -39,8 +49,8 @@ function Event:create(details)
   return self:get()
 end
 
---- Returns the price of the seats, or false if too few are free.
 ---@param seats integer
+---@return integer|false cents the price of the seats, or false if too few are free
 function Event:hold(seats)
   if seats > self.free then return false end
   self.free = self.free - seats
@@ -60,4 +70,10 @@ function Event:release(seats)
   publish(self)
 end
 
-return dozor.entity(Event)
+local POSITIVE = { type = "integer", minimum = 1 }
+local DETAILS = dozor.object { title = { type = "string" }, price = POSITIVE, seats = POSITIVE }
+
+return dozor.entity(Event, {
+  created_by = { "create" },
+  accepts = { create = DETAILS, hold = POSITIVE, confirm = POSITIVE, release = POSITIVE },
+})

@@ -1,12 +1,29 @@
 --- order.lua - one order, from holding its seats to sending its receipt.
---- Its status is new, held or charging, and in the end paid, declined, expired, cancelled or sold_out.
 
 local dozor = require "dozor"
 local services = require "services"
 
 local HOLD_MS = 10 * 60 * 1000
 
+---@class (exact) Order
+---@field name string
+---@field customer string
+---@field event string
+---@field seats integer
+---@field email string
+---@field created_at integer
+---@field status "new"|"held"|"charging"|"paid"|"declined"|"expired"|"cancelled"|"sold_out"
+---@field cents? integer
+---@field paid_at? integer
+---@field receipt? "sent"|"failed"
+---@field workflow? dozor.WorkflowStatus
+
+---@class orders: dozor.Workflow
+---@field start fun(self: orders, order: Order)
+
 --- Waits for a card and charges it. Returns the order's final status.
+---@param flow dozor.Flow
+---@param order Order
 local function collect_payment(flow, order)
   local payment = flow.wait("payment", HOLD_MS)
   if not payment then return "expired" end
@@ -18,6 +35,8 @@ local function collect_payment(flow, order)
   return order.paid_at and "paid" or "declined"
 end
 
+---@param flow dozor.Flow
+---@param order Order
 local function run(flow, order)
   local customer = flow.call("check", dozor.address("customers", order.customer), { new_order = flow.id })
   if customer.status == "erased" then flow.fail { code = "erased" } end
@@ -36,4 +55,19 @@ local function run(flow, order)
   order.receipt = pcall(flow.step, "receipt", send, { max_attempts = 20 }) and "sent" or "failed"
 end
 
-return dozor.workflow { run = run, indexes = { { "customer", "created_at" }, { "status", "created_at" } } }
+local TEXT = { type = "string" }
+local INTEGER = { type = "integer" }
+
+return dozor.workflow {
+  run = run,
+  input = dozor.object {
+    name = TEXT,
+    customer = TEXT,
+    event = TEXT,
+    seats = INTEGER,
+    email = TEXT,
+    created_at = INTEGER,
+    status = { enum = { "new" } },
+  },
+  indexes = { { "customer", "created_at" }, { "status", "created_at" } },
+}

@@ -5,19 +5,17 @@ local services = require "services"
 
 local DAY = 24 * 3600
 
-local M = { durable = true }
-
-function M.init()
-  dozor.set_alarm("nightly", { cron = "0 3 * * *", zone = "UTC" })
-  return {}
-end
+---@class (exact) jobs
+local Report = {}
 
 --- If this raises an error, dozor runs it again.
-function M.handle_info()
+function Report:send()
   local midnight = math.floor(os.time() / DAY) * DAY
   local date = os.date("!%Y-%m-%d", midnight - DAY)
   local paid = dozor.count("orders", { { "paid_at", ">=", midnight - DAY }, { "paid_at", "<", midnight } })
   services.mail("admin@example.org", ("Orders paid on %s: %d"):format(date, paid), "report-" .. date)
 end
 
-return M
+local function schedule() dozor.set_alarm("send", { cron = "0 3 * * *", zone = "UTC" }) end
+
+return dozor.entity(Report, { init = schedule })

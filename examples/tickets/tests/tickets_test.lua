@@ -43,6 +43,7 @@ end
 --- Starts the shop with 30 seats at 15 EUR. Returns the state of the two APIs, which a test can read and
 --- change. An API that is failing still has its effect.
 local function start()
+  ---@type table<string, any>
   local world = { charges = {}, mails = {}, failing = {}, delay_ms = 0 }
   local replies = {}
   test.http(function(request)
@@ -215,10 +216,15 @@ end)
 test("an order that is saved only after the erasure deletes itself, and holds no seat", function()
   start()
   api("ann", "DELETE /me")
-  dozor.enqueue(
-    dozor.address("orders", "ann.late"),
-    { start = { customer = "ann", event = "gala", seats = 2 } }
-  )
+  dozor.queue("orders", "ann.late"):start {
+    name = "late",
+    customer = "ann",
+    event = "gala",
+    seats = 2,
+    email = "ann@a.example",
+    created_at = os.time(),
+    status = "new",
+  }
   test.equal({ seats().free, dozor.count "orders" }, { 30, 0 })
 end)
 
@@ -251,7 +257,7 @@ test("a bad request gets a 400 that names the field, and leaves no record", func
   test.equal(refusal("a", { seats = 1, email = "a@a.example" }), "400 event")
   test.equal(refusal("a.b", { event = "gala", seats = 1, email = "a@a.example" }), "400 name")
   test.equal(refusal("a/payment", { card = 4242 }), "400 card")
-  test.equal(refusal("a", { event = "other", seats = 1, email = "a@a.example" }), "404 no_such_event")
+  test.equal(refusal("a", { event = "other", seats = 1, email = "a@a.example" }), "404 not_found")
   test.equal(refusal("a/payment", { card = "valid" }), "404 not_started")
   test.equal(records(), { events = 1, orders = 0, customers = 0 })
   hold("ann", "a", 1)

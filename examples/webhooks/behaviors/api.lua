@@ -12,14 +12,13 @@ local M = {}
 function M.init(connection) return connection end
 
 M.handle_call = http.routes {
-  errors = { not_found = 404 },
   before = function(request)
     local name = request.params.name
     if #name > 64 or name:find "[^%w_-]" then invalid "a name has 1 to 64 of A-Z a-z 0-9 _ -" end
   end,
 
   ["PUT /customers/:name"] = {
-    body = { type = "object", properties = { url = URL }, required = { "url" } },
+    body = dozor.object { url = URL },
     handler = function(request)
       if not request.json.url:find "^https://[!-~]+$" then invalid "url must be an https URL" end
       return dozor.ref("customers", request.params.name):set_url(request.json.url)

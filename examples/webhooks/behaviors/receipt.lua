@@ -2,10 +2,20 @@
 
 local dozor = require "dozor"
 
----@class receipts
+---@class (exact) Receipt
+---@field customer string
+---@field event integer
+---@field attempts integer
+---@field at integer
+
+---@class (exact) receipts
+---@field customer string
+---@field event integer
+---@field attempts integer
+---@field at integer
 local Receipt = { customer = "", event = 0, attempts = 0, at = 0 }
 
----@param receipt { customer: string, event: integer, attempts: integer, at: integer }
+---@param receipt Receipt
 function Receipt:record(receipt)
   self.customer = receipt.customer
   self.event = receipt.event

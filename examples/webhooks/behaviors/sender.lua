@@ -3,12 +3,18 @@
 
 local dozor = require "dozor"
 
----@class senders
+---@class (exact) Event
+---@field id integer
+---@field body string
+
+---@class (exact) senders
 ---@field id string the customer's name
 local Sender = {}
 
----@param event { id: integer, body: string }
+---@param event Event
+---@param delivery? dozor.Delivery comes from dozor
 function Sender:deliver(event, delivery)
+  assert(delivery, "deliver must be queued")
   local response = dozor.http.request {
     url = dozor.ref("customers", self.id):status().url,
     headers = { ["content-type"] = "application/json", ["idempotency-key"] = delivery.id },

@@ -93,6 +93,15 @@
 ---@field input? dozor.Schema|boolean the schema of `start`; any other input is refused with `invalid_input`
 ---@field keep_ms? number forget a workflow this long after it has ended; by default it is kept
 
+---The operations of a workflow, for `dozor.ref` and `dozor.queue`; see `dozor.workflow`. For a supervisor
+---named "orders", declare `---@class orders: dozor.Workflow`.
+---@class dozor.Workflow
+---@field start fun(self: dozor.Workflow, input: table): true starts the workflow, unless it has started
+---@field get fun(self: dozor.Workflow): table returns the state
+---@field await fun(self: dozor.Workflow): table returns the state when the workflow next stands still
+---@field retry fun(self: dozor.Workflow): true ends the pause before a retry, or retries the failed step
+---@field forget fun(self: dozor.Workflow): true deletes the workflow once it has ended
+
 ---The field `workflow` of a workflow's state.
 ---@class dozor.WorkflowStatus
 ---@field status "running"|"waiting"|"done"|"failed"

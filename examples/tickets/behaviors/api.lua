@@ -30,9 +30,10 @@ local function view(state)
   return state
 end
 
---- Waits until the order stands still, and returns it.
+--- Waits until the order stands still, and returns it. Without `retry`, the reply would be saved with a
+--- request id, and the customer's email address in it would outlive an erasure by ten minutes.
 local function outcome(request)
-  local order = dozor.ref("orders", order_id(request)):await()
+  local order = dozor.ref("orders", order_id(request), { retry = true }):await()
   if order.workflow.status == "failed" then error(order.workflow.error) end
   return view(order)
 end

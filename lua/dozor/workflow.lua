@@ -14,6 +14,7 @@ local flow = require "dozor.workflow.flow"
 local log = require "dozor.log"
 local process = require "dozor.process"
 local schema = require "dozor.runtime.schema"
+local util = require "dozor.runtime.util"
 
 local REQUEST, now = flow.REQUEST, process.wall_ms
 
@@ -466,10 +467,12 @@ return function(definition)
   local helper_body = flow.helper(definition.run)
   local M = { durable = true, version = version, indexes = definition.indexes }
   M[behaviors.IDLE_TIMEOUT] = behaviors.DEFAULT_IDLE_TIMEOUT_MS
-  M[behaviors.WORKFLOW] = true
   M.operations = { start = { accepts = definition.input }, get = {}, await = {}, retry = {}, forget = {} }
   local check_input = definition.input ~= nil
     and schema.checker(definition.input, "definition.input", "the input")
+  local messages = util.merge({ signal = {} }, M.operations)
+  messages.start = { error_of = check_input }
+  M[behaviors.WORKFLOW] = { operations = messages, names = util.sorted_keys(messages) }
 
   local function input_error(message)
     if check_input and type(message) == "table" and message.start ~= nil then

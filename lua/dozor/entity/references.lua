@@ -104,7 +104,7 @@ local function check_message(address, message)
   local child = supervisor and (supervisor.children[id] or supervisor.template)
   if not child then return end
   local behavior = ensured.behavior_of(child)
-  local entity = behavior and behavior[behaviors.ENTITY]
+  local entity = behavior and (behavior[behaviors.ENTITY] or behavior[behaviors.WORKFLOW])
   local err = entity and operations.error_of(entity, child.behavior, message)
   if err then errors.raise(err.code, err.message, { field = err.field, dest = address }) end
 end

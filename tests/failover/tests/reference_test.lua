@@ -76,6 +76,16 @@ test("dozor.queue checks the name and the argument in the sender", function()
   test.equal(wallet:get().balance, 5)
 end)
 
+test("dozor.queue checks a message for a workflow too", function()
+  dozor.behaviors.register("job", dozor.workflow { run = function() end, input = dozor.object { n = { type = "integer" } } })
+  S.ensure { name = "jobs", child_template = { behavior = "job" } }
+  local queue = dozor.queue("jobs", "a")
+  test.raises("did you mean 'forget'?", function() queue:froget() end)
+  test.equal(test.raises("must be an integer", function() queue:start { n = "1" } end).code, "invalid_input")
+  queue:start { n = 1 }
+  test.eventually(function() return dozor.count "jobs" == 1 end)
+end)
+
 test("a call whose node dies before the commit is repeated", function()
   local other, me = wallet_elsewhere(), dozor.self()
   local outcome = in_background(function() return wallet:deposit_slowly { cents = 5, observer = me, ms = 1000 } end)

@@ -6,6 +6,7 @@ local dozor = require "dozor"
 dozor.uv.os_setenv("TICKETS_SECRET", os.getenv "TICKETS_SECRET" or "this secret is only for the demo")
 local token = require "token"
 
+---@type table<string, EventDetails>
 local EVENTS = {
   hamlet = { title = "Hamlet", seats = 120, price = 3200 },
   jazz = { title = "Late-night jazz", seats = 12, price = 1850 },

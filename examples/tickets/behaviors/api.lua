@@ -39,6 +39,7 @@ local function outcome(request)
 end
 
 --- Returns one page of a query, with each state and id converted by `show`, or else by `view`.
+---@param options dozor.QueryOptions
 local function page(request, supervisor, options, show)
   options.after = request.query.after
   local rows, cursor = dozor.query(supervisor, options)

@@ -38,6 +38,7 @@ end
 ---@param flow dozor.Flow
 ---@param order Order
 local function run(flow, order)
+  ---@type customers
   local customer = flow.call("check", dozor.address("customers", order.customer), { new_order = flow.id })
   if customer.status == "erased" then flow.fail { code = "erased" } end
   local event = dozor.address("events", order.event)
@@ -52,7 +53,9 @@ local function run(flow, order)
   -- The order stays paid even if the mail API is down for all attempts, which take about eight hours.
   local text = ("You have paid %.2f EUR for %d x %s."):format(order.cents / 100, order.seats, order.event)
   local function send(key) services.mail(order.email, text, key) end
-  order.receipt = pcall(flow.step, "receipt", send, { max_attempts = 20 }) and "sent" or "failed"
+  local is_sent, err = pcall(flow.step, "receipt", send, { max_attempts = 20 })
+  if not is_sent and err.code ~= "step_failed" then error(err) end
+  order.receipt = is_sent and "sent" or "failed"
 end
 
 local TEXT = { type = "string" }

@@ -316,7 +316,7 @@ function M.run(filter, ...)
   end
   local passed, failed, file = 0, 0, nil
   for _, test in ipairs(tests) do
-    if test.name:find(filter, 1, true) then
+    if test.problem or test.name:find(filter, 1, true) then
       if file ~= test.file then print(test.file) end
       file = test.file
       core.sim_logged()

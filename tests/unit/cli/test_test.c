@@ -78,6 +78,8 @@ static void a_file_that_cannot_be_loaded_fails(void **state)
     assert_int_equal(run(c, "bad_test.lua"), 1);
     expect_text(c->captured.out, "bad_test.lua:1: ");
     expect_text(c->captured.out, "0 passed, 1 failed");
+    assert_int_equal(run(c, "--filter other"), 1);
+    expect_text(c->captured.out, "bad_test.lua:1: ");
 }
 
 int main(void)

@@ -47,7 +47,8 @@
 ---Converts the saved fields of an older version, in place or by returning a new table.
 ---@field upgrade? fun(saved: table, version: number): table?
 ---Runs at every start, before the saved fields are restored, with the child's arguments. What it changes, and
----the alarms that it sets, are saved with the first operation that does not refuse.
+---the alarms that it sets, are saved with the first operation that does not refuse. An always-on entity
+---without `created_by` saves those alarms at once.
 ---@field init? fun(self: any, ...)
 ---@field restored? fun(self: any) runs after the saved fields have been restored, if there were any
 ---@field before_move? fun(self: any, from: dozor.From): any see `dozor.Behavior`

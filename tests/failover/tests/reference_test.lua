@@ -77,8 +77,8 @@ test("dozor.queue checks the name and the argument in the sender", function()
 end)
 
 test("dozor.queue checks a message for a workflow too", function()
-  dozor.behaviors.register("job", dozor.workflow { run = function() end, input = dozor.object { n = { type = "integer" } } })
-  S.ensure { name = "jobs", child_template = { behavior = "job" } }
+  dozor.behaviors.register("checked_job", dozor.workflow { run = function() end, input = dozor.object { n = { type = "integer" } } })
+  S.ensure { name = "jobs", child_template = { behavior = "checked_job" } }
   local queue = dozor.queue("jobs", "a")
   test.raises("did you mean 'forget'?", function() queue:froget() end)
   test.equal(test.raises("must be an integer", function() queue:start { n = "1" } end).code, "invalid_input")

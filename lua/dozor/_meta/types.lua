@@ -135,6 +135,13 @@
 ---@field max_attempts? integer by default there is no limit
 ---@field timeout_ms? number the limit for one attempt, which is then killed; by default there is none
 
+---The delays between the attempts of a step, a durable message or an alarm. The delay doubles after each
+---failure, and each one is up to half as long again, at random. An error's field `retry_after_ms` sets the
+---next delay instead.
+---@class dozor.Backoff
+---@field first_ms? number the delay after the first failure, by default 1,000
+---@field max_ms? number the longest delay, by default an hour
+
 ---The third argument of `handle_cast` for a message from `dozor.enqueue`.
 ---@class dozor.Delivery
 ---@field id string is unique and never changes, so it can be an idempotency key for another service

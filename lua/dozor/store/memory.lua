@@ -2,6 +2,7 @@
 --- See operations.lua.
 
 local common = require "dozor.store.operations"
+local memory_history = require "dozor.store.memory_history"
 local memory_query = require "dozor.store.memory_query"
 local memory_queue = require "dozor.store.memory_queue"
 local util = require "dozor.runtime.util"
@@ -20,6 +21,7 @@ function M.open(id)
     failing = {}, -- key -> record, only for the records that `list_failing` counts
     requests = {}, -- key -> id -> { reply, expires_at }
     queue = memory_queue.new(),
+    histories = memory_history.new(),
   }, M)
 end
 
@@ -98,16 +100,33 @@ local function set_request(self, key, id, reply, expires_at)
   requests[id] = { reply = reply, expires_at = expires_at }
 end
 
+local function drop_history(record)
+  record.history_id = nil
+  record.history_seq = nil
+end
+
+---@param change dozor.store.HistoryChange
+local function save_history(self, record, change, now_ms)
+  self.histories:apply(change, now_ms)
+  if change.source then drop_history(self.records[change.source.key]) end
+  if change.is_retired then return drop_history(record) end
+  record.history_id = change.id
+  record.history_seq = change.last_seq
+end
+
 ---@param save dozor.store.Save
 local function run_save(self, save)
   local key, version, added = save.key, save.version, save.requests
   local record = held(self, key, save.lease, save.token)
   if not record or version ~= record.version + 1 and version ~= record.version then return false end
   if version == record.version then return true end
+  local source = save.history and save.history.source
+  if source and not held(self, source.key, save.lease, source.token) then return false end
   if save.handled or save.parked or save.retries_now or save.resumes then
     if not self.queue:change(save) then return false end
   end
   if save.sent then self.queue:send(save) end
+  if save.history then save_history(self, record, save.history, save.at) end
   record.version = version
   record.value = save.value or false
   record.alarms = save.alarms or false
@@ -147,7 +166,9 @@ function operations.release(self, key, lease, token, has_crashed)
 end
 
 function operations.erase(self, key, lease, token)
-  if held(self, key, lease, token) then delete(self, key) end
+  local record = held(self, key, lease, token)
+  if record and record.history_id then self.histories:apply(common.retirement(record.history_id), 0) end
+  if record then delete(self, key) end
   return self.records[key] == nil
 end
 
@@ -257,14 +278,25 @@ function operations.purge_records(self)
   return false
 end
 
---- Deletes all records and messages. Only this engine has the operation, which `dozor test` runs between
---- tests.
+function operations.read_history(self, key, after_seq, limit, is_descending)
+  local record = self.records[key]
+  return self.histories:read(record and record.history_id, after_seq, limit, is_descending)
+end
+
+function operations.purge_history(self, now_ms)
+  self.histories:purge(now_ms)
+  return false
+end
+
+--- Deletes all records, messages and histories. Only this engine has the operation, which `dozor test` runs
+--- between tests.
 function operations.clear(self)
   self.records = {}
   self.waking = {}
   self.failing = {}
   self.requests = {}
   self.queue = memory_queue.new()
+  self.histories = memory_history.new()
   return true
 end
 

@@ -69,6 +69,17 @@
 ---   queue_totals(now_ms)              a dozor.store.QueueTotals
 ---   old_snapshot()                    a dozor.store.OldSnapshot, or false. Only for PostgreSQL
 ---
+--- A record that has a value may have a *history*: rows with the numbers 1, 2, 3 and so on, which belong to the
+--- record's `history_id`. `history_seq` is the number of the last row, even if that has expired. Saves change
+--- a history; see dozor.store.HistoryChange. A save that removes a record's value must *retire* its history,
+--- as `erase` does: the record loses the id, and all rows of that id expire.
+---
+---   read_history(key, after_seq, limit, is_descending)
+---                                     { rows, has_more }: the first `limit` rows { seq, at, body } that come
+---                                     after `after_seq` in that direction. The reads of a batch share about
+---                                     READ_BYTES, but each gets at least one row
+---   purge_history(now_ms)             deletes some rows that have expired. True if there may be more
+---
 --- Four operations find work for the scan. Each takes (now_ms, after_at, after_key), and returns the next
 --- PAGE rows { at, key } in that order. The rows of the first two also have the `token` and `last_lease` that
 --- `look_up` would return.
@@ -79,8 +90,8 @@
 ---   due_messages                      receivers with ready messages; `at` is 0
 ---   due_retries                       receivers with a lane that is due; `at` is its `retry_at`
 ---
---- PostgreSQL measures the age of request ids and messages with the server's clock, and ignores the caller's.
---- The other engines run on the caller's machine.
+--- PostgreSQL measures the age of request ids, messages and history rows with the server's clock, and ignores
+--- the caller's. The other engines run on the caller's machine.
 ---
 --- Every operation can be repeated safely; the repeat of a successful claim is refused, and its caller looks
 --- the record up again. The result of a repeat, and a reply from `find_request`, are as durable as a write.
@@ -114,6 +125,8 @@ local M = {}
 ---@field args string|false
 ---@field has_messages boolean ready or parked
 ---@field has_postponed boolean some lane is postponed
+---@field history_id? string absent if the record has no history, like `history_seq`
+---@field history_seq? integer
 
 ---@class dozor.store.Save replaces a record's value and alarms
 ---@field [1] "save"
@@ -133,10 +146,24 @@ local M = {}
 ---@field resumes? boolean like `retries_now`, for the postponed lanes
 ---@field discards? boolean an operator has deleted the messages in `handled`; only for queue_check.lua
 ---@field unmarks? boolean clear the mark and the arguments
----@field at? number the caller's time, with `requests` or `sent`
+---@field history? dozor.store.HistoryChange
+---@field at? number the caller's time, with `requests`, `sent` or `history`
 ---@field header? string|false set by the SQL engines, like `state`: the value as JSON
 ---@field state? string
 ---@field size? integer see core.stored_size
+
+---@class dozor.store.HistoryChange
+---@field id string becomes the record's `history_id`, unless `is_retired` is set
+---@field last_seq integer becomes its `history_seq`
+---@field rows string[] the bodies of the new rows, which end at `last_seq`. A body begins with ROW_HEAD
+---@field keep_ms? integer the lifetime of the new rows; without it they are deleted only by an expiry
+---@field replaced? table<integer, string> the new bodies of earlier rows, by seq; a missing row is ignored
+---@field expiries? table<integer, integer|false> by seq: in how many ms the rows up to that one expire. This
+---   replaces an earlier expiry with the same seq, and false only removes that
+---@field is_retired? boolean see `retirement`
+---@field source? { key: string, token: integer } another record, which loses this history. The save is
+---   rejected unless that record has this token
+---@field bytes? integer the size of the bodies; only for the caller
 
 ---@class dozor.store.Parking
 ---@field seq integer
@@ -221,6 +248,11 @@ M.QUERY_BYTES = 16 * 1024 * 1024 -- the values of a page take no more than this,
 M.LIST_BYTES = 20 * 1024 * 1024
 M.READ_BYTES = 2 * 1024 * 1024
 M.MAX_TEXT_BYTES = 512 -- a query treats a longer string as absent
+M.LAST_SEQ = 2 ^ 53 - 1 -- greater than the seq of any history row
+M.FOREVER_MS = 10 ^ 14
+
+--- Gives a history row the form of a record's value, so that the SQL engines convert it in the same way.
+M.ROW_HEAD = "\148\0\0\0"
 
 --- The result of a write to a record that another database session has locked, and of an `enqueue` in a batch
 --- with a locked request id. client.lua retries the operation.
@@ -237,8 +269,9 @@ end
 
 M.READS = set_of_words [[store_id look_up read find_request list query count read_messages old_snapshot
   find_message count_messages list_messages queue_totals due_always_on due_alarms due_messages due_retries
-  list_failing list_overdue]]
-M.WRITES = set_of_words [[claim save mark release erase purge_requests purge_records enqueue build_index]]
+  list_failing list_overdue read_history]]
+M.WRITES = set_of_words [[claim save mark release erase purge_requests purge_records enqueue build_index
+  purge_history]]
 M.LEASES = set_of_words "enter renew expire leave"
 
 --- Returns the key under which the request ids of a receiver's `enqueue` operations are saved. No record has
@@ -275,6 +308,28 @@ function M.names_of(key) return util.to_utf8(key:match "^(.*)/" or ""), util.to_
 function M.limit_reply(reply, max_bytes)
   if max_bytes and #reply > max_bytes then return "" end
   return reply
+end
+
+--- Returns the change that retires a history.
+---@param id string
+---@return dozor.store.HistoryChange
+function M.retirement(id)
+  return { id = id, is_retired = true, last_seq = 0, rows = {}, expiries = { [M.LAST_SEQ] = 0 }, bytes = 0 }
+end
+
+--- Returns a collector for the result of `read_history`. `add` returns true if the page had no room left.
+---@param limit integer
+---@param max_bytes integer
+---@return { result: table, add: fun(row: table, bytes: integer): boolean }
+function M.new_history_page(limit, max_bytes)
+  local result, total = { rows = {}, has_more = false }, 0
+  local function add(row, bytes)
+    total = total + bytes
+    result.has_more = #result.rows == limit or result.rows[1] ~= nil and total > max_bytes
+    if not result.has_more then table.insert(result.rows, row) end
+    return result.has_more
+  end
+  return { result = result, add = add }
 end
 
 --- Returns the key of an operation on one record.

@@ -1,5 +1,6 @@
---- commit.lua - ends the turn of an owner (owner.lua): saves the state, the alarms, the request id and the
---- durable messages in one operation, and only then sends the messages that the turn has held back.
+--- commit.lua - ends the turn of an owner (owner.lua): saves the state, the alarms, the request id, the
+--- durable messages and the history rows in one operation, and only then sends the messages that the turn has
+--- held back.
 ---
 --- A durable process with a backlog uses *group commit*. Its turn joins a group, and the process takes its
 --- next message at once. One save then commits the last state and all request ids of the group, and the
@@ -18,6 +19,7 @@ local alarm_failures = require "dozor.failover.child.alarm_failures"
 local client = require "dozor.store.client"
 local durable = require "dozor.store.durable"
 local errors = require "dozor.runtime.errors"
+local history = require "dozor.failover.child.history"
 local log = require "dozor.log"
 local outgoing = require "dozor.failover.child.outgoing"
 local timer = require "dozor.failover.child.timer"
@@ -32,7 +34,7 @@ local now, value_of = core.now, durable.value
 
 local ALARM_BYTES = 16
 local MAX_GROUP_COUNT = 1000 -- of turns, and of messages
-local MAX_GROUP_BYTES = 1024 * 1024 -- of messages; a receipt is about as large as its reply
+local MAX_GROUP_BYTES = 1024 * 1024 -- of messages and history rows; a receipt is about as large as its reply
 local MAX_GROUP_MS = 10 -- limits how long slow handlers delay the replies of earlier turns
 
 ---@class dozor.failover.Group finished turns that have not been saved yet
@@ -54,6 +56,7 @@ local MAX_GROUP_MS = 10 -- limits how long slow handlers delay the replies of ea
 function M.load(owner, grant)
   owner.value = grant.value -- a unit that is not durable leaves the value as it is
   owner.saved_value = grant.value
+  if grant.history_id then history.load(owner, grant) end
   if not grant.alarms then return end
   owner.saved_alarms = grant.alarms
   owner.alarm_at = grant.alarm_at
@@ -108,13 +111,13 @@ end
 ---@return string
 function M.encode(owner) return value_of(owner.layout, owner.state) end
 
---- Whether the running turn has changed a durable owner's alarms, has enqueued a message, or has called
---- `dozor.forget`.
+--- Whether the running turn has changed a durable owner's alarms or history, has enqueued a message, or has
+--- called `dozor.forget`.
 ---@param owner dozor.failover.Owner
 ---@return boolean
 function M.has_effects(owner)
   local running = owner.turn
-  if running and (running.sent or running.is_forgetting) then return true end
+  if running and (running.sent or running.is_forgetting or running.history) then return true end
   return owner.has_new_alarms == true
 end
 
@@ -174,6 +177,7 @@ local function note_forgetting(owner)
   owner.saved_value = false
   owner.alarms = {}
   M.note_alarms(owner)
+  if owner.history then history.forget(owner) end
   return true
 end
 
@@ -216,11 +220,14 @@ end
 --- Finishes the running turn, so that an exit no longer counts it as a failure. Returns whether it needs a
 --- save, the messages that it has enqueued, and its request ids.
 local function finish_turn(owner, value, requests)
-  local has_changed = note_changes(owner, value)
   local finished, sent = owner.turn, nil
+  local rows = finished and not finished.is_forgetting and finished.history
+  if rows and not owner.saved_value then owner.first_save = "due" end -- only a value can have a history
+  local has_changed = note_changes(owner, value)
   if finished then
+    if rows then history.finish_turn(owner, rows) end
     sent = finished.sent
-    has_changed = has_changed or sent ~= nil
+    has_changed = has_changed or sent ~= nil or finished.history ~= nil
     owner.turn = finished.is_forgetting and { kind = "forgotten", is_forgetting = true } or nil
   end
   if owner.answered then requests = add_late_requests(owner, requests, has_changed) end
@@ -256,13 +263,16 @@ local function save(owner, requests, sent, change)
   fields.failing_alarms = owner.failing_alarms
   fields.requests = requests
   fields.sent = sent
-  fields.at = (requests or sent) and core.wall_ms()
+  local rows = owner.history and owner.history.unsaved
+  fields.history = rows
+  fields.at = (requests or sent or rows) and core.wall_ms()
   if sent then outgoing.before_save() end
   if not client.run(fields) then
     log.warn("a save was rejected: another node or program has changed the record", { record = owner.key })
     return false
   end
   owner.version = version
+  if rows then owner.history.unsaved = nil end
   if sent then outgoing.after_save(sent) end
   return true
 end
@@ -327,7 +337,8 @@ local function join_group(owner, sent, requests)
   group.bytes = group.bytes + bytes
   if owner.idle_ms then owner.used_at = now() end
   if math.max(group.turns, group.messages) >= MAX_GROUP_COUNT then return true end
-  return group.bytes >= MAX_GROUP_BYTES or now() - group.began >= MAX_GROUP_MS
+  local rows = owner.history and owner.history.unsaved
+  return group.bytes + (rows and rows.bytes or 0) >= MAX_GROUP_BYTES or now() - group.began >= MAX_GROUP_MS
 end
 
 local function write_group(owner, group)

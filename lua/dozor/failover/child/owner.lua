@@ -77,6 +77,8 @@ local PEEK_MS = 500
 ---@field used_at? number when the last turn ended
 ---@field group? dozor.failover.Group
 ---@field is_commit_queued? boolean OWNER_COMMIT is in the mailbox
+--- history.lua
+---@field history? dozor.failover.History
 --- alarms.lua
 ---@field alarms? table<string, dozor.failover.Alarm>
 ---@field has_new_alarms? boolean the alarms have changed since the last turn

@@ -30,6 +30,7 @@ end
 local function describe_change(owner, value)
   if owner.turn.sent then return "has enqueued a message" end
   if owner.turn.is_forgetting then return "has called dozor.forget" end
+  if owner.turn.history then return "has changed its history" end
   if owner.has_new_alarms then return "has changed an alarm" end
   return ("has changed the field '%s'"):format(changed_field(owner, value))
 end

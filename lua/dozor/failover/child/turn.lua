@@ -14,6 +14,7 @@ local M = {}
 ---@class dozor.failover.Turn
 ---@field kind dozor.failover.TurnKind
 ---@field sent? { bytes: integer, [integer]: string } the messages that the turn has enqueued
+---@field history? dozor.store.HistoryChange the turn's changes to the history; see history.lua
 ---@field is_forgetting? boolean the turn has called `dozor.forget`
 ---@field refusal? { code: string, message: string } see refusals.lua
 ---@field message? dozor.store.Message for a delivery

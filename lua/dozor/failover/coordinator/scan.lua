@@ -314,6 +314,8 @@ local function purge_store()
   end
   repeat
   until not is_ready(me) or not client.scan("purge_records", core.wall_ms())
+  repeat
+  until not is_ready(me) or not client.scan("purge_history", core.wall_ms())
 end
 
 --- Of the nodes that can scan, only the one with the lowest id purges, and never twice at once.

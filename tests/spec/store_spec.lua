@@ -657,6 +657,152 @@ describe("messages", function()
   end)
 end)
 
+describe("a history", function()
+  local common = require "dozor.store.operations"
+
+  local function body(value) return core.pack(value, "row", common.ROW_HEAD) end
+
+  local function bodies(first, last, padding)
+    local list = {}
+    for n = first, last do list[#list + 1] = body { n = n, padding = padding } end
+    return list
+  end
+
+  --- Returns a claimed record, whose `save` completes a change of its history.
+  local function new_writer(holder)
+    local writer = { holder = holder or new_lease(), id = dozor.unique_id(), version = 0, last_seq = 0 }
+    writer.key, writer.token = claimed(writer.holder)
+    function writer.operation(change)
+      change.id, change.rows = change.id or writer.id, change.rows or {}
+      change.last_seq = change.last_seq or writer.last_seq + #change.rows
+      writer.version, writer.last_seq = writer.version + 1, change.last_seq
+      return { "save", key = writer.key, lease = writer.holder, token = writer.token, version = writer.version,
+        value = not change.is_retired and "value", history = change, at = core.wall_ms() }
+    end
+    function writer.save(change) return store.run(writer.operation(change)) end
+    return writer
+  end
+
+  local function numbers(key, after_seq, limit, is_descending)
+    local page, list = call("read_history", key, after_seq or 0, limit or 1000, is_descending or false), {}
+    for i, row in ipairs(page.rows) do list[i] = core.unpack(row.body)[4].n end
+    return list, page.has_more
+  end
+
+  --- Returns the rows that are stored under an id, by giving that id to a new record.
+  local function stored_rows(id)
+    local reader = new_writer()
+    reader.save { id = id }
+    return (numbers(reader.key))
+  end
+
+  local function purge_histories()
+    for _, name in ipairs { "purge_rows", "purge_histories" } do
+      local from = 0
+      while from do from = store.scan(name, core.wall_ms(), from) end
+    end
+  end
+
+  it("gets the rows of a save once, and none from a rejected save", function()
+    local writer = new_writer()
+    equal({ numbers(writer.key) }, { {}, false })
+    equal({ numbers(new_key()) }, { {}, false })
+    local operation = writer.operation { rows = bodies(1, 2) }
+    equal({ store.run(operation), store.run(operation) }, { true, true })
+    equal(save(writer.key, writer.holder, writer.token, 2, "no change of the history"), true)
+    writer.version = 2
+    local record = call("claim", writer.key, writer.holder, writer.token)
+    equal({ record.history_id, record.history_seq }, { writer.id, 2 })
+    equal(writer.save { rows = bodies(3, 3), replaced = { body { n = 9 } }, expiries = { [2] = 0 } }, false)
+    purge_histories()
+    equal(numbers(writer.key), { 1, 2 })
+  end)
+
+  it("is not changed by the other saves of its batch", function()
+    local holder, writers = new_lease(), {}
+    for i = 1, 3 do
+      writers[i] = new_writer(holder)
+      writers[i].save { rows = bodies(1, 1) }
+    end
+    equal(store.call_all({
+      writers[1].operation { rows = bodies(2, 3) },
+      writers[2].operation(common.retirement(writers[2].id)),
+      { "save", key = writers[3].key, lease = holder, token = writers[3].token, version = 2, value = "plain" },
+    })[3], true)
+    equal(at_once(3, function(i) return (numbers(writers[i].key)) end), { { 1, 2, 3 }, {}, { 1 } })
+    equal(at_once(3, function(i) return call("read", writers[i].key).history_seq or false end), { 3, false, 1 })
+  end)
+
+  it("returns each row as it was written, with its time", function()
+    local writer, row = new_writer(), { type = "step", bytes = "\0\255", [5] = 1e-300, list = { 1, "a" }, ["$x"] = -math.huge }
+    writer.save { rows = { body(row) } }
+    local found = call("read_history", writer.key, 0, 1, false).rows[1]
+    equal({ found.seq, core.unpack(found.body)[4] }, { 1, row })
+    truthy(math.abs(found.at - core.wall_ms()) < 60000)
+  end)
+
+  it("is read in both directions, in pages that are bounded in rows and in bytes", function()
+    local writer = new_writer()
+    writer.save { rows = bodies(1, 5) }
+    equal({ numbers(writer.key, 1, 3) }, { { 2, 3, 4 }, true })
+    equal({ numbers(writer.key, 2, 3) }, { { 3, 4, 5 }, false })
+    equal({ numbers(writer.key, common.LAST_SEQ, 2, true) }, { { 5, 4 }, true })
+    equal({ numbers(writer.key, 3, 2, true) }, { { 2, 1 }, false })
+    writer.save { rows = bodies(6, 7, ("x"):rep(1100000)) }
+    equal({ numbers(writer.key, 4) }, { { 5, 6 }, true })
+    equal({ numbers(writer.key, 5) }, { { 6 }, true })
+    equal({ numbers(writer.key, 6) }, { { 7 }, false })
+  end)
+
+  it("loses the rows whose lifetime has ended, and replaces only rows that exist", function()
+    local writer = new_writer()
+    writer.save { rows = bodies(1, 1200), keep_ms = 0 }
+    writer.save { rows = bodies(1201, 1201), keep_ms = DAY_MS }
+    writer.save { rows = bodies(1202, 1202) }
+    purge_histories()
+    writer.save { replaced = { [1] = body { n = -1 }, [1202] = body { n = -2 } } }
+    equal(numbers(writer.key), { 1201, -2 })
+  end)
+
+  it("loses the rows up to an expiry, unless that was postponed or cancelled", function()
+    local writer = new_writer()
+    writer.save { rows = bodies(1, 5), expiries = { [2] = DAY_MS, [3] = 0, [4] = 0 } }
+    writer.save { expiries = { [2] = 0, [3] = DAY_MS, [4] = false } }
+    purge_histories()
+    equal(numbers(writer.key), { 3, 4, 5 })
+  end)
+
+  it("is hidden at once when it is retired or its record is erased, and is purged in pages", function()
+    local forgetting, erased = new_writer(), new_writer()
+    forgetting.save { rows = bodies(1, 1100) }
+    erased.save { rows = bodies(1, 1100) }
+    purge_histories()
+    equal(forgetting.save(common.retirement(forgetting.id)), true)
+    equal(call("erase", erased.key, erased.holder, erased.token), true)
+    claimed(erased.holder, erased.key)
+    equal({ (numbers(forgetting.key)), (numbers(erased.key)) }, { {}, {} })
+    equal(call("read", forgetting.key).history_id, nil)
+    local has_more = store.scan("purge_histories", core.wall_ms(), 0)
+    if core.store ~= "memory" then
+      truthy(has_more)
+      equal(#stored_rows(forgetting.id) + #stored_rows(erased.id), 1100)
+    end
+    purge_histories()
+    equal({ stored_rows(forgetting.id), stored_rows(erased.id) }, { {}, {} })
+  end)
+
+  it("moves to another record in one save, if the first record is still held", function()
+    local source = new_writer()
+    local target = new_writer(source.holder)
+    source.save { rows = bodies(1, 2) }
+    equal(target.save { id = source.id, last_seq = 2, source = { key = source.key, token = source.token + 1 } }, false)
+    target.version = 0
+    equal(target.save { id = source.id, last_seq = 2, source = { key = source.key, token = source.token } }, true)
+    equal({ (numbers(source.key)), (numbers(target.key)) }, { {}, { 1, 2 } })
+    equal(call("read", source.key).history_id, nil)
+  end)
+end)
+
 describe("a lease", function()
   it("counts its renewals, each of which writes its holder and cut", function()
     local id = new_lease()

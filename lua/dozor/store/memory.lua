@@ -283,10 +283,11 @@ function operations.read_history(self, key, after_seq, limit, is_descending)
   return self.histories:read(record and record.history_id, after_seq, limit, is_descending)
 end
 
-function operations.purge_history(self, now_ms)
+function operations.purge_histories(self, now_ms)
   self.histories:purge(now_ms)
   return false
 end
+operations.purge_rows = operations.purge_histories
 
 --- Deletes all records, messages and histories. Only this engine has the operation, which `dozor test` runs
 --- between tests.

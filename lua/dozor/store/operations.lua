@@ -78,7 +78,8 @@
 ---                                     { rows, has_more }: the first `limit` rows { seq, at, body } that come
 ---                                     after `after_seq` in that direction. The reads of a batch share about
 ---                                     READ_BYTES, but each gets at least one row
----   purge_history(now_ms)             deletes some rows that have expired. True if there may be more
+---   purge_rows(now_ms, from)          like `purge_requests`, for the rows whose own lifetime has ended
+---   purge_histories(now_ms, from)     like `purge_requests`, for the expiries that are due and their rows
 ---
 --- Four operations find work for the scan. Each takes (now_ms, after_at, after_key), and returns the next
 --- PAGE rows { at, key } in that order. The rows of the first two also have the `token` and `last_lease` that
@@ -248,7 +249,9 @@ M.QUERY_BYTES = 16 * 1024 * 1024 -- the values of a page take no more than this,
 M.LIST_BYTES = 20 * 1024 * 1024
 M.READ_BYTES = 2 * 1024 * 1024
 M.MAX_TEXT_BYTES = 512 -- a query treats a longer string as absent
-M.LAST_SEQ = 2 ^ 53 - 1 -- greater than the seq of any history row
+M.EXPIRY_PAGE = 200
+M.PURGE_BYTES = 16 * 1024 * 1024 -- SQLite reads what it deletes, and the saves wait for that
+M.LAST_SEQ = 10 ^ 13 -- greater than the seq of any history row
 M.FOREVER_MS = 10 ^ 14
 
 --- Gives a history row the form of a record's value, so that the SQL engines convert it in the same way.
@@ -271,7 +274,7 @@ M.READS = set_of_words [[store_id look_up read find_request list query count rea
   find_message count_messages list_messages queue_totals due_always_on due_alarms due_messages due_retries
   list_failing list_overdue read_history]]
 M.WRITES = set_of_words [[claim save mark release erase purge_requests purge_records enqueue build_index
-  purge_history]]
+  purge_rows purge_histories]]
 M.LEASES = set_of_words "enter renew expire leave"
 
 --- Returns the key under which the request ids of a receiver's `enqueue` operations are saved. No record has

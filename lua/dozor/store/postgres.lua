@@ -40,6 +40,7 @@ local ORDER = {
   "read_messages",
   "find_message",
   "count_messages",
+  "read_history",
 }
 --- A lost claim would give a record two owners, so only these may use the server's asynchronous commit.
 local FOLLOWS_SERVER = util.set_of { "save", "has_version", "find_request", "enqueue" }
@@ -47,6 +48,7 @@ local IS_LAZY = { insert = true, locked = true, locked_messages = true } -- the 
 local CHANGES_NO_RECORD = { enqueue = true, locked_messages = true }
 local HAS_FLOOR = { read = true, read_messages = true }
 local NO_RECORD = { token = 0, lease = false, mark = false }
+local NOTHING = {}
 local DEFAULT_RESULTS = { release = true, look_up = NO_RECORD }
 local TYPES = { bytes = "bytea", integer = "bigint", text = "text", boolean = "boolean" }
 
@@ -78,10 +80,17 @@ end
 
 --- Compiles the statement for saves that have the fields in the set `fields`.
 local function compile_save(fields, prefix)
-  local columns, arguments = compile_arguments(sql.SAVE.columns, 0)
+  local own_columns, optional_parts =
+    sql.SAVE.columns, util.append({ unpack(sql.SAVE_PARTS) }, sql.HISTORY_PARTS)
+  for _, part in ipairs(optional_parts) do
+    if fields[part.field] and part.is_of_save then own_columns = own_columns .. " " .. part.columns end
+  end
+  local columns, arguments = compile_arguments(own_columns, 0)
   local pieces, parts, count = { BEFORE = "", SET = "", ONLY_IF = "", AFTER = "" }, {}, #columns
-  for _, part in ipairs(sql.SAVE_PARTS) do
-    if fields[part.field] then
+  for _, part in ipairs(optional_parts) do
+    if fields[part.field] and part.is_of_save then
+      pieces.SET = pieces.SET .. part.SET
+    elseif fields[part.field] then
       local its_columns, its_arguments = compile_arguments(part.columns, count)
       count = count + #its_columns
       parts[#parts + 1] = { field = part.field, width = part.width, columns = its_columns }
@@ -157,27 +166,70 @@ local function add_part_rows(rows, part, save)
   end
 end
 
---- Returns the compiled statement that has the parts which some save in the page needs.
-local function compiled_save(self, page)
-  local fields, signature = {}, ""
-  for _, part in ipairs(sql.SAVE_PARTS) do
+local function add_item(items, item)
+  items = items or {}
+  items[#items + 1] = item
+  return items
+end
+
+local function history_row(id, seq, body, keep_ms)
+  local data, size = query_sql.row_to_json(body)
+  return { id = id, seq = seq, data = data, size = size, keep_ms = keep_ms }
+end
+
+--- Gives a save the fields of HISTORY_PARTS in postgres_sql.lua.
+local function spread_history(save)
+  local history = save.history ---@type dozor.store.HistoryChange
+  local id, saved_seq, source = history.id, history.last_seq - #history.rows, history.source
+  save.history_id = not history.is_retired and id
+  save.history_seq = history.last_seq
+  for i, body in ipairs(history.rows) do
+    save.added_rows = add_item(save.added_rows, history_row(id, saved_seq + i, body, history.keep_ms))
+  end
+  for seq, body in pairs(history.replaced or NOTHING) do
+    save.replaced_rows = add_item(save.replaced_rows, history_row(id, seq, body))
+  end
+  for seq, keep_ms in pairs(history.expiries or NOTHING) do
+    local field = keep_ms and "added_expiries" or "removed_expiries"
+    save[field] = add_item(save[field], { id = id, seq = seq, keep_ms = keep_ms })
+  end
+  if source then save.sources = { { source = source.key, lease = save.lease, token = source.token } } end
+end
+
+--- Adds the fields of those parts that some save in the page has to a set. Returns their names.
+local function note_parts(fields, parts, page)
+  local signature = ""
+  for _, part in ipairs(parts) do
     local field = part.field
     for i = 1, #page do
       if page[i][field] then fields[field] = true end
     end
     if fields[field] then signature = signature .. " " .. field end
   end
+  return signature
+end
+
+--- Returns the compiled statement that has the parts which some save in the page needs.
+local function compiled_save(self, page, has_history)
+  local fields = {}
+  local signature = note_parts(fields, sql.SAVE_PARTS, page)
+  if has_history then signature = signature .. note_parts(fields, sql.HISTORY_PARTS, page) end
   self.saves[signature] = self.saves[signature] or compile_save(fields, self.prefix)
   return self.saves[signature]
 end
 
 local function save_statement(self, page)
+  local has_history = false
   for _, save in ipairs(page) do
     if save.value then
       save.header, save.state, save.size = core.record_to_json(save.value)
     end
+    if save.history then
+      has_history = true
+      if not save.history_seq then spread_history(save) end -- an earlier attempt may have done that
+    end
   end
-  local compiled = compiled_save(self, page)
+  local compiled = compiled_save(self, page, has_history)
   local statement = add_arrays({ compiled.sql }, compiled.columns, page)
   for _, part in ipairs(compiled.parts) do
     local rows = {}
@@ -204,6 +256,9 @@ end
 local function keyed_transaction(self, name, page)
   for _, operation in ipairs(HAS_FLOOR[name] and page or {}) do
     operation.floor = self.floors:get(operation.key)
+  end
+  for _, read in ipairs(name == "read_history" and page or NOTHING) do
+    read.max_bytes = math.floor(common.READ_BYTES / #page)
   end
   local compiled = self.keyed[name]
   local statement = compiled and add_arrays({ compiled.sql }, compiled.columns, page)
@@ -240,6 +295,20 @@ local function take_messages(self, page, rows, results)
   end
   for _, read in ipairs(page) do
     self.floors:note_messages(read.key, results[read.place].ready)
+  end
+end
+
+local function take_history(page, rows, results)
+  for _, operation in ipairs(page) do
+    results[operation.place] = { rows = {}, has_more = false }
+  end
+  for _, row in ipairs(rows) do
+    local result = results[page[row.position].place]
+    if row.data then
+      table.insert(result.rows, query_sql.history_row(row))
+    else
+      result.has_more = true
+    end
   end
 end
 
@@ -327,6 +396,10 @@ local function due_parameters(now_ms, at, key) return integer(at), key, integer(
 
 local function no_parameters() end
 
+local function purge_parameters(_, from) return integer(from) end
+
+local function next_of_full_page(rows) return rows[1].count == common.PAGE and rows[1].last end
+
 local function totals_of(rows)
   local first = rows[1] or { count = 0, failing = 0 }
   local totals = { count = first.count, failing = first.failing, examples = {} }
@@ -367,10 +440,9 @@ local SINGLE = {
   },
   queue_totals = { parameters = no_parameters, result = totals_of },
   old_snapshot = { parameters = no_parameters, result = function(rows) return rows[1] or false end },
-  purge_requests = {
-    parameters = function(_, from) return integer(from) end,
-    result = function(rows) return rows[1].count == common.PAGE and rows[1].last end,
-  },
+  purge_requests = { parameters = purge_parameters, result = next_of_full_page },
+  purge_rows = { parameters = purge_parameters, result = next_of_full_page },
+  purge_histories = { parameters = purge_parameters, result = function(rows) return rows[1].next end },
   purge_records = { parameters = no_parameters, result = function(rows) return rows[1].has_more end },
   enter = {
     parameters = function(id, holder, is_alone) return integer(id), holder, boolean(is_alone) end,
@@ -543,6 +615,7 @@ local function take_results(self, job, outcomes, results)
   local rows = outcomes[job.last]
   if job.name == "save" then return take_saves(self, job, rows, results) end
   if job.name == "read_messages" then return take_messages(self, job, rows, results) end
+  if job.name == "read_history" then return take_history(job, rows, results) end
   if job.name == "due_messages" then take_receivers(self, job[1], rows) end
   if job.name == "enqueue" then return take_enqueues(self, job, rows, results) end
   if job.name == "claim" then

@@ -86,7 +86,8 @@ M.SCHEMA = {
   [[CREATE TABLE IF NOT EXISTS dozor_record (key bytea PRIMARY KEY, lease bigint, token bigint NOT NULL,
     version bigint NOT NULL DEFAULT 0, mark text, alarm_at bigint, alarms bytea, args bytea,
     purge_at bigint NOT NULL DEFAULT 0, supervisor text, id text, updated_at timestamptz, size bigint,
-    header text, state jsonb, $ALWAYS_ON_LEASE, $IS_BLANK, failing_alarms bigint) WITH (fillfactor = 70)]],
+    header text, state jsonb, $ALWAYS_ON_LEASE, $IS_BLANK, failing_alarms bigint, history_id bytea,
+    history_seq bigint) WITH (fillfactor = 70)]],
   [[CREATE INDEX IF NOT EXISTS dozor_record_always ON dozor_record (always_on_lease, key)
     WHERE always_on_lease IS NOT NULL]],
   [[CREATE INDEX IF NOT EXISTS dozor_record_wake ON dozor_record (alarm_at, key)
@@ -111,6 +112,18 @@ M.SCHEMA = {
   [[CREATE INDEX IF NOT EXISTS dozor_message_retry ON dozor_message (retry_at, receiver)
     WHERE is_parked AND $IS_HEAD]],
   "CREATE INDEX IF NOT EXISTS dozor_message_postponed ON dozor_message (receiver) WHERE $IS_POSTPONED",
+  -- A history row has either its own `expires_at`, or is deleted by an expiry, which applies to all rows up to
+  -- `through_seq`. The rows up to `purged_seq` are gone, so the purge need not pass their index entries again.
+  [[CREATE TABLE IF NOT EXISTS dozor_history_row (seq bigint, at bigint NOT NULL, expires_at bigint,
+    size bigint NOT NULL, history_id bytea, data jsonb NOT NULL, PRIMARY KEY (history_id, seq))]],
+  [[CREATE INDEX IF NOT EXISTS dozor_history_row_due ON dozor_history_row (expires_at)
+    WHERE expires_at IS NOT NULL]],
+  [[CREATE TABLE IF NOT EXISTS dozor_history_expiry (history_id bytea, through_seq bigint,
+    expires_at bigint NOT NULL, purged_seq bigint NOT NULL DEFAULT 0, PRIMARY KEY (history_id, through_seq))]],
+  "CREATE INDEX IF NOT EXISTS dozor_history_due ON dozor_history_expiry (expires_at)",
+  [[CREATE OR REPLACE VIEW dozor_history AS SELECT supervisor, id, seq, to_timestamp(at / 1000.0) AS at,
+    data ->> 'type' AS type, data FROM dozor_record JOIN dozor_history_row USING (history_id)
+    WHERE NOT is_blank]],
   -- The join makes the view read-only.
   [[CREATE OR REPLACE VIEW dozor_state AS SELECT supervisor, id, header::jsonb ->> 0 AS behavior,
     (header::jsonb ->> 1)::numeric AS version, state, updated_at
@@ -125,7 +138,10 @@ M.SCHEMA = {
 M.MIGRATION = {
   lock = "LOCK dozor_store, dozor_lease, dozor_record, dozor_request, dozor_message",
   beats = "SELECT id, beat, holder FROM dozor_lease",
-  changes = { "ALTER TABLE dozor_record ADD failing_alarms bigint", "DROP INDEX dozor_record_wake" },
+  changes = {
+    "ALTER TABLE dozor_record ADD failing_alarms bigint, ADD history_id bytea, ADD history_seq bigint",
+    "DROP INDEX dozor_record_wake",
+  },
   tried = [[SELECT key, alarms FROM dozor_record WHERE key > $1::bytea AND position('tries' IN alarms) > 0
     ORDER BY key LIMIT 100]],
   set_failing = "UPDATE dozor_record SET failing_alarms = $2::bigint WHERE key = $1::bytea",
@@ -218,6 +234,8 @@ M.FRAGMENTS = {
   CONTENTS = [[is_deferred, CASE WHEN NOT is_deferred THEN header END AS header,
     CASE WHEN NOT is_deferred THEN state::text END AS state,
     CASE WHEN NOT is_deferred THEN args END AS args]],
+  HISTORY_ROWS = [[SELECT seq, at, size, data FROM dozor_history_row
+    WHERE history_id = (SELECT history_id FROM dozor_record r WHERE r.key = n.key)]],
   NEXT_OWNER = "SELECT always_on_lease FROM dozor_record WHERE always_on_lease",
   NEXT_RECEIVER = [[SELECT receiver, seq FROM dozor_message
     WHERE NOT is_parked AND seq > $2::bigint AND receiver]],
@@ -237,10 +255,10 @@ M.KEYED = {
   read = {
     columns = "key:bytes .floor:integer",
     sql = [[SELECT position, lease, token, version, $CONTENTS, alarm_at, failing_alarms, mark, has_messages,
-        has_postponed, CASE WHEN NOT is_deferred THEN alarms END AS alarms
+        has_postponed, history_id, history_seq, CASE WHEN NOT is_deferred THEN alarms END AS alarms
       FROM (SELECT position, found.*, $LARGE_SO_FAR > $READ_BYTES AS is_deferred FROM $ARGUMENTS,
       LATERAL (SELECT lease, token, version, header, state, alarms, alarm_at, failing_alarms, mark, args,
-          $RECORD_BYTES,
+          history_id, history_seq, $RECORD_BYTES,
           EXISTS (SELECT FROM dozor_message WHERE NOT is_parked AND receiver = n.key AND seq > floor OFFSET 0)
             OR EXISTS (SELECT FROM dozor_message WHERE receiver = n.key AND $IS_HEAD OFFSET 0)
             AS has_messages,
@@ -272,6 +290,17 @@ M.KEYED = {
         WHERE $OF_RECEIVER AND seq = wanted LIMIT 1) m
       LEFT JOIN LATERAL (SELECT seq AS next_seq, id AS next_id FROM $SAME_LANE AND l.seq > m.seq
         ORDER BY seq LIMIT 1) following ON true]],
+  },
+  --- Also returns the first row that does not fit into the page, but without its data.
+  read_history = {
+    columns = "key:bytes after_seq:integer max_rows:integer is_descending:boolean .max_bytes:integer",
+    sql = [[SELECT position, seq, at,
+        CASE WHEN place = 1 OR place <= max_rows AND total <= max_bytes THEN data::text END AS data
+      FROM $ARGUMENTS, LATERAL (SELECT *, row_number() OVER so_far AS place, sum(size) OVER so_far AS total
+        FROM (($HISTORY_ROWS AND is_descending IS NULL AND seq > after_seq ORDER BY seq LIMIT max_rows + 1)
+          UNION ALL ($HISTORY_ROWS AND is_descending AND seq < after_seq ORDER BY seq DESC LIMIT max_rows + 1)
+        ) page WINDOW so_far AS (ROWS UNBOUNDED PRECEDING)) found
+      WHERE place <= 2 OR total - size <= max_bytes]],
   },
   count_messages = {
     columns = "key:bytes",
@@ -336,8 +365,10 @@ M.KEYED = {
   erase = {
     columns = "key:bytes lease:integer token:integer",
     sql = [[WITH erased AS (DELETE FROM dozor_record r USING $ARGUMENTS
-        WHERE $HELD RETURNING position, n.key),
-      ids AS (DELETE FROM dozor_request q USING erased WHERE q.key = erased.key)
+        WHERE $HELD RETURNING position, n.key, r.history_id),
+      ids AS (DELETE FROM dozor_request q USING erased WHERE q.key = erased.key),
+      retired AS (INSERT INTO dozor_history_expiry (history_id, through_seq, expires_at)
+        SELECT history_id, $LAST_SEQ, $NOW_MS FROM erased WHERE history_id IS NOT NULL ON CONFLICT DO NOTHING)
       SELECT $POSITIONS, EXISTS (SELECT FROM erased) OR $CONFIRM AS is_confirmed
       FROM (SELECT position FROM erased UNION ALL SELECT position FROM $ARGUMENTS
         WHERE NOT EXISTS (SELECT FROM dozor_record r WHERE r.key = n.key OFFSET 0)) gone]],
@@ -427,6 +458,55 @@ M.SAVE_PARTS = {
   },
 }
 
+--- Like SAVE_PARTS, for the fields that postgres.lua makes from a save's `history`. The columns of a part
+--- with `is_of_save` are added to those of the save itself.
+M.HISTORY_PARTS = {
+  {
+    field = "history_seq",
+    is_of_save = true,
+    columns = ".history_id:bytes .history_seq:integer",
+    SET = [[, history_id = CASE WHEN n.history_seq IS NULL THEN r.history_id ELSE n.history_id END,
+      history_seq = CASE WHEN n.history_seq IS NULL THEN r.history_seq
+        WHEN n.history_id IS NOT NULL THEN n.history_seq END]],
+  },
+  {
+    field = "added_rows",
+    columns = ".key:bytes .id:bytes .seq:integer .data:text .size:integer .keep_ms:integer",
+    AFTER = [[, added AS (INSERT INTO dozor_history_row (history_id, seq, at, expires_at, size, data)
+      SELECT id, seq, $NOW_MS, $NOW_MS + keep_ms, size, data::jsonb FROM $ARGUMENTS WHERE $IS_SAVED
+      ON CONFLICT (history_id, seq) DO UPDATE SET at = excluded.at, expires_at = excluded.expires_at,
+        size = excluded.size, data = excluded.data)]],
+  },
+  {
+    field = "replaced_rows",
+    columns = ".key:bytes .id:bytes .seq:integer .data:text .size:integer",
+    AFTER = [[, replaced AS (UPDATE dozor_history_row h SET size = n.size, data = n.data::jsonb
+      FROM $ARGUMENTS WHERE h.history_id = n.id AND h.seq = n.seq AND $IS_SAVED)]],
+  },
+  {
+    field = "added_expiries",
+    columns = ".key:bytes .id:bytes .seq:integer .keep_ms:integer",
+    AFTER = [[, scheduled AS (INSERT INTO dozor_history_expiry (history_id, through_seq, expires_at)
+      SELECT id, seq, $NOW_MS + keep_ms FROM $ARGUMENTS WHERE $IS_SAVED
+      ON CONFLICT (history_id, through_seq) DO UPDATE SET expires_at = excluded.expires_at)]],
+  },
+  {
+    field = "removed_expiries",
+    columns = ".key:bytes .id:bytes .seq:integer",
+    AFTER = [[, cancelled AS (DELETE FROM dozor_history_expiry e USING $ARGUMENTS
+      WHERE e.history_id = n.id AND e.through_seq = n.seq AND $IS_SAVED)]],
+  },
+  {
+    field = "sources",
+    columns = ".key:bytes .source:bytes .lease:integer .token:integer",
+    BEFORE = [[sources AS MATERIALIZED (SELECT key, (SELECT r.key FROM dozor_record r WHERE r.key = n.source
+      AND r.lease = n.lease AND r.token = n.token FOR UPDATE) AS source FROM $ARGUMENTS),]],
+    ONLY_IF = " AND n.key NOT IN (SELECT key FROM sources WHERE source IS NULL)",
+    AFTER = [[, taken AS (UPDATE dozor_record SET history_id = NULL, history_seq = NULL
+      WHERE key = ANY (ARRAY(SELECT source FROM sources WHERE $IS_SAVED)))]],
+  },
+}
+
 --- Statements for one operation each; $1, $2 and so on are its arguments.
 M.SINGLE = {
   -- The first part visits each lease once, however many records name it. The second has `<= at`, because with
@@ -488,6 +568,27 @@ M.SINGLE = {
       FOR UPDATE SKIP LOCKED),
     deleted AS (DELETE FROM dozor_request WHERE ctid = ANY (ARRAY(SELECT row_id FROM old)))
     SELECT count(*) AS count, max(expires_at) AS last FROM old]],
+  purge_rows = [[WITH old AS MATERIALIZED (SELECT ctid AS row_id, expires_at FROM dozor_history_row
+      WHERE expires_at BETWEEN $1::bigint AND $NOW_MS ORDER BY expires_at LIMIT $PAGE FOR UPDATE SKIP LOCKED),
+    deleted AS (DELETE FROM dozor_history_row WHERE ctid = ANY (ARRAY(SELECT row_id FROM old)))
+    SELECT count(*) AS count, max(expires_at) AS last FROM old]],
+  --- `cut` is the expiry at which the page of rows has become full. Those before it are finished.
+  purge_histories = [[WITH due AS MATERIALIZED (SELECT *, row_number() OVER () AS place
+      FROM (SELECT history_id, through_seq, purged_seq, expires_at FROM dozor_history_expiry
+        WHERE expires_at BETWEEN $1::bigint AND $NOW_MS ORDER BY expires_at LIMIT $EXPIRY_PAGE
+        FOR UPDATE SKIP LOCKED) locked),
+    old AS MATERIALIZED (SELECT due.*, seq FROM due, LATERAL (SELECT seq FROM dozor_history_row h
+      WHERE h.history_id = due.history_id AND seq > purged_seq AND seq <= through_seq
+      ORDER BY seq LIMIT $PAGE) found LIMIT $PAGE),
+    cut AS MATERIALIZED (SELECT * FROM old OFFSET $PAGE - 1),
+    deleted AS (DELETE FROM dozor_history_row h USING old
+      WHERE h.history_id = old.history_id AND h.seq = old.seq),
+    advanced AS (UPDATE dozor_history_expiry e SET purged_seq = cut.seq FROM cut
+      WHERE e.history_id = cut.history_id AND e.through_seq = cut.through_seq),
+    finished AS (DELETE FROM dozor_history_expiry e USING due WHERE e.history_id = due.history_id
+      AND e.through_seq = due.through_seq AND due.place < ALL (SELECT place FROM cut))
+    SELECT coalesce((SELECT expires_at FROM cut),
+      (SELECT expires_at FROM due WHERE place = $EXPIRY_PAGE)) AS next]],
   --- The tokens and versions are compared to skip any record that has changed since this statement's
   --- snapshot.
   purge_records = [[WITH seen AS MATERIALIZED (SELECT key, token, version,

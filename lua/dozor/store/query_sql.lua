@@ -41,7 +41,25 @@ function M.with_value(row)
   row.is_deferred = row.is_deferred or nil
   row.header = nil
   row.state = nil
+  if row.history_id == false then
+    row.history_id = nil
+    row.history_seq = nil
+  end
   return row
+end
+
+--- Returns the JSON and the size of a history row's body.
+---@param body string
+---@return string json
+---@return integer size
+function M.row_to_json(body)
+  local _, json, size = core.record_to_json(body)
+  return json, size
+end
+
+--- Converts a row of the table of histories to a row of `read_history`.
+function M.history_row(row)
+  return { seq = row.seq, at = row.at, body = core.record_from_json("[0,0,0]", row.data) } -- see ROW_HEAD
 end
 
 function M.with_values(rows)

@@ -50,6 +50,7 @@ local INTEGER, NULL = 1, 5
 local READONLY, READWRITE, CREATE, NOMUTEX = 1, 2, 4, 0x8000
 local STATIC = 0 -- SQLITE_STATIC: SQLite does not copy the bound bytes
 local BUSY_MS = 10000
+local NOTHING = {}
 
 --- The result codes that a retry cannot fix.
 local FATAL_CODES = { [11] = true, [14] = true, [26] = true } -- corrupt, cannot open, not a database
@@ -227,6 +228,32 @@ local function has_all_messages(self, save)
   return true
 end
 
+---@param history dozor.store.HistoryChange
+local function save_history(self, key, history, now_ms)
+  local id, saved_seq = history.id, history.last_seq - #history.rows
+  change(self, "set_history", key, not history.is_retired and id, not history.is_retired and history.last_seq)
+  if history.source then change(self, "set_history", history.source.key) end
+  for i, body in ipairs(history.rows) do
+    local json, size = query_sql.row_to_json(body)
+    change(self, "add_row", id, saved_seq + i, json, size, now_ms, history.keep_ms)
+  end
+  for seq, body in pairs(history.replaced or NOTHING) do
+    change(self, "replace_row", id, seq, query_sql.row_to_json(body))
+  end
+  for through_seq, keep_ms in pairs(history.expiries or NOTHING) do
+    if keep_ms then
+      change(self, "set_expiry", id, through_seq, now_ms + keep_ms)
+    else
+      change(self, "delete_expiry", id, through_seq)
+    end
+  end
+end
+
+local function holds_source(self, save)
+  local source = save.history.source
+  return not source or query(self, "is_held", source.key, save.lease, source.token)[1] ~= nil
+end
+
 --- Applies the parts of a save that most saves lack.
 ---@param save dozor.store.Save
 local function save_extras(self, save)
@@ -246,6 +273,7 @@ local function save_extras(self, save)
   if save.retries_now then change(self, "retry_now", key) end
   if save.resumes then change(self, "resume", key) end
   if save.unmarks then change(self, "mark", key, save.lease, save.token) end
+  if save.history then save_history(self, key, save.history, save.at) end
 end
 
 local function is_repeat(self, save)
@@ -257,6 +285,7 @@ end
 local function run_save(self, save)
   local changes_messages = save.handled or save.parked
   if changes_messages and not has_all_messages(self, save) then return is_repeat(self, save) end
+  if save.history and not holds_source(self, save) then return is_repeat(self, save) end
   local statement = self.statements.save or prepare(self, "save")
   local key, value, alarms = save.key, save.value, save.alarms
   lib.sqlite3_bind_blob(statement, 1, key, #key, STATIC)
@@ -277,7 +306,7 @@ local function run_save(self, save)
   if save.failing_alarms then lib.sqlite3_bind_int64(statement, 11, save.failing_alarms) end
   finish(self, statement, lib.sqlite3_step(statement))
   if lib.sqlite3_changes(self.db) == 0 then return is_repeat(self, save) end
-  local adds_rows = save.requests or save.sent
+  local adds_rows = save.requests or save.sent or save.history
   local has_flags = save.retries_now or save.resumes or save.unmarks
   if adds_rows or changes_messages or has_flags then save_extras(self, save) end
   return true
@@ -295,7 +324,9 @@ function operations.release(self, key, lease, token, has_crashed)
 end
 
 function operations.erase(self, key, lease, token)
-  if change(self, "erase", key, lease, token) == 0 then return #query(self, "look_up", key) == 0 end
+  local erased = query(self, "erase", key, lease, token)[1]
+  if not erased then return #query(self, "look_up", key) == 0 end
+  if erased.history_id then change(self, "set_expiry", erased.history_id, common.LAST_SEQ, 0) end
   change(self, "erase_requests", key)
   return true
 end
@@ -338,6 +369,46 @@ function operations.purge_records(self, now_ms)
     end
   end
   return #rows == common.PAGE
+end
+
+function operations.read_history(self, key, after_seq, limit, is_descending)
+  local name = is_descending and "earlier_rows" or "later_rows"
+  local statement = self.statements[name] or prepare(self, name)
+  local page = common.new_history_page(limit, common.READ_BYTES - self.read_bytes)
+  bind(statement, 1, key)
+  bind(statement, 2, after_seq)
+  each_row(self, statement, self.columns[name], function(row)
+    self.read_bytes = self.read_bytes + row.size
+    return page.add(query_sql.history_row(row), row.size)
+  end)
+  return page.result
+end
+
+--- Deletes history rows for as long as the budget lasts. Returns true if it has run out.
+local function delete_rows(self, rows, budget)
+  for _, row in ipairs(rows) do
+    change(self, "delete_row", row.row_id)
+    budget.rows = budget.rows - 1
+    budget.bytes = budget.bytes - row.size
+    if budget.rows == 0 or budget.bytes <= 0 then return true end
+  end
+  return false
+end
+
+local function new_budget() return { rows = common.PAGE, bytes = common.PURGE_BYTES } end
+
+function operations.purge_rows(self, now_ms, from)
+  return delete_rows(self, query(self, "expired_rows", now_ms), new_budget()) and from
+end
+
+function operations.purge_histories(self, now_ms, from)
+  local due, budget = query(self, "due_expiries", now_ms), new_budget()
+  for _, expiry in ipairs(due) do
+    local rows = query(self, "rows_through", expiry.history_id, expiry.through_seq, budget.rows)
+    if delete_rows(self, rows, budget) then return from end
+    change(self, "delete_expiry", expiry.history_id, expiry.through_seq)
+  end
+  return #due == common.EXPIRY_PAGE and from
 end
 
 function operations.query(self, request)

@@ -10,12 +10,18 @@ M.STORE_TABLE = [[
 CREATE TABLE IF NOT EXISTS dozor_store AS
   SELECT $FORMAT AS format, lower(hex(randomblob(16))) AS id, 0 AS token, 0 AS seq]]
 
---- Records and messages have a rowid. Without one, SQLite reads all of each large row that a search passes.
+--- Records, messages and history rows have a rowid. Without one, SQLite reads all of each large row that a
+--- search passes.
 M.TABLES = [[
 CREATE TABLE IF NOT EXISTS dozor_record ($RECORD_COLUMNS);
 CREATE TABLE IF NOT EXISTS dozor_request (key BLOB, id BLOB, expires_at INTEGER NOT NULL, reply BLOB NOT NULL,
   PRIMARY KEY (key, id)) WITHOUT ROWID;
 CREATE TABLE IF NOT EXISTS dozor_message ($MESSAGE_COLUMNS);
+CREATE TABLE IF NOT EXISTS dozor_history_row (history_id BLOB NOT NULL, seq INTEGER NOT NULL,
+  at INTEGER NOT NULL, expires_at INTEGER, size INTEGER NOT NULL, data TEXT NOT NULL,
+  PRIMARY KEY (history_id, seq));
+CREATE TABLE IF NOT EXISTS dozor_history_expiry (history_id BLOB, through_seq INTEGER,
+  expires_at INTEGER NOT NULL, PRIMARY KEY (history_id, through_seq)) WITHOUT ROWID;
 ]]
 
 M.INDEXES = [[
@@ -30,6 +36,12 @@ CREATE INDEX IF NOT EXISTS dozor_message_lane ON dozor_message (receiver, sender
 CREATE INDEX IF NOT EXISTS dozor_message_head ON dozor_message (receiver, retry_at) WHERE $IS_HEAD;
 CREATE INDEX IF NOT EXISTS dozor_message_retry ON dozor_message (retry_at, receiver) WHERE $IS_HEAD;
 CREATE INDEX IF NOT EXISTS dozor_message_postponed ON dozor_message (receiver) WHERE $IS_POSTPONED;
+CREATE INDEX IF NOT EXISTS dozor_history_row_due ON dozor_history_row (expires_at)
+  WHERE expires_at IS NOT NULL;
+CREATE INDEX IF NOT EXISTS dozor_history_due ON dozor_history_expiry (expires_at);
+CREATE VIEW IF NOT EXISTS dozor_history AS SELECT supervisor, id, seq,
+  strftime('%Y-%m-%d %H:%M:%f', at / 1000.0, 'unixepoch') AS at, json_extract(data, '$.type') AS type, data
+  FROM dozor_record CROSS JOIN dozor_history_row USING (history_id);
 CREATE VIEW IF NOT EXISTS dozor_state AS SELECT supervisor, id, json_extract(header, '$[0]') AS behavior,
   json_extract(header, '$[1]') AS version, state, datetime(updated_at, 'unixepoch') AS updated_at
   FROM dozor_record WHERE header IS NOT NULL;
@@ -46,7 +58,7 @@ M.MIGRATION = {
   changes = {
     "CREATE TABLE dozor_converted ($RECORD_COLUMNS)",
     [[INSERT INTO dozor_converted SELECT key, lease, token, version, mark, alarm_at, purge_at, supervisor, id,
-      updated_at, size, header, alarms, args, state, NULL FROM dozor_record]],
+      updated_at, size, header, alarms, args, state, NULL, NULL, NULL FROM dozor_record]],
     "DROP TABLE dozor_record",
     "PRAGMA legacy_alter_table = ON", -- or the views of the dropped table would fail the next statement
     "ALTER TABLE dozor_converted RENAME TO dozor_record",
@@ -65,7 +77,7 @@ M.FRAGMENTS = {
   RECORD_COLUMNS = [[key BLOB NOT NULL PRIMARY KEY, lease INTEGER, token INTEGER NOT NULL,
     version INTEGER NOT NULL DEFAULT 0, mark TEXT, alarm_at INTEGER, purge_at INTEGER NOT NULL DEFAULT 0,
     supervisor TEXT, id TEXT, updated_at INTEGER, size INTEGER, header TEXT, alarms BLOB, args BLOB,
-    state TEXT, failing_alarms INTEGER]],
+    state TEXT, failing_alarms INTEGER, history_id BLOB, history_seq INTEGER]],
   MESSAGE_COLUMNS = [[is_parked INTEGER NOT NULL DEFAULT 0, receiver BLOB NOT NULL, seq INTEGER PRIMARY KEY,
     sender BLOB NOT NULL, id BLOB NOT NULL, created_at INTEGER NOT NULL, attempts INTEGER, retry_at INTEGER,
     cause TEXT, body BLOB NOT NULL]],
@@ -91,6 +103,8 @@ M.FRAGMENTS = {
   NEXT_IN_LANE = "FROM $LANES AND receiver = ?1 AND sender = m.sender AND seq > ?2 ORDER BY seq LIMIT 1",
   SUMMARY = "seq, id, sender, coalesce(attempts, 0) AS attempts, cause, retry_at",
   DELIVERY = "$SUMMARY, created_at AS enqueued_at, iif(length(body) <= $INLINE_BYTES, body, NULL) AS body",
+  HISTORY_ROWS = [[SELECT seq, at, size, data FROM dozor_history_row
+    WHERE history_id = (SELECT history_id FROM dozor_record WHERE key = ?1)]],
   LISTING = "receiver AS key, $SUMMARY, ?1 - created_at AS age_ms",
 }
 
@@ -112,6 +126,7 @@ M.STATEMENTS = {
     VALUES (?1, ?2, ?3, CAST(?4 AS TEXT), CAST(?5 AS TEXT)) ON CONFLICT DO NOTHING]],
   claim = "UPDATE dozor_record SET lease = ?2, token = ?3 WHERE key = ?1 AND token = ?4",
   read = [[SELECT lease, token, version, header, state, alarms, alarm_at, failing_alarms, mark, args,
+    history_id, history_seq,
     EXISTS (SELECT 1 FROM dozor_message WHERE is_parked IN (0, 1) AND receiver = ?1) AS has_messages,
     EXISTS (SELECT 1 FROM $POSTPONED WHERE receiver = ?1 AND $IS_POSTPONED) AS has_postponed
     FROM dozor_record WHERE key = ?1]],
@@ -127,7 +142,7 @@ M.STATEMENTS = {
     failing_alarms = iif(?6, NULL, failing_alarms) WHERE $HELD]],
   delete_empty = "DELETE FROM dozor_record AS r WHERE $HELD AND $IS_BLANK AND $NO_REQUESTS",
   release = "UPDATE dozor_record SET lease = ?4 WHERE $HELD",
-  erase = "DELETE FROM dozor_record WHERE $HELD",
+  erase = "DELETE FROM dozor_record WHERE $HELD RETURNING history_id",
   erase_requests = "DELETE FROM dozor_request WHERE key = ?1",
   find_request = "SELECT reply FROM dozor_request WHERE key = ?1 AND id = ?2",
   list = [[SELECT key, $LEASE AS lease, mark, alarm_at, header, state, args FROM dozor_record r
@@ -146,6 +161,24 @@ M.STATEMENTS = {
     FROM dozor_record r INDEXED BY dozor_record_blank WHERE $IS_BLANK AND r.purge_at <= ?1 LIMIT $PAGE]],
   defer_purge = "UPDATE dozor_record SET purge_at = ?2 WHERE key = ?1",
   purge_record = "DELETE FROM dozor_record WHERE key = ?1",
+
+  set_history = "UPDATE dozor_record SET history_id = ?2, history_seq = ?3 WHERE key = ?1",
+  is_held = "SELECT 1 FROM dozor_record WHERE $HELD",
+  add_row = [[INSERT OR REPLACE INTO dozor_history_row (history_id, seq, data, size, at, expires_at)
+    VALUES (?1, ?2, CAST(?3 AS TEXT), ?4, ?5, ?5 + ?6)]],
+  replace_row = [[UPDATE dozor_history_row SET data = CAST(?3 AS TEXT), size = ?4
+    WHERE history_id = ?1 AND seq = ?2]],
+  set_expiry = [[INSERT OR REPLACE INTO dozor_history_expiry (history_id, through_seq, expires_at)
+    VALUES (?1, ?2, ?3)]],
+  delete_expiry = "DELETE FROM dozor_history_expiry WHERE history_id = ?1 AND through_seq = ?2",
+  later_rows = "$HISTORY_ROWS AND seq > ?2 ORDER BY seq",
+  earlier_rows = "$HISTORY_ROWS AND seq < ?2 ORDER BY seq DESC",
+  expired_rows = "SELECT rowid AS row_id, size FROM dozor_history_row WHERE expires_at <= ?1 LIMIT $PAGE",
+  due_expiries = [[SELECT history_id, through_seq FROM dozor_history_expiry WHERE expires_at <= ?1
+    ORDER BY expires_at LIMIT $EXPIRY_PAGE]],
+  rows_through = [[SELECT rowid AS row_id, size FROM dozor_history_row WHERE history_id = ?1 AND seq <= ?2
+    ORDER BY seq LIMIT ?3]],
+  delete_row = "DELETE FROM dozor_history_row WHERE rowid = ?1",
 
   last_seq = "SELECT seq FROM dozor_store",
   set_last_seq = "UPDATE dozor_store SET seq = ?1",

@@ -1,6 +1,7 @@
 --- record_edits.lua - the coordinator's operations for `dozor state mv` and `dozor state adopt`. They claim a
 --- record before they change it, so they raise `owned_elsewhere` while a process owns the record.
 
+local core = require "dozor.core"
 local client = require "dozor.store.client"
 local durable = require "dozor.store.durable"
 local peers = require "dozor.failover.coordinator.peers"
@@ -13,15 +14,18 @@ local M = {}
 local function fail(code, text, ...) error({ code = code, message = text:format(...) }, 0) end
 
 --- Runs `fn(record, save)` on a claimed record. `save(contents)` replaces the record's value and alarms.
+--- The history stays as it is, unless there is a second argument, a dozor.store.HistoryChange.
 local function edit(key, fn)
   return process_claims.edit(key, function(_, record)
-    return fn(record, function(new)
+    return fn(record, function(new, history)
       local save = { "save", key = key, lease = record.lease, token = record.token }
       save.version = record.version + 1
       save.value = new.value
       save.alarms = new.alarms
       save.alarm_at = new.alarm_at
       save.failing_alarms = new.failing_alarms
+      save.history = history
+      save.at = core.wall_ms()
       if not client.run(save) then fail("fenced", "this node has lost its lease; %s was not changed", key) end
     end)
   end)
@@ -38,15 +42,22 @@ local function retry_everywhere()
   peers.broadcast "retry_starts"
 end
 
---- Moves a record's state and alarms to a key that has neither. Marks and request ids stay where they are.
---- The copy is committed first, so a failure in between loses nothing. Raises `not_found` and `exists`.
+--- Two records must never share a history, so one save gives it to the target and takes it from the source.
+local function takeover_of(key, source)
+  if not source.history_id then return nil end
+  local from = { key = key, token = source.token }
+  return { id = source.history_id, last_seq = source.history_seq, rows = {}, source = from }
+end
+
+--- Moves a record's state, alarms and history to a key that has none. Marks and request ids stay where they
+--- are. The copy is committed first, so a failure in between loses nothing. Raises `not_found` and `exists`.
 ---@param job { from: string, to: string }
 function M.move(job)
   edit(job.from, function(source, save_source)
     if not source.value and not source.alarms then fail("not_found", "%s has no saved state", job.from) end
     edit(job.to, function(target, save_target)
       if target.value or target.alarms then fail("exists", "%s already has saved state", job.to) end
-      save_target(source)
+      save_target(source, takeover_of(job.from, source))
     end)
     save_source {}
   end)

@@ -32,6 +32,7 @@ local FIRST_PAUSE_MS, LONGEST_PAUSE_MS = 1000, 60000
 local EXPECT_MS = 5000 -- see `expect_work`
 local REST_FACTOR, BACKLOG_REST_FACTOR, LONGEST_REST_MS = 10, 5, 10000 -- see `rest`
 local PURGE_EVERY_MS = 60000
+local HISTORIES_EVERY_MS = 30000 -- a forgotten history must be deleted within a minute
 local me = peers.me
 
 ---@class dozor.failover.Source
@@ -63,7 +64,8 @@ local SOURCES = {
 }
 
 local due = {} -- a condition that starts a scan
-local is_due, is_started, is_purging = false, false, false
+local is_due, is_started = false, false
+local is_purging = {} -- by the function that purges
 local expected_until = -math.huge
 local starting = {} -- keys whose start is under way
 local backoffs = {} -- key -> { pause_ms, retry_at, cause, source }
@@ -307,27 +309,32 @@ end
 ---@return dozor.failover.Failure[]
 function M.failing() return failures.report(is_running) end
 
-local function purge_store()
+local function purge_all(operation)
   local from = 0
   while from and is_ready(me) do
-    from = client.scan("purge_requests", core.wall_ms(), from)
+    from = client.scan(operation, core.wall_ms(), from)
   end
+end
+
+local function purge_histories() purge_all "purge_histories" end
+
+local function purge_store()
+  purge_all "purge_requests"
   repeat
   until not is_ready(me) or not client.scan("purge_records", core.wall_ms())
-  repeat
-  until not is_ready(me) or not client.scan("purge_history", core.wall_ms())
+  purge_all "purge_rows"
 end
 
 --- Of the nodes that can scan, only the one with the lowest id purges, and never twice at once.
-local function purge()
+local function purge(fn)
   for _, peer in pairs(peers.others) do
     local can_purge = peer.store == me.store and peer.is_ready and not peer.scan_outage
     if can_purge and peer.node < core.node() then return end
   end
-  if is_purging then return end
-  is_purging = true
-  local ok, err = pcall(purge_store)
-  is_purging = false
+  if is_purging[fn] then return end
+  is_purging[fn] = true
+  local ok, err = pcall(fn)
+  is_purging[fn] = false
   if not ok then error(err, 0) end
 end
 
@@ -345,16 +352,17 @@ end
 
 --- Waits until the next scan. With an exclusive lease and nothing due soon, no scan is needed until this node
 --- releases a record.
-local function pause()
+local function pause(longest_ms)
   local removed = claims.removed
   local is_idle = lease_driver.is_exclusive() and not has_work_soon()
   local has_news = is_due or removed ~= claims.removed or core.now() < expected_until
-  if is_idle and not has_news then tasks.wait(claims.on_remove, HORIZON_MS - EVERY_MS) end
+  if is_idle and not has_news then tasks.wait(claims.on_remove, longest_ms) end
   if not is_due then tasks.wait(due, EVERY_MS) end
 end
 
 local function run()
   local purge_at = core.now() + PURGE_EVERY_MS
+  local histories_at, removed = core.now() + HISTORIES_EVERY_MS, nil
   while true do
     while not is_ready(me) do
       tasks.wait(peers.changed)
@@ -363,10 +371,16 @@ local function run()
     if next(me.registrations) then begin_scans() end
     if core.now() >= purge_at then
       purge_at = core.now() + PURGE_EVERY_MS
-      tasks.start(purge)
+      tasks.start(purge, purge_store)
       tasks.start(M.failing) -- removes the failures that are resolved
     end
-    pause()
+    if core.now() >= histories_at then
+      histories_at = core.now() + HISTORIES_EVERY_MS
+      removed = claims.removed
+      tasks.start(purge, purge_histories)
+    end
+    local may_have_forgotten = removed ~= claims.removed
+    pause(may_have_forgotten and math.max(histories_at - core.now(), 0) or HORIZON_MS - EVERY_MS)
   end
 end
 

@@ -92,21 +92,59 @@ static int encode_indexes(struct dz_host *host, const char *name, const dz_nativ
     return build_done(&b);
 }
 
+static void build_names(struct build *b, const char *key, const char *const *names)
+{
+    uint32_t count = 0;
+    while (names && names[count])
+        count++;
+    build_key(b, key);
+    build_array(b, count);
+    for (uint32_t i = 0; i < count; i++)
+        build_cstring(b, names[i]);
+}
+
+/* Appends the field `history` of a Lua behaviour, if the behaviour keeps one. */
+static int encode_history(struct dz_host *host, const char *name, const dz_native_behavior *callbacks,
+                          struct buf *out)
+{
+    if (!callbacks->history_keep_ms && !callbacks->history_except && !callbacks->history_redact)
+        return OK;
+    if (!callbacks->save || !callbacks->history_keep_ms) {
+        log_error(&host->core.log, "invalid history: a history needs `save` and `history_keep_ms`",
+                  "behavior", name, NULL);
+        return ERR_ARGUMENT;
+    }
+    struct build b;
+    build_init(&b, out);
+    build_map(&b, 3);
+    build_key(&b, "keep_ms");
+    build_number(&b, (double)callbacks->history_keep_ms);
+    build_names(&b, "except", callbacks->history_except);
+    build_names(&b, "redact", callbacks->history_redact);
+    return build_done(&b);
+}
+
+/* `lists` contains the encoded indexes, which take `indexes_len` bytes, and then the encoded history. */
 static int add_behavior(struct dz_host *host, const char *name, const dz_native_behavior *callbacks,
-                        const struct buf *indexes)
+                        const struct buf *lists, size_t indexes_len)
 {
     size_t name_size = strlen(name) + 1;
-    struct c_behavior *b = mem_zalloc(1, sizeof *b + name_size + indexes->len);
+    struct c_behavior *b = mem_zalloc(1, sizeof *b + name_size + lists->len);
     if (!b)
         return ERR_NOMEM;
     b->callbacks = *callbacks;
     b->callbacks.indexes = NULL;
+    b->callbacks.history_except = NULL;
+    b->callbacks.history_redact = NULL;
     b->host = host;
     memcpy(b->name, name, name_size);
-    if (indexes->len) {
-        b->indexes = memcpy(b->name + name_size, indexes->data, indexes->len);
-        b->indexes_len = indexes->len;
-        b->indexes_digest = digest_of(indexes->data, indexes->len);
+    if (lists->len) {
+        b->indexes = memcpy(b->name + name_size, lists->data, lists->len);
+        b->indexes_len = indexes_len;
+        b->history = b->indexes + indexes_len;
+        b->history_len = lists->len - indexes_len;
+        b->indexes_digest = b->indexes_len ? digest_of(b->indexes, b->indexes_len) : 0;
+        b->history_digest = b->history_len ? digest_of(b->history, b->history_len) : 0;
     }
     return api_register(host, &host->behaviors, name, b, offsetof(struct c_behavior, indexes));
 }
@@ -114,7 +152,7 @@ static int add_behavior(struct dz_host *host, const char *name, const dz_native_
 int dz_host_register_behavior(dz_host *host, const char *name, const dz_native_behavior *behavior)
 {
     dz_native_behavior callbacks = {.size = 0};
-    struct buf indexes;
+    struct buf lists;
     /* A program built with an older dozor.h passes a shorter struct. */
     bool known = behavior && behavior->size >= offsetof(dz_native_behavior, call) &&
                  behavior->size <= sizeof *behavior;
@@ -123,10 +161,12 @@ int dz_host_register_behavior(dz_host *host, const char *name, const dz_native_b
     memcpy(&callbacks, behavior, behavior->size);
     if (!callbacks.save != !callbacks.load || callbacks.version > UINT32_MAX)
         return ERR_ARGUMENT;
-    buf_init(&indexes);
-    int err = encode_indexes(host, name, &callbacks, &indexes);
-    err = err ? err : add_behavior(host, name, &callbacks, &indexes);
-    buf_fini(&indexes);
+    buf_init(&lists);
+    int err = encode_indexes(host, name, &callbacks, &lists);
+    size_t indexes_len = lists.len;
+    err = err ? err : encode_history(host, name, &callbacks, &lists);
+    err = err ? err : add_behavior(host, name, &callbacks, &lists, indexes_len);
+    buf_fini(&lists);
     return err;
 }
 

@@ -12,10 +12,13 @@
 
 /* A registered C behaviour. */
 struct c_behavior {
-    dz_native_behavior callbacks; /* its `indexes` is NULL */
-    uint64_t indexes_digest;      /* a repeated registration must match up to here */
-    const uint8_t *indexes;       /* encoded; follows the name */
+    dz_native_behavior callbacks; /* its lists of strings are NULL */
+    uint64_t indexes_digest;
+    uint64_t history_digest; /* a repeated registration must match up to here */
+    const uint8_t *indexes;  /* encoded; follows the name */
     size_t indexes_len;
+    const uint8_t *history; /* encoded; follows the indexes */
+    size_t history_len;
     struct dz_host *host;
     struct crash_rate crashes; /* guarded by the host's lock */
     char name[];

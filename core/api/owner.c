@@ -26,6 +26,8 @@ bool owner_describe(void *host, const char *name, size_t len, struct vm_native *
     *out = (struct vm_native){.version = b->version ? (uint32_t)b->version : 1,
                               .indexes = found->indexes,
                               .indexes_len = found->indexes_len,
+                              .history = found->history,
+                              .history_len = found->history_len,
                               .has = {[NATIVE_CALL] = b->call != NULL,
                                       [NATIVE_CAST] = b->cast != NULL,
                                       [NATIVE_INFO] = b->info != NULL,

@@ -832,10 +832,17 @@ typedef struct dz_native_behavior {
     /* The indexes for dz_host_query, like `indexes` in a Lua behaviour: NULL, or up to 16 strings followed by
      * NULL. Each string names 1 to 3 keys of the map that `save` builds, such as "site, address.city". */
     const char *const *indexes;
+    /* If not 0, each turn that changes something gets a row in the child's history, which is kept for this
+     * many milliseconds; UINT64_MAX keeps it for ever. This needs `save`. See `history` in a Lua behaviour. */
+    uint64_t history_keep_ms;
+    /* The operations that get no row, and the keys to leave out of the rows. Each is NULL, or strings followed
+     * by NULL. */
+    const char *const *history_except;
+    const char *const *history_redact;
 } dz_native_behavior;
 
 /* Registers a behaviour. Child specs and spawn requests, including those from other nodes, can then refer to
- * the behaviour by name, just like a Lua behaviour. `behavior` and its indexes are copied. A behaviour may be
+ * the behaviour by name, just like a Lua behaviour. `behavior` and its lists are copied. A behaviour may be
  * registered before or after dz_host_start, but must be registered before its first use. Repeating an
  * identical registration is not an error. Errors: exists (another C behaviour has the name), bad_argument
  * (also if `size` or `version` is invalid, if only one of `save` and `load` is set, or for invalid `indexes`,

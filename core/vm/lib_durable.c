@@ -88,6 +88,14 @@ static int start_path(lua_State *L)
     return 3;
 }
 
+/* own_path() -> the path of the running process, if it is a child */
+static int own_path(lua_State *L)
+{
+    const struct proc *p = vm_current(L);
+    lua_pushstring(L, p ? p->path : NULL);
+    return 1;
+}
+
 static int set_flag(lua_State *L, enum proc_flag flag)
 {
     struct proc *p = vm_self(L);
@@ -221,6 +229,7 @@ const luaL_Reg lib_durable[] = {{"guard", guard},
                                 {"stored_size", stored_size},
                                 {"digest", digest},
                                 {"start_path", start_path},
+                                {"own_path", own_path},
                                 {"set_interruptible", set_interruptible},
                                 {"pause_after_crash", pause_after_crash},
                                 {"mark_durable", mark_durable},

@@ -90,6 +90,18 @@ static int redact(lua_State *L)
     return 1;
 }
 
+/* is_secret(name [, "headers" or "query"]) -> true if such a field holds a credential */
+static int is_secret(lua_State *L)
+{
+    static const char *const places[] = {"field", "headers", "query", NULL};
+    static bool (*const tests[])(const char *, size_t) = {secret_is_field, secret_is_header,
+                                                          secret_is_parameter};
+    size_t len;
+    const char *name = luaL_checklstring(L, 1, &len);
+    lua_pushboolean(L, tests[luaL_checkoption(L, 2, "field", places)](name, len));
+    return 1;
+}
+
 static void add_escape(luaL_Buffer *b, const char *prefix, uint32_t value, int digits)
 {
     luaL_addstring(b, prefix);
@@ -136,8 +148,5 @@ static int open_cjson(lua_State *L)
     return 1;
 }
 
-const luaL_Reg lib_log[] = {{"log", log_line},
-                            {"redact", redact},
-                            {"printable", printable},
-                            {"open_cjson", open_cjson},
-                            {NULL, NULL}};
+const luaL_Reg lib_log[] = {{"log", log_line},        {"redact", redact},         {"is_secret", is_secret},
+                            {"printable", printable}, {"open_cjson", open_cjson}, {NULL, NULL}};

@@ -112,6 +112,10 @@ static int describe_native(lua_State *L)
         decode_value(L, native.indexes, native.indexes_len, 0);
         lua_setfield(L, -2, "indexes");
     }
+    if (native.history_len) {
+        decode_value(L, native.history, native.history_len, 0);
+        lua_setfield(L, -2, "history");
+    }
     return 1;
 }
 

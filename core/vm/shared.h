@@ -100,6 +100,8 @@ struct vm_native {
     bool has[NATIVE_STEPS]; /* which optional callbacks the behaviour implements */
     const uint8_t *indexes; /* encoded as in a Lua behaviour; valid for the lifetime of the host */
     size_t indexes_len;     /* 0: none */
+    const uint8_t *history; /* likewise */
+    size_t history_len;
 };
 
 struct vm_native_call {

@@ -39,6 +39,7 @@ local LAZY = {
   crypto = function() return require "dozor.crypto" end,
   count = function() return require("dozor.query").count end,
   entity = function() return require("dozor.entity.class").entity end,
+  history = function() return require("dozor.query").history end,
   http = function() return require "dozor.http" end,
   listener = function() return require "dozor.listener" end,
   metrics = function() return require "dozor.metrics" end,

@@ -1,5 +1,5 @@
---- query.lua - `dozor.query` and `dozor.count`: checks their arguments, and converts rows and cursors.
---- _meta/dozor.lua documents both functions, and store/query_sql.lua writes their SQL.
+--- query.lua - `dozor.query`, `dozor.count` and `dozor.history`: checks their arguments, and converts rows and
+--- cursors. _meta/dozor.lua documents them, and store/query_sql.lua writes the SQL of the first two.
 
 local core = require "dozor.core"
 local check = require "dozor.check"
@@ -8,7 +8,9 @@ local crypto = require "dozor.crypto"
 local durable = require "dozor.store.durable"
 local ensured = require "dozor.failover.caller.ensured"
 local errors = require "dozor.runtime.errors"
+local history_pages = require "dozor.store.history_pages"
 local json = require "dozor.json"
+local operations = require "dozor.store.operations"
 local path = require "dozor.runtime.path"
 local query_fields = require "dozor.failover.caller.query_fields"
 local request = require "dozor.runtime.request"
@@ -21,6 +23,7 @@ local MAX_CONDITIONS, MAX_VALUES = 16, 1000
 local MAX_CURSOR_BYTES = 4096
 local TIMEOUT_MS, LONGEST_TIMEOUT_MS = 15000, 24 * 3600 * 1000
 local OPTIONS = { "where", "order_by", "descending", "limit", "after", "timeout_ms" }
+local HISTORY_OPTIONS = { "since", "descending", "limit", "after", "timeout_ms" }
 local OPERATORS = util.set_of { "=", "<", "<=", ">", ">=", "in" }
 local VALUE = "a finite number, a boolean, or UTF-8 text of at most 512 bytes"
 
@@ -78,6 +81,15 @@ local function check_where(argument, where)
   return conditions
 end
 
+local function check_paging(options)
+  if options.descending ~= nil and type(options.descending) ~= "boolean" then
+    check.fail("options.descending", "true or false", options.descending)
+  end
+  if options.limit ~= nil and not util.is_integer(options.limit, 1, MAX_LIMIT) then
+    check.fail("options.limit", "an integer from 1 to 1000", options.limit)
+  end
+end
+
 ---@return dozor.store.Query
 local function new_query(supervisor, conditions, timeout_ms)
   if type(supervisor) ~= "string" or #supervisor > 255 or not supervisor:find "^[^<%z][^%z]*$" then
@@ -128,7 +140,14 @@ local function is_known(name, query)
   return not page or page.rows[1] ~= nil
 end
 
---- A name that no node knows, and that has no records, is probably misspelt. So is a field that is not saved.
+--- A name that no node knows, and that has no records, is probably misspelt.
+local function check_known(name, query)
+  if is_known(name, query) then return end
+  local text = "no such supervisor: " .. name .. ensured.hint(name)
+  errors.raise("supervisor_not_found", text, { supervisor = name })
+end
+
+--- A field that is not saved is probably misspelt too.
 local function run_now(operation, name, query)
   local result = client.query(operation, query)
   if not result then
@@ -136,10 +155,7 @@ local function run_now(operation, name, query)
     errors.raise("timeout", text, { timeout_ms = query.timeout_ms })
   end
   local is_empty = result.count == 0 or result.rows and not result.rows[1]
-  if is_empty and not is_known(name, query) then
-    local text = "no such supervisor: " .. name .. ensured.hint(name)
-    errors.raise("supervisor_not_found", text, { supervisor = name })
-  end
+  if is_empty then check_known(name, query) end
   for _, condition in ipairs(is_empty and query.where or {}) do -- a match proves that the fields are saved
     query_fields.check("the field of a condition", condition.field, name, query)
   end
@@ -161,12 +177,7 @@ function M.query(supervisor, options)
   if options.order_by ~= nil then
     query.order_by = durable.parse_field("options.order_by", options.order_by)
   end
-  if options.descending ~= nil and type(options.descending) ~= "boolean" then
-    check.fail("options.descending", "true or false", options.descending)
-  end
-  if options.limit ~= nil and not util.is_integer(options.limit, 1, MAX_LIMIT) then
-    check.fail("options.limit", "an integer from 1 to 1000", options.limit)
-  end
+  check_paging(options)
   query.descending = options.descending
   query.limit = options.limit or DEFAULT_LIMIT
   local order = (options.descending and "-" or "+") .. (options.order_by or "")
@@ -190,6 +201,41 @@ function M.count(supervisor, where, options)
   options = check.options("options", options, { "timeout_ms" })
   local conditions = where == nil and {} or check_where("where", where)
   return run("count", supervisor, new_query(supervisor, conditions, options.timeout_ms)).count
+end
+
+local function read_history(supervisor, id, query, options)
+  local key, deadline = path.join(query.supervisor, id), core.now() + query.timeout_ms
+  local function read(...)
+    local page = client.run_until({ "read_history", key, ... }, deadline)
+    if page then return page end
+    local cause = client.current_error()
+    if cause then errors.raise("store_unavailable", cause) end
+    local text = ("the history of %s was not read within %d ms"):format(key, query.timeout_ms)
+    errors.raise("timeout", text, { timeout_ms = query.timeout_ms })
+  end
+  local rows, cursor = history_pages.read(read, options)
+  if not rows[1] then check_known(supervisor, query) end
+  return json.list(rows), cursor
+end
+
+---@param supervisor string
+---@param id string
+---@param options? dozor.HistoryPageOptions
+---@return dozor.HistoryRow[] rows
+---@return integer? cursor
+function M.history(supervisor, id, options)
+  options = check.options("options", options, HISTORY_OPTIONS)
+  local query = new_query(supervisor, {}, options.timeout_ms)
+  if type(id) ~= "string" or #id < 1 or #id > 255 then check.fail("id", "a string of 1 to 255 bytes", id) end
+  check_paging(options)
+  if options.after ~= nil and not util.is_integer(options.after, 0, operations.LAST_SEQ) then
+    check.fail("options.after", "the seq of a row", options.after)
+  end
+  if options.since ~= nil and (type(options.since) ~= "number" or options.since ~= options.since) then
+    check.fail("options.since", "milliseconds since 1970", options.since)
+  end
+  options = util.merge({ limit = DEFAULT_LIMIT }, options)
+  return request.without_flush(read_history, supervisor, id, query, options)
 end
 
 return M

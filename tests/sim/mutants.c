@@ -228,6 +228,11 @@ static const struct replacement {
      "if not has_changed then core.mark_repeatable(call.from) end", ""},
     /* A durable message that has been refused counts as handled. */
     {"refusal_drops_message", "dozor.failover.child.inbox", "if owner.turn.refusal then", "if false then"},
+    /* A new process numbers its history rows from the beginning. */
+    {"history_restarted", "dozor.failover.child.history", "last_seq = grant.history_seq", "last_seq = 0"},
+    /* A group saves only the history rows of its last turn. */
+    {"history_last_turn", "dozor.failover.child.history", "util.append(unsaved.rows, change.rows)",
+     "unsaved.rows = change.rows"},
     /* A new process runs its failing work before the calls that the crash has returned. */
     {"progress_no_pause", "dozor.failover.coordinator.pauses", "if streak.resumes_at > now then",
      "if false then"},

@@ -737,6 +737,10 @@ function core.digest(value) end
 ---@return integer
 function core.random_id() end
 
+---The path of this process, if it is a child.
+---@return string?
+function core.own_path() end
+
 ---Describes the child that this process is starting as. Returns nothing if the process has no path.
 ---@return string? path such as "root/child"
 ---@return boolean has_generated_id the supervisor has generated the child's id
@@ -803,7 +807,7 @@ function core.find_module(name) end
 ---Describes a behaviour written in C; nothing if there is none. The result also maps each
 ---`enum vm_native_step` (shared.h) to whether the behaviour implements that callback.
 ---@param name string
----@return { version: integer, durable: boolean, indexes: string[][]?, [integer]: boolean }?
+---@return { version: integer, durable: boolean, indexes: string[][]?, history: table?, [integer]: boolean }?
 function core.describe_native(name) end
 
 ---Runs one callback of a C behaviour as this process. After a failure, returns nil and the error message.
@@ -873,6 +877,12 @@ function core.utf8_length(text) end
 ---@param text string
 ---@return string
 function core.redact(text) end
+
+---Whether a field with this name holds a credential; see core/term/secret.h.
+---@param name string
+---@param within? "headers"|"query" the name is that of an HTTP header, or of a URL's parameter
+---@return boolean
+function core.is_secret(name, within) end
 
 ---Creates a new instance of the lua-cjson module.
 ---@return table

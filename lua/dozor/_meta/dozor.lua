@@ -301,6 +301,20 @@ function dozor.query(supervisor, options) end
 ---@return integer
 function dozor.count(supervisor, where, options) end
 
+---Returns a page of the history of a workflow, or of a child with the option `history`, oldest first. It reads
+---the store and wakes nobody. The list is empty if the child does not exist, has been forgotten, or has no
+---history. A page ends after `limit` rows or about 2 MiB, and earlier if many processes read at once.
+---
+---An entity's rows were redacted when they were written. A workflow's rows are complete, so they may contain
+---credentials. Raises `bad_argument`, `timeout`, `store_unavailable` and `supervisor_not_found`, like
+---`dozor.query`. Waits.
+---@param supervisor string the supervisor's name
+---@param id string the child's id
+---@param options? dozor.HistoryPageOptions
+---@return dozor.HistoryRow[] rows
+---@return integer? cursor for `options.after`; nil after the last page
+function dozor.history(supervisor, id, options) end
+
 ---Returns a durable behaviour that executes `definition.run` to its end, whatever fails. Run it with
 ---`supervisor.ensure`. `run` is repeated from the top after every crash, move or wait, and a finished step
 ---then returns its saved result. `run` must therefore be deterministic: anything with an effect, and any use

@@ -42,6 +42,7 @@
 ---The fields that are not saved. They get their initial values again when the entity sleeps, moves or
 ---crashes, which also ends its monitors and timers.
 ---@field unsaved? string[]
+---@field history? dozor.HistoryOptions keeps a row for each turn that changes something
 ---@field indexes? string[][] see `dozor.Behavior`
 ---@field version? number the version of the saved fields; default 1
 ---Converts the saved fields of an older version, in place or by returning a new table.
@@ -78,6 +79,47 @@
 ---sort value in it.
 ---@field after? string
 ---@field timeout_ms? dozor.Time default 15000
+
+---The option `history` of an entity, or the field of another durable behaviour. See `dozor.history`.
+---@class dozor.HistoryOptions
+---How long each row is kept, counted from its save. The default is 30 days. A change applies only to new rows.
+---@field keep_ms? dozor.Time
+---@field except? string[] the operations whose turns get no row
+---The names of fields to leave out, at any depth, in addition to the credentials that dozor recognises. The
+---name of an operation leaves out its argument.
+---@field redact? string[]
+
+---@class dozor.HistoryPageOptions
+---@field since? number only rows from this time on, in milliseconds since 1970
+---@field descending? boolean newest first
+---@field limit? integer 1 to 1000; default 100
+---@field after? integer the cursor of the previous page, which is the `seq` of its last row
+---@field timeout_ms? dozor.Time default 15000
+
+---A row of `dozor.history`. A workflow's rows have `seq`, `at` and `type`, and other fields that depend on the
+---type. Later versions may add types and fields.
+---@class dozor.HistoryRow
+---@field seq integer 1, 2, 3 and so on, in the order of the turns
+---@field at integer when the row was saved, in milliseconds since 1970
+---What caused the turn: "call", "cast", "message" (a durable one), "alarm", "info", "before_move", "upgrade",
+---"restored", or "other" for a change that was made outside a handler.
+---@field type string
+---@field operation? string the name in a message of the form "name" or { name = argument }
+---@field argument? any the operation's argument, or the whole message if that has another form
+---The path of the child that has sent a durable message, or has called through a reference or with a request
+---id. For any other call it is the caller's pid.
+---@field sender? string
+---@field alarm? string the name of the alarm
+---The saved fields that the turn has changed. A state that is not a table has the name "state".
+---@field changes? table<string, dozor.HistoryChange>
+---@field is_cut? true the argument or a change has been cut, or more than 100 fields have changed
+
+---@class dozor.HistoryChange
+---@field old any
+---@field new any
+---A value had more than about 1 KiB. A string then ends with "...". Two tables keep only the entries in which
+---they differ, as far as those fit.
+---@field is_cut? true
 
 ---A row of `dozor.query`.
 ---@class dozor.Row
@@ -210,6 +252,7 @@
 ---explicit child id. If the state is a table, callbacks must change it in place: returning another value as
 ---the new state is an error.
 ---@field durable? true|string[]
+---@field history? dozor.HistoryOptions keeps a row for each turn that changes something; needs `durable`
 ---Runs after the saved fields have replaced those from `init`. Use this callback to resume unfinished work.
 ---@field restored? fun(state: any)
 ---Converts fields saved by version `from` to the current version.

@@ -6,6 +6,7 @@
 local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
 local check = require "dozor.check"
+local durable = require "dozor.store.durable"
 local errors = require "dozor.runtime.errors"
 local mistakes = require "dozor.runtime.mistakes"
 local operations = require "dozor.failover.child.operations"
@@ -21,7 +22,8 @@ local parse, advice = operations.parse, operations.advice
 
 local MAX_DEPTH = 32
 local CALLBACKS = { "init", "upgrade", "restored", "before_move", "terminate", "handle_info" }
-local OPTIONS = util.append({ "accepts", "created_by", "indexes", "unsaved", "version" }, CALLBACKS)
+local OPTIONS =
+  util.append({ "accepts", "created_by", "history", "indexes", "unsaved", "version" }, CALLBACKS)
 
 --- The errors with which dozor itself answers a call in the called child's name. They are not refusals.
 local NOT_REFUSALS =
@@ -327,12 +329,19 @@ function M.entity(class, options)
   core.pack(initial, "class") -- raises for a value that cannot be saved
   local entity = { has_created_by = options.created_by ~= nil, initial_digest = core.digest(initial) }
   entity.operations, entity.names = read_operations(shape.methods, options)
+  if options.history ~= nil then
+    durable.check_history("options.history", options.history)
+    if not options.handle_info then -- whose messages may have any name
+      read_names("options.history.except", options.history.except, entity.names, "operation")
+    end
+  end
   local behavior = {
     [behaviors.ENTITY] = entity,
     [behaviors.IDLE_TIMEOUT] = behaviors.DEFAULT_IDLE_TIMEOUT_MS,
     operations = {},
     durable = util.sorted_keys(shape.saved),
     indexes = options.indexes,
+    history = options.history,
     version = options.version,
     init = initializer(shape, options.init),
     upgrade = options.upgrade and checked_upgrade(shape, options.upgrade),

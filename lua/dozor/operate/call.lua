@@ -2,6 +2,8 @@
 
 local core = require "dozor.core"
 local buffer = require "string.buffer"
+local address = require "dozor.failover.caller.address"
+local ensured = require "dozor.failover.caller.ensured"
 local find = require "dozor.operate.find"
 local nodes = require "dozor.operate.nodes"
 local paths = require "dozor.runtime.path"
@@ -115,6 +117,19 @@ local function failure_text(err)
   return ": " .. text.reason(err)
 end
 
+local function keeps_history(unit)
+  local known = ensured.get(unit.name)
+  local child = known and known.children and (known.children[unit.id] or known.template)
+  local behavior = child and child.is_durable and ensured.behavior_of(child)
+  return behavior and type(behavior.history) == "table"
+end
+
+--- Only a call with a request id can name its caller for a history.
+local function send(client, unit, dest, message)
+  if not paths.is_address(dest) or not keeps_history(unit) then return process.call(dest, message) end
+  return address.call_once(dest, message, nil, nil, (client.options.user or "somebody") .. ", by dozor call")
+end
+
 ---@param client dozor.operate.Client
 function M.call(client)
   local target = find.one(client.words[1], client.options.node)
@@ -128,7 +143,7 @@ function M.call(client)
     serve.refuse("%s is not running; see dozor why %s", target.path, text.quoted(target.path))
   end
   client.audit("call", target.path, client.words[2])
-  local ok, reply = pcall(process.call, dest, message)
+  local ok, reply = pcall(send, client, unit, dest, message)
   if not ok then
     client.err("dozor: %s%s\n", target.path, failure_text(reply))
     return 1

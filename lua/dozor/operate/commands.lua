@@ -358,6 +358,22 @@ Inspects and manages the state saved in the shared store or, if there is none, i
   },
 
   {
+    name = "history",
+    usage = "history CHILD [--since 1d]",
+    takes_path = true,
+    file = "saved_history",
+    options = { SINCE, JSON, NODE },
+    acts = true,
+    least = 1,
+    most = 1,
+    missing = MISSING_CHILD,
+    summary = "show what has happened to an entity or a workflow",
+    help = [[
+Prints the saved history of an entity or a workflow, oldest first, without waking it. An entity has one if it
+has the option `history`. Credentials are redacted. Long values are shortened, except with --json.]],
+  },
+
+  {
     name = "queue",
     usage = "queue ls|show|retry|discard ...",
     takes_path = true,

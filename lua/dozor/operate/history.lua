@@ -37,6 +37,7 @@ local function since(client, default)
   local time = os.time(at)
   return (time > now and time - 86400 or time) * 1000
 end
+M.since = since
 
 -- --------------------------------------------------------------------------------------------------- logs --
 

@@ -638,6 +638,8 @@ M.records = records.page
 
 function M.evaluate(source) return require("dozor.operate.call").evaluate(source) end
 
+function M.history_page(args) return require("dozor.operate.saved_history").page(args) end
+
 function M.live_state(pid) return require("dozor.operate.state").live(pid) end
 
 --- Returns a child's saved state as text, or nil. Does not open a store on a node that uses none.

@@ -66,6 +66,16 @@ local function must_exist(record, path)
   return record or serve.refuse("%s has no saved state; see dozor state ls%s", path, find.escape_hint(path))
 end
 
+--- Returns the record of a child, which need not be running. Raises a usage error if there is none.
+---@param client dozor.operate.Client
+---@param word string a path, a name or a pid
+---@return dozor.operate.Record
+function M.find_record(client, word)
+  local target = find.maybe(word, client.options.node)
+  local path = target and target.path or word
+  return must_exist(record_of(client, path, target), path)
+end
+
 local MARKS = { always = "always on", stopped = "stopped" }
 
 local actions = {}
@@ -258,7 +268,7 @@ function actions.forget(client, path)
   messages.print_left(client.out, path, waiting)
 end
 
---- Moves a record's state and alarms, so that the child at `to` starts with the state saved at `from`.
+--- Moves a record's state, alarms and history, so that the child at `to` starts with the state of `from`.
 function actions.mv(client, from, to)
   if not to then serve.refuse "missing destination; usage: dozor state mv PATH PATH" end
   must_be_child_path(to)

@@ -24,7 +24,8 @@ M.IDLE_TIMEOUT = "\nidle_timeout_ms" -- the default for a supervisor that has th
 
 M.DEFAULT_IDLE_TIMEOUT_MS = 60000 -- of entities and workflows
 
---- Every field of a behaviour that dozor reads, with its type. store/durable.lua checks the lists.
+--- Every field of a behaviour that dozor reads, with its type. store/durable.lua checks the lists and the
+--- options.
 local FIELDS = {
   before_move = "function",
   restored = "function",
@@ -33,6 +34,7 @@ local FIELDS = {
   jit = "boolean",
   durable = "list",
   indexes = "list",
+  history = "options",
 }
 for _, name in ipairs(CALLBACKS) do
   FIELDS[name] = "function"
@@ -61,7 +63,21 @@ local function is_spec(value)
 end
 M.is_spec = is_spec
 
+local function is_history_options(value)
+  return type(value) == "table"
+    and (rawget(value, "keep_ms") or rawget(value, "except") or rawget(value, "redact")) ~= nil
+end
+
+--- Whether a behaviour's field `history` is meant for dozor. It may also be a helper of the behaviour's own.
+---@param behavior table
+---@return boolean
+function M.has_history(behavior)
+  if not behavior.durable then return is_history_options(behavior.history) end
+  return behavior.history ~= nil and type(behavior.history) ~= "function"
+end
+
 local function could_be_value_of(known, value)
+  if known == "history" then return is_history_options(value) end
   if FIELDS[known] ~= "list" then return type(value) == FIELDS[known] end
   return type(value) == "table" and rawget(value, 1) ~= nil or known == "durable" and value == true
 end
@@ -108,12 +124,14 @@ function M.check_behavior(what, behavior, report)
   end
   for _, field in ipairs(FIELD_NAMES) do
     local value, wanted = behavior[field], FIELDS[field]
-    if value ~= nil and wanted ~= "list" and type(value) ~= wanted then
+    if value ~= nil and wanted ~= "list" and wanted ~= "options" and type(value) ~= wanted then
       try(wrong_type, field, "a " .. wanted, value)
     end
   end
   if behavior.init == nil then try(fail_missing_init, behavior) end
-  if behavior.durable ~= nil or behavior.indexes ~= nil then try(ports.owner.check, behavior) end
+  if behavior.durable ~= nil or behavior.indexes ~= nil or M.has_history(behavior) then
+    try(ports.owner.check, behavior)
+  end
 end
 
 --- Raises the first error that M.check_behavior finds.

@@ -427,6 +427,8 @@ local function run_until(operation, deadline)
   return batch.results[place]
 end
 
+M.run_until = run_until
+
 --- Like `run` for a list of operations, which share their round trips. Returns their results, by index. Only
 --- the last result is always present: a batch is committed after earlier ones, but may be answered first.
 ---@param list any[][] at least one operation

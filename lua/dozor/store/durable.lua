@@ -79,6 +79,26 @@ local function check_indexes(what, behavior)
   end
 end
 
+local HISTORY_OPTIONS = { "keep_ms", "except", "redact" }
+
+--- Checks the option `history` of a behaviour. Raises `bad_argument`.
+---@param argument string
+---@param options any
+function M.check_history(argument, options)
+  if type(options) ~= "table" then
+    check.fail(argument, "a table with the optional fields keep_ms, except and redact", options)
+  end
+  check.options(argument, options, HISTORY_OPTIONS)
+  if options.keep_ms ~= nil then check.time(argument .. ".keep_ms", options.keep_ms) end
+  for _, name in ipairs { "except", "redact" } do
+    local list = options[name]
+    local is_empty = list == nil or type(list) == "table" and next(list) == nil
+    if not is_empty and not is_list_of_names(list) then
+      check.fail(argument .. "." .. name, "a list of names", list)
+    end
+  end
+end
+
 --- Checks the fields of a behaviour that concern its saved state. Raises `bad_argument`.
 ---@param what string names the behaviour in the message
 ---@param behavior table
@@ -93,6 +113,7 @@ function M.check(what, behavior)
     wrong("durable", "true or a list of the state's fields")
   end
   if behavior.indexes ~= nil then check_indexes(what, behavior) end
+  if behaviors.has_history(behavior) then M.check_history(what .. ": history", behavior.history) end
   local version = behavior.version
   if type(version) == "number" and version - version ~= 0 then wrong("version", "a finite number") end
 end

@@ -4,6 +4,7 @@
 local core = require "dozor.core"
 local agent = require "dozor.store.agent"
 local buffer = require "string.buffer"
+local history_check = require "dozor.store.history_check"
 local location = require "dozor.store.location"
 local memory = require "dozor.store.memory"
 local operations = require "dozor.store.operations"
@@ -69,7 +70,7 @@ end
 --- of that moment, and every host replays it.
 local function open()
   local records = memory.open "simulated"
-  local check = queue_check.new(records)
+  local check = queue_check.new(history_check.wrap(records))
   local file ---@type table
   local function catch_up() file:catch_up() end
   local function apply(entry)

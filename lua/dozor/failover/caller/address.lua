@@ -211,7 +211,10 @@ function M.call(dest, message, options)
   end
   check_options(options, dest)
   local has_id = options.id ~= nil
-  if has_id then message = { id = options.id, message = message, first_sent_at = options.first_sent_at } end
+  if has_id then
+    message = { id = options.id, message = message, first_sent_at = options.first_sent_at }
+    message.caller = core.own_path()
+  end
   if not is_address(dest) then
     return (send(dest, message, limit(options.timeout_ms, PID_TIMEOUT_MS), has_id))
   end
@@ -224,10 +227,13 @@ end
 ---@param address dozor.Address
 ---@param timeout_ms? dozor.Time
 ---@param sender? string see dozor.failover.IdentifiedRequest
-function M.call_once(address, message, timeout_ms, sender)
+---@param caller? string names the caller in a history; by default its path
+function M.call_once(address, message, timeout_ms, sender, caller)
   timeout_ms = limit(timeout_ms, TIMEOUT_MS)
   local keep_ms = timeout_ms < 2 ^ 40 and math.ceil(timeout_ms) + M.ID_MARGIN_MS or UNLIMITED_ID_MS
   local request = { new_id = process.unique_id(), keep_ms = keep_ms, message = message, sender = sender }
+  caller = caller or core.own_path()
+  if caller then request.caller = caller end
   return call_address(address, request, timeout_ms, true, true)
 end
 

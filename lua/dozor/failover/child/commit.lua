@@ -20,6 +20,7 @@ local client = require "dozor.store.client"
 local durable = require "dozor.store.durable"
 local errors = require "dozor.runtime.errors"
 local history = require "dozor.failover.child.history"
+local history_rows = require "dozor.failover.child.history_rows"
 local log = require "dozor.log"
 local outgoing = require "dozor.failover.child.outgoing"
 local timer = require "dozor.failover.child.timer"
@@ -220,6 +221,10 @@ end
 --- Finishes the running turn, so that an exit no longer counts it as a failure. Returns whether it needs a
 --- save, the messages that it has enqueued, and its request ids.
 local function finish_turn(owner, value, requests)
+  if owner.class.history and owner.key and not turn.is_forgetting(owner) then
+    value = value or M.encode(owner)
+    history_rows.end_turn(owner, value)
+  end
   local finished, sent = owner.turn, nil
   local rows = finished and not finished.is_forgetting and finished.history
   if rows and not owner.saved_value then owner.first_save = "due" end -- only a value can have a history

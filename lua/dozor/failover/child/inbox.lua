@@ -9,6 +9,7 @@
 local core = require "dozor.core"
 local client = require "dozor.store.client"
 local commit = require "dozor.failover.child.commit"
+local history_rows = require "dozor.failover.child.history_rows"
 local json = require "dozor.json"
 local log = require "dozor.log"
 local operations = require "dozor.store.operations"
@@ -268,6 +269,9 @@ local function handle(owner, message)
   end
   owner.turn = { kind = "delivery", message = message }
   local body = body_of(owner, message)
+  if owner.class.history then
+    history_rows.begin(owner, "message", body, message.sender ~= message.id and message.sender or nil)
+  end
   core.hold_outgoing()
   local delivery = { id = message.id, attempt = message.attempts + 1, enqueued_at = message.enqueued_at }
   commit.take_results(owner, "handle_cast", owner.class.behavior.handle_cast(body, owner.state, delivery))

@@ -15,6 +15,7 @@ local commit = require "dozor.failover.child.commit"
 local coordinator = require "dozor.failover.caller.coordinator"
 local durable = require "dozor.store.durable"
 local errors = require "dozor.runtime.errors"
+local history_rows = require "dozor.failover.child.history_rows"
 local identity = require "dozor.failover.child.identity"
 local inbox = require "dozor.failover.child.inbox"
 local outgoing = require "dozor.failover.child.outgoing"
@@ -40,6 +41,7 @@ local PEEK_MS = 500
 ---@field behavior table
 ---@field layout? dozor.store.Layout nil if the behaviour is not durable
 ---@field entity? dozor.failover.Entity if `dozor.entity` has made the behaviour
+---@field history? dozor.failover.HistoryRules if dozor writes a row for each turn that changes something
 ---@field traits dozor.failover.Traits
 ---@field is_busy? fun(): boolean returns true to keep an idle unit awake
 ---@field changes_in_place boolean no callback may replace a state that is a table
@@ -79,6 +81,8 @@ local PEEK_MS = 500
 ---@field is_commit_queued? boolean OWNER_COMMIT is in the mailbox
 --- history.lua
 ---@field history? dozor.failover.History
+--- history_rows.lua
+---@field load_rows? table[] the rows for `upgrade` and `restored`, until the first save
 --- alarms.lua
 ---@field alarms? table<string, dozor.failover.Alarm>
 ---@field has_new_alarms? boolean the alarms have changed since the last turn
@@ -179,12 +183,14 @@ local function load(self)
     commit.note_loaded_size(self)
   end
   self.is_loaded = true
+  local upgraded = self.value
   if grant.value and self.layout and behavior.restored then
     self.turn = { kind = "restoring" }
     behavior.restored(self.state)
     self.turn = nil
-    if self.class.entity then commit.note_restored_changes(self) end
+    if self.class.entity or self.class.history then commit.note_restored_changes(self) end
   end
+  if self.class.history and grant.value then history_rows.note_load(self, upgraded) end
   if self.class.entity and not grant.value then delay_first_save(self, grant) end
   if self.has_new_alarms then commit.commit_turn(self) end
   inbox.load(self, grant)
@@ -276,6 +282,7 @@ end
 
 local function before_move(self, from)
   if self.class.layout then hold_outgoing() end
+  if self.class.history then history_rows.begin(self, "before_move") end
   local result = self.class.behavior.before_move(self.state, from)
   return end_turn(self, result == core.NOREPLY and result or true)
 end
@@ -296,6 +303,9 @@ local function on_owner_message(message, self, from)
     if message.is_moving then return before_move(self, from) end
     if message.saves then return save_version(self) end
     if not (message.id or message.new_id) then return true end -- see await_load
+    if self.class.history then
+      history_rows.begin(self, "call", message.message, message.caller or core.caller_of(from))
+    end
     return request_ids.handle_call(self, message, from)
   end
   if message == C.OWNER_COMMIT then commit.on_end_of_backlog(self) end
@@ -324,6 +334,16 @@ local function wrap_one_way(handler, is_durable, callback)
   end
 end
 
+--- Makes a wrapped handler note its message for the history.
+local function with_history(wrapped, kind)
+  if not wrapped then return nil end
+  return function(message, self, from)
+    if not self.is_loaded then load(self) end
+    history_rows.begin(self, kind, message, from and core.caller_of(from))
+    return wrapped(message, self, from)
+  end
+end
+
 local function wrap_terminate(terminate)
   return function(reason, self)
     agenda.on_exit(self, reason, commit.on_exit(self))
@@ -345,7 +365,8 @@ function M.wrap(name, behavior, is_unit, native)
   class.changes_in_place = is_durable and not native
   class.traits = { is_durable = is_durable, has_before_move = behavior.before_move ~= nil }
   if is_durable then class.layout = durable.layout(name, behavior) end
-  return {
+  class.history = history_rows.rules_of(behavior)
+  local callbacks = {
     init = function(...) return init(class, is_unit, ...) end,
     handle_call = wrap_call(behavior.handle_call, is_durable),
     handle_cast = wrap_one_way(behavior.handle_cast, is_durable, "handle_cast"),
@@ -353,6 +374,11 @@ function M.wrap(name, behavior, is_unit, native)
     terminate = wrap_terminate(behavior.terminate),
     ["\nowner"] = on_owner_message,
   }
+  if not class.history then return callbacks end
+  for _, kind in ipairs { "call", "cast", "info" } do
+    callbacks["handle_" .. kind] = with_history(callbacks["handle_" .. kind], kind)
+  end
+  return callbacks
 end
 
 --- Converts the state that the core stores for a process to the state that its callbacks see.

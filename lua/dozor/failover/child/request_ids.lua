@@ -46,6 +46,7 @@ local FIRST_SWEEP_AT = 64
 ---@field new_id? string replaces `id` in the first attempt with an automatic id
 ---@field keep_ms? integer the lifetime of an automatic id
 ---@field first_sent_at? number Unix ms
+---@field caller? string the caller's path, for the history
 ---@field sender? string describes the caller, if a failure may run its code again with a new id
 
 ---@class dozor.failover.IdentifiedCall

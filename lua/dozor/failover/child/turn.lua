@@ -15,6 +15,7 @@ local M = {}
 ---@field kind dozor.failover.TurnKind
 ---@field sent? { bytes: integer, [integer]: string } the messages that the turn has enqueued
 ---@field history? dozor.store.HistoryChange the turn's changes to the history; see history.lua
+---@field cause? dozor.failover.Cause see history_rows.lua
 ---@field is_forgetting? boolean the turn has called `dozor.forget`
 ---@field refusal? { code: string, message: string } see refusals.lua
 ---@field message? dozor.store.Message for a delivery

@@ -3,7 +3,7 @@
 local dozor = require "dozor"
 local verdict = require "verdict"
 
-local M = { durable = { "is_used" } }
+local M = { durable = { "is_used" }, history = {} }
 
 --- The alarm is saved at once, so a start without a message would leave a record.
 function M.init()

@@ -3,7 +3,7 @@
 local dozor = require "dozor"
 local mix = require "swarm.mix"
 
-local M = { durable = { "is_open" } }
+local M = { durable = { "is_open" }, history = { keep_ms = 10000 } }
 
 function M.init(supervisor, id) return { key = supervisor .. "/" .. id } end
 

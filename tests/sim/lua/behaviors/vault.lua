@@ -51,4 +51,4 @@ function Vault:crash()
   error "a planned crash"
 end
 
-return dozor.entity(Vault, { unsaved = { "waiting" } })
+return dozor.entity(Vault, { unsaved = { "waiting" }, history = {} })

@@ -90,6 +90,46 @@ tables_and_columns_of_a_later_version_are_tolerated_and_kept() {
     fail "the unknown data is lost"
 }
 
+# A host's SQLite file is named after its script.
+write check.lua <<'LUA'
+local dozor = require "dozor"
+local Account = { balance = 0 }
+function Account:add(order) self.balance = self.balance + order.cents end
+dozor.behaviors.register("audited", dozor.entity(Account, { history = {} }))
+dozor.supervisor.ensure { name = "audited", child_template = { behavior = "audited" }, idle_timeout_ms = 1 }
+dozor.ref("audited", arg[1]):add { cents = 5, note = "\27[2J", password = "hunter2" }
+while dozor.whereis(dozor.address("audited", arg[1])) do dozor.sleep(10) end
+print "asleep"
+if arg[2] then dozor.shutdown() end
+LUA
+
+a_migrated_store_keeps_a_history_through_a_move_and_a_backup() {
+  old_store audited
+  migrate 0
+  start audited "$dozor" run --store "${store%/check.db}" "$work/check.lua" ann
+  local host="$started"
+  wait_until 20 says audited asleep || fail "the entity does not sleep"
+  moves() { "$dozor" state mv audited/ann audited/bob >/dev/null 2>&1; } # the release of the record follows the exit
+  wait_until 20 moves || fail "the record does not move"
+  run 0 "$dozor" history audited/bob --since 1h
+  expect out 'add { cents = 5, note = "\27[2J", password = "<redacted>" }   balance 0 -> 5   from <'
+  run 2 "$dozor" history audited/ann
+  [ -n "${POSTGRES:-}" ] || run 0 "$dozor" state backup "$work/audited.db"
+  kill "$host"
+  wait "$host"
+  if [ -n "${POSTGRES:-}" ]; then
+    pg_dump --table 'dozor_*' "$store" >"$work/audited.sql"
+    new_database audited_copy
+    run 0 psql -q -v ON_ERROR_STOP=1 "$store" -f "$work/audited.sql"
+  else
+    ask "DELETE FROM dozor_history_row"
+    run 0 "$dozor" state restore "$work/audited.db" --store "$store"
+  fi
+  run 0 "$dozor" run --store "${store%/check.db}" "$work/check.lua" bob once
+  [ "$(ask "SELECT id, seq, type, data -> 'changes' -> 'balance' ->> 'new' FROM dozor_history WHERE at > '2020-01-01' ORDER BY seq" | xargs)" = \
+    "bob|1|call|5 bob|2|call|10" ] || fail "the view shows: $(ask "SELECT * FROM dozor_history")"
+}
+
 # Kills a migration once `has_begun` succeeds. A trigger on its last change keeps it from finishing.
 kill_migration() {
   local before
@@ -201,6 +241,7 @@ run_tests \
   a_host_refuses_format_2_and_names_the_command \
   a_store_of_format_1_is_refused_with_the_way_to_convert_it \
   migration_keeps_everything_and_a_second_run_changes_nothing \
+  a_migrated_store_keeps_a_history_through_a_move_and_a_backup \
   tables_and_columns_of_a_later_version_are_tolerated_and_kept
 if [ -n "${POSTGRES:-}" ]; then
   run_tests \

@@ -186,8 +186,8 @@ dz_entity_mutant(deferred_no_join "${twice}" none long_poll)
 dz_entity_mutant(deferred_id_unsaved "${twice}" ${losses} long_poll)
 dz_entity_mutant(deferred_not_repeated "a call fails" none long_poll)
 dz_entity_mutant(refusal_drops_message "a refused message is lost" none refused_message)
-dz_entity_mutant(history_restarted "no gap and no duplicate: [1-9]" ${losses} reference)
-dz_entity_mutant(history_last_turn "no gap and no duplicate: [1-9]" none reference)
+dz_entity_mutant(history_restarted "has the row [0-9]+ twice" ${losses} reference)
+dz_entity_mutant(history_last_turn "lacks the row" none reference)
 
 # A lease stops a unit before its save can be rejected, so this mistake needs the store that the spec controls.
 add_test(NAME sim/failover_mutant_group_rejected_output COMMAND dozor-mutant-17 run --store memory --log-level off

@@ -106,8 +106,8 @@
 ---@field type string
 ---@field operation? string the name in a message of the form "name" or { name = argument }
 ---@field argument? any the operation's argument, or the whole message if that has another form
----The path of the child that has sent a durable message, or has called through a reference or with a request
----id. For any other call it is the caller's pid.
+---The path of the child that has sent a durable message, or a call with a request id, which a reference adds
+---by default. For any other call it is the caller's pid.
 ---@field sender? string
 ---@field alarm? string the name of the alarm
 ---The saved fields that the turn has changed. A state that is not a table has the name "state".

@@ -36,7 +36,7 @@ function M.wrap(records)
     if not core.sim_phase() then return records:commit(batch) end -- under `dozor test`
     local results = {}
     for i, operation in ipairs(batch) do
-      local record = operation[1] == "save" and records.records[operation.key]
+      local record = operation[1] == "save" and records.records[operation.key] or nil
       local version, previous_id = record and record.version, record and record.history_id
       results[i] = records:commit({ operation })[1]
       if record and record.version ~= version then check_save(last_seqs, operation, previous_id) end

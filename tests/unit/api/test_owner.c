@@ -328,6 +328,29 @@ static void indexes_are_checked_and_copied(void **state)
     assert_string_equal(f->heard.last, "{{\"sum\"}, {\"sum\", \"address.city\"}}");
 }
 
+static void a_history_omits_the_listed_operations_and_fields(void **state)
+{
+    struct hosted *f = *state;
+    const char *except[] = {"n", NULL}, *redact[] = {"card", NULL};
+    dz_native_behavior b = ledger;
+    dz_process supervisor;
+    b.history_except = except;
+    b.history_redact = redact;
+    assert_int_equal(dz_host_register_behavior(f->host, "audited", &b), ERR_ARGUMENT);
+    b.history_keep_ms = UINT64_MAX;
+    assert_int_equal(dz_host_register_behavior(f->host, "audited", &b), 0);
+    redact[0] = "other";
+    assert_int_equal(dz_host_register_behavior(f->host, "audited", &b), ERR_EXIST);
+    const char *spec = "{ name = \"s\", children = { { id = \"a\", behavior = \"audited\" } } }";
+    assert_int_equal(hosted_supervise(f, spec, &supervisor), 0);
+    assert_int_equal(call_number(f, "<@s/a>", "{ n = 2 }"), 2);
+    assert_int_equal(call_number(f, "<@s/a>", "{ n = 3, card = 1 }"), 5);
+    hosted_run_script(f, "local dozor = require 'dozor' local rows = dozor.history('s', 'a') "
+                         "dozor.cast('recorder', { #rows, rows[1].argument, rows[1].changes.sum.old })");
+    seen_await(&f->heard, 1);
+    assert_string_equal(f->heard.last, "{1, {n = 3}, 2}");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -350,6 +373,7 @@ int main(void)
         LEDGER_TEST(a_late_reply_or_refusal_is_saved_with_its_request_id),
         LEDGER_TEST(each_registration_has_its_own_user_data),
         LEDGER_TEST(indexes_are_checked_and_copied),
+        LEDGER_TEST(a_history_omits_the_listed_operations_and_fields),
         LEDGER_TEST(save_and_load_are_registered_together),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -96,11 +96,26 @@ function M.expire_ids()
   end
 end
 
+--- Each change of the stock must begin where the previous one has ended.
+local function check_history(id)
+  local stock, options = 0, { limit = 1000 }
+  repeat
+    local rows, cursor = dozor.history("vaults", id, options)
+    for _, row in ipairs(rows) do
+      local change = row.changes.stock or { old = stock, new = stock }
+      if change.old ~= stock then verdict.fail("a history lacks a change", "vaults/%s before the row %d", id, row.seq) end
+      stock = change.new
+    end
+    options.after = cursor
+  until not cursor
+end
+
 --- Checks the saved states, after the cluster has settled.
 function M.check()
   local notes, filled, is_waiting = {}, {}, {}
   for _, id in ipairs(M.VAULTS) do is_waiting[id] = store.call("count_messages", "vaults/" .. id) > 0 end
   for _, row in ipairs(dozor.query "vaults") do
+    check_history(row.id)
     if row.id:find "unused" or row.state.stock < 0 then verdict.fail("a refusal or a crash has changed the state", "%s", row.id) end
     for name in pairs(row.state.filled) do
       filled[row.id .. " " .. name] = true

@@ -124,6 +124,20 @@ static int encode_history(struct dz_host *host, const char *name, const dz_nativ
     return build_done(&b);
 }
 
+/* The limit of runtime/backoff.lua. */
+#define MAX_BACKOFF_MS (UINT64_C(30) * 24 * 3600 * 1000)
+
+static int check_backoff(struct dz_host *host, const char *name, const dz_native_behavior *callbacks)
+{
+    uint64_t first_ms = callbacks->backoff.first_ms;
+    uint64_t max_ms = callbacks->backoff.max_ms ? callbacks->backoff.max_ms : MAX_BACKOFF_MS;
+    if (first_ms <= max_ms && max_ms <= MAX_BACKOFF_MS)
+        return OK;
+    log_error(&host->core.log, "invalid backoff: first_ms may be at most max_ms, and both at most 30 days",
+              "behavior", name, NULL);
+    return ERR_ARGUMENT;
+}
+
 /* `lists` contains the encoded indexes, which take `indexes_len` bytes, and then the encoded history. */
 static int add_behavior(struct dz_host *host, const char *name, const dz_native_behavior *callbacks,
                         const struct buf *lists, size_t indexes_len)
@@ -162,7 +176,8 @@ int dz_host_register_behavior(dz_host *host, const char *name, const dz_native_b
     if (!callbacks.save != !callbacks.load || callbacks.version > UINT32_MAX)
         return ERR_ARGUMENT;
     buf_init(&lists);
-    int err = encode_indexes(host, name, &callbacks, &lists);
+    int err = check_backoff(host, name, &callbacks);
+    err = err ? err : encode_indexes(host, name, &callbacks, &lists);
     size_t indexes_len = lists.len;
     err = err ? err : encode_history(host, name, &callbacks, &lists);
     err = err ? err : add_behavior(host, name, &callbacks, &lists, indexes_len);

@@ -28,6 +28,8 @@ bool owner_describe(void *host, const char *name, size_t len, struct vm_native *
                               .indexes_len = found->indexes_len,
                               .history = found->history,
                               .history_len = found->history_len,
+                              .backoff_first_ms = b->backoff.first_ms,
+                              .backoff_max_ms = b->backoff.max_ms,
                               .has = {[NATIVE_CALL] = b->call != NULL,
                                       [NATIVE_CAST] = b->cast != NULL,
                                       [NATIVE_INFO] = b->info != NULL,

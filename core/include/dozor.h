@@ -839,14 +839,20 @@ typedef struct dz_native_behavior {
      * by NULL. */
     const char *const *history_except;
     const char *const *history_redact;
+    /* The delays before a failed durable message or alarm is tried again, like `backoff` in a Lua behaviour;
+     * see docs/messages.md. Each is at most 30 days, and 0 selects the default: 1 s and 1 h. `max_ms`, if it
+     * is set, must be at least `first_ms`. */
+    struct {
+        uint64_t first_ms, max_ms;
+    } backoff;
 } dz_native_behavior;
 
 /* Registers a behaviour. Child specs and spawn requests, including those from other nodes, can then refer to
  * the behaviour by name, just like a Lua behaviour. `behavior` and its lists are copied. A behaviour may be
  * registered before or after dz_host_start, but must be registered before its first use. Repeating an
  * identical registration is not an error. Errors: exists (another C behaviour has the name), bad_argument
- * (also if `size` or `version` is invalid, if only one of `save` and `load` is set, or for invalid `indexes`,
- * which are logged), out_of_memory. */
+ * (also if `size` or `version` is invalid, if only one of `save` and `load` is set, or for invalid `indexes`
+ * or `backoff`, which are logged), out_of_memory. */
 DZ_API int dz_host_register_behavior(dz_host *host, const char *name, const dz_native_behavior *behavior);
 
 DZ_API dz_host *dz_context_host(dz_context *context);
@@ -950,7 +956,7 @@ DZ_API int dz_context_enqueue(dz_context *context, const char *address, const dz
 /* These functions describe the durable message that `cast` is handling. They return NULL and 0 for an
  * ordinary cast, and in other callbacks. The id is unique and never changes, so it can be an idempotency key
  * for another service. The string is valid until the callback returns. The first attempt is 1. If the
- * callback fails, the message is tried again after 1 s, doubling up to 1 h. Any other result, including
+ * callback fails, the message is tried again, after the behaviour's `backoff`. Any other result, including
  * DZ_UNHANDLED, consumes the message. `enqueued_at` is when the message was saved, in milliseconds since 1970
  * by the database's clock. */
 DZ_API const char *dz_context_delivery_id(dz_context *context);

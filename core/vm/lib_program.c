@@ -89,8 +89,16 @@ static int find_module(lua_State *L)
 
 /* --- C behaviours that are durable or are units of failover --- */
 
-/* describe_native(name) -> { version =, durable =, [step] = true if that callback exists }, or nothing if no
- * C behaviour has this name */
+static void set_unless_zero(lua_State *L, const char *key, uint64_t value)
+{
+    if (value == 0)
+        return;
+    lua_pushnumber(L, (lua_Number)value);
+    lua_setfield(L, -2, key);
+}
+
+/* describe_native(name) -> { version =, durable =, backoff =, [step] = true if that callback exists }, or
+ * nothing if no C behaviour has this name */
 static int describe_native(lua_State *L)
 {
     size_t len;
@@ -108,6 +116,10 @@ static int describe_native(lua_State *L)
     lua_setfield(L, -2, "version");
     lua_pushboolean(L, native.has[NATIVE_SAVE]);
     lua_setfield(L, -2, "durable");
+    lua_createtable(L, 0, 2);
+    set_unless_zero(L, "first_ms", native.backoff_first_ms);
+    set_unless_zero(L, "max_ms", native.backoff_max_ms);
+    lua_setfield(L, -2, "backoff");
     if (native.indexes_len) {
         decode_value(L, native.indexes, native.indexes_len, 0);
         lua_setfield(L, -2, "indexes");

@@ -102,6 +102,7 @@ struct vm_native {
     size_t indexes_len;     /* 0: none */
     const uint8_t *history; /* likewise */
     size_t history_len;
+    uint64_t backoff_first_ms, backoff_max_ms; /* 0: the default */
 };
 
 struct vm_native_call {

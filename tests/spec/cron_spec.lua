@@ -21,6 +21,17 @@ local function fires(expression, zone, start, expected)
   equal(actual, expected)
 end
 
+it("the last time in an interval is the one that stepping through the schedule finds", function()
+  local after = ms_of "2026-03-27 00:00"
+  for _, expression in ipairs { "*/7 * * * *", "30 2 * * *", "* 3 28 3 *" } do
+    local schedule, last = cron.parse(expression, "Europe/Prague"), nil
+    for until_ms = after, ms_of "2026-03-31 00:00", 47 * 60000 do
+      while cron.next(schedule, last or after) <= until_ms do last = cron.next(schedule, last or after) end
+      equal(cron.last(schedule, after, until_ms), last)
+    end
+  end
+end)
+
 describe("the calendar", function()
   it("agrees with the C library on every day from 1969 to 2408", function()
     for day = -365, 160000 do

@@ -604,7 +604,7 @@ describe("an alarm", function()
         dozor.reply(expect_message().from, true)
         equal(dozor.call(address "a", { "add", 0 }, 900), 0)
         local left_ms = store.run("read", name .. "/a").alarm_at - require("dozor.core").wall_ms()
-        truthy(left_ms > pause_ms / 2 and left_ms <= pause_ms + 1, left_ms)
+        truthy(left_ms > pause_ms / 2 and left_ms <= 1.5 * pause_ms + 1, left_ms)
       end
     end)
   end)

@@ -57,10 +57,10 @@ test("the pauses double while the receiver fails, and the idempotency key stays 
   local world = start()
   world.status = 503
   post "paid"
-  dozor.sleep(600000)
-  test.equal(#world.requests, 10) -- after 0, 1, 3, 7, ... 511 s
+  dozor.sleep(900000)
+  test.equal(#world.requests, 10) -- after 0, 1, 3, 7, ... 511 s, or up to half as much again
   world.status = 204
-  dozor.sleep(600000)
+  dozor.sleep(900000)
   test.equal(world.received, { "paid" })
   local receipt = receipts().receipts[1]
   test.equal({ receipt.state.attempts, world.requests[1].key, world.requests[11].key }, { 11, receipt.id, receipt.id })

@@ -184,12 +184,14 @@ function dozor.queue(supervisor, id, options) end
 ---any other behaviour, `handle_info` receives `{ type = "alarm", name = name, message = msg }`.
 ---
 ---Unless the handler sets the alarm again, the alarm is removed when the handler's changes are saved. If the
----handler raises an error or the operation refuses, the alarm is delivered again after a delay that doubles
----from 1 s up to 1 h. A saved alarm takes precedence over an alarm with the same name that is set in `init`
----or `restored`.
+---handler raises an error or the operation refuses, the alarm is delivered again after the behaviour's
+---`backoff`. A saved alarm takes precedence over an alarm with the same name that is set in `init` or
+---`restored`.
 ---
 ---An alarm with a `cron` schedule repeats until it is cancelled or replaced, and fires once for all the times
----that it has missed. A schedule that is set in `init` or `restored` replaces a different saved schedule.
+---that it has missed. A schedule that is set in `init` or `restored` replaces a different saved schedule. A
+---retry is never later than the schedule's next time. The message, which is also an operation's last
+---parameter, has the field `scheduled_at`: the schedule's last time that has passed, in ms since 1970.
 ---
 ---The process must have `handle_info`, and must either be durable or be a unit (an independently placed
 ---child) of `supervisor.ensure`. A child that is not a unit must be listed in its supervisor's spec, because
@@ -251,7 +253,7 @@ function dozor.cast(dest, msg) end
 ---Sends a *durable message*, which changes its receiver's saved state exactly once, whatever fails. The
 ---receiver is an entity, which the message wakes. Any other durable behaviour that is a unit of
 ---`supervisor.ensure` can do what an entity can, and gets the message in `handle_cast(msg, state, delivery)`.
----If the receiver's turn fails, the message is tried again after 1 s, doubling up to 1 h, without end.
+---If the receiver's turn fails, the message is tried again after the receiver's `backoff`, without end.
 ---
 ---In a handler of a durable process, `enqueue` does not wait. The message is saved by the commit of that
 ---turn, and is discarded if the handler raises. The messages from one durable child to another are handled in

@@ -36,6 +36,7 @@
 ---The schema of each operation's argument. A violation is the refusal `invalid_input`, whose `field` names
 ---the invalid field; see `dozor.validate`.
 ---@field accepts? table<string, dozor.Schema|boolean>
+---@field backoff? dozor.Backoff the delays before a failed durable message or alarm is tried again
 ---The operations that create an entity. Until one of them has succeeded, and again after `dozor.forget`, any
 ---other operation is refused with `not_found`.
 ---@field created_by? string[]
@@ -243,6 +244,7 @@
 ---its messages meanwhile. The move waits as long as it would for a deferred reply, and may still be
 ---cancelled.
 ---@field before_move? fun(state: any, from: dozor.From): any
+---@field backoff? dozor.Backoff the delays before a failed durable message or alarm is tried again
 ---Makes `dozor.query` faster, and never changes its results. Each index is a list of 1 to 3 durable fields:
 ---first those that a query compares with "=", then the one that it orders by. `supervisor.ensure` builds the
 ---missing indexes in the background.
@@ -303,7 +305,7 @@
 ---| fun(nodes: dozor.NodeRecord[], child_id: string): string? returns a node's id; runs on this host only
 
 ---A delay before a restart, which grows with each consecutive failure.
----@class dozor.Backoff
+---@class dozor.RestartBackoff
 ---@field initial_ms number the first delay
 ---@field max_ms? number the longest delay; default 30000
 ---@field factor? number multiplies the delay after each failure; default 2
@@ -340,7 +342,7 @@
 ---@field significant? boolean if true, the child's exit can trigger the supervisor's `auto_shutdown`
 ---Gives the child a worker thread of its own, for code that blocks. The behaviour must be given by name.
 ---@field own_worker? boolean
----@field backoff? dozor.Backoff delays restarts; by default a child restarts immediately, as in OTP
+---@field backoff? dozor.RestartBackoff delays restarts; by default a child restarts immediately, as in OTP
 
 ---If there are more than `max_restarts` restarts within `within_ms`, the supervisor *gives up*. Giving up
 ---means that the supervisor stops its children and ends with `max_restarts_exceeded`.

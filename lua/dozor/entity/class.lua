@@ -4,6 +4,7 @@
 --- Its metatable has the id and the unsaved fields, and refuses any name that the class has not declared.
 
 local core = require "dozor.core"
+local backoff = require "dozor.runtime.backoff"
 local behaviors = require "dozor.runtime.behaviors"
 local check = require "dozor.check"
 local durable = require "dozor.store.durable"
@@ -23,7 +24,7 @@ local parse, advice = operations.parse, operations.advice
 local MAX_DEPTH = 32
 local CALLBACKS = { "init", "upgrade", "restored", "before_move", "terminate", "handle_info" }
 local OPTIONS =
-  util.append({ "accepts", "created_by", "history", "indexes", "unsaved", "version" }, CALLBACKS)
+  util.append({ "accepts", "backoff", "created_by", "history", "indexes", "unsaved", "version" }, CALLBACKS)
 
 --- The errors with which dozor itself answers a call in the called child's name. They are not refusals.
 local NOT_REFUSALS =
@@ -315,6 +316,7 @@ local function read_options(options)
   for _, name in ipairs(CALLBACKS) do
     if options[name] ~= nil then check.func("options." .. name, options[name]) end
   end
+  backoff.check("options.backoff", options.backoff)
   return options
 end
 
@@ -347,6 +349,7 @@ function M.entity(class, options)
     upgrade = options.upgrade and checked_upgrade(shape, options.upgrade),
     restored = options.restored,
     before_move = options.before_move,
+    backoff = options.backoff,
     handle_call = call_handler(entity),
     handle_cast = function(message, self, delivery) dispatch(entity, self, message, delivery) end,
     handle_info = info_handler(entity, options.handle_info),

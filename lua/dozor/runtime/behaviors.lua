@@ -4,6 +4,7 @@
 --- that a script has registered. A registered table or function exists only in the Lua state that created it.
 
 local core = require "dozor.core"
+local backoff = require "dozor.runtime.backoff"
 local check = require "dozor.check"
 local errors = require "dozor.runtime.errors"
 local loading = require "dozor.runtime.loading"
@@ -27,6 +28,7 @@ M.DEFAULT_IDLE_TIMEOUT_MS = 60000 -- of entities and workflows
 --- Every field of a behaviour that dozor reads, with its type. store/durable.lua checks the lists and the
 --- options.
 local FIELDS = {
+  backoff = "table",
   before_move = "function",
   restored = "function",
   upgrade = "function",
@@ -105,6 +107,8 @@ local function fail_missing_init(what, behavior)
   fail_invalid(what, "init must be a function, got no value" .. hint, "init", "a function", "no value")
 end
 
+local function check_backoff(what, policy) backoff.check(what .. ": backoff", policy) end
+
 --- Calls `report` with an error for each problem in a behaviour table.
 ---@param what string describes the table; each error message begins with it
 ---@param behavior table
@@ -128,6 +132,7 @@ function M.check_behavior(what, behavior, report)
       try(wrong_type, field, "a " .. wanted, value)
     end
   end
+  if type(behavior.backoff) == "table" then try(check_backoff, behavior.backoff) end
   if behavior.init == nil then try(fail_missing_init, behavior) end
   if behavior.durable ~= nil or behavior.indexes ~= nil or M.has_history(behavior) then
     try(ports.owner.check, behavior)

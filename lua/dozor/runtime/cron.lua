@@ -213,4 +213,25 @@ function M.next(schedule, after_ms)
   end
 end
 
+--- Returns the schedule's last time after `after` and up to `until_ms`, or nil. It bisects the interval,
+--- because an outage may have missed a great many times.
+---@param schedule dozor.cron.Schedule
+---@param after number in ms since 1970
+---@param until_ms number
+---@return number?
+function M.last(schedule, after, until_ms)
+  local last, bound = M.next(schedule, after), until_ms -- there is no time after `bound`, up to `until_ms`
+  if last > until_ms then return nil end
+  while M.next(schedule, last) <= until_ms do
+    local middle = (last + bound) / 2
+    local later = M.next(schedule, middle)
+    if later <= until_ms then
+      last = later
+    else
+      bound = middle
+    end
+  end
+  return last
+end
+
 return M

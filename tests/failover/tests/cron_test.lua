@@ -112,8 +112,8 @@ test("a failed turn is retried with backoff, and keeps the schedule", function()
   local first = next_hour()
   orders.alarm = { cancel = true, fail = true }
   tell { set = HOURLY }
-  sleep_until(first + 25000)
-  test.equal({ #fired, tell().runs, tell().alarm.cron }, { 5, 0, HOURLY.cron }) -- after 0, 1, 3, 7 and 15 s
+  sleep_until(first + 30000)
+  test.equal({ #fired, tell().runs, tell().alarm.cron }, { 5, 0, HOURLY.cron }) -- after 0, 1, 3, 7 and 15 s, or half as much again
   orders.alarm = nil
   sleep_until(first + HOUR + MINUTE)
   test.equal({ #fired, tell().runs, utc(fired[7].at) }, { 7, 2, utc(first + HOUR) })

@@ -350,11 +350,11 @@ test("a refused durable message is retried without a crash, and holds up only it
   local pid = dozor.whereis(dozor.address("wallets", "w"))
   sender:run()
   dozor.queue("wallets", "w"):note "other"
-  dozor.sleep(10000)
+  dozor.sleep(14000) -- the fourth attempt is due after 7 to 13.5 s, and the fifth after at least 15 s
   test.equal(wallet("w"):get().log, { "before", "other" })
   test.equal({ parked()[1].attempts, parked()[1].cause }, { 4, "refused with insufficient_funds: insufficient funds" })
   wallet("w"):deposit(5)
-  test.eventually(function() return #wallet("w"):get().log == 4 end)
+  test.eventually(function() return #wallet("w"):get().log == 4 end, 13000)
   test.equal(wallet("w"):get().log, { "before", "other", -5, "after" })
   assert(dozor.alive(pid))
 end)

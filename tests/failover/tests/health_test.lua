@@ -56,13 +56,13 @@ test("a failing alarm is reported with its last cause, also when no process has 
     error("attempt " .. attempts, 0)
   end)
   dozor.call(CLOCK, { alarms = { ring = 0 } })
-  dozor.sleep(100000)
+  dozor.sleep(110000) -- the seventh attempt is due after 63 to 95 s, and the eighth after 127 to 191 s
   local expected = { "clocks/a alarm ring has failed 7 times: attempt 7" }
   test.equal({ verdict(), failing_alarms() }, { expected, 1 })
   S.stop "clocks"
   test.equal(verdict(), expected)
   ensure()
-  dozor.sleep(60000)
+  dozor.sleep(90000)
   test.equal({ verdict(), failing_alarms() }, { {}, 0 })
 end)
 

@@ -107,7 +107,7 @@ test("retries that are due follow each other without waiting for the scan", func
   test.expect_crash "a planned crash"
   desks()
   for _, job in pairs(failing(50, nil, 2)) do dozor.enqueue(desk(), job) end
-  at_most(time_until(function() return waiting() == 0 end), 6000)
+  at_most(time_until(function() return waiting() == 0 end), 7500) -- the two delays take up to 4.5 s
 end)
 
 test("a steady stream of healthy messages does not starve a retry", function()

@@ -131,8 +131,9 @@ test("a failing message is retried with a growing delay, and holds up only its o
   test.eventually(function() return dozor.sleep(60000) or waiting "boxes/b" == 0 end, 5 * 3600000)
   test.equal(log_of "b", { "other", "bad", unpack(table.move({ 251 }, 1, 1, 251, names)) })
   for i = 2, 15 do
-    local pause_ms, wanted_ms = attempts[i].at - attempts[i - 1].at, math.min(1000 * 2 ^ (i - 2), 3600000)
-    test.equal({ attempts[i].attempt, attempts[i].id, pause_ms >= wanted_ms and pause_ms <= wanted_ms + 1100 }, { i, attempts[1].id, true })
+    local pause_ms, longest_ms = attempts[i].at - attempts[i - 1].at, math.min(1500 * 2 ^ (i - 2), 3600000)
+    local is_within = pause_ms >= longest_ms / 1.5 and pause_ms <= longest_ms + 1100
+    test.equal({ attempts[i].attempt, attempts[i].id, is_within }, { i, attempts[1].id, true })
   end
 end)
 

@@ -154,6 +154,8 @@ static void post_terminate(dz_context *context, void *state, dz_reader *reason)
     count_refusal(context, IN_TERMINATE);
 }
 
+enum { PATIENT_MS = 600000 };
+
 static int post_setup(void **state)
 {
     dz_native_behavior post = {.size = sizeof post,
@@ -170,6 +172,8 @@ static int post_setup(void **state)
     ledger_setup(state);
     struct hosted *f = *state;
     assert_int_equal(dz_host_register_behavior(f->host, "post", &post), 0);
+    post.backoff.first_ms = PATIENT_MS;
+    assert_int_equal(dz_host_register_behavior(f->host, "patient", &post), 0);
     post.size = offsetof(dz_native_behavior, save);
     assert_int_equal(dz_host_register_behavior(f->host, "volatile", &post), 0);
     assert_int_equal(ensure(f, "{ name = \"posts\", child_template = { behavior = \"post\" } }", NULL), 0);
@@ -215,6 +219,31 @@ static void a_failed_delivery_is_repeated_with_the_same_id(void **state)
     struct hosted *f = *state;
     assert_int_equal(enqueue(f, B, "{ n = 3, fail_once = 1 }", NULL), 0);
     expect_report(f, 1, "\"sum 3, attempt 2, same id\"");
+}
+
+static void backoff_sets_the_delay_before_a_retry(void **state)
+{
+    struct hosted *f = *state;
+    assert_int_equal(ensure(f, "{ name = \"patients\", child_template = { behavior = \"patient\" } }", NULL),
+                     0);
+    assert_int_equal(enqueue(f, "<@patients/a>", "{ fail_once = 1 }", NULL), 0);
+    hosted_run_script(f, "local dozor, store, m = require 'dozor', require 'dozor.store.client'\n"
+                         "repeat dozor.sleep(5)\n"
+                         "  m = store.call('list_messages', 0, true, '', 0, '\\255')[1] until m\n"
+                         "local ms = m.retry_at - dozor.wall_ms()\n"
+                         "dozor.cast('recorder', ms > 570000 and ms <= 900001 and 'patient' or ms)");
+    expect_report(f, 1, "\"patient\"");
+}
+
+static void an_invalid_backoff_is_refused(void **state)
+{
+    struct hosted *f = *state;
+    const uint64_t invalid[][2] = {{2, 1}, {UINT64_MAX, 0}, {0, UINT64_MAX}};
+    for (size_t i = 0; i < sizeof invalid / sizeof *invalid; i++) {
+        dz_native_behavior b = {
+            .size = sizeof b, .init = post_init, .backoff = {invalid[i][0], invalid[i][1]}};
+        assert_int_equal(dz_host_register_behavior(f->host, "wrong", &b), ERR_ARGUMENT);
+    }
 }
 
 static void a_program_enqueues_once_for_each_id(void **state)
@@ -347,6 +376,8 @@ int main(void)
         POST_TEST(one_turn_can_enqueue_thousands_of_messages),
         POST_TEST(an_alarm_fires_after_the_messages_that_were_enqueued_before_it),
         POST_TEST(a_failed_delivery_is_repeated_with_the_same_id),
+        POST_TEST(backoff_sets_the_delay_before_a_retry),
+        POST_TEST(an_invalid_backoff_is_refused),
         POST_TEST(a_program_enqueues_once_for_each_id),
         POST_TEST(bad_input_from_a_program_is_refused),
         POST_TEST(bad_input_in_a_callback_fails_only_that_function),

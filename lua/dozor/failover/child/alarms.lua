@@ -3,6 +3,7 @@
 
 local core = require "dozor.core"
 local alarm_failures = require "dozor.failover.child.alarm_failures"
+local backoff = require "dozor.runtime.backoff"
 local check = require "dozor.check"
 local commit = require "dozor.failover.child.commit"
 local cron = require "dozor.runtime.cron"
@@ -11,7 +12,6 @@ local inbox = require "dozor.failover.child.inbox"
 local log = require "dozor.log"
 local mistakes = require "dozor.runtime.mistakes"
 local operations = require "dozor.failover.child.operations"
-local parking = require "dozor.failover.child.parking"
 local refusals = require "dozor.failover.child.refusals"
 local spelling = require "dozor.runtime.spelling"
 local timer = require "dozor.failover.child.timer"
@@ -36,6 +36,7 @@ local now = core.now
 ---@field since? number when the first of the `tries` was made, in milliseconds since 1970
 ---@field cron? string the schedule of an alarm that repeats
 ---@field zone? string the time zone of `cron`
+---@field scheduled_at? number for a retry with `cron`: the time for which the failed attempt has run
 ---@field message? string packed
 
 local function precedes(alarm, name, other, other_name)
@@ -65,14 +66,35 @@ function M.earliest(owner, has_failed, time)
   return first_name, math.min(due_at, time) -- the clock may have been set back
 end
 
-local function postponed(alarm)
-  local tries = (alarm.tries or 0) + 1
-  local retry = { at = parking.retry_at(tries), tries = tries, cron = alarm.cron, zone = alarm.zone }
+--- Returns nil if the alarm does not repeat, or if this node lacks its time zone, which `fire` reports.
+local function schedule_of(alarm)
+  if not alarm.cron then return nil end
+  local has_zone, schedule = pcall(cron.parse, alarm.cron, alarm.zone)
+  return has_zone and schedule or nil
+end
+
+--- Returns the time for which a repeating alarm runs now: the last of its times that has passed.
+local function scheduled_time(alarm)
+  local schedule, at = schedule_of(alarm), alarm.scheduled_at or alarm.at
+  return schedule and cron.last(schedule, at, core.wall_ms()) or at
+end
+
+--- Returns the alarm that replaces one whose turn fails. `set_retry_time` completes it.
+local function new_retry(alarm)
+  local retry = { at = alarm.at, tries = (alarm.tries or 0) + 1, cron = alarm.cron, zone = alarm.zone }
+  retry.scheduled_at = alarm.cron and scheduled_time(alarm)
   retry.message = alarm.message
   retry.is_unfinished = true
   retry.cause = alarm.cause
   retry.since = alarm.since or math.floor(core.wall_ms())
   return retry
+end
+
+--- Begins the delay before a retry, which ends no later than the schedule's next time.
+local function set_retry_time(owner, retry, err)
+  local wall_ms, schedule = core.wall_ms(), schedule_of(retry)
+  retry.at = math.ceil(wall_ms) + backoff.delay_ms(owner.class.behavior.backoff, retry.tries, err)
+  if schedule then retry.at = math.min(retry.at, cron.next(schedule, wall_ms)) end
 end
 
 --- Returns an alarm for the schedule's first time after now, so the times that have been missed are skipped.
@@ -81,20 +103,18 @@ local function scheduled(expression, zone)
 end
 
 --- Moves back each alarm that is later than its schedule's next time, as it is after the wall clock has been
---- ahead. A retry keeps its pause.
+--- ahead.
 ---@param owner dozor.failover.Owner
 function M.correct_schedules(owner)
   local wall_ms = core.wall_ms()
   for name, alarm in pairs(owner.alarms or NO_ALARMS) do
-    local due_by = alarm.tries and parking.retry_at(alarm.tries) or wall_ms
-    if alarm.cron and alarm.at > due_by + CLOCK_SKEW_MS then
-      local has_zone, schedule = pcall(cron.parse, alarm.cron, alarm.zone) -- `fire` reports a missing zone
-      if has_zone and alarm.at > cron.next(schedule, wall_ms + CLOCK_SKEW_MS) then
-        local at = math.max(cron.next(schedule, wall_ms), due_by)
-        log.warn("an alarm was later than its schedule, and was moved", { alarm = name, ms = alarm.at - at })
-        alarm.at = at
-        owner.has_new_alarms = true
-      end
+    local schedule = alarm.at > wall_ms + CLOCK_SKEW_MS and schedule_of(alarm)
+    if schedule and alarm.at > cron.next(schedule, wall_ms + CLOCK_SKEW_MS) then
+      local at = cron.next(schedule, wall_ms)
+      log.warn("an alarm was later than its schedule, and was moved", { alarm = name, ms = alarm.at - at })
+      alarm.at = at
+      alarm.scheduled_at = nil
+      owner.has_new_alarms = true
     end
   end
 end
@@ -108,15 +128,15 @@ local function successor_of(alarm)
 end
 
 --- Returns the alarm that retries the running turn, which has failed.
-local function retry_after(firing, reason)
-  firing.retry.at = parking.retry_at(firing.retry.tries) -- the pause begins when the turn has failed
+local function retry_after(owner, firing, reason)
+  set_retry_time(owner, firing.retry, reason)
   alarm_failures.note(firing.retry, reason)
   return firing.retry
 end
 
 local function postpone_refused(owner, firing)
   local err = refusals.take(owner)
-  owner.alarms[firing.name] = retry_after(firing, err)
+  owner.alarms[firing.name] = retry_after(owner, firing, err)
   log.warn("an alarm was refused, and will be tried again", { alarm = firing.name, cause = err.message })
 end
 
@@ -127,14 +147,15 @@ end
 ---@param name string
 function M.fire(owner, name)
   local alarm, handle_info = owner.alarms[name], owner.class.behavior.handle_info
-  local message = { type = "alarm", name = name }
+  local firing = { kind = "alarm", name = name, retry = new_retry(alarm) }
+  local message = { type = "alarm", name = name, scheduled_at = firing.retry.scheduled_at }
   if alarm.message then message.message = core.unpack(alarm.message) end
   core.describe_turn(TIMER, core.pack(message))
-  local firing = { kind = "alarm", name = name, retry = postponed(alarm) }
   firing.began_at = math.floor(core.wall_ms())
   local is_suspect = alarm.tries or alarm.at <= (owner.crashed_before or -1)
   if not handle_info then alarm_failures.note(firing.retry, NO_HANDLER) end
   if is_suspect or not handle_info then
+    set_retry_time(owner, firing.retry)
     owner.alarms[name] = firing.retry
     owner.has_new_alarms = true
     commit.commit_turn(owner)
@@ -180,7 +201,7 @@ end
 
 local function save_failure(owner, firing, reason)
   local saved = owner.saved_alarms and core.unpack(owner.saved_alarms) or {}
-  saved[firing.name] = retry_after(firing, reason)
+  saved[firing.name] = retry_after(owner, firing, reason)
   owner.alarms = saved
   commit.note_alarms(owner)
   commit.save_failure(owner)

@@ -249,7 +249,9 @@ local function park_refused(owner, message)
   if err.code == "unhandled_call" then
     parked = parking.postponed(message, { cause = err })
   else
-    parked = parking.failed(message, ("refused with %s: %s"):format(err.code, err.message))
+    local cause = { message = ("refused with %s: %s"):format(err.code, err.message) }
+    cause.retry_after_ms = err.retry_after_ms
+    parked = parking.failed(message, owner.class.behavior.backoff, cause)
     log.warn("a durable message was refused, and will be tried again", { id = message.id, code = err.code })
   end
   commit.change_messages(owner, { parked = { parked } })
@@ -265,7 +267,8 @@ end
 --- Runs the turn of one message. An attempt that might kill the host is counted before it begins.
 local function handle(owner, message)
   if message.attempts > 0 or message.seq <= (owner.inbox.suspect_seq or 0) then
-    commit.change_messages(owner, { parked = { parking.failed(message, message.cause or nil) } })
+    local parked = parking.failed(message, owner.class.behavior.backoff, message.cause or nil)
+    commit.change_messages(owner, { parked = { parked } })
   end
   owner.turn = { kind = "delivery", message = message }
   local body = body_of(owner, message)
@@ -334,7 +337,7 @@ function M.on_exit(owner, reason)
   if not message then return end
   local sender = message.sender ~= message.id and message.sender or nil
   log.warn("a durable message has failed, and will be tried again", { id = message.id, sender = sender })
-  commit.save_failure(owner, { parked = { parking.failed(message, reason) } })
+  commit.save_failure(owner, { parked = { parking.failed(message, owner.class.behavior.backoff, reason) } })
 end
 
 return M

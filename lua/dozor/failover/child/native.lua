@@ -40,6 +40,7 @@ local function run(step, value, token, extra) return finish_step(run_native(step
 local function behavior_of(name, native, is_unit)
   local token = owner.fencing_token
   local behavior = { version = native.version, durable = native.durable or nil, history = native.history }
+  behavior.backoff = native.backoff
 
   --- Returns the new state, or nil if the state has not changed.
   local function save()

@@ -3,6 +3,7 @@
 --- part of a save: the receiver's process (inbox.lua), or else the coordinator (delivery.lua).
 
 local core = require "dozor.core"
+local backoff = require "dozor.runtime.backoff"
 local client = require "dozor.store.client"
 local errors = require "dozor.runtime.errors"
 local operations = require "dozor.store.operations"
@@ -10,9 +11,8 @@ local util = require "dozor.runtime.util"
 
 local M = {}
 
-local FIRST_PAUSE_MS, LONGEST_PAUSE_MS = 1000, 3600000
 --- An attempt that reaches no handler is cheap and harmless, and a deployment may fix its cause at any time.
-local LONGEST_POSTPONEMENT_MS = 30000
+local FIRST_POSTPONEMENT_MS, LONGEST_POSTPONEMENT_MS = 1000, 30000
 local MAX_CAUSE_BYTES = 500
 
 ---@class dozor.failover.Change the fields of a save (dozor.store.Save) that change the record's own messages
@@ -29,35 +29,29 @@ local MAX_CAUSE_BYTES = 500
 ---@field seq? integer the message to discard
 ---@field id? string
 
---- Returns when an alarm or a message is tried again after this many failed attempts, in Unix ms.
----@param attempts integer
----@return integer
-function M.retry_at(attempts)
-  local pause_ms = math.min(FIRST_PAUSE_MS * 2 ^ (attempts - 1), LONGEST_PAUSE_MS)
-  return math.ceil(core.wall_ms() + pause_ms)
-end
-
 local function text_of(cause) return util.to_utf8(errors.reason_text(cause):sub(1, MAX_CAUSE_BYTES)) end
 
 --- Parks a message after a failed attempt, or before an attempt that might fail without a trace.
 ---@param message dozor.store.Message
+---@param policy? dozor.Backoff
 ---@param cause? any
 ---@return dozor.store.Parking
-function M.failed(message, cause)
-  local attempts = message.attempts + 1
-  local parking = { seq = message.seq, id = message.id, attempts = attempts, retry_at = M.retry_at(attempts) }
+function M.failed(message, policy, cause)
+  local parking = { seq = message.seq, id = message.id, attempts = message.attempts + 1 }
+  parking.retry_at = math.ceil(core.wall_ms()) + backoff.delay_ms(policy, parking.attempts, cause)
   if cause ~= nil then parking.cause = text_of(cause) end
   return parking
 end
 
---- Parks a message that cannot reach its handler. That is not an attempt. The pause is as long as the message
---- has waited, so it doubles too.
+--- Parks a message that cannot reach its handler. That is not an attempt. The pause is at least as long as
+--- the message has waited, so it grows too.
 ---@param message dozor.store.Message
 ---@param edit { cause: any, is_misdirected: boolean? }
 ---@return dozor.store.Parking
 function M.postponed(message, edit)
   local now_ms = core.wall_ms()
-  local pause_ms = math.min(math.max(now_ms - message.enqueued_at, FIRST_PAUSE_MS), LONGEST_POSTPONEMENT_MS)
+  local waited_ms = math.max(now_ms - message.enqueued_at, FIRST_POSTPONEMENT_MS)
+  local pause_ms = backoff.delay_ms({ first_ms = waited_ms, max_ms = LONGEST_POSTPONEMENT_MS }, 1)
   return {
     seq = message.seq,
     id = message.id,

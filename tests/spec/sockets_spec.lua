@@ -50,6 +50,16 @@ local function waiting(fn)
   return pid, results
 end
 
+it("a TLS socket whose peer has died just after its request reports that it is closed", function()
+  local client, accepted = tls_pair()
+  client:send "request\n"
+  require("ffi").C.dozor_shutdown(client:getfd(), 1) -- ends the output without TLS's closing alert
+  equal(accepted:receive(), "request")
+  equal({ accepted:send "response" }, { nil, "closed", 0 })
+  equal(accepted:receive(), nil)
+  equal({ accepted:receive() }, { nil, "closed", "" })
+end)
+
 for name, make in pairs { TCP = pair, TLS = tls_pair } do
   local TIMEOUT = name == "TLS" and "wantread" or "timeout"
 

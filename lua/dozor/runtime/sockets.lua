@@ -647,8 +647,30 @@ local function without_blocking(close_tls, getfd)
   end
 end
 
+local is_broken = setmetatable({}, { __mode = "k" }) -- by TLS socket
+
+local function note_failure(sock, result, err, partial)
+  if not (result or WANTS[err] or err == "timeout" or err == "closed") then is_broken[sock] = true end
+  return result, err, partial
+end
+
+--- After a fatal error, such as the end of the input without a closing alert, OpenSSL fails each read and
+--- write with an errno of 0. LuaSec takes that for success, and would repeat the operation for ever.
+local function stop_after_fatal_error(own)
+  local send, receive = own.send, own.receive
+  function own.send(sock, data, first, last)
+    if is_broken[sock] then return nil, "closed", (first or 1) - 1 end
+    return note_failure(sock, send(sock, data, first, last))
+  end
+  function own.receive(sock, bytes)
+    if is_broken[sock] then return nil, "closed", "" end
+    return note_failure(sock, receive(sock, bytes))
+  end
+end
+
 M["ssl.core"] = function(ssl)
   adapt_classes({ "SSL:Connection" }, function(methods, own, meta)
+    stop_after_fatal_error(own)
     adapt_stream(methods, own)
     methods.dohandshake = retrying(own.dohandshake, READ)
     methods.close = closing(without_blocking(own.close, own.getfd))

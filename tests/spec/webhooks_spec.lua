@@ -64,14 +64,18 @@ local function get(url)
   return ok and response or {}
 end
 
+--- With setpriv, the kernel kills the node even if this program is killed or gets stuck.
 local function start_node(node)
-  local args = { "run", "--workers", "2", "--log-level", "warn", "--node", node.id, "--store", DATABASE }
+  local args = { "--pdeathsig", "KILL", uv.exepath(), "run", "--workers", "2", "--log-level", "warn" }
+  for _, word in ipairs { "--node", node.id, "--store", DATABASE } do
+    table.insert(args, word)
+  end
   for _, word in ipairs { "--metrics", "127.0.0.1:" .. node.metrics, EXAMPLE .. "main.lua", node.port } do
     table.insert(args, word)
   end
   node.has_ended = false
   local options = { args = args, env = node.env, stdio = { nil, 1, 2 }, detached = true }
-  node.handle = assert(uv.spawn(uv.exepath(), options, function() node.has_ended = true end))
+  node.handle = assert(uv.spawn("setpriv", options, function() node.has_ended = true end))
   uv.kill_at_end(node.handle)
 end
 
@@ -86,7 +90,7 @@ local function wait_for(node)
 end
 
 local function start_nodes(cert)
-  local env = { "ALLOW_PRIVATE_URLS=1", "SSL_CERT_FILE=" .. cert }
+  local env = { "ALLOW_PRIVATE_URLS=1", "MAX_BACKOFF_MS=1000", "SSL_CERT_FILE=" .. cert }
   for _, name in ipairs { "PATH", "HOME", "XDG_RUNTIME_DIR" } do
     env[#env + 1] = os.getenv(name) and name .. "=" .. os.getenv(name)
   end

@@ -29,4 +29,4 @@ function Sender:deliver(event, delivery)
   dozor.queue("receipts", delivery.id):record(receipt)
 end
 
-return dozor.entity(Sender)
+return dozor.entity(Sender, { backoff = { max_ms = tonumber(os.getenv "MAX_BACKOFF_MS") } })

@@ -2,6 +2,7 @@
 --- `bad_argument` at the caller's line, as the core does.
 
 local core = require "dozor.core"
+local spelling = require "dozor.runtime.spelling"
 
 local M = {}
 
@@ -69,39 +70,7 @@ function M.positive(argument, value)
   if type(value) ~= "number" or not (value > 0) then M.fail(argument, "a number greater than 0", value) end
 end
 
---- The Levenshtein distance between two words.
-local function distance(a, b)
-  local row = {}
-  for j = 0, #b do
-    row[j] = j
-  end
-  for i = 1, #a do
-    local corner = row[0]
-    row[0] = i
-    for j = 1, #b do
-      local cost = a:byte(i) == b:byte(j) and 0 or 1
-      local best = math.min(row[j] + 1, row[j - 1] + 1, corner + cost)
-      corner = row[j]
-      row[j] = best
-    end
-  end
-  return row[#b]
-end
-
---- Returns the known word that is closest to `word`, and the Levenshtein distance between them.
----@param word string
----@param known string[]
----@return string nearest, integer distance
-function M.nearest(word, known)
-  local best, least = known[1], math.huge
-  for _, name in ipairs(known) do
-    local d = distance(word, name)
-    if d < least then
-      best, least = name, d
-    end
-  end
-  return best, least
-end
+M.nearest = spelling.nearest
 
 local function contains(list, value)
   for i = 1, #list do
@@ -112,8 +81,8 @@ end
 
 --- Raises the error for an unknown key, with the same suggestion and wording as core/term/fields.c.
 local function fail_unknown_key(argument, key, known)
-  local near, changes = M.nearest(key, known)
-  local hint = changes <= #key / 3 + 1 and ("did you mean '%s'?"):format(near)
+  local near, meant = spelling.nearest(key, known), spelling.suggestion(key, known)
+  local hint = meant and ("did you mean '%s'?"):format(meant)
     or "the valid keys are " .. table.concat(known, ", ")
   local text = ("%s: unknown key '%s'; %s"):format(argument, key, hint)
   error(core.make_error("bad_argument", text, { argument = argument, expected = near, got = key }), 0)

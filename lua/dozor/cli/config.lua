@@ -2,9 +2,9 @@
 --- evaluated code may call only the functions of dozor that need no host.
 
 local behaviors = require "dozor.runtime.behaviors"
-local check = require "dozor.check"
 local errors = require "dozor.runtime.errors"
 local spec = require "dozor.runtime.spec"
+local spelling = require "dozor.runtime.spelling"
 
 local M = {}
 
@@ -80,9 +80,7 @@ local HANDLERS = { "handle_call", "handle_cast", "handle_info" }
 --- True if the table has a field of type `kind` whose name is one of `names`, or a misspelling of one.
 local function has_field(value, names, kind)
   for key, field in pairs(value) do
-    if type(key) == "string" and type(field) == kind and select(2, check.nearest(key, names)) <= 2 then
-      return true
-    end
+    if type(key) == "string" and type(field) == kind and spelling.meant(key, names) then return true end
   end
   return false
 end

@@ -41,11 +41,7 @@ local function find(list, name)
   end
 end
 
---- Returns the name that is most similar to the word, or nil if none is similar enough.
-local function nearest(word, names)
-  local near, letters = require("dozor.check").nearest(word, names)
-  return letters <= #word / 3 + 1 and near or nil
-end
+local function nearest(word, names) return require("dozor.runtime.spelling").suggestion(word, names) end
 
 -- ------------------------------------------------------------------------------------------------ options --
 

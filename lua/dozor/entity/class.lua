@@ -13,6 +13,7 @@ local mistakes = require "dozor.runtime.mistakes"
 local operations = require "dozor.failover.child.operations"
 local owner = require "dozor.failover.child.owner"
 local schema = require "dozor.runtime.schema"
+local spelling = require "dozor.runtime.spelling"
 local turn = require "dozor.failover.child.turn"
 local util = require "dozor.runtime.util"
 
@@ -143,9 +144,9 @@ end
 -- ---------------------------------------------------------------------------------------------- the state --
 
 local function describe_undeclared(shape, key)
-  local near, distance = check.nearest(key:sub(1, 64), util.append({ "id" }, shape.names))
+  local near = spelling.suggestion(key, util.append({ "id" }, shape.names))
   local hint = "declare it in the class, as dozor.none if it has no initial value"
-  if distance <= #key / 3 + 1 then hint = ("did you mean '%s'?"):format(near) end
+  if near then hint = ("did you mean '%s'?"):format(near) end
   return ("the entity has no field '%s'; %s"):format(key:sub(1, 64), hint)
 end
 

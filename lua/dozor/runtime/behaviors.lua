@@ -89,7 +89,7 @@ end
 --- `init` nor a function named `index` is a misspelling.
 local function misspelt_field(field, behavior)
   local value, word = behavior[field], field:lower()
-  if type(value) == "function" and field:find "^handle_" then return (check.nearest(field, CALLBACKS)) end
+  if type(value) == "function" and field:find "^handle_" then return (spelling.nearest(field, CALLBACKS)) end
   local known = spelling.meant(word, FIELD_NAMES)
   if known and behavior[known] == nil and could_be_value_of(known, value) then return known end
 end
@@ -97,8 +97,7 @@ end
 local HANDLERS = "the handlers are handle_call, handle_cast and handle_info, which also receives alarms"
 
 local function advice_for(field, known)
-  local _, distance = check.nearest(field:lower(), { known })
-  return distance <= 2 and ("did you mean '%s'?"):format(known) or HANDLERS
+  return spelling.meant(field:lower(), { known }) and ("did you mean '%s'?"):format(known) or HANDLERS
 end
 
 local function fail_missing_init(what, behavior)

@@ -4,6 +4,7 @@
 
 local core = require "dozor.core"
 local check = require "dozor.check"
+local spelling = require "dozor.runtime.spelling"
 local util = require "dozor.runtime.util"
 
 local M = {}
@@ -215,13 +216,6 @@ end
 
 local function step(name) return "." .. name:sub(1, SHOWN_KEY_BYTES) end
 
---- Returns the name of which `word` is probably a misspelling, if there is one.
-local function meant_by(word, names)
-  if #word > SHOWN_KEY_BYTES then return nil end
-  local name, changes = check.nearest(word, names)
-  if changes <= #word / 3 + 1 and changes < #word then return name end
-end
-
 --- Returns a field of the object that the schema does not name, and the absent field that it probably means.
 ---@param wanted string[] the names that may have been meant
 local function find_typo(rule, object, wanted)
@@ -236,7 +230,7 @@ local function find_typo(rule, object, wanted)
   end
   table.sort(unknown)
   for _, typo in ipairs(unknown) do
-    local meant = meant_by(typo, absent)
+    local meant = spelling.suggestion(typo, absent)
     if meant then return typo, meant end
   end
 end

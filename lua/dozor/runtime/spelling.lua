@@ -1,8 +1,53 @@
---- spelling.lua - decides whether one name is a misspelling of another.
-
-local check = require "dozor.check"
+--- spelling.lua - every decision about "did you mean". `suggestion` is generous, because it only adds to an
+--- error that is certain. `meant` is strict, because its result is the reason for an error or a warning.
 
 local M = {}
+
+local MAX_WORD_BYTES = 64 -- bounds the cost for a hostile word
+
+--- The Levenshtein distance between two words.
+local function distance(a, b)
+  local row = {}
+  for j = 0, #b do
+    row[j] = j
+  end
+  for i = 1, #a do
+    local corner = row[0]
+    row[0] = i
+    for j = 1, #b do
+      local cost = a:byte(i) == b:byte(j) and 0 or 1
+      local best = math.min(row[j] + 1, row[j - 1] + 1, corner + cost)
+      corner = row[j]
+      row[j] = best
+    end
+  end
+  return row[#b]
+end
+
+--- Returns the known word that is closest to `word`, and the Levenshtein distance between them.
+---@param word string
+---@param known string[]
+---@return string nearest, integer distance
+function M.nearest(word, known)
+  local best, least = known[1], math.huge
+  for _, name in ipairs(known) do
+    local d = distance(word, name)
+    if d < least then
+      best, least = name, d
+    end
+  end
+  return best, least
+end
+
+--- Returns the name to suggest in place of a word that is known to be wrong, or nil if none is close enough.
+---@param word string
+---@param names string[]
+---@return string?
+function M.suggestion(word, names)
+  if #word > MAX_WORD_BYTES then return nil end
+  local near, edits = M.nearest(word, names)
+  if edits <= #word / 3 + 1 and edits < #word then return near end
+end
 
 local function initials(name) return (name:gsub("([^_])[^_]*", "%1")) end
 
@@ -30,8 +75,8 @@ function M.meant(word, names)
     if math.abs(#name - #word) <= 2 then candidates[#candidates + 1] = name end
   end
   table.sort(candidates)
-  local near, distance = check.nearest(word, candidates)
-  if distance <= 2 and distance <= edits_allowed(word, near) then return near end
+  local near, edits = M.nearest(word, candidates)
+  if edits <= 2 and edits <= edits_allowed(word, near) then return near end
 end
 
 --- Returns "; did you mean 'NAME'?" or an empty string, for the end of an error about an unknown word.

@@ -1,8 +1,8 @@
 --- unknown_field.lua - the error for reading a field that a public module does not have. A misspelt function
 --- fails anyway when it is called, but a misspelt constant, such as `dozor.NOREPLAY`, would pass for nil.
 
-local check = require "dozor.check"
 local errors = require "dozor.runtime.errors"
+local spelling = require "dozor.runtime.spelling"
 
 local M = {}
 
@@ -10,15 +10,13 @@ local M = {}
 local MEANT = { ["dozor.awaits"] = "dozor.is_waiting", ["dozor.test"] = 'require "dozor.test"' }
 
 local function suggest(module, key, fields)
-  local best, least = nil, #key / 3 + 1
-  for _, field in ipairs(fields) do
-    local _, distance = check.nearest(key:lower(), { field:lower() })
-    if distance < least then
-      best = module .. "." .. field
-      least = distance
-    end
+  local words, field_of = {}, {}
+  for i, field in ipairs(fields) do
+    words[i] = field:lower()
+    field_of[words[i]] = field_of[words[i]] or field
   end
-  return best
+  local near = spelling.suggestion(key:lower(), words)
+  return near and module .. "." .. field_of[near]
 end
 
 --- Raises `bad_argument` with a suggestion. Returns nil for a key that is not a name, and for a name that

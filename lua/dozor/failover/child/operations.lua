@@ -1,7 +1,7 @@
 --- operations.lua - the messages of an entity: "name", or { name = argument }. The entity checks each message
 --- that it receives, and `dozor.queue` and `dozor.set_alarm` check theirs in advance.
 
-local check = require "dozor.check"
+local spelling = require "dozor.runtime.spelling"
 
 local M = {}
 
@@ -44,9 +44,8 @@ function M.name_of(message) return (M.parse(message) or "?"):sub(1, SHOWN_BYTES)
 ---@return string
 function M.advice(word, known, plural)
   if not known[1] then return ("it has no %s"):format(plural) end
-  word = word:sub(1, SHOWN_BYTES)
-  local near, distance = check.nearest(word, known)
-  if distance <= #word / 3 + 1 then return ("did you mean '%s'?"):format(near) end
+  local near = spelling.suggestion(word, known)
+  if near then return ("did you mean '%s'?"):format(near) end
   return ("the %s are %s"):format(plural, table.concat(known, ", "))
 end
 

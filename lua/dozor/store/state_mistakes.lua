@@ -3,6 +3,7 @@
 --- suspicion that lasts is followed up only now and then.
 
 local core = require "dozor.core"
+local behaviors = require "dozor.runtime.behaviors"
 local log = require "dozor.log"
 local metatables = require "dozor.store.metatables"
 local mistakes = require "dozor.runtime.mistakes"
@@ -36,7 +37,7 @@ function M.new(name, behavior)
   watch.is_testing = core.counts_crashes()
   if behavior.durable == true then return watch end
   watch.is_durable = util.set_of(behavior.durable)
-  if not behavior.operations then watch.unset = behavior.durable end -- nobody types an entity's list
+  if not behavior[behaviors.ENTITY] then watch.unset = behavior.durable end -- nobody types an entity's list
   return watch
 end
 

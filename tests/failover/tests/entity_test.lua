@@ -285,6 +285,16 @@ test("a listed entity saves the alarm of init without any message", function()
   test.equal(ticks, 3)
 end)
 
+test("an entity that becomes always on saves the alarm of init, although it has only refused", function()
+  local ticks = 0
+  local class = { tick = function() ticks = ticks + 1 end, refuse = function() return dozor.reject "no" end }
+  local a = start(class, { init = function() dozor.set_alarm("tick", 1000) end })
+  test.raises("no", a.refuse, a)
+  S.ensure_child("things", "a")
+  dozor.sleep(2000)
+  test.equal(ticks, 1)
+end)
+
 test("an operation that refuses after a change crashes, even if it forgets to return", function()
   test.expect_crash "a refusal must change nothing"
   local changes = {

@@ -293,6 +293,12 @@ local function save_version(self)
   return self.class.behavior.version or 1
 end
 
+--- Makes a running child always on, and saves the alarms that `delay_first_save` has held back.
+local function stay_on(self)
+  self.idle_ms = nil
+  if self.first_save == "due" and self.alarms and not self.saved_value then commit.commit_turn(self) end
+end
+
 --- Handles the messages that the core sends only to owners: a call with a request id, a request of the
 --- coordinator, or the code of a cast.
 local function on_owner_message(message, self, from)
@@ -311,7 +317,7 @@ local function on_owner_message(message, self, from)
   if message == C.OWNER_COMMIT then commit.on_end_of_backlog(self) end
   if message == C.OWNER_DELIVER or message == C.OWNER_RESUME then agenda.on_hint(self) end
   if message == C.OWNER_TIMER then agenda.on_timer(self) end
-  if message == C.OWNER_STAY then self.idle_ms = nil end
+  if message == C.OWNER_STAY then stay_on(self) end
 end
 
 local function wrap_call(handler, is_durable)

@@ -1,6 +1,7 @@
 --- openapi.lua - describes the routes of `dozor.http.routes` in an OpenAPI 3.1 document.
 
 local core = require "dozor.core"
+local behaviors = require "dozor.runtime.behaviors"
 local expose = require "dozor.http.expose"
 local json = require "dozor.json"
 local util = require "dozor.runtime.util"
@@ -8,6 +9,7 @@ local util = require "dozor.runtime.util"
 local M = {}
 
 local METHODS = util.set_of { "DELETE", "GET", "HEAD", "OPTIONS", "PATCH", "POST", "PUT", "TRACE" }
+local WORKFLOW_CODES = { "already_finished", "not_started" }
 local STRING = { type = "string" }
 
 local ERROR = {
@@ -71,7 +73,11 @@ local function exposed_operation(target, statuses)
   local accepts = target.behavior.operations[target.operation].accepts
   local causes = { unauthorized = 401, ["a content type other than application/json"] = 415 }
   causes["any other refusal by the operation"] = expose.REFUSAL_STATUS
-  local responses = error_responses(util.merge(causes, statuses))
+  util.merge(causes, statuses)
+  for _, code in ipairs(target.behavior[behaviors.WORKFLOW] and {} or WORKFLOW_CODES) do
+    causes[code] = nil
+  end
+  local responses = error_responses(causes)
   responses["200"] = { description = "the operation's reply", content = json_content {} }
   local operation =
     { parameters = { IDEMPOTENCY_KEY }, requestBody = request_body(accepts), responses = responses }

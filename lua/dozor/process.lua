@@ -191,7 +191,7 @@ function M.call(dest, msg, options, extra)
 end
 
 local function check_segment(argument, value)
-  if type(value) ~= "string" or #value == 0 or #value > 255 or value:find("\0", 1, true) then
+  if not path.is_id(value) then
     check.fail(argument, "a string of 1 to 255 bytes with no NUL bytes", value)
   end
 end

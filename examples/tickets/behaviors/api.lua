@@ -8,7 +8,8 @@ local IS_OPEN = { ["GET /*"] = true, ["GET /events"] = true, ["GET /seats"] = tr
 
 local TEXT = { type = "string", minLength = 1, maxLength = 100 }
 local function up_to(maximum) return { type = "integer", minimum = 1, maximum = maximum } end
-local ORDER = dozor.object { event = TEXT, seats = up_to(8), email = TEXT }
+local ORDER =
+  dozor.object { event = { type = "string", format = "entity-id" }, seats = up_to(8), email = TEXT }
 local EVENT = dozor.object { title = TEXT, seats = up_to(1e6), price = up_to(1e7) }
 
 local function invalid(field, message) error { code = "invalid_input", field = field, message = message } end

@@ -35,4 +35,4 @@ function Customer:new_order(order_id)
   return self
 end
 
-return dozor.entity(Customer, { accepts = { new_order = { type = "string" } } })
+return dozor.entity(Customer, { accepts = { new_order = { type = "string", format = "entity-id" } } })

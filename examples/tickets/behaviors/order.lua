@@ -59,14 +59,15 @@ local function run(flow, order)
 end
 
 local TEXT = { type = "string" }
+local ID = { type = "string", format = "entity-id" }
 local INTEGER = { type = "integer" }
 
 return dozor.workflow {
   run = run,
   input = dozor.object {
     name = TEXT,
-    customer = TEXT,
-    event = TEXT,
+    customer = ID,
+    event = ID,
     seats = INTEGER,
     email = TEXT,
     created_at = INTEGER,

@@ -640,6 +640,7 @@
 ---@field maxItems? integer
 ---@field minLength? integer in characters, not bytes
 ---@field maxLength? integer in characters, not bytes
+---@field format? "entity-id" a string that `dozor.ref` accepts as an id: 1 to 255 bytes, and no NUL byte
 ---@field minimum? number
 ---@field maximum? number
 ---@field exclusiveMinimum? number

@@ -5,6 +5,7 @@ local core = require "dozor.core"
 local check = require "dozor.check"
 local errors = require "dozor.runtime.errors"
 local log = require "dozor.log"
+local path = require "dozor.runtime.path"
 local util = require "dozor.runtime.util"
 
 local M = {}
@@ -22,6 +23,7 @@ local DEFAULTS = {
   timeout = 504,
 }
 local LOG_EVERY_MS = 10000
+local INVALID_ID = "%s must have 1 to 255 bytes, and no NUL byte"
 
 --- These replace dozor's own messages, which name pids, nodes and records.
 local MESSAGES = {
@@ -59,15 +61,34 @@ function M.invalid_input(message, field)
   return setmetatable({ code = "invalid_input", message = message, field = field }, error_meta)
 end
 
---- Returns the name of a parameter, or of a field of the body, that `dozor.address` rejects as an id.
-local function invalid_id_in(request)
-  local is_object = type(request.json) == "table" and request.json[1] == nil
-  for _, values in ipairs { request.params, request.query, is_object and request.json or nil } do
-    for _, name in ipairs(util.sorted_keys(values)) do
-      local value = values[name]
-      if type(value) == "string" and (value == "" or #value > 255 or value:find "%z") then return name end
+--- Returns the path of a string within the value that is not a valid id, and that `err` describes.
+local function find_invalid_id(value, err)
+  if type(value) == "string" then
+    if path.is_id(value) then return nil end
+    local _, own_err = pcall(check.fail, "id", "", value) ---@type boolean, any
+    return own_err.got == err.got and "" or nil
+  end
+  for _, key in ipairs(type(value) == "table" and util.sorted_keys(value) or {}) do
+    local rest = find_invalid_id(value[key], err)
+    if rest then return (type(key) == "number" and ("[%d]"):format(key - 1) or "." .. key) .. rest end
+  end
+end
+
+--- Returns an `invalid_input` error if the id that `dozor.address` has rejected is part of the request.
+local function blame_id(err, request)
+  for _, values in ipairs { request.params, request.query, request.json } do
+    local found = find_invalid_id(values, err)
+    if found then
+      local field = found ~= "" and found:gsub("^%.", "") or nil
+      return M.invalid_input(INVALID_ID:format(field or "the request body"), field)
     end
   end
+end
+
+--- An entity whose schema lacks the format "entity-id" crashes on an invalid id, which discards its changes.
+local function is_crash_on_id(err)
+  local reason = err.code == "call_failed" and err.reason
+  return type(reason) == "table" and reason.code == "bad_argument" and reason.argument == "id"
 end
 
 --- Converts a `bad_argument` error to `invalid_input` if the argument normally comes from the client. An id
@@ -85,8 +106,7 @@ local function blame_client(err, request)
   if not is_string then return err end
   if err.argument == "options.id" then return M.invalid_input "the request id must have 1 to 255 bytes" end
   if err.argument ~= "id" then return err end
-  local field = invalid_id_in(request)
-  return M.invalid_input(("%s must have 1 to 255 bytes, and no NUL byte"):format(field or "an id"), field)
+  return blame_id(err, request) or M.invalid_input(INVALID_ID:format "an id")
 end
 
 --- A message handler for xpcall. Returns a table with the error's fields and its traceback, so that a crash
@@ -117,6 +137,7 @@ local function string_or_nil(value) return type(value) == "string" and value or 
 function M.describe(statuses, err, request)
   if type(err) ~= "table" then return nil end
   if err.code == "bad_argument" then err = blame_client(err, request) end
+  if is_crash_on_id(err) then err = blame_id(err.reason, request) or err end
   local has_lost_node = err.code == "call_failed" and err.reason == "noconnection"
   if has_lost_node and statuses.call_failed == nil then
     err = { code = "noconnection", message = err.message }

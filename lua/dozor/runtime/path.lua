@@ -50,6 +50,12 @@ function M.last(path) return M.unescape(path:match "^.*/(.*)$" or path) end
 ---@return boolean
 function M.is_named(path) return not path:find "^sup_%d+@" end
 
+--- Whether a value can be the id of a child in an address.
+---@return boolean
+function M.is_id(value)
+  return type(value) == "string" and #value >= 1 and #value <= 255 and not value:find("\0", 1, true)
+end
+
 --- The address of a named supervisor's child, which is the child's path between "<@" and ">". No pid or name
 --- begins with "<@".
 ---@param name string

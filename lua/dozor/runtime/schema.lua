@@ -4,6 +4,7 @@
 
 local core = require "dozor.core"
 local check = require "dozor.check"
+local paths = require "dozor.runtime.path"
 local spelling = require "dozor.runtime.spelling"
 local util = require "dozor.runtime.util"
 
@@ -32,6 +33,7 @@ local APPLIES_TO = {
   additionalProperties = "object",
   exclusiveMaximum = "number",
   exclusiveMinimum = "number",
+  format = "string",
   items = "array",
   maxItems = "array",
   maxLength = "string",
@@ -85,6 +87,7 @@ local function check_keyword(rule, keyword, at)
   if kind == "number" and not is_finite(value) then check.fail(at, "a number", value) end
   local is_count = keyword:find "Length$" or keyword:find "Items$"
   if is_count and not util.is_integer(value, 0) then check.fail(at, "an integer >= 0", value) end
+  if keyword == "format" and value ~= "entity-id" then check.fail(at, '"entity-id"', value) end
   if keyword == "required" then check_list(at, "a list of field names", value, is_string, 0) end
 end
 
@@ -201,6 +204,7 @@ end
 function PROBLEM_BY_TYPE.string(rule, value)
   local length = utf8_length(value)
   if not length then return "must be valid UTF-8" end
+  if rule.format and not paths.is_id(value) then return "must have 1 to 255 bytes, and no NUL byte" end
   return size_problem(length, rule.minLength, rule.maxLength, "character")
 end
 

@@ -21,6 +21,11 @@ end
 
 function Account:echo(value) return value == "response" and dozor.http.response { status = 302 } or value end
 
+function Account:give(gift)
+  self.balance = self.balance - 1
+  dozor.queue("accounts", gift.to or gift.unchecked[1]):add { cents = 1 }
+end
+
 function Account:loose() self.balance = -1 end
 
 function Account:wipe() self.balance = 0 end
@@ -30,6 +35,10 @@ return dozor.entity(Account, {
   accepts = {
     add = dozor.object { cents = { type = "integer" } },
     note = { type = "array", items = { type = "string" } },
+    give = {
+      properties = { to = { type = "string", format = "entity-id" }, unchecked = { items = { type = "string" } }, memo = true },
+      additionalProperties = false,
+    },
     echo = true,
     loose = dozor.object { lines = { type = "array", items = { type = "object" } } },
   },

@@ -9,7 +9,7 @@ return {
     before = function(request) request.client = request.headers.user end,
     errors = { over_limit = 403 },
     ["POST /api/:supervisor/:id/:operation"] = http.expose {
-      accounts = { "open", "get", "add", "note", "echo" },
+      accounts = { "open", "get", "add", "note", "echo", "give" },
       jobs = { "start", "get", "await" },
     },
     ["POST /wrong/:supervisor/:id/:operation"] = http.expose { accounts = { "get", "wpie", "loose" }, missing = { "get" } },

@@ -70,6 +70,26 @@ test("a bad request gets a 400 that names the field, and leaves no record", func
   test.equal({ dozor.count "accounts", (dozor.count "jobs") }, { 0, 0 })
 end)
 
+local function check_invalid_ids(template, field)
+  post("accounts/giver/add", '{"cents":5}')
+  for _, id in ipairs { "", "a\\u0000", ("é"):rep(128) } do
+    local response = post("accounts/giver/give", template:format(id))
+    test.equal({ response.status, response.json.code, response.json.field }, { 400, "invalid_input", field })
+  end
+  test.equal({ post("accounts/giver/get").json.balance, (dozor.count "accounts") }, { 5, 1 })
+  test.equal(post("accounts/giver/give", template:format(("a"):rep(255))).status, 200)
+end
+
+test("the format entity-id refuses an invalid id without a crash", function()
+  check_invalid_ids('{"to":"%s"}', "to")
+  test.raises("bad_argument", dozor.validate, "", { type = "string", format = "email" })
+end)
+
+test("without that format, an invalid id is a crash, but the client still learns the field", function()
+  test.expect_crash "id must be a string of 1 to 255 bytes"
+  check_invalid_ids('{"memo":"\\u0000","unchecked":["%s"]}', "unchecked[0]")
+end)
+
 test("an escaped slash stays in the id", function()
   post "accounts/..%2Fjobs%2Fa/open"
   test.equal(post("accounts/..%2Fjobs%2Fa/get").json.id, "../jobs/a")

@@ -16,6 +16,10 @@ local M = {}
 
 local getmetatable, setmetatable, type = getmetatable, setmetatable, type
 
+--- Limits the cache, because a name may come from a client. A weak table would lose the methods in every
+--- collection, and the calling code would then drop out of its compiled traces for good.
+local MAX_CACHED_METHODS = 4096
+
 --- The function that sends a message, for each kind of reference. workflow/rehearsal.lua replaces them.
 ---@type table<"ref"|"queue", fun(address: dozor.Address, message: any, options: any): any>
 local senders = {}
@@ -31,7 +35,7 @@ end
 --- Returns the metatable for one kind of reference.
 ---@param kind "ref"|"queue"
 local function new_kind(kind)
-  local meta = {}
+  local meta, cached = {}, 0
 
   local function new_method(methods, name)
     if type(name) ~= "string" then return nil end
@@ -44,11 +48,14 @@ local function new_kind(kind)
       end
       return senders[kind](self[1], message_of(name, argument), self[2])
     end
-    methods[name] = method
+    if cached < MAX_CACHED_METHODS then
+      cached = cached + 1
+      methods[name] = method
+    end
     return method
   end
 
-  meta.__index = setmetatable({}, { __index = new_method, __mode = "v" })
+  meta.__index = setmetatable({}, { __index = new_method })
   meta.__unsendable = "a reference cannot be sent or saved; use the id, and make a new reference from it"
 
   function meta.__newindex(_, name)

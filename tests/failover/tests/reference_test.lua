@@ -308,3 +308,11 @@ test("a reference to a child that is not durable needs the option retry", functi
   test.raises("needs the option retry", function() dozor.ref("echoes", "e"):hello() end)
   test.equal(dozor.ref("echoes", "e", { retry = true }):hello(false), { hello = false })
 end)
+
+test("a method outlives a collection, so that compiled code stays valid, but the cache of methods is bounded", function()
+  local reference = dozor.queue("things", "a")
+  local seen = setmetatable({ reference.first_of_many }, { __mode = "v" })
+  for i = 1, 5000 do seen[2] = reference["name" .. i] end
+  collectgarbage()
+  test.equal({ seen[1] == reference.first_of_many, seen[2] }, { true })
+end)

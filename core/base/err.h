@@ -136,14 +136,20 @@
     X(ERR_HISTORY, -62, "history_mismatch", "the code does not match the workflow's history")                \
     /* In a test, a replay of a workflow differed from its first run. */                                     \
     X(ERR_NONDETERMINISTIC, -63, "not_deterministic", "the workflow is not deterministic")                   \
-    /* 100 signals are already waiting for the workflow. */                                                  \
+    /* 1,000 signals, or 4 MiB of them, are waiting for the workflow. */                                     \
     X(ERR_SIGNALS, -64, "too_many_signals", "too many signals are waiting")                                  \
-    /* A workflow has exceeded the limit on its steps. */                                                    \
+    /* A run of a workflow has reached 50,000 rows or 32 MiB of history. */                                  \
     X(ERR_STEPS, -65, "too_many_steps", "the workflow has too many steps")                                   \
     /* An assertion of `dozor.test` has failed. Field: `at`. */                                              \
     X(ERR_TEST, -66, "test_failed", "an assertion of a test has failed")                                     \
     /* A client of `http.expose` has not been authenticated. The HTTP status is 401. */                      \
-    X(ERR_UNAUTHORIZED, -67, "unauthorized", "the client has not been authenticated")
+    X(ERR_UNAUTHORIZED, -67, "unauthorized", "the client has not been authenticated")                        \
+    /* The workflow has been cancelled. Field: `step`; for a list also `results` and `failures`. */          \
+    X(ERR_CANCELLED, -68, "cancelled", "the workflow has been cancelled")                                    \
+    /* The workflow's definition has `cancellable = false`. */                                               \
+    X(ERR_NOTCANCELLABLE, -69, "not_cancellable", "the workflow cannot be cancelled")                        \
+    /* An operator has ended the workflow with `dozor workflows abort`. */                                   \
+    X(ERR_ABORTED, -70, "aborted", "the workflow has been aborted")
 /* clang-format on */
 
 enum err {

@@ -188,7 +188,10 @@ function M.query(supervisor, options)
     if not is_valid then errors.raise("bad_format", ("the saved state of %s is damaged"):format(row.key)) end
     rows[i] = { id = path.last(row.key), version = saved.version, state = saved.fields }
     local workflow = type(saved.fields) == "table" and saved.fields.workflow
-    if type(workflow) == "table" then workflow.dozor_history = nil end -- rows are often passed on to clients
+    if type(workflow) == "table" then -- rows are often passed on to clients
+      workflow.dozor_run = nil
+      workflow.dozor_history = nil -- from dozor 0.2
+    end
   end
   return rows, page.has_more and cursor_of(order, rows[#rows], query) or nil
 end

@@ -1,546 +1,271 @@
---- workflow.lua - `dozor.workflow`: turns a function into a durable behaviour.
---- _meta/dozor.lua and docs/workflows.md describe it.
----
---- The child owns the saved state, and `run` executes in a linked helper (workflow/flow.lua). Whenever the
---- workflow stands still, the helper exits, so the child can sleep. One alarm drives everything: it starts
---- a replay, ends a wait, and resumes the workflow after the loss of its node. A bug in `run` is raised by
---- the alarm's turn, so dozor retries it with backoff and reports it, like any failing alarm.
+--- workflow.lua - `dozor.workflow`: makes an entity from a function. This file handles the entity's messages.
+--- docs/workflows.md describes it, and ARCHITECTURE.md the files in workflow/.
 
-local alarm_failures = require "dozor.failover.child.alarm_failures"
+local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
-local check = require "dozor.check"
+local conversion = require "dozor.workflow.conversion"
 local crypto = require "dozor.crypto"
-local flow = require "dozor.workflow.flow"
+local definitions = require "dozor.workflow.definition"
+local driver = require "dozor.workflow.driver"
+local errors = require "dozor.runtime.errors"
+local journals = require "dozor.workflow.journal"
 local log = require "dozor.log"
+local machine = require "dozor.workflow.machine"
+local mistakes = require "dozor.runtime.mistakes"
+local owners = require "dozor.failover.child.owner"
+local path = require "dozor.runtime.path"
 local process = require "dozor.process"
-local schema = require "dozor.runtime.schema"
+local replays = require "dozor.workflow.replay"
+local request_ids = require "dozor.failover.child.request_ids"
+local retention = require "dozor.workflow.retention"
+local steps = require "dozor.workflow.steps"
+local turns = require "dozor.failover.child.turn"
 local util = require "dozor.runtime.util"
+local values = require "dozor.workflow.values"
 
-local REQUEST, now = flow.REQUEST, process.wall_ms
+local INTERNAL = definitions.INTERNAL
+local SMALL_SIGNAL_BYTES = 64 * 1024
+local NOT_STARTED = { code = "not_started", message = "the workflow has not been started" }
+local READS = util.set_of { "get", "await", "result" }
 
-local ALARM = "workflow"
-local WATCH_MS = 3000 -- how soon a running workflow resumes after a crash
-local REPLAY_MS = 5000
-local MOVE_MS, MOVE_CHECK_MS = 1000, 100 -- a workflow that has not been moved after MOVE_MS carries on
-local FIRST_PAUSE_MS, LONGEST_PAUSE_MS = 1000, 3600000
-local MAX_SIGNALS = 100
-local EARLY_SIGNAL_MS = 24 * 3600 * 1000
-local MAX_BYTES = 900 * 1024 -- a start, a signal or a result must leave room in the record
-local UNCHECKED_BYTES = 64 * 1024 -- measuring the state is slow, so it is skipped while the results are small
+--- No later attempt of a durable message could overcome these refusals, so they are only logged.
+local IS_OBSOLETE = util.set_of { "already_finished", "not_started", "not_cancellable" }
 
----@class dozor.workflow.Step
----@field name string
----@field kind "step"|"call"|"enqueue"|"sleep"|"wait"
----@field status "running"|"waiting"|"done"|"failed"
----@field hash? string
----@field attempts integer
----@field max_attempts? integer
----@field began_at number Unix ms, like the other times
----@field ended_at? number
----@field wake_at? number the end of a sleep or a wait, or the earliest time of the next attempt
----@field deadline? number when the running attempt times out
----@field result? any
----@field error? table the last error
+-- --------------------------------------------------------------------------------------------- operations --
 
----@class dozor.workflow.History
----@field input table
----@field key string the random part of every step's key
----@field version number
----@field steps dozor.workflow.Step[]
----@field result_bytes? integer about the size of all results
----@field signals { name: string, value: any, at: number }[] those that no `flow.wait` has taken yet
----@field forgets_at_end? true "forget" has arrived
+--- Each function takes the turn, the request and the time at which it was sent, and returns its refusal.
+---@type table<string, fun(turn: dozor.workflow.Turn, request: table, sent_at: number): table?>
+local handle = { pause = machine.pause, resume = machine.resume, abort = machine.abort }
 
---- The history is saved as `state.workflow.dozor_history`, which `dozor.query` leaves out.
----
---- A state's metatable holds what is not saved: the `helper`, the callers of "await" in
---- `awaiting`, the `mover` that waits for the running step, `moving_until`, and the record's size in `bytes`,
---- which is measured at most once for each step.
-local unsaved = getmetatable
+function handle.start(turn, request)
+  if turn.workflow.status then return nil end
+  local key = crypto.hex_encode(crypto.random_bytes(16))
+  machine.start(
+    turn,
+    request.value,
+    { key = key, version = turn.definition.version, parent = request.parent }
+  )
+  return driver.set_state(turn, replays.initial_state(turn.definition, request.value))
+end
 
-local function last_step(workflow) return workflow.dozor_history.steps[#workflow.dozor_history.steps] end
-
-local function refusal(code, text, ...) return { code = code, message = text:format(...) } end
-
---- Returns an error unless the record has room for a value that is saved this many times.
----@return table?
-local function check_room(state, value, name, copies)
-  local is_plain, bytes = pcall(flow.size_of, value, name)
-  if not is_plain then
-    return bytes --[[@as table]]
+--- A large signal must fit beside the state, because `run` is likely to keep it there.
+function handle.signal(turn, request, sent_at)
+  local is_large = request.bytes > SMALL_SIGNAL_BYTES and not machine.HAS_ENDED[turn.workflow.status]
+  if is_large and request.bytes + core.stored_size(turn.owner.value) > values.LIMITS.state.bytes then
+    local text = "the signal's value is %d bytes, and does not fit beside the state, whose limit is 720 KiB"
+    return { code = "too_large", message = text:format(request.bytes) }
   end
-  local runtime = unsaved(state)
-  runtime.bytes = runtime.bytes or flow.size_of(state, name, -32)
-  if runtime.bytes + copies * bytes > MAX_BYTES then
-    return refusal("too_large", "%s does not fit into the workflow's record, whose limit is 1 MiB", name)
-  end
-  runtime.bytes = runtime.bytes + copies * bytes
-end
-
---- Returns the state without its history.
-local function view_of(state)
-  local view, workflow = {}, state.workflow
-  for field, value in pairs(state) do
-    view[field] = value
-  end
-  view.workflow = { status = workflow.status, step = workflow.step, result = workflow.result }
-  view.workflow.error = workflow.error
-  view.workflow.failures = workflow.failures
-  return view
-end
-
---- Replaces the user's fields with those of another table.
-local function assign(state, fields)
-  if fields.workflow ~= nil then
-    error("run has set the field 'workflow' of the state, which is reserved", 0)
-  end
-  unsaved(state).bytes = nil
-  for field in pairs(state) do
-    if field ~= "workflow" then state[field] = nil end
-  end
-  for field, value in pairs(fields) do
-    state[field] = value
-  end
-end
-
-local function reply_to_awaiting(state)
-  for _, from in ipairs(unsaved(state).awaiting) do
-    process.reply(from, view_of(state))
-  end
-  unsaved(state).awaiting = {}
-end
-
-local function stop_helper(state)
-  local helper = unsaved(state).helper
-  unsaved(state).helper = nil
-  if helper then process.unlink(helper) end
-  return helper
-end
-
---- Sets the alarm of a step that has failed so often, which makes `dozor status` report the workflow.
-local function set_retry_alarm(step, at, failures)
-  local cause = ("the step '%s': %s"):format(step.name, step.error.message or step.error.code)
-  process.set_alarm(ALARM, alarm_failures.retry(at, failures, cause))
-end
-
---- Lets the helper exit, and sets the alarm to `wake_at`. Returns the reply to the helper's request.
----@param step? dozor.workflow.Step the step that is waiting
-local function suspend(state, status, wake_at, step)
-  local runtime = unsaved(state)
-  state.workflow.status = status
-  stop_helper(state)
-  if step and step.error then
-    state.workflow.error = flow.copy(step.error)
-    state.workflow.failures = step.attempts
-    set_retry_alarm(step, wake_at, step.attempts)
-  elseif wake_at then
-    process.set_alarm(ALARM, { at = wake_at })
-  else
-    process.cancel_alarm(ALARM)
-  end
-  reply_to_awaiting(state)
-  if runtime.mover then
-    process.reply(runtime.mover, true)
-    runtime.moving_until = process.now() + MOVE_MS
-    runtime.mover = nil
-  end
-  return { [REQUEST] = "reply" }
-end
-
-local function watch(step)
-  local at = math.min(now() + WATCH_MS, step.deadline or math.huge)
-  if step.status == "running" and step.error then return set_retry_alarm(step, at, step.attempts - 1) end
-  process.set_alarm(ALARM, { at = at })
-end
-
-local function is_moving(state)
-  local mover = unsaved(state).mover
-  return mover ~= nil and process.is_waiting(mover)
-end
-
---- Returns the reply that lets the helper continue with this step.
-local function proceed(state, step)
-  if step.status ~= "running" then
-    state.workflow.error = nil
-    state.workflow.failures = nil
-  end
-  if is_moving(state) and step.status ~= "running" then return suspend(state, "running", now()) end
-  state.workflow.status = "running"
-  watch(step)
-  return { [REQUEST] = "reply", step = step }
-end
-
--- -------------------------------------------------------------------------------------------------- steps --
-
-local function complete(step, status, result)
-  step.status = status
-  step.result = result
-  step.ended_at = now()
-  step.wake_at = nil
-  step.deadline = nil
-end
-
-local function retry_at(step)
-  return now() + math.min(FIRST_PAUSE_MS * 2 ^ (step.attempts - 1), LONGEST_PAUSE_MS)
-end
-
---- Records that an attempt has failed. The step then waits for its retry, or has failed for good.
-local function fail_attempt(step, err, is_final)
-  step.status = "waiting"
-  step.deadline = nil
-  step.error = err
-  if not is_final and step.attempts < (step.max_attempts or math.huge) then
-    return log.warn(
-      "a workflow's step has failed, and will be tried again",
-      { step = step.name, cause = err.message }
-    )
-  end
-  complete(step, "failed")
-  if is_final then return end
-  local text = "the step '%s' has failed, after %d of %d attempts: %s"
-  text = text:format(step.name, step.attempts, step.max_attempts, err.message)
-  step.error = { code = "step_failed", message = text, step = step.name, cause = err }
-end
-
---- Removes and returns the first signal for a wait, unless it has come after the wait's timeout.
-local function take_signal(signals, step)
-  for i, signal in ipairs(signals) do
-    if signal.name == step.name and signal.at <= (step.wake_at or math.huge) then
-      return table.remove(signals, i)
-    end
-  end
-end
-
---- For each kind of step, a function that advances an unfinished step.
-local advance = {}
-
-function advance.enqueue(step, request)
-  process.enqueue(request.address, request.msg)
-  complete(step, "done")
-end
-
-function advance.sleep(step)
-  if now() >= step.wake_at then complete(step, "done") end
-end
-
-function advance.wait(step, _, history)
-  local signal = take_signal(history.signals, step)
-  if signal then return complete(step, "done", signal.value) end
-  if step.wake_at then advance.sleep(step) end
-end
-
---- The time of the next attempt is saved before this one runs, in case it kills the host.
-function advance.step(step, request)
-  step.max_attempts = request.max_attempts
-  if step.status == "running" then
-    fail_attempt(
-      step,
-      { code = "interrupted", message = "the process or its node has stopped during the step" }
-    )
-  end
-  if step.status == "failed" or now() < (step.wake_at or 0) then return end
-  step.status = "running"
-  step.attempts = step.attempts + 1
-  step.wake_at = retry_at(step)
-  step.deadline = request.timeout_ms and now() + request.timeout_ms
-end
-
-advance.call = advance.step
-
---- The helper's requests. Each function returns the reply.
-local requests = {}
-
-function requests.begin(state, request)
-  if is_moving(state) then return suspend(state, "running", now()) end
-  local history = state.workflow.dozor_history
-  local step = history.steps[request.index]
-  if not step then
-    step = { name = request.name, kind = request.kind, hash = request.hash, status = "waiting", attempts = 0 }
-    step.began_at = now()
-    if request.timeout_ms and request.kind ~= "step" then step.wake_at = now() + request.timeout_ms end
-    history.steps[request.index] = step
-  end
-  assign(state, request.state)
-  state.workflow.step = step.name
-  advance[step.kind](step, request, history)
-  if step.status == "waiting" then return suspend(state, "waiting", step.wake_at, step) end
-  return proceed(state, step)
-end
-
-local function check_result(state, result)
-  local history = state.workflow.dozor_history
-  local bytes = (history.result_bytes or 0) + flow.size_of(result, "result", -32)
-  local err = bytes > UNCHECKED_BYTES and check_room(state, result, "the step's result", 1)
-  if not err then history.result_bytes = bytes end
+  local err = machine.signal(turn, request, sent_at)
+  if err and turns.kind(turn.owner) == "delivery" then turn.runtime.has_postponed = true end
   return err
 end
 
-function requests.finish(state, request)
-  local step = last_step(state.workflow)
-  local err = request.error or check_result(state, request.result)
-  if err then
-    step.wake_at = retry_at(step)
-    fail_attempt(step, err, request.is_final)
-  else
-    complete(step, "done", request.result)
-  end
-  if step.status == "waiting" then return suspend(state, "waiting", step.wake_at, step) end
-  return proceed(state, step)
-end
+function handle.cancel(turn, _, sent_at) return machine.cancel(turn, sent_at) end
 
-requests["end"] = function(state, request, keep_ms)
-  local workflow = state.workflow
-  assign(state, request.state)
-  if request.status == "done" then
-    state.workflow = { result = request.value }
-  else
-    workflow.error = request.value
-    workflow.failures = nil
-    if request.is_uncaught and workflow.dozor_history.steps[2] then -- the earlier steps have not been undone
-      log.warn("an error has ended a workflow halfway", { step = workflow.step, cause = request.value })
-    end
-  end
-  local reply = suspend(state, request.status, keep_ms and now() + keep_ms)
-  if workflow.dozor_history.forgets_at_end then process.forget() end
-  return reply
-end
-
-function requests.bug(_, request) error(request.error, 0) end
-
--- ----------------------------------------------------------------------------------------------- messages --
-
-local NOT_STARTED = refusal("not_started", "the workflow has not been started")
-
-local function has_started(state) return state.workflow ~= nil and state.workflow.status ~= nil end
-
-local function has_ended(state)
-  local status = state.workflow.status
-  return status == "done" or status == "failed"
-end
-
-local function start(state, input, version)
-  if has_started(state) then return nil end
-  if type(input) ~= "table" or input.workflow ~= nil then
-    return refusal("bad_argument", "start must be a table without the field 'workflow'")
-  end
-  local err = check_room(state, input, "start", 2)
+function handle.retry(turn)
+  if not turn.workflow.status then return NOT_STARTED end
+  if machine.is_unfinished(turn.workflow) then return machine.retry_now(turn) end
+  local err = machine.retry_error(turn.workflow)
   if err then return err end
-  local signals = state.workflow and state.workflow.dozor_history.signals or {}
-  local key = crypto.hex_encode(crypto.random_bytes(16))
-  assign(state, flow.copy(input))
-  state.workflow = { status = "running" }
-  state.workflow.dozor_history =
-    { input = input, key = key, version = version, steps = {}, signals = signals }
-  process.set_alarm(ALARM, 0)
-end
-
----@param enqueued_at? number an enqueued signal counts from this time, however late it is handled
-local function signal(state, name, value, is_call, enqueued_at)
-  if type(name) ~= "string" then return refusal("bad_argument", "signal must be the name of a flow.wait") end
-  if is_call and not has_started(state) then return NOT_STARTED end
-  if state.workflow and has_ended(state) then
-    return refusal("already_finished", "the signal '%s' has come after the end of the workflow", name)
-  end
-  local workflow = state.workflow or { dozor_history = { signals = {} } }
-  local step = workflow.status == "waiting" and last_step(workflow)
-  local is_awaited = step and step.kind == "wait" and step.name == name
-  -- An enqueued signal cannot be sent again, and a running workflow may be about to take it.
-  local is_exempt = is_awaited or not is_call and workflow.status == "running"
-  if #workflow.dozor_history.signals >= MAX_SIGNALS and not is_exempt then
-    return refusal("too_many_signals", "100 signals are already waiting, so '%s' was not accepted", name)
-  end
-  local entry = { name = name, value = value == nil or value, at = enqueued_at or now() }
-  local err = check_room(state, entry, "value", 1)
+  local rows = driver.read_rows(turn)
+  err = retention.retry_error(turn, rows)
   if err then return err end
-  state.workflow = workflow
-  table.insert(workflow.dozor_history.signals, entry)
-  if not has_started(state) then process.set_alarm(ALARM, EARLY_SIGNAL_MS) end
-  if not is_awaited then return nil end
-  workflow.status = "running"
-  process.set_alarm(ALARM, 0)
+  local saved = journals.of(assert(rows)).steps
+  return machine.reopen(turn, saved[#saved])
 end
 
---- Ends the pause before a retry, or gives the step that has ended the workflow another attempt.
-local function retry(state)
-  if not has_started(state) then return NOT_STARTED end
-  local workflow = state.workflow
-  local step = workflow.status ~= "done" and last_step(workflow)
-  if workflow.status == "failed" and step and step.status == "failed" then
-    step.status = "waiting"
-    step.ended_at = nil
-    if step.error.code ~= "outcome_unknown" then step.began_at = now() end -- the request id may be used anew
-  elseif has_ended(state) then
-    return refusal("already_finished", "the workflow has ended, and its last step has not failed")
-  elseif unsaved(state).helper then
-    return nil
+function handle.forget(turn) turn.run.forgets_at_end = true end
+
+function handle.outcome(turn, request)
+  local step, child = turn.run.step, request.sender
+  local task = step
+    and step.supervisor
+    and steps.find_task(step, step.items and tonumber(child:match "%d+$") or 1)
+  if
+    task and path.of_address(process.address(step.supervisor, steps.key_of(turn.run, task.index))) == child
+  then
+    return steps.end_child(turn, task, request.outcome)
   end
-  if step and step.status == "waiting" and step.error then step.wake_at = nil end
-  workflow.status = "running"
-  process.set_alarm(ALARM, 0)
+  return { code = "already_finished", message = ("no step is waiting for the outcome of %s"):format(child) }
 end
 
---- Deletes the workflow, but lets it reach its end first.
-local function forget(state, is_call)
-  if is_call and not has_started(state) then return NOT_STARTED end
-  if not has_started(state) or has_ended(state) then return process.forget() end
-  state.workflow.dozor_history.forgets_at_end = true
-end
-
---- Handles `start`, `signal`, "retry" and "forget". Returns an error if the message is refused.
-local function handle(state, message, version, is_call, enqueued_at)
-  if message == "retry" then return retry(state) end
-  if message == "forget" then return forget(state, is_call) end
-  if type(message) == "table" and message.start ~= nil then return start(state, message.start, version) end
-  if type(message) == "table" and message.signal ~= nil then
-    return signal(state, message.signal, message.value, is_call, enqueued_at)
+--- Reads one of dozor's own messages. Those between a parent and its child are durable, so the store names
+--- their sender, and nobody else can send them.
+local function read_internal(definition, workflow, message)
+  local kind, current = message[INTERNAL], assert(owners.find_current())
+  if kind == "abort" then return { operation = "abort" } end
+  local delivered = current.turn and current.turn.message
+  local sender = delivered and delivered.sender ~= delivered.id and delivered.sender
+  if sender and kind == "outcome" then
+    return { operation = "outcome", sender = sender, outcome = message }
   end
-  local text = 'a workflow takes { start = }, { signal =, value = }, "get", "await", "retry" and "forget"'
-  return refusal("bad_argument", text)
+  if sender and kind == "start" then
+    local request, err = definitions.read(definition, { start = message.input })
+    if request then request.parent = sender end
+    return request, err
+  end
+  if sender and kind == "cancel" then
+    local can_cancel = definition.is_cancellable and workflow and machine.is_unfinished(workflow)
+    return { operation = can_cancel and workflow.parent == sender and "cancel" or "get" }
+  end
+  return nil, { code = "already_finished", message = "only a parent or a child can send this message" }
 end
 
---- A workflow that is running without a helper, and whose alarm is not imminent, is waiting to retry a bug.
-local function stands_still(state)
-  local runtime = unsaved(state)
-  if state.workflow.status ~= "running" or is_moving(state) or process.now() < runtime.moving_until then
-    return true
-  end
-  return not runtime.helper and (process.get_alarm(ALARM) or { at = 0 }).at > now() + WATCH_MS
+local function read(definition, state, message)
+  local is_internal = type(message) == "table" and rawget(message, INTERNAL) ~= nil
+  if is_internal then return read_internal(definition, state.workflow, message) end
+  return definitions.read(definition, message)
 end
 
-local function await(state, from)
-  if stands_still(state) then return view_of(state) end
-  local awaiting = { from }
-  for _, other in ipairs(unsaved(state).awaiting) do
-    if process.is_waiting(other) then awaiting[#awaiting + 1] = other end
+--- Runs the turn of a request that may change the workflow. Returns its refusal.
+local function change(definition, state, request, sent_at)
+  local turn, operation = driver.begin(definition, state), request.operation
+  if operation == "abort" and not turn.workflow.status then return NOT_STARTED end
+  local err = handle[operation](turn, request, sent_at or turn.now)
+  if err then return err end
+  if turn.actions[1] or operation == "retry" or operation == "forget" then driver.finish(turn) end
+end
+
+local function defer(state, operation, from)
+  if driver.try_reply(state, operation, from) then return process.NOREPLY end
+  local callers, waiting = getmetatable(state).callers, {}
+  for _, other in ipairs(callers[operation]) do
+    if process.is_waiting(other) then table.insert(waiting, other) end
   end
-  unsaved(state).awaiting = awaiting
+  table.insert(waiting, from)
+  callers[operation] = waiting
+  request_ids.defer_read(from)
   return process.NOREPLY
 end
 
--- -------------------------------------------------------------------------------------------------- alarm --
-
-local function replay(state, helper_body, keep_ms)
-  local args = { process.self(), process.child_id(), state.workflow.dozor_history }
-  local helper = process.spawn(helper_body, args, { link = true })
-  unsaved(state).helper = helper
-  local ok, request = pcall(process.call, helper, "first request", REPLAY_MS)
-  if not ok and request.code == "timeout" then error("run has waited for 5 s outside a step", 0) end
-  if not ok then error(request, 0) end
-  process.send(helper, requests[request[REQUEST]](state, request, keep_ms))
+local function refuse(err)
+  owners.refuse(err)
+  return process.NOREPLY
 end
 
-local function on_alarm(state, helper_body, keep_ms)
-  if not has_started(state) then
-    log.warn "a workflow was not started within a day, so its signals were dropped"
-    return process.forget()
+-- ---------------------------------------------------------------------------------------------- callbacks --
+
+local function on_call(definition, message, state, from)
+  local request, err = read(definition, state, message)
+  if not request then return refuse(err) end
+  local operation = request.operation
+  if operation ~= "start" and not (state.workflow and state.workflow.status) then
+    return refuse(NOT_STARTED)
   end
-  if has_ended(state) then return keep_ms and process.forget() end
-  if process.now() < unsaved(state).moving_until then return process.set_alarm(ALARM, MOVE_CHECK_MS) end
-  if not unsaved(state).helper then return replay(state, helper_body, keep_ms) end
-  local step = last_step(state.workflow)
-  if step.ended_at and now() > step.ended_at + REPLAY_MS then
-    process.kill(stop_helper(state)) -- `run` is waiting outside a step, which the replay reports
-    return replay(state, helper_body, keep_ms)
-  end
-  if now() < (step.deadline or math.huge) then return watch(step) end
-  process.kill(stop_helper(state))
-  step.wake_at = retry_at(step)
-  fail_attempt(step, refusal("timeout", "the step has not finished within its timeout_ms"))
-  if step.status == "waiting" then return suspend(state, "waiting", step.wake_at, step) end
-  process.set_alarm(ALARM, 0)
+  if operation == "get" then return driver.view_of(state) end
+  if READS[operation] then return defer(state, operation, from) end
+  err = change(definition, state, request)
+  if err then return refuse(err) end
+  return true -- a reply is saved with its request id, and must not keep a copy of the state after "forget"
 end
 
--- ---------------------------------------------------------------------------------------------- behaviour --
+--- A signal, a cancellation or a pause that comes before the start is kept for it.
+local function on_cast(definition, message, state, delivery)
+  local request, err = read(definition, state, message)
+  if request and not READS[request.operation] then
+    err = change(definition, state, request, delivery and delivery.enqueued_at)
+  end
+  if not err then return end
+  if IS_OBSOLETE[err.code] then
+    return log.warn("a workflow has ignored a message", { reason = err.message })
+  end
+  local is_for_new_code = delivery and core.sim_is_deploying()
+  if err.code == "unhandled_call" and not is_for_new_code then mistakes.report(err.message) end
+  refuse(err)
+end
 
----@param definition dozor.WorkflowDefinition
+local function on_alarm(definition, state)
+  local turn = driver.begin(definition, state)
+  turn.expires_until = turn.run.wake_at
+  retention.redact_page(turn)
+  if not turn.workflow.status and turn.now >= (turn.run.forget_at or 0) then
+    driver.load_journal(turn)
+    steps.act(
+      turn,
+      "warn_of_signals",
+      "a workflow was not started within a day, so its messages were dropped"
+    )
+    turn.run.forgets_at_end = true
+  end
+  driver.finish(turn)
+end
+
+local function on_info(definition, message, state)
+  if type(message) ~= "table" or not state.workflow then return end
+  if message.type == "exit" and driver.is_attempt(state, message.pid) then
+    driver.finish(driver.begin(definition, state))
+  elseif message.type == "alarm" and turns.kind(assert(owners.find_current())) == "alarm" then
+    on_alarm(definition, state)
+  end
+end
+
+--- `terminate_child` removes the alarm, and a move leaves it for a second later.
+local function on_restored(definition, state)
+  local workflow, owner, now = state.workflow, assert(owners.find_current()), core.wall_ms()
+  if not workflow then return end
+  local alarm = owner.alarms and owner.alarms[driver.ALARM]
+  conversion.convert(workflow, now, alarm and alarm.at)
+  local run = workflow.dozor_run
+  if run.is_moving then
+    run.is_moving = nil
+    run.wake_at = math.floor(now)
+    if alarm then process.cancel_alarm(driver.ALARM) end
+  elseif alarm then
+    return
+  elseif definition.keep_ms and not machine.is_unfinished(workflow) then
+    run.wake_at = run.wake_at or math.ceil(now + definition.keep_ms)
+    run.forget_at = run.forget_at or run.wake_at
+  end
+  driver.set_alarm(owner, workflow)
+end
+
+local function init()
+  if not assert(owners.find_current()).key then
+    errors.raise(
+      "invalid_spec",
+      "a workflow needs a supervisor, such as supervisor.ensure { child_template = ... }"
+    )
+  end
+  process.trap_exit(true)
+  return driver.new_state()
+end
+
+--- Returns the schemas of the operations, for `http.expose` and `dozor openapi`.
+local function describe_operations(definition, given)
+  local described = {}
+  for _, name in ipairs(definition.names) do
+    local rule = given.signals and given.signals[name]
+    described[name] = { accepts = rule ~= true and rule or nil }
+  end
+  described.start.accepts = given.input
+  if not definition.is_cancellable then described.cancel = nil end
+  return described
+end
+
+---@param given dozor.WorkflowDefinition
 ---@return dozor.Behavior
-return function(definition)
-  if type(definition) ~= "table" then
-    check.fail("definition", "a table with the function run", definition)
-  end
-  check.options("definition", definition, { "run", "indexes", "version", "keep_ms", "input" })
-  check.func("definition.run", definition.run)
-  local keep_ms, version = definition.keep_ms, definition.version or 1
-  if keep_ms ~= nil and not (type(keep_ms) == "number" and keep_ms >= 0 and keep_ms < 2 ^ 48) then
-    check.fail("definition.keep_ms", "milliseconds (a number >= 0)", keep_ms)
-  end
-  local helper_body = flow.helper(definition.run)
-  local M = { durable = true, version = version, indexes = definition.indexes }
-  M[behaviors.IDLE_TIMEOUT] = behaviors.DEFAULT_IDLE_TIMEOUT_MS
-  M.operations = { start = { accepts = definition.input }, get = {}, await = {}, retry = {}, forget = {} }
-  local check_input = definition.input ~= nil
-    and schema.checker(definition.input, "definition.input", "the input")
-  local messages = util.merge({ signal = {} }, M.operations)
-  messages.start = { error_of = check_input }
-  M[behaviors.WORKFLOW] = { operations = messages, names = util.sorted_keys(messages) }
-
-  local function input_error(message)
-    if check_input and type(message) == "table" and message.start ~= nil then
-      return check_input(message.start)
-    end
-  end
-
-  function M.init()
-    process.trap_exit(true)
-    return setmetatable({}, { awaiting = {}, moving_until = 0 })
-  end
-
-  --- `terminate_child` removes the alarm. Otherwise the saved alarm takes precedence over this one.
-  function M.restored(state)
-    if not state.workflow then return end
-    if not has_started(state) then return process.set_alarm(ALARM, EARLY_SIGNAL_MS) end
-    if has_ended(state) then return keep_ms and process.set_alarm(ALARM, keep_ms) end
-    local wake_at = state.workflow.status == "running" and now() or last_step(state.workflow).wake_at
-    if wake_at then process.set_alarm(ALARM, { at = wake_at }) end
-  end
-
-  function M.handle_call(message, state, from)
-    if type(message) == "table" and message[REQUEST] then
-      if message.helper ~= unsaved(state).helper then return {} end -- its step has timed out
-      return requests[message[REQUEST]](state, message, keep_ms)
-    end
-    local err
-    if message ~= "get" and message ~= "await" then
-      err = input_error(message) or handle(state, message, version, true)
-    elseif not has_started(state) then
-      err = NOT_STARTED
-    end
-    if err then return process.reply_error(from, err) end
-    if message == "await" then return await(state, from) end
-    -- A reply is saved with its request id, and would keep a copy of the state after "forget".
-    return message ~= "get" or view_of(state)
-  end
-
-  function M.handle_cast(message, state, delivery)
-    local err = input_error(message)
-      or handle(state, message, version, false, delivery and delivery.enqueued_at)
-    if err then process.reject(err) end
-  end
-
-  function M.handle_info(message, state)
-    if type(message) ~= "table" then return end
-    if message.type == "alarm" and message.name == ALARM then on_alarm(state, helper_body, keep_ms) end
-    if message.type == "exit" and message.pid == unsaved(state).helper then
-      stop_helper(state)
-      process.set_alarm(ALARM, 0)
-    end
-  end
-
-  --- A move waits for the running step, so that the step need not be repeated.
-  function M.before_move(state, from)
-    local runtime = unsaved(state)
-    reply_to_awaiting(state)
-    if runtime.helper then
-      runtime.mover = from
+return function(given)
+  local definition = definitions.new(given)
+  local entity = { operations = definition.operations, names = definition.names, has_created_by = false }
+  return {
+    [behaviors.WORKFLOW] = definition,
+    [behaviors.ENTITY] = entity,
+    [behaviors.IDLE_TIMEOUT] = behaviors.DEFAULT_IDLE_TIMEOUT_MS,
+    operations = describe_operations(definition, given),
+    durable = not definition.fields or util.append(util.sorted_keys(definition.fields), { "workflow" }),
+    version = definition.version,
+    indexes = given.indexes,
+    backoff = given.backoff,
+    history = given.history,
+    init = init,
+    restored = function(state) on_restored(definition, state) end,
+    handle_call = function(message, state, from) return on_call(definition, message, state, from) end,
+    handle_cast = function(message, state, delivery) on_cast(definition, message, state, delivery) end,
+    handle_info = function(message, state) on_info(definition, message, state) end,
+    before_move = function(state, from)
+      driver.before_move(driver.begin(definition, state), from)
       return process.NOREPLY
-    end
-    runtime.moving_until = process.now() + MOVE_MS
-    return true
-  end
-
-  function M.terminate(_, state)
-    if unsaved(state).helper then process.kill(unsaved(state).helper) end
-  end
-
-  return M
+    end,
+    terminate = function(_, state) driver.terminate(state) end,
+  }
 end

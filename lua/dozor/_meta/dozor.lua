@@ -317,21 +317,15 @@ function dozor.count(supervisor, where, options) end
 ---@return integer? cursor for `options.after`; nil after the last page
 function dozor.history(supervisor, id, options) end
 
----Returns a durable behaviour that executes `definition.run` to its end, whatever fails. Run it with
----`supervisor.ensure`. `run` is repeated from the top after every crash, move or wait, and a finished step
----then returns its saved result. `run` must therefore be deterministic: anything with an effect, and any use
----of the clock or of random numbers, belongs inside a step. The child takes these messages:
+---Returns an entity that executes `definition.run` to its end, whatever fails. Run it with
+---`supervisor.ensure`. `run` is repeated from the top after a crash, a move or the entity's sleep, and a
+---finished step then returns its saved result. `run` must therefore be deterministic: anything with an
+---effect, and any use of the clock or of random numbers, belongs inside a step.
 ---
----- `{ start = input }` starts the workflow, with the table `input` as its state, unless it has started.
----- `{ signal = name, value = }` gives a value, by default true, to `flow.wait(name)`.
----- `"get"` replies with the state. Its field `workflow` is a `dozor.WorkflowStatus`.
----- `"await"` replies with the state when the workflow next stands still, or is about to move.
----- `"retry"` ends the pause before a retry, or gives the step that has ended the workflow another attempt.
----- `"forget"` deletes the workflow like `dozor.forget`: at once if it has ended, and otherwise at its end.
----
----All but `"get"` and `"await"` reply with true, and can also be enqueued. Calls fail with `not_started`,
----`already_finished`, `too_many_signals`, `too_large` and `bad_argument`. `dozor.workflow` itself raises
----`bad_argument`, and does not wait.
+---`dozor.Workflow` lists the operations, and each name in `signals` is one more. The message
+---`{ signal = name, value = }` also sends a signal. An operation is refused with `invalid_input`,
+---`not_started`, `already_finished`, `not_cancellable`, `too_many_signals` or `too_large`. `dozor.workflow`
+---itself raises `bad_argument`, and does not wait.
 ---@param definition dozor.WorkflowDefinition
 ---@return dozor.Behavior
 function dozor.workflow(definition) end

@@ -129,54 +129,128 @@
 ---@field state any a copy of the saved fields
 
 ---@class dozor.WorkflowDefinition
----The workflow. It changes `state` in place, outside steps; its result becomes `state.workflow.result`. An
----error that did not come from a step is a bug, which is retried with backoff and reported by `dozor status`.
----@field run fun(flow: dozor.Flow, state: table): any
+---The workflow. It changes `state` in place, outside steps; its result, of at most 256 KiB, becomes
+---`state.workflow.result`. An error that did not come from a step is a bug: the workflow keeps its place, is
+---retried with backoff, and is reported by `dozor status`.
+---@field run fun(flow: dozor.Flow, state: any): any
+---The schema of `start`; any other input is refused with `invalid_input`. An object allows other fields only
+---if it has `additionalProperties`.
+---@field input? dozor.Schema|boolean
+---The other fields of the state, each with its initial value or `dozor.none`. With this, a field that is
+---neither here nor in `input` is refused in `start`, in `run`, in a query and in an index.
+---@field state? table<string, any>
+---Each signal's schema, or true. Every name becomes an operation. Without this, the workflow takes any name
+---in the message `{ signal = name, value = value }`.
+---@field signals? table<string, dozor.Schema|true>
+---@field cancellable? boolean if false, `cancel` is refused with `not_cancellable`
+---@field backoff? dozor.Backoff for its steps, its durable messages, and a bug in `run`
+---`keep_ms` is how long a run's history is kept after that run's end, by default 30 days. The fields that
+---`redact` lists are removed from it at that end, after which `retry` is refused.
+---@field history? { keep_ms: number?, redact: string[]? }
+---@field keep_ms? number forget a workflow this long after it has ended; by default it is kept
 ---@field indexes? string[][] as in a behaviour
 ---@field version? number as in a behaviour, by default 1; see `flow.version`
----@field input? dozor.Schema|boolean the schema of `start`; any other input is refused with `invalid_input`
----@field keep_ms? number forget a workflow this long after it has ended; by default it is kept
 
 ---The operations of a workflow, for `dozor.ref` and `dozor.queue`; see `dozor.workflow`. For a supervisor
----named "orders", declare `---@class orders: dozor.Workflow`.
+---named "orders", declare `---@class orders: dozor.Workflow`, with a field for each signal. Before `start`, a
+---call raises `not_started`.
 ---@class dozor.Workflow
----@field start fun(self: dozor.Workflow, input: table): true starts the workflow, unless it has started
+---@field start fun(self: dozor.Workflow, input: table?): true starts the workflow, unless it has started
 ---@field get fun(self: dozor.Workflow): table returns the state
----@field await fun(self: dozor.Workflow): table returns the state when the workflow next stands still
----@field retry fun(self: dozor.Workflow): true ends the pause before a retry, or retries the failed step
----@field forget fun(self: dozor.Workflow): true deletes the workflow once it has ended
+---@field await fun(self: dozor.Workflow): table returns the state as soon as the status is not "running"
+---@field result fun(self: dozor.Workflow): any waits for the end, and returns the result or raises the error
+---Makes a step raise `cancelled` in `run`, once. Raises `already_finished` and `not_cancellable`.
+---@field cancel fun(self: dozor.Workflow): true
+---@field pause fun(self: dozor.Workflow): true no step, attempt or child begins until `resume`
+---@field resume fun(self: dozor.Workflow): true
+---Ends the pause before a retry, or retries the step that has ended the workflow. Raises `already_finished`.
+---@field retry fun(self: dozor.Workflow): true
+---@field forget fun(self: dozor.Workflow): true deletes the workflow and its children once it has ended
 
----The field `workflow` of a workflow's state.
+---The field `workflow` of a workflow's state. Times are in milliseconds since 1970.
 ---@class dozor.WorkflowStatus
----@field status "running"|"waiting"|"done"|"failed"
----@field step? string the current step, or the last one of a workflow that has failed
+---@field status "running"|"waiting"|"paused"|"done"|"failed"|"cancelled"
+---@field step? string the current step, or the last one of a workflow that is not done
 ---@field result? any
----@field error? any why the workflow has failed, or the last error of a step that is being retried
----@field failures? integer how many attempts of the current step have failed
+---@field error? any why the workflow has failed, or the last error of a step or a bug that is being retried
+---@field failures? integer how many of those attempts have failed in a row
+---The progress of `flow.map` or `flow.children`. An item that waits for a retry counts as running.
+---@field items? { total: integer, running: integer, done: integer, failed: integer, cancelled: integer }
+---@field parent? string the path of the workflow that has started this one as its child
+---@field cancellation? "requested"|"raised"
+---@field began_at? number absent only in a workflow that dozor 0.2 has finished
+---@field ended_at? number
 
 ---The steps of a workflow. A step is identified by its name, of 1 to 100 bytes, and by how often `run` has
----used that name. A replay whose steps differ from the saved ones is the bug `history_mismatch`. A workflow
----fails with `too_many_steps` after 1,000 steps. Each function waits, and raises `bad_argument`.
+---used that name. A replay whose steps differ from the saved ones is the bug `history_mismatch`. Each step
+---waits. A wrong use of `flow` is a bug that `pcall` cannot catch.
 ---@class dozor.Flow
----@field id string the child's id
----@field version number the definition's version when this workflow started
----Runs `fn(key)` at least once, and returns a copy of its first result. `key` is unique, and the same for
----every attempt. An error, a timeout or a crash is retried after 1 s, doubling up to 1 h. After
----`max_attempts` the step raises `step_failed`, although an attempt may have had its effect.
----@field step fun(name: string, fn: (fun(key: string): any), options: dozor.StepOptions?): any
----Calls a durable child with the step's key as the request id, and returns the reply. Raises the child's
----`reply_error`, and retries any other failure. Raises `outcome_unknown` if a deferred reply was lost, or if
----the child may have forgotten the id.
+---@field id string the entity's id
+---@field version number the definition's version when this run started
+---Runs `fn(key)` at least once, and returns a copy of its first result, of at most 1 MiB. `key` is unique,
+---and the same for every attempt. An error, `return nil, err`, a timeout or a crash is retried with backoff.
+---After `max_attempts`, or an error with `final = true`, the step raises `step_failed` with the `cause`,
+---although an attempt may have had its effect. If a crash has interrupted the last attempt, it raises
+---`outcome_unknown`.
+---@field step fun(name: string, fn: (fun(key: string): any, any?), options: dozor.StepOptions?): any
+---Runs `fn(item, key)` for each item, as `step` does. Returns the results by index, and the failures. With
+---too many failures it raises `step_failed`, with both tables in the fields `results` and `failures`.
+---@field map fun(name: string, list: any[], fn: dozor.MapFunction, options: dozor.MapOptions?): any[], dozor.ItemFailure[]
+---Runs a workflow of this supervisor, whose id is the step's key. Returns its result, or raises its error.
+---@field child fun(name: string, supervisor: string, input: table?, options: dozor.WaitOptions?): any
+---Runs a workflow for each input, and returns or raises as `map` does.
+---@field children fun(name: string, supervisor: string, inputs: table[], options: dozor.ListOptions?): any[], dozor.ItemFailure[]
+---Calls a durable child exactly once, and returns the reply or raises the refusal. It retries any other
+---failure, and waits for a deferred reply without a limit. If nobody can know whether the call has had its
+---effect, the workflow stays, with the error `outcome_unknown`, until `retry` repeats the call.
 ---@field call fun(name: string, address: dozor.Address, msg: any): any
 ---@field enqueue fun(name: string, address: dozor.Address, msg: any) `dozor.enqueue`, exactly once
----@field sleep fun(name: string, ms: number) survives everything; the child may go to sleep meanwhile
----Returns the value of the next signal with this name, or nil after the timeout. A negative time counts as 0.
----@field wait fun(name: string, timeout_ms: number?): any
+---Waits for a time, which may be years. A negative time counts as 0.
+---@field sleep fun(name: string, ms: number, options: dozor.WaitOptions?)
+---Returns the value and the name of the oldest signal with one of these names, or nil after the timeout. An
+---enqueued signal counts from the time at which it was enqueued. A negative time counts as 0.
+---@field wait fun(names: string|string[], timeout_ms: number?, options: dozor.WaitOptions?): any, string?
+---Like `pcall`, but catches only a failed step, a refusal and `cancelled`. Any other error is a bug.
+---@field try fun(fn: function, ...: any): boolean, any, ...
 ---@field fail fun(error: any) ends the workflow as failed; never returns, and `pcall` cannot catch it
+---Ends this run, and begins another under the same id, with this input and an empty history. The waiting
+---signals, a cancellation that has not been raised, and the parent carry over. Never returns.
+---@field continue_as_new fun(input: table?)
+local Flow = {}
 
----@class dozor.StepOptions
+---Returns a reference whose operations are `flow.call` steps, each named after its operation.
+---@generic T
+---@param supervisor `T`
+---@param id string
+---@return T
+function Flow.ref(supervisor, id) end
+
+---Returns a reference whose operations are `flow.enqueue` steps, each named after its operation.
+---@generic T
+---@param supervisor `T`
+---@param id string
+---@return T
+function Flow.queue(supervisor, id) end
+
+---@class dozor.WaitOptions
+---@field cancellable? boolean if false, a cancellation is raised only at a later step
+
+---@class dozor.StepOptions: dozor.WaitOptions
 ---@field max_attempts? integer by default there is no limit
 ---@field timeout_ms? number the limit for one attempt, which is then killed; by default there is none
+---@field backoff? dozor.Backoff by default that of the workflow
+
+---@class dozor.ListOptions: dozor.WaitOptions
+---@field max_concurrency? integer from 1 to 1,000, by default 10
+---@field max_failures? number after more failures than this, no further item begins; by default 0
+
+---@class dozor.MapOptions: dozor.StepOptions, dozor.ListOptions
+
+---@alias dozor.MapFunction fun(item: any, key: string): any, any?
+
+---@class dozor.ItemFailure
+---@field index integer
+---@field error dozor.Error the error of the item's last attempt, or of its child
 
 ---The delays between the attempts of a step, a durable message or an alarm. The delay doubles after each
 ---failure, and each one is up to half as long again, at random. An error's field `retry_after_ms` sets the
@@ -783,6 +857,7 @@
 ---| "store_unavailable" A node cannot use its store. Fields: `node_id`, `cause`.
 
 ---@alias dozor.ErrorCode
+---| "aborted" An operator has ended the workflow with `dozor workflows abort`.
 ---| "address_in_use" Another socket is already listening on the address.
 ---| "already_finished" The workflow has ended, so it refuses a signal or a retry.
 ---| "already_started" The cluster or the host has already been started.
@@ -791,6 +866,7 @@
 ---| "bad_message" The value cannot be sent, for example because it contains a function. Field: `path`.
 ---| "behavior_not_found" There is no behaviour with this name.
 ---| "call_failed" The process ended without replying. The call may have been handled. Field: `reason`.
+---| "cancelled" The workflow has been cancelled. Field: `step`; for a list also `results` and `failures`.
 ---| "cannot_wait" A function needed to wait where Lua cannot yield, or where waiting would deadlock.
 ---| "child_not_found" The supervisor has no child with this id.
 ---| "child_start_failed" A child could not start. Field: `cause`.
@@ -821,6 +897,7 @@
 ---| "no_available_node" The child's selector found no node that can run the child.
 ---| "noconnection" The process's node is not connected, or the connection was lost.
 ---| "noproc" The process does not exist. For an address: the child is stopped.
+---| "not_cancellable" The workflow's definition has `cancellable = false`.
 ---| "not_deterministic" In a test, a replay of a workflow differed from its first run.
 ---| "not_found" The entity has not been created, or the child has no saved state.
 ---| "not_in_simulation" The operation is not available under `dozor test` or `dozor sim`.
@@ -849,8 +926,8 @@
 ---| "tls_failed" The server's certificate was rejected, or the TLS handshake failed.
 ---| "too_deep" A value is nested more deeply than the limit allows.
 ---| "too_large" A size or a count exceeds its limit.
----| "too_many_signals" 100 signals are already waiting for the workflow.
----| "too_many_steps" A workflow has exceeded the limit on its steps.
+---| "too_many_signals" 1,000 signals, or 4 MiB of them, are waiting for the workflow.
+---| "too_many_steps" A run of a workflow has reached 50,000 rows or 32 MiB of history.
 ---| "unauthenticated" The other node could not prove that it knows the cluster's secret.
 ---| "unauthorized" A client of `http.expose` has not been authenticated. The HTTP status is 401.
 ---| "unhandled_call" The behaviour has no `handle_call`, or `handle_call` returned no value.

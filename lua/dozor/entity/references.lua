@@ -20,6 +20,11 @@ local getmetatable, setmetatable, type = getmetatable, setmetatable, type
 --- collection, and the calling code would then drop out of its compiled traces for good.
 local MAX_CACHED_METHODS = 4096
 
+local NEEDS_COLON = "write %s.%s(...):%s(...) with a colon, not a dot"
+local ONE_ARGUMENT = "an operation has at most one argument; write :%s { a = ..., b = ... }"
+local NO_ASSIGNMENT = "cannot assign to '%s' through a reference; call an operation that changes it"
+local UNSENDABLE = "a reference cannot be sent or saved; use the id, and make a new reference from it"
+
 --- The function that sends a message, for each kind of reference. workflow/rehearsal.lua replaces them.
 ---@type table<"ref"|"queue", fun(address: dozor.Address, message: any, options: any): any>
 local senders = {}
@@ -40,12 +45,8 @@ local function new_kind(kind)
   local function new_method(methods, name)
     if type(name) ~= "string" then return nil end
     local function method(self, argument, extra)
-      if getmetatable(self) ~= meta then
-        fail("write dozor.%s(...):%s(...) with a colon, not a dot", kind, name)
-      end
-      if extra ~= nil then
-        fail("an operation has at most one argument; write :%s { a = ..., b = ... }", name)
-      end
+      if getmetatable(self) ~= meta then fail(NEEDS_COLON, "dozor", kind, name) end
+      if extra ~= nil then fail(ONE_ARGUMENT, name) end
       return senders[kind](self[1], message_of(name, argument), self[2])
     end
     if cached < MAX_CACHED_METHODS then
@@ -56,11 +57,9 @@ local function new_kind(kind)
   end
 
   meta.__index = setmetatable({}, { __index = new_method })
-  meta.__unsendable = "a reference cannot be sent or saved; use the id, and make a new reference from it"
+  meta.__unsendable = UNSENDABLE
 
-  function meta.__newindex(_, name)
-    fail("cannot assign to '%s' through a reference; call an operation that changes it", tostring(name))
-  end
+  function meta.__newindex(_, name) fail(NO_ASSIGNMENT, tostring(name)) end
 
   function meta.__tostring(self) return ("dozor.%s %s"):format(kind, path.of_address(self[1])) end
 
@@ -72,8 +71,8 @@ end
 --- Describes the running code if a failure may run it again, with new automatic ids for its calls.
 local function repeatable_sender()
   if core.is_holding() then return ("a handler of '%s'"):format(ports.owner.find_current().class.name) end
-  local replay = next(request.replays) and request.replays[core.self()]
-  return replay and replay.running and ("the step '%s'"):format(replay.running)
+  local attempt = next(request.attempts) and request.attempts[core.self()]
+  return attempt and ("the step '%s'"):format(attempt.name)
 end
 
 function senders.ref(address, message, options)
@@ -111,7 +110,7 @@ local function check_message(address, message)
   local child = supervisor and (supervisor.children[id] or supervisor.template)
   if not child then return end
   local behavior = ensured.behavior_of(child)
-  local entity = behavior and (behavior[behaviors.ENTITY] or behavior[behaviors.WORKFLOW])
+  local entity = behavior and behavior[behaviors.ENTITY]
   local err = entity and operations.error_of(entity, child.behavior, message)
   if err then errors.raise(err.code, err.message, { field = err.field, dest = address }) end
 end
@@ -128,6 +127,26 @@ local Queue = new_kind "queue"
 ---@param options? dozor.EnqueueOptions
 function M.queue(supervisor, id, options)
   return setmetatable({ process.address(supervisor, id), options or false, print }, Queue)
+end
+
+-- ---------------------------------------------------------------------------------------------- workflows --
+
+--- Returns the reference of `flow.ref` or `flow.queue`.
+---@param kind "ref"|"queue"
+---@param address dozor.Address
+---@param send fun(address: dozor.Address, message: any): any runs a step
+---@param misuse fun(err: dozor.Error) reports a bug, and does not return
+function M.of_workflow(kind, address, send, misuse)
+  local function report(text, ...) misuse(core.make_error("bad_argument", text:format(...))) end
+  local function method(reference, name)
+    return function(self, argument, extra)
+      if self ~= reference then report(NEEDS_COLON, "flow", kind, name) end
+      if extra ~= nil then report(ONE_ARGUMENT, name) end
+      return send(address, message_of(name, argument))
+    end
+  end
+  local function assign(_, name) report(NO_ASSIGNMENT, tostring(name)) end
+  return setmetatable({ print }, { __index = method, __newindex = assign, __unsendable = UNSENDABLE })
 end
 
 return M

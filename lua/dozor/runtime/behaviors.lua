@@ -20,7 +20,7 @@ M.CALLBACKS = CALLBACKS
 
 --- The keys of the fields that only dozor gives a behaviour. The newline avoids clashes with users' fields.
 M.ENTITY = "\nentity" -- a dozor.failover.Entity
-M.WORKFLOW = "\nworkflow" -- the `operations` and `names` of a dozor.failover.Entity, for dozor.queue
+M.WORKFLOW = "\nworkflow" -- a dozor.workflow.Definition
 M.IDLE_TIMEOUT = "\nidle_timeout_ms" -- the default for a supervisor that has the behaviour as its template
 
 M.DEFAULT_IDLE_TIMEOUT_MS = 60000 -- of entities and workflows

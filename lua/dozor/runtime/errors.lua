@@ -6,7 +6,7 @@ local util = require "dozor.runtime.util"
 
 local meta = debug.getregistry()["dozor.error"]
 
-local M = {}
+local M = { META = meta }
 
 --- Raises an error table like those of the core. See `core.make_error`.
 ---@param code string

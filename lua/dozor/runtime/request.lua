@@ -12,9 +12,9 @@ local M = core.request_codes()
 ---@type table<dozor.From, dozor.failover.IdentifiedCall>
 M.identified_calls = setmetatable({}, { __mode = "v" })
 
---- The execution of `run` in each of this worker's workflow helpers, keyed by the helper's pid.
----@type table<dozor.Pid, dozor.workflow.Replay>
-M.replays = setmetatable({}, { __mode = "v" })
+--- The attempts of workflow steps that are running on this worker, keyed by the pid of their process.
+---@type table<dozor.Pid, dozor.workflow.Attempt>
+M.attempts = setmetatable({}, { __mode = "v" })
 
 local retain_outgoing = core.retain_outgoing
 

@@ -227,13 +227,13 @@ end)
 
 test("a workflow cannot sleep or wait for a time since 1970", function()
   local now = dozor.wall_ms()
-  dozor.behaviors.register("sleeper", dozor.workflow {
-    run = function(flow)
-      refused("not a time since 1970", flow.sleep, "nap", now)
-      refused("not a time since 1970", flow.wait, "bell", now)
-    end,
-  })
+  test.expect_crash "not a time since 1970"
+  dozor.behaviors.register("sleeper", dozor.workflow { run = function(flow) flow[flow.id]("nap", now) end })
   S.ensure { name = "sleepers", child_template = { behavior = "sleeper" } }
-  dozor.call(dozor.address("sleepers", "a"), { start = {} })
-  test.equal(dozor.call(dozor.address("sleepers", "a"), "await").workflow.status, "done")
+  for _, kind in ipairs { "sleep", "wait" } do
+    local sleeper = dozor.ref("sleepers", kind)
+    sleeper:start()
+    local err = sleeper:await().workflow.error
+    test.equal({ err.code, err.message:match "not a time since 1970" }, { "bad_argument", "not a time since 1970" })
+  end
 end)

@@ -1,69 +1,14 @@
---- workflow_test.lua - dozor.workflow, on simulated nodes. Run: dozor test tests/failover
+--- workflow_test.lua - the steps and the replay of dozor.workflow, on simulated nodes. Run: dozor test tests/failover
 
 local dozor = require "dozor"
-local alarms = require "dozor.operate.alarms"
-local coordinator = require "dozor.failover.caller.coordinator"
-local durable = require "dozor.store.durable"
 local store = require "dozor.store.client"
 local test = require "dozor.test"
+local W = require "workflows"
 
-local S = dozor.supervisor
-local DAY_MS = 24 * 3600 * 1000
+local S, DAY_MS, STOCK = dozor.supervisor, W.DAY_MS, W.STOCK
+local order, get, await, define, start, ended, reported = W.address, W.get, W.await, W.define, W.start, W.ended, W.reported
 
-local script -- the `run` of the behaviours below; a test replaces it to deploy new code
-
-local function run(flow, state) return script(flow, state) end
-
-dozor.behaviors.register("scripted", dozor.workflow { run = run, keep_ms = 2 * DAY_MS, indexes = { { "workflow.status" } } })
-dozor.behaviors.register("scripted_2", dozor.workflow { run = run, version = 2 })
-
-local deferred
-dozor.behaviors.register("stock", {
-  durable = { "taken", "notes" },
-  init = function() return { taken = 0, notes = {} } end,
-  handle_call = function(message, stock, from)
-    if message == "get" then return stock end
-    if message == "sold out" then return dozor.reply_error(from, { code = "sold_out", left = 0 }) end
-    stock.taken = stock.taken + 1
-    if message == "defer" then
-      deferred = from
-      return dozor.NOREPLY
-    end
-    if message == "reply" then dozor.reply(deferred, "late") end
-    return stock.taken
-  end,
-  handle_cast = function(note, stock) table.insert(stock.notes, note) end,
-})
-
-local STOCK = dozor.address("stock", "main")
-
-local function order(id) return dozor.address("orders", id or "1") end
-local function get(id) return dozor.call(order(id), "get", { retry = true }) end
-local function await(id) return dozor.call(order(id), "await", { retry = true }) end
-local function saved() return durable.decode(store.call("read", "orders/1").value).fields end
-
-local function reported() return alarms.totals(1000).examples[1] end
-
-local function define(fn, behavior)
-  script = fn
-  S.ensure { name = "orders", child_template = { behavior = behavior or "scripted" }, idle_timeout_ms = 1000 }
-  S.ensure { name = "stock", child_template = { behavior = "stock" }, keep_ids_ms = 3600000 }
-end
-
-local function start(fn, input)
-  define(fn)
-  return dozor.call(order(), { start = input or {} })
-end
-
-local function ended(id, timeout_ms)
-  return test.eventually(function()
-    dozor.sleep(100)
-    local ok, state = pcall(get, id)
-    return ok and (state.workflow.status == "done" or state.workflow.status == "failed") and state
-  end, timeout_ms)
-end
-
-test("a workflow runs its steps, shows its state at each, and deletes its history when it is done", function()
+test("a workflow runs its steps, shows its state at each, and keeps its history when it is done", function()
   local started = start(function(flow, state)
     state.taken = flow.call("hold", STOCK, "take")
     state.status = "held"
@@ -77,16 +22,19 @@ test("a workflow runs its steps, shows its state at each, and deletes its histor
   dozor.call(order(), { start = { cents = 9 } })
   test.equal(get().cents, 5)
   dozor.sleep(5000)
-  test.equal({ dozor.whereis(order()), #saved().workflow.dozor_history.steps }, { nil, 2 })
+  test.equal({ dozor.whereis(order()), W.summary() }, { nil, "start, step hold done" })
   dozor.call(order(), { signal = "card", value = "4242" })
   test.equal(get().workflow.status ~= "waiting", true)
   local done = { cents = 5, taken = 1, status = "held", card = "4242", charge = { id = "1", cents = 5 } }
   done.workflow = { status = "done", result = "shipped" }
-  test.equal({ await(), saved(), dozor.call(STOCK, "get") }, { done, done, { taken = 1, notes = { "paid" } } })
+  test.equal({ await(), W.ref():result(), dozor.call(STOCK, "get") }, { done, "shipped", { taken = 1, notes = { "paid" } } })
+  test.equal(W.summary(), "start, step hold done, signal card, step card done, step charge done, step note done, end done")
+  local times = W.ref():get().workflow
+  test.equal(times.ended_at - times.began_at >= 5000, true)
   test.raises("already_finished", dozor.call, order(), { signal = "card" })
 end)
 
-test("a short step costs two saves, and get replies while a step runs", function()
+test("a short step costs one save, and get replies while a step runs", function()
   start(function(flow)
     for _ = 1, 20 do flow.step("short", function() end) end
     flow.step("long", function() dozor.sleep(1000) end)
@@ -95,7 +43,7 @@ test("a short step costs two saves, and get replies while a step runs", function
   local began = dozor.now()
   test.equal({ get().workflow, dozor.now() - began < 5 }, { { status = "running", step = "long" }, true })
   await()
-  test.equal(store.call("read", "orders/1").version, 1 + 2 * 21 + 1)
+  test.equal(W.saves(), 1 + 21)
 end)
 
 test("a five-step run that is killed at any point ends with the same result and the same keys", function()
@@ -103,7 +51,7 @@ test("a five-step run that is killed at any point ends with the same result and 
   local real_run, point, kill_at, victim, keys = store.run, 0, 0, nil, nil
   local function pass_point(child)
     point = point + 1
-    if point == kill_at then dozor.kill(victim == "helper" and dozor.self() or child or dozor.self()) end
+    if point == kill_at then dozor.kill(victim == "attempt" and dozor.self() or child or dozor.self()) end
   end
   local function effect(flow, name)
     return flow.step(name, function(key)
@@ -133,7 +81,7 @@ test("a five-step run that is killed at any point ends with the same result and 
   end
   local ok, err = pcall(function()
     local runs = 0
-    for _, who in ipairs { "child", "helper" } do
+    for _, who in ipairs { "child", "attempt" } do
       victim, kill_at = who, 0
       repeat
         point, kill_at, keys, runs = 0, kill_at + 1, {}, runs + 1
@@ -144,7 +92,7 @@ test("a five-step run that is killed at any point ends with the same result and 
         test.equal({ dozor.call(dozor.address("stock", id), "get"), keys.first ~= keys.last }, { { taken = 1, notes = { "note" } }, true })
       until point < kill_at
     end
-    test.equal(runs > 50, true)
+    test.equal(runs > 30, true)
   end)
   store.run = real_run
   if not ok then error(err, 0) end
@@ -167,7 +115,7 @@ test("a failing step is retried with backoff, and raises step_failed after max_a
   local failure = state.workflow.error
   test.equal({ state.caught, state.workflow.status, failure.code, failure.step, failure.cause.code },
     { "step_failed", "failed", "step_failed", "slow", "timeout" })
-  test.equal(saved().workflow.dozor_history.steps[1].error.cause.message:match "the API is down", "the API is down")
+  test.equal(W.rows("step")[1].error.cause.message:match "the API is down", "the API is down")
 end)
 
 test("a step that keeps failing is also reported during its next attempt", function()
@@ -193,11 +141,11 @@ test("a step that keeps failing is reported, and retry ends its pause", function
     flow.step("charge", function() assert(not is_down, "the API is down") end)
     flow.wait "go"
   end)
-  dozor.sleep(100000)
+  test.eventually(function() return dozor.sleep(1000) or get().workflow.failures == 7 end, 100000)
   local failing = reported()
   test.equal({ failing.count, failing.cause:match "^the step 'charge'.*the API is down" ~= nil }, { 7, true })
   local row = dozor.query("orders", { where = { { "workflow.failures", ">", 3 } } })[1]
-  test.equal({ row.state.workflow.step, row.state.workflow.dozor_history }, { "charge", nil })
+  test.equal({ row.state.workflow.step, row.state.workflow.dozor_run }, { "charge", nil })
   is_down = false
   dozor.call(order(), "retry")
   test.equal({ await().workflow, reported() }, { { status = "waiting", step = "go" } })
@@ -235,81 +183,86 @@ test("flow.call raises a saved reply_error, and retries other failures", functio
   test.equal({ state.refusal, state.taken, state.workflow.error.code }, { { "sold_out", 0 }, 1, "sold_out" })
 end)
 
-test("flow.call waits for a slow deferred reply, and reports a lost one", function()
+test("flow.call waits for a deferred reply without failing, and stays if that reply is lost", function()
   test.expect_crash "killed"
   start(function(flow, state)
     state.slow = flow.call("slow", STOCK, "defer")
-    flow.call("lost", STOCK, "defer")
+    state.lost = flow.call("lost", STOCK, "defer")
   end)
-  dozor.sleep(40000)
+  dozor.sleep(2 * 3600000)
+  test.equal({ get().workflow, W.saves() < 300 }, { { status = "running", step = "slow" }, true })
   dozor.call(STOCK, "reply")
   test.eventually(function() return dozor.sleep(100) or get().workflow.step == "lost" end)
   dozor.kill(dozor.whereis(STOCK))
-  local state = ended()
-  test.equal({ state.slow, state.workflow.error.code, dozor.call(STOCK, "get").taken }, { "late", "outcome_unknown", 3 })
+  dozor.sleep(60000)
+  local state = get()
+  test.equal({ state.slow, state.workflow.status, state.workflow.error.code }, { "late", "waiting", "outcome_unknown" })
+  test.equal({ reported().cause:match "outcome_unknown", dozor.call(STOCK, "get").taken }, { "outcome_unknown", 3 })
+  W.ref():retry()
+  test.eventually(function() return dozor.call(STOCK, "get").taken == 4 end)
+  dozor.call(STOCK, "reply")
+  test.equal(ended().lost, "late")
 end)
 
-test("flow.call is not repeated once the receiver may have forgotten its id", function()
-  define(function(flow) flow.call("hold", STOCK, "take") end)
+test("flow.call continues after any time if no attempt can have had an effect", function()
+  test.expect_crash "a bad deployment"
+  local is_broken = true
+  local Hotel = { booked = 0 }
+  function Hotel:book()
+    assert(not is_broken, "a bad deployment")
+    self.booked = self.booked + 1
+    return self.booked
+  end
+  W.ensure("hotels", dozor.entity(Hotel), { keep_ids_ms = 2000 })
+  define(function(flow) return { flow.call("hold", STOCK, "take"), flow.ref("hotels", "inn"):book() } end)
   dozor.call(STOCK, "take")
   S.stop_child("stock", "main")
-  dozor.call(order(), { start = {} })
-  dozor.sleep(3600000)
+  W.ref():start()
+  dozor.sleep(2 * 3600000)
   S.restart_child("stock", "main")
-  dozor.sleep(3600000)
-  test.equal({ get().workflow.error.code, dozor.call(STOCK, "get").taken }, { "outcome_unknown", 1 })
+  dozor.sleep(2 * 3600000)
+  test.equal({ get().workflow.step, get().workflow.error.code }, { "book", "call_failed" })
+  is_broken = false
+  test.equal(W.ref():result(), { 2, 1 })
 end)
 
-test("signals are kept in order, before the start too, and a wait times out", function()
-  define(function(flow, state)
-    for i = 1, 4 do state[i] = flow.wait("item", 60000) end
-    state.late = flow.wait "item"
-  end)
-  test.raises("not_started", dozor.call, order(), { signal = "item" })
-  test.raises("not_started", await)
-  dozor.sleep(5000)
-  test.equal(store.call("read", "orders/1"), false)
-  dozor.enqueue(order(), { signal = "item", value = false })
-  dozor.enqueue(order(), { signal = "other" })
-  dozor.enqueue(order(), { signal = "item" })
-  dozor.enqueue(order(), { start = {} })
-  dozor.sleep(100)
-  dozor.call(order(), { signal = "item", value = { 3 } })
-  dozor.sleep(62000)
-  dozor.call(order(), { signal = "item", value = "after the timeout" })
-  test.equal(await(), { false, true, { 3 }, late = "after the timeout", workflow = { status = "done" } })
+test("flow.call is not repeated once the receiver may have forgotten an id that has had its effect", function()
+  test.expect_crash "killed"
+  start(function(flow) return flow.call("hold", STOCK, "defer") end)
+  test.eventually(function() return dozor.call(STOCK, "get").taken == 1 end)
+  dozor.kill(dozor.whereis(order()))
+  dozor.call(STOCK, "reply")
+  S.stop_child("stock", "main")
+  dozor.sleep(2 * 3600000)
+  S.restart_child("stock", "main")
+  dozor.sleep(2 * 3600000)
+  test.equal({ get().workflow.error.code, reported().path, dozor.call(STOCK, "get").taken }, { "outcome_unknown", "orders/1", 2 })
+  W.ref():retry()
+  test.eventually(function() return dozor.call(STOCK, "get").taken == 3 end)
+  dozor.call(STOCK, "reply")
+  test.equal(W.ref():result(), "late")
 end)
 
-test("an enqueued message never fails, and early signals are dropped after a day", function()
-  start(function(flow) flow.wait "go" end)
-  for _ = 1, 100 do dozor.call(order(), { signal = "other" }) end
-  test.raises("too_many_signals", dozor.call, order(), { signal = "other" })
-  test.raises("without the field 'workflow'", dozor.call, order "2", { start = { workflow = 1 } })
-  test.raises("too_large", dozor.call, order "2", { start = { text = ("x"):rep(600000) } })
-  test.raises("too_large", dozor.call, order "2", { start = dozor.json.decode("[" .. ("1e-300,"):rep(2000) .. "0]") })
-  test.raises("a workflow takes", dozor.call, order(), "status")
-  for _, message in ipairs { { signal = "other" }, { signal = 7 }, "nonsense", { signal = "go", value = ("x"):rep(1000000) }, { signal = "go" } } do
-    dozor.enqueue(order(), message)
+test("the refusal of a repeated call is saved, so a delayed first attempt cannot succeed; retry uses a new id", function()
+  local is_open = false
+  local Gate = { passed = 0 }
+  function Gate:pass()
+    if not is_open then return dozor.reject "closed" end
+    self.passed = self.passed + 1
+    return self.passed
   end
-  dozor.enqueue(order "3", { signal = "go" })
-  test.equal(ended().workflow.status, "done")
-  test.equal({ store.call("queue_totals", 0).count, dozor.count "orders" }, { 0, 2 })
-  dozor.sleep(DAY_MS + 5000)
-  test.equal(dozor.count "orders", 1)
-end)
-
-test("signals are refused once they fill the record together", function()
+  local key
   start(function(flow)
-    flow.wait "go"
-    flow.wait "never"
+    key = flow.step("key", function(own) return (own:gsub("1$", "2")) end)
+    return flow.ref("gates", "main"):pass()
   end)
-  await()
-  local large = { signal = "other", value = ("x"):rep(250000) }
-  for _ = 1, 3 do dozor.call(order(), large) end
-  test.raises("too_large", dozor.call, order(), large)
-  dozor.call(order(), { signal = "go" })
-  test.equal(await().workflow.step, "never")
-  test.raises("too_large", dozor.call, order(), large)
+  test.eventually(function() return get().workflow.failures end)
+  W.ensure("gates", dozor.entity(Gate))
+  test.equal(ended().workflow.error.code, "closed")
+  is_open = true
+  test.raises("closed", dozor.call, dozor.address("gates", "main"), "pass", { id = key })
+  W.ref():retry()
+  test.equal(W.ref():result(), 1)
 end)
 
 for _, ending in ipairs { "done", "failed" } do
@@ -351,7 +304,7 @@ test("forget deletes an ended workflow at once, answers a pending await, and lea
 end)
 
 test("keep_ms forgets a finished workflow, whose id can then start again with new keys", function()
-  start(function(flow) return flow.step("key", function(key) return key end) end)
+  start(function(flow) return flow.step("key", function(key) return key end) end, {}, { keep_ms = 2 * DAY_MS })
   local first = await().workflow.result
   dozor.sleep(2 * DAY_MS + 5000)
   test.raises("not_started", get)
@@ -383,15 +336,15 @@ test("a bug is retried with backoff and reported, until a deployment fixes it", 
   dozor.sleep(600000)
   local failure = reported()
   test.equal({ failure.path, failure.cause:match "a bug in run", replays < 15 }, { "orders/1", "a bug in run", true })
-  test.equal(await().workflow, { status = "running", step = "charge" })
-  script = charge
+  local stuck = await().workflow
+  test.equal({ stuck.status, stuck.step, stuck.failures, stuck.error.message:match "a bug in run" },
+    { "waiting", "charge", failure.count, "a bug in run" })
+  W.run = charge
   test.equal({ ended(nil, 3600000).workflow.status, charges }, { "done", 1 })
 end)
 
 test("a replay that does not match its history runs no step", function()
   test.expect_crash "history_mismatch"
-  test.expect_crash "was saved"
-  test.expect_crash "without the saved step"
   local effects = 0
   local function effect() effects = effects + 1 end
   local function original(flow)
@@ -409,29 +362,14 @@ test("a replay that does not match its history runs no step", function()
     function(flow) flow.step("charge", effect) flow.call("hold", STOCK, { seats = 2, row = 2 }) end,
     function(flow) flow.step("charge", effect) flow.wait "go" end,
   } do
-    script = changed
+    W.run = changed
+    dozor.sleep(5000)
     dozor.call(order(), { signal = "go" })
     dozor.sleep(3700000)
     test.equal({ reported().cause:match "^[%w_]+", effects, get().workflow.step }, { "history_mismatch", 1, "go" })
   end
-  script = original
+  W.run = original
   test.equal(ended(nil, 3700000).workflow.status, "done")
-end)
-
-test("flow.version is the version that started the workflow", function()
-  start(function(flow)
-    flow.wait "go"
-    return flow.version
-  end)
-  await()
-  S.stop "orders"
-  coordinator.call("adopt", { key = "orders/1", behavior = "scripted_2" })
-  define(script, "scripted_2")
-  for id, version in ipairs { 1, 2 } do
-    dozor.call(order(tostring(id)), { start = {} })
-    dozor.call(order(tostring(id)), { signal = "go" })
-    test.equal(await(tostring(id)).workflow.result, version)
-  end
 end)
 
 for what, fn in pairs {
@@ -445,18 +383,16 @@ for what, fn in pairs {
   test("dozor test catches a run that is not deterministic in " .. what, function()
     test.expect_crash "not_deterministic"
     start(fn)
-    local message = test.eventually(function()
-      local _, err = pcall(await)
-      return err.reason and err.reason.code .. ": " .. err.reason.message or (reported() or {}).cause or dozor.sleep(100)
-    end)
-    test.equal({ message:match "^[%w_]+", message:find(what, 1, true) ~= nil }, { "not_deterministic", true })
+    local err = await().workflow.error
+    test.equal({ err.code, err.message:find(what, 1, true) ~= nil }, { "not_deterministic", true })
   end)
 end
 
-for code, result in pairs { too_large = ("x"):rep(1100000), bad_argument = require("ffi").new "int[2]" } do
-  test("a result that cannot be saved fails its step with " .. code, function()
-    start(function(flow) flow.step("fetch", function() return result end, { max_attempts = 2 }) end)
-    test.equal(ended().workflow.error.cause.code, code)
+for code, result in pairs { too_large = ("x"):rep(1100000), bad_message = require("ffi").new "int[2]" } do
+  test("a result that cannot be saved fails its step at once with " .. code, function()
+    if code == "bad_message" then test.expect_crash "the step 'fetch' has a bug" end
+    start(function(flow) flow.step("fetch", function() return result end) end)
+    test.equal({ ended().workflow.error.code, W.rows("step")[1].attempts }, { code, 1 })
   end)
 end
 
@@ -465,21 +401,6 @@ test("a workflow continues when it is woken after terminate_child", function()
   await()
   S.terminate_child("orders", "1")
   test.equal(ended(nil, 30000).workflow.status, "done")
-end)
-
-test("a loop gets a burst of more than 100 enqueued signals", function()
-  start(function(flow)
-    for _ = 1, 150 do flow.wait "item" end
-  end)
-  await()
-  for _ = 1, 150 do dozor.spawn(dozor.enqueue, { order(), { signal = "item" } }) end
-  test.equal(ended().workflow.status, "done")
-end)
-
-test("an enqueued signal that does not fit beside the state is dropped", function()
-  start(function(flow) return flow.wait("card", 5000) end, { padding = ("x"):rep(400000) })
-  dozor.enqueue(order(), { signal = "card", value = ("y"):rep(400000) })
-  test.equal({ ended().workflow, store.call("count_messages", "orders/1") }, { { status = "done" }, 0 })
 end)
 
 test("a run that waits outside a step is reported", function()
@@ -492,47 +413,271 @@ test("a run that waits outside a step is reported", function()
   test.equal(reported().cause, "run has waited for 5 s outside a step")
 end)
 
-test("a workflow fails after 1,000 steps", function()
-  start(function(flow)
-    while true do flow.sleep("again", 0) end
-  end)
-  local state = ended()
-  test.equal({ state.workflow.error.code, #saved().workflow.dozor_history.steps }, { "too_many_steps", 1000 })
+test("flow.version is the version that started the workflow", function()
+  local function run(flow)
+    flow.wait "go"
+    return flow.version
+  end
+  start(run)
+  W.deploy(dozor.workflow { run = run, version = 2 })
+  for id, version in ipairs { 1, 2 } do
+    dozor.call(order(tostring(id)), { start = {} })
+    dozor.call(order(tostring(id)), { signal = "go" })
+    test.equal(await(tostring(id)).workflow.result, version)
+  end
 end)
 
 test("a deadline that has passed ends a sleep or a wait at once, but an earlier signal is still taken", function()
   start(function(flow, state)
     flow.wait "go"
     flow.sleep("late", -5)
-    state.values = { flow.wait("early", -5), flow.wait("absent", -5) == nil }
+    state.values = { (flow.wait("early", -5)), flow.wait("absent", -5) == nil }
   end)
   dozor.call(order(), { signal = "early", value = 7 })
   dozor.call(order(), { signal = "go" })
   test.equal(ended(nil, 1000).values, { 7, true })
 end)
 
-test("a wrong step is a bug that names the argument", function()
-  test.expect_crash "must be"
-  test.expect_crash "inside the step"
-  test.raises("unknown key 'keep'", dozor.workflow, { run = print, keep = 1 })
-  test.raises("definition.run must be", dozor.workflow, {})
-  local id = 0
-  for text, fn in pairs {
-    ["name must be"] = function(flow) flow.step(print, print) end,
-    ["options.max_attempts must be"] = function(flow) flow.step("a", print, { max_attempts = 0 }) end,
-    ["address must be"] = function(flow) flow.call("a", "stock", {}) end,
-    ["ms must be"] = function(flow) flow.sleep "a" end,
-    ["state.callback must be"] = function(_, state) state.callback = print end,
-  } do
-    define(fn)
-    id = id + 1
-    dozor.call(order(tostring(id)), { start = {} })
+local Desk = { count = 0 }
+function Desk:add(count) self.count = self.count + count end
+
+for text, run in pairs {
+  ["name must be"] = function(flow) flow.step(print, print) end,
+  ["options.max_attempts must be"] = function(flow) flow.step("a", print, { max_attempts = 0 }) end,
+  ["did you mean 'max_attempts'"] = function(flow) flow.step("a", print, { max_atempts = 1 }) end,
+  ["did you mean 'first_ms'"] = function(flow) flow.step("a", print, { backoff = { firts_ms = 1 } }) end,
+  ["address must be"] = function(flow) flow.call("a", "stock", {}) end,
+  ["options must be absent"] = function(flow) flow.enqueue("a", STOCK, {}, { delay_ms = 5 }) end,
+  ["ms must be"] = function(flow) flow.sleep "a" end,
+  ["state.callback"] = function(flow, state) state.callback = print flow.sleep("a", 1) end,
+  ["did you mean 'sleep'"] = function(flow) flow.slep("a", 1) end,
+  ["did you mean 'add'"] = function(flow) flow.ref("desks", "a"):ad(1) end,
+  ["would refuse"] = function(flow) flow.queue("desks", "a"):add "one" end,
+  ["did you mean 'desks'"] = function(flow) flow.ref("deks", "a"):add(1) end,
+  ["with a colon"] = function(flow) flow.ref("desks", "a").add(1) end,
+  ["use flow.child"] = function(flow) flow.ref("orders", "2"):result() end,
+  ["is not a workflow"] = function(flow) flow.child("a", "desks") end,
+  ["without holes"] = function(flow) flow.map("a", { [2] = 1 }, print) end,
+  ["inside the step 'outer'"] = function(flow) flow.step("outer", function() pcall(flow.sleep, "inner", 1) end, { max_attempts = 1 }) end,
+  ["another coroutine"] = function(flow) coroutine.wrap(flow.sleep)("a", 1) end,
+} do
+  test("a wrong use of flow is a bug that pcall cannot catch: " .. text, function()
+    test.expect_crash(text)
+    W.ensure("desks", dozor.entity(Desk, { accepts = { add = { type = "integer" } } }))
+    start(function(flow, state) pcall(run, flow, state) end)
     dozor.sleep(5000)
-    test.equal(reported().cause:match(text), text)
-    S.forget_child("orders", tostring(id))
+    test.equal({ await().workflow.status, reported().cause:find(text, 1, true) ~= nil }, { "waiting", true })
+  end)
+end
+
+test("flow.try catches a failed step and a refusal, but a typo passes through it", function()
+  test.expect_crash "chrge"
+  local charges = 0
+  start(function(flow, state)
+    state.refusal = select(2, flow.try(flow.call, "hold", STOCK, "sold out")).code
+    state.failure = select(2, flow.try(flow.step, "mail", error, { max_attempts = 1 })).code
+    state.sum = select(2, flow.try(function(a, b) return a + b end, 1, 2))
+    flow.try(function()
+      flow.step("charge", function() charges = charges + 1 end)
+      state.chrge.id = 1
+    end)
+  end)
+  dozor.sleep(60000)
+  local state = get()
+  test.equal({ state.refusal, state.failure, state.sum, state.workflow.status, charges }, { "sold_out", "step_failed", 3, "waiting", 1 })
+end)
+
+test("a result is committed although run exits right after its step", function()
+  test.expect_crash "run has ended its process"
+  local charges = 0
+  start(function(flow)
+    flow.step("charge", function() charges = charges + 1 end)
+    dozor.exit "normal"
+  end)
+  dozor.sleep(60000)
+  test.equal({ charges, reported().path }, { 1, "orders/1" })
+end)
+
+test("a step's error keeps its fields, final ends the attempts, and nil with an error is a failure", function()
+  start(function(flow)
+    local _, declined = flow.try(flow.step, "charge", function() error { code = "card_declined", status = 402, final = true, fn = print } end)
+    local _, missing = flow.try(flow.step, "open", function() return nil, "no such file" end, { max_attempts = 2 })
+    return { declined.cause, missing.cause, missing.message }
+  end)
+  test.equal(W.ref():result(), {
+    { code = "card_declined", message = "card declined", status = 402, final = true },
+    { code = "error", message = "no such file" },
+    "the step 'open' has failed after 2 attempts: no such file",
+  })
+end)
+
+test("a step's backoff and an error's retry_after_ms set the delays, which differ between workflows", function()
+  local delays = {}
+  define(function(flow)
+    local last
+    flow.step("send", function()
+      if last then table.insert(delays[flow.id], dozor.now() - last) end
+      last = dozor.now()
+      if #delays[flow.id] == 3 then error { code = "busy", retry_after_ms = 700 } end
+      assert(#delays[flow.id] == 4, "503")
+    end, { backoff = { first_ms = 100, max_ms = 300 } })
+  end)
+  local firsts = {}
+  for i = 1, 20 do
+    local id = tostring(i)
+    delays[id] = {}
+    W.ref(id):start()
+    W.ref(id):result()
+    firsts[delays[id][1]] = true
+    for n, range in ipairs { { 100, 150 }, { 200, 300 }, { 200, 300 }, { 700, 770 } } do
+      test.equal({ n, delays[id][n] >= range[1], delays[id][n] <= range[2] + 5 }, { n, true, true })
+    end
   end
-  start(function(flow) flow.step("outer", function() flow.sleep("inner", 1) end) end)
-  test.raises("inside the step 'outer'", await)
+  test.equal(#require("dozor.runtime.util").sorted_keys(firsts) > 5, true)
+end)
+
+test("a Lua bug inside a step fails a test, even if run catches the step's failure", function()
+  local mistakes, reports = require "dozor.runtime.mistakes", {}
+  local report = mistakes.report
+  function mistakes.report(text) table.insert(reports, text:match "^the step '(%w+)'") end ---@diagnostic disable-line: duplicate-set-field
+  start(function(flow)
+    for _, step in ipairs {
+      { "call", function() flow.id.missing() end },
+      { "argument", function() return ("x"):rep(flow.id .. "x") end },
+      { "option", function() dozor.call(STOCK, "get", { timeout = 1 }) end },
+      { "raise", function() error "503" end },
+      { "assert", function() assert(flow.id == "other", "503") end },
+    } do
+      flow.try(flow.step, step[1], step[2], { max_attempts = 1 })
+    end
+  end)
+  ended()
+  mistakes.report = report
+  test.equal(reports, { "call", "argument", "option" })
+end)
+
+test("a step's timeout counts only the time of the attempt, however long the store takes", function()
+  local real_run = store.run
+  function store.run(operation) ---@diagnostic disable-line: duplicate-set-field
+    local copy = require("dozor.runtime.util").merge({}, operation)
+    if operation[1] == "save" and operation.key == "orders/1" then dozor.sleep(7000) end
+    return real_run(copy)
+  end
+  start(function(flow)
+    local options = { timeout_ms = 5000, max_attempts = 1 }
+    local receipt = flow.step("charge", function() return dozor.sleep(4000) or "receipt" end, options)
+    return { receipt, select(2, flow.try(flow.step, "slow", function() dozor.sleep(6000) end, options)).cause.code }
+  end)
+  local ok, result = pcall(dozor.call, order(), "result", 100000)
+  store.run = real_run
+  test.equal({ ok, result }, { true, { "receipt", "timeout" } })
+end)
+
+test("an attempt that a crash has interrupted is outcome_unknown if max_attempts forbids another", function()
+  test.expect_crash "killed"
+  local attempts = 0
+  start(function(flow)
+    flow.step("charge", function() attempts = attempts + 1 dozor.sleep(10000) end, { max_attempts = 1 })
+  end)
+  dozor.sleep(100)
+  dozor.kill(dozor.whereis(order()))
+  test.equal({ ended().workflow.error.code, attempts }, { "outcome_unknown", 1 })
+end)
+
+test("run is not replayed while its process lives, and a save has the same size at any step", function()
+  local turns, sizes = 0, {}
+  start(function(flow)
+    for _ = 1, 300 do
+      turns = turns + 1
+      flow.wait "result"
+    end
+  end)
+  for i = 1, 299 do
+    W.signal("result", ("x"):rep(200))
+    sizes[i] = #store.call("read", "orders/1").value
+  end
+  test.equal({ turns, sizes[299] - sizes[5] < 16 }, { 2 * 300, true }) -- `dozor test` runs one more replay beside it
+end)
+
+test("a run stays and is reported at the limit of its history, and continue_as_new still fits", function()
+  test.expect_crash "too_many_steps"
+  local megabyte = ("x"):rep(1024 * 1024 - 100)
+  local function fill(flow, count)
+    for _ = 1, count do flow.step("page", function() return megabyte end) end
+  end
+  start(function(flow) fill(flow, 40) end)
+  test.eventually(function() return dozor.sleep(500) or reported() end)
+  test.equal({ get().workflow.status, get().workflow.error.code, #W.rows "step" }, { "waiting", "too_many_steps", 32 })
+  function W.run(flow, state)
+    if state.is_next then return "ended" end
+    fill(flow, 32)
+    flow.continue_as_new { is_next = true }
+  end
+  test.equal(W.ref():result(), "ended")
+end)
+
+test("a list that would exceed the limit of rows does not begin", function()
+  test.expect_crash "too_many_steps"
+  start(function(flow)
+    local list = {}
+    for i = 1, 50000 do list[i] = i end
+    flow.map("all", list, error)
+  end)
+  test.equal({ await().workflow.error.code, W.summary() }, { "too_many_steps", "start" })
+end)
+
+test("continue_as_new begins a run with new keys, and carries over the waiting signals", function()
+  local keys = {}
+  start(function(flow, feed)
+    if feed.run == 1 then flow.wait "open" end
+    flow.step("key", function(key) keys[key] = true end)
+    local seen = feed.seen .. flow.wait "event" .. flow.wait "event"
+    if feed.run == 3 then return seen end
+    flow.continue_as_new { run = feed.run + 1, seen = seen }
+  end, { run = 1, seen = "" }, { history = { keep_ms = 3600000 } })
+  for i = 1, 5 do W.signal("event", i) end
+  W.signal "open"
+  dozor.sleep(2 * 3600000)
+  test.equal(W.summary(), "start, signal event, step key done, step event done") -- the first two runs have expired
+  W.signal("event", 6)
+  test.equal({ W.ref():result(), #require("dozor.runtime.util").sorted_keys(keys) }, { "123456", 3 })
+end)
+
+test("a history expires after its run's end, unless the workflow is retried; then retry is refused", function()
+  start(function(flow)
+    flow.step("ship", function() assert(W.is_up, "503") end, { max_attempts = 1 })
+    flow.wait "go"
+    flow.step("mail", error, { max_attempts = 1 })
+  end, {}, { history = { keep_ms = 3600000 } })
+  ended()
+  dozor.sleep(1800000)
+  W.is_up = true
+  W.ref():retry()
+  dozor.sleep(2 * 3600000)
+  test.equal(W.summary(), "start, step ship failed, end failed, retry ship, step ship done")
+  W.signal "go"
+  ended()
+  dozor.sleep(2 * 3600000)
+  test.equal({ W.summary(), get().workflow.status }, { "", "failed" })
+  test.raises("its history has expired", dozor.call, order(), "retry")
+end)
+
+test("history.redact removes fields when the run ends, after which retry is refused", function()
+  start(function(flow)
+    local payment = flow.wait "payment"
+    flow.step("echo", function() return payment end)
+    flow.wait "go"
+    flow.step("ship", error, { max_attempts = 1 })
+  end, {}, { history = { redact = { "card", "name" } } })
+  W.signal("payment", { card = "4242", cents = 5 })
+  await()
+  test.equal(W.rows("step")[2].result, { card = "4242", cents = 5 })
+  W.signal "go"
+  test.raises("step_failed", dozor.call, order(), "result")
+  test.raises("redacted", dozor.call, order(), "retry")
+  dozor.sleep(100)
+  test.equal({ W.rows("signal")[1].value, W.rows("step")[2].result, W.rows("step")[2].name }, { { cents = 5 }, { cents = 5 }, "echo" })
+  test.raises("redacted", dozor.call, order(), "retry")
 end)
 
 --- Starts the workflow `checkout` on another node, and waits until its first step runs.
@@ -546,14 +691,26 @@ local function start_elsewhere(input)
   return other, dozor.receive(1000)
 end
 
-test("a move answers await, and waits for the running step instead of repeating it", function()
+test("a move waits for the running step instead of repeating it, and a caller of result follows it", function()
   local other = start_elsewhere { max_attempts = 1, more_ms = 100 }
   local me = dozor.self()
-  dozor.spawn(function() dozor.send(me, await().workflow) end)
+  dozor.spawn(function() dozor.send(me, { pcall(dozor.call, order(), "result") }) end)
   dozor.sleep(10)
   S.restart_child("orders", "1", dozor.node())
-  test.equal(dozor.receive(0), { status = "running", step = "work" })
+  test.equal(dozor.receive(500), { true })
   test.equal({ ended(), dozor.receive(0) }, { { max_attempts = 1, more_ms = 100, node = other, workflow = { status = "done" } }, nil, "timeout" })
+end)
+
+test("a call that is waiting for its reply holds up no move, and is not a failure", function()
+  start(function(flow) return flow.call("slow", STOCK, "defer") end)
+  dozor.sleep(100)
+  local began = dozor.now()
+  S.restart_child("orders", "1")
+  test.equal(dozor.now() - began < 100, true)
+  dozor.sleep(100)
+  test.equal(get().workflow, { status = "running", step = "slow" })
+  dozor.call(STOCK, "reply")
+  test.equal({ W.ref():result(), dozor.call(STOCK, "get").taken }, { "late", 2 })
 end)
 
 test("a restart on the same node waits for the running step too", function()

@@ -24,6 +24,10 @@ local call_with, result, now, huge = core.call_with, core.result, core.now, math
 --- exit.
 local STOPPED = { killed = true, shutdown = true, noconnection = true }
 
+--- The values of an error's `interrupted` for a deferred call that has changed nothing.
+local UNCHANGED = { deferred = true, crashed = true }
+M.UNCHANGED = UNCHANGED
+
 local function fail_timeout(dest, timeout_ms)
   local fields = { dest = dest, timeout_ms = timeout_ms }
   errors.raise("timeout", ("no reply within %s ms"):format(timeout_ms), fields)
@@ -105,14 +109,20 @@ local function take_retry(call, interruption)
   return true
 end
 
---- Makes the child look up an automatic request id, because an earlier attempt may have been handled.
+--- Tells the child that an earlier attempt with an automatic request id, or of a workflow's step, may have
+--- been handled.
 ---@param call dozor.failover.Call
-local function mark_as_repeat(call)
-  local request = call.message
-  if not (call.has_id and request.new_id) then return end
-  request.id = request.new_id
-  request.new_id = nil
-  request.first_sent_at = core.wall_ms() - (now() - call.began)
+local function mark_as_repeat(call, err)
+  local request, began_at = call.message, core.wall_ms() - (now() - call.began)
+  if not call.has_id then return end
+  if request.new_id then
+    request.id = request.new_id
+    request.new_id = nil
+    request.first_sent_at = began_at
+  elseif request.is_step then
+    request.saves_refusal = true
+    if not UNCHANGED[err.interrupted] then request.first_sent_at = request.first_sent_at or began_at end
+  end
 end
 
 --- Raises the error of an attempt, unless the call may be sent again.
@@ -128,7 +138,10 @@ local function after_failure(call, err, is_repeatable)
   if err.code == "noproc" then return end -- no process has begun to handle the call
   if err.code == "timeout" then fail_timeout(address, call.timeout_ms) end
   local interruption = interruption_of(err)
-  if interruption and is_repeatable and take_retry(call, interruption) then return mark_as_repeat(call) end
+  is_repeatable = is_repeatable or err.interrupted == "deferred"
+  if interruption and is_repeatable and take_retry(call, interruption) then
+    return mark_as_repeat(call, err)
+  end
   if interruption == "lost" then
     local message = "the connection to the node was lost before the reply arrived"
     errors.raise("call_failed", message, { dest = address, reason = "noconnection" })
@@ -236,6 +249,12 @@ function M.call_once(address, message, timeout_ms, sender, caller)
   if caller then request.caller = caller end
   return call_address(address, request, timeout_ms, true, true)
 end
+
+--- Makes the call of a workflow's step, which has no timeout, because its reply may be deferred for days.
+--- Sets the request's `first_sent_at` if an interrupted attempt may have had an effect.
+---@param address dozor.Address
+---@param request dozor.failover.IdentifiedRequest
+function M.call_for_step(address, request) return call_address(address, request, huge, true, true) end
 
 --- Completes a `dozor.call` to an address that the core's fast path has sent, after the caller has resumed.
 ---@param timeout_ms? dozor.Time

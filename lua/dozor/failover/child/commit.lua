@@ -481,10 +481,11 @@ local function has_reply(reply) return reply ~= core.NOREPLY and core.handled_fr
 --- has been forgotten.
 ---@param owner dozor.failover.Owner
 ---@param reply any
-function M.end_unhandled_turn(owner, reply)
-  if owner.group or owner.answered then return M.end_turn(owner, reply) end
+---@param request? any[] a request id to save, as for `end_turn`
+function M.end_unhandled_turn(owner, reply, request)
+  if owner.group or owner.answered then return M.end_turn(owner, reply, nil, request) end
   owner.turn = nil
-  commit_alone(owner, false)
+  commit_alone(owner, request ~= nil, nil, request)
   return reply
 end
 

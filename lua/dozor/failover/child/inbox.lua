@@ -7,6 +7,7 @@
 --- A message is *fresh* unless it has failed in its handler, or is behind one that has.
 
 local core = require "dozor.core"
+local behaviors = require "dozor.runtime.behaviors"
 local client = require "dozor.store.client"
 local commit = require "dozor.failover.child.commit"
 local history_rows = require "dozor.failover.child.history_rows"
@@ -36,6 +37,7 @@ local NO_HANDLER =
 ---@field rest_at number no fresh message that did not fit into the page was enqueued before this time
 ---@field must_read boolean the store may have messages that are due and are not in the page
 ---@field has_hint? boolean a hint has arrived since the read
+---@field resumes? true the next read makes the postponed messages due
 ---@field suspect_seq? number the messages up to this one may have killed the last process
 
 ---@return dozor.failover.Inbox
@@ -157,6 +159,7 @@ end
 ---@param time number the current time
 function M.read(owner, time)
   commit.commit_finished_turns(owner)
+  if owner.inbox and owner.inbox.resumes then commit.change_messages(owner, { resumes = true }) end
   local inbox = new_inbox(time, true)
   local page, last_of = read_page(owner, time), {}
   add_lanes(inbox, page.retries, last_of)
@@ -241,12 +244,14 @@ local function body_of(owner, message)
 end
 
 --- Parks a message that its operation has refused, and drops its sender's later messages from the page. A
---- message for an unknown operation has had no attempt, so new code gets it as soon as it runs the entity.
+--- message for an unknown operation has had no attempt, so new code gets it as soon as it runs the entity. The
+--- same applies to a signal for which a workflow has no room; see `resume_postponed`.
 local function park_refused(owner, message)
   local err = refusals.take(owner)
   commit.end_unhandled_turn(owner)
   local parked
-  if err.code == "unhandled_call" then
+  local is_full = err.code == "too_many_signals" and owner.class.behavior[behaviors.WORKFLOW]
+  if err.code == "unhandled_call" or is_full then
     parked = parking.postponed(message, { cause = err })
   else
     local cause = { message = ("refused with %s: %s"):format(err.code, err.message) }
@@ -327,6 +332,15 @@ function M.on_hint(owner)
   elseif owner.is_unit and owner.layout then -- delivery.lua reports that any other child cannot receive
     M.edit(owner, NO_HANDLER)
   end
+end
+
+--- Makes the postponed messages due once the running turn has finished, and before the next alarm.
+---@param owner dozor.failover.Owner
+function M.resume_postponed(owner)
+  M.on_hint(owner)
+  owner.inbox.resumes = true
+  owner.inbox.read_at = -NEVER
+  M.hint()
 end
 
 --- Saves the failure of a message whose turn the exit of the process has interrupted.

@@ -55,6 +55,7 @@ local function encode(address, message)
   end
   return key, body
 end
+M.encode = encode
 
 local function check_store()
   if client.shared() or not core.is_clustered() then return end

@@ -47,6 +47,8 @@ local FIRST_SWEEP_AT = 64
 ---@field keep_ms? integer the lifetime of an automatic id
 ---@field first_sent_at? number Unix ms
 ---@field caller? string the caller's path, for the history
+---@field is_step? true the caller is a workflow's step
+---@field saves_refusal? true a delayed earlier attempt of that step must not succeed after this one is refused
 ---@field sender? string describes the caller, if a failure may run its code again with a new id
 
 ---@class dozor.failover.IdentifiedCall
@@ -56,7 +58,9 @@ local FIRST_SWEEP_AT = 64
 ---@field keep_ms integer
 ---@field from dozor.From
 ---@field receipt? string set by the first reply
----@field is_error? boolean the first reply is an error
+---@field saves_refusal? true
+---@field uses_id? boolean the first reply must be saved even if nothing has changed
+---@field is_read? true the reply is never saved with an automatic id
 ---@field deferred_at? number on the clock of `core.now`
 ---@field has_changed? boolean the turn that has deferred the call has changed something
 ---@field needs_receipt? boolean the receipt is saved even if the turn that replies changes nothing
@@ -98,15 +102,17 @@ end
 ---@param value any the reply, or the error
 function Call:on_reply(ok, value)
   self.receipt = pack({ ok, value, self.digest }, "reply")
-  self.is_error = not ok
+  self.uses_id = self.digest ~= nil and (ok or self.saves_refusal and value.code ~= "unhandled_call")
   identified_calls[self.from] = nil
   if not self.deferred_at then return end
   local owner = self.owner
   remove_deferred(self)
-  self.needs_receipt = self.has_changed or ok and self.digest ~= nil
-  owner.answered = owner.answered or {}
-  owner.answered[self.id] = self
-  update_look_ahead(owner, self.id, self.receipt)
+  if self.digest or not self.is_read then
+    self.needs_receipt = self.has_changed or self.uses_id
+    owner.answered = owner.answered or {}
+    owner.answered[self.id] = self
+    update_look_ahead(owner, self.id, self.receipt)
+  end
   local send = ok and core.reply or core.reply_error
   for _, from in ipairs(self.repeats or {}) do
     send(from, value)
@@ -240,8 +246,16 @@ end
 
 local function report_nested_change(owner, request)
   local text = "%s changes another entity with dozor.ref (the operation '%s' of '%s'), and would change it "
-    .. "again after a crash; use dozor.queue or flow.call, or give the reference an id or retry"
+    .. "again after a crash; use dozor.queue or flow.ref, or give the reference an id or retry"
   mistakes.report(text:format(request.sender, operations.name_of(request.message), owner.class.name))
+end
+
+local function finish_refused(call)
+  local owner = call.owner
+  local reply = process.reply_error(call.from, refusals.take(owner))
+  if not call.uses_id then return commit.end_unhandled_turn(owner, reply) end
+  update_look_ahead(owner, call.id, call.receipt)
+  return commit.end_unhandled_turn(owner, reply, { call.id, call.receipt, call.keep_ms })
 end
 
 --- Commits a turn together with its request id. A call that fails without a change does not use up its id, so
@@ -253,7 +267,7 @@ local function finish(call, request, ...)
   local owner = call.owner
   local reply, state = ...
   if state ~= nil then commit.take_state(owner, state, "handle_call") end
-  if owner.turn and owner.turn.refusal then return refusals.refuse_call(owner, call.from) end
+  if owner.turn and owner.turn.refusal then return finish_refused(call) end
   if call.receipt then
     reply = NOREPLY
   elseif select("#", ...) == 0 then
@@ -272,12 +286,20 @@ local function finish(call, request, ...)
     receipt = pack { false, REPLY_NOT_SAVED, call.digest }
   else
     identified_calls[call.from] = nil
-    local needs_receipt = has_changed or call.digest and not call.is_error
+    local needs_receipt = has_changed or call.uses_id or call.digest and not receipt
     if not needs_receipt then return commit.end_turn(owner, reply, value) end
     receipt = receipt or pack({ true, reply, call.digest }, "reply")
   end
   update_look_ahead(owner, call.id, receipt)
   return commit.end_turn(owner, reply, value, { call.id, receipt, call.keep_ms })
+end
+
+--- Notes that the running handler defers a call that only reads. Its caller then repeats it after a move,
+--- and the turn that replies does not save it.
+---@param from dozor.From
+function M.defer_read(from)
+  if identified_calls[from] then identified_calls[from].is_read = true end
+  core.mark_repeatable(from)
 end
 
 local function refuse_volatile(request, from)
@@ -300,6 +322,7 @@ function M.handle_call(owner, request, from)
   if not request.keep_ms then
     call.keep_ms = owner.keep_ids_ms or KEEP_IDS_MS
     call.digest = core.digest(request.message)
+    call.saves_refusal = request.saves_refusal
   end
   if request.new_id then
     core.hold_outgoing()

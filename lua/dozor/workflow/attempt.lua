@@ -1,0 +1,177 @@
+--- attempt.lua - one attempt of `flow.step`, of an item of `flow.map` or of `flow.call`, in a process that is
+--- linked to its workflow. Both run on the same worker, so they share the attempt's table. The process leaves
+--- its outcome there, and its exit gives the workflow a turn.
+
+local core = require "dozor.core"
+local address = require "dozor.failover.caller.address"
+local client = require "dozor.store.client"
+local errors = require "dozor.runtime.errors"
+local mistakes = require "dozor.runtime.mistakes"
+local process = require "dozor.process"
+local request = require "dozor.runtime.request"
+local util = require "dozor.runtime.util"
+local values = require "dozor.workflow.values"
+
+local M = {}
+
+local PROBE_WITHIN_MS = 15000
+local MISUSES = util.set_of { "bad_argument", "bad_message", "unhandled_call" }
+
+---@class dozor.workflow.Attempt
+---@field name string of the step
+---@field command dozor.workflow.Command
+---@field workflow string its path
+---@field pid dozor.Pid
+---@field outcome? dozor.workflow.Outcome
+---@field bug? table the attempt has used `flow`
+
+local function report_bug(attempt, err)
+  local message = err.where and ("%s: %s"):format(err.where, err.message) or err.message
+  mistakes.report(("the step '%s' has a bug: %s"):format(attempt.name, message))
+end
+
+--- Another attempt would not make a result smaller, and would repeat its effect.
+---@return dozor.workflow.Outcome
+local function success(attempt, result)
+  local bytes, packed = values.measure(result, "the step's result", values.LIMITS.step_result)
+  if bytes then return { status = "done", result = core.unpack(packed, true) } end
+  local err = packed
+  err.step = attempt.name
+  if err.code ~= "too_large" then report_bug(attempt, err) end
+  return { status = "failed", error = err, verdict = "final" }
+end
+
+-- ---------------------------------------------------------------------------------------------- functions --
+
+--- Notes whether the code has raised the error on purpose, or Lua or dozor has found it wrong.
+local function examine(raised)
+  local failure, raiser = { error = values.error_of(raised) }, debug.getinfo(2, "fS")
+  if type(raised) ~= "string" then
+    failure.is_bug = MISUSES[failure.error.code] and getmetatable(raised) == errors.META
+  elseif raiser and raiser.func ~= error and raiser.func ~= assert then
+    failure.is_bug = raiser.what ~= "C" or raised:find("bad argument #", 1, true) ~= nil
+  end
+  return failure
+end
+
+---@return dozor.workflow.Outcome
+local function outcome_of_function(attempt, ok, result, err)
+  if attempt.bug then
+    report_bug(attempt, attempt.bug)
+    return { status = "failed", error = attempt.bug, verdict = "bug" }
+  end
+  if ok and result == nil and err ~= nil then return { status = "failed", error = values.error_of(err) } end
+  if ok then return success(attempt, result) end
+  if type(result) ~= "table" then result = { error = values.error_of(result) } end -- `examine` has had no room
+  if result.is_bug then report_bug(attempt, result.error) end
+  return { status = "failed", error = result.error }
+end
+
+local function timed_out()
+  return {
+    status = "failed",
+    error = { code = "timeout", message = "the attempt has exceeded its timeout_ms" },
+  }
+end
+
+--- The time counts from the real beginning of the attempt to its real end, however long the saves before and
+--- after it take.
+local function run_with_timeout(attempt, ...)
+  local timeout_ms, began = attempt.command.timeout_ms, core.now()
+  local function expire()
+    process.sleep(timeout_ms)
+    attempt.outcome = timed_out()
+    process.kill(attempt.pid)
+  end
+  local timer = process.spawn(expire, nil, { link = true })
+  local ok, result, err = xpcall(attempt.command.fn, examine, ...)
+  process.unlink(timer)
+  process.kill(timer)
+  if core.now() - began > timeout_ms then return timed_out() end
+  return outcome_of_function(attempt, ok, result, err)
+end
+
+local function run_function(attempt, ...)
+  request.attempts[attempt.pid] = attempt
+  if attempt.command.timeout_ms then return run_with_timeout(attempt, ...) end
+  return outcome_of_function(attempt, xpcall(attempt.command.fn, examine, ...))
+end
+
+-- -------------------------------------------------------------------------------------------------- calls --
+
+--- Whether a call that has failed in a crash of its receiver has certainly had no effect. The receiver may
+--- have saved a change and deferred its reply, but then it has saved the id too, which cannot have expired if
+--- the call was short.
+local function has_left_no_trace(command, call, err, began_at)
+  local is_crash = type(err.reason) == "table" and err.reason.traceback ~= nil
+  if not is_crash or core.wall_ms() - began_at > PROBE_WITHIN_MS then return false end
+  return not client.call("find_request", command.to, call.id)
+end
+
+--- Returns the earliest time at which the call may have had its effect, or nil if it has had none. A handler
+--- that has been reached shows that no earlier attempt has been handled, although one may still arrive.
+local function uncertain_since(command, call, err, began_at)
+  local is_unchanged = address.UNCHANGED[err.interrupted]
+  if err.is_reply or err.code ~= "call_failed" or is_unchanged then return call.first_sent_at end
+  if has_left_no_trace(command, call, err, began_at) then return call.first_sent_at and began_at end
+  return call.first_sent_at or began_at
+end
+
+---@return dozor.workflow.Outcome
+local function run_call(attempt, task, key)
+  local command, began_at = attempt.command, core.wall_ms()
+  local call = { id = task.generation and ("%s-retry%d"):format(key, task.generation) or key, is_step = true }
+  call.message = command.message
+  call.caller = attempt.workflow
+  call.first_sent_at = task.uncertain_since
+  call.saves_refusal = task.attempts > 1 or nil
+  local ok, result = pcall(address.call_for_step, command.address, call)
+  if ok then return success(attempt, result) end
+  local outcome = { status = "failed", error = values.error_of(result) }
+  local err = outcome.error
+  if err.is_reply and err.code == "call_failed" and err.reason == "reply_lost" then
+    err.code = "outcome_unknown"
+  end
+  if err.is_reply and err.code ~= "outcome_unknown" and err.code ~= "unhandled_call" then
+    outcome.verdict = "final"
+    return outcome
+  end
+  if err.code == "outcome_unknown" then
+    err.message = err.message .. "; find out whether it has had its effect, because `retry` repeats it"
+  end
+  outcome.uncertain_since = uncertain_since(command, call, result, began_at)
+  if type(err.reason) == "table" then err.reason.traceback = nil end
+  return outcome
+end
+
+-- ------------------------------------------------------------------------------------------------- public --
+
+--- Starts the process of an attempt. It begins its work when the running turn has been committed.
+---@param command dozor.workflow.Command
+---@param task dozor.workflow.Task
+---@param key string
+---@return dozor.workflow.Attempt
+function M.start(command, task, key)
+  local attempt = { name = command.name, command = command, workflow = core.own_path() }
+  local function body()
+    process.receive()
+    if command.kind == "call" then
+      attempt.outcome = run_call(attempt, task, key)
+    elseif command.kind == "map" then
+      attempt.outcome = run_function(attempt, command.list[task.index], key)
+    else
+      attempt.outcome = run_function(attempt, key)
+    end
+  end
+  attempt.pid = request.without_flush(process.spawn, body, nil, { link = true })
+  process.send(attempt.pid, "begin")
+  return attempt
+end
+
+---@param attempt dozor.workflow.Attempt
+function M.kill(attempt)
+  process.unlink(attempt.pid)
+  process.kill(attempt.pid)
+end
+
+return M

@@ -1,0 +1,336 @@
+--- commands.lua - turns the arguments of a step into a *command*, which is what `run` asks of its workflow.
+--- Each kind of step has up to three functions, which raise for a wrong use:
+---
+---   identify   computes what a replay compares with the saved step
+---   prepare    checks the arguments of a step that has not ended
+---   check_new  checks a step that has not begun against the code of the workflow or of its receiver
+
+local core = require "dozor.core"
+local backoff = require "dozor.runtime.backoff"
+local behaviors = require "dozor.runtime.behaviors"
+local check = require "dozor.check"
+local conversion = require "dozor.workflow.conversion"
+local definitions = require "dozor.workflow.definition"
+local ensured = require "dozor.failover.caller.ensured"
+local errors = require "dozor.runtime.errors"
+local operations = require "dozor.failover.child.operations"
+local outgoing = require "dozor.failover.child.outgoing"
+local path = require "dozor.runtime.path"
+local process = require "dozor.process"
+local times = require "dozor.runtime.times"
+local util = require "dozor.runtime.util"
+local values = require "dozor.workflow.values"
+
+local M = {}
+
+local CONCURRENCY, MAX_CONCURRENCY = 10, 1000
+local STARTS_BYTES = 2 * 1024 * 1024 -- of the inputs that one turn enqueues
+
+---@alias dozor.workflow.StepKind "step"|"call"|"enqueue"|"sleep"|"wait"|"map"|"child"|"children"
+
+---@class dozor.workflow.Command
+---@field kind dozor.workflow.StepKind|"end"|"continue"|"bug"|"effect"
+---@field name? string
+---@field names? string[]
+---@field hash? integer
+---@field old_hash? fun(): string
+---@field is_cancellable? boolean
+---@field fn? function
+---@field list? any[] the items, or the inputs of the children
+---@field supervisor? string
+---@field address? dozor.Address
+---@field to? string the path of that address
+---@field message? any
+---@field wait_ms? number
+---@field timeout_ms? number
+---@field backoff? dozor.Backoff
+---@field max_attempts? integer
+---@field max_concurrency? integer
+---@field max_failures? number
+---@field max_starts? integer in one turn
+---@field status? "done"|"failed"|"cancelled" for the end
+---@field value? any the result or the error of the end, the input of the next run, or the bug
+---@field is_uncaught? true the end is an error that `run` has not handled
+
+local function raise(err) errors.raise(err.code, err.message, { field = err.field }) end
+
+local function fail(text, ...) errors.raise("bad_argument", text:format(...)) end
+
+local function measure(value, name, limit)
+  local bytes, err = values.measure(value, name, limit)
+  return bytes or raise(err)
+end
+
+local function check_name(argument, name)
+  if not definitions.is_name(name) then check.fail(argument, "a string of 1 to 100 bytes", name) end
+end
+
+local function check_list(argument, list)
+  if type(list) ~= "table" then check.fail(argument, "a list", list) end
+  local count = 0
+  for _ in next, list do
+    count = count + 1
+  end
+  for i = 1, count do
+    if rawget(list, i) == nil then check.fail(argument, "a list without holes or other keys", list) end
+  end
+end
+
+--- A list may be larger than the largest value that can be packed.
+local function digest_of(list, supervisor)
+  local digest = core.digest(supervisor)
+  for _, item in ipairs(list) do
+    digest = core.digest { digest, item }
+  end
+  return digest
+end
+
+local function check_duration(argument, ms)
+  if type(ms) ~= "number" or not (ms >= 0 and ms < 2 ^ 48) then
+    check.fail(argument, "milliseconds (a number >= 0)", ms)
+  end
+end
+
+--- A negative time counts as 0, because it is usually the time until a deadline that has passed.
+local function time_to_wait(argument, ms)
+  local is_past = type(ms) == "number" and ms < 0
+  if not is_past then check_duration(argument, ms) end
+  times.check_delay(argument, ms)
+  return math.max(ms, 0)
+end
+
+local function check_count(argument, count, min, max)
+  if count == math.huge and max == math.huge or util.is_integer(count, min, max) then return end
+  local expected = max < math.huge and ("an integer from %d to %d"):format(min, max)
+    or "an integer >= " .. min
+  check.fail(argument, expected, count)
+end
+
+local check_option = { backoff = backoff.check, timeout_ms = check_duration }
+
+function check_option.max_attempts(argument, count) check_count(argument, count, 1, math.huge) end
+
+function check_option.max_failures(argument, count) check_count(argument, count, 0, math.huge) end
+
+function check_option.max_concurrency(argument, count) check_count(argument, count, 1, MAX_CONCURRENCY) end
+
+function check_option.cancellable(argument, value)
+  if type(value) ~= "boolean" then check.fail(argument, "true or false", value) end
+end
+
+local function read_options(command, options, known)
+  if options ~= nil and not known then
+    check.fail("options", "absent, because this step always completes, and exactly once", options)
+  end
+  command.is_cancellable = known ~= nil
+  for name, value in pairs(check.options("options", options, known)) do
+    check_option[name]("options." .. name, value)
+    command[name] = value
+  end
+  if options and options.cancellable == false then command.is_cancellable = false end
+end
+
+local function prepare_list(command)
+  command.max_concurrency = command.max_concurrency or CONCURRENCY
+  command.max_failures = command.max_failures or 0
+end
+
+-- ------------------------------------------------------------------------------------------------ messages --
+
+local function identify_message(command)
+  local address = command.address
+  if not (path.is_address(address) and path.parse_address(address)) then
+    check.fail("address", "an address returned by dozor.address", address)
+  end
+  command.to = path.of_address(address)
+  command.hash = core.digest { address, command.message }
+  command.old_hash = function() return conversion.hash_of(address, command.message) end
+end
+
+local function prepare_message(command) measure(command.message, "the message", values.LIMITS.message) end
+
+--- Returns this node's code of a supervisor's child. Another node may have a supervisor that this one lacks,
+--- so only a name that is close to a known one is a mistake.
+---@param id? string nil for the supervisor's template
+---@return table? behavior
+---@return dozor.failover.EnsuredChild? child
+local function receiver_of(name, id)
+  local supervisor = ensured.get(name)
+  if not supervisor then
+    local hint = ensured.hint(name)
+    if hint ~= "" then
+      errors.raise("supervisor_not_found", ("there is no supervisor '%s'%s"):format(name, hint))
+    end
+    return nil
+  end
+  local child = id and supervisor.children[id] or supervisor.template
+  return ensured.behavior_of(child), child
+end
+
+--- Returns the error with which the receiver would refuse the message before any of its code runs.
+local function refusal_of(command)
+  local behavior, child = receiver_of(path.parse_address(command.address))
+  if child and child.is_durable == false then
+    fail("%s is not durable, so a step cannot reach it", command.to)
+  end
+  if not behavior or not child then return nil end
+  local workflow, entity = behavior[behaviors.WORKFLOW], behavior[behaviors.ENTITY]
+  if not workflow then return entity and operations.error_of(entity, child.behavior, command.message) end
+  local request, err = definitions.read(workflow, command.message)
+  if request and (request.operation == "await" or request.operation == "result") then
+    fail("a workflow cannot call '%s' of another; use flow.child to wait for its result", request.operation)
+  end
+  return err
+end
+
+-- ------------------------------------------------------------------------------------------------ children --
+
+local function prepare_children(command, replay)
+  process.address(command.supervisor, "child")
+  if not replay.can_receive then
+    fail "only a workflow that is an entity of supervisor.ensure can have children"
+  end
+  local largest = 1
+  for i, input in ipairs(command.list) do
+    local name = command.kind == "child" and "input" or ("inputs[%d]"):format(i)
+    if type(input) ~= "table" then check.fail(name, "a table", input) end
+    largest = math.max(largest, measure(input, name, values.LIMITS.input))
+  end
+  command.max_starts = math.floor(STARTS_BYTES / largest)
+  prepare_list(command)
+end
+
+local function check_new_children(command)
+  local behavior, child = receiver_of(command.supervisor)
+  local workflow = behavior and behavior[behaviors.WORKFLOW]
+  local is_unknown = not ensured.get(command.supervisor) or child and child.behavior and not behavior
+  if is_unknown then return end
+  if not workflow then fail("the child_template of '%s' is not a workflow", command.supervisor) end
+  for i, input in ipairs(command.list) do
+    local _, err = definitions.measure_input(workflow, input)
+    if err then
+      local text = "'%s' would refuse input %d: %s"
+      errors.raise(err.code, text:format(command.supervisor, i, err.message), { field = err.field })
+    end
+  end
+end
+
+local function identify_children(command)
+  check_list("inputs", command.list)
+  command.hash = digest_of(command.list, command.supervisor)
+end
+
+-- --------------------------------------------------------------------------------------------------- kinds --
+
+local KINDS = {}
+
+KINDS.step = {
+  options = { "max_attempts", "timeout_ms", "backoff", "cancellable" },
+  prepare = function(command) check.func("fn", command.fn) end,
+}
+
+KINDS.map = { options = util.append({ "max_concurrency", "max_failures" }, KINDS.step.options) }
+
+function KINDS.map.identify(command)
+  check_list("list", command.list)
+  command.hash = digest_of(command.list)
+end
+
+function KINDS.map.prepare(command)
+  check.func("fn", command.fn)
+  prepare_list(command)
+end
+
+KINDS.call = { identify = identify_message, prepare = prepare_message }
+
+--- An invalid argument may come from the workflow's data, so its refusal is an outcome that `run` can handle.
+function KINDS.call.check_new(command)
+  local err = refusal_of(command)
+  if err and (err.code == "unhandled_call" or err.code == "bad_argument") then raise(err) end
+end
+
+KINDS.enqueue = { identify = identify_message }
+
+function KINDS.enqueue.prepare(command)
+  prepare_message(command)
+  outgoing.encode(command.address, command.message)
+end
+
+function KINDS.enqueue.check_new(command)
+  local err = refusal_of(command)
+  if err then raise(err) end
+end
+
+KINDS.sleep = {
+  options = { "cancellable" },
+  prepare = function(command) command.wait_ms = time_to_wait("ms", command.wait_ms) end,
+}
+
+KINDS.wait = { options = { "cancellable" } }
+
+function KINDS.wait.identify(command)
+  local names = command.name
+  if type(names) ~= "table" then return end
+  check_list("names", names)
+  if not names[1] then check.fail("names", "a list of at least one signal", names) end
+  command.name = names[1]
+  command.names = names[2] and util.first(names, #names)
+end
+
+function KINDS.wait.prepare(command)
+  for i, name in ipairs(command.names or {}) do
+    check_name(("names[%d]"):format(i), name)
+  end
+  if command.wait_ms ~= nil then command.wait_ms = time_to_wait("timeout_ms", command.wait_ms) end
+end
+
+function KINDS.wait.check_new(command, replay)
+  for _, name in ipairs(command.names or { command.name }) do
+    local err = definitions.unknown_signal(replay.definition, name)
+    if err then raise(err) end
+  end
+end
+
+KINDS.child = {
+  options = { "cancellable" },
+  identify = identify_children,
+  prepare = prepare_children,
+  check_new = check_new_children,
+}
+
+KINDS.children = util.merge({}, KINDS.child)
+KINDS.children.options = { "max_concurrency", "max_failures", "cancellable" }
+
+---@param command dozor.workflow.Command
+function M.identify(command)
+  local identify = KINDS[command.kind].identify
+  if identify then identify(command) end
+  if type(command.name) ~= "string" then check_name("name", command.name) end
+end
+
+---@param command dozor.workflow.Command
+---@param options any
+---@param replay dozor.workflow.Replay
+function M.prepare(command, options, replay)
+  local kind = KINDS[command.kind]
+  check_name("name", command.name)
+  command.backoff = replay.definition.backoff
+  read_options(command, options, kind.options)
+  kind.prepare(command, replay)
+  if kind.check_new and not replay.open_step then kind.check_new(command, replay) end
+end
+
+--- Checks the result or the error that ends a workflow, or the input of its next run.
+---@param command dozor.workflow.Command
+---@param replay dozor.workflow.Replay
+function M.prepare_end(command, replay)
+  if command.kind == "continue" then
+    local _, err = definitions.measure_input(replay.definition, command.value)
+    if err then errors.raise(err.code, "flow.continue_as_new: " .. err.message, { field = err.field }) end
+  else
+    measure(command.value, command.status == "done" and "the result" or "the error", values.LIMITS.result)
+  end
+  command.value = values.copy(command.value)
+end
+
+return M

@@ -1,0 +1,376 @@
+--- machine.lua - the decisions about a workflow as a whole: its operations, its end, and when it needs its
+--- next turn. See steps.lua, which decides about the current step. A function that returns an error has
+--- changed nothing.
+
+local steps = require "dozor.workflow.steps"
+
+local M = {}
+
+local act, append = steps.act, steps.append
+
+local MAX_SIGNALS, MAX_SIGNAL_BYTES = 1000, 4 * 1024 * 1024
+local EARLY_MS = 24 * 3600 * 1000 -- how long messages wait for the start
+local FIRST_WATCH_MS, LONGEST_WATCH_MS = 3000, 30000
+local HAS_ENDED = { done = true, failed = true, cancelled = true }
+M.HAS_ENDED = HAS_ENDED
+
+--- The saved field `workflow`. It has no status before the start.
+---@class dozor.workflow.Saved: dozor.WorkflowStatus
+---@field dozor_run dozor.workflow.Run `get` and `dozor.query` leave it out
+
+--- The work in progress. Its size does not depend on the number of steps that have ended.
+---@class dozor.workflow.Run
+---@field key? string the random beginning of every step's key
+---@field number integer 1, and one more after each `continue_as_new`
+---@field first_seq? integer of the run's first row in the history
+---@field rows integer
+---@field bytes integer of those rows
+---@field steps integer how many have ended
+---@field step? dozor.workflow.Step
+---@field last_signal integer the number of the last signal
+---@field signals integer how many are waiting
+---@field signal_bytes integer
+---@field bug? { error: table, failures: integer, wake_at: number } why `run` cannot continue
+---@field is_paused? true
+---@field cancelled_at? number
+---@field has_warned? true about the size of the history
+---@field child_supervisors? table<string, string> each with the key of the last child that has been forgotten
+---@field is_final? true the workflow has been aborted, or its history has been redacted
+---@field forgets_at_end? true
+---@field forget_at? number
+---@field redacting? { after: integer, through: integer } the rows that `history.redact` has yet to change
+---@field wake_at? number the time of the alarm
+---@field is_moving? true the last process has left work for the next one
+---@field unsaved_rows? dozor.workflow.Row[] see conversion.lua
+
+---@param now number
+---@return dozor.workflow.Saved
+function M.new(now)
+  local run = { number = 1, rows = 0, bytes = 0, steps = 0, last_signal = 0, signals = 0, signal_bytes = 0 }
+  run.forget_at = now + EARLY_MS
+  return { dozor_run = run }
+end
+
+---@param workflow dozor.workflow.Saved
+---@return boolean
+function M.is_unfinished(workflow) return workflow.status ~= nil and not HAS_ENDED[workflow.status] end
+
+--- Whether `run` may continue. While it is paused, it continues only after `cancel`, and only up to its next
+--- step.
+---@param workflow dozor.workflow.Saved
+---@return boolean
+function M.is_active(workflow)
+  local is_held = workflow.dozor_run.is_paused and not workflow.cancellation
+  return M.is_unfinished(workflow) and not is_held
+end
+
+local function already_finished(text, ...) return { code = "already_finished", message = text:format(...) } end
+
+-- ------------------------------------------------------------------------------------------------ the end --
+
+local function end_run(decision, row)
+  row.type = "end"
+  append(decision, row)
+  act(decision, "close_run")
+end
+
+local function report_unread_signals(decision)
+  if decision.run.signals == 0 then return end
+  act(decision, "warn_of_signals", "a workflow has ended without taking all its signals")
+end
+
+---@param decision dozor.workflow.Decision
+---@param status "done"|"failed"|"cancelled"
+---@param value any the result or the error
+function M.finish(decision, status, value)
+  local workflow, run = decision.workflow, decision.run
+  local outcome = { status = status, [status == "done" and "result" or "error"] = value }
+  workflow.status = status
+  workflow.result = outcome.result
+  workflow.error = outcome.error
+  workflow.failures = nil
+  workflow.ended_at = decision.now
+  if status == "done" then
+    workflow.step = nil
+    workflow.items = nil
+  end
+  run.step = nil
+  run.bug = nil
+  run.is_paused = nil
+  report_unread_signals(decision)
+  if workflow.parent then act(decision, "tell_parent", outcome) end
+  act(decision, "count_workflow", status)
+  local unread_signals = run.signals > 0 and run.signals or nil
+  local row =
+    { status = status, result = outcome.result, error = outcome.error, unread_signals = unread_signals }
+  row.cancellation = workflow.cancellation
+  end_run(decision, row)
+end
+
+local function begin_run(decision, input, version)
+  local workflow = decision.workflow
+  workflow.status = "running"
+  append(decision, { type = "start", input = input, version = version, run = decision.run.number })
+end
+
+local function add_signal(decision, row)
+  local run = decision.run
+  run.last_signal = run.last_signal + 1
+  run.signals = run.signals + 1
+  run.signal_bytes = run.signal_bytes + row.bytes
+  row.type = "signal"
+  row.number = run.last_signal
+  append(decision, row)
+end
+
+--- Ends the run. The actions must be performed before `begin_next_run`.
+---@param decision dozor.workflow.Decision
+function M.end_for_next_run(decision) end_run(decision, { status = "continued" }) end
+
+--- The waiting signals are appended again, because the rows of the previous run will expire.
+---@param decision dozor.workflow.Decision
+---@param input table
+---@param version number
+---@param waiting dozor.workflow.Row[]
+function M.begin_next_run(decision, input, version, waiting)
+  local workflow, run = decision.workflow, decision.run
+  if workflow.cancellation == "raised" then
+    workflow.cancellation = nil
+    run.cancelled_at = nil
+  end
+  workflow.step = nil
+  workflow.items = nil
+  run.number = run.number + 1
+  run.first_seq = nil
+  run.has_warned = nil
+  for _, count in ipairs { "rows", "bytes", "steps", "signals", "signal_bytes" } do
+    run[count] = 0
+  end
+  begin_run(decision, input, version)
+  for _, signal in ipairs(waiting) do
+    local row = { name = signal.name, value = signal.value, bytes = signal.bytes, sent_at = signal.sent_at }
+    row.follows_cancel = workflow.cancellation and signal.follows_cancel
+    row.is_carried_over = true
+    add_signal(decision, row)
+  end
+end
+
+--- Records that `run` cannot continue. The workflow keeps its place, and is replayed after a pause.
+---@param decision dozor.workflow.Decision
+---@param err table
+---@param policy? dozor.Backoff
+function M.note_bug(decision, err, policy)
+  local failures = (decision.run.bug and decision.run.bug.failures or 0) + 1
+  decision.run.bug =
+    { error = err, failures = failures, wake_at = decision.now + decision.delay_ms(policy, failures) }
+end
+
+-- --------------------------------------------------------------------------------------------- operations --
+
+---@param decision dozor.workflow.Decision
+---@param input table
+---@param origin { key: string, version: number, parent: string? }
+function M.start(decision, input, origin)
+  if decision.workflow.status then return end
+  decision.workflow.began_at = decision.now
+  decision.workflow.parent = origin.parent
+  decision.run.key = origin.key
+  decision.run.forget_at = nil
+  begin_run(decision, input, origin.version)
+end
+
+---@param decision dozor.workflow.Decision
+---@param request dozor.workflow.Request
+---@param sent_at number
+---@return table? err
+function M.signal(decision, request, sent_at)
+  local workflow, run, name = decision.workflow, decision.run, request.name
+  ---@cast name -?
+  if HAS_ENDED[workflow.status] then
+    return already_finished("the signal '%s' has come after the end of the workflow", name)
+  end
+  local is_full = run.signals >= MAX_SIGNALS or run.signal_bytes + request.bytes > MAX_SIGNAL_BYTES
+  local is_taken_at_once = steps.waits_for(run.step, name) and M.is_active(workflow) and not run.bug
+  if is_full and not is_taken_at_once then
+    local text =
+      "the signal '%s' does not fit: %d signals with %d KiB are waiting; the limits are 1,000 and 4 MiB"
+    return { code = "too_many_signals", message = text:format(name, run.signals, run.signal_bytes / 1024) }
+  end
+  local row = { name = name, value = request.value, bytes = request.bytes, sent_at = sent_at }
+  row.follows_cancel = workflow.cancellation == "requested" or nil
+  add_signal(decision, row)
+end
+
+--- A repeat changes nothing, so that it cannot cancel the compensation.
+---@param decision dozor.workflow.Decision
+---@param sent_at number
+---@return table? err
+function M.cancel(decision, sent_at)
+  local workflow = decision.workflow
+  if workflow.status == "cancelled" then return nil end
+  if HAS_ENDED[workflow.status] then
+    return already_finished "the workflow has ended, so it cannot be cancelled"
+  end
+  if workflow.cancellation then return nil end
+  workflow.cancellation = "requested"
+  decision.run.cancelled_at = sent_at
+  append(decision, { type = "cancel", sent_at = sent_at })
+end
+
+---@param decision dozor.workflow.Decision
+---@return table? err
+function M.pause(decision)
+  if HAS_ENDED[decision.workflow.status] then
+    return already_finished "the workflow has ended, so it cannot be paused"
+  end
+  if decision.run.is_paused then return nil end
+  decision.run.is_paused = true
+  append(decision, { type = "pause" })
+end
+
+---@param decision dozor.workflow.Decision
+function M.resume(decision)
+  if not decision.run.is_paused then return end
+  decision.run.is_paused = nil
+  append(decision, { type = "resume" })
+end
+
+--- Ends the workflow without running more of it.
+---@param decision dozor.workflow.Decision
+---@return table? err
+function M.abort(decision)
+  if HAS_ENDED[decision.workflow.status] then return already_finished "the workflow has already ended" end
+  steps.cancel_children(decision)
+  act(decision, "kill_attempts")
+  decision.run.is_final = true
+  M.finish(decision, "failed", { code = "aborted", message = "an operator has aborted the workflow" })
+end
+
+--- Ends every pause before a retry. A call whose outcome is unknown is repeated, with a new id if the old one
+--- has a receipt.
+---@param decision dozor.workflow.Decision
+function M.retry_now(decision)
+  local step, bug = decision.run.step, decision.run.bug
+  if bug then bug.wake_at = decision.now end
+  for _, task in ipairs(step and step.tasks or {}) do
+    if task.state ~= "running" then task.wake_at = decision.now end
+    if
+      task.state == "waiting"
+      and step.kind == "call"
+      and step.error
+      and step.error.code == "outcome_unknown"
+    then
+      task.uncertain_since = nil
+      if step.error.reason == "reply_lost" then task.generation = (task.generation or 0) + 1 end
+      append(decision, { type = "retry" })
+    end
+  end
+end
+
+--- Returns an error if a workflow that has ended cannot be retried, whatever its last step is.
+---@param workflow dozor.workflow.Saved
+---@return table?
+function M.retry_error(workflow)
+  if workflow.status ~= "failed" then return already_finished("the workflow is %s", workflow.status) end
+  if workflow.parent then return already_finished "the workflow has reported its failure to its parent" end
+  if workflow.dozor_run.is_final then
+    return already_finished "the workflow has been aborted, or its history has been redacted"
+  end
+end
+
+--- Continues a failed workflow from its last step. A call gets a new id, because its refusal may be saved.
+---@param decision dozor.workflow.Decision
+---@param last? dozor.workflow.Row
+---@return table? err
+function M.reopen(decision, last)
+  local workflow, run = decision.workflow, decision.run
+  if not last or last.status ~= "failed" then
+    return already_finished "the workflow has ended, and its last step has not failed"
+  end
+  if steps.HAS_CHILDREN[last.kind] then return already_finished "the outcome of a child workflow is final" end
+  act(decision, "reopen_run")
+  append(decision, { type = "retry", name = last.name })
+  workflow.status = "running"
+  workflow.ended_at = nil
+  run.forget_at = nil
+  run.steps = run.steps - 1
+  run.step = steps.new(last, decision.now)
+  if last.items then
+    run.step.items.done = last.items.done
+    return nil
+  end
+  local task =
+    { index = 1, state = "waiting", attempts = last.attempts, failures = 0, began_at = decision.now }
+  task.wake_at = decision.now
+  if last.kind == "call" then task.generation = (last.generation or 0) + 1 end
+  run.step.tasks[1] = task
+  run.step.next = 2
+end
+
+-- ---------------------------------------------------------------------------------------- the end of a turn --
+
+--- An attempt is watched by the alarm, so that the workflow continues after the loss of its node. The alarm
+--- costs a save, so it fires less often during a long attempt.
+local function watch_at(task, now)
+  return now + math.min(math.max((now - task.attempted_at) / 10, FIRST_WATCH_MS), LONGEST_WATCH_MS)
+end
+
+---@class dozor.workflow.Progress
+---@field wake_at number infinite if only a message can make the workflow continue
+---@field is_running boolean
+---@field failures integer
+
+---@return dozor.workflow.Progress
+local function progress_of(workflow, now)
+  local run, step = workflow.dozor_run, workflow.dozor_run.step
+  local progress = { wake_at = math.huge, is_running = false, failures = 0 }
+  local is_active = M.is_active(workflow)
+  local function wake_by(at) progress.wake_at = math.min(progress.wake_at, at) end
+  for _, task in ipairs(step and not step.supervisor and step.tasks or {}) do
+    progress.failures = math.max(progress.failures, task.failures)
+    if task.state == "running" then
+      progress.is_running = true
+      wake_by(watch_at(task, now))
+    elseif not run.is_paused and not run.bug then
+      wake_by(task.wake_at)
+    end
+  end
+  if is_active and run.bug then
+    wake_by(run.bug.wake_at)
+  elseif is_active and step then
+    wake_by(step.deadline or math.huge)
+  end
+  return progress
+end
+
+--- Brings the public fields of an unfinished workflow up to date, and returns when it needs its next turn.
+---@param decision dozor.workflow.Decision
+---@return number wake_at
+function M.settle(decision)
+  local workflow, run, now = decision.workflow, decision.run, decision.now
+  local step, progress = run.step, progress_of(workflow, now)
+  local wake_at = decision.has_more and now or progress.wake_at
+  workflow.error = nil
+  workflow.failures = nil
+  if run.bug then
+    workflow.error = run.bug.error
+    workflow.failures = run.bug.failures
+  elseif step and progress.failures > 0 then
+    workflow.error = step.error
+    workflow.failures = progress.failures
+  end
+  if step and step.items then
+    workflow.items = { running = #step.tasks }
+    for name, count in pairs(step.items) do
+      workflow.items[name] = count
+    end
+  end
+  if run.is_paused then
+    workflow.status = "paused"
+  else
+    workflow.status = (progress.is_running or wake_at <= now) and "running" or "waiting"
+  end
+  return wake_at
+end
+
+return M

@@ -1,0 +1,127 @@
+--- retention.lua - decides how long a workflow's record, its history and its children are kept.
+
+local client = require "dozor.store.client"
+local history = require "dozor.failover.child.history"
+local machine = require "dozor.workflow.machine"
+local operations = require "dozor.store.operations"
+local path = require "dozor.runtime.path"
+local process = require "dozor.process"
+local request = require "dozor.runtime.request"
+local util = require "dozor.runtime.util"
+
+local M = {}
+
+local DATA_FIELDS = { "input", "value", "result", "error", "last_error" }
+local FORGETS_IN_TURN = 10000
+local PURGE_MARGIN_MS = 60000
+
+-- ---------------------------------------------------------------------------------------------- the history --
+
+--- Removes the listed fields from the user's data in a row. Returns nil if the row has none of them.
+local function redacted(row, names)
+  local copy
+  for _, field in ipairs(DATA_FIELDS) do
+    local value, has_changed = history.redacted(row[field], names)
+    if has_changed then
+      copy = copy or util.merge({}, row)
+      copy[field] = value
+    end
+  end
+  return copy
+end
+
+--- Schedules the deletion and the redaction of a run whose last row has just been appended.
+---@param turn dozor.workflow.Turn
+function M.close_run(turn)
+  local run, definition, last_seq = turn.run, turn.definition, history.last_seq(turn.owner)
+  history.expire(turn.owner, last_seq, definition.keep_history_ms)
+  if not definition.redact then return end
+  run.redacting = { after = run.redacting and run.redacting.after or run.first_seq - 1, through = last_seq }
+end
+
+--- Undoes `close_run`, for `retry`.
+---@param turn dozor.workflow.Turn
+function M.reopen_run(turn)
+  local run = turn.run
+  history.expire(turn.owner, history.last_seq(turn.owner), false)
+  if run.redacting then run.redacting.through = run.first_seq - 1 end
+end
+
+--- Returns why a failed workflow can no longer be replayed from these rows, or nil. The margin keeps a retry
+--- ahead of the purge.
+---@param turn dozor.workflow.Turn
+---@param rows? dozor.workflow.Row[]
+---@return table?
+function M.retry_error(turn, rows)
+  local keep_ms, names = turn.definition.keep_history_ms, turn.definition.redact
+  local age_ms = turn.run.unsaved_rows and 0 or turn.now - (turn.workflow.ended_at or turn.now)
+  if not rows or age_ms > keep_ms - math.min(keep_ms / 10, PURGE_MARGIN_MS) then
+    return { code = "already_finished", message = "the workflow has ended, and its history has expired" }
+  end
+  for _, row in ipairs(names and turn.run.redacting and rows or {}) do
+    if redacted(row, names) then
+      return {
+        code = "already_finished",
+        message = "the workflow has ended, and its history is being redacted",
+      }
+    end
+  end
+end
+
+--- Redacts a page of the rows of the runs that have ended. Call it at the beginning of a turn.
+---@param turn dozor.workflow.Turn
+function M.redact_page(turn)
+  local run = turn.run
+  local range = run.redacting
+  if not range then return end
+  local page = request.without_flush(history.read, turn.owner.key, range.after)
+  for _, entry in ipairs(page) do
+    local row = entry.seq <= range.through and redacted(entry.row, turn.definition.redact or {})
+    if row then
+      history.replace(turn.owner, entry.seq, row)
+      if entry.seq >= run.first_seq then run.is_final = true end
+    end
+    range.after = entry.seq
+  end
+  if not page[1] or range.after >= range.through then run.redacting = nil end
+end
+
+-- ----------------------------------------------------------------------------------------------- the record --
+
+--- Enqueues "forget" for the children of all runs, whose ids begin with the workflow's key. Returns false if
+--- there are too many for one turn.
+local function forget_children(run)
+  local count = 0
+  for _, supervisor in ipairs(util.sorted_keys(run.child_supervisors or {})) do
+    local prefix = path.of_address(process.address(supervisor, run.key))
+    repeat
+      if count >= FORGETS_IN_TURN then return false end
+      local after = run.child_supervisors[supervisor]
+      local page =
+        request.without_flush(client.call, "list", after > prefix and after or prefix, prefix .. ".")
+      for _, child in ipairs(page) do
+        process.enqueue("<@" .. child.key .. ">", "forget")
+        run.child_supervisors[supervisor] = child.key
+      end
+      count = count + #page
+    until #page < operations.PAGE and not page.is_cut
+  end
+  return true
+end
+
+--- Forgets the workflow if its time has come. Returns when its record or its history next needs a turn.
+---@param turn dozor.workflow.Turn
+---@return number
+function M.settle(turn)
+  local workflow, run, keep_ms = turn.workflow, turn.run, turn.definition.keep_ms
+  local redact_at = run.redacting and turn.now or math.huge
+  if machine.is_unfinished(workflow) then return redact_at end
+  if workflow.status then run.forget_at = keep_ms and (run.forget_at or turn.now + keep_ms) end
+  local forget_at = run.forgets_at_end and turn.now or run.forget_at or math.huge
+  if forget_at > turn.now then return math.min(forget_at, redact_at) end
+  if not forget_children(run) then return turn.now end
+  process.forget()
+  return math.huge
+end
+
+return M

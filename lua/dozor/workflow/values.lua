@@ -1,0 +1,92 @@
+--- values.lua - the limits of a workflow's data, and its copies. Whatever a client sends meets the strictest
+--- limits, so that `run` can still save it in the state, or pass it on inside a message.
+
+local core = require "dozor.core"
+local errors = require "dozor.runtime.errors"
+
+local M = {}
+
+local KIB = 1024
+local PACK_DEPTH = 64 -- of core.pack
+local ERROR_BYTES, TEXT_BYTES = 16 * KIB, 1000
+
+---@class dozor.workflow.Limit
+---@field bytes integer
+---@field depth integer
+
+---@type table<string, dozor.workflow.Limit>
+M.LIMITS = {
+  input = { bytes = 512 * KIB, depth = 32 }, -- also of a signal
+  step_result = { bytes = 1024 * KIB, depth = 32 },
+  message = { bytes = 1024 * KIB, depth = 56 },
+  state = { bytes = 720 * KIB, depth = 56 }, -- leaves room in the record for the result
+  result = { bytes = 256 * KIB, depth = 56 },
+}
+
+--- Returns a deep copy, as a replay would get it from the store.
+---@generic T
+---@param value T
+---@return T
+function M.copy(value)
+  if type(value) ~= "table" then return value end
+  return core.unpack(core.pack(value), true)
+end
+
+local function fits_depth(value, depth)
+  if type(value) ~= "table" then return true end
+  if depth == 0 then return false end
+  for key, item in next, value do
+    if not (fits_depth(item, depth - 1) and fits_depth(key, depth - 1)) then return false end
+  end
+  return true
+end
+
+--- Returns a value's size in the store and its packed form, or nil and why it cannot be saved. The check
+--- costs about as much as decoding the value.
+---@param value any
+---@param name string names the value in the error
+---@param limit dozor.workflow.Limit
+---@return integer? bytes
+---@return any packed_or_error
+function M.measure(value, name, limit)
+  local ok, packed = pcall(core.pack, value, name)
+  if not ok then return nil, { code = packed.code, message = packed.message } end
+  local bytes = core.stored_size(packed)
+  if bytes > limit.bytes then
+    local text = ("%s is %d bytes; the limit is %d KiB"):format(name, bytes, limit.bytes / KIB)
+    return nil, { code = "too_large", message = text }
+  end
+  if not fits_depth(value, limit.depth) then
+    local text = ("%s is nested more than %d levels deep"):format(name, limit.depth)
+    return nil, { code = "too_large", message = text }
+  end
+  return bytes, packed
+end
+
+local FIELD_LIMIT = { bytes = ERROR_BYTES, depth = PACK_DEPTH / 4 }
+
+--- Converts anything that was raised to an error that can be saved: a table with a code, a message, and as
+--- many of its other plain fields as fit into 16 KiB.
+---@param raised any
+---@return table
+function M.error_of(raised)
+  local reason = errors.reason(raised, "", false)
+  local code = type(reason.code) == "string" and reason.code or "error"
+  local message = type(reason.message) == "string" and reason.message or code:gsub("_", " ")
+  local err = { code = code:sub(1, 100), message = message:sub(1, TEXT_BYTES) }
+  local fields = {}
+  for name, value in pairs(reason) do
+    local is_other = type(name) == "string" and not err[name] and name ~= "traceback"
+    local bytes = is_other and M.measure(value, name, FIELD_LIMIT)
+    if bytes then fields[#fields + 1] = { name = name, bytes = #name + bytes } end
+  end
+  table.sort(fields, function(a, b) return a.bytes < b.bytes or a.bytes == b.bytes and a.name < b.name end)
+  local room = ERROR_BYTES
+  for _, field in ipairs(fields) do
+    room = room - field.bytes
+    if room >= 0 then err[field.name] = M.copy(reason[field.name]) end
+  end
+  return err
+end
+
+return M

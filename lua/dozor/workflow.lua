@@ -80,7 +80,7 @@ function handle.outcome(turn, request)
   local step, child = turn.run.step, request.sender
   local task = step
     and step.supervisor
-    and steps.find_task(step, step.items and tonumber(child:match "%d+$") or 1)
+    and steps.find_task(step, step.items and tonumber(child:match "^.*%-(%d+)$") or 1)
   if
     task and path.of_address(process.address(step.supervisor, steps.key_of(turn.run, task.index))) == child
   then

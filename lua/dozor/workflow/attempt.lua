@@ -62,7 +62,8 @@ local function outcome_of_function(attempt, ok, result, err)
   end
   if ok and result == nil and err ~= nil then return { status = "failed", error = values.error_of(err) } end
   if ok then return success(attempt, result) end
-  if type(result) ~= "table" then result = { error = values.error_of(result) } end -- `examine` has had no room
+  local is_examined = type(result) == "table" -- not after a stack overflow
+  if not is_examined then result = { error = values.error_of(result) } end
   if result.is_bug then report_bug(attempt, result.error) end
   return { status = "failed", error = result.error }
 end

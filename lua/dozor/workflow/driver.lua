@@ -181,7 +181,7 @@ function perform.expect_signals(turn)
   turn.runtime.has_postponed = nil
 end
 
-function perform.warn(turn, text, step, err) log.warn(text, { step = step, cause = err and describe(err) }) end
+function perform.warn(_, text, step, err) log.warn(text, { step = step, cause = err and describe(err) }) end
 
 function perform.warn_of_signals(turn, text)
   local names = {}
@@ -216,7 +216,8 @@ local function perform_actions(turn)
 end
 M.perform_actions = perform_actions
 
--- ------------------------------------------------------------------------------------------------- replays --
+-- ------------------------------------------------------------------------------------------------- replays
+-- --
 
 local function drop_replay(turn)
   local runtime = turn.runtime
@@ -270,7 +271,7 @@ local function resume_in_helper(runtime)
   if ok or command then return command end
   local reason = err.reason or err
   if err.code == "timeout" then reason = "run has waited for 5 s outside a step" end
-  if type(err.reason) == "string" then reason = ("run has ended its process with the reason '%s'"):format(reason) end
+  if type(err.reason) == "string" then reason = "run has ended its process: " .. reason end
   return { kind = "bug", value = values.error_of(reason) }
 end
 
@@ -368,7 +369,8 @@ local function advance(turn)
   turn.has_more = machine.is_active(turn.workflow) or nil
 end
 
--- ------------------------------------------------------------------------------------------------ attempts --
+-- ------------------------------------------------------------------------------------------------ attempts
+-- --
 
 --- Records the attempts that have ended, and those that an earlier process has lost.
 local function collect_attempts(turn)
@@ -424,7 +426,8 @@ function M.before_move(turn, from)
   release_mover(runtime)
 end
 
--- ----------------------------------------------------------------------------------------- ending the turn --
+-- ----------------------------------------------------------------------------------------- ending the turn
+-- --
 
 --- Sets the alarm. If the workflow is failing, the alarm says so, which makes `dozor status` report it.
 ---@param owner dozor.failover.Owner

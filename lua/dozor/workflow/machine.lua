@@ -64,7 +64,10 @@ function M.is_active(workflow)
   return M.is_unfinished(workflow) and not is_held
 end
 
-local function already_finished(text, ...) return { code = "already_finished", message = text:format(...) } end
+local function already_finished(text, ...)
+  local message = text:format(...)
+  return { code = "already_finished", message = message }
+end
 
 -- ------------------------------------------------------------------------------------------------ the end --
 
@@ -307,7 +310,8 @@ function M.reopen(decision, last)
   run.step.next = 2
 end
 
--- ---------------------------------------------------------------------------------------- the end of a turn --
+-- ---------------------------------------------------------------------------------------- the end of a turn
+-- --
 
 --- An attempt is watched by the alarm, so that the workflow continues after the loss of its node. The alarm
 --- costs a save, so it fires less often during a long attempt.

@@ -379,7 +379,8 @@ local function advance_wait(decision, step, command)
   end
 end
 
--- ------------------------------------------------------------------------------------------------ any step --
+-- ------------------------------------------------------------------------------------------------ any step
+-- --
 
 local function mismatch(text, ...) return { code = "history_mismatch", message = text:format(...) } end
 

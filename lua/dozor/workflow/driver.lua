@@ -372,15 +372,19 @@ end
 -- ------------------------------------------------------------------------------------------------ attempts
 -- --
 
---- Records the attempts that have ended, and those that an earlier process has lost.
+--- Records the attempts that have ended, and those that an earlier process has lost. Large results may need
+--- several turns.
 local function collect_attempts(turn)
   local step, running = turn.run.step, turn.runtime.attempts
   if not step or step.supervisor then return end
   for _, task in ipairs(util.first(step.tasks, #step.tasks)) do
     local attempt = running[task.index]
-    if attempt and attempt.outcome then
+    if attempt and attempt.outcome and turn.bytes > TURN_BYTES then
+      turn.has_more = true
+    elseif attempt and attempt.outcome then
       running[task.index] = nil
       steps.end_attempt(turn, task, attempt.command, attempt.outcome)
+      perform_actions(turn)
     elseif task.state == "running" and not (attempt and core.alive_local(attempt.pid)) then
       running[task.index] = nil
       steps.lose_attempt(turn, task, { code = "interrupted", message = INTERRUPTED })

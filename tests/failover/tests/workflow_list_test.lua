@@ -95,6 +95,16 @@ test("after too many failures a map waits for its running items, raises both tab
   test.equal({ W.ref():result(), calls }, { numbers(9), 7 + 6 })
 end)
 
+test("large results that arrive together are saved in several turns", function()
+  local megabyte, calls = ("x"):rep(1000000), 0
+  local function fetch()
+    calls = calls + 1
+    return dozor.sleep(100) or megabyte
+  end
+  start(function(flow) return #flow.map("all", numbers(24), fetch, { max_concurrency = 24 }) end)
+  test.equal({ ended(nil, 1000).workflow.result, calls }, { 24, 24 })
+end)
+
 test("another list is a history_mismatch, but other options do not affect a replay", function()
   test.expect_crash "history_mismatch"
   local function new_run(list, max_failures)

@@ -191,11 +191,14 @@ local function on_alarm(definition, state)
 end
 
 local function on_info(definition, message, state)
-  if type(message) ~= "table" or not state.workflow then return end
-  if message.type == "exit" and driver.is_attempt(state, message.pid) then
-    driver.finish(driver.begin(definition, state))
-  elseif message.type == "alarm" and turns.kind(assert(owners.find_current())) == "alarm" then
+  local owner = assert(owners.find_current())
+  if turns.kind(owner) == "alarm" then
     on_alarm(definition, state)
+  elseif type(message) ~= "table" or message.type ~= "exit" then
+    local text = "the workflow '%s' has dropped a message from dozor.send; use dozor.ref or dozor.queue"
+    mistakes.report(text:format(owner.class.name))
+  elseif driver.is_attempt(state, message.pid) then
+    driver.finish(driver.begin(definition, state))
   end
 end
 

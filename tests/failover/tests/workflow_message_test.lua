@@ -203,6 +203,14 @@ test("what a client sends meets stricter limits than the state and the messages 
   test.raises("too_many_signals", dozor.call, order "2", { signal = "other", value = large:sub(1, 200000) })
 end)
 
+test("a message from dozor.send is reported, because it reaches no wait", function()
+  start(function(flow) flow.wait "go" end)
+  dozor.send(order(), { signal = "go" })
+  dozor.sleep(100)
+  local count, first = require("dozor.core").take_crashes()
+  test.equal({ count, first:match "has dropped a message", get().workflow.status }, { 1, "has dropped a message", "waiting" })
+end)
+
 test("messages that come before the start are dropped after a day", function()
   define(print)
   dozor.enqueue(order(), { signal = "go" })

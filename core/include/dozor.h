@@ -836,10 +836,10 @@ typedef struct dz_native_behavior {
      * NULL. Each string names 1 to 3 keys of the map that `save` builds, such as "site, address.city". */
     const char *const *indexes;
     /* If not 0, each turn that changes something gets a row in the child's history, which is kept for this
-     * many milliseconds; UINT64_MAX keeps it for ever. This needs `save`. See `history` in a Lua behaviour. */
+     * many milliseconds; UINT64_MAX keeps it for ever. This needs `save`. See docs/history.md. */
     uint64_t history_keep_ms;
-    /* The operations that get no row, and the keys to leave out of the rows. Each is NULL, or strings followed
-     * by NULL. */
+    /* The operations that get no row, and the keys to leave out of the rows. Each is NULL, or strings
+     * followed by NULL. */
     const char *const *history_except;
     const char *const *history_redact;
     /* The delays before a failed durable message or alarm is tried again, like `backoff` in a Lua behaviour;

@@ -1,5 +1,5 @@
---- query.lua - `dozor.query`, `dozor.count` and `dozor.history`: checks their arguments, and converts rows and
---- cursors. _meta/dozor.lua documents them, and store/query_sql.lua writes the SQL of the first two.
+--- query.lua - `dozor.query`, `dozor.count` and `dozor.history`: checks their arguments, and converts rows
+--- and cursors. _meta/dozor.lua documents them, and store/query_sql.lua writes the SQL of the first two.
 
 local core = require "dozor.core"
 local check = require "dozor.check"

@@ -303,9 +303,9 @@ function dozor.query(supervisor, options) end
 ---@return integer
 function dozor.count(supervisor, where, options) end
 
----Returns a page of the history of a workflow, or of a child with the option `history`, oldest first. It reads
----the store and wakes nobody. The list is empty if the child does not exist, has been forgotten, or has no
----history. A page ends after `limit` rows or about 2 MiB, and earlier if many processes read at once.
+---Returns a page of the history of a workflow, or of a child with the option `history`, oldest first. It
+---reads the store and wakes nobody. The list is empty if the child does not exist, has been forgotten, or has
+---no history. A page ends after `limit` rows or about 2 MiB, and earlier if many processes read at once.
 ---
 ---An entity's rows were redacted when they were written. A workflow's rows are complete, so they may contain
 ---credentials. Raises `bad_argument`, `timeout`, `store_unavailable` and `supervisor_not_found`, like

@@ -83,7 +83,7 @@
 
 ---The option `history` of an entity, or the field of another durable behaviour. See `dozor.history`.
 ---@class dozor.HistoryOptions
----How long each row is kept, counted from its save. The default is 30 days. A change applies only to new rows.
+---How long each row is kept, counted from its save; 30 days by default. A change applies only to new rows.
 ---@field keep_ms? dozor.Time
 ---@field except? string[] the operations whose turns get no row
 ---The names of fields to leave out, at any depth, in addition to the credentials that dozor recognises. The
@@ -97,8 +97,8 @@
 ---@field after? integer the cursor of the previous page, which is the `seq` of its last row
 ---@field timeout_ms? dozor.Time default 15000
 
----A row of `dozor.history`. A workflow's rows have `seq`, `at` and `type`, and other fields that depend on the
----type. Later versions may add types and fields.
+---A row of `dozor.history`. A workflow's rows have `seq`, `at` and `type`, and other fields that depend on
+---the type. Later versions may add types and fields.
 ---@class dozor.HistoryRow
 ---@field seq integer 1, 2, 3 and so on, in the order of the turns
 ---@field at integer when the row was saved, in milliseconds since 1970

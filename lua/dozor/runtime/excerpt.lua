@@ -1,5 +1,5 @@
---- excerpt.lua - copies a value without its credentials, and within a size limit. It recognises credentials as
---- crash reports do (core/term/secret.h).
+--- excerpt.lua - copies a value without its credentials, and within a size limit. It recognises credentials
+--- as crash reports do (core/term/secret.h).
 
 local core = require "dozor.core"
 

@@ -1,6 +1,6 @@
 --- history_check.lua - the simulator's own check of histories. It follows the saves that the simulated store
---- commits, with its own bookkeeping, and fails the run if a history gets a gap or a duplicate, or if its rows
---- are left without a record.
+--- commits, with its own bookkeeping, and fails the run if a history gets a gap or a duplicate, or if its
+--- rows are left without a record.
 
 local core = require "dozor.core"
 

@@ -69,7 +69,7 @@
 ---   queue_totals(now_ms)              a dozor.store.QueueTotals
 ---   old_snapshot()                    a dozor.store.OldSnapshot, or false. Only for PostgreSQL
 ---
---- A record that has a value may have a *history*: rows with the numbers 1, 2, 3 and so on, which belong to the
+--- A record that has a value may have a *history*: rows numbered 1, 2, 3 and so on, which belong to the
 --- record's `history_id`. `history_seq` is the number of the last row, even if that has expired. Saves change
 --- a history; see dozor.store.HistoryChange. A save that removes a record's value must *retire* its history,
 --- as `erase` does: the record loses the id, and all rows of that id expire.

@@ -112,14 +112,15 @@ M.SCHEMA = {
   [[CREATE INDEX IF NOT EXISTS dozor_message_retry ON dozor_message (retry_at, receiver)
     WHERE is_parked AND $IS_HEAD]],
   "CREATE INDEX IF NOT EXISTS dozor_message_postponed ON dozor_message (receiver) WHERE $IS_POSTPONED",
-  -- A history row has either its own `expires_at`, or is deleted by an expiry, which applies to all rows up to
-  -- `through_seq`. The rows up to `purged_seq` are gone, so the purge need not pass their index entries again.
+  -- A history row has either its own `expires_at`, or is deleted by an expiry, which applies to the rows up
+  -- to `through_seq`. Those up to `purged_seq` are gone, so the purge need not pass their index entries.
   [[CREATE TABLE IF NOT EXISTS dozor_history_row (seq bigint, at bigint NOT NULL, expires_at bigint,
     size bigint NOT NULL, history_id bytea, data jsonb NOT NULL, PRIMARY KEY (history_id, seq))]],
   [[CREATE INDEX IF NOT EXISTS dozor_history_row_due ON dozor_history_row (expires_at)
     WHERE expires_at IS NOT NULL]],
   [[CREATE TABLE IF NOT EXISTS dozor_history_expiry (history_id bytea, through_seq bigint,
-    expires_at bigint NOT NULL, purged_seq bigint NOT NULL DEFAULT 0, PRIMARY KEY (history_id, through_seq))]],
+    expires_at bigint NOT NULL, purged_seq bigint NOT NULL DEFAULT 0,
+    PRIMARY KEY (history_id, through_seq))]],
   "CREATE INDEX IF NOT EXISTS dozor_history_due ON dozor_history_expiry (expires_at)",
   [[CREATE OR REPLACE VIEW dozor_history AS SELECT supervisor, id, seq, to_timestamp(at / 1000.0) AS at,
     data ->> 'type' AS type, data FROM dozor_record JOIN dozor_history_row USING (history_id)

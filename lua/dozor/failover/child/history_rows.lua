@@ -1,5 +1,5 @@
---- history_rows.lua - the rows that dozor writes for a behaviour with the field `history`: what caused a turn,
---- and which saved fields it has changed. _meta/types.lua describes them as dozor.HistoryRow.
+--- history_rows.lua - the rows that dozor writes for a behaviour with the field `history`: what caused a
+--- turn, and which saved fields it has changed. _meta/types.lua describes them as dozor.HistoryRow.
 
 local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"

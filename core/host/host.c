@@ -374,10 +374,10 @@ static void thread_stop(void *ctx, struct worker *w)
     vm_free(w->thread.vm);
 }
 
-static bool idle(void *ctx, struct worker *w)
+static uint64_t idle(void *ctx, struct worker *w)
 {
     (void)ctx;
-    return vm_idle(w->thread.vm);
+    return vm_idle(w->thread.vm, w->idle_ns);
 }
 
 static void interrupt(void *ctx, struct worker *w)

@@ -163,9 +163,9 @@ struct sched_hooks {
      * failed. */
     int (*thread_start)(void *ctx, struct worker *w);
     void (*thread_stop)(void *ctx, struct worker *w);
-    /* Called when the worker is idle and about to sleep, which is a good time to collect garbage. Returns
-     * true to be called again before the worker sleeps. */
-    bool (*idle)(void *ctx, struct worker *w);
+    /* Called when the worker is about to sleep; it has been idle since w->idle_ns. Returns the time at which
+     * to be called again: 0 for at once, or TIME_FOREVER if no work remains. */
+    uint64_t (*idle)(void *ctx, struct worker *w);
 };
 
 struct sched_options {

@@ -41,10 +41,6 @@ static uint64_t trim_when_idle(struct worker *w)
 {
     if (w->turns - w->trimmed_turns <= TRIM_TURNS)
         return TIME_FOREVER;
-    if (w->turns != w->idle_turns) {
-        w->idle_turns = w->turns;
-        w->idle_ns = w->thread.now_ns;
-    }
     if (w->thread.now_ns - w->idle_ns < TRIM_AFTER_NS)
         return w->idle_ns + TRIM_AFTER_NS;
     w->trimmed_turns = w->turns;
@@ -111,15 +107,16 @@ static void arm_alarm(struct worker *w, uint64_t due)
     uv_timer_start(&w->alarm, on_alarm, wait_ns / 1000000u + (wait_ns % 1000000u != 0), 0);
 }
 
-/* Sleeps until a producer wakes the thread, a timer is due or the loop has an event. Returns how long the
- * thread waited for the producer, or UINT64_MAX if something else ended the sleep. */
-static uint64_t sleep_in_loop(struct worker *w, uint64_t began)
+/* Sleeps until a producer wakes the thread, a timer or the idle work is due, or the loop has an event.
+ * Returns how long the thread waited for the producer, or UINT64_MAX if something else ended the sleep. */
+static uint64_t sleep_in_loop(struct worker *w, uint64_t began, uint64_t idle_work_ns)
 {
     /* seq_cst: pairs with worker_wake. Either the producer sees `asleep`, or worker_has_work sees the
      * producer's work. */
     atomic_store_explicit(&w->asleep, 1, memory_order_seq_cst);
     uint64_t due = sched_next_ns(w), look = trim_when_idle(w);
     due = look < due ? look : due;
+    due = idle_work_ns < due ? idle_work_ns : due;
     bool slept = !worker_has_work(w) && worker_read_clock(w) < due;
     if (slept) {
         arm_alarm(w, due);
@@ -137,6 +134,13 @@ static uint64_t sleep_in_loop(struct worker *w, uint64_t began)
     return (woken > began ? woken : w->thread.now_ns) - began;
 }
 
+/* Returns the time at which more idle work is due. */
+static uint64_t do_idle_work(struct worker *w)
+{
+    struct sched_hooks *hooks = &w->sched->hooks;
+    return !worker_is_system(w) && hooks->idle ? hooks->idle(hooks->ctx, w) : TIME_FOREVER;
+}
+
 static void wait_for_work(struct worker *w)
 {
     uint64_t began = worker_read_clock(w);
@@ -149,14 +153,18 @@ static void wait_for_work(struct worker *w)
         spin_waited(&w->spin, w->thread.now_ns - began); /* the spin's last clock reading is close enough */
         return;
     }
-    struct sched_hooks *hooks = &w->sched->hooks;
-    while (!worker_is_system(w) && hooks->idle && hooks->idle(hooks->ctx, w)) {
+    if (w->turns != w->idle_turns) {
+        w->idle_turns = w->turns;
+        w->idle_ns = began;
+    }
+    uint64_t idle_work_ns;
+    while ((idle_work_ns = do_idle_work(w)) <= w->thread.now_ns) {
         standin_glance(w);
         if (worker_has_work(w))
             return;
     }
     atomic_store_explicit(&w->load, 0, memory_order_relaxed); /* relaxed: see measure_load */
-    spin_waited(&w->spin, sleep_in_loop(w, began));
+    spin_waited(&w->spin, sleep_in_loop(w, began, idle_work_ns));
 }
 
 /* --- the thread --- */

@@ -29,6 +29,9 @@
 #include "vm/turn.h"
 
 #define IDLE_GROWTH (1u << 20) /* an idle state collects garbage only after growing by this plus 25 % */
+/* A busy worker also waits, briefly and often. Collecting in those gaps would take four times as many cycles
+ * as LuaJIT's own pace, and on a busy machine other threads need that CPU time. */
+#define IDLE_AFTER_NS 200000000u
 
 lua_State *vm_main(struct vm *vm)
 {
@@ -37,18 +40,20 @@ lua_State *vm_main(struct vm *vm)
 
 /* --- memory --- */
 
-bool vm_idle(struct vm *vm)
+uint64_t vm_idle(struct vm *vm, uint64_t idle_since_ns)
 {
     if (vm->memory.used < vm->idle_memory + vm->idle_memory / 4 + IDLE_GROWTH)
-        return false;
+        return TIME_FOREVER;
+    if (vm->thread->now_ns < idle_since_ns + IDLE_AFTER_NS)
+        return idle_since_ns + IDLE_AFTER_NS;
     if (!release_collect_step(vm))
-        return false;
+        return TIME_FOREVER;
     if (!vm->idle_finished)
-        return true;
+        return 0;
     vm->idle_memory = vm->memory.used;
     memory_note_collected(&vm->memory);
     atomic_store_explicit(&vm->thread->lua_bytes, vm->memory.used, memory_order_relaxed);
-    return false;
+    return TIME_FOREVER;
 }
 
 /* --- creating a state --- */

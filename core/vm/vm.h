@@ -28,8 +28,9 @@ struct msg *vm_main_message(struct rt *rt, const char *script, int argc, const c
 /* Like vm_main_message, for code in memory. `name` appears in messages and tracebacks. */
 struct msg *vm_code_message(struct rt *rt, const char *name, const char *code, size_t len, int argc,
                             const char *const *argv);
-/* Runs some garbage collection while the worker is idle. Returns true if work remains. */
-bool vm_idle(struct vm *vm);
+/* Runs some garbage collection if the worker has been idle for long enough. Returns the time at which to call
+ * this function again: 0 for at once, or TIME_FOREVER if no work remains. */
+uint64_t vm_idle(struct vm *vm, uint64_t idle_since_ns);
 
 /* Returns the main coroutine of the Lua state, which is valid until the vm is freed. */
 lua_State *vm_main(struct vm *vm);

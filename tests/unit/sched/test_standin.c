@@ -181,14 +181,14 @@ static void sleeping_worker_serves_a_loop_handed_to_it(void **state)
 }
 
 /* Simulates background work: four steps of 0.1 ms each, after which the worker may sleep. */
-static bool tidy(void *ctx, struct worker *w)
+static uint64_t tidy(void *ctx, struct worker *w)
 {
     struct line *line = ctx;
     (void)w;
     line->tidying = atomic_fetch_add(&line->world.count, 1) % 5 != 4;
     for (uint64_t end = env_now_ns(&line->world.env) + 100000; env_now_ns(&line->world.env) < end;)
         ;
-    return line->tidying;
+    return line->tidying ? 0 : TIME_FOREVER;
 }
 
 static void idle_work_yields_to_events_on_the_system_loop(void **state)

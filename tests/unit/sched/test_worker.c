@@ -60,11 +60,11 @@ static void timers_fire_on_sleeping_threads_and_never_early(void **state)
     world_stop(&world);
 }
 
-static bool idle_three_times(void *ctx, struct worker *w)
+static uint64_t idle_three_times(void *ctx, struct worker *w)
 {
     (void)w;
     struct world *world = ctx;
-    return atomic_fetch_add(&world->count, 1) % 4 != 3;
+    return atomic_fetch_add(&world->count, 1) % 4 != 3 ? 0 : TIME_FOREVER;
 }
 
 static void worker_runs_idle_work_before_sleeping(void **state)
@@ -76,6 +76,31 @@ static void worker_runs_idle_work_before_sleeping(void **state)
     int64_t calls = atomic_load(&world.count);
     /* There are ten sleeps. The loop or a producer may wake the worker a few more times, but the worker must not busy-loop. */
     assert_in_range(calls, 4, 40 * 4);
+    world_stop(&world);
+}
+
+/* Asks to be called again after 5 ms, and counts that call. */
+static uint64_t idle_after_a_pause(void *ctx, struct worker *w)
+{
+    struct world *world = ctx;
+    if (w->thread.now_ns < w->idle_ns + 5000000)
+        return w->idle_ns + 5000000;
+    atomic_store(&world->done, 1);
+    return TIME_FOREVER;
+}
+
+static void setup_idle_since_now(struct world *world, struct worker *w)
+{
+    (void)world;
+    w->idle_ns = w->thread.now_ns;
+}
+
+static void sleeping_worker_wakes_for_postponed_idle_work(void **state)
+{
+    (void)state;
+    struct world world = {.hooks.idle = idle_after_a_pause, .setup = setup_idle_since_now};
+    world_start(&world, 1);
+    assert_true(world_reaches(&world.done, 1));
     world_stop(&world);
 }
 
@@ -307,6 +332,7 @@ int main(void)
         cmocka_unit_test(the_first_trim_happens_before_any_thread_exists),
         cmocka_unit_test(timers_fire_on_sleeping_threads_and_never_early),
         cmocka_unit_test(worker_runs_idle_work_before_sleeping),
+        cmocka_unit_test(sleeping_worker_wakes_for_postponed_idle_work),
         cmocka_unit_test(external_loop_handles_run_while_the_worker_is_idle),
         cmocka_unit_test(external_loop_handles_run_while_the_worker_is_busy),
         cmocka_unit_test(messages_from_loop_callbacks_are_sent_before_the_worker_sleeps),

@@ -14,10 +14,14 @@ static void idle_lua_state_collects_its_garbage(void **state)
     machine_run(m, "for i = 1, 200000 do local t = { i, tostring(i) } end KEEP = {} for i = 1, 60000 do "
                    "KEEP[i] = { i } end KEEP = nil");
     size_t before = vm->memory.used;
-    for (int i = 0; i < 100000 && vm_idle(vm); i++) {
+    uint64_t since = vm->thread->now_ns, due = vm_idle(vm, since);
+    assert_true(due > since && due != TIME_FOREVER); /* a short gap between two turns is not used */
+    assert_int_equal(vm->memory.used, before);
+    vm->thread->now_ns = due;
+    for (int i = 0; i < 100000 && vm_idle(vm, since) == 0; i++) {
     }
     assert_true(vm->memory.used <= before);
-    assert_false(vm_idle(vm));
+    assert_true(vm_idle(vm, since) == TIME_FOREVER);
     machine_delete(m);
 }
 

@@ -27,6 +27,7 @@ if [ -z "${POSTGRES:-}" ]; then
 fi
 
 against "$POSTGRES"
+"$dozor" run --store memory "$here/run.lua" "$here/postgres_plans_spec.lua"
 query "$POSTGRES" --store-prefix queries
 PATH="$PATH:/usr/sbin"
 command -v pgbouncer >/dev/null || { echo "skipped: there is no pgbouncer"; exit 77; }

@@ -738,7 +738,7 @@ local function is_on_old_timeline(self) return self.timeline and self.timeline <
 --- primary may still accept writes after a standby was promoted, and libpq picks the first writable server.
 local function find_latest_server(self, store_id)
   for _, server in ipairs(self.session:later_servers()) do
-    local other = session.new(self.session.url)
+    local other = session.new(self.session.url, self.session.sizes_sql)
     local function read(text) return rows_or_raise(other:run { { expand(text, self.prefix) } })[1] end
     local ok, timeline = pcall(function()
       other:connect(server)
@@ -800,7 +800,7 @@ end
 function M.open(settings)
   local prefix = settings.prefix or "dozor"
   local self = setmetatable({
-    session = session.new(settings.url),
+    session = session.new(settings.url, expand(sql.SIZES, prefix)),
     prefix = prefix,
     role = settings.role,
     flush = settings.flush,

@@ -18,9 +18,8 @@ local lib
 local BOOL, BYTEA, INT8, TEXT = 16, 17, 20, 25 -- type ids
 local BINARY = 1
 local MAX_PARAMETERS = 32
---- Cached plans are discarded this often, because the plan for an empty table is slow for a full one, and a
---- table can fill long before it is analysed.
-local PLAN_LIFETIME_MS = 250
+--- How often `check_plans` looks at the sizes of the tables.
+local CHECK_PLANS_MS = 250
 
 --- The default connection options; the URL's own options take precedence. Without the timeouts, TCP waits up
 --- to two hours for a machine that is gone. `tcp_user_timeout` also limits the wait for each address of the
@@ -168,13 +167,14 @@ end
 
 --- Creates a session that is not connected yet.
 ---@param url string
-function M.new(url)
+---@param sizes_sql? string see SIZES in postgres_sql.lua; required for transactions with `is_frequent`
+function M.new(url, sizes_sql)
   local loaded, err = libpq.load()
   if not loaded then error({ message = err, fatal = true }, 0) end
   lib = loaded
   notice_receiver = notice_receiver or ffi.cast("PQnoticeReceiver", on_notice)
   check_url(url)
-  return setmetatable({ url = url }, M)
+  return setmetatable({ url = url, sizes_sql = sizes_sql }, M)
 end
 
 function M:close()
@@ -243,7 +243,8 @@ function M:connect(server)
   local is_direct = rows[1] and rows[1].pid == lib.PQbackendPID(self.connection) -- a pooler invents a pid
   self.prepared = is_direct and {} or nil
   self.prepared_count = 0
-  self.planned_at = posix.now_ms()
+  self.plans_checked_at = nil
+  self.planned_sizes = nil
 end
 
 --- False behind a pooler, where each transaction may reach another server process.
@@ -338,16 +339,26 @@ local function prepare(self, text)
   if not receive_transaction(self, 2).sqlstate then self.prepared[text] = name end
 end
 
+--- Discards the cached plans if a table or an index has changed its size class. The plan for an empty table
+--- is slow for a full one, and a table can fill long before it is analysed. If a table is locked, the sizes
+--- are unknown.
+local function check_plans(self)
+  self.plans_checked_at = posix.now_ms()
+  if not self.prepared[self.sizes_sql] then prepare(self, self.sizes_sql) end
+  local row = self:run({ { "SELECT set_config('lock_timeout', '1', true)" }, { self.sizes_sql } })[1]
+  if not row or row.sizes ~= self.planned_sizes then self:run { { "DISCARD PLANS" } } end
+  self.planned_sizes = row and row.sizes
+end
+
 local function prepare_all(self, transactions)
   for _, transaction in ipairs(transactions) do
     for _, statement in ipairs(transaction.is_frequent and transaction or {}) do
       if not self.prepared[statement[1]] then prepare(self, statement[1]) end
     end
   end
-  if transactions[1].is_frequent and posix.now_ms() - self.planned_at >= PLAN_LIFETIME_MS then
-    self.planned_at = posix.now_ms()
-    table.insert(transactions[1], 1, { "DISCARD PLANS" })
-  end
+  if not transactions[1].is_frequent then return end
+  self.plans_checked_at = self.plans_checked_at or posix.now_ms() -- a new connection has no plans
+  if posix.now_ms() - self.plans_checked_at >= CHECK_PLANS_MS then check_plans(self) end
 end
 
 --- Runs transactions in order, each independently of the others' failures, and returns their outcomes. They

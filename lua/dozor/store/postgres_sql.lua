@@ -156,6 +156,10 @@ M.ENCODING = "SELECT current_setting('server_encoding') AS name"
 
 M.STORE = "SELECT format, id FROM dozor_store"
 
+--- The size class of each table and index. It changes whenever a size has doubled.
+M.SIZES = [[SELECT string_agg(floor(ln(pg_relation_size(oid) + 1) / ln(2))::text, ' ' ORDER BY oid) AS sizes
+  FROM pg_class WHERE relname LIKE lower('dozor_%') AND relkind IN ('r', 'i') AND pg_table_is_visible(oid)]]
+
 M.TIMELINE = "SELECT $TIMELINE_NUMBER AS timeline"
 M.IS_STANDBY = "SELECT pg_is_in_recovery() AS is_standby"
 

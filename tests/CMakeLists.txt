@@ -39,6 +39,9 @@ dz_schedule(COST 200 ${busy})
 dz_schedule(COST 100 integration/state_postgres integration/ensure integration/runaway spec/runaway integration/chaos
   integration/partition integration/operate integration/operate_shared integration/state spec/store spec/store_postgres
   spec/failover)
+dz_schedule(COST 50 example/tickets example/tickets_sim integration/queue_postgres integration/migrate_postgres integration/docs
+  integration/upgrade integration/names integration/embed integration/control integration/services integration/store
+  integration/hostile integration/remote spec/hostile spec/ensure lint/source)
 # `cmake --install` writes to the build directory.
 dz_schedule(RESOURCE_LOCK install integration/embed integration/docs integration/tutorial)
 

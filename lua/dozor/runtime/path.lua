@@ -4,6 +4,7 @@
 
 local M = {}
 
+local SLASH = ("/"):byte()
 local ESCAPED = { ["/"] = "%2F", ["%"] = "%25" }
 local UNESCAPED = { ["%2F"] = "/", ["%25"] = "%" }
 
@@ -43,7 +44,13 @@ end
 --- The unescaped last id of a path.
 ---@param path string
 ---@return string
-function M.last(path) return M.unescape(path:match "^.*/(.*)$" or path) end
+function M.last(path)
+  local from = #path
+  while from > 0 and path:byte(from) ~= SLASH do
+    from = from - 1
+  end
+  return M.unescape(path:sub(from + 1))
+end
 
 --- True if the path's root supervisor has a name. Only such a path stays the same when the host restarts.
 ---@param path string

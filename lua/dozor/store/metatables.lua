@@ -17,8 +17,9 @@ local function matters(metatable) return metatable ~= nil and metatable ~= LIST 
 
 local function shape_of(value, shapes)
   if shapes[value] ~= nil then return shapes[value] end
-  shapes[value] = false -- a cycle ends here
   local metatable = metatable_of(value)
+  if not metatable and next(value) == nil then return false end -- most are, and would make `shapes` grow
+  shapes[value] = false -- a cycle ends here
   local shape = metatable and { metatable = metatable } or false
   for key, field in next, value do
     local inner = type(field) == "table" and shape_of(field, shapes)

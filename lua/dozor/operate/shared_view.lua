@@ -22,12 +22,14 @@ local LARGE_BYTES, LARGE_KEPT_MS = 256 * 1024, 30000 -- a count that reads more 
 
 -- ---------------------------------------------------------------------------------------------- this node --
 
---- Returns the coordinator's `status`, or nil if this node has no coordinator or it is too busy to reply.
-function M.status()
+local function query_coordinator(operation)
   if not coordinator.runs() then return end
-  local ok, status = pcall(coordinator.call, "status", nil, COORDINATOR_MS)
+  local ok, status = pcall(coordinator.call, operation, nil, COORDINATOR_MS)
   return ok and status or nil
 end
+
+--- Returns the coordinator's `status`, or nil if this node has no coordinator or it is too busy to reply.
+function M.status() return query_coordinator "status" end
 
 --- Returns this node's registrations of shared supervisors, by name.
 function M.registrations() return (M.status() or { registrations = {} }).registrations end
@@ -106,7 +108,7 @@ end
 --- some data could not be read.
 ---@param store_error? string set if the store is unavailable
 function M.report(store_error)
-  local status = M.status()
+  local status = query_coordinator "detailed_status"
   if not status then return { registrations = {}, is_complete = not coordinator.runs() } end
   for name, registration in pairs(status.registrations) do
     if registration.kind ~= "units" then

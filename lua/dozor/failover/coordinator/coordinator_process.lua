@@ -280,11 +280,10 @@ function waiting.check()
 end
 
 --- Returns the status of this node's lease and registrations. `is_first` is true if no connected node with a
---- lower id shares the supervisor. See `units.count_starting` for `starting` and `queued`.
+--- lower id shares the supervisor. Every readiness probe calls this, so it must not visit the children.
 function immediate.status()
   local status = { lease = lease_driver.status(), registrations = {}, refused = registrations.refused }
   status.scan_outage = me.scan_outage
-  local starting, queued = units.count_starting()
   for name, registration in pairs(me.registrations) do
     status.registrations[name] = {
       kind = registration.kind,
@@ -292,9 +291,17 @@ function immediate.status()
       has_template = registration.template ~= nil,
       is_first = peers.nodes_with(name)[1] == core.node(),
       units = claims.count_units(name),
-      starting = starting[name] or 0,
-      queued = queued[name] or 0,
     }
+  end
+  return status
+end
+
+--- Like `status`, and each registration also has `starting` and `queued`; see `units.count_starting`.
+function immediate.detailed_status()
+  local status, starting, queued = immediate.status(), units.count_starting()
+  for name, registration in pairs(status.registrations) do
+    registration.starting = starting[name] or 0
+    registration.queued = queued[name] or 0
   end
   return status
 end

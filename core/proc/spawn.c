@@ -13,7 +13,7 @@
 #include "term/build.h"
 #include "term/read.h"
 
-#define FIELDS 19u
+#define FIELDS 20u
 
 static void put_str(struct build *b, struct str s)
 {
@@ -57,6 +57,7 @@ struct msg *spawn_pack(const struct nodes *nodes, const struct spawn *s)
     put_str(&b, s->hash);
     build_uint(&b, s->shutdown_ms);
     build_uint(&b, s->attempt);
+    put_str(&b, s->grant);
     struct msg *m = build_done(&b) ? NULL : msg_new_copy(MSG_SPAWN, buf.data, buf.len);
     if (m)
         m->code = (uint16_t)s->flags;
@@ -89,7 +90,7 @@ struct msg *spawn_hold(const struct spawn *s)
 {
     size_t len = s->name.len + s->function_len + s->args_len + s->spec_len + s->local_name.len +
                  s->global_name.len + s->child_id.len + s->path.len + s->epoch.len + s->hash.len +
-                 s->made_for.len;
+                 s->grant.len + s->made_for.len;
     struct msg *m = msg_new(MSG_SPAWN, sizeof *s + len);
     if (!m)
         return NULL;
@@ -109,6 +110,7 @@ struct msg *spawn_hold(const struct spawn *s)
     held->path = copy_str(&at, s->path);
     held->epoch = copy_str(&at, s->epoch);
     held->hash = copy_str(&at, s->hash);
+    held->grant = copy_str(&at, s->grant);
     held->made_for = copy_str(&at, s->made_for);
     ASSERT(at <= m->bytes + m->len);
     return m;
@@ -171,7 +173,7 @@ int spawn_unpack(const struct nodes *nodes, const struct msg *m, struct spawn *s
         return ERR_FORMAT;
     if (get_str(&r, &s->child_id) || get_str(&r, &s->path) || get_str(&r, &s->epoch) || get_str(&r, &s->hash))
         return ERR_FORMAT;
-    if (read_uint(&r, &s->shutdown_ms) || read_uint(&r, &attempt))
+    if (read_uint(&r, &s->shutdown_ms) || read_uint(&r, &attempt) || get_str(&r, &s->grant))
         return ERR_FORMAT;
     s->max_messages = messages < UINT32_MAX ? (uint32_t)messages : UINT32_MAX;
     s->attempt = attempt < UINT32_MAX ? (uint32_t)attempt : UINT32_MAX;

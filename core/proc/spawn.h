@@ -68,6 +68,7 @@ struct spawn {
     struct str path;  /* "root/child/child", or absent; '/' and '%' in an id are escaped as %2F and %25 */
     struct str epoch; /* the epoch numbers along the path, root first, each 8 bytes big-endian; or absent */
     struct str hash;  /* SHA-256 (32 bytes) of the behaviour file on the requesting node; or absent */
+    struct str grant; /* the packed record that the coordinator has claimed for a unit; or absent */
     uint64_t shutdown_ms; /* time a child has to exit once its supervisor is gone; 0: unknown */
     /* For SPAWN_SUPERVISOR, on this host only. If set, the new supervisor is a local supervisor, which runs a
      * shared supervisor's units on this node and reports to this process. */

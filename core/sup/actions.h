@@ -127,6 +127,8 @@ struct sup_start {
     uint64_t epoch;      /* appended to the supervisor's epoch to form the child's epoch */
     /* For a child that has a fencing token, this value replaces the supervisor's epoch. Otherwise it is 0. */
     uint64_t root_epoch;
+    const uint8_t *grant; /* see spawn.grant; NULL except for a unit's first process */
+    size_t grant_len;
     uint32_t attempt; /* 0 for the child's first process */
     bool fresh;       /* restart_child requested this start, so a changed behaviour file is reloaded */
     bool has_generated_id;

@@ -135,6 +135,7 @@ static void free_unit(struct child_unit *unit)
         sup_entry_delete(list_entry(node, struct sup_entry, node));
     mem_free(unit->from_node);
     mem_free(unit->cause);
+    mem_free(unit->grant.data);
 }
 
 void children_free(struct sup_child *c)

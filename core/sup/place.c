@@ -85,6 +85,11 @@ static void start(struct sup *s, struct sup_child *c, struct sup_node *n)
         .has_generated_id = c->has_generated_id,
         .is_dynamic = is_dynamic(s, c),
     };
+    if (c->unit != NULL && c->unit->grant.data != NULL) {
+        a->as.start.grant = report_own(s, c->unit->grant.data);
+        a->as.start.grant_len = c->unit->grant.len;
+        c->unit->grant = (struct sup_blob){NULL, 0};
+    }
 }
 
 static void start_or_throttle(struct sup *s, struct sup_child *c)

@@ -81,6 +81,7 @@ struct child_unit {
     uint64_t root_epoch; /* derived from the child's fencing token; 0 if it has no token */
     char *from_node; /* the node that the child moved from, or NULL; cleared when the child first starts */
     char *cause;     /* why the child moved */
+    struct sup_blob grant; /* see spawn.grant; cleared when the first process is requested */
 };
 
 /* Where a process runs. */

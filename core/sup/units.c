@@ -101,6 +101,8 @@ static struct sup_child *add(struct sup *s, const struct sup_entry *e)
     c->unit->root_epoch = token * SUP_TOKEN_STEP;
     c->unit->from_node = find_text(&e->term, "from_node");
     c->unit->cause = c->unit->from_node ? find_text(&e->term, "cause") : NULL;
+    if (read_find_string(e->term.data, e->term.len, "grant", &text, &len))
+        c->unit->grant = (struct sup_blob){memcpy(alloc_must(len + 1), text, len), len};
     return c;
 }
 

@@ -192,6 +192,7 @@ static int build_and_send(struct thread *t, struct supervisor *s, const struct s
         .parent = supervisor_pid(s),
         .shutdown_ms = c->shutdown_ms,
         .child_id = str_of(start->child_id),
+        .grant = {(const char *)start->grant, start->grant_len},
         .attempt = start->attempt + 1};
     buf_init(&function);
     buf_init(&path);

@@ -96,6 +96,20 @@ static int own_path(lua_State *L)
     return 1;
 }
 
+/* start_grant() -> the record that has come with the starting process's spawn, if any */
+static int start_grant(lua_State *L)
+{
+    struct vm *vm = vm_state(L);
+    const struct msg *m = vm->current ? start_spawn_of(vm->current) : NULL;
+    struct spawn s;
+    if (!m || spawn_unpack(&vm->shared->rt->nodes, m, &s) || !s.grant.s)
+        return 0;
+    if (term_check((const uint8_t *)s.grant.s, s.grant.len, 0))
+        return vm_raise(L, ERR_FORMAT, "malformed spawn request");
+    decode_value(L, (const uint8_t *)s.grant.s, s.grant.len, 0);
+    return 1;
+}
+
 static int set_flag(lua_State *L, enum proc_flag flag)
 {
     struct proc *p = vm_self(L);
@@ -230,6 +244,7 @@ const luaL_Reg lib_durable[] = {{"guard", guard},
                                 {"digest", digest},
                                 {"start_path", start_path},
                                 {"own_path", own_path},
+                                {"start_grant", start_grant},
                                 {"set_interruptible", set_interruptible},
                                 {"pause_after_crash", pause_after_crash},
                                 {"mark_durable", mark_durable},

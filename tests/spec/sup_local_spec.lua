@@ -62,6 +62,25 @@ local function tree(name)
 end
 
 describe("a part of units", function()
+  it("gives a start's grant only to the first process, and only if it assumes the behaviour's traits", function()
+    local holder = { init = function() return {} end, handle_call = function() return dozor.fencing_token() end }
+    local function token_with(fields)
+      local part = new_part { name = "rooms", child_template = { behavior = holder } }
+      fields.lease, fields.token, fields.version = 1, 7, 0
+      local pid = start(part, "a", { with = { "a" }, token = 7, grant = core.pack(fields) })
+      local first = dozor.call(pid, "token")
+      dozor.kill(pid)
+      local restarted = expect_message(function(m) return type(m) == "table" and m.status == "running" end)
+      local second = dozor.call(restarted.pid, "token")
+      supervisor.stop(part)
+      report("a", "ended")
+      return { first, second }
+    end
+    equal(token_with { is_durable = false }, { 7, 1 })
+    equal(token_with { is_durable = true }, { 1, 1 })
+    equal(token_with { is_durable = false, has_before_move = true }, { 1, 1 })
+  end)
+
   it("takes no name and starts nothing by itself", function()
     local part = new_part { name = "jobs", children = { { id = "a", behavior = room, args = { "a" } } } }
     local stats = supervisor.stats(part)

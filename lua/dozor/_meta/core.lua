@@ -747,6 +747,10 @@ function core.own_path() end
 ---@return boolean is_dynamic the spawn has the flag SPAWN_DYNAMIC (core/proc/spawn.h)
 function core.start_path() end
 
+---Returns the record that the coordinator has sent along with the start of this unit, if it has sent one.
+---@return dozor.failover.Grant?
+function core.start_grant() end
+
 ---While this setting is on, a stop request ends this process during a wait, before its handler has returned.
 ---@param is_on boolean
 ---@return boolean was_on

@@ -54,6 +54,50 @@ local function id_on(node)
   end
 end
 
+test("a small record comes with the start, once the node knows the behaviour", function()
+  local call, asked, moves = coordinator.call, {}, {}
+  dozor.behaviors.register("granted", {
+    durable = true,
+    init = function(id) return { id = id } end,
+    handle_call = function(text, state)
+      state.text = text or state.text
+      return #state.text
+    end,
+    before_move = function(state) table.insert(moves, state.id) end,
+  })
+  S.ensure { name = "granted", child_template = { behavior = "granted" }, idle_timeout_ms = 1000 }
+  function coordinator.call(operation, argument, ...)
+    if operation == "grant_unit" then table.insert(asked, argument[1]) end
+    return call(operation, argument, ...)
+  end
+  local sizes = { first = 1, large = 5000, small = 100 }
+  for _, id in ipairs { "first", "large", "small" } do
+    dozor.call(dozor.address("granted", id), ("x"):rep(sizes[id]))
+  end
+  test.eventually(function() return S.count_children("granted").active == 0 end, 10000)
+  for id, size in pairs(sizes) do
+    test.equal(dozor.call(dozor.address("granted", id), false), size)
+  end
+  coordinator.call = call
+  test.equal(asked, { "granted/first", "granted/large" })
+  S.restart_child("granted", "small")
+  test.equal(moves, { "small" })
+end)
+
+test("a node's status counts the children that are starting only on request", function()
+  S.ensure { name = "rooms", child_template = { behavior = "room" } }
+  local units = require "dozor.failover.coordinator.units"
+  local count_starting, counts = units.count_starting, 0
+  function units.count_starting()
+    counts = counts + 1
+    return count_starting()
+  end
+  require("dozor.operate.metrics").missing() -- a readiness probe
+  test.equal(counts, 0)
+  test.equal(coordinator.call("detailed_status").registrations.rooms.starting, 0)
+  test.equal(counts, 1)
+end)
+
 test("all nodes reach the same process, even with simultaneous calls", function()
   local b, c = three_nodes { node_selector = "random" }
   for i = 1, 20 do

@@ -34,6 +34,7 @@ static struct spawn sample(struct stepped_runtime *runtime)
                           .path = str("root/c1"),
                           .epoch = {"\0\0\0\0\0\0\0\1", 8},
                           .hash = {"\xff\0\1", 3},
+                          .grant = str("record"),
                           .shutdown_ms = 1234,
                           .attempt = 7};
 }
@@ -63,6 +64,7 @@ static void assert_is_sample(struct stepped_runtime *runtime, const struct msg *
     assert_int_equal(out.epoch.len, 8);
     assert_int_equal(out.epoch.s[7], 1);
     assert_int_equal(out.hash.len, 3);
+    assert_str(out.grant, "record");
 }
 
 static void spawn_request_round_trips(void **state)

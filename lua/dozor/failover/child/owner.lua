@@ -113,7 +113,7 @@ local function give_up(self, err)
   error({ code = err.code, message = err.message }, 0)
 end
 
-local function claim(self)
+local function request_grant(self)
   core.set_interruptible(true)
   local ok, grant
   if self.is_unit then
@@ -127,6 +127,18 @@ local function claim(self)
     give_up(self, grant)
   end
   if not self.is_unit then core.guard(grant.generation) end -- a unit is guarded from its start
+  return grant
+end
+
+--- Returns the grant that has come with a unit's start, unless a reload has changed the behaviour's traits.
+local function attached_grant(self)
+  local grant, traits = core.start_grant(), self.class.traits
+  if not grant or grant.is_durable ~= traits.is_durable then return nil end
+  if grant.has_before_move == traits.has_before_move then return grant end
+end
+
+local function claim(self)
+  local grant = self.is_unit and attached_grant(self) or request_grant(self)
   self.lease = grant.lease
   self.token = grant.token
   self.version = grant.version
@@ -369,7 +381,7 @@ function M.wrap(name, behavior, is_unit, native)
   local class = { name = name, behavior = behavior, is_busy = native and native.is_busy }
   class.entity = behavior[behaviors.ENTITY]
   class.changes_in_place = is_durable and not native
-  class.traits = { is_durable = is_durable, has_before_move = behavior.before_move ~= nil }
+  class.traits = { is_durable = is_durable, has_before_move = behavior.before_move ~= nil or nil }
   if is_durable then class.layout = durable.layout(name, behavior) end
   class.history = history_rows.rules_of(behavior)
   local callbacks = {

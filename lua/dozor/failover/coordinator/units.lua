@@ -17,9 +17,13 @@ local peers = require "dozor.failover.coordinator.peers"
 local process = require "dozor.process"
 local tasks = require "dozor.failover.coordinator.tasks"
 
+local table_new = require "table.new"
+
 local M = {}
 
 local MAX_CHILDREN = 100000
+--- A larger record is not sent along with the start, because thousands could fill the supervisor's mailbox.
+local MAX_ATTACHED_BYTES = 4096
 local OWNER_STAY = core.constants().OWNER_STAY
 local me = peers.me
 
@@ -31,7 +35,7 @@ local me = peers.me
 ---@field mark? dozor.store.Mark the record's mark
 ---@field args? string|false the record's saved arguments
 ---@field spec? dozor.ChildSpec of a child that was added at run time to a supervisor without a template
----@field record? dozor.store.Record read for the start, and kept until the first process asks for it
+---@field record? dozor.store.Record read for the start, and kept until it is given to the first process
 ---@field is_durable? boolean
 ---@field has_before_move? boolean
 ---@field has_work? boolean the last process has left alarms or messages that are due
@@ -40,7 +44,7 @@ local me = peers.me
 ---@field used_at? number a time at which an on-demand unit is known to have been used; see eviction.lua
 ---@field outcome? dozor.failover.Outcome why the start has failed, for all requests that waited for it
 
----@alias dozor.failover.Traits { is_durable: boolean, has_before_move: boolean }
+---@alias dozor.failover.Traits { is_durable: boolean, has_before_move: true? }
 
 ---@class dozor.failover.Request a request to find, start, restart or change a unit
 ---@field name string the supervisor
@@ -198,31 +202,66 @@ function M.has_record(key)
   return unit ~= nil and unit.record ~= nil
 end
 
+--- Prepares the unit for a new process, and turns the record into that process's grant.
+---@param traits dozor.failover.Traits
+---@return dozor.failover.Grant
+local function new_grant(unit, record, traits)
+  unit.has_owner = true
+  unit.is_durable = traits.is_durable
+  if unit.has_before_move ~= traits.has_before_move then unit.has_before_move = traits.has_before_move end
+  if unit.has_work then unit.has_work = nil end -- even a nil would make the table grow
+  if unit.is_forgotten then unit.is_forgotten = nil end
+  if unit.idle_ms then unit.idle_ms = nil end
+  local grant = record --[[@as dozor.failover.Grant]]
+  local registration, pause_ms = unit.registration, pauses.before_work(unit.key, unit.has_run)
+  if unit.mode == "on_demand" then
+    unit.idle_ms = registration.idle_timeout_ms or math.huge
+    grant.idle_ms = unit.idle_ms
+  end
+  if registration.keep_ids_ms then grant.keep_ids_ms = registration.keep_ids_ms end
+  if pause_ms then grant.pause_ms = pause_ms end
+  if is_static(unit) then grant.is_listed = true end
+  if record.mark == "stopped" and unit.is_durable then grant.was_stopped = true end
+  return grant
+end
+
+local known_traits = {} -- by the behaviour's name: the traits that its last process has reported
+
+--- Returns the name of the unit's behaviour, if its supervisor's spec has one.
+local function behavior_of(unit)
+  local child = unit.id and (unit.registration.children[unit.id] or unit.registration.template)
+  return child and child.behavior
+end
+
 --- Gives a unit's process its record. Raises `superseded` if this node has lost the record.
 ---@param request { [1]: string, [2]: dozor.failover.Traits } the unit's key, and its behaviour's traits
 ---@return dozor.failover.Grant
 function M.grant(request)
-  local key = request[1]
+  local key, traits = request[1], request[2]
   local unit = get(key)
   local record = unit and record_for_process(unit)
   if not unit or not record then
     if unit then terminate(unit, "superseded") end
     error({ code = "superseded", message = ("this node no longer owns %s"):format(key) }, 0)
   end
-  unit.has_owner = true
-  unit.is_durable = request[2].is_durable
-  if request[2].has_before_move then unit.has_before_move = true end
-  if unit.has_work then unit.has_work = nil end -- even a nil would make the table grow
-  if unit.is_forgotten then unit.is_forgotten = nil end
-  if unit.idle_ms then unit.idle_ms = nil end
-  if unit.mode == "on_demand" then unit.idle_ms = unit.registration.idle_timeout_ms or math.huge end
-  local grant = record --[[@as dozor.failover.Grant]]
-  grant.idle_ms = unit.idle_ms
-  grant.keep_ids_ms = unit.registration.keep_ids_ms
-  grant.pause_ms = pauses.before_work(key, unit.has_run)
-  grant.is_listed = is_static(unit) or nil
-  grant.was_stopped = record.mark == "stopped" and unit.is_durable or nil
-  return grant
+  local behavior = behavior_of(unit)
+  if behavior then known_traits[behavior] = traits end
+  return new_grant(unit, record, traits)
+end
+
+--- Returns the packed grant for the first process, which then need not call `grant`. That requires the traits
+--- of its behaviour. A process that has other traits ignores this grant, and is treated as after a crash.
+---@return string?
+local function attach_grant(unit)
+  local record, traits = unit.record, known_traits[behavior_of(unit)]
+  if not record or not traits then return nil end
+  local bytes = #(record.value or "") + #(record.alarms or "") + #(record.args or "")
+  if bytes > MAX_ATTACHED_BYTES then return nil end
+  unit.record = nil
+  local grant = new_grant(unit, record, traits)
+  grant.is_durable = traits.is_durable
+  if traits.has_before_move then grant.has_before_move = true end
+  return core.pack(grant)
 end
 
 -- ----------------------------------------------------------------------------------------------- stopping --
@@ -453,7 +492,11 @@ local function submit(unit, request, with)
     return { kind = "retry_later" }
   end
   claims.step(unit, "submit")
-  local start = { ensure = child_id(unit), with = with, token = unit.token }
+  local start = table_new(0, 8)
+  start.ensure = child_id(unit)
+  start.with = with
+  start.token = unit.token
+  start.grant = attach_grant(unit)
   if request.always_on or unit.mark == "always" then start.always_on = true end
   if request.from_node and request.from_node ~= core.node() then
     start.from_node = request.from_node

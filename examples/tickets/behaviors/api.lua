@@ -74,15 +74,13 @@ local function place_order(request)
     seats = body.seats,
     email = body.email,
     created_at = os.time(),
-    status = "new",
   }
   return outcome(request)
 end
 
 local function pay(request)
-  local signal = { signal = "payment", value = { card = request.json.card } }
-  local order = dozor.address("orders", order_id(request))
-  dozor.call(order, signal, { id = "payment" }) -- a repeat succeeds, even after the order's end
+  -- With a request id, a repeat succeeds, even after the order's end.
+  dozor.ref("orders", order_id(request), { id = "payment" }):payment { card = request.json.card }
   return outcome(request)
 end
 

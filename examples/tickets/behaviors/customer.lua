@@ -3,8 +3,6 @@
 
 local dozor = require "dozor"
 
-local CANCEL = { signal = "payment", value = "cancel" }
-
 ---@class (exact) customers
 ---@field id string
 ---@field status "active"|"erased"
@@ -17,8 +15,9 @@ local function erase_orders(customer, after)
   local where = { { "customer", "=", customer } }
   local rows, cursor = dozor.query("orders", { where = where, after = after })
   for _, row in ipairs(rows) do
-    if row.state.workflow.status ~= "done" then dozor.enqueue(dozor.address("orders", row.id), CANCEL) end
-    dozor.queue("orders", row.id):forget()
+    local order = dozor.queue("orders", row.id)
+    if row.state.status == "new" or row.state.status == "held" then order:cancel() end
+    order:forget()
   end
   if cursor then erase_orders(customer, cursor) end
 end

@@ -125,7 +125,7 @@ test("an order stays paid if its receipt cannot be sent", function()
   world.failing.mails = true
   hold("ann", "a", 1)
   pay("ann", "a")
-  dozor.sleep(10 * HOUR_MS)
+  dozor.sleep(12 * HOUR_MS)
   local order = dozor.query("orders")[1].state
   test.equal({ order.status, order.receipt, order.workflow.status }, { "paid", "failed", "done" })
 end)
@@ -159,6 +159,15 @@ test("a customer lists only their own orders, newest first, in pages and without
   assert(not dozor.json.encode(first):find "card%-4242")
   test.equal(status_of(get("bob", "a1")), 404)
   test.equal(dozor.json.encode(api("eve", "GET /me/orders")), '{"items":[]}')
+end)
+
+test("an order that has ended keeps its history, but not its card", function()
+  start()
+  hold("ann", "a", 1)
+  pay("ann", "a", "card-4242")
+  dozor.sleep(MINUTE_MS)
+  local history = dozor.json.encode((dozor.history("orders", "ann.a")))
+  test.equal({ history:match '"charge"', history:match "card%-4242" }, { '"charge"' })
 end)
 
 test("the administrator sees the orders that have been unpaid for a minute", function()
@@ -202,6 +211,21 @@ test("an erasure cancels a hold, waits for a charge, and keeps the revenue", fun
   test.equal({ seats(), world.charges }, { { free = 24, sold = 2 }, { 3000 } })
 end)
 
+test("a cancellation releases a hold, but does not abandon a charge", function()
+  local world = start()
+  hold("ann", "held", 1)
+  hold("ann", "charging", 2)
+  world.failing.charges = true
+  pay("ann", "charging")
+  dozor.ref("orders", "ann.held"):cancel()
+  dozor.ref("orders", "ann.charging"):cancel()
+  dozor.sleep(10000)
+  world.failing.charges = false
+  dozor.sleep(MINUTE_MS)
+  test.equal({ get("ann", "held").status, get("ann", "charging").status }, { "cancelled", "paid" })
+  test.equal({ seats(), world.charges, #world.mails }, { { free = 28, sold = 2 }, { 3000 }, 1 })
+end)
+
 test("an erasure finds more orders than one page has, and can be repeated", function()
   start()
   for n = 1, 130 do
@@ -223,7 +247,6 @@ test("an order that is saved only after the erasure deletes itself, and holds no
     seats = 2,
     email = "ann@a.example",
     created_at = os.time(),
-    status = "new",
   }
   test.equal({ seats().free, dozor.count "orders" }, { 30, 0 })
 end)

@@ -94,9 +94,8 @@ describe("errors", function()
   end)
 
   it("blames the client for a start or a signal that a workflow has refused", function()
-    for _, argument in ipairs { "start", "value" } do
-      local status, body = respond(raising { code = "bad_argument", argument = argument, expected = "flat", is_reply = true })
-      equal({ status, body.message }, { 400, ("the %s must be flat"):format(argument) })
+    for code, status in pairs { invalid_input = 400, not_cancellable = 409, too_large = 413, too_many_signals = 429 } do
+      equal(respond(raising { code = code, is_reply = true }), status)
     end
   end)
 

@@ -100,9 +100,6 @@ local function blame_client(err, request)
   if err.argument == "options.limit" then
     return M.invalid_input("limit must be " .. err.expected, "limit")
   end
-  if err.is_reply and (err.argument == "start" or err.argument == "value") then -- a workflow has refused it
-    return M.invalid_input(("the %s must be %s"):format(err.argument, err.expected))
-  end
   if err.field then return M.invalid_input(("the value for %s is not valid"):format(err.field), err.field) end
   local is_string = type(err.got) == "string" and (err.got == "a string" or err.got:sub(1, 1) == '"')
   if not is_string then return err end

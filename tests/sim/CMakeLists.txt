@@ -55,6 +55,12 @@ if(TARGET dozor-bin)
       COMMAND dozor-bin sim --swarm --first ${first} --runs ${swarm_seeds} --jobs 1 --nodes 3 ${swarm})
     set_tests_properties(sim/lua_swarm_${first} PROPERTIES LABELS sim TIMEOUT 900)
   endforeach()
+  # scripts/nightly runs thousands of each. A script for --upgrade has the same relative path in both folders.
+  set(workflows --nodes 3 --time-ms 15000 --calm-ms 25000 workflows.lua)
+  set(upgrade --upgrade workflows/old --no-rollback)
+  add_test(NAME sim/lua_workflows COMMAND dozor-bin sim --swarm --runs ${runs} --jobs 1 ${workflows} WORKING_DIRECTORY ${lua})
+  add_test(NAME sim/lua_workflows_upgrade COMMAND dozor-bin sim --runs ${few} --jobs 1 ${upgrade} ${workflows} WORKING_DIRECTORY ${lua})
+  set_tests_properties(sim/lua_workflows sim/lua_workflows_upgrade PROPERTIES LABELS sim TIMEOUT 300)
   # Trees that span nodes, under one-way partitions, in which a start may succeed although its reply never arrives.
   add_test(NAME sim/lua_swarm_guests COMMAND dozor-bin sim --first 261 --runs ${swarm_seeds} --jobs 1 --faults tangle --nodes 3
     --time-ms 12000 --calm-ms 40000 ${lua}/swarm.lua)
@@ -188,6 +194,19 @@ dz_entity_mutant(deferred_not_repeated "a call fails" none long_poll)
 dz_entity_mutant(refusal_drops_message "a refused message is lost" none refused_message)
 dz_entity_mutant(history_restarted "has the row [0-9]+ twice" ${losses} reference)
 dz_entity_mutant(history_last_turn "lacks the row" none reference)
+
+function(dz_workflow_mutant mistake broken faults)
+  dz_failover_mutant(workflow_${mistake} "${broken}" ${faults} ${ARGN} ${workflows})
+  set_tests_properties(sim/failover_mutant_workflow_${mistake} PROPERTIES WORKING_DIRECTORY ${lua})
+endfunction()
+dz_workflow_mutant(signal_when_handled "a workflow ends differently.*deadline" store,power)
+dz_workflow_mutant(late_signal "a workflow ends differently" none)
+dz_workflow_mutant(concurrency "max_concurrency is exceeded|a workflow ends differently" none)
+dz_workflow_mutant(orphans "a child has not reported once" none)
+dz_workflow_mutant(dropped_signals "a workflow does not end" none)
+dz_workflow_mutant(repeated_signal "a signal is not in a history once" none)
+dz_workflow_mutant(new_id "a step has not had its effect once" crash,store)
+dz_workflow_mutant(code_version "history_mismatch|a step has not had its effect once" none ${upgrade})
 
 # A lease stops a unit before its save can be rejected, so this mistake needs the store that the spec controls.
 add_test(NAME sim/failover_mutant_group_rejected_output COMMAND dozor-mutant-17 run --store memory --log-level off

@@ -238,6 +238,26 @@ static const struct replacement {
      "if false then"},
     /* Retries go before the fresh work that is waiting. */
     {"progress_retries_first", "dozor.failover.child.agenda", "agenda.cutoff or time, time", "0, time"},
+    /* An enqueued signal counts from the time at which it is handled. */
+    {"workflow_signal_when_handled", "dozor.workflow", "delivery and delivery.enqueued_at", "nil"},
+    /* A wait takes a signal that was enqueued after its deadline. */
+    {"workflow_late_signal", "dozor.workflow.steps", "signal.sent_at <= (step.deadline or math.huge)",
+     "true"},
+    /* A list runs one item too many at once. */
+    {"workflow_concurrency", "dozor.workflow.steps", "#step.tasks < (", "#step.tasks <= ("},
+    /* A cancelled step does not wait for its children. */
+    {"workflow_orphans", "dozor.workflow.steps", "if step.tasks[1] or",
+     "if step.tasks[1] and not step.is_cancelling or"},
+    /* The waiting signals do not carry over to the next run. */
+    {"workflow_dropped_signals", "dozor.workflow.machine", "in ipairs(waiting) do", "in ipairs {} do"},
+    /* A signal that carries over looks like a new one. */
+    {"workflow_repeated_signal", "dozor.workflow.machine", "row.is_carried_over = true", ""},
+    /* Each attempt of a call has its own request id. */
+    {"workflow_new_id", "dozor.workflow.attempt", "call.message = command.message",
+     "call.message, call.id = command.message, call.id .. task.attempts"},
+    /* A replay sees the version of the code, instead of that of its run. */
+    {"workflow_code_version", "dozor.workflow.replay", "replay.journal.start.version",
+     "replay.definition.version"},
 };
 
 static const struct replacement *chosen(void)

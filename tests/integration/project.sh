@@ -327,6 +327,61 @@ an_unexpected_crash_fails_a_simulation() {
   expect out "failed to load"
 }
 
+ending_with_a_failing_step_fails_a_test_and_a_simulation() {
+  write mail/behaviors/letter.lua <<'LUA'
+local dozor = require "dozor"
+return dozor.workflow {
+  run = function(flow, letter)
+    flow.step("send", function()
+      if dozor.wall_ms() < letter.fails_until then error { code = "mail_down", message = "status 503" } end
+    end)
+  end,
+}
+LUA
+  write mail/post.lua <<'LUA'
+local dozor = require "dozor"
+if os.getenv "EXPECTED" then require("dozor.test").expect_crash(os.getenv "EXPECTED") end
+dozor.supervisor.ensure { name = "letters", child_template = { behavior = "letter" }, idle_timeout_ms = 100 }
+dozor.ref("letters", "1"):start { fails_until = dozor.wall_ms() + tonumber(os.getenv "OUTAGE_MS") }
+LUA
+  write mail/tests/letter_test.lua <<'LUA'
+local dozor, test = require "dozor", require "dozor.test"
+dozor.behaviors.register("stamp", dozor.entity { is_used = false, use = function(self) self.is_used = true end })
+dozor.supervisor.ensure { name = "letters", child_template = { behavior = "letter" }, idle_timeout_ms = 100 }
+local letter = dozor.ref("letters", "1")
+local function post(outage_ms)
+  letter:start { fails_until = dozor.wall_ms() + outage_ms }
+  dozor.sleep(10000)
+end
+test("asleep", function() post(60000) end)
+test("paused", function() post(60000) letter:pause() end)
+test("on another node", function()
+  local node = test.start_node()
+  post(60000)
+  dozor.supervisor.restart_child("letters", "1", node)
+end)
+test("after many entities", function()
+  dozor.supervisor.ensure { name = "franks", child_template = { behavior = "stamp" } }
+  for i = 1, 1001 do dozor.ref("franks", tostring(i)):use() end
+  post(60000)
+end)
+test("expected by its code", function() test.expect_crash "mail_down" post(60000) end)
+test("expected by its message", function() test.expect_crash "503" post(60000) end)
+test("recovered", function() post(2000) end)
+test("cancelled", function() post(60000) letter:cancel() end)
+LUA
+  local report="the step 'send' of the workflow letters/1 is still failing at the end: mail_down: status 503" name
+  run 1 "$dozor" test "$work/mail"
+  for name in asleep paused "on another node" "after many entities"; do expect out "FAIL $name"; done
+  expect out "$report"
+  expect out "4 passed, 4 failed"
+  local sim=("$dozor" sim --nodes 2 --seed 1 --faults none --time-ms 1000 --calm-ms 1000 "$work/mail/post.lua")
+  OUTAGE_MS=60000 run 1 "${sim[@]}"
+  expect out "$report"
+  OUTAGE_MS=60000 EXPECTED=503 run 0 "${sim[@]}"
+  OUTAGE_MS=5000 run 0 "${sim[@]}"
+}
+
 a_simulation_writes_each_line_at_once() {
   write blocked.lua <<'LUA'
 require("dozor").sim.note "before the pipe"
@@ -358,6 +413,7 @@ run_tests \
   a_simulation_writes_each_line_at_once \
   an_unexpected_crash_fails_its_test_and_no_other \
   an_unexpected_crash_fails_a_simulation \
+  ending_with_a_failing_step_fails_a_test_and_a_simulation \
   a_check_that_fails_in_another_process_fails_the_test \
   a_new_project_is_valid_and_its_tests_pass \
   a_copied_program_gives_a_project_the_public_declarations \

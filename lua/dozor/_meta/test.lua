@@ -29,7 +29,7 @@ function test.eventually(fn, timeout_ms) end
 ---Allows crashes whose error contains `text`, such as a message or an error code. Any other crash on any node
 ---fails the test, or the run of `dozor sim`. Call this function before the crash. It applies until the test
 ---or the run ends, and the crash does not have to happen. If it is called outside a test, it applies to every
----test in the file.
+---test in the file. A workflow's step that is still failing at the end counts as a crash with its last error.
 ---@param text string
 function test.expect_crash(text) end
 

@@ -4,6 +4,7 @@
 local core = require "dozor.core"
 
 local POLL_MS, WARN_MS = 20, 10000 -- used by "@boot" while it waits for nodes
+local SETTLED_POLL_MS = 2000
 
 --- Keeps the script's process alive while it has an active, referenced luv handle, or a luv request is in
 --- progress. uv.run() uses the same rule.
@@ -60,9 +61,18 @@ local function open_store()
   if directory or core.store then require("dozor.store.client").open_for_host() end
 end
 
---- Registers the checks of `dozor sim --upgrade`. They must share the script's Lua state, which may have
---- registered behaviours of its own.
-local function check_upgrade()
+local function check_steps_when_settled()
+  repeat
+    require("dozor.process").sleep(SETTLED_POLL_MS)
+  until core.sim_phase() == "settled"
+  if not require("dozor.store.client").is_open() then return end
+  require("dozor.testing.failing_steps").check_simulation()
+end
+
+--- Starts the checks that `dozor sim` makes by itself. Those of `--upgrade` must share the script's Lua state,
+--- which may have registered behaviours of its own.
+local function start_sim_checks()
+  if core.sim_phase() then require("dozor.runtime.spawn").hidden(check_steps_when_settled) end
   if core.sim_is_deploying() ~= nil then require("dozor.testing.upgrade_records").check() end
 end
 
@@ -87,7 +97,7 @@ return function(internals)
     local chunk, err = load_script(script)
     if not chunk then error(err, 0) end
     open_store()
-    check_upgrade()
+    start_sim_checks()
     if not ensure_configured() then return end
     warn_if_only_a_definition(chunk(...))
     wait_for_handles()
@@ -96,7 +106,7 @@ return function(internals)
   --- Prepares a node that has no script.
   function internals.store()
     open_store()
-    check_upgrade()
+    start_sim_checks()
     ensure_configured()
   end
 

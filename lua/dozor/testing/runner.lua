@@ -5,6 +5,7 @@ local core = require "dozor.core"
 local cluster = require "dozor.cluster"
 local coordinator = require "dozor.failover.caller.coordinator"
 local errors = require "dozor.runtime.errors"
+local failing_steps = require "dozor.testing.failing_steps"
 local log = require "dozor.log"
 local paths = require "dozor.runtime.path"
 local process = require "dozor.process"
@@ -275,10 +276,11 @@ local function run(test)
   end
 end
 
---- Returns a test's failure, or the crash or the lost message that it has left. A failed check shows only the
---- symptom, so it gets such a cause added.
+--- Returns a test's failure, or the crash, the failing step or the lost message that it has left. A failed
+--- check shows only the symptom, so it gets such a cause added.
 local function with_cause(problem)
   if problem and not problem.is_check then return problem end
+  if store.is_open() then failing_steps.check_test() end
   local cause = take_crashes() or find_misdirected_message()
   if not (problem and cause) then return problem or cause end
   problem.text = ("%s\nalso, %s"):format(problem.text, cause.text)

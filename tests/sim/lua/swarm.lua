@@ -91,13 +91,12 @@ local function check_messages()
   if mix.forget then expect(dozor.count "memos" == 0, "a forgotten state comes back", "memos") end
 end
 
---- After several failures, the next attempt of a step may come later than the end of the run.
+--- With max_children, the room that a step calls may find no place before the end of the run.
 local function check_errands()
   local states = saved_states "errands"
   each_note("errand", function(id)
     local errand = states["errands/" .. id] or { workflow = {} }
-    local steps = errand.workflow.dozor_history and errand.workflow.dozor_history.steps or {}
-    local is_late = errand.workflow.status ~= "failed" and steps[1] and steps[1].attempts >= 3
+    local is_late = mix.max_children and errand.workflow.step == "add" and errand.workflow.failures
     local is_done = errand.workflow.status == "done" and errand.key == remembered()["key " .. id]
     expect(is_done or is_late, "a workflow does not finish", ("%s: %s"):format(id, dozor.json.encode(errand.workflow)))
   end)
@@ -143,6 +142,7 @@ dozor.sim.note("features: " .. table.concat(mix.names, ","))
 test.expect_crash "a planned crash"
 if mix.returned_state then test.expect_crash "can only be changed in place" end
 if mix.old_code then test.expect_crash "handle_info" end
+if mix.max_children then test.expect_crash "the step 'add' of the workflow" end
 
 specs.start()
 clients.start()

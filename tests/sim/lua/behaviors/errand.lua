@@ -1,4 +1,4 @@
---- The workflow of the failover simulations. It uses every kind of step once, and checks that a step keeps its key.
+--- The workflow of the failover simulations. It uses each of the basic steps once, and checks that a step keeps its key.
 
 local dozor = require "dozor"
 local verdict = require "verdict"
@@ -16,6 +16,7 @@ local function work(id, key)
 end
 
 return dozor.workflow {
+  backoff = { max_ms = 4000 },
   run = function(flow, errand)
     errand.count = flow.call("add", errand.witness, { add = true, client = flow.id, number = 1 })
     errand.key = flow.step("work", function(key) return work(flow.id, key) end)

@@ -1,0 +1,83 @@
+--- failing_steps.lua - fails a test or a simulation that ends while a workflow's step is still failing. It
+--- reads the store, because the workflow may be asleep or on another node.
+
+local core = require "dozor.core"
+local client = require "dozor.store.client"
+local durable = require "dozor.store.durable"
+local errors = require "dozor.runtime.errors"
+local operations = require "dozor.store.operations"
+local process = require "dozor.process"
+
+local M = {}
+
+local RECOVERY_MS = 15000 -- a simulation ends 20 s after it has settled
+
+--- Returns the field `workflow` of a record, if that is a workflow's.
+local function workflow_of(record)
+  if not (record.value and record.value:find("dozor_run", 1, true)) then return nil end
+  local ok, saved = pcall(durable.decode, record.value)
+  local workflow = ok and type(saved.fields) == "table" and saved.fields.workflow
+  return type(workflow) == "table" and workflow.dozor_run and workflow or nil
+end
+
+--- A bug in `run` has been counted when it was raised, and a kill is not a crash.
+local function is_failing(workflow)
+  return workflow.failures and not workflow.dozor_run.bug and workflow.error.code ~= "interrupted"
+end
+
+--- Returns { key, workflow } for each workflow whose step is failing. A supervisor that fills a whole page
+--- with other records has another template, so its remaining records are skipped.
+local function list_failing()
+  local found, after = {}, ""
+  repeat
+    local page, has_workflow = client.call("list", after, "\255"), false
+    for _, record in ipairs(page) do
+      local workflow = workflow_of(record)
+      has_workflow = has_workflow or workflow ~= nil
+      if workflow and record.mark ~= "stopped" and is_failing(workflow) then
+        table.insert(found, { key = record.key, workflow = workflow })
+      end
+      after = record.key
+    end
+    local is_full, supervisor = #page == operations.PAGE, after:match "^(.*)/"
+    if is_full and supervisor and not has_workflow and supervisor == page[1].key:match "^(.*)/" then
+      after = supervisor .. "0"
+    end
+  until not is_full and not page.is_cut
+  return found
+end
+
+local function count(entry)
+  local workflow = entry.workflow
+  local text = "the step '%s' of the workflow %s is still failing at the end: %s"
+  text = text:format(workflow.step, entry.key, errors.text(workflow.error))
+  core.count_crash({ code = workflow.error.code, message = text }, text)
+end
+
+--- Counts each failing step as a crash. Waits for the store.
+function M.check_test()
+  for _, entry in ipairs(list_failing()) do
+    count(entry)
+  end
+end
+
+local function step_of(entry)
+  local run = entry.workflow.dozor_run
+  return ("%s %s %d %d"):format(entry.key, run.key, run.number, run.steps)
+end
+
+--- Counts each step as a crash that is failing now, and does not recover before the run ends. The load may
+--- still be running, so a single failure proves nothing.
+function M.check_simulation()
+  local suspects = {}
+  for _, entry in ipairs(list_failing()) do
+    suspects[step_of(entry)] = true
+  end
+  if not next(suspects) then return end
+  process.sleep(RECOVERY_MS)
+  for _, entry in ipairs(list_failing()) do
+    if suspects[step_of(entry)] then count(entry) end
+  end
+end
+
+return M

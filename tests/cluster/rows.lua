@@ -336,14 +336,16 @@ end, { has_patroni = true })
 --- No node fails in these rows, so the bound applies to the slowest request.
 local AT_ONCE_MS = 500
 
-row("rolling-restart", AT_ONCE_MS, function(w)
+local function restart_each(w)
   for name in ("abc"):gmatch "%a" do
     w:hit(name)
     w[name]:signal "sigterm"
     assert(w[name]:await_exit() == 0, "a graceful shutdown has failed")
     w:start(name)
   end
-end, { follows_readyz = true, is_short = true })
+end
+
+row("rolling-restart", AT_ONCE_MS, restart_each, { follows_readyz = true, is_short = true })
 
 row("rolling-restart-two-at-once", AT_ONCE_MS, function(w)
   w:hit "ab"
@@ -383,6 +385,73 @@ end, { first_nodes = "ab", follows_readyz = true })
 row("return", 200, function(w)
   kill "c"(w)
   await_share(w, "c")
+end)
+
+-- ---------------------------------------------------------------------------------------------- workflows --
+
+local DEVICES = 5000
+
+local function saved_state(w, supervisor)
+  local text = w.db:sql(("SELECT state FROM dozor_state WHERE supervisor = '%s'"):format(supervisor))
+  return text ~= "" and dozor.json.decode(text) or nil
+end
+
+--- Waits for as long as devices are being updated, and returns the fleet's state.
+local function await_updates(w, count)
+  local fleet = { finished = 0 }
+  while fleet.finished < count do
+    local before = fleet.finished
+    wait_until(("more than %d devices are updated"):format(before), function()
+      dozor.sleep(250)
+      fleet = saved_state(w, "fleets") or fleet
+      return fleet.finished > before
+    end)
+  end
+  w:note(("%d devices are updated"):format(fleet.finished))
+  return fleet
+end
+
+--- The pause lasts through the loss of a node.
+local function pause_rollout(w)
+  w:ask("a", "/rollout", "pause")
+  wait_until("the running children have ended", function() return saved_state(w, "rollouts").workflow.items.running == 0 end)
+  local begun = saved_state(w, "fleets").begun
+  kill "a"(w)
+  assert(saved_state(w, "fleets").begun == begun, "a paused rollout has begun an update")
+  w:ask("a", "/rollout", "resume")
+end
+
+local function check_rollout(w)
+  local workflow = wait_until("the rollout has ended", function()
+    local saved = saved_state(w, "rollouts").workflow
+    return saved.ended_at and saved
+  end)
+  local fleet = saved_state(w, "fleets")
+  local children = w.db:sql "SELECT count(*) FROM dozor_state WHERE supervisor = 'updates'"
+  local text = "%s children, %d begun, %d finished, all through %d, at most %d at once, result %s"
+  local got = text:format(children, fleet.begun, fleet.finished, fleet.through, fleet.peak, workflow.result)
+  w:note(got)
+  assert(got == text:format(DEVICES, DEVICES, DEVICES, DEVICES, 5, DEVICES * (DEVICES + 1) / 2), got)
+  assert(fleet.by_version[1] > 0 and fleet.by_version[2] > 0, "only one version of the child has run")
+end
+
+--- One workflow runs 5,000 children, five at a time. Each child runs once.
+row("rollout", 1000, function(w)
+  w:ask("a", "/rollout", { start = { devices = DEVICES } })
+  for i, name in ipairs { "a", "b", "c" } do
+    await_updates(w, 300 * i)
+    kill(name)(w)
+  end
+  await_updates(w, 1500)
+  restart_database(function(db) db:signal "sigint" end)(w)
+  await_updates(w, 2000)
+  pause_rollout(w)
+  await_updates(w, 2500)
+  w.release = 2
+  restart_each(w)
+  assert(saved_state(w, "fleets").finished < DEVICES, "the rollout has ended before the last event")
+  await_updates(w, DEVICES)
+  check_rollout(w)
 end)
 
 -- ------------------------------------------------------------------------------------------------- random --

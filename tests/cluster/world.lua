@@ -16,7 +16,7 @@ local LOAD_MS = 1000 -- how long the load runs before and after the event
 local wait_until, now = machine.wait_until, clients.now
 
 function M.new(row, folder)
-  return setmetatable({ row = row, folder = folder, machines = {}, nodes = {}, hurt = {}, notes = {} }, M)
+  return setmetatable({ row = row, folder = folder, machines = {}, nodes = {}, hurt = {}, notes = {}, release = 1 }, M)
 end
 
 local URL = "postgresql://dozor@%s/postgres"
@@ -60,6 +60,7 @@ end
 function M:launch(names)
   for _, node in ipairs(self:named(names)) do
     node:start({
+      "RELEASE=" .. self.release,
       dozor.uv.exepath(),
       "run",
       "--node",

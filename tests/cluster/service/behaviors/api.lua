@@ -24,6 +24,7 @@ M.handle_call = dozor.http.routes {
     end
     return {}
   end,
+  ["POST /rollout"] = function(request) return { reply = dozor.call(dozor.address("rollouts", "main"), request.json) } end,
   ["GET /running"] = function() return dozor.supervisor.count_children "accounts" end,
 }
 

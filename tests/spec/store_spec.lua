@@ -718,6 +718,24 @@ describe("a history", function()
     equal(numbers(writer.key), { 1, 2 })
   end)
 
+  it("is changed by a save that also has every other part", function()
+    local writer, ids = new_writer(), { dozor.unique_id(), dozor.unique_id(), dozor.unique_id() }
+    local first = writer.operation { rows = bodies(1, 1) }
+    first.sent = { writer.key, ids[1], core.pack "handled", writer.key, ids[2], core.pack "parked" }
+    equal(store.run(first), true)
+    local ready = call("read_messages", writer.key, core.wall_ms()).ready
+    local second = writer.operation { rows = bodies(2, 2), replaced = { body { n = 9 } }, expiries = { [2] = 60000 } }
+    second.requests = { "request", "reply", 60000 }
+    second.sent = { writer.key, ids[3], core.pack "sent" }
+    second.handled = { ready[1].seq, ready[1].id }
+    second.parked = { { seq = ready[2].seq, id = ready[2].id, attempts = 1, retry_at = core.wall_ms() + 3600000 } }
+    equal(store.run(second), true)
+    equal({ numbers(writer.key), call("count_messages", writer.key), call("find_request", writer.key, "request") }, { { 9, 2 }, 2, "reply" })
+    local last = writer.operation {}
+    last.handled = { ready[2].seq, ids[2], call("read_messages", writer.key, core.wall_ms()).ready[1].seq, ids[3] }
+    equal(store.run(last), true)
+  end)
+
   it("is not changed by the other saves of its batch", function()
     local holder, writers = new_lease(), {}
     for i = 1, 3 do

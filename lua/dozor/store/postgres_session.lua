@@ -17,7 +17,6 @@ local lib
 
 local BOOL, BYTEA, INT8, TEXT = 16, 17, 20, 25 -- type ids
 local BINARY = 1
-local MAX_PARAMETERS = 32
 --- How often `check_plans` looks at the sizes of the tables.
 local CHECK_PLANS_MS = 250
 
@@ -250,11 +249,19 @@ end
 --- False behind a pooler, where each transaction may reach another server process.
 function M:is_direct() return self.prepared ~= nil end
 
-local values = ffi.new("const char *[?]", MAX_PARAMETERS)
-local lengths = ffi.new("int[?]", MAX_PARAMETERS)
-local formats = ffi.new("int[?]", MAX_PARAMETERS, BINARY)
+local capacity = 0
+local values, lengths, formats ---@type ffi.cdata*, ffi.cdata*, ffi.cdata*
+
+local function reserve_parameters(count)
+  if count <= capacity then return end
+  capacity = count
+  values = ffi.new("const char *[?]", count)
+  lengths = ffi.new("int[?]", count)
+  formats = ffi.new("int[?]", count, BINARY)
+end
 
 local function send(self, statement)
+  reserve_parameters(#statement)
   for i = 2, #statement do
     values[i - 2] = statement[i] or nil
     lengths[i - 2] = statement[i] and #statement[i] or 0

@@ -6,7 +6,7 @@ _dozor() {
     words="$("${COMP_WORDS[0]}" --help 2>/dev/null | sed -nE 's/^  dozor ([a-z][a-z-]*|--[a-z]+) .*/\1/p; s/^  dozor (--[a-z]+)$/\1/p')"
   elif [[ "$word" == -* ]]; then
     words="$("${COMP_WORDS[0]}" "$command" --help 2>/dev/null | sed -nE 's/^  (-[a-z-]+).*/\1/p')"
-  elif [ "$COMP_CWORD" -eq 2 ] && [[ "$command" == state || "$command" == queue ]]; then
+  elif [ "$COMP_CWORD" -eq 2 ] && [[ "$command" == state || "$command" == queue || "$command" == workflows ]]; then
     words="$("${COMP_WORDS[0]}" "$command" --help 2>/dev/null | sed -nE "s/^  $command ([a-z]+).*/\1/p" | uniq)"
   fi
   if [ -n "$words" ]; then

@@ -149,7 +149,9 @@ local function run(command, typed, folder)
     return 0
   end
   if command.run then return command.run(unpack(words)) end
-  if options.where and words[1] ~= "ls" then refuse "--where is valid only with `dozor state ls`" end
+  if command.name == "state" and options.where and words[1] ~= "ls" then
+    refuse "--where is valid only with `dozor state ls`"
+  end
   local on_store = command.name == "state" and require("dozor.cli.store")[words[1]]
   if on_store then return on_store(words, options) end
   if command.name == "state" and (options.store or options.prefix) then

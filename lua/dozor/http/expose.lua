@@ -181,14 +181,21 @@ local function workflow_input(input)
   return input
 end
 
---- A result, and an error's message and cause, may contain what a step has learnt from other systems.
+--- In the state, a result and an error's message and cause may contain what a step has learnt from other systems.
 local function hide_workflow_details(state)
   local workflow = type(state) == "table" and state.workflow
   if not workflow then return end
-  state.workflow = { status = workflow.status, step = workflow.step }
+  state.workflow = { status = workflow.status, step = workflow.step, items = workflow.items }
   if workflow.error == nil then return end
   local code = type(workflow.error) == "table" and workflow.error.code
   state.workflow.error = { code = type(code) == "string" and code or nil }
+end
+
+--- Returns the response to `result` of a workflow that has failed. The error's text may name internals, and a
+--- code such as `timeout` describes the workflow, so it must not invite the client to try again.
+local function workflow_failure(statuses, code)
+  local status = statuses[code]
+  return status and status < 500 and status or M.REFUSAL_STATUS, { code = code }
 end
 
 local function call(behavior, request, argument)
@@ -198,7 +205,7 @@ local function call(behavior, request, argument)
   local id = request_id_of(request)
   local reference = references.ref(params.supervisor, params.id, id and { id = id })
   local reply = reference[params.operation](reference, argument)
-  if is_workflow then hide_workflow_details(reply) end
+  if is_workflow and params.operation ~= "result" then hide_workflow_details(reply) end
   return reply
 end
 
@@ -235,6 +242,8 @@ function M.server(exposed, statuses)
     if invalid then error(invalid) end
     local ok, result = pcall(call, behavior, request, argument)
     if ok then return 200, result end
+    local has_failed = behavior[behaviors.WORKFLOW] and name == "result" and result.is_reply
+    if has_failed then return workflow_failure(statuses, result.code) end
     if not entities.is_refusal(result) or statuses[result.code] ~= nil then error(result, 0) end
     local status, body = http_errors.describe({ [result.code] = M.REFUSAL_STATUS }, result, request)
     return assert(status), body

@@ -9,7 +9,7 @@ local util = require "dozor.runtime.util"
 local M = {}
 
 local METHODS = util.set_of { "DELETE", "GET", "HEAD", "OPTIONS", "PATCH", "POST", "PUT", "TRACE" }
-local WORKFLOW_CODES = { "already_finished", "not_started" }
+local WORKFLOW_CODES = { "already_finished", "not_cancellable", "not_started", "too_many_signals" }
 local STRING = { type = "string" }
 
 local ERROR = {

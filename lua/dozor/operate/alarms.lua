@@ -7,13 +7,16 @@ local client = require "dozor.store.client"
 local nodes = require "dozor.operate.nodes"
 local operations = require "dozor.store.operations"
 local paths = require "dozor.runtime.path"
+local records = require "dozor.operate.records"
 local shared_view = require "dozor.operate.shared_view"
 local util = require "dozor.runtime.util"
+local workflow_records = require "dozor.operate.workflow_records"
 
 local M = {}
 
 local OVERDUE_MS = 10000 -- longer than a failover takes
 local NODES_MS = 500
+local WORKFLOW_ALARM = require("dozor.workflow.driver").ALARM
 
 ---@class dozor.operate.FailingAlarm
 ---@field path string
@@ -21,6 +24,7 @@ local NODES_MS = 500
 ---@field count integer consecutive failures; without a name, the number of the record's failing alarms
 ---@field cause? string
 ---@field since? number Unix ms
+---@field is_workflow? boolean the alarm is that of a stuck workflow
 
 ---@class dozor.operate.Overdue the records of one root supervisor whose earliest alarm is overdue
 ---@field path string the record with the oldest alarm
@@ -83,6 +87,9 @@ local function is_stopped(states, path)
   return false
 end
 
+--- An entity may have an alarm with the same name.
+local function is_workflow(path) return workflow_records.workflow_of((records.read(path) or {}).state) ~= nil end
+
 local function add_examples(examples, row)
   local ok, alarms = pcall(core.unpack, row.alarms)
   if not ok then return table.insert(examples, { path = row.key, count = row.count }) end
@@ -95,6 +102,7 @@ local function add_examples(examples, row)
         examples,
         { path = row.key, name = name, count = count, cause = alarm.cause, since = alarm.since }
       )
+      examples[#examples].is_workflow = name == WORKFLOW_ALARM and is_workflow(row.key) or nil
       listed = listed + 1
     end
   end

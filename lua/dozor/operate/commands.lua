@@ -45,6 +45,17 @@ local function add_folder(words, options)
   if folder then options.folder = ("%d:%d"):format(folder.dev, folder.ino) end
 end
 
+--- The node has another working directory than the client.
+local function resolve_directory(words)
+  if words[1] ~= "check" or not words[2] then return end
+  local uv = require "luv"
+  local path = uv.fs_realpath(words[2])
+  if not path or uv.fs_stat(path).type ~= "directory" then
+    error({ misuse = ("%s is not a directory"):format(words[2]) }, 0)
+  end
+  words[2] = path
+end
+
 ---@type dozor.operate.Command[]
 return {
   {
@@ -289,7 +300,7 @@ Calls a process, waking it if it is sleeping. MESSAGE is a Lua value: `read`, '{
     name = "reload",
     usage = "reload BEHAVIOR",
     file = "reload",
-    options = { JSON, ANY_NODE },
+    options = { { "--force", "load a workflow's code without replaying its workflows" }, JSON, ANY_NODE },
     acts = true,
     steps = true,
     least = 1,
@@ -299,7 +310,8 @@ Calls a process, waking it if it is sleeping. MESSAGE is a Lua value: `read`, '{
     help = [[
 Loads and checks a behaviour's changed file on every node, then restarts its children with the new code,
 one at a time. Stops at the first child that crashes. Modules loaded with `require` are not reloaded;
-the command lists those that have changed.]],
+the command lists those that have changed. A workflow's new code is refused, with exit code 1, if it would
+stop an unfinished workflow that the running code does not stop.]],
   },
 
   {
@@ -392,6 +404,48 @@ and PATH is a child or a supervisor.
   queue retry PATH       retries failed messages now, instead of after their delay
   queue discard CHILD ID
                          deletes a message without handling it, and prints it]],
+  },
+
+  {
+    name = "workflows",
+    usage = "workflows [retry|cancel|check|...]",
+    takes_path = true,
+    file = "workflows",
+    options = {
+      { "--failed", "select the workflows that have failed (retry)" },
+      { "--stuck", "select the unfinished workflows that have failed twice in a row" },
+      {
+        "--where",
+        "select the workflows that match, as in dozor state ls",
+        value = "CONDITION",
+        repeats = true,
+      },
+      { "--all", "select every workflow that the action would change" },
+      { "--rate", "change at most N workflows per second", value = "N" },
+      { "--dry-run", "only show which workflows are selected" },
+      JSON,
+      ANY_NODE,
+    },
+    acts = true,
+    prepare = resolve_directory,
+    most = 3,
+    summary = "inspect, retry and cancel workflows",
+    help = [[
+Counts each supervisor's workflows by status, and shows why some are stuck or have failed. An action needs
+an ID or an option that selects workflows. It can be interrupted and run again, and exits with code 1 if a
+workflow has refused it. SUPERVISOR/ID may also be written as one path.
+  workflows retry SUPERVISOR [ID]
+                         repeats the failed last step, or makes the next attempt of a stuck one now
+  workflows cancel SUPERVISOR [ID]
+                         raises `cancelled` in the workflow, which can then compensate
+  workflows pause SUPERVISOR [ID]
+                         lets the workflow start no further step, attempt or child
+  workflows resume SUPERVISOR [ID]
+                         lets a paused workflow continue
+  workflows abort SUPERVISOR [ID]
+                         ends the workflow as failed without running more of it; this is final
+  workflows check [DIR]  replays the unfinished workflows against the project in DIR, or against the
+                         node's files as they are now; runs no step, and exits with code 1 on a mismatch]],
   },
 
   {

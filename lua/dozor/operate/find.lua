@@ -116,6 +116,27 @@ function M.each_child(sup, visit, status)
   return false
 end
 
+--- Returns what `describe(child)` returns for each child, in order. The pages are read from the last to the
+--- first, so a child that leaves meanwhile cannot make another one slip between two pages.
+---@param sup dozor.Pid
+---@param describe fun(child: dozor.ChildRecord): any
+---@return any[]
+function M.select_children(sup, describe)
+  local pages, is_seen, all = {}, {}, {}
+  for number = math.ceil(supervisor.stats(sup).child_count / PAGE), 1, -1 do
+    pages[number] = {}
+    for _, child in ipairs(supervisor.children(sup, { from = (number - 1) * PAGE + 1, limit = PAGE })) do
+      local item = not is_seen[child.id] and describe(child)
+      if item then table.insert(pages[number], item) end
+      is_seen[child.id] = true
+    end
+  end
+  for _, page in ipairs(pages) do
+    util.append(all, page)
+  end
+  return all
+end
+
 local PROMPT_MS = 400
 
 --- True if the process is a supervisor. The check has a short timeout, because a stuck process never replies.

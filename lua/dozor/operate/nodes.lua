@@ -21,6 +21,13 @@ local function start_runner(node, timeout_ms)
   return pid
 end
 
+local function call_or_kill(pid, request, timeout_ms)
+  local ok, reply = pcall(process.call, pid, request, timeout_ms)
+  if ok then return reply end
+  process.kill(pid) -- the query may be in an endless loop
+  error(reply, 0)
+end
+
 --- Runs a query in a "@query" process on `node`, and returns its result.
 local function call_runner(node, query, args, timeout_ms, again)
   local deadline = core.now() + timeout_ms
@@ -29,11 +36,7 @@ local function call_runner(node, query, args, timeout_ms, again)
   local pid = again and table.remove(idle)
   if not pid or not process.alive(pid) then pid = start_runner(node, timeout_ms) end
   local request = { query = query, args = args, again = again }
-  local ok, reply = pcall(process.call, pid, request, math.max(1, deadline - core.now()))
-  if not ok then
-    process.kill(pid) -- the query may be in an endless loop
-    error(reply, 0)
-  end
+  local reply = call_or_kill(pid, request, math.max(1, deadline - core.now()))
   if again then idle[#idle + 1] = pid end
   if reply.error then error(reply.error, 0) end
   return reply.value
@@ -136,6 +139,23 @@ function M.query_one(query, args, node) return run_query(node, query, args, M.LI
 
 --- Runs a query on a dedicated worker of this node, so that an endless loop only causes a timeout.
 function M.query_isolated(query, args) return call_runner(core.node(), query, args, M.LIMIT_MS) end
+
+--- Starts a "@query" process that no other command uses. `query` raises on failure, and after
+--- a timeout the process is gone. A helper waits for the reply, so that a query which never ends is killed even
+--- if the command has been interrupted.
+---@param node string
+---@return { query: (fun(query: string, args: any, timeout_ms: number): any), close: fun() }
+function M.new_runner(node)
+  local pid = start_runner(node, M.LIMIT_MS)
+  local function query(name, args, timeout_ms)
+    local function call(request) return call_or_kill(pid, request, timeout_ms) end
+    local result = M.at_once({ { query = name, args = args, again = true } }, call, "infinity")[1]
+    if not result.ok then error(result.value, 0) end
+    if result.value.error then error(result.value.error, 0) end
+    return result.value.value
+  end
+  return { query = query, close = function() process.kill(pid) end }
+end
 
 local IDLE_MS = 5000 -- a "@query" process exits after being idle for this long
 

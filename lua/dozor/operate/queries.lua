@@ -8,6 +8,7 @@ local escape = require("dozor.runtime.path").escape
 local find = require "dozor.operate.find"
 local last_id = require("dozor.runtime.path").last
 local losses = require "dozor.operate.losses"
+local lost_children = require "dozor.operate.lost_children"
 local messages = require "dozor.operate.messages"
 local nodes = require "dozor.operate.nodes"
 local process = require "dozor.process"
@@ -18,6 +19,7 @@ local shared_view = require "dozor.operate.shared_view"
 local supervisor = require "dozor.supervisor"
 local timeline = require "dozor.operate.timeline"
 local util = require "dozor.runtime.util"
+local workflow_records = require "dozor.operate.workflow_records"
 
 local M = {}
 
@@ -340,6 +342,7 @@ local function add_stored(found, reader, timeout_ms)
       found.alarms, found.read_error = alarms.totals(timeout_ms)
     end
     parts[3] = function() found.queue = messages.totals(timeout_ms) end
+    parts[4] = function() found.lost_children = lost_children.find() end
   end
   for _, result in ipairs(nodes.at_once(parts, function(read) read() end, "infinity")) do
     if not result.ok then error(result.value, 0) end
@@ -645,7 +648,27 @@ function M.live_state(pid) return require("dozor.operate.state").live(pid) end
 --- Returns a child's saved state as text, or nil. Does not open a store on a node that uses none.
 function M.saved_text(path)
   local record = require("dozor.store.client").is_open() and records.read(path)
-  if record and record.behavior then return (require("dozor.operate.call").show(record.state, "")) end
+  if not (record and record.behavior) then return nil end
+  return (require("dozor.operate.call").show(workflow_records.without_run(record.state), ""))
+end
+
+-- ---------------------------------------------------------------------------------------------- workflows --
+
+M.workflow_supervisors = workflow_records.supervisors
+
+function M.replay_workflows(step) return require("dozor.operate.workflow_replayer").handle(step) end
+
+--- Returns nil unless a reload would change the code of a workflow on this node. Otherwise returns the digest
+--- of the new source, and the paths of the shared supervisors whose entities may have that behaviour.
+---@param name string
+---@return { digest: integer, supervisors: string[] }?
+function M.workflow_reload(name)
+  local behaviors = require "dozor.runtime.behaviors"
+  local running = require("dozor.failover.caller.ensured").behavior_of { behavior = name }
+  if not (running and running[behaviors.WORKFLOW]) then return nil end
+  local source = behaviors.changed_file(name)
+    or settings.outdated(name) and select(2, core.behavior_find(name))
+  return source and { digest = core.digest(source), supervisors = workflow_records.supervisors() } or nil
 end
 
 -- ---------------------------------------------------------------------------------------- events and logs --

@@ -13,6 +13,7 @@ local M = {}
 ---@field at number Unix ms
 ---@field tries? integer how many attempts to handle the alarm have failed
 ---@field cause? string the cause of the last failure
+---@field since? number when the first of those attempts was made
 ---@field cron? string the schedule of an alarm that repeats
 ---@field zone? string
 
@@ -63,6 +64,7 @@ function M.alarms(packed)
     list[#list + 1] =
       { name = name, at = alarm.at, tries = alarm.tries, cron = alarm.cron, zone = alarm.zone }
     list[#list].cause = alarm.cause
+    list[#list].since = alarm.since
   end
   table.sort(list, function(a, b) return a.at < b.at or a.at == b.at and a.name < b.name end)
   return list

@@ -1,6 +1,6 @@
 --- reload.lua - `dozor reload BEHAVIOR`: loads new code without restarting the node. First every node reads
---- and checks the file. Then the children that run the behaviour are restarted one at a time. The reload
---- stops at the first crash.
+--- and checks the file, and a workflow's new code is replayed against its unfinished workflows. Then the
+--- children that run the behaviour are restarted one at a time. The reload stops at the first crash.
 
 local core = require "dozor.core"
 local change = require "dozor.operate.change"
@@ -10,8 +10,11 @@ local nodes = require "dozor.operate.nodes"
 local process = require "dozor.process"
 local behaviors = require "dozor.runtime.behaviors"
 local serve = require "dozor.operate.serve"
+local store = require "dozor.store.client"
 local supervisor = require "dozor.supervisor"
 local text = require "dozor.operate.text"
+local util = require "dozor.runtime.util"
+local workflow_check = require "dozor.operate.workflow_check"
 
 local M = {}
 
@@ -58,15 +61,17 @@ local function children_with(name)
   local children = {}
   local function add_those_of(sup)
     local stats = supervisor.stats(sup)
-    find.each_child(sup, function(child)
-      if child.spec.behavior ~= name then return end
-      children[#children + 1] = {
+    local function describe(child)
+      local has_code = child.status == "running" or stats.is_local_supervisor and child.status == "starting"
+      if child.spec.behavior ~= name or not has_code then return nil end
+      return {
         sup = sup,
         name = stats.is_local_supervisor and stats.id,
         id = child.id,
         path = paths.join(stats.path, child.id),
       }
-    end, "running")
+    end
+    util.append(children, find.select_children(sup, describe))
   end
   local replies, silent = nodes.query "supervisors"
   for _, sup in ipairs(nodes.concat_replies(replies)) do
@@ -74,6 +79,53 @@ local function children_with(name)
     if not ok and not find.GONE[err.code] then error(err, 0) end
   end
   return children, silent
+end
+
+--- Returns a check for each version of a workflow's new code, and for each store. A node that cannot read
+--- its file has none, because `load_everywhere` refuses it.
+---@return dozor.operate.CheckJob[]
+local function check_jobs(name)
+  local jobs, paths_seen = {}, {}
+  for _, reply in ipairs((nodes.query("workflow_reload", name))) do
+    if reply.value then
+      local key = store.shared() and tostring(reply.value.digest) or reply.node
+      jobs[key] = jobs[key] or { node = reply.node, behavior = name, is_reload = true }
+      util.merge(paths_seen, util.set_of(reply.value.supervisors))
+    end
+  end
+  for _, child in ipairs(next(jobs) and children_with(name) or {}) do
+    paths_seen[child.path:match "^(.*)/"] = true
+  end
+  for _, job in pairs(jobs) do
+    job.supervisors = util.sorted_keys(paths_seen)
+  end
+  return util.sorted_values(jobs, "node")
+end
+
+--- Returns true if the new code would stop a workflow that the running code does not stop. The check comes
+--- before any node loads the file, because a workflow that wakes after that gets the new code.
+local function strands_workflows(client, name)
+  local result = workflow_check.new_result()
+  for _, job in ipairs(check_jobs(name)) do
+    local ok, err = pcall(workflow_check.run, client, job, result)
+    if not ok then
+      serve.refuse("nothing was changed; on %s: %s", text.short(job.node), text.line(text.reason(err)))
+    end
+    if result.failed > 0 then break end
+  end
+  local checked = text.plural(result.checked, "unfinished workflow")
+  if result.failed == 0 then
+    if result.checked > 0 then client.out("%s  replayed %s against the new code\n", name, checked) end
+    return false
+  end
+  client.err(
+    "dozor: nothing was changed; the new code would stop %s of %s\n",
+    text.number(result.failed),
+    checked
+  )
+  workflow_check.print_findings(client.err, result)
+  client.err("  to load it anyway: dozor reload %s --force\n", text.quoted(name))
+  return true
 end
 
 --- Waits up to `ms` for a restarted child to crash. Returns its path and the reason, or nil.
@@ -139,6 +191,7 @@ end
 ---@param client dozor.operate.Client
 function M.reload(client)
   local name = client.words[1]
+  if not client.options.force and strands_workflows(client, name) then return 1 end
   local changed, before = load_everywhere(client, name)
   local modules_changed = warn_of_modules(client, name)
   if changed == 0 then
@@ -155,7 +208,7 @@ function M.reload(client)
       serve.refuse("nothing was changed; %s could not be restarted: %s", child.path, obstacle)
     end
   end
-  client.audit("reload", name)
+  client.audit("reload", name, client.options.force and "--force")
   local loaded = behaviors.get(name)
   if type(loaded) == "function" or behaviors.is_spec(loaded) then
     client.out("%s is a supervisor spec; running supervisors are unchanged\n", name)

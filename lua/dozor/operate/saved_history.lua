@@ -10,12 +10,14 @@ local since = require("dozor.operate.history").since
 local state = require "dozor.operate.state"
 local text = require "dozor.operate.text"
 local util = require "dozor.runtime.util"
+local workflow_records = require "dozor.operate.workflow_records"
+local workflow_view = require "dozor.operate.workflow_view"
 
 local M = {}
 
 local PAGE_ROWS = 200
-local SHOWN_BYTES = 100 -- of one value
-local WORKFLOW_VALUES = { "input", "value", "result", "error" }
+local SHOWN_BYTES, ERROR_BYTES = 100, 200 -- of one value, and of an error
+local WORKFLOW_VALUES = { "input", "value", "result" }
 
 --- Only the rows of history_rows.lua have `changes`.
 local function is_of_workflow(row) return row.changes == nil end
@@ -47,12 +49,39 @@ end
 
 local function brief(value) return text.line(show(value, ""), SHOWN_BYTES) end
 
+local function title_of(row)
+  if not row.name then return row.type end
+  local name = text.line(row.names and table.concat(row.names, " or ") or row.name, SHOWN_BYTES)
+  return ("%s %s%s"):format(row.kind or row.type, name, row.index and ("[%d]"):format(row.index) or "")
+end
+
+local function outcome_of(row)
+  local has_timed_out = row.kind == "wait" and row.status == "done" and not row.signal and row.result == nil
+  local words = has_timed_out and "timed out" or row.status
+  if row.began_at and row.ended_at then
+    words = ("%s after %s"):format(words, text.duration(math.max(row.ended_at - row.began_at, 0)))
+  end
+  if (row.attempts or 0) > 1 then words = ("%s and %d attempts"):format(words, row.attempts) end
+  return words
+end
+
 --- Returns the parts of the line for a workflow's row.
 local function workflow_parts(row)
-  local parts = { row.name and ("%s %s"):format(row.type, text.line(row.name)) or row.type, row.status }
+  local parts = { title_of(row), outcome_of(row) }
+  local function add(...) table.insert(parts, string.format(...)) end
+  if row.type == "start" and row.run > 1 then add("run %d", row.run) end
+  if row.to or row.supervisor then add("to %s", row.to or row.supervisor) end
+  if row.items then add("%s", workflow_view.items_text(row.items)) end
   for _, field in ipairs(WORKFLOW_VALUES) do
-    if row[field] ~= nil then table.insert(parts, field .. " " .. brief(row[field])) end
+    if row[field] ~= nil then add("%s %s", field, brief(row[field])) end
   end
+  if row.error ~= nil then add("error: %s", workflow_records.error_text(row.error, ERROR_BYTES)) end
+  if row.last_error then
+    add("earlier error: %s", workflow_records.error_text(row.last_error, ERROR_BYTES))
+  end
+  if row.is_carried_over then add "from the previous run" end
+  if row.unread_signals then add("%s never taken", text.plural(row.unread_signals, "signal")) end
+  if row.cancellation == "requested" then add "a cancellation was never raised" end
   return parts
 end
 

@@ -14,6 +14,7 @@ local spawn = require "dozor.runtime.spawn"
 local supervisor = require "dozor.supervisor"
 local text = require "dozor.operate.text"
 local uv = require "dozor.uv"
+local workflow_records = require "dozor.operate.workflow_records"
 
 local M = {}
 
@@ -147,7 +148,11 @@ function M.live(pid)
   if not reader then error("cannot read the live state: the process's worker thread is busy", 0) end
   local found = process.call(reader, { pid = pid, bytes = LIVE_BYTES }, LIVE_MS)
   if not found then return false end
-  return { behavior = info.behavior or "(table)", state = found.state, live = true }
+  return {
+    behavior = info.behavior or "(table)",
+    state = workflow_records.without_run(found.state),
+    live = true,
+  }
 end
 
 local function show_live(client, pid)
@@ -184,6 +189,7 @@ function actions.show(client, word)
     serve.refuse("%s is not running, so its full path is required; see dozor state ls", path)
   end
   record = must_exist(record, path)
+  record.state = workflow_records.without_run(record.state)
   if client.options.json then return client.json(record) end
   if record.behavior then
     client.out("%s, version %s: %s\n", record.behavior, record.version, text.lines(show(record.state, "")))

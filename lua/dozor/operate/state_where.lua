@@ -40,7 +40,23 @@ local function condition_of(word)
   return { field, operator, value }
 end
 
-local function read_page(name, options)
+--- Parses the values of --where.
+---@param words string[]
+---@return dozor.Condition[]
+function M.conditions(words)
+  local conditions = {}
+  for i, word in ipairs(words) do
+    conditions[i] = condition_of(word)
+  end
+  return conditions
+end
+
+--- Like `dozor.query`, but a mistake in the query is a usage error.
+---@param name string
+---@param options dozor.QueryOptions
+---@return dozor.Row[] rows
+---@return string? cursor
+function M.read_page(name, options)
   local ok, rows, cursor = pcall(query.query, name, options) ---@type boolean, any, string?
   if ok then return rows, cursor end
   if rows.code == "bad_argument" or rows.code == "supervisor_not_found" then
@@ -68,13 +84,10 @@ function M.list(client, path)
   if not path or path:find "/" then
     return serve.refuse "--where requires a root supervisor, as in: dozor state ls orders --where status=held"
   end
-  local options, count = { where = {}, limit = PAGE }, 0
-  for i, word in ipairs(client.options.where) do
-    options.where[i] = condition_of(word)
-  end
+  local options, count = { where = M.conditions(client.options.where), limit = PAGE }, 0
   local has_more = store.may_exist()
   while has_more do
-    local rows, cursor = read_page(paths.unescape(path), options)
+    local rows, cursor = M.read_page(paths.unescape(path), options)
     if #rows > 0 then print_rows(client, path, rows, count == 0) end
     count = count + #rows
     options.after = cursor

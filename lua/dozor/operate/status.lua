@@ -149,6 +149,12 @@ end
 local function failing_text(alarm)
   if not alarm.name then return text.plural(alarm.count, "alarm is", "alarms are") .. " failing" end
   local cause = alarm.cause and ": " .. text.line(alarm.cause, 100) or ""
+  if alarm.is_workflow then
+    return ("the workflow is stuck after %s%s"):format(
+      text.plural(alarm.count, "failure"),
+      core.redact(cause)
+    )
+  end
   return ("alarm %s has failed %s%s"):format(text.name(alarm.name), text.plural(alarm.count, "time"), cause)
 end
 
@@ -170,21 +176,40 @@ end
 ---@param totals dozor.operate.AlarmTotals
 local function check_alarms(add, totals)
   local unnamed, examples = totals.failing, util.first(totals.examples, ALARMS)
+  local has_workflows = false
   for _, alarm in ipairs(examples) do
+    has_workflows = has_workflows or alarm.is_workflow
     add(FAILING, alarm.path, failing_text(alarm), hint_about("why", alarm.path), alarm.since)
     unnamed = unnamed - (alarm.name and 1 or alarm.count)
   end
   if unnamed > 0 then
     local bound = totals.failing >= MAX_COUNTED and "at least " or ""
     local more = examples[1] and "more " or ""
-    add(
-      FAILING,
-      "alarms",
-      bound .. text.plural(unnamed, more .. "alarm is", more .. "alarms are") .. " failing"
-    )
+    local subject = text.plural(unnamed, more .. "alarm is", more .. "alarms are")
+    if has_workflows then
+      subject = text.plural(unnamed, "more alarm or workflow is", "more alarms or workflows are")
+    end
+    add(FAILING, "alarms", bound .. subject .. " failing")
   end
+  if has_workflows then add(FAILING, "workflows", "some are stuck; list them by cause", "dozor workflows") end
   for _, overdue in ipairs(totals.overdue) do
     check_overdue(add, overdue, totals.is_partial)
+  end
+end
+
+--- Several nodes may have found the same parent.
+local function check_lost_children(add, replies)
+  local is_reported = {}
+  for _, reply in ipairs(replies) do
+    for _, lost in ipairs(reply.value.lost_children or {}) do
+      local what = ("waits for its child %s, which has no unfinished record and no message"):format(
+        lost.child
+      )
+      if not is_reported[lost.parent] then
+        add(UNDELIVERED, lost.parent, what, hint_about("why", lost.parent))
+      end
+      is_reported[lost.parent] = true
+    end
   end
 end
 
@@ -456,6 +481,7 @@ local function collect(replies, silent, unresponsive, notable, all_shared)
   for _, totals in ipairs(totals_of(replies, "alarms")) do
     check_alarms(add, totals)
   end
+  check_lost_children(add, replies)
   for _, totals in ipairs(totals_of(replies, "queue")) do
     check_queue(add, totals)
     if totals.old_snapshot then check_snapshot(add, totals.old_snapshot) end

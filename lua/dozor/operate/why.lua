@@ -10,6 +10,7 @@ local nodes = require "dozor.operate.nodes"
 local process = require "dozor.process"
 local serve = require "dozor.operate.serve"
 local shared_view = require "dozor.operate.shared_view"
+local store = require "dozor.store.client"
 local supervisor = require "dozor.supervisor"
 local text = require "dozor.operate.text"
 local workflow_view = require "dozor.operate.workflow_view"
@@ -357,7 +358,7 @@ function M.why(client)
   target.activity = activity_of(target)
   if target.child and not (target.unit or {}).store_error then
     target.queue = messages.brief_backlog(target.path)
-    target.workflow = target.unit and workflow_view.read(target.path)
+    target.workflow = store.is_open() and workflow_view.read(target.path) or nil
   end
   if client.options.json then
     if known then

@@ -153,8 +153,8 @@ end
 
 --- The environment of a behaviour's file, which forbids new globals. A variable whose `local` was forgotten
 --- would be shared by all processes of the worker.
-local function environment()
-  return setmetatable({}, {
+local function environment(own_require)
+  return setmetatable({ require = own_require }, {
     __index = _G,
     __newindex = function(_, key, value)
       if rawget(_G, key) == nil then
@@ -183,10 +183,10 @@ local function load_failed(name, path, err)
   error(failure, 0)
 end
 
-local function compile(name, source, path)
+local function compile(name, source, path, own_require)
   local chunk, err = loadstring(source, path:sub(1, 1) == "=" and path or "@" .. path)
   if not chunk then return load_failed(name, path, err) end
-  setfenv(chunk, environment())
+  setfenv(chunk, environment(own_require))
   local ok, value = xpcall(chunk, reason_of, name)
   if not ok then load_failed(name, path, value) end
   if type(value) == "table" and value.jit == false then jit.off(chunk, true) end
@@ -232,6 +232,19 @@ function M.changed_file(name)
   return core.behavior_changed(name)
 end
 
+--- Runs and checks the source of a behaviour's file, and returns its value. No process gets that code.
+---@param name string
+---@param source string
+---@param path string
+---@param own_require? fun(name: string): any replaces `require` in that source
+---@return table|function
+function M.compile(name, source, path, own_require)
+  local value = compile(name, source, path, own_require)
+  if value == nil then load_failed(name, path, NO_RETURN_VALUE:format(path)) end
+  check_definition(name, value)
+  return value
+end
+
 --- Reloads the behaviour's file if it has changed. Running processes keep their code. Processes that start
 --- later, on any worker of this node, get the new code. If the new code fails to load, the error is raised
 --- and the old code stays in use.
@@ -240,9 +253,7 @@ end
 function M.reload(name)
   local source, path = M.changed_file(name)
   if not source then return false end
-  local value = compile(name, source, path)
-  if value == nil then load_failed(name, path, NO_RETURN_VALUE:format(path)) end
-  check_definition(name, value)
+  M.compile(name, source, path)
   local _, earlier = core.behavior_find(name)
   core.behavior_replace(name, source)
   settings.renew(name, earlier)

@@ -5,6 +5,7 @@ local check = require "dozor.check"
 local class = require "dozor.entity.class"
 local errors = require "dozor.runtime.errors"
 local operations = require "dozor.failover.child.operations"
+local query_fields = require "dozor.failover.caller.query_fields"
 local schema = require "dozor.runtime.schema"
 local util = require "dozor.runtime.util"
 local values = require "dozor.workflow.values"
@@ -14,18 +15,6 @@ local M = {}
 local OPTIONS =
   { "run", "input", "state", "signals", "cancellable", "backoff", "history", "keep_ms", "indexes", "version" }
 local BUILT_IN = { "start", "get", "await", "result", "cancel", "pause", "resume", "retry", "forget" }
-local STATUS_FIELDS = {
-  "status",
-  "step",
-  "result",
-  "error",
-  "failures",
-  "items",
-  "parent",
-  "cancellation",
-  "began_at",
-  "ended_at",
-}
 local KEEP_HISTORY_MS = 30 * 24 * 3600 * 1000
 local MAX_NAME_BYTES = 100
 
@@ -254,20 +243,11 @@ local function read_history(definition, history)
   definition.redact = history.redact
 end
 
---- Raises `bad_argument` if a field of a query or an index is in `workflow`, but dozor saves no such field.
----@param argument string
----@param name any such as "workflow.status"
-function M.check_status_field(argument, name)
-  local field = type(name) == "string" and name:match "^workflow%.([^.]*)"
-  if not field or util.set_of(STATUS_FIELDS)[field] then return end
-  fail(argument, "workflow has no field '%s'; %s", field, operations.advice(field, STATUS_FIELDS, "fields"))
-end
-
 --- store/durable.lua checks everything else about the indexes.
 local function check_indexes(indexes)
   for _, names in pairs(type(indexes) == "table" and indexes or {}) do
     for _, name in pairs(type(names) == "table" and names or {}) do
-      M.check_status_field("definition.indexes", name)
+      query_fields.check_status_field("definition.indexes", name)
     end
   end
 end

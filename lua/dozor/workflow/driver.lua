@@ -271,7 +271,9 @@ local function resume_in_helper(runtime)
   if ok or command then return command end
   local reason = err.reason or err
   if err.code == "timeout" then reason = "run has waited for 5 s outside a step" end
-  if type(err.reason) == "string" then reason = "run has ended its process: " .. reason end
+  if type(err.reason) == "string" then
+    reason = ("run has ended its process with the reason '%s'"):format(reason)
+  end
   return { kind = "bug", value = values.error_of(reason) }
 end
 

@@ -2,9 +2,11 @@
 --- that: an older version, a newer one on another node, or a child that was added at run time may save other
 --- fields. A field is therefore valid if any record has it.
 
+local behaviors = require "dozor.runtime.behaviors"
 local client = require "dozor.store.client"
 local durable = require "dozor.store.durable"
 local ensured = require "dozor.failover.caller.ensured"
+local errors = require "dozor.runtime.errors"
 local log = require "dozor.log"
 local spelling = require "dozor.runtime.spelling"
 local util = require "dozor.runtime.util"
@@ -13,25 +15,70 @@ local M = {}
 
 local MAX_COMPARED = 1000 -- a client may choose the fields
 
+--- The fields of dozor.WorkflowStatus.
+local STATUS_FIELDS = {
+  "status",
+  "step",
+  "result",
+  "error",
+  "failures",
+  "items",
+  "parent",
+  "cancellation",
+  "began_at",
+  "ended_at",
+}
+
 local is_compared, compared_count = {}, 0
 
---- Returns the fields that the supervisor's children save with this node's code, or nil if those are unknown.
----@return table<string, true>?
-local function declared_fields(name)
+--- Returns this node's code of the supervisor's durable children, or nil if it lacks some of it.
+---@return table[]?
+local function durable_behaviors(name)
   local supervisor = ensured.get(name)
   if not supervisor then return nil end
-  local children, fields = { supervisor.template }, {}
+  local children, list = { supervisor.template }, {}
   for _, child in pairs(supervisor.children) do
     children[#children + 1] = child
   end
   for _, child in ipairs(children) do
     if child.is_durable ~= false then
       local behavior = ensured.behavior_of(child)
-      if not behavior or type(behavior.durable) ~= "table" then return nil end
-      util.merge(fields, util.set_of(behavior.durable))
+      if not behavior then return nil end
+      list[#list + 1] = behavior
     end
   end
+  return list
+end
+
+--- Returns the fields that these behaviours save, or nil if those are unknown.
+---@return table<string, true>?
+local function declared_fields(list)
+  local fields = {}
+  for _, behavior in ipairs(list) do
+    if type(behavior.durable) ~= "table" then return nil end
+    util.merge(fields, util.set_of(behavior.durable))
+  end
   return next(fields) and fields
+end
+
+local function are_workflows(list)
+  for _, behavior in ipairs(list) do
+    if not behavior[behaviors.WORKFLOW] then return false end
+  end
+  return list[1] ~= nil
+end
+
+--- Raises `bad_argument` if a field of a workflow's query or index is in `workflow`, but dozor saves no such
+--- field.
+---@param argument string
+---@param name any such as "workflow.status"
+function M.check_status_field(argument, name)
+  local field = type(name) == "string" and name:match "^workflow%.([^.]*)"
+  if not field or util.set_of(STATUS_FIELDS)[field] then return end
+  local advice = spelling.hint(field, STATUS_FIELDS)
+  if advice == "" then advice = "; the fields are " .. table.concat(STATUS_FIELDS, ", ") end
+  local text = ("%s: workflow has no field '%s'%s"):format(argument, field, advice)
+  errors.raise("bad_argument", text, { argument = argument })
 end
 
 --- Returns the state of the last record in the order of a field, or of the ids. Absent values come first.
@@ -94,7 +141,9 @@ end
 ---@param name string the supervisor
 ---@param query dozor.store.Query
 function M.check(argument, field, name, query)
-  local declared = declared_fields(name)
+  local known = durable_behaviors(name) or {}
+  if are_workflows(known) then M.check_status_field(argument, table.concat(field, ".")) end
+  local declared = declared_fields(known)
   if declared and not declared[field[1]] then
     if is_in_no_record(query, field) then
       durable.fail_unsaved(argument, field[1], util.sorted_keys(declared))

@@ -11,6 +11,7 @@ return {
     ["POST /api/:supervisor/:id/:operation"] = http.expose {
       accounts = { "open", "get", "add", "note", "echo", "give" },
       jobs = { "start", "get", "await" },
+      batches = { "start", "get", "await", "result", "cancel", "pause", "resume", "approve", "poke" },
     },
     ["POST /wrong/:supervisor/:id/:operation"] = http.expose { accounts = { "get", "wpie", "loose" }, missing = { "get" } },
   },

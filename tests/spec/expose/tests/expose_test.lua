@@ -6,6 +6,7 @@ local http = dozor.http
 
 dozor.supervisor.ensure { name = "accounts", child_template = { behavior = "account" } }
 dozor.supervisor.ensure { name = "jobs", child_template = { behavior = "job" } }
+dozor.supervisor.ensure { name = "batches", child_template = { behavior = "batch" } }
 
 --- A header that is false is not sent.
 local function post(path, body, headers)
@@ -125,6 +126,41 @@ test("of a workflow's own field, a client sees only the status, the step and an 
   test.equal(post("jobs/good/await").json, { workflow = { status = "done" } })
   local failing = { fails = true, workflow = { status = "waiting", step = "work", error = { code = "upstream" } } }
   test.equal({ post("jobs/bad/await").json, post("jobs/bad/get").json }, { failing, failing })
+end)
+
+test("a signal takes its value as the body, and a client sees the progress of a list", function()
+  post "batches/a/start"
+  test.equal(post("batches/a/await").json, { workflow = { status = "waiting", step = "approve" } })
+  for _, body in ipairs { "", "{}", '{"verdict":1}', '{"verdict":"go","by":"me"}' } do
+    test.equal({ body, post("batches/a/approve", body).status }, { body, 400 })
+  end
+  test.equal({ post("batches/a/poke", "1").status, post("batches/a/poke").status }, { 400, 200 })
+  test.equal(outcome("batches/a/approve", '{"verdict":"list"}'), { 200, true })
+  local items = { total = 2, done = 1, running = 1, failed = 0, cancelled = 0 }
+  local progress = { status = "waiting", step = "send", items = items, error = { code = "upstream" } }
+  test.equal(post("batches/a/await").json, { workflow = progress })
+  test.equal({ post("batches/a/pause").json, post("batches/a/get").json.workflow.status }, { true, "paused" })
+  test.equal({ post("batches/a/resume").json, post("batches/a/cancel").json }, { true, true })
+  test.equal(outcome "batches/a/result", { 409, { code = "cancelled" } })
+end)
+
+test("result gives a client the whole result, but only the code of a failure", function()
+  local function result(verdict)
+    post(("batches/%s/start"):format(verdict))
+    post(("batches/%s/approve"):format(verdict), ('{"verdict":"%s"}'):format(verdict))
+    return outcome(("batches/%s/result"):format(verdict))
+  end
+  test.equal(result "go", { 200, { workflow = { name = "mine" } } })
+  for code, status in pairs { declined = 409, over_limit = 403, timeout = 409, outcome_unknown = 409 } do
+    test.equal(result(code), { status, { code = code } })
+  end
+  test.equal(outcome "batches/unknown/result", { 404, { code = "not_started" } })
+end)
+
+test("a query on a field that no workflow has is refused", function()
+  test.raises("did you mean 'status'?", dozor.count, "batches", { { "workflow.staus", "=", "done" } })
+  test.raises("workflow has no field 'created'", dozor.query, "batches", { order_by = "workflow.created" })
+  test.equal(dozor.count("batches", { { "workflow.error.code", "=", "none" } }), 0)
 end)
 
 test("a workflow checks its input for any caller", function()

@@ -1,0 +1,114 @@
+--- lost_children.lua - finds the workflows that wait for a child which will never report, because its record
+--- or a message has been deleted. No index leads to them, so `dozor status` continues a search in the
+--- background, which pauses for much longer than it works.
+
+local core = require "dozor.core"
+local messages = require "dozor.operate.messages"
+local machine = require "dozor.workflow.machine"
+local nodes = require "dozor.operate.nodes"
+local paths = require "dozor.runtime.path"
+local records = require "dozor.operate.records"
+local steps = require "dozor.workflow.steps"
+local util = require "dozor.runtime.util"
+local workflow_records = require "dozor.operate.workflow_records"
+
+local M = {}
+
+local PARENTS, AT_ONCE = 200, 20 -- of one supervisor in one search; and children that are read together
+local QUERY_MS, WAIT_MS = 60000, 500
+local PAUSE_FACTOR = 50
+local REMEMBERED = 10
+local HAS_CHILDREN = { "workflow.dozor_run.step.supervisor", ">", "" }
+
+local suspects = {} -- the lost child of each parent, by their paths
+local cursors = {} -- where the search of each supervisor continues
+local search_at = 0 -- on the clock of `core.now`; infinite during a search
+
+--- Returns the paths of the children that a workflow is waiting for.
+---@param workflow? dozor.workflow.Saved
+---@return string[]
+function M.awaited(workflow)
+  local list, step = {}, workflow and workflow.dozor_run.step
+  for i, task in ipairs(step and step.supervisor and step.tasks or {}) do
+    ---@cast workflow -?
+    list[i] = paths.join(paths.escape(step.supervisor), steps.key_of(workflow.dozor_run, task.index))
+  end
+  return list
+end
+
+local function read(path) return workflow_records.workflow_of((records.read(path) or {}).state) end
+
+local function is_unfinished(path)
+  local workflow = read(path)
+  return workflow ~= nil and machine.is_unfinished(workflow)
+end
+
+--- A child is first a message to itself, then an unfinished record, then a message to its parent, and then a
+--- row of the parent. Each change is one commit, so reading in the same order cannot miss a healthy child.
+---@param parent string
+---@param child string
+---@return boolean
+function M.is_lost(parent, child)
+  if messages.count(child) > 0 or is_unfinished(child) or messages.count(parent) > 0 then return false end
+  return util.set_of(M.awaited(read(parent)))[child] == true
+end
+
+local function examine(pair)
+  if suspects[pair.parent] or is_unfinished(pair.child) or not M.is_lost(pair.parent, pair.child) then
+    return
+  end
+  if #util.sorted_keys(suspects) < REMEMBERED then suspects[pair.parent] = pair.child end
+end
+
+local function search_supervisor(path)
+  local options = { limit = PARENTS, timeout_ms = QUERY_MS, after = cursors[path] }
+  local parents, after = workflow_records.page(path, { workflow_records.UNFINISHED, HAS_CHILDREN }, options)
+  local families = {}
+  for _, record in ipairs(parents or {}) do
+    for _, child in ipairs(M.awaited(record.workflow)) do
+      table.insert(families, { parent = record.path, child = child })
+    end
+  end
+  for from = 1, #families, AT_ONCE do
+    nodes.at_once(table.move(families, from, from + AT_ONCE - 1, 1, {}), examine, "infinity")
+  end
+  cursors[path] = after
+end
+
+local function search_all()
+  for _, path in ipairs(workflow_records.supervisors()) do
+    search_supervisor(path)
+  end
+end
+
+--- `dozor status` reports an unavailable store by other means.
+local function search()
+  local began = core.now()
+  search_at = math.huge
+  pcall(search_all)
+  search_at = core.now() + PAUSE_FACTOR * math.min(core.now() - began, QUERY_MS)
+end
+
+--- Returns up to REMEMBERED parents whose child is lost now. This node's store must be open.
+---@return { parent: string, child: string }[]
+function M.find()
+  if core.now() >= search_at then nodes.try(search, true, WAIT_MS) end
+  local parents, found = util.sorted_keys(suspects), {}
+  local children = util.merge({}, suspects)
+  local results = nodes.at_once(
+    parents,
+    function(parent) return M.is_lost(parent, children[parent]) end,
+    WAIT_MS
+  )
+  for i, parent in ipairs(parents) do
+    local is_cleared = results[i] and results[i].ok and not results[i].value
+    if is_cleared then
+      suspects[parent] = nil
+    else
+      table.insert(found, { parent = parent, child = children[parent] })
+    end
+  end
+  return found
+end
+
+return M

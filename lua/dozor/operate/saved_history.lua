@@ -1,7 +1,7 @@
 --- saved_history.lua - `dozor history CHILD`: prints the history of an entity or a workflow.
 
 local store = require "dozor.store.client"
-local excerpt = require "dozor.runtime.excerpt"
+local redaction = require "dozor.runtime.redaction"
 local history_pages = require "dozor.store.history_pages"
 local nodes = require "dozor.operate.nodes"
 local serve = require "dozor.operate.serve"
@@ -26,9 +26,9 @@ local function is_of_workflow(row) return row.changes == nil end
 --- signal counts as the name of its value.
 local function without_secrets(row)
   if not is_of_workflow(row) then return row end
-  local copy = excerpt.of(nil, row, math.huge)
-  copy.value = excerpt.of(row.name, row.value, math.huge)
-  copy.result = excerpt.of(row.name, row.result, math.huge)
+  local copy = redaction.copy(nil, row, math.huge)
+  copy.value = redaction.copy(row.name, row.value, math.huge)
+  copy.result = redaction.copy(row.name, row.result, math.huge)
   return copy
 end
 

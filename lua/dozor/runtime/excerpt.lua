@@ -1,81 +1,50 @@
---- excerpt.lua - copies a value without its credentials, and within a size limit. It recognises credentials
---- as crash reports do (core/term/secret.h).
+--- excerpt.lua - makes a size-limited copy of any value, for display. The copy can be sent in a message and
+--- encoded as JSON.
 
 local core = require "dozor.core"
 
-local M = {}
+local MAX_DEPTH = 50
 
-local is_secret, redact = core.is_secret, core.redact
-
-local SECRET = "<redacted>"
-local ITEM_BYTES = 8 -- what a number, a boolean or an empty table counts as
-local SEARCHED_BYTES = 4096 -- beyond the cut, so that a credential is recognised before it is cut
-local MAX_DEPTH = 32
-local NOTHING = {}
-
----@class dozor.runtime.Excerpt
----@field room number the bytes that are left
----@field is_left_out table<string, true>
----@field is_cut boolean
-
-local function copy_text(excerpt, text)
-  local room = math.max(excerpt.room, 0)
-  local is_long = #text > room + SEARCHED_BYTES
-  text = redact(is_long and text:sub(1, room + SEARCHED_BYTES) or text)
-  excerpt.room = room - #text
-  if #text <= room and not is_long then return text end
-  excerpt.is_cut = true
-  return text:sub(1, room):gsub("[\192-\255][\128-\191]*$", "") .. "..."
+local function as_text(value)
+  local ok, text = pcall(tostring, value)
+  return ok and text or type(value)
 end
 
---- In a body that is neither JSON nor a form, names do not reveal the credentials.
-local function is_opaque_body(message)
-  local headers = message.headers
-  if type(message.body) ~= "string" or type(headers) ~= "table" then return false end
-  local kind = tostring(headers["content-type"]):lower()
-  if headers["content-encoding"] or kind:find("multipart/", 1, true) then return true end
-  if kind:find("json", 1, true) then return not message.body:find "[{[]" end
-  return not (kind:find("x-www-form-urlencoded", 1, true) and message.body:find "=")
-end
-
-local copy_field
-
-local function copy_table(excerpt, value, within, depth)
-  local copy = setmetatable({}, getmetatable(value) == core.json_list and core.json_list or nil)
-  for key, item in next, value do
-    local key_bytes = type(key) == "string" and #key or 0
-    if excerpt.room <= key_bytes or depth == MAX_DEPTH or type(key) == "table" then
-      excerpt.is_cut = true
+--- Copies a value into a form that JSON can represent, until `budget.left` bytes are used up. `ancestors`
+--- maps the enclosing tables to their names.
+local function copy_of(value, name, ancestors, depth, budget)
+  budget.left = budget.left - 8
+  local kind = type(value)
+  if kind == "number" or kind == "boolean" or value == core.json_null then return value end
+  if kind ~= "table" or rawget(debug.getmetatable(value) or {}, "__tostring") or depth > MAX_DEPTH then
+    local text = as_text(value)
+    budget.left = budget.left - #text
+    return budget.left < 0 and text:sub(1, budget.size) or text
+  end
+  if ancestors[value] then return "<" .. ancestors[value] .. ">" end
+  local copy = {}
+  ancestors[value] = name
+  for key, element in next, value do
+    if budget.left < 0 then
+      copy[#copy > 0 and #copy + 1 or "..."] = "..."
       break
     end
-    excerpt.room = excerpt.room - key_bytes - ITEM_BYTES
-    if key == "body" and is_opaque_body(value) then item = ("<%d bytes>"):format(#item) end
-    copy[key] = copy_field(excerpt, key, item, within, depth + 1)
+    local inside = type(key) == "string" and name .. "." .. key or ("%s[%s]"):format(name, as_text(key))
+    if type(key) ~= "string" and type(key) ~= "number" then key = as_text(key) end
+    if type(key) == "string" then
+      budget.left = budget.left - #key
+      key = key:sub(1, budget.size)
+    end
+    copy[key] = copy_of(element, inside, ancestors, depth + 1, budget)
   end
-  return copy
+  ancestors[value] = nil
+  return getmetatable(value) == core.json_list and setmetatable(copy, core.json_list) or copy
 end
 
----@param within? "headers"|"query" the innermost such field that contains this one
-function copy_field(excerpt, name, value, within, depth)
-  if value == nil or excerpt.is_left_out[name] then return nil end
-  if type(name) == "string" and is_secret(name, within) then return SECRET end
-  if type(value) == "string" then return copy_text(excerpt, value) end
-  if type(value) ~= "table" then return value end
-  if name == "headers" or name == "query" then within = name end
-  return copy_table(excerpt, value, within, depth)
-end
-
---- Returns a copy of a field's value. A string that has been cut ends with "...", and a table lacks entries.
----@param name any the name of the field, which may itself show that the value is a credential
----@param value any
----@param max_bytes number approximate
----@param is_left_out? table<string, true> the names of fields to omit, at any depth
----@return any copy
----@return boolean is_cut
-function M.of(name, value, max_bytes, is_left_out)
-  local excerpt = { room = max_bytes, is_left_out = is_left_out or NOTHING, is_cut = false }
-  local copy = copy_field(excerpt, name, value, nil, 0)
-  return copy, excerpt.is_cut
-end
-
-return M
+return {
+  as_text = as_text,
+  ---@param value any
+  ---@param name string shown in place of the value where the value refers to itself
+  ---@param bytes integer the approximate size limit of the copy as text; "..." replaces the rest
+  of = function(value, name, bytes) return copy_of(value, name, {}, 1, { left = bytes, size = bytes }) end,
+}

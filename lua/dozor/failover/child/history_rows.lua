@@ -4,9 +4,9 @@
 local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
 local durable = require "dozor.store.durable"
-local excerpt = require "dozor.runtime.excerpt"
 local history = require "dozor.failover.child.history"
 local operations = require "dozor.failover.child.operations"
+local redaction = require "dozor.runtime.redaction"
 local store_operations = require "dozor.store.operations"
 local turn = require "dozor.failover.child.turn"
 local util = require "dozor.runtime.util"
@@ -79,8 +79,8 @@ end
 --- The beginning of a large table would rarely show the change, so its unchanged entries are cut first.
 local function change_of(rules, name, old, new)
   local function copy(before, after)
-    local old_copy, is_old_cut = excerpt.of(name, before, VALUE_BYTES, rules.is_left_out)
-    local new_copy, is_new_cut = excerpt.of(name, after, VALUE_BYTES, rules.is_left_out)
+    local old_copy, is_old_cut = redaction.copy(name, before, VALUE_BYTES, rules.is_left_out)
+    local new_copy, is_new_cut = redaction.copy(name, after, VALUE_BYTES, rules.is_left_out)
     return { old = old_copy, new = new_copy, is_cut = is_old_cut or is_new_cut or nil }
   end
   local change = copy(old, new)
@@ -96,7 +96,7 @@ local function fields_of(value)
   return { state = fields }
 end
 
-local function shortened(name) return (excerpt.of(nil, tostring(name), NAME_BYTES)) end
+local function shortened(name) return (redaction.copy(nil, tostring(name), NAME_BYTES)) end
 
 --- Adds the differences between two values of a record to a row. Returns whether there are any.
 local function add_changes(row, rules, before, after)
@@ -178,7 +178,7 @@ function M.end_turn(owner, value)
   if value == owner.value and not has_effects then return end
   local row, operation, argument = cause_of(owner, running)
   if rules.is_excepted[operation] then return end
-  local copy, is_cut = excerpt.of(operation, argument, VALUE_BYTES, rules.is_left_out)
+  local copy, is_cut = redaction.copy(operation, argument, VALUE_BYTES, rules.is_left_out)
   row.operation = operation and shortened(operation)
   row.argument = copy
   row.is_cut = is_cut or nil

@@ -1,0 +1,81 @@
+--- redaction.lua - copies a value without its credentials, and within a size limit. It recognises credentials
+--- as crash reports do (core/term/secret.h).
+
+local core = require "dozor.core"
+
+local M = {}
+
+local is_secret, redact = core.is_secret, core.redact
+
+local SECRET = "<redacted>"
+local ITEM_BYTES = 8 -- what a number, a boolean or an empty table counts as
+local SEARCHED_BYTES = 4096 -- beyond the cut, so that a credential is recognised before it is cut
+local MAX_DEPTH = 32
+local NOTHING = {}
+
+---@class dozor.runtime.Redaction
+---@field room number the bytes that are left
+---@field is_left_out table<string, true>
+---@field is_cut boolean
+
+local function copy_text(redaction, text)
+  local room = math.max(redaction.room, 0)
+  local is_long = #text > room + SEARCHED_BYTES
+  text = redact(is_long and text:sub(1, room + SEARCHED_BYTES) or text)
+  redaction.room = room - #text
+  if #text <= room and not is_long then return text end
+  redaction.is_cut = true
+  return text:sub(1, room):gsub("[\192-\255][\128-\191]*$", "") .. "..."
+end
+
+--- In a body that is neither JSON nor a form, names do not reveal the credentials.
+local function is_opaque_body(message)
+  local headers = message.headers
+  if type(message.body) ~= "string" or type(headers) ~= "table" then return false end
+  local kind = tostring(headers["content-type"]):lower()
+  if headers["content-encoding"] or kind:find("multipart/", 1, true) then return true end
+  if kind:find("json", 1, true) then return not message.body:find "[{[]" end
+  return not (kind:find("x-www-form-urlencoded", 1, true) and message.body:find "=")
+end
+
+local copy_field
+
+local function copy_table(redaction, value, within, depth)
+  local copy = setmetatable({}, getmetatable(value) == core.json_list and core.json_list or nil)
+  for key, item in next, value do
+    local key_bytes = type(key) == "string" and #key or 0
+    if redaction.room <= key_bytes or depth == MAX_DEPTH or type(key) == "table" then
+      redaction.is_cut = true
+      break
+    end
+    redaction.room = redaction.room - key_bytes - ITEM_BYTES
+    if key == "body" and is_opaque_body(value) then item = ("<%d bytes>"):format(#item) end
+    copy[key] = copy_field(redaction, key, item, within, depth + 1)
+  end
+  return copy
+end
+
+---@param within? "headers"|"query" the innermost such field that contains this one
+function copy_field(redaction, name, value, within, depth)
+  if value == nil or redaction.is_left_out[name] then return nil end
+  if type(name) == "string" and is_secret(name, within) then return SECRET end
+  if type(value) == "string" then return copy_text(redaction, value) end
+  if type(value) ~= "table" then return value end
+  if name == "headers" or name == "query" then within = name end
+  return copy_table(redaction, value, within, depth)
+end
+
+--- Returns a copy of a field's value. A string that has been cut ends with "...", and a table lacks entries.
+---@param name any the name of the field, which may itself show that the value is a credential
+---@param value any
+---@param max_bytes number approximate
+---@param is_left_out? table<string, true> the names of fields to omit, at any depth
+---@return any copy
+---@return boolean is_cut
+function M.copy(name, value, max_bytes, is_left_out)
+  local redaction = { room = max_bytes, is_left_out = is_left_out or NOTHING, is_cut = false }
+  local copy = copy_field(redaction, name, value, nil, 0)
+  return copy, redaction.is_cut
+end
+
+return M

@@ -206,8 +206,7 @@ local function check_report(db, expected)
   equal(cents, expected.cents)
 end
 
---- An erased address may remain only at the mail API, and not in a saved reply or message.
-local function check_erasure(db)
+local function saved_addresses(db)
   local found = {}
   for _, row in ipairs(db:query "SELECT tablename FROM pg_tables WHERE tablename LIKE 'dozor%'") do
     for _, record in ipairs(db:query(("SELECT t::text AS text FROM %s t WHERE t::text NOT LIKE '%%fake_mails%%'"):format(row.tablename))) do
@@ -215,7 +214,15 @@ local function check_erasure(db)
       for last_digit in text:gmatch "c%d-(%d)@example%.org" do found[last_digit == "0" and "erased" or "kept"] = true end
     end
   end
-  equal(found, { kept = true })
+  return found
+end
+
+--- An erased address may remain only at the mail API, and not in a saved reply, message or history. A forgotten history is
+--- deleted within a minute.
+local function check_erasure(db)
+  local deadline = dozor.now() + 60000
+  while saved_addresses(db).erased and dozor.now() < deadline do dozor.sleep(1000) end
+  equal(saved_addresses(db), { kept = true })
 end
 
 it("sells no seat twice, loses no cent and sends no 5xx, while nodes are killed and updated", function()

@@ -150,7 +150,8 @@ test("a customer lists only their own orders, newest first, in pages and without
     dozor.sleep(1000)
   end
   hold("bob", "b", 1)
-  world.failing.charges = true
+  world.failing.charges = true -- the order then still needs its card
+  test.expect_crash "the step 'charge'"
   pay("ann", "a25", "card-4242")
   local first = api("ann", "GET /me/orders")
   local second = api("ann", "GET /me/orders?after=" .. first.next)

@@ -220,9 +220,13 @@ end
 local function add_type(out, item)
   out[#out + 1] = "### " .. item.short
   if item.kind == "alias" and item.rest ~= "" then out[#out + 1] = type_text(item.rest) end
-  local parent = item.kind == "class" and item.rest:match "^: (%S+)"
+  local parent = item.kind == "class" and item.rest:match "^: (.+)"
   add_body(out, item)
-  if parent then out[#out + 1] = "This type also has the fields of " .. type_text(parent) .. "." end
+  if parent then
+    out[#out + 1] = "This type also has the fields of "
+      .. parent:gsub("[%w.]+", type_text):gsub(", ", " and ")
+      .. "."
+  end
   for _, fn in ipairs(item.functions) do
     add_function(out, item.short, fn)
   end

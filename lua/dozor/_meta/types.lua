@@ -193,13 +193,8 @@
 ---although an attempt may have had its effect. If a crash has interrupted the last attempt, it raises
 ---`outcome_unknown`.
 ---@field step fun(name: string, fn: (fun(key: string): any, any?), options: dozor.StepOptions?): any
----Runs `fn(item, key)` for each item, as `step` does. Returns the results by index, and the failures. With
----too many failures it raises `step_failed`, with both tables in the fields `results` and `failures`.
----@field map fun(name: string, list: any[], fn: dozor.MapFunction, options: dozor.MapOptions?): any[], dozor.ItemFailure[]
 ---Runs a workflow of this supervisor, whose id is the step's key. Returns its result, or raises its error.
 ---@field child fun(name: string, supervisor: string, input: table?, options: dozor.WaitOptions?): any
----Runs a workflow for each input, and returns or raises as `map` does.
----@field children fun(name: string, supervisor: string, inputs: table[], options: dozor.ListOptions?): any[], dozor.ItemFailure[]
 ---Calls a durable child exactly once, and returns the reply or raises the refusal. It retries any other
 ---failure, and waits for a deferred reply without a limit. If nobody can know whether the call has had its
 ---effect, the workflow stays, with the error `outcome_unknown`, until `retry` repeats the call.
@@ -216,7 +211,26 @@
 ---Ends this run, and begins another under the same id, with this input and an empty history. The waiting
 ---signals, a cancellation that has not been raised, and the parent carry over. Never returns.
 ---@field continue_as_new fun(input: table?)
-local Flow = {}
+local Flow = {} -- luacheck: ignore
+
+---Runs `fn(item, key)` for each item, as `step` does. With too many failures it raises `step_failed`, with
+---both tables in the fields `results` and `failures`.
+---@param name string
+---@param list any[] plain data, which must be the same in a replay
+---@param fn fun(item: any, key: string): any, any?
+---@param options? dozor.MapOptions
+---@return any[] results by index
+---@return dozor.ItemFailure[] failures
+function Flow.map(name, list, fn, options) end
+
+---Runs a workflow of this supervisor for each input, and raises as `map` does.
+---@param name string
+---@param supervisor string
+---@param inputs table[]
+---@param options? dozor.ListOptions
+---@return any[] results by index
+---@return dozor.ItemFailure[] failures
+function Flow.children(name, supervisor, inputs, options) end
 
 ---Returns a reference whose operations are `flow.call` steps, each named after its operation.
 ---@generic T
@@ -232,21 +246,20 @@ function Flow.ref(supervisor, id) end
 ---@return T
 function Flow.queue(supervisor, id) end
 
+---The options of `flow.wait`, `flow.sleep` and `flow.child`.
 ---@class dozor.WaitOptions
 ---@field cancellable? boolean if false, a cancellation is raised only at a later step
 
----@class dozor.StepOptions: dozor.WaitOptions
+---@class dozor.StepOptions : dozor.WaitOptions
 ---@field max_attempts? integer by default there is no limit
 ---@field timeout_ms? number the limit for one attempt, which is then killed; by default there is none
 ---@field backoff? dozor.Backoff by default that of the workflow
 
----@class dozor.ListOptions: dozor.WaitOptions
+---@class dozor.ListOptions : dozor.WaitOptions
 ---@field max_concurrency? integer from 1 to 1,000, by default 10
 ---@field max_failures? number after more failures than this, no further item begins; by default 0
 
----@class dozor.MapOptions: dozor.StepOptions, dozor.ListOptions
-
----@alias dozor.MapFunction fun(item: any, key: string): any, any?
+---@class dozor.MapOptions : dozor.StepOptions, dozor.ListOptions
 
 ---@class dozor.ItemFailure
 ---@field index integer

@@ -28,6 +28,7 @@ local COMPUTED = {
   ["lua/dozor/runtime/ports.lua"] = "the providers that boot.lua names",
   ["lua/dozor/runtime/settings.lua"] = "the user's modules",
   ["lua/dozor/testing/stubs.lua"] = "the user's modules",
+  ["lua/dozor/operate/workflow_replayer.lua"] = "the user's modules",
   ["lua/dozor/operate/serve.lua"] = "the files that commands.lua names",
 }
 

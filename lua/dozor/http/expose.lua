@@ -181,7 +181,8 @@ local function workflow_input(input)
   return input
 end
 
---- In the state, a result and an error's message and cause may contain what a step has learnt from other systems.
+--- In the state, a result and an error's message and cause may contain what a step has learnt from other
+--- systems.
 local function hide_workflow_details(state)
   local workflow = type(state) == "table" and state.workflow
   if not workflow then return end

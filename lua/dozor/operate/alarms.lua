@@ -7,7 +7,6 @@ local client = require "dozor.store.client"
 local nodes = require "dozor.operate.nodes"
 local operations = require "dozor.store.operations"
 local paths = require "dozor.runtime.path"
-local records = require "dozor.operate.records"
 local shared_view = require "dozor.operate.shared_view"
 local util = require "dozor.runtime.util"
 local workflow_records = require "dozor.operate.workflow_records"
@@ -88,7 +87,7 @@ local function is_stopped(states, path)
 end
 
 --- An entity may have an alarm with the same name.
-local function is_workflow(path) return workflow_records.workflow_of((records.read(path) or {}).state) ~= nil end
+local function is_workflow(path) return workflow_records.read(path) ~= nil end
 
 local function add_examples(examples, row)
   local ok, alarms = pcall(core.unpack, row.alarms)

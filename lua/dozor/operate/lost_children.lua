@@ -7,7 +7,6 @@ local messages = require "dozor.operate.messages"
 local machine = require "dozor.workflow.machine"
 local nodes = require "dozor.operate.nodes"
 local paths = require "dozor.runtime.path"
-local records = require "dozor.operate.records"
 local steps = require "dozor.workflow.steps"
 local util = require "dozor.runtime.util"
 local workflow_records = require "dozor.operate.workflow_records"
@@ -36,7 +35,7 @@ function M.awaited(workflow)
   return list
 end
 
-local function read(path) return workflow_records.workflow_of((records.read(path) or {}).state) end
+local function read(path) return workflow_records.read(path) end
 
 local function is_unfinished(path)
   local workflow = read(path)

@@ -141,8 +141,8 @@ function M.query_one(query, args, node) return run_query(node, query, args, M.LI
 function M.query_isolated(query, args) return call_runner(core.node(), query, args, M.LIMIT_MS) end
 
 --- Starts a "@query" process that no other command uses. `query` raises on failure, and after
---- a timeout the process is gone. A helper waits for the reply, so that a query which never ends is killed even
---- if the command has been interrupted.
+--- a timeout the process is gone. A helper waits for the reply, so that a query which never ends is killed
+--- even if the command has been interrupted.
 ---@param node string
 ---@return { query: (fun(query: string, args: any, timeout_ms: number): any), close: fun() }
 function M.new_runner(node)

@@ -641,7 +641,7 @@ M.records = records.page
 
 function M.evaluate(source) return require("dozor.operate.call").evaluate(source) end
 
-function M.history_page(args) return require("dozor.operate.saved_history").page(args) end
+M.history_page = records.history_page
 
 function M.live_state(pid) return require("dozor.operate.state").live(pid) end
 

@@ -4,9 +4,13 @@
 local core = require "dozor.core"
 local client = require "dozor.store.client"
 local durable = require "dozor.store.durable"
+local history_pages = require "dozor.store.history_pages"
 local operations = require "dozor.store.operations"
+local redaction = require "dozor.runtime.redaction"
 
 local M = {}
+
+local HISTORY_ROWS = 200 -- in a page
 
 ---@class dozor.operate.Alarm
 ---@field name string
@@ -110,6 +114,37 @@ function M.page(args)
     if not is_empty(row) then list[#list + 1] = describe(row.key, row) end
   end
   return { list = list, after = has_more and rows[#rows].key or nil }
+end
+
+--- Only the rows of history_rows.lua have `changes`.
+---@param row dozor.HistoryRow
+---@return boolean
+function M.is_of_workflow(row) return row.changes == nil end
+
+--- A workflow's rows are complete in the store, so its credentials are removed here. The name of a step or a
+--- signal counts as the name of its value.
+local function without_secrets(row)
+  if not M.is_of_workflow(row) then return row end
+  local copy = redaction.copy(nil, row, math.huge)
+  copy.value = redaction.copy(row.name, row.value, math.huge)
+  copy.result = redaction.copy(row.name, row.result, math.huge)
+  return copy
+end
+
+--- Returns a page of a history, without its credentials.
+---@param args { path: string, since: number?, after: integer? }
+---@return { rows: dozor.HistoryRow[], after: integer? }
+function M.history_page(args)
+  local function read(...)
+    local page, err = client.inspect("read_history", args.path, ...)
+    return page or error(err, 0)
+  end
+  local rows, after =
+    history_pages.read(read, { since = args.since, after = args.after, limit = HISTORY_ROWS })
+  for i, row in ipairs(rows) do
+    rows[i] = without_secrets(row)
+  end
+  return { rows = rows, after = after }
 end
 
 return M

@@ -1,12 +1,10 @@
 --- saved_history.lua - `dozor history CHILD`: prints the history of an entity or a workflow.
 
-local store = require "dozor.store.client"
-local redaction = require "dozor.runtime.redaction"
-local history_pages = require "dozor.store.history_pages"
 local nodes = require "dozor.operate.nodes"
+local records = require "dozor.operate.records"
 local serve = require "dozor.operate.serve"
 local show = require("dozor.operate.call").show
-local since = require("dozor.operate.history").since
+local since = require "dozor.operate.since"
 local state = require "dozor.operate.state"
 local text = require "dozor.operate.text"
 local util = require "dozor.runtime.util"
@@ -15,37 +13,8 @@ local workflow_view = require "dozor.operate.workflow_view"
 
 local M = {}
 
-local PAGE_ROWS = 200
 local SHOWN_BYTES, ERROR_BYTES = 100, 200 -- of one value, and of an error
 local WORKFLOW_VALUES = { "input", "value", "result" }
-
---- Only the rows of history_rows.lua have `changes`.
-local function is_of_workflow(row) return row.changes == nil end
-
---- A workflow's rows are complete in the store, so its credentials are removed here. The name of a step or a
---- signal counts as the name of its value.
-local function without_secrets(row)
-  if not is_of_workflow(row) then return row end
-  local copy = redaction.copy(nil, row, math.huge)
-  copy.value = redaction.copy(row.name, row.value, math.huge)
-  copy.result = redaction.copy(row.name, row.result, math.huge)
-  return copy
-end
-
---- Runs on the node that has the record.
----@param args { path: string, since: number?, after: integer? }
----@return { rows: dozor.HistoryRow[], after: integer? }
-function M.page(args)
-  local function read(...)
-    local page, err = store.inspect("read_history", args.path, ...)
-    return page or error(err, 0)
-  end
-  local rows, after = history_pages.read(read, { since = args.since, after = args.after, limit = PAGE_ROWS })
-  for i, row in ipairs(rows) do
-    rows[i] = without_secrets(row)
-  end
-  return { rows = rows, after = after }
-end
 
 local function brief(value) return text.line(show(value, ""), SHOWN_BYTES) end
 
@@ -108,7 +77,7 @@ end
 
 local function print_row(client, row)
   if client.options.json then return client.json(row) end
-  local parts = is_of_workflow(row) and workflow_parts(row) or entity_parts(row)
+  local parts = records.is_of_workflow(row) and workflow_parts(row) or entity_parts(row)
   client.out("%s  %s\n", text.clock(row.at), table.concat(parts, "   "))
 end
 

@@ -8,7 +8,6 @@ local json = require "dozor.json"
 local nodes = require "dozor.operate.nodes"
 local paths = require "dozor.runtime.path"
 local process = require "dozor.process"
-local records = require "dozor.operate.records"
 local serve = require "dozor.operate.serve"
 local state_where = require "dozor.operate.state_where"
 local text = require "dozor.operate.text"
@@ -225,7 +224,7 @@ local function print_result(run)
 end
 
 local function must_be_started(path)
-  local workflow = workflow_records.workflow_of((records.read(path) or {}).state)
+  local workflow = workflow_records.read(path)
   if not (workflow and workflow.status) then serve.refuse("there is no workflow %s", path) end
 end
 

@@ -78,12 +78,12 @@ end
 
 local function check_page(ask, job, result, supervisor, paths)
   for index, path in ipairs(paths) do
-    local ok, bug = pcall(ask, "replay", { index = index, code = "new" }, REPLAY_MS)
+    local ok, bug = pcall(ask, "replay", { index = index, version = "new" }, REPLAY_MS)
     result.checked = result.checked + 1
     if not ok then bug = bug_of_lost_replay(bug) end
     if ok and bug and job.is_reload then
       local running_bug
-      ok, running_bug = pcall(ask, "replay", { index = index, code = "running" }, REPLAY_MS)
+      ok, running_bug = pcall(ask, "replay", { index = index, version = "running" }, REPLAY_MS)
       if ok and is_known(bug, running_bug) then bug = nil end
     end
     if bug then add_finding(result, supervisor, path, bug) end
@@ -132,8 +132,8 @@ function M.print_findings(write, result)
   local unlisted = result.failed
   for _, finding in ipairs(result.findings) do
     local others = finding.count > 1 and (" and %s more"):format(text.number(finding.count - 1)) or ""
-    local code = finding.code == "error" and "" or text.line(finding.code, 100) .. ": "
-    write("  %s%s: %s%s\n", finding.example, others, code, finding.message)
+    local prefix = finding.code == "error" and "" or text.line(finding.code, 100) .. ": "
+    write("  %s%s: %s%s\n", finding.example, others, prefix, finding.message)
     unlisted = unlisted - finding.count
   end
   if unlisted > 0 then write("  and %s with other errors\n", text.number(unlisted)) end

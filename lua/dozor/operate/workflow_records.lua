@@ -10,6 +10,7 @@ local ensured = require "dozor.failover.caller.ensured"
 local machine = require "dozor.workflow.machine"
 local nodes = require "dozor.operate.nodes"
 local paths = require "dozor.runtime.path"
+local records = require "dozor.operate.records"
 local shared_view = require "dozor.operate.shared_view"
 local text = require "dozor.operate.text"
 local util = require "dozor.runtime.util"
@@ -42,6 +43,11 @@ function M.workflow_of(state)
   conversion.convert(workflow, core.wall_ms())
   return workflow
 end
+
+--- Reads the field `workflow` of the record at a path. Returns nil unless that is a workflow's.
+---@param path string
+---@return dozor.workflow.Saved?
+function M.read(path) return M.workflow_of((records.read(path) or {}).state) end
 
 ---@param workflow { status: string?, failures: integer? }
 ---@return boolean

@@ -9,7 +9,6 @@ local durable = require "dozor.store.durable"
 local journals = require "dozor.workflow.journal"
 local nodes = require "dozor.operate.nodes"
 local paths = require "dozor.runtime.path"
-local records = require "dozor.operate.records"
 local rehearsal = require "dozor.workflow.rehearsal"
 local replays = require "dozor.workflow.replay"
 local settings = require "dozor.runtime.settings"
@@ -73,7 +72,7 @@ end
 local function load_code(name)
   if check.loaded.new[name] then return end
   local source, path = new_source(name)
-  check.loaded.new[name] = behaviors.compile(name, source, path, check.require)
+  check.loaded.new[name] = behaviors.compile(name, source, path, { require = check.require })
   check.files[name] = path
 end
 
@@ -101,7 +100,7 @@ local function read_rows(record)
   local run = record.workflow.dozor_run
   record.rows = journals.read_rows(record.path, run, run.unsaved_rows or {})
   if record.rows then return end
-  local current = workflow_records.workflow_of((records.read(record.path) or {}).state)
+  local current = workflow_records.read(record.path)
   record.has_ended = not current or current.ended_at ~= nil or current.dozor_run.first_seq ~= run.first_seq
 end
 
@@ -151,10 +150,10 @@ local function bug_in(record, behavior)
 end
 
 --- Replays one workflow of the last `read` as far as its history goes, and returns the bug that stops it.
----@param args { index: integer, code: "new"|"running" }
+---@param args { index: integer, version: "new"|"running" }
 ---@return { code: string, message: string, step: string? }?
 function handle.replay(args)
-  local record, known = check.page[args.index], check.loaded[args.code]
+  local record, known = check.page[args.index], check.loaded[args.version]
   if record.has_ended then return nil end
   local name = record.behavior
   known[name] = known[name] or behaviors.compile(name, running_source(name))

@@ -1,6 +1,6 @@
 --- workflow_view.lua - a workflow's part of `dozor why`. It is read from the record and from the end of the
---- history, so the workflow need not be awake. Inputs, results and the values of signals are left out, because
---- they may be confidential.
+--- history, so the workflow need not be awake. Inputs, results and the values of signals are left out,
+--- because they may be confidential.
 
 local core = require "dozor.core"
 local client = require "dozor.store.client"
@@ -10,7 +10,6 @@ local lost_children = require "dozor.operate.lost_children"
 local machine = require "dozor.workflow.machine"
 local nodes = require "dozor.operate.nodes"
 local operations = require "dozor.store.operations"
-local records = require "dozor.operate.records"
 local text = require "dozor.operate.text"
 local util = require "dozor.runtime.util"
 local workflow_records = require "dozor.operate.workflow_records"
@@ -124,7 +123,7 @@ local function add_rows(view, rows, open)
 end
 
 local function child_status(parent, child)
-  local workflow = workflow_records.workflow_of((records.read(child) or {}).state)
+  local workflow = workflow_records.read(child)
   if workflow and machine.is_unfinished(workflow) then
     return workflow_records.is_stuck(workflow) and "stuck" or workflow.status
   end
@@ -176,7 +175,7 @@ end
 ---@return dozor.operate.Workflow?
 function M.read(path)
   return nodes.try(function()
-    local workflow = workflow_records.workflow_of((records.read(path) or {}).state)
+    local workflow = workflow_records.read(path)
     return workflow and describe(path, workflow)
   end, path, READ_MS)
 end

@@ -189,7 +189,8 @@ function M.workflows(client)
   local subcommand = client.words[1]
   if actions.exists(subcommand) then return actions.run(client) end
   if subcommand and subcommand ~= "check" then
-    serve.refuse "unknown subcommand; usage: dozor workflows [retry | cancel | pause | resume | abort | check]"
+    local usage = "dozor workflows [retry | cancel | pause | resume | abort | check]"
+    serve.refuse("unknown subcommand '%s'; usage: %s", subcommand, usage)
   end
   for _, name in ipairs(ACTION_OPTIONS) do
     if client.options[name] then

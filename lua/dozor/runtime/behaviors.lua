@@ -153,8 +153,8 @@ end
 
 --- The environment of a behaviour's file, which forbids new globals. A variable whose `local` was forgotten
 --- would be shared by all processes of the worker.
-local function environment(own_require)
-  return setmetatable({ require = own_require }, {
+local function environment(overrides)
+  return setmetatable(overrides or {}, {
     __index = _G,
     __newindex = function(_, key, value)
       if rawget(_G, key) == nil then
@@ -183,10 +183,10 @@ local function load_failed(name, path, err)
   error(failure, 0)
 end
 
-local function compile(name, source, path, own_require)
+local function compile(name, source, path, overrides)
   local chunk, err = loadstring(source, path:sub(1, 1) == "=" and path or "@" .. path)
   if not chunk then return load_failed(name, path, err) end
-  setfenv(chunk, environment(own_require))
+  setfenv(chunk, environment(overrides))
   local ok, value = xpcall(chunk, reason_of, name)
   if not ok then load_failed(name, path, value) end
   if type(value) == "table" and value.jit == false then jit.off(chunk, true) end
@@ -236,10 +236,10 @@ end
 ---@param name string
 ---@param source string
 ---@param path string
----@param own_require? fun(name: string): any replaces `require` in that source
+---@param overrides? table replaces global variables for that source
 ---@return table|function
-function M.compile(name, source, path, own_require)
-  local value = compile(name, source, path, own_require)
+function M.compile(name, source, path, overrides)
+  local value = compile(name, source, path, overrides)
   if value == nil then load_failed(name, path, NO_RETURN_VALUE:format(path)) end
   check_definition(name, value)
   return value

@@ -69,8 +69,8 @@ local function check_steps_when_settled()
   require("dozor.testing.failing_steps").check_simulation()
 end
 
---- Starts the checks that `dozor sim` makes by itself. Those of `--upgrade` must share the script's Lua state,
---- which may have registered behaviours of its own.
+--- Starts the checks that `dozor sim` makes by itself. Those of `--upgrade` must share the script's Lua
+--- state, which may have registered behaviours of its own.
 local function start_sim_checks()
   if core.sim_phase() then require("dozor.runtime.spawn").hidden(check_steps_when_settled) end
   if core.sim_is_deploying() ~= nil then require("dozor.testing.upgrade_records").check() end

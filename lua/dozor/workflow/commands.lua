@@ -135,8 +135,7 @@ local function prepare_list(command)
   command.max_failures = command.max_failures or 0
 end
 
--- ------------------------------------------------------------------------------------------------ messages
--- --
+-- ----------------------------------------------------------------------------------------------- messages --
 
 local function identify_message(command)
   local address = command.address
@@ -184,8 +183,7 @@ local function refusal_of(command)
   return err
 end
 
--- ------------------------------------------------------------------------------------------------ children
--- --
+-- ----------------------------------------------------------------------------------------------- children --
 
 local function prepare_children(command, replay)
   process.address(command.supervisor, "child")
@@ -222,8 +220,7 @@ local function identify_children(command)
   command.hash = digest_of(command.list, command.supervisor)
 end
 
--- --------------------------------------------------------------------------------------------------- kinds
--- --
+-- -------------------------------------------------------------------------------------------------- kinds --
 
 local KINDS = {}
 

@@ -216,8 +216,7 @@ local function perform_actions(turn)
 end
 M.perform_actions = perform_actions
 
--- ------------------------------------------------------------------------------------------------- replays
--- --
+-- ------------------------------------------------------------------------------------------------ replays --
 
 local function drop_replay(turn)
   local runtime = turn.runtime
@@ -371,8 +370,7 @@ local function advance(turn)
   turn.has_more = machine.is_active(turn.workflow) or nil
 end
 
--- ------------------------------------------------------------------------------------------------ attempts
--- --
+-- ----------------------------------------------------------------------------------------------- attempts --
 
 --- Records the attempts that have ended, and those that an earlier process has lost. Large results may need
 --- several turns.
@@ -432,8 +430,7 @@ function M.before_move(turn, from)
   release_mover(runtime)
 end
 
--- ----------------------------------------------------------------------------------------- ending the turn
--- --
+-- ---------------------------------------------------------------------------------------- ending the turn --
 
 --- Sets the alarm. If the workflow is failing, the alarm says so, which makes `dozor status` report it.
 ---@param owner dozor.failover.Owner

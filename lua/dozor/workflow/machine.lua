@@ -310,8 +310,7 @@ function M.reopen(decision, last)
   run.step.next = 2
 end
 
--- ---------------------------------------------------------------------------------------- the end of a turn
--- --
+-- -------------------------------------------------------------------------------------- the end of a turn --
 
 --- An attempt is watched by the alarm, so that the workflow continues after the loss of its node. The alarm
 --- costs a save, so it fires less often during a long attempt.

@@ -59,8 +59,7 @@ local function check_caller(replay)
   error(err, 0)
 end
 
--- --------------------------------------------------------------------------------------------- saved steps
--- --
+-- -------------------------------------------------------------------------------------------- saved steps --
 
 local function next_with_name(replay, name)
   local indexes, cursor = replay.journal.by_name[name], replay.cursors[name] or 0
@@ -144,8 +143,7 @@ local function run_step(replay, command, options)
   return outcome_of(replay, index)
 end
 
--- -------------------------------------------------------------------------------------------------- the end
--- --
+-- ------------------------------------------------------------------------------------------------ the end --
 
 local function end_run(replay, command)
   check_is_next(replay, command)
@@ -165,8 +163,7 @@ local function end_with_error(replay, err, is_uncaught)
   end_run(replay, { kind = "end", status = status, value = err, is_uncaught = is_uncaught })
 end
 
--- ----------------------------------------------------------------------------------------------------- flow
--- --
+-- --------------------------------------------------------------------------------------------------- flow --
 
 local function note_traceback(replay)
   return function(err)
@@ -274,8 +271,7 @@ local function new_flow(replay, id)
   return setmetatable(flow, { __index = unknown })
 end
 
--- ---------------------------------------------------------------------------------------------------- state
--- --
+-- -------------------------------------------------------------------------------------------------- state --
 
 --- Returns the state with which `run` begins, without its checks.
 ---@param definition dozor.workflow.Definition

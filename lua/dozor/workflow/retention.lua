@@ -15,8 +15,7 @@ local DATA_FIELDS = { "input", "value", "result", "error", "last_error" }
 local FORGETS_IN_TURN = 10000
 local PURGE_MARGIN_MS = 60000
 
--- ---------------------------------------------------------------------------------------------- the history
--- --
+-- -------------------------------------------------------------------------------------------- the history --
 
 --- Removes the listed fields from the user's data in a row. Returns nil if the row has none of them.
 local function redacted(row, names)
@@ -87,8 +86,7 @@ function M.redact_page(turn)
   if not page[1] or range.after >= range.through then run.redacting = nil end
 end
 
--- ----------------------------------------------------------------------------------------------- the record
--- --
+-- --------------------------------------------------------------------------------------------- the record --
 
 --- Enqueues "forget" for the children of all runs, whose ids begin with the workflow's key. Returns false if
 --- there are too many for one turn.

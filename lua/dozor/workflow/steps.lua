@@ -379,8 +379,7 @@ local function advance_wait(decision, step, command)
   end
 end
 
--- ------------------------------------------------------------------------------------------------ any step
--- --
+-- ----------------------------------------------------------------------------------------------- any step --
 
 local function mismatch(text, ...) return { code = "history_mismatch", message = text:format(...) } end
 

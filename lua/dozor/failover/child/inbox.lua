@@ -244,8 +244,8 @@ local function body_of(owner, message)
 end
 
 --- Parks a message that its operation has refused, and drops its sender's later messages from the page. A
---- message for an unknown operation has had no attempt, so new code gets it as soon as it runs the entity. The
---- same applies to a signal for which a workflow has no room; see `resume_postponed`.
+--- message for an unknown operation has had no attempt, so new code gets it as soon as it runs the entity.
+--- The same applies to a signal for which a workflow has no room; see `resume_postponed`.
 local function park_refused(owner, message)
   local err = refusals.take(owner)
   commit.end_unhandled_turn(owner)

@@ -48,7 +48,7 @@ local FIRST_SWEEP_AT = 64
 ---@field first_sent_at? number Unix ms
 ---@field caller? string the caller's path, for the history
 ---@field is_step? true the caller is a workflow's step
----@field saves_refusal? true a delayed earlier attempt of that step must not succeed after this one is refused
+---@field saves_refusal? true a delayed earlier attempt of that step must not succeed after this refusal
 ---@field sender? string describes the caller, if a failure may run its code again with a new id
 
 ---@class dozor.failover.IdentifiedCall

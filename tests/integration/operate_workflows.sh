@@ -177,6 +177,9 @@ why_explains_a_workflow_and_status_finds_a_lost_child() {
   matches '^    hold +step +done .* 1 attempt$'
   run 0 "$dozor" status
   run 0 "$dozor" stop "$second"
+  sees "waits for its child $second, which has been stopped" status
+  run 0 "$dozor" why rollouts/r1
+  matches "$second +stopped"
   run 0 "$dozor" state forget "$second"
   sees "waits for its child $second, which has no unfinished record" status
   run 0 "$dozor" why rollouts/r1

@@ -241,8 +241,7 @@ static const struct replacement {
     /* An enqueued signal counts from the time at which it is handled. */
     {"workflow_signal_when_handled", "dozor.workflow", "delivery and delivery.enqueued_at", "nil"},
     /* A wait takes a signal that was enqueued after its deadline. */
-    {"workflow_late_signal", "dozor.workflow.steps", "signal.sent_at <= (step.deadline or math.huge)",
-     "true"},
+    {"workflow_late_signal", "dozor.workflow.steps", "sent_at <= (step.deadline or math.huge)", "true"},
     /* A list runs one item too many at once. */
     {"workflow_concurrency", "dozor.workflow.steps", "#step.tasks < (", "#step.tasks <= ("},
     /* A cancelled step does not wait for its children. */

@@ -1,12 +1,13 @@
---- lost_children.lua - finds the workflows that wait for a child which will never report, because its record
---- or a message has been deleted. No index leads to them, so `dozor status` continues a search in the
---- background, which pauses for much longer than it works.
+--- lost_children.lua - finds the workflows that wait for a child which will never report, because it has been
+--- stopped, or its record or a message has been deleted. No index leads to them, so `dozor status` continues
+--- a search in the background, which pauses for much longer than it works.
 
 local core = require "dozor.core"
 local messages = require "dozor.operate.messages"
 local machine = require "dozor.workflow.machine"
 local nodes = require "dozor.operate.nodes"
 local paths = require "dozor.runtime.path"
+local records = require "dozor.operate.records"
 local steps = require "dozor.workflow.steps"
 local util = require "dozor.runtime.util"
 local workflow_records = require "dozor.operate.workflow_records"
@@ -19,7 +20,7 @@ local PAUSE_FACTOR = 50
 local REMEMBERED = 10
 local HAS_CHILDREN = { "workflow.dozor_run.step.supervisor", ">", "" }
 
-local suspects = {} -- the lost child of each parent, by their paths
+local suspects = {} -- the results of `find`, by the parent's path
 local cursors = {} -- where the search of each supervisor continues
 local search_at = 0 -- on the clock of `core.now`; infinite during a search
 
@@ -35,28 +36,34 @@ function M.awaited(workflow)
   return list
 end
 
-local function read(path) return workflow_records.read(path) end
-
-local function is_unfinished(path)
-  local workflow = read(path)
-  return workflow ~= nil and machine.is_unfinished(workflow)
+--- Returns "stopped" or "live" for an unfinished workflow.
+local function condition_of(path)
+  local record = records.read(path) or {}
+  local workflow = workflow_records.workflow_of(record.state)
+  if not (workflow and machine.is_unfinished(workflow)) then return nil end
+  return record.mark == "stopped" and "stopped" or "live"
 end
 
 --- A child is first a message to itself, then an unfinished record, then a message to its parent, and then a
 --- row of the parent. Each change is one commit, so reading in the same order cannot miss a healthy child.
 ---@param parent string
 ---@param child string
----@return boolean
-function M.is_lost(parent, child)
-  if messages.count(child) > 0 or is_unfinished(child) or messages.count(parent) > 0 then return false end
-  return util.set_of(M.awaited(read(parent)))[child] == true
+---@return "stopped"|"lost"|nil
+function M.problem_of(parent, child)
+  local has_message = messages.count(child) > 0
+  local condition = condition_of(child)
+  if condition == "live" then return nil end
+  if not condition and (has_message or messages.count(parent) > 0) then return nil end
+  if util.set_of(M.awaited(workflow_records.read(parent)))[child] then return condition or "lost" end
 end
 
 local function examine(pair)
-  if suspects[pair.parent] or is_unfinished(pair.child) or not M.is_lost(pair.parent, pair.child) then
-    return
+  if suspects[pair.parent] or condition_of(pair.child) == "live" then return end
+  local problem = M.problem_of(pair.parent, pair.child)
+  if not problem then return end
+  if #util.sorted_keys(suspects) < REMEMBERED then
+    suspects[pair.parent] = util.merge(pair, { problem = problem })
   end
-  if #util.sorted_keys(suspects) < REMEMBERED then suspects[pair.parent] = pair.child end
 end
 
 local function search_supervisor(path)
@@ -88,23 +95,18 @@ local function search()
   search_at = core.now() + PAUSE_FACTOR * math.min(core.now() - began, QUERY_MS)
 end
 
---- Returns up to REMEMBERED parents whose child is lost now. This node's store must be open.
----@return { parent: string, child: string }[]
+--- Returns up to REMEMBERED parents whose child has a problem now. This node's store must be open.
+---@return { parent: string, child: string, problem: "stopped"|"lost" }[]
 function M.find()
   if core.now() >= search_at then nodes.try(search, true, WAIT_MS) end
-  local parents, found = util.sorted_keys(suspects), {}
-  local children = util.merge({}, suspects)
-  local results = nodes.at_once(
-    parents,
-    function(parent) return M.is_lost(parent, children[parent]) end,
-    WAIT_MS
-  )
-  for i, parent in ipairs(parents) do
-    local is_cleared = results[i] and results[i].ok and not results[i].value
-    if is_cleared then
-      suspects[parent] = nil
+  local list, found = util.sorted_values(suspects, "parent"), {}
+  local function reexamine(pair) pair.problem = M.problem_of(pair.parent, pair.child) end
+  nodes.at_once(list, reexamine, WAIT_MS)
+  for _, pair in ipairs(list) do
+    if pair.problem then
+      table.insert(found, pair)
     else
-      table.insert(found, { parent = parent, child = children[parent] })
+      suspects[pair.parent] = nil
     end
   end
   return found

@@ -197,14 +197,14 @@ local function check_alarms(add, totals)
   end
 end
 
+local CHILD_PROBLEMS = { stopped = "has been stopped", lost = "has no unfinished record and no message" }
+
 --- Several nodes may have found the same parent.
 local function check_lost_children(add, replies)
   local is_reported = {}
   for _, reply in ipairs(replies) do
     for _, lost in ipairs(reply.value.lost_children or {}) do
-      local what = ("waits for its child %s, which has no unfinished record and no message"):format(
-        lost.child
-      )
+      local what = ("waits for its child %s, which %s"):format(lost.child, CHILD_PROBLEMS[lost.problem])
       if not is_reported[lost.parent] then
         add(UNDELIVERED, lost.parent, what, hint_about("why", lost.parent))
       end

@@ -123,18 +123,17 @@ local function add_rows(view, rows, open)
 end
 
 local function child_status(parent, child)
+  local problem = lost_children.problem_of(parent, child)
+  if problem then return problem end
   local workflow = workflow_records.read(child)
-  if workflow and machine.is_unfinished(workflow) then
-    return workflow_records.is_stuck(workflow) and "stuck" or workflow.status
-  end
-  if lost_children.is_lost(parent, child) then return "lost" end
-  return workflow and workflow.status or "starting"
+  if not workflow then return "starting" end
+  return workflow_records.is_stuck(workflow) and "stuck" or workflow.status
 end
 
 --- The children that need an operator come first.
 local function add_children(view, path, workflow)
   local awaited, lost, troubled, others = lost_children.awaited(workflow), {}, {}, {}
-  local lists = { lost = lost, stuck = troubled, paused = troubled }
+  local lists = { lost = lost, stopped = troubled, stuck = troubled, paused = troubled }
   local results = nodes.at_once(awaited, function(child) return child_status(path, child) end, HISTORY_MS)
   for i, child in ipairs(awaited) do
     local status = results[i] and results[i].ok and results[i].value or "unknown"

@@ -133,6 +133,10 @@ local function run_call(attempt, task, key)
   if err.is_reply and err.code == "call_failed" and err.reason == "reply_lost" then
     err.code = "outcome_unknown"
   end
+  if err.is_reply and err.code == "too_many_signals" then
+    outcome.verdict = "postponed"
+    return outcome
+  end
   if err.is_reply and err.code ~= "outcome_unknown" and err.code ~= "unhandled_call" then
     outcome.verdict = "final"
     return outcome

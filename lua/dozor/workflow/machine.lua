@@ -51,6 +51,11 @@ function M.new(now)
   return { dozor_run = run }
 end
 
+--- Each message that comes before the start gets the whole time.
+local function keep_for_start(decision)
+  if not decision.workflow.status then decision.run.forget_at = decision.now + EARLY_MS end
+end
+
 ---@param workflow dozor.workflow.Saved
 ---@return boolean
 function M.is_unfinished(workflow) return workflow.status ~= nil and not HAS_ENDED[workflow.status] end
@@ -193,15 +198,17 @@ function M.signal(decision, request, sent_at)
     return already_finished("the signal '%s' has come after the end of the workflow", name)
   end
   local is_full = run.signals >= MAX_SIGNALS or run.signal_bytes + request.bytes > MAX_SIGNAL_BYTES
-  local is_taken_at_once = steps.waits_for(run.step, name) and M.is_active(workflow) and not run.bug
-  if is_full and not is_taken_at_once then
+  local ends_wait = steps.waits_for(run.step, name, sent_at) and not run.step.has_signal
+  if is_full and not ends_wait then
     local text =
       "the signal '%s' does not fit: %d signals with %d KiB are waiting; the limits are 1,000 and 4 MiB"
     return { code = "too_many_signals", message = text:format(name, run.signals, run.signal_bytes / 1024) }
   end
   local row = { name = name, value = request.value, bytes = request.bytes, sent_at = sent_at }
   row.follows_cancel = workflow.cancellation == "requested" or nil
+  if ends_wait then run.step.has_signal = true end
   add_signal(decision, row)
+  keep_for_start(decision)
 end
 
 --- A repeat changes nothing, so that it cannot cancel the compensation.
@@ -218,6 +225,7 @@ function M.cancel(decision, sent_at)
   workflow.cancellation = "requested"
   decision.run.cancelled_at = sent_at
   append(decision, { type = "cancel", sent_at = sent_at })
+  keep_for_start(decision)
 end
 
 ---@param decision dozor.workflow.Decision
@@ -229,6 +237,7 @@ function M.pause(decision)
   if decision.run.is_paused then return nil end
   decision.run.is_paused = true
   append(decision, { type = "pause" })
+  keep_for_start(decision)
 end
 
 ---@param decision dozor.workflow.Decision

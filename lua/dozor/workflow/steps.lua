@@ -22,6 +22,7 @@ M.HAS_CHILDREN = HAS_CHILDREN
 ---@field supervisor? string of the child workflows
 ---@field began_at number Unix ms, like the other times
 ---@field deadline? number
+---@field has_signal? true the wait's signal has come, but a pause or a bug keeps `run` from taking it
 ---@field tasks dozor.workflow.Task[]
 ---@field next integer the index of the next task to begin
 ---@field items? { total: integer, done: integer, failed: integer, cancelled: integer } for a list
@@ -44,7 +45,9 @@ M.HAS_CHILDREN = HAS_CHILDREN
 ---@field status "done"|"failed"|"cancelled"|"lost"
 ---@field result? any
 ---@field error? table
----@field verdict? "final"|"bug" "final" becomes the step's error; "bug" does not count as an attempt
+---"final" becomes the step's error, and "bug" does not count as an attempt. A "postponed" call has met a
+---limit of its receiver; that refusal may be saved, so the next attempt needs a new id.
+---@field verdict? "final"|"bug"|"postponed"
 ---@field uncertain_since? number
 
 --- The input and the output of the decisions in one turn.
@@ -208,6 +211,8 @@ function M.end_attempt(decision, task, command, outcome)
   end
   if outcome.verdict == "bug" then
     task.attempts = task.attempts - 1
+  elseif outcome.verdict == "postponed" then
+    task.generation = (task.generation or 0) + 1
   elseif step.kind ~= "call" and (err.final == true or not has_attempts_left(task, command)) then
     return give_up(decision, task, step_failed(step, task, err))
   end
@@ -336,19 +341,19 @@ local function has_name(names, name)
   return false
 end
 
---- Whether the step is a wait for this signal.
+--- Whether the step is a wait for this signal, and the signal is in time.
 ---@param step? dozor.workflow.Step
 ---@param name string
+---@param sent_at number
 ---@return boolean
-function M.waits_for(step, name)
-  return step ~= nil and step.kind == "wait" and has_name(step.names or { step.name }, name)
+function M.waits_for(step, name, sent_at)
+  if not step or step.kind ~= "wait" then return false end
+  return has_name(step.names or { step.name }, name) and sent_at <= (step.deadline or math.huge)
 end
 
 local function first_signal(decision, step)
   for _, signal in ipairs(decision.journal.waiting) do
-    if M.waits_for(step, signal.name) and signal.sent_at <= (step.deadline or math.huge) then
-      return signal
-    end
+    if M.waits_for(step, signal.name, signal.sent_at) then return signal end
   end
 end
 

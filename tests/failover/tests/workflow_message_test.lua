@@ -186,6 +186,36 @@ test("signals beyond the limit wait in the queue, and none misses a wait", funct
   test.equal({ ended().count, queued().count }, { 1100, 0 })
 end)
 
+local function fill_with_signals()
+  for _ = 1, 1000 do W.signal "other" end
+end
+
+test("a step that signals a full workflow is retried until that has room", function()
+  start(function(flow)
+    flow.sleep("busy", 60000)
+    flow.wait "other"
+    return (flow.wait "item")
+  end, {}, { signals = { item = true, other = true } })
+  fill_with_signals()
+  W.ensure("senders", dozor.workflow { run = function(flow) return flow.ref("orders", "1"):item "sent" end })
+  local sender = dozor.ref("senders", "a", "infinity")
+  sender:start()
+  dozor.sleep(30000)
+  test.equal({ sender:get().workflow.error.code, W.reported().path }, { "too_many_signals", "senders/a" })
+  test.equal({ sender:result(), W.ref():result(), #W.rows "signal" }, { true, "sent", 1001 })
+end)
+
+test("a full workflow that is paused accepts the one signal that it is waiting for", function()
+  start(function(flow) return flow.wait("payment", 60000) or "expired" end)
+  fill_with_signals()
+  W.ref():pause()
+  dozor.enqueue(order(), { signal = "payment", value = "paid" })
+  dozor.sleep(70000)
+  test.raises("too_many_signals", W.signal, "payment")
+  W.ref():resume()
+  test.equal(W.ref():result(), "paid")
+end)
+
 test("what a client sends meets stricter limits than the state and the messages of run", function()
   start(function(flow, state)
     flow.call("pass on", STOCK, { claim = { state } })
@@ -211,11 +241,13 @@ test("a message from dozor.send is reported, because it reaches no wait", functi
   test.equal({ count, first:match "has dropped a message", get().workflow.status }, { 1, "has dropped a message", "waiting" })
 end)
 
-test("messages that come before the start are dropped after a day", function()
+test("messages that come before the start are dropped a day after the last one", function()
   define(print)
+  dozor.enqueue(order(), { signal = "ready" })
+  dozor.sleep(DAY_MS - 5000)
   dozor.enqueue(order(), { signal = "go" })
   dozor.sleep(DAY_MS - 5000)
-  test.equal({ dozor.count "orders", W.summary() }, { 1, "signal go" })
+  test.equal({ dozor.count "orders", W.summary() }, { 1, "signal ready, signal go" })
   dozor.sleep(10000)
   test.equal(dozor.count "orders", 0)
 end)

@@ -245,28 +245,28 @@ local function describe_operations(definition, given)
   return described
 end
 
----@param given dozor.WorkflowDefinition
+---@param definition dozor.WorkflowDefinition
 ---@return dozor.Behavior
-return function(given)
-  local definition = definitions.new(given)
-  local entity = { operations = definition.operations, names = definition.names, has_created_by = false }
+return function(definition)
+  local checked = definitions.new(definition)
+  local entity = { operations = checked.operations, names = checked.names, has_created_by = false }
   return {
-    [behaviors.WORKFLOW] = definition,
+    [behaviors.WORKFLOW] = checked,
     [behaviors.ENTITY] = entity,
     [behaviors.IDLE_TIMEOUT] = behaviors.DEFAULT_IDLE_TIMEOUT_MS,
-    operations = describe_operations(definition, given),
-    durable = not definition.fields or util.append(util.sorted_keys(definition.fields), { "workflow" }),
-    version = definition.version,
-    indexes = given.indexes,
-    backoff = given.backoff,
-    history = given.history,
+    operations = describe_operations(checked, definition),
+    durable = not checked.fields or util.append(util.sorted_keys(checked.fields), { "workflow" }),
+    version = checked.version,
+    indexes = definition.indexes,
+    backoff = definition.backoff,
+    history = definition.history,
     init = init,
-    restored = function(state) on_restored(definition, state) end,
-    handle_call = function(message, state, from) return on_call(definition, message, state, from) end,
-    handle_cast = function(message, state, delivery) on_cast(definition, message, state, delivery) end,
-    handle_info = function(message, state) on_info(definition, message, state) end,
+    restored = function(state) on_restored(checked, state) end,
+    handle_call = function(message, state, from) return on_call(checked, message, state, from) end,
+    handle_cast = function(message, state, delivery) on_cast(checked, message, state, delivery) end,
+    handle_info = function(message, state) on_info(checked, message, state) end,
     before_move = function(state, from)
-      driver.before_move(driver.begin(definition, state), from)
+      driver.before_move(driver.begin(checked, state), from)
       return process.NOREPLY
     end,
     terminate = function(_, state) driver.terminate(state) end,

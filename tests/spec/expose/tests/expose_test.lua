@@ -121,6 +121,7 @@ test("a list of the class is a list again after it has been filled, restored and
 end)
 
 test("of a workflow's own field, a client sees only the status, the step and an error's code", function()
+  test.expect_crash "the step 'work' of the workflow jobs/bad"
   post("jobs/good/start", "{}")
   post("jobs/bad/start", '{"fails":true}')
   test.equal(post("jobs/good/await").json, { workflow = { status = "done" } })

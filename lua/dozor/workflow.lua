@@ -48,15 +48,18 @@ function handle.start(turn, request)
   return driver.set_state(turn, replays.initial_state(turn.definition, request.value))
 end
 
---- A large signal must fit beside the state, because `run` is likely to keep it there.
+--- A caller's large signal must fit beside the state, because `run` is likely to keep it there. An enqueued
+--- one has already been accepted, and its wait would expire without it.
 function handle.signal(turn, request, sent_at)
+  local is_enqueued = turns.kind(turn.owner) == "delivery"
   local is_large = request.bytes > SMALL_SIGNAL_BYTES and not machine.HAS_ENDED[turn.workflow.status]
-  if is_large and request.bytes + core.stored_size(turn.owner.value) > values.LIMITS.state.bytes then
+  local must_fit = is_large and not is_enqueued
+  if must_fit and request.bytes + core.stored_size(turn.owner.value) > values.LIMITS.state.bytes then
     local text = "the signal's value is %d bytes, and does not fit beside the state, whose limit is 720 KiB"
     return { code = "too_large", message = text:format(request.bytes) }
   end
   local err = machine.signal(turn, request, sent_at)
-  if err and turns.kind(turn.owner) == "delivery" then turn.runtime.has_postponed = true end
+  if err and is_enqueued then turn.runtime.has_postponed = true end
   return err
 end
 

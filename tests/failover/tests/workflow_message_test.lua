@@ -216,6 +216,13 @@ test("a full workflow that is paused accepts the one signal that it is waiting f
   test.equal(W.ref():result(), "paid")
 end)
 
+test("an enqueued signal that would not fit beside the state still ends its wait", function()
+  local large = ("x"):rep(400000)
+  start(function(flow) return #(flow.wait("evidence", 60000) or "") end, { text = large })
+  dozor.enqueue(order(), { signal = "evidence", value = large })
+  test.equal(W.ref():result(), #large)
+end)
+
 test("what a client sends meets stricter limits than the state and the messages of run", function()
   start(function(flow, state)
     flow.call("pass on", STOCK, { claim = { state } })

@@ -28,10 +28,10 @@ local search_at = 0 -- on the clock of `core.now`; infinite during a search
 ---@param workflow? dozor.workflow.Saved
 ---@return string[]
 function M.awaited(workflow)
-  local list, step = {}, workflow and workflow.dozor_run.step
-  for i, task in ipairs(step and step.supervisor and step.tasks or {}) do
-    ---@cast workflow -?
-    list[i] = paths.join(paths.escape(step.supervisor), steps.key_of(workflow.dozor_run, task.index))
+  local list, children = {}, workflow and steps.children_of(workflow.dozor_run)
+  if not children then return list end
+  for i, id in ipairs(children.ids) do
+    list[i] = paths.join(paths.escape(children.supervisor), id)
   end
   return list
 end

@@ -35,6 +35,7 @@ M.HAS_ENDED = HAS_ENDED
 ---@field cancelled_at? number
 ---@field has_warned? true about the size of the history
 ---@field child_supervisors? table<string, string> each with the key of the last child that has been forgotten
+---@field abandoned? { supervisor: string, ids: string[] } the children that were running at an abort
 ---@field is_final? true the workflow has been aborted, or its history has been redacted
 ---@field forgets_at_end? true
 ---@field forget_at? number
@@ -253,6 +254,7 @@ end
 function M.abort(decision)
   if HAS_ENDED[decision.workflow.status] then return already_finished "the workflow has already ended" end
   steps.cancel_children(decision)
+  decision.run.abandoned = steps.children_of(decision.run)
   act(decision, "kill_attempts")
   decision.run.is_final = true
   M.finish(decision, "failed", { code = "aborted", message = "an operator has aborted the workflow" })

@@ -89,8 +89,12 @@ end
 -- --------------------------------------------------------------------------------------------- the record --
 
 --- Enqueues "forget" for the children of all runs, whose ids begin with the workflow's key. Returns false if
---- there are too many for one turn.
+--- there are too many for one turn. A child that an abort has left behind may have no record yet.
 local function forget_children(run)
+  for _, id in ipairs(run.abandoned and run.abandoned.ids or {}) do
+    process.enqueue(process.address(run.abandoned.supervisor, id), "forget")
+  end
+  run.abandoned = nil
   local count = 0
   for _, supervisor in ipairs(util.sorted_keys(run.child_supervisors or {})) do
     local prefix = path.of_address(process.address(supervisor, run.key))

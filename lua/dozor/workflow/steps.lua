@@ -252,13 +252,25 @@ local function begin_task(decision, step, command)
   act(decision, "start_child", step.supervisor, M.key_of(run, task.index), command.list[task.index])
 end
 
+--- Returns the children that the current step is waiting for, or nil if it is of another kind.
+---@param run dozor.workflow.Run
+---@return { supervisor: string, ids: string[] }?
+function M.children_of(run)
+  if not (run.step and run.step.supervisor) then return nil end
+  local children = { supervisor = run.step.supervisor, ids = {} }
+  for i, task in ipairs(run.step.tasks) do
+    children.ids[i] = M.key_of(run, task.index)
+  end
+  return children
+end
+
 --- Asks the running children of the current step to cancel.
 ---@param decision dozor.workflow.Decision
 function M.cancel_children(decision)
-  local step = decision.run.step
-  if not step or not step.supervisor or step.is_cancelling then return end
-  for _, task in ipairs(step.tasks) do
-    act(decision, "cancel_child", step.supervisor, M.key_of(decision.run, task.index))
+  local children = M.children_of(decision.run)
+  if not children or decision.run.step.is_cancelling then return end
+  for _, id in ipairs(children.ids) do
+    act(decision, "cancel_child", children.supervisor, id)
   end
 end
 

@@ -394,3 +394,15 @@ test("a paused workflow accepts signals while its deadline keeps running, and ca
   W.ref("2"):resume()
   test.equal({ W.ref("1"):result(), W.ref("2"):result() }, { "paid", "expired" })
 end)
+
+test("an aborted workflow forgets the children whose starts are still in the queue", function()
+  W.ensure("parts", dozor.workflow { run = function(flow) flow.wait "never" end })
+  W.define(function(flow) flow.children("all", "parts", { {}, {}, {} }) end)
+  dozor.supervisor.stop "parts"
+  W.ref():start()
+  W.ref():forget()
+  dozor.call(W.address(), { [require("dozor.workflow.definition").INTERNAL] = "abort" })
+  W.ensure_again "parts"
+  dozor.sleep(60000)
+  test.equal({ dozor.count "orders", dozor.count "parts" }, { 0, 0 })
+end)

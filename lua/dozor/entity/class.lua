@@ -12,6 +12,7 @@ local errors = require "dozor.runtime.errors"
 local mistakes = require "dozor.runtime.mistakes"
 local operations = require "dozor.failover.child.operations"
 local owner = require "dozor.failover.child.owner"
+local redaction = require "dozor.runtime.redaction"
 local schema = require "dozor.runtime.schema"
 local spelling = require "dozor.runtime.spelling"
 local turn = require "dozor.failover.child.turn"
@@ -334,6 +335,8 @@ function M.entity(class, options)
   entity.operations, entity.names = read_operations(shape.methods, options)
   if options.history ~= nil then
     durable.check_history("options.history", options.history)
+    local declared = util.append(util.sorted_keys(shape.saved), entity.names)
+    redaction.check_names(options.history.redact, declared, options.accepts or {})
     if not options.handle_info then -- whose messages may have any name
       read_names("options.history.except", options.history.except, entity.names, "operation")
     end

@@ -2,6 +2,9 @@
 --- as crash reports do (core/term/secret.h).
 
 local core = require "dozor.core"
+local mistakes = require "dozor.runtime.mistakes"
+local spelling = require "dozor.runtime.spelling"
+local util = require "dozor.runtime.util"
 
 local M = {}
 
@@ -76,6 +79,33 @@ function M.copy(name, value, max_bytes, is_left_out)
   local redaction = { room = max_bytes, is_left_out = is_left_out or NOTHING, is_cut = false }
   local copy = copy_field(redaction, name, value, nil, 0)
   return copy, redaction.is_cut
+end
+
+local function add_properties(known, schema, depth)
+  if type(schema) ~= "table" or depth > MAX_DEPTH then return end
+  for name, inner in pairs(type(schema.properties) == "table" and schema.properties or NOTHING) do
+    known[name] = true
+    add_properties(known, inner, depth + 1)
+  end
+  add_properties(known, schema.items, depth + 1)
+end
+
+--- Reports a name of `history.redact` that is probably a misspelling of a declared one. Any other name may be
+--- right, because nothing declares the fields of a result.
+---@param names? string[]
+---@param declared string[] fields and operations
+---@param schemas table<any, any> whose properties are declared too
+function M.check_names(names, declared, schemas)
+  local known, is_listed = util.set_of(declared), util.set_of(names or NOTHING)
+  for _, schema in pairs(names and schemas or NOTHING) do
+    add_properties(known, schema, 0)
+  end
+  for _, name in ipairs(names or NOTHING) do
+    local meant = not known[name] and spelling.meant(name, util.sorted_keys(known))
+    if meant and not is_listed[meant] then
+      mistakes.report(("history.redact lists '%s', which nothing declares; did you mean '%s'?"):format(name, meant))
+    end
+  end
 end
 
 return M

@@ -6,6 +6,7 @@ local class = require "dozor.entity.class"
 local errors = require "dozor.runtime.errors"
 local operations = require "dozor.failover.child.operations"
 local query_fields = require "dozor.failover.caller.query_fields"
+local redaction = require "dozor.runtime.redaction"
 local schema = require "dozor.runtime.schema"
 local util = require "dozor.runtime.util"
 local values = require "dozor.workflow.values"
@@ -283,6 +284,8 @@ function M.new(given)
   if given.state ~= nil then read_state(definition, given.state, given.input) end
   read_history(definition, given.history)
   add_operations(definition)
+  local declared = util.append(util.sorted_keys(given.state or {}), util.sorted_keys(given.signals or {}))
+  redaction.check_names(definition.redact, declared, util.merge({ given.input }, given.signals or {}))
   return definition
 end
 

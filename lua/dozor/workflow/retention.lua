@@ -17,11 +17,16 @@ local PURGE_MARGIN_MS = 60000
 
 -- -------------------------------------------------------------------------------------------- the history --
 
---- Removes the listed fields from the user's data in a row. Returns nil if the row has none of them.
+--- Removes the listed fields from the user's data in a row, and the value or the result of a listed signal
+--- or step. Returns nil if there is nothing to remove.
 local function redacted(row, names)
-  local copy
+  local copy, is_named = nil, util.set_of(names)[row.name]
   for _, field in ipairs(DATA_FIELDS) do
     local value, has_changed = history.redacted(row[field], names)
+    if is_named and (field == "value" or field == "result") then
+      value = nil
+      has_changed = row[field] ~= nil
+    end
     if has_changed then
       copy = copy or util.merge({}, row)
       copy[field] = value

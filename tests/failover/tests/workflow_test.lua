@@ -680,6 +680,28 @@ test("history.redact removes fields when the run ends, after which retry is refu
   test.raises("redacted", dozor.call, order(), "retry")
 end)
 
+test("history.redact removes the value of a listed signal and the result of a listed step", function()
+  start(function(flow)
+    local email = flow.wait "email"
+    flow.step("echo", function() return email end)
+    flow.step("count", function() return #email end)
+  end, {}, { history = { redact = { "email", "echo" } } })
+  W.signal("email", "ann@example.org")
+  W.ref():result()
+  dozor.sleep(100)
+  test.equal({ W.rows("signal")[1].value, W.rows("step")[2].result, W.rows("step")[3].result }, { nil, nil, 15 })
+end)
+
+test("history.redact reports a name that is close to a declared one", function()
+  local signals = { payment = dozor.object { holder = dozor.object { card = { type = "string" } } } }
+  dozor.workflow { run = print, signals = signals, history = { redact = { "card", "cards", "email" } } }
+  test.equal(require("dozor.core").take_crashes(), 0)
+  dozor.workflow { run = print, signals = signals, history = { redact = { "cards" } } }
+  dozor.entity({ iban = "", get = print }, { history = { redact = { "ibna" } } })
+  local count, first = require("dozor.core").take_crashes()
+  test.equal({ count, first:match "did you mean 'card'" }, { 2, "did you mean 'card'" })
+end)
+
 --- Starts the workflow `checkout` on another node, and waits until its first step runs.
 local function start_elsewhere(input)
   local other = test.start_node()

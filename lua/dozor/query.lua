@@ -149,6 +149,9 @@ end
 
 --- A field that is not saved is probably misspelt too.
 local function run_now(operation, name, query)
+  for _, condition in ipairs(query.where) do
+    query_fields.check_status_values(condition, name)
+  end
   local result = client.query(operation, query)
   if not result then
     local text = ("the query of %s has not finished within %d ms"):format(name, query.timeout_ms)

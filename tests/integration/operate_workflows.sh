@@ -114,6 +114,7 @@ failed_and_stuck_workflows_are_listed_and_retried() {
   json_is 'j.ok and j.changed == 1 and j.examples[1] == "orders/o1"'
   sees "1 paused, 1 cancelled" workflows
   matches '^orders +1 failed +an operator has aborted'
+  lacks "after a fix"
   run 1 "$dozor" workflows retry orders --failed
   expect err "orders/o2: the workflow has been aborted"
 }
@@ -136,6 +137,11 @@ new_code_is_replayed_before_it_is_loaded() {
   run 1 "$dozor" workflows check "$work/next" --json
   json_is 'j.failed == 5 and j.findings[1].code == "not_deterministic" and dozor.count "boxes" == 0'
   run 2 "$dozor" workflows check "$work/nowhere"
+  run 0 "$dozor" call orders/o2 '{ signal = "reject" }'
+  order next/behaviors/order.lua "" 'signals = { payment = true }, input = dozor.object { is_large = { type = "boolean" } },'
+  run 1 "$dozor" workflows check "$work/next"
+  expect out "orders/o2: history_mismatch: the signal 'reject' has been accepted, but is no longer declared"
+  expect out "history_mismatch: the saved input is no longer valid"
 
   order behaviors/order.lua 'if order.is_big then flow.step("fraud", print) end'
   run 1 "$dozor" workflows check

@@ -10,6 +10,7 @@ local ensured = require "dozor.failover.caller.ensured"
 local machine = require "dozor.workflow.machine"
 local nodes = require "dozor.operate.nodes"
 local paths = require "dozor.runtime.path"
+local query_fields = require "dozor.failover.caller.query_fields"
 local records = require "dozor.operate.records"
 local shared_view = require "dozor.operate.shared_view"
 local text = require "dozor.operate.text"
@@ -19,7 +20,7 @@ local M = {}
 
 local PEEK_MS = 800
 
-M.STATUSES = { "running", "waiting", "paused", "done", "failed", "cancelled" }
+M.STATUSES = query_fields.STATUSES
 M.UNFINISHED = { "workflow.status", "in", { "running", "waiting", "paused" } }
 M.FAILED = { "workflow.status", "=", "failed" }
 

@@ -5,6 +5,7 @@
 local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
 local client = require "dozor.store.client"
+local definitions = require "dozor.workflow.definition"
 local durable = require "dozor.store.durable"
 local journals = require "dozor.workflow.journal"
 local nodes = require "dozor.operate.nodes"
@@ -135,6 +136,20 @@ function handle.read(args)
   return reply
 end
 
+local function mismatch(text, ...) return { code = "history_mismatch", message = text:format(...) } end
+
+--- A replay checks neither of these. A higher `version` says that the code knows the input of older runs.
+local function unusable_data(definition, journal)
+  for _, signal in ipairs(journal.waiting) do
+    if definitions.unknown_signal(definition, signal.name) then
+      return mismatch("the signal '%s' has been accepted, but is no longer declared", signal.name)
+    end
+  end
+  if definition.version ~= journal.start.version then return nil end
+  local _, err = definitions.measure_input(definition, journal.start.input)
+  return err and mismatch("the saved input is no longer valid (%s); raise the version", err.message)
+end
+
 local function bug_in(record, behavior)
   local definition = type(behavior) == "table" and behavior[behaviors.WORKFLOW]
   if not definition then
@@ -145,8 +160,9 @@ local function bug_in(record, behavior)
   if not record.rows then return LACKS_ROWS end
   local workflow = { id = paths.last(record.path), open_step = record.workflow.dozor_run.step }
   workflow.can_receive = record.is_unit
-  local command = rehearsal.resume(replays.new(definition, journals.of(record.rows), workflow), 0)
-  return command.kind == "bug" and command.value or nil
+  local journal = journals.of(record.rows)
+  local command = rehearsal.resume(replays.new(definition, journal, workflow), 0)
+  return command.kind == "bug" and command.value or unusable_data(definition, journal)
 end
 
 --- Replays one workflow of the last `read` as far as its history goes, and returns the bug that stops it.

@@ -5,6 +5,7 @@ local core = require "dozor.core"
 local actions = require "dozor.operate.workflow_actions"
 local check = require "dozor.operate.workflow_check"
 local json = require "dozor.json"
+local machine = require "dozor.workflow.machine"
 local nodes = require "dozor.operate.nodes"
 local records = require "dozor.operate.records"
 local serve = require "dozor.operate.serve"
@@ -34,6 +35,7 @@ local PROBLEMS = { "stuck", "failed" }
 ---@field text string
 ---@field count integer
 ---@field example string a path
+---@field can_retry boolean false if the example's outcome is final, as a child's is
 ---@field since? number Unix ms
 
 local function conditions_of(group)
@@ -67,6 +69,7 @@ local function causes_of(problem, list)
     local workflow, words = record.workflow, workflow_records.cause_of(record.workflow)
     if not by_text[words] then
       by_text[words] = { problem = problem, text = words, count = 0, example = record.path }
+      by_text[words].can_retry = problem == "stuck" or not machine.retry_error(workflow)
       table.insert(causes, by_text[words])
     end
     local cause = by_text[words]
@@ -169,7 +172,7 @@ local function print_summaries(out, summaries)
   if not example then return end
   local supervisor = text.quoted(example.example:match "^[^/]*")
   out("to see one: dozor why %s\n", text.quoted(example.example))
-  out("after a fix: dozor workflows retry %s --%s\n", supervisor, example.problem)
+  if example.can_retry then out("after a fix: dozor workflows retry %s --%s\n", supervisor, example.problem) end
 end
 
 local function overview(client)

@@ -29,6 +29,9 @@ local STATUS_FIELDS = {
   "ended_at",
 }
 
+M.STATUSES = { "running", "waiting", "paused", "done", "failed", "cancelled" }
+local IS_EXACT = util.set_of { "=", "in" }
+
 local is_compared, compared_count = {}, 0
 
 --- Returns this node's code of the supervisor's durable children, or nil if it lacks some of it.
@@ -79,6 +82,21 @@ function M.check_status_field(argument, name)
   if advice == "" then advice = "; the fields are " .. table.concat(STATUS_FIELDS, ", ") end
   local text = ("%s: workflow has no field '%s'%s"):format(argument, field, advice)
   errors.raise("bad_argument", text, { argument = argument })
+end
+
+--- Raises `bad_argument` if a condition compares a workflow's status with a word that is not a status.
+---@param condition { field: string[], operator: string, values: any[] }
+---@param name string the supervisor
+function M.check_status_values(condition, name)
+  local field = condition.field
+  if field[1] ~= "workflow" or field[2] ~= "status" or not IS_EXACT[condition.operator] then return end
+  if not are_workflows(durable_behaviors(name) or {}) then return end
+  for _, value in ipairs(condition.values) do
+    if type(value) == "string" and not util.set_of(M.STATUSES)[value] then
+      local text = "'%s' is not a status of a workflow; the statuses are %s"
+      errors.raise("bad_argument", text:format(value:sub(1, 64), table.concat(M.STATUSES, ", ")))
+    end
+  end
 end
 
 --- Returns the state of the last record in the order of a field, or of the ids. Absent values come first.

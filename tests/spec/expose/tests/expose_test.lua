@@ -160,6 +160,7 @@ end)
 
 test("a query on a field that no workflow has is refused", function()
   test.raises("did you mean 'status'?", dozor.count, "batches", { { "workflow.staus", "=", "done" } })
+  test.raises("'pasued' is not a status", dozor.count, "batches", { { "workflow.status", "in", { "done", "pasued" } } })
   test.raises("workflow has no field 'created'", dozor.query, "batches", { order_by = "workflow.created" })
   test.equal(dozor.count("batches", { { "workflow.error.code", "=", "none" } }), 0)
 end)

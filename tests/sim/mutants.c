@@ -205,7 +205,7 @@ static const struct replacement {
     /* It expires before its call does. */
     {"auto_id_short_life", "dozor.failover.caller.address", "math.ceil(timeout_ms) + M.ID_MARGIN_MS", "1"},
     /* A repeat is not looked up. */
-    {"auto_id_no_look_up", "dozor.failover.caller.address", "return mark_as_repeat(call)", "return"},
+    {"auto_id_no_look_up", "dozor.failover.caller.address", "return mark_as_repeat(call, err)", "return"},
     /* A repeat is handled although its id may have expired. */
     {"auto_id_no_age_check", "dozor.failover.child.request_ids",
      "if may_have_expired(call, first_sent_at) then", "if false then"},

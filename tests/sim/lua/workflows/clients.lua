@@ -29,6 +29,10 @@ local function signal(send, plan, name, tag)
   insist(send, plan, { [name] = value }, { id = value })
 end
 
+local function supervise(operation, plan)
+  insist(function() return dozor.supervisor[operation]("journeys", plan.id) end, plan)
+end
+
 local function status_of(plan) return insist(dozor.call, plan, "get", { retry = true }).workflow end
 
 --- Returns the last time at which the note was absent, or nil if it was there at once.
@@ -76,12 +80,13 @@ end
 function serve.deadline(plan, act)
   local absent_at = await_note("reached " .. act.tag)
   dozor.sleep(math.random(1000))
-  if act.is_paused then order(dozor.call, plan, "pause", act.tag) end
+  if act.hindrance == "pause" then order(dozor.call, plan, "pause", act.tag) end
+  if act.hindrance == "stop" then supervise("stop_child", plan) end
   signal(dozor.enqueue, plan, act.name, act.tag)
   if absent_at and dozor.wall_ms() < absent_at + plans.DEADLINE_MS - plans.SKEW_MS then remember("in time " .. act.tag, true) end
-  if not act.is_paused then return end
+  if act.hindrance == "none" then return end
   dozor.sleep(plans.DEADLINE_MS)
-  resume(plan, act)
+  if act.hindrance == "pause" then resume(plan, act) else supervise("restart_child", plan) end
 end
 
 function serve.expiry(plan, act)

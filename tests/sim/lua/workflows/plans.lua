@@ -56,10 +56,10 @@ function details.continue() end
 --- Two signals are accepted one after the other, usually long before the wait for either.
 function details.choice(act) act.names = pick { { "approve", "reject" }, { "reject", "approve" } } end
 
---- A signal is enqueued before the deadline. A paused journey is resumed only after the deadline.
+--- A signal is enqueued before the deadline. A journey that is paused or stopped continues only after the deadline.
 function details.deadline(act)
   act.name = pick { "pay", "refund" }
-  act.is_paused = one_in(4)
+  act.hindrance = pick { "none", "none", "pause", "stop" }
 end
 
 --- A signal is enqueued after the deadline. A paused journey is resumed only after that.

@@ -8,6 +8,7 @@ local errors = require "dozor.runtime.errors"
 local gate = require "dozor.runtime.gate"
 local log = require "dozor.log"
 local path = require "dozor.runtime.path"
+local mistakes = require "dozor.runtime.mistakes"
 local ports = require "dozor.runtime.ports"
 local request = require "dozor.runtime.request"
 local spawn = require "dozor.runtime.spawn"
@@ -156,6 +157,10 @@ end
 ---@return any
 function M.reject(err)
   if core.is_holding() and ports.owner.refuse(err) then return core.NOREPLY end
+  if request.runs[coroutine.running()] or request.attempts[core.self()] then
+    local advice = "use flow.fail in run, and error { final = true } in a step"
+    errors.raise("bad_argument", "a workflow has no caller for dozor.reject; " .. advice)
+  end
   if type(err) ~= "table" then error(err, 0) end
   local from = core.handled_from()
   if from then return M.reply_error(from, err) end
@@ -224,7 +229,13 @@ function M.cancel_alarm(name) return ports.owner.cancel_alarm(name) end
 ---@param address dozor.Address
 ---@param msg any
 ---@param options? dozor.EnqueueOptions
-function M.enqueue(address, msg, options) ports.owner.enqueue(address, msg, options) end
+function M.enqueue(address, msg, options)
+  ports.owner.enqueue(address, msg, options)
+  local attempt = next(request.attempts) and request.attempts[core.self()]
+  if not attempt or options and options.id then return end
+  local text = "the step '%s' enqueues a message in each attempt; use flow.queue, or give it { id = key }"
+  mistakes.report(text:format(attempt.name))
+end
 
 function M.forget(extra)
   if extra ~= nil then

@@ -172,7 +172,9 @@ local function print_summaries(out, summaries)
   if not example then return end
   local supervisor = text.quoted(example.example:match "^[^/]*")
   out("to see one: dozor why %s\n", text.quoted(example.example))
-  if example.can_retry then out("after a fix: dozor workflows retry %s --%s\n", supervisor, example.problem) end
+  if example.can_retry then
+    out("after a fix: dozor workflows retry %s --%s\n", supervisor, example.problem)
+  end
 end
 
 local function overview(client)

@@ -103,7 +103,9 @@ function M.check_names(names, declared, schemas)
   for _, name in ipairs(names or NOTHING) do
     local meant = not known[name] and spelling.meant(name, util.sorted_keys(known))
     if meant and not is_listed[meant] then
-      mistakes.report(("history.redact lists '%s', which nothing declares; did you mean '%s'?"):format(name, meant))
+      mistakes.report(
+        ("history.redact lists '%s', which nothing declares; did you mean '%s'?"):format(name, meant)
+      )
     end
   end
 end

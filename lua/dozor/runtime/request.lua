@@ -16,6 +16,10 @@ M.identified_calls = setmetatable({}, { __mode = "v" })
 ---@type table<dozor.Pid, dozor.workflow.Attempt>
 M.attempts = setmetatable({}, { __mode = "v" })
 
+--- The coroutines in which the `run` of a workflow is executed.
+---@type table<thread, true>
+M.runs = setmetatable({}, { __mode = "k" })
+
 local retain_outgoing = core.retain_outgoing
 
 local function restore(previous, ok, ...)

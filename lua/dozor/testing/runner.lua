@@ -166,14 +166,16 @@ end
 --- Returns the message and location of an error that a test has raised.
 local function describe(err)
   if type(err) == "table" and err.code == "test_failed" then
-    return { at = err.at, text = err.message, is_check = true }
+    return { at = err.at, text = err.message, is_symptom = true }
   end
   local is_error_table = type(err) == "table" and (err.code or err.message)
   local text = is_error_table and errors.text(err) or tostring(err)
   local trace = debug.traceback("", 2):gsub("^%s*stack traceback:\n", "")
   local at = text:match "^(%S-:%d+): " or trace:match "%f[%S](%S-:%d+): "
   if at and text:sub(1, #at + 2) == at .. ": " then text = text:sub(#at + 3) end
-  return { at = at, text = text, trace = trace, needs_real_time = needs_real_time(err) }
+  local problem = { at = at, text = text, trace = trace, needs_real_time = needs_real_time(err) }
+  problem.is_symptom = is_error_table and err.code == "timeout"
+  return problem
 end
 
 --- Returns the set of processes and supervisors that exist before a test. The clean-up skips them.
@@ -277,9 +279,9 @@ local function run(test)
 end
 
 --- Returns a test's failure, or the crash, the failing step or the lost message that it has left. A failed
---- check shows only the symptom, so it gets such a cause added.
+--- check or a timeout shows only the symptom, so it gets such a cause added.
 local function with_cause(problem)
-  if problem and not problem.is_check then return problem end
+  if problem and not problem.is_symptom then return problem end
   if store.is_open() then failing_steps.check_test() end
   local cause = take_crashes() or find_misdirected_message()
   if not (problem and cause) then return problem or cause end

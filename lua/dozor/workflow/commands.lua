@@ -13,6 +13,7 @@ local conversion = require "dozor.workflow.conversion"
 local definitions = require "dozor.workflow.definition"
 local ensured = require "dozor.failover.caller.ensured"
 local errors = require "dozor.runtime.errors"
+local mistakes = require "dozor.runtime.mistakes"
 local operations = require "dozor.failover.child.operations"
 local outgoing = require "dozor.failover.child.outgoing"
 local path = require "dozor.runtime.path"
@@ -244,9 +245,12 @@ end
 KINDS.call = { identify = identify_message, prepare = prepare_message }
 
 --- An invalid argument may come from the workflow's data, so its refusal is an outcome that `run` can handle.
+--- It is more often a typo, so it is also reported.
 function KINDS.call.check_new(command)
   local err = refusal_of(command)
   if err and (err.code == "unhandled_call" or err.code == "bad_argument") then raise(err) end
+  if not err or err.code ~= "invalid_input" then return end
+  mistakes.report(("the step '%s' has an invalid argument: %s"):format(command.name, err.message))
 end
 
 KINDS.enqueue = { identify = identify_message }

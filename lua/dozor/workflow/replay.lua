@@ -24,6 +24,7 @@ local copy = values.copy
 ---@field open_step? dozor.workflow.Step the step that had begun, until `run` has reached it
 ---@field can_receive boolean the workflow can get durable messages
 ---@field state table the table that `run` changes
+---@field flow dozor.Flow
 ---@field thread thread
 ---@field is_used table<integer, true> the steps of the journal that `run` has reached
 ---@field cursors table<string, integer> for each name, how many of its steps are known to be used
@@ -48,12 +49,13 @@ local function guard(fn, ...)
   if not ok then report_bug(err) end
 end
 
-local function check_caller(replay)
+---@param problem? string a more exact description of the mistake
+local function check_caller(replay, problem)
   if coroutine.running() == replay.thread then return end
   local attempt = request.attempts[core.self()]
   local text = "flow was used in another coroutine or process than that of run"
   if attempt then text = ("flow was used inside the step '%s'"):format(attempt.name) end
-  local err = core.make_error("bad_argument", text)
+  local err = core.make_error("bad_argument", problem or text)
   local culprit = attempt or replay
   culprit.bug = values.error_of(err)
   error(err, 0)
@@ -127,6 +129,9 @@ end
 ---@param command dozor.workflow.Command
 local function run_step(replay, command, options)
   check_caller(replay)
+  if command.name == replay.flow then
+    report_bug(core.make_error("bad_argument", ("write flow.%s, with a dot"):format(command.kind)))
+  end
   guard(commands.identify, command)
   local index = find_saved(replay, command)
   if index then
@@ -264,10 +269,12 @@ local function new_flow(replay, id)
   add_references(flow, replay)
   add_control(flow, replay)
   local function unknown(_, name)
-    check_caller(replay)
     local advice = operations.advice(tostring(name), util.sorted_keys(flow), "fields")
-    report_bug(core.make_error("bad_argument", ("flow has no field '%s'; %s"):format(tostring(name), advice)))
+    local text = ("flow has no field '%s'; %s"):format(tostring(name), advice)
+    check_caller(replay, text)
+    report_bug(core.make_error("bad_argument", text))
   end
+  replay.flow = flow
   return setmetatable(flow, { __index = unknown })
 end
 
@@ -299,7 +306,9 @@ local function restrict(state, fields)
 end
 
 local function run_from_top(replay, id)
-  local ok, result = xpcall(replay.definition.run, note_traceback(replay), new_flow(replay, id), replay.state)
+  local flow = new_flow(replay, id)
+  local ok, result, err = xpcall(replay.definition.run, note_traceback(replay), flow, replay.state)
+  if ok and result == nil and err ~= nil then return end_with_error(replay, err) end
   if ok then return end_run(replay, { kind = "end", status = "done", value = result }) end
   if replay.failures[result] then return end_with_error(replay, result, true) end
   return bug_of(result, replay.traceback)
@@ -317,6 +326,7 @@ function M.new(definition, journal, workflow)
   replay.state = M.initial_state(definition, journal.start.input)
   if definition.fields then restrict(replay.state, definition.fields) end
   replay.thread = coroutine.create(function() return run_from_top(replay, workflow.id) end)
+  request.runs[replay.thread] = true
   return setmetatable(replay, Replay)
 end
 

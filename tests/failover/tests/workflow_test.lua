@@ -459,6 +459,8 @@ for text, run in pairs {
   ["is not a workflow"] = function(flow) flow.child("a", "desks") end,
   ["without holes"] = function(flow) flow.map("a", { [2] = 1 }, print) end,
   ["inside the step 'outer'"] = function(flow) flow.step("outer", function() pcall(flow.sleep, "inner", 1) end, { max_attempts = 1 }) end,
+  ["write flow.sleep, with a dot"] = function(flow) flow:sleep("a", 1) end,
+  ["no field 'ID'"] = function(flow) flow.step("a", function() return flow.ID end) end,
   ["another coroutine"] = function(flow) coroutine.wrap(flow.sleep)("a", 1) end,
 } do
   test("a wrong use of flow is a bug that pcall cannot catch: " .. text, function()
@@ -534,6 +536,27 @@ test("a step's backoff and an error's retry_after_ms set the delays, which diffe
     end
   end
   test.equal(#require("dozor.runtime.util").sorted_keys(firsts) > 5, true)
+end)
+
+for text, run in pairs {
+  ["the step 'add' has an invalid argument"] = function(flow) flow.try(function() flow.ref("desks", "a"):add "one" end) end,
+  ["the step 'a' enqueues a message in each attempt"] = function(flow) flow.step("a", function() dozor.queue("desks", "a"):add(1) end) end,
+  ["use flow.fail in run"] = function() return dozor.reject { code = "declined" } end,
+  ["final = true } in a step"] = function(flow) flow.step("a", function() return dozor.reject "declined" end, { max_attempts = 1 }) end,
+} do
+  test("a mistake that could pass for an outcome fails a test: " .. text, function()
+    W.ensure("desks", dozor.entity(Desk, { accepts = { add = { type = "integer" } } }))
+    start(run)
+    dozor.sleep(500)
+    local count, first = require("dozor.core").take_crashes()
+    test.equal({ count > 0, (first or ""):find(text, 1, true) ~= nil }, { true, true })
+  end)
+end
+
+test("a run that returns nil and an error has failed", function()
+  start(function() return nil, { code = "declined" } end)
+  test.raises("declined", W.ref().result, W.ref())
+  test.equal(get().workflow.status, "failed")
 end)
 
 test("a Lua bug inside a step fails a test, even if run catches the step's failure", function()

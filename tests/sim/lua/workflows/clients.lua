@@ -9,8 +9,8 @@ local remember, remembered = dozor.sim.remember, dozor.sim.remembered
 
 local POLL_MS = 200
 local IS_OUTAGE = {
-  call_failed = true, child_start_failed = true, no_available_node = true, store_unavailable = true, supervisor_not_found = true,
-  timeout = true,
+  call_failed = true, child_start_failed = true, no_available_node = true, noproc = true, store_unavailable = true,
+  supervisor_not_found = true, timeout = true,
 }
 
 local function insist(send, plan, message, options)

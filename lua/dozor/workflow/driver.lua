@@ -141,6 +141,7 @@ local function append_to_history(turn, row)
 end
 
 function perform.append(turn, row)
+  values.normalize_zeros(row)
   append_to_history(turn, row)
   if turn.journal then turn.journal:add(row) end
   if row.type == "step" then turn.runtime.command = nil end

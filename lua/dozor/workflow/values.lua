@@ -32,6 +32,15 @@ function M.copy(value)
   return core.unpack(core.pack(value), true)
 end
 
+--- Replaces each -0 in a table with 0, as the store does. Otherwise a replay would see another value.
+---@param value table
+function M.normalize_zeros(value)
+  for key, item in next, value do
+    if type(item) == "number" and item == 0 then value[key] = 0 end
+    if type(item) == "table" then M.normalize_zeros(item) end
+  end
+end
+
 local function fits_depth(value, depth)
   if type(value) ~= "table" then return true end
   if depth == 0 then return false end

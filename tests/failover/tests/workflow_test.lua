@@ -553,6 +553,15 @@ for text, run in pairs {
   end)
 end
 
+test("run never sees a negative zero, which a store would return as zero", function()
+  local negative = tonumber "-0.0"
+  start(function(flow, state)
+    return { 1 / state.cents, 1 / flow.wait("go")[1], 1 / flow.step("negate", function() return negative end) }
+  end, { cents = negative })
+  W.signal("go", { negative })
+  test.equal({ 1 / negative, W.ref():result() }, { -math.huge, { math.huge, math.huge, math.huge } })
+end)
+
 test("a run that returns nil and an error has failed", function()
   start(function() return nil, { code = "declined" } end)
   test.raises("declined", W.ref().result, W.ref())

@@ -142,6 +142,10 @@ new_code_is_replayed_before_it_is_loaded() {
   run 1 "$dozor" workflows check "$work/next"
   expect out "orders/o2: history_mismatch: the signal 'reject' has been accepted, but is no longer declared"
   expect out "history_mismatch: the saved input is no longer valid"
+  order next/behaviors/order.lua 'if order.is_big then order.log = print end' 'signals = { paid = true, reject = true },'
+  run 1 "$dozor" workflows check "$work/next"
+  expect out "orders/o1 and 2 more: unhandled_call: the workflow has no signal 'payment'"
+  matches "orders/big1 and 1 more: .*state.log"
 
   order behaviors/order.lua 'if order.is_big then flow.step("fraud", print) end'
   run 1 "$dozor" workflows check

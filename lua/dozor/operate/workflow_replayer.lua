@@ -15,6 +15,7 @@ local replays = require "dozor.workflow.replay"
 local settings = require "dozor.runtime.settings"
 local shared_view = require "dozor.operate.shared_view"
 local uv = require "dozor.uv"
+local values = require "dozor.workflow.values"
 local workflow_records = require "dozor.operate.workflow_records"
 
 local M = {}
@@ -138,8 +139,15 @@ end
 
 local function mismatch(text, ...) return { code = "history_mismatch", message = text:format(...) } end
 
---- A replay checks neither of these. A higher `version` says that the code knows the input of older runs.
-local function unusable_data(definition, journal)
+--- A replay checks none of these. A higher `version` says that the code knows the input of older runs.
+local function unusable_data(replay, command)
+  local definition, journal = replay.definition, replay.journal
+  local bytes, state_error = values.measure(replay.state, "state", values.LIMITS.state)
+  if not bytes then return state_error end
+  for _, name in ipairs(command.kind == "wait" and (command.names or { command.name }) or {}) do
+    local err = definitions.unknown_signal(definition, name)
+    if err then return err end
+  end
   for _, signal in ipairs(journal.waiting) do
     if definitions.unknown_signal(definition, signal.name) then
       return mismatch("the signal '%s' has been accepted, but is no longer declared", signal.name)
@@ -160,9 +168,9 @@ local function bug_in(record, behavior)
   if not record.rows then return LACKS_ROWS end
   local workflow = { id = paths.last(record.path), open_step = record.workflow.dozor_run.step }
   workflow.can_receive = record.is_unit
-  local journal = journals.of(record.rows)
-  local command = rehearsal.resume(replays.new(definition, journal, workflow), 0)
-  return command.kind == "bug" and command.value or unusable_data(definition, journal)
+  local replay = replays.new(definition, journals.of(record.rows), workflow)
+  local command = rehearsal.resume(replay, 0)
+  return command.kind == "bug" and command.value or unusable_data(replay, command)
 end
 
 --- Replays one workflow of the last `read` as far as its history goes, and returns the bug that stops it.

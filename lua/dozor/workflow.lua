@@ -8,6 +8,7 @@ local crypto = require "dozor.crypto"
 local definitions = require "dozor.workflow.definition"
 local driver = require "dozor.workflow.driver"
 local errors = require "dozor.runtime.errors"
+local inbox = require "dozor.failover.child.inbox"
 local journals = require "dozor.workflow.journal"
 local log = require "dozor.log"
 local machine = require "dozor.workflow.machine"
@@ -17,6 +18,7 @@ local path = require "dozor.runtime.path"
 local process = require "dozor.process"
 local replays = require "dozor.workflow.replay"
 local request_ids = require "dozor.failover.child.request_ids"
+local requests = require "dozor.runtime.request"
 local retention = require "dozor.workflow.retention"
 local steps = require "dozor.workflow.steps"
 local turns = require "dozor.failover.child.turn"
@@ -26,6 +28,7 @@ local values = require "dozor.workflow.values"
 local INTERNAL = definitions.INTERNAL
 local SMALL_SIGNAL_BYTES = 64 * 1024
 local NOT_STARTED = { code = "not_started", message = "the workflow has not been started" }
+local IS_ORDERED = util.set_of { "signal", "cancel" }
 local READS = util.set_of { "get", "await", "result" }
 
 --- No later attempt of a durable message could overcome these refusals, so they are only logged.
@@ -39,13 +42,11 @@ local handle = { pause = machine.pause, resume = machine.resume, abort = machine
 
 function handle.start(turn, request)
   if turn.workflow.status then return nil end
+  local err = driver.set_state(turn, replays.initial_state(turn.definition, request.value))
+  if err then return err end
   local key = crypto.hex_encode(crypto.random_bytes(16))
-  machine.start(
-    turn,
-    request.value,
-    { key = key, version = turn.definition.version, parent = request.parent }
-  )
-  return driver.set_state(turn, replays.initial_state(turn.definition, request.value))
+  local origin = { key = key, version = turn.definition.version, parent = request.parent }
+  machine.start(turn, request.value, origin)
 end
 
 --- A caller's large signal must fit beside the state, because `run` is likely to keep it there. An enqueued
@@ -148,6 +149,13 @@ end
 
 -- ---------------------------------------------------------------------------------------------- callbacks --
 
+--- The order of signals and of a cancellation decides an outcome, so a call must not overtake one that has
+--- been enqueued. If any message is waiting, the call joins the queue behind it.
+local function must_queue(state, operation)
+  if not IS_ORDERED[operation] or not machine.is_unfinished(state.workflow) then return false end
+  return requests.without_flush(inbox.finds_fresh, owners.find_current())
+end
+
 local function on_call(definition, message, state, from)
   local request, err = read(definition, state, message)
   if not request then return refuse(err) end
@@ -157,7 +165,11 @@ local function on_call(definition, message, state, from)
   end
   if operation == "get" then return driver.view_of(state) end
   if READS[operation] then return defer(state, operation, from) end
-  err = change(definition, state, request)
+  if must_queue(state, operation) then
+    process.enqueue("<@" .. core.own_path() .. ">", message)
+  else
+    err = change(definition, state, request)
+  end
   if err then return refuse(err) end
   return true -- a reply is saved with its request id, and must not keep a copy of the state after "forget"
 end

@@ -107,7 +107,12 @@ local function check_count(argument, count, min, max)
   check.fail(argument, expected, count)
 end
 
-local check_option = { backoff = backoff.check, timeout_ms = check_duration }
+local check_option = { backoff = backoff.check }
+
+function check_option.timeout_ms(argument, ms)
+  check_duration(argument, ms)
+  times.check_delay(argument, ms)
+end
 
 function check_option.max_attempts(argument, count) check_count(argument, count, 1, math.huge) end
 

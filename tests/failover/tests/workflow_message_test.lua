@@ -186,6 +186,16 @@ test("signals beyond the limit wait in the queue, and none misses a wait", funct
   test.equal({ ended().count, queued().count }, { 1100, 0 })
 end)
 
+for name, message in pairs { signal = { signal = "reject" }, cancellation = "cancel" } do
+  test(("a called %s does not overtake a signal whose hint has not arrived"):format(name), function()
+    start(function(flow) return (select(2, flow.wait { "approve", "reject" })) end)
+    local body = require("dozor.core").pack { signal = "approve" }
+    test.equal(store.call("enqueue", "orders/1", "early", body, "early", dozor.wall_ms(), false), true)
+    dozor.call(order(), message)
+    test.equal(W.ref():result(), "approve")
+  end)
+end
+
 local function fill_with_signals()
   for _ = 1, 1000 do W.signal "other" end
 end
@@ -221,6 +231,14 @@ test("an enqueued signal that would not fit beside the state still ends its wait
   start(function(flow) return #(flow.wait("evidence", 60000) or "") end, { text = large })
   dozor.enqueue(order(), { signal = "evidence", value = large })
   test.equal(W.ref():result(), #large)
+end)
+
+test("an input that does not fit beside the initial state is refused, also after an early signal", function()
+  define(print, { input = dozor.object { text = { type = "string" } }, state = { notes = ("x"):rep(250000) } })
+  dozor.enqueue(order(), { signal = "go" })
+  dozor.sleep(100)
+  test.raises("too_large", dozor.call, order(), { start = { text = ("x"):rep(500000) } })
+  test.equal(W.summary(), "signal go")
 end)
 
 test("what a client sends meets stricter limits than the state and the messages of run", function()

@@ -212,6 +212,18 @@ function M.may_have_unread(owner, time, is_strict)
   return inbox.read_at < time and (is_strict or inbox.has_hint == true)
 end
 
+--- Whether the store has a fresh message now, whose hint may not have arrived. Waits for the store.
+---@param owner dozor.failover.Owner
+---@return boolean
+function M.finds_fresh(owner)
+  if not can_receive(owner) then return false end
+  local page = read_page(owner, core.wall_ms())
+  for _, message in ipairs(page.ready) do
+    if not message.is_behind then return true end
+  end
+  return page.retries[1] ~= nil and page.retries[1].attempts == 0
+end
+
 --- Notes a new alarm. If its time has passed, it is due only now, so an earlier read does not count for it.
 ---@param owner dozor.failover.Owner
 ---@param at number

@@ -36,7 +36,8 @@ local function between(low, high) return math.ceil(low + (high - low) * (core.ra
 function M.delay_ms(policy, failures, err)
   local requested_ms = type(err) == "table" and rawget(err, "retry_after_ms")
   if type(requested_ms) == "number" and requested_ms >= 0 then
-    requested_ms = math.min(math.max(requested_ms, 1), LONGEST_MS)
+    local least_ms = math.min(2 ^ (failures - 1), FIRST_MS) -- "Retry-After: 0" must not cause a busy loop
+    requested_ms = math.min(math.max(requested_ms, least_ms), LONGEST_MS)
     return between(requested_ms, requested_ms * REQUESTED_SPREAD)
   end
   policy = policy or DEFAULT

@@ -50,6 +50,13 @@ for _, kind in ipairs { "a message", "an alarm" } do
     end)
   end
 
+  test(kind .. " that always asks for no delay is slowed down", function()
+    local attempts = start({}, function() return dozor.reject { code = "busy", retry_after_ms = 0 } end)
+    BEGIN[kind] "a"
+    dozor.sleep(10000)
+    assert(#attempts.a > 5 and #attempts.a <= 20, #attempts.a)
+  end)
+
   test(kind .. " is not retried together with those that have failed at the same time", function()
     local attempts = start({ first_ms = MINUTE }, function(attempt) return attempt == 1 and dozor.reject "busy" end)
     for i = 1, 20 do BEGIN[kind](tostring(i)) end

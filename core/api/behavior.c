@@ -107,10 +107,10 @@ static void build_names(struct build *b, const char *key, const char *const *nam
 static int encode_history(struct dz_host *host, const char *name, const dz_native_behavior *callbacks,
                           struct buf *out)
 {
-    if (!callbacks->history_keep_ms && !callbacks->history_except && !callbacks->history_redact)
+    if (!callbacks->history.keep_ms && !callbacks->history.except && !callbacks->history.redact)
         return OK;
-    if (!callbacks->save || !callbacks->history_keep_ms) {
-        log_error(&host->core.log, "invalid history: a history needs `save` and `history_keep_ms`",
+    if (!callbacks->save || !callbacks->history.keep_ms) {
+        log_error(&host->core.log, "invalid history: a history needs `save` and `history.keep_ms`",
                   "behavior", name, NULL);
         return ERR_ARGUMENT;
     }
@@ -118,9 +118,9 @@ static int encode_history(struct dz_host *host, const char *name, const dz_nativ
     build_init(&b, out);
     build_map(&b, 3);
     build_key(&b, "keep_ms");
-    build_number(&b, (double)callbacks->history_keep_ms);
-    build_names(&b, "except", callbacks->history_except);
-    build_names(&b, "redact", callbacks->history_redact);
+    build_number(&b, (double)callbacks->history.keep_ms);
+    build_names(&b, "except", callbacks->history.except);
+    build_names(&b, "redact", callbacks->history.redact);
     return build_done(&b);
 }
 
@@ -148,8 +148,8 @@ static int add_behavior(struct dz_host *host, const char *name, const dz_native_
         return ERR_NOMEM;
     b->callbacks = *callbacks;
     b->callbacks.indexes = NULL;
-    b->callbacks.history_except = NULL;
-    b->callbacks.history_redact = NULL;
+    b->callbacks.history.except = NULL;
+    b->callbacks.history.redact = NULL;
     b->host = host;
     memcpy(b->name, name, name_size);
     if (lists->len) {

@@ -835,13 +835,16 @@ typedef struct dz_native_behavior {
     /* The indexes for dz_host_query, like `indexes` in a Lua behaviour: NULL, or up to 16 strings followed by
      * NULL. Each string names 1 to 3 keys of the map that `save` builds, such as "site, address.city". */
     const char *const *indexes;
-    /* If not 0, each turn that changes something gets a row in the child's history, which is kept for this
-     * many milliseconds; UINT64_MAX keeps it for ever. This needs `save`. See docs/history.md. */
-    uint64_t history_keep_ms;
-    /* The operations that get no row, and the keys to leave out of the rows. Each is NULL, or strings
-     * followed by NULL. */
-    const char *const *history_except;
-    const char *const *history_redact;
+    /* The child's history, like `history` in a Lua behaviour; see docs/history.md. It needs `save`. */
+    struct {
+        /* If not 0, each turn that changes something gets a row, which is kept for this many milliseconds.
+         * UINT64_MAX keeps it for ever. */
+        uint64_t keep_ms;
+        /* The operations that get no row, and the keys to leave out of the rows. Each is NULL, or strings
+         * followed by NULL. */
+        const char *const *except;
+        const char *const *redact;
+    } history;
     /* The delays before a failed durable message or alarm is tried again, like `backoff` in a Lua behaviour;
      * see docs/messages.md. Each is at most 30 days, and 0 selects the default: 1 s and 1 h. `max_ms`, if it
      * is set, must be at least `first_ms`. */

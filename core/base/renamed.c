@@ -6,6 +6,7 @@
 
 static const struct renamed entries[] = {
     {"idle_timeout", "idle_timeout_ms"},
+    {"initial_ms", "first_ms"},
     {"shutdown_timeout", "shutdown_timeout_ms"},
     {"start_timeout", "start_timeout_ms"},
     {"--calm", "--calm-ms"},

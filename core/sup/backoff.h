@@ -6,10 +6,10 @@
 #include <stdint.h>
 
 struct backoff {
-    uint64_t initial_ms; /* 0 disables backoff: the child restarts immediately */
-    uint64_t max_ms;     /* TIME_INFINITY for no maximum; even then, a delay never exceeds a year */
-    double factor;       /* >= 1 */
-    double jitter;       /* 0..1: the maximum fraction by which the delay is shortened or lengthened */
+    uint64_t first_ms; /* 0 disables backoff: the child restarts immediately */
+    uint64_t max_ms;   /* TIME_INFINITY for no maximum; even then, a delay never exceeds a year */
+    double factor;     /* >= 1 */
+    double jitter;     /* 0..1: the maximum fraction by which the delay is shortened or lengthened */
     uint64_t reset_after_ms;
 };
 

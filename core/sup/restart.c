@@ -16,7 +16,7 @@ static enum strategy_scope scope_of(const struct sup *s)
 
 static uint64_t next_delay(struct sup *s, struct sup_child *c)
 {
-    if (c->spec->backoff.initial_ms == 0)
+    if (c->spec->backoff.first_ms == 0)
         return 0;
     return backoff_delay(&c->spec->backoff, c->backoff_step++, sup_random(s));
 }
@@ -226,7 +226,7 @@ static void failed_attempt(struct sup *s, struct sup_child *c, const struct sup_
 void restart_wait_for_node(struct sup *s, struct sup_child *c, const struct sup_failure *failure)
 {
     static const struct backoff usual = {SUP_PENDING_INITIAL_MS, SUP_PENDING_MAX_MS, 2.0, 0.1, 0};
-    const struct backoff *b = c->spec->backoff.initial_ms > 0 ? &c->spec->backoff : &usual;
+    const struct backoff *b = c->spec->backoff.first_ms > 0 ? &c->spec->backoff : &usual;
     uint32_t step = c->superseded || c->too_old ? c->superseded_step++ : c->unplaced_step;
     uint64_t delay_ms = backoff_delay(b, step, sup_random(s));
     children_set_phase(s, c, IS_UNPLACED);

@@ -124,11 +124,11 @@ static int read_selector(struct fields *x, struct read *r, void *target)
 
 /* --- backoff --- */
 
-enum { GIVEN_INITIAL = 1, GIVEN_MAX = 2 };
+enum { GIVEN_FIRST = 1, GIVEN_MAX = 2 };
 
 #define AT(field) .at = offsetof(struct backoff, field)
 static const struct field backoff_fields[] = {
-    {"initial_ms", FIELD_TIME, AT(initial_ms), .mark = GIVEN_INITIAL},
+    {"first_ms", FIELD_TIME, AT(first_ms), .mark = GIVEN_FIRST},
     {"max_ms", FIELD_TIME, AT(max_ms), .mark = GIVEN_MAX},
     {"factor", FIELD_NUMBER, AT(factor), .least = 1, .most = 1e6, .expected = "a number >= 1"},
     {"jitter", FIELD_NUMBER, AT(jitter), .most = 1, .expected = "a number from 0 to 1"},
@@ -144,14 +144,14 @@ static int read_backoff(struct fields *x, struct read *r, void *target)
     int err = fields_read(x, r, backoff_fields, COUNT(backoff_fields), b, &given);
     if (err != OK)
         return err;
-    if (!(given & GIVEN_INITIAL))
-        return fields_fail(x, ERR_SPEC, "initial_ms is required (a number of milliseconds)");
-    if (b->initial_ms == TIME_INFINITY)
-        return fields_fail(x, ERR_SPEC, "initial_ms must be finite");
-    if (b->max_ms < b->initial_ms && (given & GIVEN_MAX))
-        return fields_fail(x, ERR_SPEC, "max_ms must not be less than initial_ms");
-    if (b->max_ms < b->initial_ms) /* the default max_ms is raised to initial_ms */
-        b->max_ms = b->initial_ms;
+    if (!(given & GIVEN_FIRST))
+        return fields_fail(x, ERR_SPEC, "first_ms is required (a number of milliseconds)");
+    if (b->first_ms == TIME_INFINITY)
+        return fields_fail(x, ERR_SPEC, "first_ms must be finite");
+    if (b->max_ms < b->first_ms && (given & GIVEN_MAX))
+        return fields_fail(x, ERR_SPEC, "max_ms must not be less than first_ms");
+    if (b->max_ms < b->first_ms) /* the default max_ms is raised to first_ms */
+        b->max_ms = b->first_ms;
     return OK;
 }
 

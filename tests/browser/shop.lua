@@ -6,7 +6,7 @@ while #dozor.cluster.nodes() < 2 do dozor.sleep(10) end
 dozor.supervisor.start { name = "shop", restart_intensity = { max_restarts = 9 }, children = {
   { id = "till", behavior = "counter" },
   { id = "clerk", name = "clerk", behavior = "clerk" },
-  { id = "slow", name = "slow", behavior = "clerk", backoff = { initial_ms = 1e6, max_ms = 1e6 } },
+  { id = "slow", name = "slow", behavior = "clerk", backoff = { first_ms = 1e6, max_ms = 1e6 } },
 } }
 dozor.cast("clerk", 7)
 local meters = {}

@@ -286,7 +286,8 @@ LUA
 
 old_field_names_work_with_one_warning_each_also_in_a_saved_spec() {
   write behaviors/napper.lua <<<'return { durable = true, init = function() return {} end, handle_call = function() return true end }'
-  write behaviors/naps.lua <<<'return { name = "naps", child_template = { behavior = "napper" }, idle_timeout = 1 }'
+  write behaviors/naps.lua <<<'return { name = "naps", child_template = { behavior = "napper", backoff = { initial_ms = 1 } },
+  idle_timeout = 1 }'
   write old.lua <<'LUA'
 local dozor = require "dozor"
 local S = dozor.supervisor
@@ -319,6 +320,7 @@ LUA
   expect out "saved: 77"
   run 0 "$dozor" check "$work/behaviors/naps.lua"
   expect err "naps.lua: warning: idle_timeout has been renamed to idle_timeout_ms"
+  expect err "naps.lua: warning: initial_ms has been renamed to first_ms"
 }
 
 run_tests \

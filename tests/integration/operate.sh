@@ -256,7 +256,7 @@ supervisor_that_gave_up_is_shown_with_the_cause_and_can_be_restarted() {
   run 0 "$dozor" status
   run 0 "$dozor" call tariffs x
   run 0 "$dozor" shell --node a <<'LUA'
-dozor.supervisor.start { name = "slow", children = { { id = "s", behavior = "meter", backoff = { initial_ms = 1e6, max_ms = 1e6 } } } }
+dozor.supervisor.start { name = "slow", children = { { id = "s", behavior = "meter", backoff = { first_ms = 1e6, max_ms = 1e6 } } } }
 LUA
   run 1 "$dozor" call s crash
   wait_until 10 tells "attempt to index" why s || fail "the crash is not told during the backoff"

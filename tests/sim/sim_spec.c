@@ -44,7 +44,7 @@ static void backoff(struct sim *sim, struct build *b)
 {
     build_key(b, "backoff");
     build_map(b, 2);
-    build_kint(b, "initial_ms", (int64_t)sim_rand_between(&sim->rand, 1, 300));
+    build_kint(b, "first_ms", (int64_t)sim_rand_between(&sim->rand, 1, 300));
     build_kint(b, "max_ms", (int64_t)sim_rand_between(&sim->rand, 300, 2000));
 }
 

@@ -621,7 +621,7 @@ it("a child whose record another node holds is pending until that lease ends", f
   dozor.behaviors.register("contested", counter())
   store.run("enter", 77, "other@127.0.0.1:1", false)
   store.run("claim", "contested/x", 77, 0)
-  local backoff = { initial_ms = 10, max_ms = 10 }
+  local backoff = { first_ms = 10, max_ms = 10 }
   local sup = S.start { name = "contested", children = { { id = "x", behavior = "contested", backoff = backoff } } }
   wait_until(function() return S.child(sup, "x").status == "pending" end)
   equal(S.child(sup, "x").last_exit.code, "owned_elsewhere")
@@ -753,7 +753,7 @@ describe("ensure_child", function()
 
   it("starts a pending child as soon as the store works again, not after its pause", function()
     local sup = S.start { name = "lodge" }
-    dozor.call(S.ensure_child(sup, "a", { behavior = "ensured", backoff = { initial_ms = 600000, max_ms = 600000 } }), 1)
+    dozor.call(S.ensure_child(sup, "a", { behavior = "ensured", backoff = { first_ms = 600000, max_ms = 600000 } }), 1)
     store.holds = "all"
     S.restart_child(sup, "a")
     wait_until(function() return S.child(sup, "a").status == "pending" end)

@@ -45,7 +45,7 @@ describe("a bad spec", function()
     { "mailbox_limit", child { mailbox_limit = "big" } },
     { "significant", child { significant = "yes" } },
     { "backoff", child { backoff = 5 } },
-    { "initial_ms", child { backoff = { initial_ms = -5 } } },
+    { "first_ms", child { backoff = { first_ms = -5 } } },
     { "start", child { behavior = false, start = "fn" } },
     { "supervisor", child { behavior = false, supervisor = 7 } },
   }

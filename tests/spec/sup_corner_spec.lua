@@ -298,7 +298,7 @@ describe("unusual timing", function()
   end)
   it("restart_child skips the remaining backoff delay", function()
     reset()
-    local sup = S.start { children = { kid("a", { backoff = { initial_ms = 5000, max_ms = 5000 } }) } }
+    local sup = S.start { children = { kid("a", { backoff = { first_ms = 5000, max_ms = 5000 } }) } }
     dozor.kill(pid_of(sup, "a"))
     wait_until(function() return S.child(sup, "a").status == "restarting" end)
     local pid = S.restart_child(sup, "a")

@@ -234,7 +234,7 @@ describe("events", function()
   it("of a delayed restart that is cancelled", function()
     for _, how in ipairs { "terminate", "stop" } do
       local lines = lines_of(function()
-        local sup = S.start { name = "delayed", children = { kid("a", { backoff = { initial_ms = 200 } }) } }
+        local sup = S.start { name = "delayed", children = { kid("a", { backoff = { first_ms = 200 } }) } }
         dozor.kill(pid_of(sup, "a"))
         wait_until(function() return S.child(sup, "a").status == "restarting" end)
         if how == "terminate" then S.terminate_child(sup, "a") end

@@ -53,9 +53,9 @@ local child_fields = {
     { -1, 0, "x", true, { message = 3 }, { messages = "x" }, {} } },
   { "significant", { false }, { "yes", 1, {} } },
   { "own_worker", { false }, { "yes", 1, {}, true } },
-  { "backoff", { { initial_ms = 1 }, { initial_ms = 1, max_ms = 10, factor = 3, jitter = 0, reset_after_ms = 10 } },
-    { 5, "x", true, { initial = 5 }, { initial_ms = -1 }, { initial_ms = "x" }, { initial_ms = 5, factor = "x" },
-      { initial_ms = 5, jitter = "x" }, { initial_ms = 5, factor = 0 }, { initial_ms = 5, jitter = -1 }, { initial_ms = 5, max_ms = {} } } },
+  { "backoff", { { first_ms = 1 }, { first_ms = 1, max_ms = 10, factor = 3, jitter = 0, reset_after_ms = 10 } },
+    { 5, "x", true, { initial = 5 }, { first_ms = -1 }, { first_ms = "x" }, { first_ms = 5, factor = "x" },
+      { first_ms = 5, jitter = "x" }, { first_ms = 5, factor = 0 }, { first_ms = 5, jitter = -1 }, { first_ms = 5, max_ms = {} } } },
 }
 
 describe("a child's field", function()
@@ -313,7 +313,7 @@ describe("every field with a value of every other type", function()
   --- For each field, the kinds of value that are accepted, or that are rejected with another error code.
   local of_child = { args = "list", name = "string", global = "string", restart = "", node_selector = "fn", shutdown_timeout_ms = "number",
     start_timeout_ms = "number", mailbox_limit = "", significant = "boolean", own_worker = "", backoff = "" }
-  local inside_child = { ["backoff.initial_ms"] = "number", ["backoff.max_ms"] = "number", ["backoff.factor"] = "number",
+  local inside_child = { ["backoff.first_ms"] = "number", ["backoff.max_ms"] = "number", ["backoff.factor"] = "number",
     ["backoff.jitter"] = "", ["backoff.reset_after_ms"] = "number", ["mailbox_limit.messages"] = "", ["mailbox_limit.bytes"] = "",
     ["node_selector.node"] = "", ["node_selector.selector"] = "string" }
   local what = { behavior = "string list map", supervisor = "string", start = "fn" }
@@ -324,7 +324,7 @@ describe("every field with a value of every other type", function()
   local function inner(path, value, base)
     local outer, field = path:match("^(.-)%.(.*)$")
     local t = { [field] = value }
-    if outer == "backoff" and field ~= "initial_ms" then t.initial_ms = 1 end
+    if outer == "backoff" and field ~= "first_ms" then t.first_ms = 1 end
     base[outer] = t
     return base
   end

@@ -317,7 +317,7 @@ describe("failing restarts", function()
       reset()
       local times, gaps = {}, {}
       local sup = S.start { restart_intensity = { max_restarts = 10, within_ms = 60000 }, children = {
-        kid("x", { backoff = { initial_ms = 40, max_ms = 80, factor = 2, jitter = 0, reset_after_ms = 100 } }, { init = function()
+        kid("x", { backoff = { first_ms = 40, max_ms = 80, factor = 2, jitter = 0, reset_after_ms = 100 } }, { init = function()
           times[#times + 1] = dozor.now()
           if #times >= 2 and #times <= 4 then error("broken") end
         end }) } }
@@ -353,7 +353,7 @@ describe("failing restarts", function()
   it("a delayed restart is cancelled by terminate_child, restart_child and the supervisor's exit", function()
     for _, how in ipairs { "terminate", "restart", "stop" } do
       reset()
-      local sup = S.start { children = { kid("x", { backoff = { initial_ms = 60, jitter = 0 } }) } }
+      local sup = S.start { children = { kid("x", { backoff = { first_ms = 60, jitter = 0 } }) } }
       end_child(sup, "x", "kill")
       wait_until(function() return S.child(sup, "x").status == "restarting" end)
       if how == "terminate" then S.terminate_child(sup, "x") equal(S.child(sup, "x"), nil)
@@ -370,7 +370,7 @@ describe("failing restarts", function()
     reset()
     local fail = false
     local sup = S.start { strategy = "rest_for_one", restart_intensity = { max_restarts = 1000, within_ms = 1000 }, children = {
-      kid "a", kid("b", { backoff = { initial_ms = 30, jitter = 0 } }, { init = function() if fail then error("never") end end }), kid "c" } }
+      kid "a", kid("b", { backoff = { first_ms = 30, jitter = 0 } }, { init = function() if fail then error("never") end end }), kid "c" } }
     fail = true
     journal = {}
     end_child(sup, "a", "kill")

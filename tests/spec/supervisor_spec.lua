@@ -289,7 +289,7 @@ describe("one_for_one", function()
 
   it("backoff delays the restart", function()
     local sup = supervisor.start {
-      children = { { id = "a", behavior = probe(), backoff = { initial_ms = 60, max_ms = 60, jitter = 0 } } },
+      children = { { id = "a", behavior = probe(), backoff = { first_ms = 60, max_ms = 60, jitter = 0 } } },
     }
     local pid = pids(sup).a
     local before = dozor.now()

@@ -393,7 +393,7 @@ function Flow.queue(supervisor, id) end
 
 ---A delay before a restart, which grows with each consecutive failure.
 ---@class dozor.RestartBackoff
----@field initial_ms number the first delay
+---@field first_ms number the first delay
 ---@field max_ms? number the longest delay; default 30000
 ---@field factor? number multiplies the delay after each failure; default 2
 ---@field jitter? number the random variation, as a fraction of the delay; default 0.1

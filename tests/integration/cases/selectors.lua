@@ -80,7 +80,7 @@ local function names_the_lost_one(w)
     S.answer = ...
     S.sup = dozor.supervisor.start { restart_intensity = { max_restarts = 0 }, children = {
       { id = "x", behavior = "probe", args = { "x" }, node_selector = function() return S.answer end,
-        backoff = { initial_ms = 50, max_ms = 50 } },
+        backoff = { first_ms = 50, max_ms = 50 } },
       { id = "y", behavior = "probe", args = { "y" } } } } ]], c.id)
   local before = w:settled { "x", "y" }
   w:equal(before.x.node, "c")

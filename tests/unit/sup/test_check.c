@@ -14,7 +14,7 @@ static void wrong_counter_is_detected(void **state)
 static void delayed_restart_without_a_timer_is_detected(void **state)
 {
     (void)state;
-    struct world *w = world_started("{ children = { " ON("a", ", backoff = { initial_ms = 50 }") " } }");
+    struct world *w = world_started("{ children = { " ON("a", ", backoff = { first_ms = 50 }") " } }");
     world_crash(w, "a");
     heap_remove(&w->sup->timers, &children_first(w->sup)->timer);
     assert_non_null(strstr(sup_check(w->sup), "IS_DELAYED"));

@@ -280,7 +280,7 @@ static void play(const char *spec, uint64_t seed, bool simple)
 #define CHILDREN                                                                                             \
     "children = { { id = \"a\", behavior = \"w\" }, { id = \"b\", behavior = \"w\", restart = "              \
     "\"transient\" }, "                                                                                      \
-    "{ id = \"c\", behavior = \"w\", backoff = { initial_ms = 50 } }, { id = \"d\", behavior = \"w\", "      \
+    "{ id = \"c\", behavior = \"w\", backoff = { first_ms = 50 } }, { id = \"d\", behavior = \"w\", "        \
     "restart = \"temporary\" }, { id = \"e\", behavior = \"w\", node_selector = { node = \"b@h:2\" } } }"
 
 static void play_strategy(const char *strategy, const char *intensity)

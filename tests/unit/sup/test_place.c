@@ -20,7 +20,7 @@ static void child_without_a_node_is_pending_and_retried_with_backoff(void **stat
 {
     (void)state;
     struct world *w = world_cluster(
-        "{ children = { " AT("p", "b@h:2", ", backoff = { initial_ms = 50, jitter = 0 }") " } }", 2);
+        "{ children = { " AT("p", "b@h:2", ", backoff = { first_ms = 50, jitter = 0 }") " } }", 2);
     w->refusing = 1;
     world_crash(w, "p");
     world_expect(w, "timer 50\n");

@@ -146,7 +146,7 @@ static void a_deadline_is_announced_when_it_changes_and_after_each_tick(void **s
 {
     (void)state;
     struct world *w = world_started(
-        "{ children = { { id = \"a\", behavior = \"w\", backoff = { initial_ms = 100, jitter = 0 } } } }");
+        "{ children = { { id = \"a\", behavior = \"w\", backoff = { first_ms = 100, jitter = 0 } } } }");
     world_crash(w, "a");
     world_expect(w, "timer 100\n");
     assert_null(sup_next_action(w->sup));

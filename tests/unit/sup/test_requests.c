@@ -237,7 +237,7 @@ static void a_child_that_waits_for_its_restart_can_be_stopped(void **state)
 {
     (void)state;
     struct world *w =
-        world_started("{ children = { { id = \"a\", behavior = \"w\", backoff = { initial_ms = 100, "
+        world_started("{ children = { { id = \"a\", behavior = \"w\", backoff = { first_ms = 100, "
                       "max_ms = 100, jitter = 0 } } } }");
     world_end(w, "a", "\"boom\"");
     world_run(w);

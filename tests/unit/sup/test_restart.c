@@ -174,8 +174,7 @@ static void failed_rest_for_one_restart_resumes_from_the_failed_child(void **sta
 
 #define SLOW_B(strategy)                                                                                     \
     "{ strategy = \"" strategy "\", children = { " CHILD("a", "") ", " CHILD(                                \
-        "b", ", backoff = { initial_ms = 100, jitter = 0, reset_after_ms = 1000 }") ", " CHILD("c",          \
-                                                                                               "") " } }"
+        "b", ", backoff = { first_ms = 100, jitter = 0, reset_after_ms = 1000 }") ", " CHILD("c", "") " } }"
 
 static void terminating_the_blocking_child_resumes_the_group_restart(void **state)
 {
@@ -244,7 +243,7 @@ static void retry_that_would_exceed_the_limit_fails_without_a_delay(void **state
 {
     (void)state;
     struct world *w = world_started("{ restart_intensity = { max_restarts = 1 }, children = { " CHILD(
-        "a", ", backoff = { initial_ms = 100, jitter = 0 }") " } }");
+        "a", ", backoff = { first_ms = 100, jitter = 0 }") " } }");
     world_fail(w, "a", 1);
     world_crash(w, "a");
     world_pass(w, 100);
@@ -374,7 +373,7 @@ static void supersede(struct world *w, const char *id)
     world_end_as(w, id, "\"superseded\"", SUP_SUPERSEDED);
 }
 
-#define PATIENT ", backoff = { initial_ms = 50, jitter = 0 }"
+#define PATIENT ", backoff = { first_ms = 50, jitter = 0 }"
 
 static void superseded_child_is_retried_on_its_node_without_counting_a_restart(void **state)
 {

@@ -33,7 +33,7 @@ static void every_field_is_parsed(void **state)
         "restart = \"transient\", node_selector = { selector = \"mine\" }, shutdown_timeout_ms = inf, "
         "start_timeout_ms = 1.5, "
         "mailbox_limit = { messages = 10, bytes = 20 }, significant = true, "
-        "backoff = { initial_ms = 1, max_ms = 9, factor = 3, jitter = 0.5, reset_after_ms = 7 } } } }");
+        "backoff = { first_ms = 1, max_ms = 9, factor = 3, jitter = 0.5, reset_after_ms = 7 } } } }");
     const struct child_spec *a = &s->children[0];
     char args[32];
     assert_int_equal(s->strategy, REST_FOR_ONE);
@@ -138,9 +138,9 @@ static void errors_for_invalid_values_describe_the_valid_ones(void **state)
     expect_error("{ children = { { id = \"a\", behavior = \"w\", args = { 1000000 = 1 } } } }", ERR_SPEC,
                  "children[1].args", "1000");
     expect_error("{ children = { { id = \"a\", behavior = \"w\", backoff = {} } } }", ERR_SPEC,
-                 "children[1].backoff", "initial_ms");
+                 "children[1].backoff", "first_ms");
     expect_error(
-        "{ children = { { id = \"a\", behavior = \"w\", backoff = { initial_ms = 1, factor = 0.5 } } } }",
+        "{ children = { { id = \"a\", behavior = \"w\", backoff = { first_ms = 1, factor = 0.5 } } } }",
         ERR_SPEC, "children[1].backoff.factor", ">= 1");
     expect_error("{ children = { { id = \"a\", behavior = \"w\", mailbox_limit = 0 } } }", ERR_SPEC,
                  "children[1].mailbox_limit", "a positive integer");
@@ -233,7 +233,7 @@ static void a_child_has_every_default(void **state)
     assert_int_equal(a->shutdown_ms, 5000);
     assert_int_equal(a->start_local_ms, 5000);
     assert_int_equal(a->start_remote_ms, 10000);
-    assert_int_equal(a->backoff.initial_ms, 0);
+    assert_int_equal(a->backoff.first_ms, 0);
     assert_int_equal(a->args_len, 1);
     assert_int_equal(a->args[0], 0x90);
     const struct child_spec *sup = &s->children[1];
@@ -495,18 +495,18 @@ static void invalid_selector_error_lists_the_valid_forms(void **state)
 static void backoff_has_defaults_and_the_initial_delay_may_exceed_the_default_limit(void **state)
 {
     (void)state;
-    struct sup_spec *s = with_child("backoff = { initial_ms = 10 }");
+    struct sup_spec *s = with_child("backoff = { first_ms = 10 }");
     struct backoff b = s->children[0].backoff;
-    assert_int_equal(b.initial_ms, 10);
+    assert_int_equal(b.first_ms, 10);
     assert_int_equal(b.max_ms, 30000);
     assert_true(b.factor == 2 && b.jitter == 0.1);
     assert_int_equal(b.reset_after_ms, 5000);
     sup_spec_delete(s);
-    s = with_child("backoff = { initial_ms = 60000 }");
+    s = with_child("backoff = { first_ms = 60000 }");
     assert_int_equal(s->children[0].backoff.max_ms, 60000);
     sup_spec_delete(s);
     s = with_child(
-        "backoff = { initial_ms = 1, max_ms = inf, factor = 1, jitter = 1, reset_after_ms = \"infinity\" }");
+        "backoff = { first_ms = 1, max_ms = inf, factor = 1, jitter = 1, reset_after_ms = \"infinity\" }");
     assert_true(s->children[0].backoff.max_ms == TIME_INFINITY &&
                 s->children[0].backoff.reset_after_ms == TIME_INFINITY);
     sup_spec_delete(s);
@@ -516,17 +516,16 @@ static void invalid_backoff_is_rejected(void **state)
 {
     (void)state;
     child_error("backoff = 5", "backoff", "expected a table");
-    child_error("backoff = { max_ms = 1 }", "backoff", "initial_ms is required");
-    child_error("backoff = { initial_ms = inf }", "backoff", "initial_ms must be finite");
-    child_error("backoff = { initial_ms = 5, max_ms = 4 }", "backoff",
-                "max_ms must not be less than initial_ms");
-    child_error("backoff = { initial_ms = -1 }", "backoff.initial_ms", "milliseconds");
-    child_error("backoff = { initial_ms = 1, max_ms = \"x\" }", "backoff.max_ms", "milliseconds");
-    child_error("backoff = { initial_ms = 1, jitter = 2 }", "backoff.jitter", "from 0 to 1");
-    child_error("backoff = { initial_ms = 1, factor = \"2\" }", "backoff.factor", ">= 1");
-    child_error("backoff = { initial_ms = 1, reset_after_ms = true }", "backoff.reset_after_ms",
+    child_error("backoff = { max_ms = 1 }", "backoff", "first_ms is required");
+    child_error("backoff = { first_ms = inf }", "backoff", "first_ms must be finite");
+    child_error("backoff = { first_ms = 5, max_ms = 4 }", "backoff", "max_ms must not be less than first_ms");
+    child_error("backoff = { first_ms = -1 }", "backoff.first_ms", "milliseconds");
+    child_error("backoff = { first_ms = 1, max_ms = \"x\" }", "backoff.max_ms", "milliseconds");
+    child_error("backoff = { first_ms = 1, jitter = 2 }", "backoff.jitter", "from 0 to 1");
+    child_error("backoff = { first_ms = 1, factor = \"2\" }", "backoff.factor", ">= 1");
+    child_error("backoff = { first_ms = 1, reset_after_ms = true }", "backoff.reset_after_ms",
                 "milliseconds");
-    child_error("backoff = { initial = 1 }", "backoff.initial", "'initial_ms'");
+    child_error("backoff = { first = 1 }", "backoff.first", "'first_ms'");
 }
 
 static void args_are(const char *args, const char *expected)

@@ -130,14 +130,15 @@ local function change(definition, state, request, sent_at)
   if turn.actions[1] or operation == "retry" or operation == "forget" then driver.finish(turn) end
 end
 
-local function defer(state, operation, from)
-  if driver.try_reply(state, operation, from) then return process.NOREPLY end
-  local callers, waiting = getmetatable(state).callers, {}
-  for _, other in ipairs(callers[operation]) do
-    if process.is_waiting(other) then table.insert(waiting, other) end
+local function defer(state, request, from)
+  local caller = { from = from, operation = request.operation, field = request.name }
+  if driver.try_reply(state, caller) then return process.NOREPLY end
+  local runtime, waiting = getmetatable(state), {}
+  for _, other in ipairs(runtime.callers) do
+    if process.is_waiting(other.from) then table.insert(waiting, other) end
   end
-  table.insert(waiting, from)
-  callers[operation] = waiting
+  table.insert(waiting, caller)
+  runtime.callers = waiting
   request_ids.defer_read(from)
   return process.NOREPLY
 end
@@ -164,7 +165,7 @@ local function on_call(definition, message, state, from)
     return refuse(NOT_STARTED)
   end
   if operation == "get" then return driver.view_of(state) end
-  if READS[operation] then return defer(state, operation, from) end
+  if READS[operation] then return defer(state, request, from) end
   if must_queue(state, operation) then
     process.enqueue("<@" .. core.own_path() .. ">", message)
   else

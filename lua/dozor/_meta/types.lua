@@ -157,7 +157,9 @@
 ---@class dozor.Workflow
 ---@field start fun(self: dozor.Workflow, input: table?): true starts the workflow, unless it has started
 ---@field get fun(self: dozor.Workflow): table returns the state
----@field await fun(self: dozor.Workflow): table returns the state as soon as the status is not "running"
+---Returns the state as soon as the status is not "running". With a `field`, it waits instead until that field
+---of the state is neither nil nor false, or until the end.
+---@field await fun(self: dozor.Workflow, field: string?): table
 ---@field result fun(self: dozor.Workflow): any waits for the end, and returns the result or raises the error
 ---Makes a step raise `cancelled` in `run`, once. Raises `already_finished` and `not_cancellable`.
 ---@field cancel fun(self: dozor.Workflow): true

@@ -40,7 +40,7 @@ M.INTERNAL = true
 
 ---@class dozor.workflow.Request a message that has been checked
 ---@field operation string a built-in operation, or "signal"
----@field name? string of the signal
+---@field name? string of the signal, or of the field that `await` waits for
 ---@field value? any the input, or the signal's value
 ---@field bytes? integer the size of `value`
 
@@ -99,7 +99,7 @@ end
 
 local function unknown(definition, name, known, noun)
   local advice = operations.advice(name, known, noun .. "s")
-  if not definition.signals then
+  if noun == "operation" and not definition.signals then
     advice = advice .. " (a signal is an operation only if `signals` lists it)"
   end
   return refusal(
@@ -137,8 +137,19 @@ local function read_signal_form(definition, message)
   return read_signal(definition, name, message.value)
 end
 
+local function read_await(definition, field)
+  if not M.is_name(field) then
+    return nil, refusal("invalid_input", "the argument of 'await' must be the name of a field of the state")
+  end
+  if definition.fields and not definition.fields[field] then
+    return nil, unknown(definition, field, util.sorted_keys(definition.fields), "field")
+  end
+  return { operation = "await", name = field }
+end
+
 local function read_operation(definition, name, argument)
   if name == "start" then return read_start(definition, argument) end
+  if name == "await" and argument ~= nil then return read_await(definition, argument) end
   if definition.signals and definition.signals[name] then return read_signal(definition, name, argument) end
   if not definition.operations[name] then
     return nil, unknown(definition, name, definition.names, "operation")

@@ -49,10 +49,12 @@ local INTERRUPTED = "the process or its node has stopped during the attempt"
 ---@field command? dozor.workflow.Command what the replay is waiting for; nil if it can be resumed
 ---@field helper? dozor.Pid
 ---@field packed_state? string the user's fields, as they were last copied to the saved state
----@field callers { await: dozor.From[], result: dozor.From[] }
+---@field callers dozor.workflow.Caller[]
 ---@field mover? dozor.From waits for the running attempts
 ---@field moving_until number on the clock of `core.now`
 ---@field has_postponed? true a signal has not fitted
+
+---@alias dozor.workflow.Caller { from: dozor.From, operation: "await"|"result", field: string? }
 
 ---@class dozor.workflow.Turn: dozor.workflow.Decision
 ---@field definition dozor.workflow.Definition
@@ -63,9 +65,7 @@ local INTERRUPTED = "the process or its node has stopped during the attempt"
 ---@field bytes integer of its rows and messages
 
 ---@return table
-function M.new_state()
-  return setmetatable({}, { attempts = {}, callers = { await = {}, result = {} }, moving_until = 0 })
-end
+function M.new_state() return setmetatable({}, { attempts = {}, callers = {}, moving_until = 0 }) end
 
 --- Begins a turn, and changes nothing yet.
 ---@param definition dozor.workflow.Definition
@@ -449,15 +449,19 @@ function M.set_alarm(owner, workflow)
   alarms.set(owner, M.ALARM, alarms.new(when))
 end
 
+local function is_awaited(state, field)
+  if not field then return state.workflow.status ~= "running" end
+  return state[field] or machine.HAS_ENDED[state.workflow.status]
+end
+
 --- Replies to `await` or `result`, if the workflow has got that far. Returns false otherwise.
 ---@param state table
----@param operation "await"|"result"
----@param from dozor.From
+---@param caller dozor.workflow.Caller
 ---@return boolean
-function M.try_reply(state, operation, from)
-  local workflow = state.workflow
-  if operation == "await" then
-    if workflow.status == "running" then return false end
+function M.try_reply(state, caller)
+  local workflow, from = state.workflow, caller.from
+  if caller.operation == "await" then
+    if not is_awaited(state, caller.field) then return false end
     process.reply(from, M.view_of(state))
   elseif workflow.status == "done" then
     process.reply(from, workflow.result)
@@ -470,15 +474,12 @@ function M.try_reply(state, operation, from)
 end
 
 local function reply_to_callers(turn)
-  for _, operation in ipairs { "await", "result" } do
-    local callers = turn.runtime.callers[operation]
-    if callers[1] and M.try_reply(turn.state, operation, callers[1]) then
-      for i = 2, #callers do
-        M.try_reply(turn.state, operation, callers[i])
-      end
-      turn.runtime.callers[operation] = {}
-    end
+  if not turn.runtime.callers[1] then return end
+  local waiting = {}
+  for _, caller in ipairs(turn.runtime.callers) do
+    if not M.try_reply(turn.state, caller) then table.insert(waiting, caller) end
   end
+  turn.runtime.callers = waiting
 end
 
 --- Lets an unfinished workflow continue as far as it can, and returns when it needs its next turn.

@@ -563,6 +563,18 @@ test("run never sees a negative zero, which a store would return as zero", funct
   test.equal({ 1 / negative, W.ref():result() }, { -math.huge, { math.huge, math.huge, math.huge } })
 end)
 
+test("await with a field returns as soon as run has set it, or has ended", function()
+  start(function(flow, state)
+    flow.sleep("authorize", 5000)
+    state.is_confirmed = true
+    flow.step("capture", function() dozor.sleep(5000) end)
+  end, {}, { state = { is_confirmed = false, receipt = dozor.none } })
+  test.raises("did you mean 'is_confirmed'", dozor.call, order(), { await = "is_confirmd" })
+  test.raises("invalid_input", dozor.call, order(), { await = 5 })
+  local early = W.ref():await "is_confirmed"
+  test.equal({ early.is_confirmed, early.workflow.status, W.ref():await("receipt").workflow.status }, { true, "running", "done" })
+end)
+
 test("a run that returns nil and an error has failed", function()
   start(function() return nil, { code = "declined" } end)
   test.raises("declined", W.ref().result, W.ref())

@@ -36,6 +36,7 @@ local STARTS_BYTES = 2 * 1024 * 1024 -- of the inputs that one turn enqueues
 ---@field hash? integer
 ---@field old_hash? fun(): string
 ---@field is_cancellable? boolean
+---@field interruptible? boolean
 ---@field fn? function
 ---@field list? any[] the items, or the inputs of the children
 ---@field supervisor? string
@@ -124,6 +125,8 @@ function check_option.cancellable(argument, value)
   if type(value) ~= "boolean" then check.fail(argument, "true or false", value) end
 end
 
+check_option.interruptible = check_option.cancellable
+
 local function read_options(command, options, known)
   if options ~= nil and not known then
     check.fail("options", "absent, because this step always completes, and exactly once", options)
@@ -134,6 +137,9 @@ local function read_options(command, options, known)
     command[name] = value
   end
   if options and options.cancellable == false then command.is_cancellable = false end
+  if command.interruptible and not command.is_cancellable then
+    fail "a step that is not cancellable cannot be interruptible"
+  end
 end
 
 local function prepare_list(command)
@@ -231,7 +237,7 @@ end
 local KINDS = {}
 
 KINDS.step = {
-  options = { "max_attempts", "timeout_ms", "backoff", "cancellable" },
+  options = { "max_attempts", "timeout_ms", "backoff", "cancellable", "interruptible" },
   prepare = function(command) check.func("fn", command.fn) end,
 }
 

@@ -276,6 +276,10 @@ end
 
 --- A lost attempt is repeated even after a cancellation, so that `run` learns whether it has had its effect.
 local function advance_task(decision, step, task, command)
+  if step.is_cancelling and command.interruptible then
+    act(decision, "kill_attempts")
+    return end_task(decision, task, { status = "cancelled" })
+  end
   if task.state == "running" then return end
   if task.state == "lost" and not has_attempts_left(task, command) then
     local text =

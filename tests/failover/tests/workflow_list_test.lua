@@ -406,3 +406,21 @@ test("an aborted workflow forgets the children whose starts are still in the que
   dozor.sleep(60000)
   test.equal({ dozor.count "orders", dozor.count "parts" }, { 0, 0 })
 end)
+
+test("a cancellation kills the running attempts of an interruptible step, and keeps the finished ones", function()
+  local finished = {}
+  local function download(seconds)
+    dozor.sleep(seconds * 1000)
+    table.insert(finished, seconds)
+    return seconds
+  end
+  start(function(flow)
+    local _, err = flow.try(flow.map, "download", { 1, 60, 60, 60 }, download, { interruptible = true, max_concurrency = 2 })
+    return { err.code, err.results }
+  end)
+  dozor.sleep(5000)
+  W.ref():cancel()
+  test.equal({ W.get().workflow.status, W.ref():result() }, { "done", { "cancelled", { 1 } } })
+  dozor.sleep(120000)
+  test.equal(finished, { 1 })
+end)

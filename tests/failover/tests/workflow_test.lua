@@ -462,6 +462,7 @@ for text, run in pairs {
   ["write flow.sleep, with a dot"] = function(flow) flow:sleep("a", 1) end,
   ["no field 'ID'"] = function(flow) flow.step("a", function() return flow.ID end) end,
   ["options.timeout_ms"] = function(flow) flow.step("a", print, { timeout_ms = 1.8e12 }) end,
+  ["cannot be interruptible"] = function(flow) flow.step("a", print, { interruptible = true, cancellable = false }) end,
   ["another coroutine"] = function(flow) coroutine.wrap(flow.sleep)("a", 1) end,
 } do
   test("a wrong use of flow is a bug that pcall cannot catch: " .. text, function()

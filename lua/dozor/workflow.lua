@@ -103,6 +103,12 @@ local function read_internal(definition, workflow, message)
   if sender and kind == "outcome" then
     return { operation = "outcome", sender = sender, outcome = message }
   end
+  if sender and kind == "call" then -- see `must_queue`
+    if workflow and workflow.dozor_run.key == message.key then
+      return definitions.read(definition, message.message)
+    end
+    return nil, { code = "already_finished", message = "the workflow has been forgotten since the call" }
+  end
   if sender and kind == "start" then
     local request, err = definitions.read(definition, { start = message.input })
     if request then request.parent = sender end
@@ -167,7 +173,8 @@ local function on_call(definition, message, state, from)
   if operation == "get" then return driver.view_of(state) end
   if READS[operation] then return defer(state, request, from) end
   if must_queue(state, operation) then
-    process.enqueue("<@" .. core.own_path() .. ">", message)
+    local queued = { [INTERNAL] = "call", key = state.workflow.dozor_run.key, message = message }
+    process.enqueue("<@" .. core.own_path() .. ">", queued)
   else
     err = change(definition, state, request)
   end

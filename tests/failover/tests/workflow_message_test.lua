@@ -196,6 +196,15 @@ for name, message in pairs { signal = { signal = "reject" }, cancellation = "can
   end)
 end
 
+test("a called signal that has joined the queue does not outlive its workflow", function()
+  start(function(flow) flow.wait "payment" end)
+  W.ref():forget()
+  store.call("enqueue", "orders/1", "early", require("dozor.core").pack "cancel", "early", dozor.wall_ms(), false)
+  W.signal("payment", { card = "4242" })
+  dozor.sleep(5000)
+  test.equal({ dozor.count "orders", queued().count }, { 0, 0 })
+end)
+
 local function fill_with_signals()
   for _ = 1, 1000 do W.signal "other" end
 end

@@ -525,7 +525,7 @@ static void invalid_backoff_is_rejected(void **state)
     child_error("backoff = { first_ms = 1, factor = \"2\" }", "backoff.factor", ">= 1");
     child_error("backoff = { first_ms = 1, reset_after_ms = true }", "backoff.reset_after_ms",
                 "milliseconds");
-    child_error("backoff = { first = 1 }", "backoff.first", "'first_ms'");
+    child_error("backoff = { frist_ms = 1 }", "backoff.frist_ms", "'first_ms'");
 }
 
 static void args_are(const char *args, const char *expected)

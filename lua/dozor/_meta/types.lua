@@ -256,7 +256,7 @@ function Flow.queue(supervisor, id) end
 ---@field max_attempts? integer by default there is no limit
 ---@field timeout_ms? number the limit for one attempt, which is then killed; by default there is none
 ---@field backoff? dozor.Backoff by default that of the workflow
----@field interruptible? boolean if true, a cancellation kills a running attempt, which may have had its effect
+---@field interruptible? boolean a cancellation kills a running attempt, which may have had its effect
 
 ---@class dozor.ListOptions : dozor.WaitOptions
 ---@field max_concurrency? integer from 1 to 1,000, by default 10

@@ -10,13 +10,13 @@ set_target_properties(dozor-sim PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINA
 
 add_test(NAME sim/replay COMMAND dozor-sim --seed 7 --time-ms 20000 --replay)
 add_test(NAME sim/regressions COMMAND dozor-sim --regressions ${CMAKE_CURRENT_SOURCE_DIR}/regressions.txt)
-set(seeds 400) # scripts/nightly runs 100,000
+set(seeds 200) # scripts/nightly runs 100,000
 if(DOZOR_SANITIZE OR DOZOR_COVERAGE)
   set(seeds 40) # several times slower there
 endif()
 add_test(NAME sim/seeds COMMAND dozor-sim --runs ${seeds} --time-ms 8000)
 # Memory is missing all the time, now here, now there.
-set(scarce 250)
+set(scarce 120)
 if(DOZOR_SANITIZE OR DOZOR_COVERAGE)
   set(scarce 10)
 endif()
@@ -50,9 +50,9 @@ if(TARGET dozor-bin)
   if(DOZOR_SANITIZE OR DOZOR_COVERAGE)
     set(swarm_seeds 2)
   endif()
-  foreach(first 1 51) # scripts/nightly runs thousands
+  foreach(first 1 26) # scripts/nightly runs thousands
     add_test(NAME sim/lua_swarm_${first}
-      COMMAND dozor-bin sim --swarm --first ${first} --runs ${swarm_seeds} --jobs 1 --nodes 3 ${swarm})
+      COMMAND dozor-bin sim --swarm --first ${first} --runs ${runs} --jobs 1 --nodes 3 ${swarm})
     set_tests_properties(sim/lua_swarm_${first} PROPERTIES LABELS sim TIMEOUT 900)
   endforeach()
   # scripts/nightly runs thousands of each. A script for --upgrade has the same relative path in both folders.

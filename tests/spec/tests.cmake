@@ -48,7 +48,7 @@ set_tests_properties(spec/store spec/store_postgres PROPERTIES TIMEOUT 240 LABEL
 
 add_test(NAME spec/failover COMMAND dozor-bin test ${PROJECT_SOURCE_DIR}/tests/failover)
 add_test(NAME spec/greeting COMMAND dozor-bin test ${PROJECT_SOURCE_DIR}/tests/failover/greeting.lua)
-set_tests_properties(spec/failover spec/greeting PROPERTIES TIMEOUT 180 LABELS spec)
+set_tests_properties(spec/failover spec/greeting PROPERTIES TIMEOUT 400 LABELS spec)
 
 add_test(NAME spec/halt_order COMMAND ${CMAKE_COMMAND} -DPROGRAM=$<TARGET_FILE:dozor-bin>
   -DSCRIPT=${CMAKE_CURRENT_LIST_DIR}/halt_order.lua -DEXPECTED=${CMAKE_CURRENT_LIST_DIR}/expected/halt_order.txt

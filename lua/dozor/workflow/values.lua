@@ -13,10 +13,11 @@ local ERROR_BYTES, TEXT_BYTES = 16 * KIB, 1000
 ---@class dozor.workflow.Limit
 ---@field bytes integer
 ---@field depth integer
+---@field entries? integer each replay copies them, and a small one takes far more memory than bytes
 
 ---@type table<string, dozor.workflow.Limit>
 M.LIMITS = {
-  input = { bytes = 512 * KIB, depth = 32 }, -- also of a signal
+  input = { bytes = 512 * KIB, depth = 32, entries = 100000 }, -- also of a signal
   step_result = { bytes = 1024 * KIB, depth = 32 },
   message = { bytes = 1024 * KIB, depth = 56 },
   state = { bytes = 720 * KIB, depth = 56 }, -- leaves room in the record for the result
@@ -41,13 +42,17 @@ function M.normalize_zeros(value)
   end
 end
 
-local function fits_depth(value, depth)
-  if type(value) ~= "table" then return true end
-  if depth == 0 then return false end
+--- Returns the number of entries in a table and in those inside it, or nil if they are nested too deeply.
+local function count_entries(value, depth)
+  if type(value) ~= "table" then return 0 end
+  if depth == 0 then return nil end
+  local count = 0
   for key, item in next, value do
-    if not (fits_depth(item, depth - 1) and fits_depth(key, depth - 1)) then return false end
+    local in_item, in_key = count_entries(item, depth - 1), count_entries(key, depth - 1)
+    if not (in_item and in_key) then return nil end
+    count = count + 1 + in_item + in_key
   end
-  return true
+  return count
 end
 
 --- Returns a value's size in the store and its packed form, or nil and why it cannot be saved. The check
@@ -65,8 +70,13 @@ function M.measure(value, name, limit)
     local text = ("%s is %d bytes; the limit is %d KiB"):format(name, bytes, limit.bytes / KIB)
     return nil, { code = "too_large", message = text }
   end
-  if not fits_depth(value, limit.depth) then
+  local entries = count_entries(value, limit.depth)
+  if not entries then
     local text = ("%s is nested more than %d levels deep"):format(name, limit.depth)
+    return nil, { code = "too_large", message = text }
+  end
+  if entries > (limit.entries or math.huge) then
+    local text = ("%s has %d values; the limit is %d"):format(name, entries, limit.entries)
     return nil, { code = "too_large", message = text }
   end
   return bytes, packed

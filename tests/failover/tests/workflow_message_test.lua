@@ -257,6 +257,7 @@ test("what a client sends meets stricter limits than the state and the messages 
   end, dozor.json.decode(('{"a":'):rep(32) .. "1" .. ("}"):rep(32)))
   test.raises("nested more than 32", dozor.call, order "2", { start = dozor.json.decode(('{"a":'):rep(33) .. "1" .. ("}"):rep(33)) })
   test.raises("too_large", dozor.call, order "2", { start = dozor.json.decode("[" .. ("1e-300,"):rep(2000) .. "0]") })
+  test.raises("100001 values", W.signal, "evidence", dozor.json.decode("[" .. ("0,"):rep(100000) .. "0]"))
   test.raises("too_large", W.signal, "evidence", ("x"):rep(600000))
   local large = ("x"):rep(500000)
   W.signal("evidence", large)

@@ -80,16 +80,19 @@ end
 
 function handle.forget(turn) turn.run.forgets_at_end = true end
 
+--- Returns the task of the current step that has started this child.
+local function task_of_child(run, child)
+  local step = run.step
+  if not (step and step.supervisor) then return nil end
+  local task = steps.find_task(step, step.items and tonumber(child:match "^.*%-(%d+)$") or 1)
+  local address = task and process.address(step.supervisor, steps.key_of(run, task.index))
+  if address and path.of_address(address) == child then return task end
+end
+
 function handle.outcome(turn, request)
-  local step, child = turn.run.step, request.sender
-  local task = step
-    and step.supervisor
-    and steps.find_task(step, step.items and tonumber(child:match "^.*%-(%d+)$") or 1)
-  if
-    task and path.of_address(process.address(step.supervisor, steps.key_of(turn.run, task.index))) == child
-  then
-    return steps.end_child(turn, task, request.outcome)
-  end
+  local child = request.sender
+  local task = task_of_child(turn.run, child)
+  if task then return steps.end_child(turn, task, request.outcome) end
   return { code = "already_finished", message = ("no step is waiting for the outcome of %s"):format(child) }
 end
 

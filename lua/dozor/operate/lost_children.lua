@@ -54,7 +54,8 @@ function M.problem_of(parent, child)
   local condition = condition_of(child)
   if condition == "live" then return nil end
   if not condition and (has_message or messages.count(parent) > 0) then return nil end
-  if util.set_of(M.awaited(workflow_records.read(parent)))[child] then return condition or "lost" end
+  if not util.set_of(M.awaited(workflow_records.read(parent)))[child] then return nil end
+  return condition and "stopped" or "lost"
 end
 
 local function examine(pair)

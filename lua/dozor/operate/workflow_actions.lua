@@ -48,6 +48,7 @@ local ACTIONS = {
 ---@field result dozor.operate.BulkResult
 
 ---@class dozor.operate.BulkResult
+---@field ok? boolean set at the end
 ---@field matched integer
 ---@field changed integer
 ---@field examples string[] the first paths that have matched

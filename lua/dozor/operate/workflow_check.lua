@@ -25,6 +25,7 @@ local KINDS = 20
 ---@field is_reload? boolean keep the modules, and omit what also stops a workflow in the running code
 
 ---@class dozor.operate.CheckResult
+---@field ok? boolean set at the end of the command
 ---@field checked integer
 ---@field failed integer
 ---@field files table<string, string> the file of each behaviour that has been checked

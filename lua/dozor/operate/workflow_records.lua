@@ -32,6 +32,7 @@ M.STUCK = { "workflow.failures", ">=", 2 }
 ---@field behavior string
 ---@field version number
 ---@field workflow dozor.workflow.Saved
+---@field is_unit? boolean set by workflow_replayer.lua
 
 --- Returns the field `workflow` of a workflow's state in its current form, or nil for any other state. dozor
 --- 0.2 has left only the status and the result of a workflow that is done.

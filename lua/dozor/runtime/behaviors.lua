@@ -253,7 +253,7 @@ end
 function M.reload(name)
   local source, path = M.changed_file(name)
   if not source then return false end
-  M.compile(name, source, path)
+  M.compile(name, source, assert(path))
   local _, earlier = core.behavior_find(name)
   core.behavior_replace(name, source)
   settings.renew(name, earlier)

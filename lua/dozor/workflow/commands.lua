@@ -217,7 +217,7 @@ local function check_new_children(command)
   local workflow = behavior and behavior[behaviors.WORKFLOW]
   local is_unknown = not ensured.get(command.supervisor) or child and child.behavior and not behavior
   if is_unknown then return end
-  if not workflow then fail("the child_template of '%s' is not a workflow", command.supervisor) end
+  if not workflow then return fail("the child_template of '%s' is not a workflow", command.supervisor) end
   for i, input in ipairs(command.list) do
     local _, err = definitions.measure_input(workflow, input)
     if err then

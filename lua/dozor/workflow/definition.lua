@@ -43,6 +43,7 @@ M.INTERNAL = true
 ---@field name? string of the signal, or of the field that `await` waits for
 ---@field value? any the input, or the signal's value
 ---@field bytes? integer the size of `value`
+---@field parent? string the path of the workflow that is starting this one
 
 ---@param name any
 ---@return boolean
@@ -70,7 +71,8 @@ function M.measure_input(definition, input)
   err = definition.check_input and definition.check_input(input)
   if err then return nil, err end
   local known = definition.input_fields
-  for field in pairs(known and input or {}) do
+  if not known then return bytes end
+  for field in pairs(input) do
     if known[field] == nil then
       return nil, invalid_field(field, operations.advice(tostring(field), util.sorted_keys(known), "fields"))
     end
@@ -132,8 +134,8 @@ local function read_signal_form(definition, message)
   if not M.is_name(name) then
     return nil, refusal("bad_argument", "signal must be a name of 1 to 100 bytes")
   end
-  err = M.unknown_signal(definition, name)
-  if err then return nil, err end
+  local undeclared = M.unknown_signal(definition, name)
+  if undeclared then return nil, undeclared end
   return read_signal(definition, name, message.value)
 end
 

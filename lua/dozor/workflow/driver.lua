@@ -345,12 +345,14 @@ end
 
 --- Follows one command of `run`. Returns true if `run` can be resumed at once.
 local function follow(turn, command)
-  local err = command.kind == "bug" and command.value
-  if command.kind == "end" then
+  local err
+  if command.kind == "bug" then
+    err = command.value
+  elseif command.kind == "end" then
     finish(turn, command)
   elseif command.kind == "continue" then
     continue_as_new(turn, command.value)
-  elseif not err then
+  else
     err = steps.advance(turn, command)
   end
   if err then

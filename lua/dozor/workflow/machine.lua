@@ -266,14 +266,11 @@ end
 function M.retry_now(decision)
   local step, bug = decision.run.step, decision.run.bug
   if bug then bug.wake_at = decision.now end
-  for _, task in ipairs(step and step.tasks or {}) do
+  if not step then return end
+  local is_unknown = step.kind == "call" and step.error and step.error.code == "outcome_unknown"
+  for _, task in ipairs(step.tasks) do
     if task.state ~= "running" then task.wake_at = decision.now end
-    if
-      task.state == "waiting"
-      and step.kind == "call"
-      and step.error
-      and step.error.code == "outcome_unknown"
-    then
+    if task.state == "waiting" and is_unknown then
       task.uncertain_since = nil
       if step.error.reason == "reply_lost" then task.generation = (task.generation or 0) + 1 end
       append(decision, { type = "retry" })

@@ -63,7 +63,7 @@ end
 ---@return integer? bytes
 ---@return any packed_or_error
 function M.measure(value, name, limit)
-  local ok, packed = pcall(core.pack, value, name)
+  local ok, packed = pcall(core.pack, value, name) ---@type boolean, any
   if not ok then return nil, { code = packed.code, message = packed.message } end
   local bytes = core.stored_size(packed)
   if bytes > limit.bytes then

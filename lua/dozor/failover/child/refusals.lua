@@ -37,7 +37,7 @@ end
 
 --- Returns the error of a turn that has refused, and raises if that turn has changed something.
 ---@param owner dozor.failover.Owner
----@return { code: string, message: string, retry_after_ms: any }
+---@return { code: string, message: string, retry_after_ms?: any }
 function M.take(owner)
   local err, value = assert(owner.turn.refusal), commit.encode(owner)
   if not commit.has_changed(owner, value) then return err end

@@ -8,10 +8,12 @@
 
 #include "proc/proc.h"
 
-/* Makes p a relay until its current wait ends. p must be waiting for the reply to a local SPAWN. */
+/* Makes p a relay until its current wait ends. p must be waiting for the reply to a local SPAWN. From now on
+ * the lease guards only the successor, because a paused relay could not report a cancelled start. */
 static inline void relay_begin(struct proc *p)
 {
     p->wait->relays = true;
+    p->role &= (uint8_t)~(ROLE_GUARDED | ROLE_GUEST);
 }
 
 static inline bool relay_is_active(const struct proc *p)

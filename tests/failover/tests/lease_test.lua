@@ -126,3 +126,23 @@ test("a node that has lost a tree's record during the start finds the newer copy
     test.equal({ dozor.node_of(dozor.global.whereis "rooms"), coordinator.call "failing" }, { b, {} })
   end)
 end)
+
+test("a start that is passed on to another worker ends when the lease is lost, and the child starts again", function()
+  local starts = 0
+  dozor.behaviors.register("slow_to_start", {
+    durable = true,
+    init = function()
+      starts = starts + 1
+      if starts == 1 then dozor.sleep "infinity" end
+      return {}
+    end,
+  })
+  test.start_node()
+  S.ensure { name = "slow", child_template = { behavior = "slow_to_start", start_timeout_ms = "infinity" } }
+  wait_for_lease(dozor.node())
+  dozor.spawn(function() pcall(S.ensure_child, "slow", "a") end)
+  test.eventually(function() return starts == 1 end)
+  client.lease("leave", coordinator.call("status").lease.id)
+  test.eventually(function() return dozor.whereis(dozor.address("slow", "a")) end, 20000)
+  test.equal(starts, 2)
+end)

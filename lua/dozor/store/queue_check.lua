@@ -102,19 +102,22 @@ local function watch(self, catch_up)
   end
 end
 
---- Commits a batch, and checks it.
----@param batch any[][]
+--- Begins to look for overdue messages, once there are messages. Waits.
 ---@param catch_up fun() reads the batches that other hosts have committed
+function M:start_watching(catch_up)
+  if self.is_watching or not next(self.messages) then return end
+  self.is_watching = true
+  spawn.hidden(function() watch(self, catch_up) end)
+end
+
+--- Commits a batch, and checks it. Does not wait.
+---@param batch any[][]
 ---@return any[] results
-function M:commit(batch, catch_up)
+function M:commit(batch)
   if not core.sim_phase() then return self.records:commit(batch) end -- under `dozor test`
   local results = {}
   for i, operation in ipairs(batch) do
     results[i] = run(self, operation)
-  end
-  if next(self.messages) and not self.is_watching then
-    self.is_watching = true
-    spawn.hidden(function() watch(self, catch_up) end)
   end
   return results
 end

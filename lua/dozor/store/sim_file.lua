@@ -9,7 +9,8 @@ local M = {}
 M.__index = M
 
 ---@param name "store"|"notes"|"stubs" "store" is on the node's store disk; the others belong to the whole run
----@param apply fun(value: any): any is called once for each value, in order
+---@param apply fun(value: any): any is called once for each value, in order. It must not wait, or another
+---   host could append between the read and the write of `add`
 function M.open(name, apply) return setmetatable({ name = name, apply = apply, at = 0 }, M) end
 
 --- Reads the new values, and returns the result of `apply` for the last one. A power cut may have left a

@@ -75,7 +75,7 @@ local function open()
   local function catch_up() file:catch_up() end
   local function apply(entry)
     records.leases = entry.leases
-    return check:commit(entry.batch, catch_up)
+    return check:commit(entry.batch)
   end
   file = sim_file.open("store", apply)
   local flush = core.store_flush or location.url() ~= nil
@@ -108,6 +108,7 @@ local function open()
     if is_hung() then hang_with(batch) end
     wait_while_all_hang()
     local results = attempt(batch)
+    check:start_watching(catch_up)
     delay()
     if is_hung() then process.sleep "infinity" end
     wait_while_all_hang()

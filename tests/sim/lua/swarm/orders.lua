@@ -16,7 +16,8 @@ local function is_explained(err, operation, options)
   if err.code == "outcome_unknown" then return mix.expired_ids end
   if not mix.is_graceful then return BY_FAULTS[err.code] end
   if err.code == "timeout" then return operation == "take_or_wait" end
-  if err.code == "overloaded" then return options.timeout_ms < 15000 end
+  local is_retry_shed = err.code == "call_failed" and type(err.reason) == "table" and err.reason.code == "overloaded"
+  if err.code == "overloaded" or is_retry_shed then return options.timeout_ms < 15000 end
   return operation == "crash" and tostring(err):find "a planned crash" ~= nil
 end
 

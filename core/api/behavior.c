@@ -30,6 +30,7 @@ struct c_process {
     size_t args_len;
     struct str global; /* the cluster-wide name in the SPAWN; cleared once it has been requested */
     struct wait wait;
+    struct trace *trace; /* of the last message */
 };
 
 /* --- registering --- */
@@ -272,7 +273,7 @@ static void after_callback(struct dz_context *context, int err)
 
 static struct dz_context context_of(struct thread *t, struct c_process *c)
 {
-    return (struct dz_context){.t = t, .c = &c->instance};
+    return (struct dz_context){.t = t, .c = &c->instance, .trace = c->trace};
 }
 
 static dz_reader reader_of(struct c_process *c, const uint8_t *data, size_t len)
@@ -424,6 +425,9 @@ static void on_signal(struct thread *t, struct c_process *c, const struct msg *m
 
 static void on_message(struct thread *t, struct c_process *c, struct msg *m)
 {
+    trace_unref(c->trace);
+    c->trace = m->trace;
+    m->trace = NULL;
     switch (m->kind) {
     case MSG_CALL:
         if (m->code)
@@ -485,7 +489,7 @@ static void log_crash(struct thread *t, struct c_process *c)
 {
     struct proc *p = &c->proc;
     char pid[PID_TEXT_MAX], parent[PID_TEXT_MAX], attempt[12];
-    char reason[512];
+    char reason[512], trace_id[TRACE_ID_TEXT];
     enum exit_how how = process_exit_how(t->rt, p);
     bool moves = how == EXIT_IDLE || how == EXIT_FENCED;
     if (!(p->flags & PROC_STARTED) || (p->flags & PROC_NO_TERMINATE) || moves ||
@@ -494,8 +498,19 @@ static void log_crash(struct thread *t, struct c_process *c)
     pid_format(&t->rt->nodes, p->pid, pid);
     term_error_text(p->exit->data, p->exit->len, reason, sizeof reason);
     process_describe_child(&t->rt->nodes, p, parent, attempt);
-    log_error(t->rt->log, "process crashed", "process", pid, "behavior", c->instance.behavior->name, "reason",
-              reason, "supervisor", parent, LOG_NUMBER("attempt", attempt), LOG_IF("child", p->path), NULL);
+    struct log_field fields[7] = {
+        {"process", pid, false},
+        {"behavior", c->instance.behavior->name, false},
+        {"reason", reason, false},
+        {"supervisor", parent, false},
+        {"attempt", attempt, attempt[0] != '\0'},
+    };
+    size_t count = 5;
+    if (p->path)
+        fields[count++] = (struct log_field){"child", p->path, false};
+    if (trace_format_id(c->trace, trace_id))
+        fields[count++] = (struct log_field){"trace_id", trace_id, false};
+    log_write(t->rt->log, LOG_ERROR, "process crashed", fields, count);
 }
 
 static void end(struct thread *t, struct c_process *c)
@@ -548,15 +563,14 @@ static void dispose(struct thread *t, struct proc *p)
     struct c_process *c = (struct c_process *)(void *)p;
     bool lost = t->vm && vm_is_lost(t->vm);
     context_cancel_waits(t, &c->instance);
-    if (lost) { /* this is the system thread, which must not run callbacks */
-        if (interrupt_c_process(t->vm) != p)
-            mem_free(c);
+    if (lost && interrupt_c_process(t->vm) == p)
         return;
-    }
-    if (c->instance.initialised && c->instance.behavior->callbacks.free_state) {
+    /* After the loss of a worker this is the system thread, which must not run callbacks. */
+    if (!lost && c->instance.initialised && c->instance.behavior->callbacks.free_state) {
         struct dz_context context = context_of(t, c);
         (void)enter_with(&context, CALL_FREE, NULL);
     }
+    trace_unref(c->trace);
     mem_free(c);
 }
 

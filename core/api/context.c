@@ -43,6 +43,7 @@ static bool holds_messages(const dz_context *context)
 /* Sends the message or holds it back. Takes ownership of the message, even on failure. */
 static int emit(dz_context *context, struct msg *m)
 {
+    m->trace = trace_ref(context->trace);
     int err = holds_messages(context) ? held_try_add(context->t->vm, &m) : proc_send(context->t, &m);
     msg_free(m);
     return err;

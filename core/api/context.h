@@ -50,6 +50,7 @@ struct instance {
 struct dz_context {
     struct thread *t;
     struct instance *c;
+    struct trace *trace; /* borrowed; what the callback sends gets this context */
     struct blob *exit;
     int exit_error;                    /* why the reason given to dz_context_exit could not be used, or 0 */
     const struct vm_native_call *call; /* NULL in a plain C process */

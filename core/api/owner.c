@@ -11,6 +11,7 @@
 #include "proc/send.h"
 #include "vm/exit.h"
 #include "vm/interrupt.h"
+#include "vm/lib_trace.h"
 
 struct owned_instance {
     struct instance instance;
@@ -217,7 +218,7 @@ static int write_results(struct buf *value, struct owner *owner, const dz_builde
 
 static int run_step(struct thread *t, struct instance *c, const struct vm_native_call *call)
 {
-    struct dz_context context = {.t = t, .c = c, .call = call};
+    struct dz_context context = {.t = t, .c = c, .trace = trace_current(t->vm), .call = call};
     struct owner *owner = c->owner;
     struct dz_builder out;
     builder_init(&out);

@@ -24,6 +24,7 @@ static void delete_metric(struct metric *m)
         for (struct series *next, *s = atomic_load_explicit(&m->series[i], memory_order_acquire); s;
              s = next) {
             next = s->next;
+            mem_free(atomic_load_explicit(&s->recent, memory_order_acquire));
             mem_free(s->cells);
             mem_free(s);
         }
@@ -119,6 +120,7 @@ static struct series *add_series(struct metric *m, _Atomic(struct series *) *lis
         return NULL;
     }
     s->cells = cells;
+    atomic_init(&s->recent, NULL);
     s->stride = stride;
     s->key_len = (uint32_t)len;
     memcpy(s->key, key, len);

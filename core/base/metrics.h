@@ -19,7 +19,8 @@
 struct series {
     struct series *next;
     _Atomic double *cells; /* several copies of the cells, so that workers rarely share a cache line */
-    uint32_t stride;       /* distance from one copy of the cells to the next */
+    _Atomic(struct recent *) recent; /* see timings.h; usually NULL */
+    uint32_t stride;                 /* distance from one copy of the cells to the next */
     uint32_t key_len;
     char key[]; /* the label values, separated by zero bytes */
 };
@@ -44,7 +45,7 @@ struct metric {
 };
 
 struct metrics {
-    pthread_mutex_t lock; /* held while adding a metric or a series */
+    pthread_mutex_t lock; /* held while adding a metric or a series, and by timings.c */
     _Atomic(struct metric *) first;
     uint32_t count; /* protected by `lock` */
 };

@@ -20,7 +20,8 @@ enum whose {
 _Static_assert(sizeof(struct msg) <= NET_HEADROOM,
                "a message header must fit in front of the received payload");
 
-#define HEAD 13u /* kind, flags, code, ref */
+#define HEAD      13u /* kind, flags, code, ref */
+#define HAS_TRACE 2u  /* a flag on the wire, whose bit is that of a local enum msg_flag */
 /* Signals and replies are never resent, so the host aborts if it cannot allocate one this small. */
 #define SMALL 256u
 
@@ -88,16 +89,29 @@ static int put_deadline(struct buf *out, struct deadline deadline)
     return err ? err : buf_append_u32(out, deadline.patience_ms);
 }
 
+static int put_trace(struct buf *out, const struct trace *trace)
+{
+    int err = buf_append_u64(out, trace->id[0]);
+    err = err ? err : buf_append_u64(out, trace->id[1]);
+    err = err ? err : buf_append_u64(out, trace->span_id);
+    err = err ? err : buf_append_u8(out, trace->flags);
+    err = err ? err : buf_append_u16(out, trace->state_len);
+    return err ? err : buf_append(out, trace->state, trace->state_len);
+}
+
 int envelope_encode(struct buf *out, const struct envelope_ends *ends, const struct msg *msg,
                     const char *name, size_t name_len, uint64_t now_ms)
 {
     ASSERT(!(msg->flags & MSG_HOST));
     int err = buf_reserve(out, HEAD + 32 + msg->len);
     uint32_t kind = msg->kind, flags = msg->flags & (MSG_FAILED | MSG_ADDRESSED);
+    flags |= msg->trace ? HAS_TRACE : 0;
     err = err ? err : buf_append_u32(out, kind << 24 | flags << 16 | msg->code);
     err = err ? err : buf_append_u64(out, msg->ref);
     if (!err && has_deadline_field(kind, flags))
         err = put_deadline(out, deadline_get(msg, now_ms));
+    if (!err && msg->trace)
+        err = put_trace(out, msg->trace);
     err = err ? err : put_pid(out, ends, msg->from);
     err = err ? err : name ? put_name(out, name, name_len) : put_pid(out, ends, msg->to);
     return err ? err : buf_append(out, msg->data, msg->len);
@@ -215,6 +229,26 @@ static int make(struct envelope *out, uint8_t kind, const struct wire *payload, 
     return 0;
 }
 
+struct wire_trace {
+    uint64_t id[2];
+    uint64_t span_id;
+    uint8_t flags;
+    uint16_t state_len;
+    const uint8_t *state;
+};
+
+static void get_trace(struct wire *w, struct wire_trace *out)
+{
+    out->id[0] = wire_u64(w);
+    out->id[1] = wire_u64(w);
+    out->span_id = wire_u64(w);
+    out->flags = wire_u8(w);
+    out->state_len = wire_u16(w);
+    out->state = wire_bytes(w, out->state_len);
+    if (out->state_len > TRACESTATE_MAX)
+        w->bad = true;
+}
+
 int envelope_decode(const struct envelope_ends *ends, const uint8_t *data, size_t len, struct buf *block,
                     struct envelope *out)
 {
@@ -228,6 +262,9 @@ int envelope_decode(const struct envelope_ends *ends, const uint8_t *data, size_
         out->deadline.remaining_ms = wire_u32(&w);
         out->deadline.patience_ms = wire_u32(&w);
     }
+    struct wire_trace trace = {.span_id = 0};
+    if (flags & HAS_TRACE)
+        get_trace(&w, &trace);
     uint8_t whose = wire_u8(&w);
     out->msg = NULL;
     if (w.bad)
@@ -239,6 +276,9 @@ int envelope_decode(const struct envelope_ends *ends, const uint8_t *data, size_
     err = err ? err : make(out, kind, &w, block);
     if (!out->msg)
         return err;
+    if (flags & HAS_TRACE)
+        out->msg->trace =
+            trace_new(trace.id, trace.span_id, trace.flags, (const char *)trace.state, trace.state_len);
     out->msg->flags = (uint8_t)((flags & (MSG_FAILED | MSG_ADDRESSED)) | MSG_WIRE);
     out->msg->code = code;
     out->msg->ref = ref;

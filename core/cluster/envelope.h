@@ -1,9 +1,11 @@
 /* envelope.h - the wire format of a message between processes of two nodes.
  * Threads: any; pure.
  *
- *     u8 frame, u8 kind, u8 flags, u16 code, u64 ref, [deadline], from, to, payload (one term, or nothing)
+ *     u8 frame, u8 kind, u8 flags, u16 code, u64 ref, [deadline], [trace], from, to, payload (one term, or nothing)
  *
- * Only a call to an address has a deadline, which consists of the two u32 fields of struct deadline.
+ * Only a call to an address has a deadline, which consists of the two u32 fields of struct deadline. A flag
+ * announces a trace context: the trace id (16 bytes), the span id (8), the flags (1), and the tracestate after
+ * its length (u16).
  *
  * A pid on the sending or receiving node is encoded as three fields: the node (one byte), the slot (u32) and
  * the generation (u32). Any other pid is encoded in its string form. If the receiver is addressed by its

@@ -277,7 +277,7 @@ int router_receive(struct router *r, const struct envelope_ends *ends, const uin
         e.msg = without_payload(r, &e, err);
     if (!e.msg)
         return 0;
-    if (e.deadline.remaining_ms)
+    if (msg_is_addressed(e.msg))
         deadline_set(e.msg, env_now_ms(r->rt->env), e.deadline);
     atomic_fetch_add_explicit(&r->received, 1, memory_order_relaxed);
     if (!e.name) {

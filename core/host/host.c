@@ -15,6 +15,7 @@
 #include "host/events.h"
 #include "host/service.h"
 #include "proc/send.h"
+#include "proc/tracer.h"
 #include "serve/connection.h"
 #include "serve/listener.h"
 #include "term/build.h"
@@ -552,6 +553,8 @@ int host_init(struct host *host, const struct host_setup *setup)
     err = err ? err : init_runtime(host);
     if (err)
         fini_base(host);
+    else if (!host->driven)
+        host->rt.tracer = tracer_from_environment(&host->log);
     return err;
 }
 
@@ -565,6 +568,7 @@ void host_fini(struct host *host)
     sched_fini(&host->sched);
     listeners_fini(&host->listeners);
     metrics_fini(&host->metrics);
+    tracer_delete(host->rt.tracer);
     rt_fini(&host->rt);
     fini_base(host);
 }
@@ -723,6 +727,24 @@ static int serve_pages(struct host *host)
     return err;
 }
 
+/* Starts the process that exports spans (lua/dozor/runtime/exporter.lua). It is a shutdown hook from the start,
+ * so that even the shortest script has its spans exported. */
+static int start_exporter(struct host *host)
+{
+    struct buf args;
+    struct pid pid;
+    int worker = 0;
+    if (!host->rt.tracer)
+        return OK;
+    buf_init(&args);
+    int err = host_spawn_apart(host, &worker, "@exporter", &args, &pid);
+    if (err)
+        return err;
+    tracer_set_exporter(host->rt.tracer, pid);
+    err = host_shutdown_add_hook(&host->shutdown, pid, SHUTDOWN_LAST);
+    return err == ERR_SHUTDOWN ? OK : err;
+}
+
 /* --- running --- */
 
 /* The phase may no longer be `from`, because an interrupt can stop a host while it is still starting. */
@@ -773,7 +795,8 @@ int host_start(struct host *host)
     /* Handle an interrupt that arrived before the start. seq_cst: see host_interrupt. */
     if (atomic_load_explicit(&host->interrupts, memory_order_seq_cst))
         host_stop(host, 0);
-    err = serve_pages(host);
+    err = start_exporter(host);
+    err = err ? err : serve_pages(host);
     return err ? err : send_pending_script(host);
 }
 

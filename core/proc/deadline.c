@@ -20,6 +20,7 @@ struct deadline deadline_of_timeout(uint64_t timeout_ms, uint64_t remaining_ms)
 
 void deadline_set(struct msg *call, uint64_t now_ms, struct deadline deadline)
 {
+    call->queued_ms = (uint32_t)now_ms;
     if (!deadline.remaining_ms)
         return;
     uint32_t expires_ms = (uint32_t)now_ms + deadline.remaining_ms;

@@ -1,5 +1,5 @@
 /* deadline.h - sheds the calls to an address that an overloaded child could not answer in time.
- * Owns:    msg.expires_ms and msg.sheds_ms.
+ * Owns:    msg.expires_ms, msg.sheds_ms and msg.queued_ms.
  * Threads: the thread that owns the message or the process.
  * Fails:   never.
  *
@@ -24,6 +24,7 @@ struct deadline {
 /* Returns the deadline of a call that has `remaining_ms` of its timeout left, because the rest was spent
  * while the child was starting or moving. A timeout of more than 12 days counts as none. */
 struct deadline deadline_of_timeout(uint64_t timeout_ms, uint64_t remaining_ms);
+/* Also notes the time at which the message, which need not be a call, is queued. */
 void deadline_set(struct msg *call, uint64_t now_ms, struct deadline deadline);
 struct deadline deadline_get(const struct msg *call, uint64_t now_ms);
 

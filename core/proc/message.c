@@ -9,10 +9,8 @@
 
 static struct msg *set_up(struct msg *m, enum msg_kind kind, size_t len)
 {
-    memset(m, 0, sizeof *m);
-    m->kind = (uint8_t)kind;
+    msg_init(m, kind, 0);
     m->len = (uint32_t)len;
-    m->data = m->bytes;
     return m;
 }
 
@@ -71,6 +69,8 @@ void msg_free(struct msg *m)
     if (!m)
         return;
     blob_unref(m->blob);
+    if (m->trace)
+        trace_unref(m->trace);
     mem_free(m);
 }
 

@@ -1,9 +1,9 @@
 /* message.h - one message or signal on its way to one process.
- * Owns:    its payload, or a reference to a blob.
+ * Owns:    its payload, or a reference to a blob; a reference to its trace context.
  * Threads: one at a time; blobs are reference-counted and may be shared between threads.
  * Fails:   ERR_NOMEM.
  *
- * The header fills one cache line, and the payload follows the header. */
+ * The payload follows the header. */
 #ifndef PROC_MESSAGE_H
 #define PROC_MESSAGE_H
 
@@ -11,8 +11,10 @@
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <string.h>
 #include "base/buf.h"
 #include "base/mpsc.h"
+#include "base/trace.h"
 #include "proc/pid.h"
 
 enum msg_kind {
@@ -159,10 +161,25 @@ struct msg {
     uint16_t code;
     uint32_t expires_ms; /* a CALL to an address: when its caller stops waiting; 0: never (deadline.h) */
     uint32_t sheds_ms;   /* with `expires_ms`: when the call has waited for half its timeout */
+    uint32_t
+        queued_ms; /* a message to an address: when it was sent or came from its node, like `expires_ms` */
     const uint8_t *data; /* one term of `len` bytes, stored inline or in the blob */
     struct blob *blob;
+    struct trace *trace; /* the context in which the message was sent, or NULL */
     uint8_t bytes[];
 };
+
+/* Sets up a header whose other fields are zero. GCC would clear a whole header with `rep stos`, which is slow for
+ * so few bytes. */
+static inline void msg_init(struct msg *m, enum msg_kind kind, uint8_t flags)
+{
+    memset(m, 0, offsetof(struct msg, data));
+    m->kind = (uint8_t)kind;
+    m->flags = flags;
+    m->data = m->bytes;
+    m->blob = NULL;
+    m->trace = NULL;
+}
 
 /* Allocates a message with room for `len` bytes, which `data` points to. All other fields are zero. Returns
  * NULL when out of memory. */

@@ -31,6 +31,7 @@
 struct proc;
 struct spawn;
 struct rt;
+struct tracer;
 
 enum reason {
     REASON_NORMAL,
@@ -67,6 +68,7 @@ struct thread {
      * measurements. */
     uint64_t now_ns;
     uint64_t overload_due_ms;   /* the earliest time of the next report of refused calls (deadline.h) */
+    uint64_t id_generators[2];  /* see tracer.c; 0: not seeded yet */
     void *sched;                /* struct worker */
     void *vm;                   /* struct vm, NULL on the system thread */
     _Atomic uint64_t lua_bytes; /* last measured size of this thread's Lua state; any thread may read it */
@@ -144,6 +146,7 @@ struct rt {
     struct names names;
     struct blob *reasons[REASON_COUNT];
     struct ports ports;
+    struct tracer *tracer; /* NULL unless the host exports spans (tracer.h) */
     /* The host's service process, which handles the requests in request.h on the system thread. */
     struct pid system;
     struct pid events; /* the event hub */
@@ -216,13 +219,14 @@ static inline struct msg *thread_new_message(struct thread *t, enum msg_kind kin
         return thread_make_message(kind);
     t->spare = msg_next(m);
     t->spares--;
-    *m = (struct msg){.kind = (uint8_t)kind, .flags = MSG_SMALL, .data = m->bytes};
+    msg_init(m, kind, MSG_SMALL);
     return m;
 }
 /* Like msg_free, but caches small blocks for reuse. Accepts NULL. */
 static inline void thread_free_message(struct thread *t, struct msg *m)
 {
-    if (!m || !(m->flags & MSG_SMALL) || m->blob || t->spares >= THREAD_SPARES) {
+    if (!m || !(m->flags & MSG_SMALL) || ((uintptr_t)m->blob | (uintptr_t)m->trace) ||
+        t->spares >= THREAD_SPARES) {
         msg_free(m);
         return;
     }

@@ -14,6 +14,7 @@
 #include "proc/request.h"
 #include "proc/send.h"
 #include "proc/spawn.h"
+#include "proc/tracer.h"
 #include "sched/sched.h"
 #include "serve/stream.h"
 #include "serve/timing.h"
@@ -306,15 +307,32 @@ static struct msg *new_call(struct thread *t, const struct buf *value)
     return m;
 }
 
+/* Returns the trace context of an HTTP request or a WebSocket message, and times the request. */
+static struct trace *begin_request(struct connection *c, const struct parsed *parsed)
+{
+    struct thread *t = thread_of(c);
+    const struct serve_options *o = c->options;
+    if (o->framing != FRAMING_HTTP || o->internal)
+        return NULL;
+    struct trace *trace = tracer_begin_request(t, parsed->parent, o->trusts_trace_context);
+    if (!o->requests)
+        return trace;
+    struct timing request = {.number = c->call_count, .series = o->unrouted, .method = parsed->method};
+    request.began_ns = env_now_ns(t->rt->env);
+    if (tracer_records(t->rt, trace))
+        request.span =
+            span_begin(trace, parsed->parent ? parsed->parent->span_id : 0, SPAN_SERVER, request.began_ns);
+    timing_begin(&c->timings, t, c->reply_count + 1, &request);
+    return trace;
+}
+
 /* Sends a request to the handler. If that fails, the error becomes the reply. */
-static void make_call(struct connection *c, const struct buf *value, const struct parsed *parsed)
+static void send_call(struct connection *c, const struct buf *value, const struct parsed *parsed,
+                      struct trace **take_trace)
 {
     struct thread *t = thread_of(c);
     struct pid self = c->proc.pid;
-    uint64_t ref = ++c->call_count << NUMBER_SHIFT | parsed->flags;
-    if (c->options->requests)
-        timing_begin(&c->timings, c->reply_count + 1, c->call_count, c->options->unrouted,
-                     env_now_ns(t->rt->env));
+    uint64_t ref = c->call_count << NUMBER_SHIFT | parsed->flags;
     if (parsed->limit)
         log_limit(c, TOPIC_MESSAGE_SIZE, parsed->limit);
     if (parsed->err) {
@@ -333,11 +351,21 @@ static void make_call(struct connection *c, const struct buf *value, const struc
     m->from = self;
     m->to = c->handler;
     m->ref = ref;
+    m->trace = *take_trace;
+    *take_trace = NULL;
     int err = pid_is_none(c->handler) ? ERR_NOPROC : proc_send(t, &m);
     if (err) {
         msg_free(m);
         proc_send_error(t, self, self, ref, err, NULL);
     }
+}
+
+static void make_call(struct connection *c, const struct buf *value, const struct parsed *parsed)
+{
+    c->call_count++;
+    struct trace *trace = begin_request(c, parsed);
+    send_call(c, value, parsed, &trace);
+    trace_unref(trace);
 }
 
 /* Parses and dispatches one message, using `room` as scratch space. Returns the number of bytes consumed, or
@@ -349,12 +377,14 @@ static size_t parse_message(struct connection *c, const uint8_t *data, size_t le
     buf_clear(room);
     build_init(&value, room);
     bool whole = stream_read(&c->stream, c->options, data, len, &value, &parsed);
+    struct trace *parent = parsed.parent;
     if (whole && build_done(&value)) {
         parsed = (struct parsed){.used = len, .flags = PARSED_LAST, .err = build_done(&value)};
         snprintf(parsed.why, sizeof parsed.why, "%s", err_text(parsed.err));
     }
     if (whole && !parsed.empty)
         make_call(c, room, &parsed);
+    trace_unref(parent);
     if (parsed.interim && (parsed.empty || !has_pending_calls(c))) {
         wrote(c, buf_append(&c->out, parsed.interim, parsed.interim_len));
         wake(c);
@@ -802,8 +832,8 @@ static void write_reply(struct connection *c, struct msg *m)
         err = err ? err : stream_write(&c->stream, c->options, m, flags, now_s, &c->out, &written);
         if (written.last && m->flags & MSG_FAILED && !pid_is_none(c->handler))
             c->ending = ENDING_FAILED;
-        if (written.status && c->timings)
-            timing_end(c->timings, c->reply_count, written.status, t->index, env_now_ns(t->rt->env));
+        if (c->timings)
+            timing_end(c->timings, t, c->reply_count, written.status);
         if (written.status && is_streaming(c))
             begin_streaming(c);
         after_writing(c, err, &written);
@@ -1081,7 +1111,7 @@ static void dispose(struct thread *t, struct proc *p)
     }
     drop_pushes(c);
     mem_free(c->pushes);
-    mem_free(c->timings);
+    timings_delete(c->timings, t);
     stream_fini(&c->stream);
     buf_fini(&c->in);
     buf_fini(&c->out);
@@ -1206,8 +1236,8 @@ void connection_name_route(struct thread *t, struct pid pid, uint64_t ref, const
         return;
     const struct connection *c = connection_of(slot->proc);
     if (c->timings)
-        timing_move(c->timings, ref >> NUMBER_SHIFT,
-                    timing_series(c->options->requests, c->options->address, route, len));
+        timing_set_route(c->timings, ref >> NUMBER_SHIFT,
+                         timing_series(c->options->requests, c->options->address, route, len), route);
 }
 
 bool connection_is(const struct proc *p)

@@ -5,6 +5,7 @@
 #include <string.h>
 #include "base/ascii.h"
 #include "base/alloc.h"
+#include "base/trace.h"
 #include "serve/reply.h"
 #include "serve/websocket.h"
 #include "term/json.h"
@@ -559,11 +560,36 @@ static struct websocket *find_upgrade(const struct http *h)
                                                              : NULL;
 }
 
+/* Several `tracestate` headers form one list, but `traceparent` must occur once (W3C Trace Context, 3.3.1). */
+static struct trace *find_parent(const struct http *h)
+{
+    const struct field *parent = find(h, "traceparent");
+    if (!parent)
+        return NULL;
+    struct buf state;
+    unsigned parents = 0;
+    int err = 0;
+    buf_init(&state);
+    for (const struct field *f = h->fields; f < h->fields + h->count && !err; f++) {
+        parents += is_named(h, f, "traceparent");
+        if (is_named(h, f, "tracestate"))
+            err = buf_printf(&state, "%.*s,", (int)f->value.len, text_of(h, f->value));
+    }
+    struct trace *trace = NULL;
+    if (parents == 1 && !err)
+        trace =
+            trace_from_headers(text_of(h, parent->value), parent->value.len, (char *)state.data, state.len);
+    buf_fini(&state);
+    return trace;
+}
+
 static void finish(struct http *h, struct build *value, struct parsed *out, struct websocket **upgrade)
 {
     out->used = h->parsed;
     out->flags = (h->keeps_alive ? 0u : PARSED_LAST) | (h->parser.method == HTTP_HEAD ? PARSED_HEAD : 0u) |
                  (h->parser.http_minor == 0 ? PARSED_OLD : 0u);
+    out->method = llhttp_method_name(h->parser.method);
+    out->parent = find_parent(h);
     build_message(value, h, out);
     *upgrade = out->is_reply || !h->parser.upgrade ? NULL : find_upgrade(h);
     out->flags |= *upgrade ? PARSED_UPGRADE : 0u;

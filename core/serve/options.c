@@ -75,6 +75,8 @@ int serve_options_new(struct serve_options **out, const uint8_t *args, size_t le
         err = ERR_FORMAT;
     if (!err && read_find(map, len, "internal", &value))
         err = read_bool(&value, &o->internal);
+    if (!err && read_find(map, len, "trust_trace_context", &value))
+        err = read_bool(&value, &o->trusts_trace_context);
     if (err)
         mem_free(o);
     else

@@ -55,6 +55,7 @@ struct serve_options {
     size_t args_len;
     uint32_t thread; /* the worker whose Lua state has the behaviour; 0: any worker */
     bool internal;   /* serves the host's metrics or dashboard, and keeps serving during a shutdown */
+    bool trusts_trace_context; /* a client's sampling flag and tracestate count */
     uint32_t max_connections;
     uint32_t max_pending; /* per-connection limit on messages that are awaiting a reply */
     uint64_t max_message_bytes;

@@ -28,6 +28,8 @@ struct parsed {
     /* Bytes to send immediately, even if no message was found; or NULL. This pointer may point into `why`. */
     const char *interim;
     size_t interim_len;
+    const char *method;   /* HTTP: a static string; NULL for other messages */
+    struct trace *parent; /* HTTP: the context in the request's headers, or NULL; the caller releases it */
 };
 
 #endif

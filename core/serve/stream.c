@@ -98,6 +98,8 @@ bool stream_read(struct stream *f, const struct serve_options *o, const uint8_t 
     out->is_reply = false;
     out->limit = NULL;
     out->interim = NULL;
+    out->method = NULL;
+    out->parent = NULL;
     switch (o->framing) {
     case FRAMING_LINES:
     case FRAMING_JSON:

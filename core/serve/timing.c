@@ -1,5 +1,6 @@
 #include "serve/timing.h"
 
+#include <stdio.h>
 #include <string.h>
 #include "base/alloc.h"
 
@@ -15,12 +16,6 @@
 #define TEXT(...)  QUOTE(__VA_ARGS__)
 static const double bounds[] = {BOUNDS};
 #define BOUND_COUNT (sizeof bounds / sizeof bounds[0])
-
-struct timing {
-    uint64_t number;
-    uint64_t began_ns;
-    struct series *series;
-};
 
 /* A ring, indexed by the request's number. It has one entry unless the client pipelines requests. */
 struct timings {
@@ -71,32 +66,72 @@ static void grow(struct timings **t, uint64_t oldest, uint64_t number)
     *t = larger;
 }
 
-void timing_begin(struct timings **t, uint64_t oldest, uint64_t number, struct series *series,
-                  uint64_t now_ns)
+/* The names of spans and attributes follow OpenTelemetry's semantic conventions for HTTP. The path is left out,
+ * because it may contain a secret. */
+static void describe(const struct timing *request)
 {
-    if (!*t || (*t)->size <= number - oldest)
-        grow(t, oldest, number);
-    if (*t)
-        (*t)->ring[number & ((*t)->size - 1)] = (struct timing){number, now_ns, series};
+    span_set_name(request->span, request->method ? request->method : "WebSocket message", NULL);
+    if (!request->method)
+        return;
+    span_add_string(request->span, "http.request.method", request->method);
+    span_add_string(request->span, "url.scheme", "http");
 }
 
-void timing_move(struct timings *t, uint64_t number, struct series *series)
+void timing_begin(struct timings **all, struct thread *t, uint64_t oldest, const struct timing *request)
 {
-    struct timing *entry = find(t, number);
+    if (!*all || (*all)->size <= request->number - oldest)
+        grow(all, oldest, request->number);
+    if (request->span)
+        describe(request);
+    if (*all && (*all)->size > request->number - oldest)
+        (*all)->ring[request->number & ((*all)->size - 1)] = *request;
+    else
+        span_end(t, request->span, "out_of_memory");
+}
+
+void timing_set_route(struct timings *all, uint64_t number, struct series *series, const char *route)
+{
+    struct timing *entry = find(all, number);
     if (entry && series)
         entry->series = series;
+    if (!entry || !entry->span || !entry->method)
+        return;
+    const char *path = route + strcspn(route, "/");
+    span_set_name(entry->span, entry->method, path);
+    span_add_string(entry->span, "http.route", path);
 }
 
-void timing_end(struct timings *t, uint64_t number, int status, uint32_t thread, uint64_t now_ns)
+static void end_span(struct timing *entry, struct thread *t, int status)
 {
-    const struct timing *entry = find(t, number);
-    if (!entry || !entry->series)
+    char error_type[12];
+    snprintf(error_type, sizeof error_type, "%d", status);
+    if (status && !entry->method)
+        span_set_name(entry->span, "HTTP", NULL);
+    if (status)
+        span_add_int(entry->span, "http.response.status_code", status);
+    span_end(t, entry->span, status >= 500 ? error_type : NULL);
+    entry->span = NULL;
+}
+
+void timing_end(struct timings *all, struct thread *t, uint64_t number, int status)
+{
+    struct timing *entry = find(all, number);
+    if (entry && entry->span)
+        end_span(entry, t, status);
+    if (!entry || !entry->series || !status)
         return;
-    double seconds = (double)(int64_t)(now_ns - entry->began_ns) * 1e-9;
+    double seconds = (double)(int64_t)(env_now_ns(t->rt->env) - entry->began_ns) * 1e-9;
     uint32_t bucket = 0, class = (uint32_t)status / 100 - 1;
     while (bucket < BOUND_COUNT && seconds > bounds[bucket])
         bucket++;
-    metrics_add(entry->series, thread, class < CLASSES ? class : CLASSES - 1, 1);
-    metrics_add(entry->series, thread, CELL_SUM, seconds);
-    metrics_add(entry->series, thread, CELL_BUCKET + bucket, 1);
+    metrics_add(entry->series, t->index, class < CLASSES ? class : CLASSES - 1, 1);
+    metrics_add(entry->series, t->index, CELL_SUM, seconds);
+    metrics_add(entry->series, t->index, CELL_BUCKET + bucket, 1);
+}
+
+void timings_delete(struct timings *all, struct thread *t)
+{
+    for (uint64_t i = 0; all && i < all->size; i++)
+        span_end(t, all->ring[i].span, "closed");
+    mem_free(all);
 }

@@ -4,6 +4,7 @@
 #include "base/assert.h"
 #include "base/err.h"
 #include "vm/error.h"
+#include "vm/lib_trace.h"
 #include "vm/unsent.h"
 
 static int make(lua_State *L)
@@ -105,6 +106,8 @@ void co_empty_pool(struct vm *vm)
 void co_drop(struct vm *vm, struct co *co)
 {
     output_free(vm, &co->output);
+    measurements_abandon(vm, co);
+    trace_unref(co->trace);
     if (co->proc)
         co->proc->kind_data = NULL;
     co_clear(co);

@@ -8,6 +8,7 @@
 #include "vm/function.h"
 #include "vm/handlers.h"
 #include "vm/interrupt.h"
+#include "vm/lib_trace.h"
 #include "vm/start_spawns.h"
 #include "vm/report.h"
 #include "vm/start.h"
@@ -52,6 +53,7 @@ struct co *vm_exit_begin(struct vm *vm, struct proc *p)
     }
     p->flags |= PROC_TERMINATING;
     co->phase = PHASE_END;
+    trace_replace(co, NULL);
     return co;
 }
 

@@ -39,6 +39,7 @@ int address_post(struct vm *vm, struct pid to, struct msg **take)
     m->from = vm->router;
     m->to = to;
     m->ref = thread_next_ref(vm->thread);
+    m->queued_ms = (uint32_t)env_now_ms(vm->shared->rt->env);
     return proc_send(vm->thread, take);
 }
 
@@ -114,9 +115,9 @@ static int routes(lua_State *L)
     return 1;
 }
 
-/* post(pid, is_cast, bytes) -> false if the pid's node is not connected or its link is full, otherwise true.
+/* post(pid, is_cast, bytes, trace) -> false if the pid's node is not connected or its link is full, otherwise true.
  * Sends an encoded message without yielding. As with any cast, a full mailbox drops the message. A cast
- * without `bytes` is the hint OWNER_DELIVER. */
+ * without `bytes` is the hint OWNER_DELIVER. `trace` is the text form of the message's context, if it has one. */
 static int post(lua_State *L)
 {
     struct vm *vm = vm_state(L);
@@ -126,6 +127,8 @@ static int post(lua_State *L)
     struct msg *m = msg_new_copy(lua_toboolean(L, 2) ? MSG_CAST : MSG_SEND, (const uint8_t *)bytes, len);
     if (m && lua_isnoneornil(L, 3))
         m->code = OWNER_DELIVER;
+    if (m && lua_type(L, 4) == LUA_TSTRING)
+        m->trace = trace_parse(lua_tostring(L, 4), lua_objlen(L, 4));
     int err = m ? address_post(vm, to, &m) : ERR_NOMEM;
     msg_free(m);
     lua_pushboolean(L, !err || (err == ERR_OVERLOADED && nodes_is_self(&vm->shared->rt->nodes, to.node)));

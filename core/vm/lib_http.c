@@ -1,5 +1,6 @@
 /* lib_http.c - lets `test.request` use the HTTP server's own parser and writer, without a connection. */
 #include "base/err.h"
+#include "proc/tracer.h"
 #include "serve/http.h"
 #include "serve/response.h"
 #include "serve/websocket.h"
@@ -7,10 +8,11 @@
 #include "vm/encode.h"
 #include "vm/error.h"
 #include "vm/lib.h"
+#include "vm/lib_trace.h"
 #include "vm/state.h"
 
 /* Parses the request in argument 1, and leaves its message in the scratch buffer. Argument 2 is `skips_json`.
- * The caller frees *upgrade. */
+ * The caller frees *upgrade and parsed->parent. */
 static struct buf *parse(lua_State *L, struct parsed *parsed, struct websocket **upgrade)
 {
     size_t len;
@@ -24,18 +26,24 @@ static struct buf *parse(lua_State *L, struct parsed *parsed, struct websocket *
     int err = is_whole ? build_done(&b) : ERR_ARGUMENT;
     if (err) {
         websocket_free(*upgrade);
+        trace_unref(parsed->parent);
         vm_raise(L, err, "cannot parse the request: %s", is_whole ? err_text(err) : "it is incomplete");
     }
     return b.buf;
 }
 
-/* http_parse(request, skips_json) -> the handler's message and false, or the server's own reply and true */
+/* http_parse(request, skips_json) -> the handler's message and false, or the server's own reply and true.
+ * The running code enters the request's trace. */
 static int http_parse(lua_State *L)
 {
     struct parsed parsed = {0};
     struct websocket *upgrade = NULL;
     const struct buf *message = parse(L, &parsed, &upgrade);
+    struct vm *vm = vm_state(L);
     websocket_free(upgrade);
+    if (vm->running)
+        trace_replace(vm->running, tracer_begin_request(vm->thread, parsed.parent, false));
+    trace_unref(parsed.parent);
     decode_value(L, message->data, message->len, 0);
     lua_pushboolean(L, parsed.is_reply);
     return 2;
@@ -52,6 +60,7 @@ static int http_respond(lua_State *L)
     struct body body = {.framing = BODY_NONE};
     struct written written = {0};
     (void)parse(L, &parsed, &to.upgrade);
+    trace_unref(parsed.parent);
     to.flags = parsed.flags | PARSED_OLD; /* so that a streamed body is not chunked */
     struct buf *out = encode_scratch(vm_state(L));
     struct msg *m = msg_new_copy(MSG_REPLY, (const uint8_t *)reply, len);

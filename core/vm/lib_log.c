@@ -6,6 +6,7 @@
 #include "base/utf8.h"
 #include "term/secret.h"
 #include "vm/lib.h"
+#include "vm/lib_trace.h"
 #include "vm/release.h"
 #include "vm/state.h"
 
@@ -65,9 +66,11 @@ static int log_line(lua_State *L)
     int level = luaL_checkoption(L, 1, NULL, levels);
     bool wanted = level >= (int)log->level;
     if (wanted && !lua_isnoneornil(L, 2)) {
-        struct log_field fields[MAX_FIELDS + 2];
-        char pid[PID_TEXT_MAX];
+        struct log_field fields[MAX_FIELDS + 3];
+        char pid[PID_TEXT_MAX], trace_id[TRACE_ID_TEXT];
         size_t count = add_process(L, fields, read_fields(L, fields), pid);
+        if (trace_format_id(trace_current(vm_state(L)), trace_id))
+            count = add_field(fields, count, "trace_id", trace_id);
         log_write(log, (enum log_level)level, luaL_checkstring(L, 2), fields, count);
     }
     lua_pushboolean(L, wanted);

@@ -12,6 +12,7 @@
 #include "vm/ident.h"
 #include "vm/lib.h"
 #include "vm/lib_address.h"
+#include "vm/lib_trace.h"
 #include "vm/lib_wait.h"
 #include "vm/start.h"
 #include "vm/state.h"
@@ -121,6 +122,7 @@ static int one_way_to_address(lua_State *L, struct vm *vm, enum msg_kind kind)
     bool holds = vm->running && vm->running->holds_outgoing;
     if (!holds && address_route(L, vm, 1, &to)) {
         struct msg *m = encode_message(L, vm->thread, 2, "message", 0, kind);
+        m->trace = trace_ref(trace_current(vm));
         int err = address_post(vm, to, &m);
         msg_free(m);
         /* A local error is a full mailbox, so the message is dropped. After a remote error, use the
@@ -129,6 +131,7 @@ static int one_way_to_address(lua_State *L, struct vm *vm, enum msg_kind kind)
             return wait_after_send(L, vm, to);
     }
     struct msg *m = address_forward(L, vm, 1, kind);
+    m->trace = trace_ref(trace_current(vm));
     if (holds)
         return held_add(L, vm->running, &m, NULL);
     (void)proc_send(vm->thread, &m);
@@ -155,6 +158,8 @@ static int one_way(lua_State *L, enum msg_kind kind)
     }
     m->from = self->pid;
     m->to = to;
+    if (vm->running)
+        trace_attach(vm->running, m);
     if (vm->running && vm->running->holds_outgoing)
         return held_add(L, vm->running, &m, remote ? &n : NULL);
     struct rt *rt = vm->shared->rt;
@@ -261,6 +266,7 @@ static int call_idle(lua_State *L, struct vm *vm, struct proc *idle, uint64_t ti
     if (!m)
         return vm_raise(L, ERR_NOMEM, "out of memory");
     m->flags |= flags;
+    trace_attach(vm->running, m);
     return run_direct_call(L, vm, idle, m, shared, timeout);
 }
 
@@ -323,6 +329,7 @@ static inline int send_call(lua_State *L, struct vm *vm, struct pid to, const st
     m->to = to;
     m->flags |= flags;
     m->code = code;
+    trace_attach(vm->running, m);
     return named ? request_named(L, named, &m, timeout) : call_local(L, vm, &m, timeout);
 }
 

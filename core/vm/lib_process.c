@@ -11,6 +11,7 @@
 #include "vm/function.h"
 #include "vm/ident.h"
 #include "vm/lib.h"
+#include "vm/lib_trace.h"
 #include "vm/lib_wait.h"
 #include "vm/start_spawns.h"
 #include "vm/start.h"
@@ -229,6 +230,8 @@ static int spawn(lua_State *L)
         return vm_raise(L, ERR_NOMEM, "out of memory");
     }
     vm->running->token = s.monitor_ref;
+    if (!(s.flags & SPAWN_HIDDEN)) /* an internal process outlives the work that has first needed it */
+        trace_attach(vm->running, m);
     return remote ? spawn_remote(L, vm, &m, timeout) : spawn_local(L, vm, &s, &m, timeout);
 }
 

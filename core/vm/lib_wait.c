@@ -11,6 +11,7 @@
 #include "vm/function.h"
 #include "vm/ident.h"
 #include "vm/lib.h"
+#include "vm/lib_trace.h"
 #include "vm/start_spawns.h"
 #include "vm/unsent.h"
 #include "vm/wait.h"
@@ -188,12 +189,20 @@ static bool give_reply(struct vm *vm, struct co *co, struct proc *p)
     return true;
 }
 
+/* A handler keeps the trace of its own message, and a signal interrupts no trace. */
+static inline void follow_trace(struct co *co, struct msg *m)
+{
+    if (co->phase == PHASE_PLAIN && m->kind <= MSG_INFO)
+        trace_adopt(co, m);
+}
+
 static bool give_message(struct vm *vm, struct co *co, struct proc *p)
 {
     struct msg *m = mailbox_peek(&p->mail);
     if (!m || m->kind != MSG_SEND || !decode_fixed(co->L, vm, m->data, m->len))
         return false;
     process_unwait(vm->thread, p);
+    follow_trace(co, m);
     thread_free_message(vm->thread, process_take(p));
     return true;
 }
@@ -332,6 +341,7 @@ static void take_out(struct co *co, struct proc *p, struct msg *prev, struct msg
 {
     mailbox_take(&p->mail, prev, m);
     process_taken(p, m);
+    follow_trace(co, m);
     co->seen = NULL;
 }
 

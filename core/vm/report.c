@@ -199,7 +199,7 @@ static void report(struct vm *vm, struct proc *p, const struct failure *f)
     struct handlers *h = p->kind_state ? p->kind_state : &vm->plain;
     const struct blob *reason = f->reason;
     char pid[PID_TEXT_MAX], parent[PID_TEXT_MAX], attempt[12], name[NAME_BYTES_MAX + 1] = "";
-    char message[512], text[1024], traceback[2048], source[256];
+    char message[512], text[1024], traceback[2048], source[256], trace_id[TRACE_ID_TEXT] = "";
     if (!f->title && !vm->shared->crashes)
         return;
     pid[pid_format(&rt->nodes, p->pid, pid)] = '\0';
@@ -207,6 +207,8 @@ static void report(struct vm *vm, struct proc *p, const struct failure *f)
     if (!names_find_by_pid(&rt->names, p->pid, name))
         name[0] = '\0';
     print_message(f->co, message, sizeof message);
+    if (f->co)
+        trace_format_id(f->co->trace, trace_id);
     term_error_text(reason->data, reason->len, text, sizeof text);
     if (f->traceback)
         snprintf(traceback, sizeof traceback, "%s", f->traceback);
@@ -224,6 +226,7 @@ static void report(struct vm *vm, struct proc *p, const struct failure *f)
         {"source", source, false},
         {"supervisor", parent, false},
         {"attempt", attempt, true},
+        {"trace_id", trace_id, false},
         {"traceback", traceback, false},
     };
     if (f->title)

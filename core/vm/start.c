@@ -23,6 +23,7 @@
 #include "vm/handlers.h"
 #include "vm/ident.h"
 #include "vm/lib.h"
+#include "vm/lib_trace.h"
 #include "vm/lib_wait.h"
 #include "vm/start_spawns.h"
 #include "vm/release.h"
@@ -283,9 +284,13 @@ static bool has_new_settings(const struct vm *vm)
 
 int start_first(lua_State *L, struct vm *vm, struct co *co)
 {
-    const struct msg *m = start_spawn_of(co->proc);
+    struct msg *m = start_spawn_of(co->proc);
     const struct spawn *s = m ? spawn_held(m) : NULL;
     const struct handlers *h = co->proc->kind_state;
+    if (m)
+        trace_adopt(co, m);
+    else
+        trace_replace(co, NULL);
     co->phase = PHASE_PREPARE;
     co->began_ns = vm->thread->now_ns;
     co->stage = STAGE_RELEASE; /* a reused coroutine still has the previous process's stage */

@@ -120,8 +120,10 @@ struct co {
     int request_idx;     /* stack index of a request that is not encoded yet; 0: none */
     uint32_t turns_left; /* turns (messages) left in the process's time slice */
     uint32_t sent;       /* messages sent since the process last started running */
-    struct proc *proc;   /* the process that the coroutine runs; NULL while it is in the pool */
-    struct co *next;     /* the next coroutine in the pool */
+    struct trace *trace; /* the context of the running code, or NULL (lib_trace.h) */
+    struct measurement *measurement; /* the innermost one that has not ended, or NULL */
+    struct proc *proc;               /* the process that the coroutine runs; NULL while it is in the pool */
+    struct co *next;                 /* the next coroutine in the pool */
     struct list all;
     struct pid from; /* the caller of the CALL being handled; `ref` is the call's ref */
     uint64_t ref;
@@ -244,11 +246,12 @@ struct vm {
     struct co *pool;
     uint32_t pooled;
     struct list cos;
-    struct buf scratch;   /* encode buffer */
-    struct buf met;       /* the addresses of the tables that encode_state has met */
-    struct smap handlers; /* name -> struct handlers */
-    struct map tables;    /* number of a function reference -> struct handlers */
-    struct list unused;   /* behaviour tables that no process is using, least recently used first */
+    struct measurement *spare_measurement; /* saves an allocation for each operation */
+    struct buf scratch;                    /* encode buffer */
+    struct buf met;                        /* the addresses of the tables that encode_state has met */
+    struct smap handlers;                  /* name -> struct handlers */
+    struct map tables;                     /* number of a function reference -> struct handlers */
+    struct list unused; /* behaviour tables that no process is using, least recently used first */
     uint32_t unused_count;
     struct list forgotten; /* replaced behaviours that still have processes */
     struct map timers;     /* number -> struct timer of lib_timer.c */

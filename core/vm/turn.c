@@ -19,6 +19,7 @@
 #include "vm/error.h"
 #include "vm/ident.h"
 #include "vm/interrupt.h"
+#include "vm/lib_trace.h"
 #include "vm/lib_wait.h"
 #include "vm/memory.h"
 #include "vm/open.h"
@@ -312,8 +313,9 @@ static int push_turn(lua_State *L, struct vm *vm, struct co *co, struct msg *m)
     }
 }
 
-static void begin_turn(struct vm *vm, struct co *co)
+static inline void begin_turn(struct vm *vm, struct co *co, struct msg *m)
 {
+    trace_adopt(co, m);
     co->turns_left--;
     co->began_ns = vm->thread->now_ns;
     /* The watchdog times each message separately, even if the coroutine does not yield between messages. */
@@ -367,7 +369,7 @@ static int next_of_process(lua_State *L, struct vm *vm, struct co *co)
             process_end_turn(vm->thread, p);
             return 0;
         }
-        begin_turn(vm, co);
+        begin_turn(vm, co, m);
         int n = push_turn(L, vm, co, m);
         if (n)
             return n;
@@ -453,7 +455,7 @@ static int plain_handler(const struct handlers *h, uint8_t kind)
 static inline int begin_given(struct vm *vm, struct co *co, struct proc *p, struct msg *m)
 {
     push_state(co->L, vm, p);
-    begin_turn(vm, co);
+    begin_turn(vm, co, m);
     if (m->kind == MSG_CALL) {
         calls_add(&p->calls, m);
         co->phase = PHASE_CALL;

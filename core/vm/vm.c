@@ -132,6 +132,8 @@ static void boot(lua_State *L, struct vm *vm)
     lua_setfield(L, -2, "store");
     lua_pushboolean(L, vm->shared->store_flush);
     lua_setfield(L, -2, "store_flush");
+    lua_pushboolean(L, vm->shared->rt && vm->shared->rt->tracer);
+    lua_setfield(L, -2, "exports_spans");
     lua_pushnumber(L, (lua_Number)vm->shared->shutdown_timeout_ms);
     lua_setfield(L, -2, "shutdown_timeout_ms");
     lua_pushstring(L, vm->shared->store_prefix);
@@ -361,6 +363,7 @@ void vm_free(struct vm *vm)
     slab_fini(&vm->procs);
     slab_pool_fini(&vm->blank);
     buf_fini(&vm->scratch);
+    mem_free(vm->spare_measurement);
     buf_fini(&vm->met);
     pages_fini(&vm->states);
     pages_fini(&vm->threads);

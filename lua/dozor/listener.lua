@@ -24,7 +24,7 @@ local LIMITS = {
   message_timeout_ms = 30000,
   write_timeout_ms = 30000,
 }
-local KNOWN = { "host", "port", "framing", "behavior", "args" }
+local KNOWN = { "host", "port", "framing", "behavior", "args", "trust_trace_context" }
 for name in pairs(LIMITS) do
   KNOWN[#KNOWN + 1] = name
 end
@@ -99,6 +99,9 @@ function M.start(options, defaults)
   end
   if not FRAMINGS[o.framing] then check.fail("framing", '"lines", "json", "length" or "raw"', o.framing) end
   check_args(o.args)
+  if o.trust_trace_context ~= nil and (o.framing ~= "http" or type(o.trust_trace_context) ~= "boolean") then
+    check.fail("trust_trace_context", "true or false, for an HTTP server", o.trust_trace_context)
+  end
   for name in pairs(LIMITS) do
     o[name] = check_limit(name, o[name])
   end

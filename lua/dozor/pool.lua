@@ -48,6 +48,7 @@ local function run_proxy(pool, options, slot)
     local msg = process.receive()
     if msg ~= "job" then process.exit(msg.reason) end
     local job = slot.job
+    core.set_trace(job.trace)
     job.ok, job.result = pcall(process.call, member, job.msg, "infinity")
     if not job.ok then
       local down = process.receive(0, is_down)
@@ -305,7 +306,7 @@ function M.handle_call(msg, state, from)
   elseif op == "pool.checkout" then
     enqueue(state, { from = from, lease = msg.lease })
   else
-    enqueue(state, { from = from, msg = msg })
+    enqueue(state, { from = from, msg = msg, trace = core.trace() })
   end
   return process.NOREPLY
 end

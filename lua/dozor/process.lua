@@ -368,7 +368,9 @@ function M.call_all(dests, msg, options, extra)
       failures[me] = select(2, pcall(check.fail, "dest", "another process", me))
     end
   end
+  local trace = core.trace()
   local function call_one(dest)
+    core.set_trace(trace)
     local ok, reply = pcall(M.call, dest, msg, with_timeout(options, remaining(deadline)))
     local results = ok and replies or failures
     results[dest] = reply

@@ -350,9 +350,11 @@ function M.request(behavior, request, options)
   local bytes = write_request(request, options)
   local is_router = http_json.routers[behaviors.get(behavior).handle_call] ~= nil
   local function respond(ok, reply) return core.http_respond(bytes, is_router, core.pack(reply), not ok) end
+  local own_trace = core.trace()
   local message, is_refusal = core.http_parse(bytes, is_router)
   if is_refusal then return read_response(respond(true, message), decode) end
   local connection, ok, reply = call_handler(behavior, message, options)
+  core.set_trace(own_trace)
   local response, is_open = respond(ok, reply)
   if not is_open then pcall(process.stop, connection) end -- it may have crashed
   return read_response(response, decode)

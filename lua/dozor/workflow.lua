@@ -44,6 +44,8 @@ function handle.start(turn, request)
   if turn.workflow.status then return nil end
   local err = driver.set_state(turn, replays.initial_state(turn.definition, request.value))
   if err then return err end
+  turn.run.trace = core.trace()
+  if not turn.run.trace then driver.begin_trace(turn) end
   local key = crypto.hex_encode(crypto.random_bytes(16))
   local origin = { key = key, version = turn.definition.version, parent = request.parent }
   machine.start(turn, request.value, origin)
@@ -122,6 +124,11 @@ local function read_internal(definition, workflow, message)
     return { operation = can_cancel and workflow.parent == sender and "cancel" or "get" }
   end
   return nil, { code = "already_finished", message = "only a parent or a child can send this message" }
+end
+
+local function name_of_internal(message)
+  local kind = type(message) == "table" and rawget(message, INTERNAL)
+  return handle[kind] and kind or nil
 end
 
 local function read(definition, state, message)
@@ -276,6 +283,7 @@ end
 return function(definition)
   local checked = definitions.new(definition)
   local entity = { operations = checked.operations, names = checked.names, has_created_by = false }
+  entity.name_of_internal = name_of_internal
   return {
     [behaviors.WORKFLOW] = checked,
     [behaviors.ENTITY] = entity,

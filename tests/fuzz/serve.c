@@ -32,6 +32,7 @@ static size_t read_all(struct stream *s, const struct serve_options *o, const ui
         if (whole && !found.err && !found.empty)
             check_value(&value);
         buf_fini(&value);
+        trace_unref(found.parent);
         if (!whole)
             break;
         *last = found.flags & PARSED_LAST;

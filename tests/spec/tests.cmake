@@ -13,7 +13,7 @@ foreach(spec json schema crypto errors exit spawn calls waits uv primitives)
 endforeach()
 
 # Clients, against real servers that each spec starts.
-foreach(spec http_client http_routes sockets pool)
+foreach(spec export http_client http_routes sockets pool)
   add_test(NAME spec/${spec}
     COMMAND dozor-bin run --log-level off ${CMAKE_CURRENT_LIST_DIR}/run.lua ${CMAKE_CURRENT_LIST_DIR}/${spec}_spec.lua)
   set_tests_properties(spec/${spec} PROPERTIES TIMEOUT 120 LABELS spec ENVIRONMENT no_proxy=*)

@@ -20,6 +20,7 @@
 ---@field store? string the host option `store`
 ---@field store_prefix? string the host option `store_prefix`
 ---@field store_flush boolean whether a commit to a local store is flushed to the disk
+---@field exports_spans boolean whether the host sends spans to a collector
 ---@field shutdown_timeout_ms integer the time limit of the host's shutdown
 ---@field ensure? string the `ensure` list of the cluster config, serialized as by `pack`
 ---@field agent? string the program that provides the `agent` command; if nil, `dozor` on the PATH
@@ -668,8 +669,9 @@ function core.routes() end
 ---@param pid dozor.Pid
 ---@param is_cast boolean
 ---@param bytes? string the serialized message; a cast without it is the hint OWNER_DELIVER
+---@param trace? string the message's trace context
 ---@return boolean is_sent false if the node is not connected or its link is full
-function core.post(pid, is_cast, bytes) end
+function core.post(pid, is_cast, bytes, trace) end
 
 ---Posts a marker to a process that has exited. The marker returns to the router, with the number 0, after all
 ---the messages that return from that process.
@@ -894,7 +896,7 @@ function core.open_cjson() end
 
 -- ------------------------------------------------------------------- the HTTP server in tests: lib_http.c --
 
----Parses a whole request as `http_server` does.
+---Parses a whole request as `http_server` does, and puts the running code into the request's trace.
 ---@param request string
 ---@param skips_json boolean
 ---@return any value the handler's message, or the response with which the server refuses the request
@@ -1226,5 +1228,78 @@ function core.record_to_json(value) end
 ---@param state string
 ---@return string value
 function core.record_from_json(header, state) end
+
+-- ----------------------------------------------------------------------- traces and timings: lib_trace.c --
+
+---Returns the running code's trace context: a `traceparent`, and then a space and a `tracestate` if it has one.
+---@return string?
+function core.trace() end
+
+---Returns the id of the running code's trace, as 32 hex digits.
+---@return string?
+function core.trace_id() end
+
+---Replaces the running code's trace context until its next message. An invalid text removes the context.
+---@param trace string? a result of `trace`
+function core.set_trace(trace) end
+
+---Whether the spans of the current trace are exported.
+---@return boolean
+function core.is_recording() end
+
+---Begins to measure a handler. The labels are the process's root supervisor and `name`. If the process exits
+---before `end_operation`, the core ends the measurement.
+---@param metric lightuserdata?
+---@param name string
+---@param wait_ms? number for an alarm or a durable message, which begins a trace if there is none
+function core.begin_operation(metric, name, wait_ms) end
+
+---Ends the measurement of `begin_operation`, and returns its arguments.
+---@return any ...
+function core.end_operation(...) end
+
+---Begins to measure other work, whose span becomes the current context. Measurements nest. If the process exits
+---before `end_measurement`, the core ends the measurement.
+---@param span_kind integer see runtime/timings.lua
+---@param metric? lightuserdata
+---@param key? string the label values, separated by zero bytes
+---@param child? string the path of the child for which the process works; by default its own
+---@param begins_trace? boolean the span is the root of a new trace, which remains the current one
+---@return boolean has_span
+function core.begin_measurement(span_kind, metric, key, child, begins_trace) end
+
+---Names the span of the innermost measurement, if it has one, and adds attributes.
+---@param name string?
+---@param ... string|integer|nil keys and values
+function core.describe_span(name, ...) end
+
+---Ends the innermost measurement.
+---@param error_type? string makes it a failure
+function core.end_measurement(error_type) end
+
+---Exports a span of another context, from the beginning of the innermost measurement until now.
+---@param trace string
+---@param name string
+---@param ... string|integer|nil keys and values
+function core.copy_span(trace, name, ...) end
+
+---Removes the oldest batch of spans from the host's queue. Requires `exports_spans`.
+---@return string spans encoded as a field of a ScopeSpans message
+---@return integer count
+---@return integer dropped by the queue, since the last call
+---@return boolean has_more
+function core.take_spans() end
+
+---Returns the number of cells in a series of timings, and the upper bounds of its buckets in seconds.
+---@return integer cells
+---@return number[] buckets
+function core.timing_layout() end
+
+---Returns what a series of timings has recorded in the last one to two minutes.
+---@param series lightuserdata?
+---@return number[] cells
+---@return dozor.operate.SlowWork[] slowest
+---@return number window_ms
+function core.recent_timings(series) end
 
 return core

@@ -111,6 +111,7 @@
 ---by default. For any other call it is the caller's pid.
 ---@field sender? string
 ---@field alarm? string the name of the alarm
+---@field trace_id? string 32 hex digits, if the turn has belonged to a trace; see docs/tracing.md
 ---The saved fields that the turn has changed. A state that is not a table has the name "state".
 ---@field changes? table<string, dozor.HistoryChange>
 ---@field is_cut? true the argument or a change has been cut, or more than 100 fields have changed
@@ -781,6 +782,9 @@ function Flow.queue(supervisor, id) end
 ---@field behavior string the behaviour to run for each connection; must have `handle_call`
 ---@field args? any[] the arguments of the behaviour's `init`; a `Connection` is added as the last argument
 ---@field framing? "lines"|"json"|"length"|"raw" how `tcp_server` splits input into messages; default "lines"
+---For `http_server`: whether the sampling flag and the `tracestate` of a request count, as W3C Trace Context
+---defines them. The default is false, so a client can choose its trace id, but not what is exported.
+---@field trust_trace_context? boolean
 ---@field max_connections? integer default 10000; further clients wait until a connection closes
 ---@field max_message_bytes? integer default 1 MiB; a longer message closes its connection
 ---The limit on incomplete messages for all clients combined; default 128 MiB. A message of more than 16 KiB

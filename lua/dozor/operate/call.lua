@@ -10,6 +10,7 @@ local paths = require "dozor.runtime.path"
 local process = require "dozor.process"
 local serve = require "dozor.operate.serve"
 local text = require "dozor.operate.text"
+local timings = require "dozor.runtime.timings"
 
 local M = {}
 
@@ -143,6 +144,7 @@ function M.call(client)
     serve.refuse("%s is not running; see dozor why %s", target.path, text.quoted(target.path))
   end
   client.audit("call", target.path, client.words[2])
+  timings.begin_trace "dozor call"
   local ok, reply = pcall(send, client, unit, dest, message)
   if not ok then
     client.err("dozor: %s%s\n", target.path, failure_text(reply))

@@ -4,13 +4,14 @@
 local core = require "dozor.core"
 local alarms = require "dozor.operate.alarms"
 local coordinator = require "dozor.failover.caller.coordinator"
-local is_named = require("dozor.runtime.path").is_named
 local messages = require "dozor.operate.messages"
 local node = require "dozor.operate.queries"
 local request = require "dozor.runtime.request"
+local root_label = require("dozor.runtime.path").root_label
 local shared_view = require "dozor.operate.shared_view"
 local store = require "dozor.store.client"
 local supervisor = require "dozor.supervisor"
+local timings = require "dozor.runtime.timings"
 local util = require "dozor.runtime.util"
 
 local M = {}
@@ -120,6 +121,22 @@ local function request_families(add, metric)
   )
 end
 
+local function timing_families(add, metric)
+  local durations, waits, failures, help = {}, {}, {}, metric.families
+  for _, series in ipairs(metric.series) do
+    if timings.count(series.cells, timings.DURATION) > 0 then
+      add_histogram(durations, metric, series, timings.DURATION)
+      failures[#failures + 1] = sample_of(metric, series, series.cells[timings.FAILURES])
+    end
+    if timings.count(series.cells, timings.WAIT) > 0 then
+      add_histogram(waits, metric, series, timings.WAIT)
+    end
+  end
+  add(metric.name .. "_duration_seconds", "histogram", help.duration, durations)
+  if help.wait then add(metric.name .. "_wait_seconds", "histogram", help.wait, waits) end
+  add(metric.name .. "_" .. help.failures[1], "counter", help.failures[2], failures)
+end
+
 local function recorded_family(add, metric)
   local samples = {}
   for _, series in ipairs(metric.series) do
@@ -132,10 +149,12 @@ local function recorded_family(add, metric)
   add(metric.name, metric.type, metric.help or metric.name, samples)
 end
 
+local WRITERS = { requests = request_families, timings = timing_families }
+
 local function recorded_families(add)
   local dropped = {}
   for _, metric in ipairs(node.metrics()) do
-    local write = metric.type == "requests" and request_families or recorded_family
+    local write = WRITERS[metric.type] or recorded_family
     write(add, metric)
     if metric.dropped > 0 then dropped[#dropped + 1] = { metric.dropped, "metric", metric.name } end
   end
@@ -144,18 +163,12 @@ end
 
 -- --------------------------------------------------------------------------------------- built-in metrics --
 
---- Returns the label of a path's root: "billing" for "billing/in". A generated id loses its "@node" suffix.
-local function root_of(path)
-  local root = path:match "^[^/]*"
-  return is_named(root) and root or root:match "^[^@]*"
-end
-
 local function by_supervisor()
   local roots = {}
   for _, pid in ipairs(supervisor.list()) do
     local ok, stats = pcall(supervisor.stats, pid)
     if ok then
-      local name = root_of(stats.path)
+      local name = root_label(stats.path)
       local sum = roots[name] or { restarts = 0, moves = 0, statuses = {} }
       roots[name] = sum
       sum.restarts = sum.restarts + stats.total_restarts

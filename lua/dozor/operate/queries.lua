@@ -18,6 +18,7 @@ local settings = require "dozor.runtime.settings"
 local shared_view = require "dozor.operate.shared_view"
 local supervisor = require "dozor.supervisor"
 local timeline = require "dozor.operate.timeline"
+local timings = require "dozor.operate.timings"
 local util = require "dozor.runtime.util"
 local workflow_records = require "dozor.operate.workflow_records"
 
@@ -827,6 +828,9 @@ function M.times_of(lines, now)
   end
   return times
 end
+
+--- Returns this node's recent timings, or only those of one root supervisor.
+M.timings = timings.of_node
 
 --- Returns the log lines that contain one of the words, with their times. To get only new lines, pass the
 --- `total` of the previous reply in `after[host]`. The `host` of a node changes when the node restarts.

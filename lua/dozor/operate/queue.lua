@@ -5,6 +5,7 @@ local core = require "dozor.core"
 local coordinator = require "dozor.failover.caller.coordinator"
 local find = require "dozor.operate.find"
 local json = require "dozor.json"
+local message_body = require "dozor.store.message_body"
 local messages = require "dozor.operate.messages"
 local serve = require "dozor.operate.serve"
 local show = require("dozor.operate.call").show
@@ -66,7 +67,7 @@ local function read(path, id)
     local what = id and "message " .. id or "messages"
     return serve.refuse("%s has no %s; see dozor queue ls%s", path, what, find.escape_hint(path))
   end
-  local is_valid, body = pcall(is_json and json.decode or core.unpack, bytes)
+  local is_valid, body = pcall(message_body.decode, bytes, is_json)
   if is_valid then
     message.body = body
   else

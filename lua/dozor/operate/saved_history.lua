@@ -14,6 +14,7 @@ local workflow_view = require "dozor.operate.workflow_view"
 local M = {}
 
 local SHOWN_BYTES, ERROR_BYTES = 100, 200 -- of one value, and of an error
+local TRACE_DIGITS = 8 -- enough for `dozor logs`
 local WORKFLOW_VALUES = { "input", "value", "result" }
 
 local function brief(value) return text.line(show(value, ""), SHOWN_BYTES) end
@@ -78,6 +79,7 @@ end
 local function print_row(client, row)
   if client.options.json then return client.json(row) end
   local parts = records.is_of_workflow(row) and workflow_parts(row) or entity_parts(row)
+  if row.trace_id then table.insert(parts, "trace " .. text.line(row.trace_id):sub(1, TRACE_DIGITS)) end
   client.out("%s  %s\n", text.clock(row.at), table.concat(parts, "   "))
 end
 

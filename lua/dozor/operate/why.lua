@@ -8,6 +8,7 @@ local last_id = require("dozor.runtime.path").last
 local messages = require "dozor.operate.messages"
 local nodes = require "dozor.operate.nodes"
 local process = require "dozor.process"
+local root_label = require("dozor.runtime.path").root_label
 local serve = require "dozor.operate.serve"
 local shared_view = require "dozor.operate.shared_view"
 local store = require "dozor.store.client"
@@ -15,6 +16,7 @@ local supervisor = require "dozor.supervisor"
 local text = require "dozor.operate.text"
 local workflow_view = require "dozor.operate.workflow_view"
 local timeline = require "dozor.operate.timeline"
+local timings = require "dozor.operate.timings"
 local util = require "dozor.runtime.util"
 
 local M = {}
@@ -82,6 +84,7 @@ local function print_crash(out, crash)
   elseif message ~= "" then
     out("            %s\n", message)
   end
+  if crash.trace_id ~= "" then out("            in the trace %s\n", crash.trace_id) end
 end
 
 local function print_traceback(out, crash)
@@ -292,6 +295,14 @@ local function print_supervisor(out, target)
     local at, reason = text.clock(child.at), text.line(text.reason(child.reason), 100)
     out("  %s  %s restarted: %s    dozor why %s\n", at, child.id, reason, text.quoted(child.path))
   end
+  timings.print(out, target.timings or {})
+end
+
+--- Nested supervisors are measured under their root.
+local function timings_of(target, node)
+  if target.path:find "/" then return nil end
+  local list = nodes.concat_replies((nodes.query("timings", root_label(target.path), node)))
+  return require("dozor.json").list(timings.merge(list))
 end
 
 --- Describes a process without a supervisor.
@@ -353,6 +364,7 @@ function M.why(client)
   local target = util.merge({}, found or find.one(client.words[1]))
   local known = target.child and describe_child(target)
   target.restarted = target.inner and last_restarts(target)
+  target.timings = target.inner and timings_of(target, client.options.node)
   target.shared = target.local_supervisors and describe_shared(target)
   target.explanation = explain_unit(target)
   target.activity = activity_of(target)

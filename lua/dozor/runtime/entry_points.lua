@@ -165,6 +165,9 @@ return function(internals)
     require("dozor.operate.dashboard.server").serve(metrics, dashboard, key)
   end
 
+  --- Sends spans to an OpenTelemetry collector.
+  function internals.exporter() require("dozor.runtime.exporter").run() end
+
   --- Records the last day's mailbox and worker statistics for the dashboard.
   function internals.pulse(server) require("dozor.operate.pulse").run(server) end
 

@@ -7,7 +7,9 @@ local errors = require "dozor.runtime.errors"
 local gate = require "dozor.runtime.gate"
 local http_json = require "dozor.runtime.http_json"
 local io = require "dozor.runtime.io"
+local requests = require "dozor.runtime.request"
 local settings = require "dozor.runtime.settings"
+local timings = require "dozor.runtime.timings"
 local util = require "dozor.runtime.util"
 
 local M = {}
@@ -266,7 +268,6 @@ local function redirect(request, status, location)
 end
 
 local function send(request)
-  gate.pass()
   local deadline = core.now() + request.timeout_ms
   for redirects = 0, request.max_redirects do
     local status, head, body, location = transfer(request, deadline)
@@ -316,15 +317,58 @@ local function call_stub(request)
   return response_of(request, reply.status, reply.headers, reply.body)
 end
 
+-- ------------------------------------------------------------------------------------ traces and timings --
+
+--- A `public_only` request goes to a stranger, who must learn nothing about the trace.
+local function add_trace_headers(request)
+  local trace, headers = core.trace(), request.headers
+  if not trace or request.public_only or headers.traceparent then return end
+  headers.traceparent, headers.tracestate = trace:match "^(%S+) (.+)$"
+  headers.traceparent = headers.traceparent or trace
+end
+
+--- The span follows OpenTelemetry's semantic conventions for HTTP, but its URL ends after the port.
+local function describe_span(request, authority)
+  local host, port = authority:match "^(.*):(%d+)$"
+  local default_port = is_https(request.origin) and 443 or 80
+  core.describe_span(request.method, "http.request.method", request.method, "url.full", request.origin)
+  core.describe_span(nil, "server.address", host or authority, "server.port", tonumber(port) or default_port)
+end
+
+--- Clients choose the URLs of `public_only` requests, so those share one label.
+local function begin_measurement(request)
+  local attempt = requests.attempts[core.self()]
+  local child = attempt and attempt.workflow or core.own_path()
+  local authority = request.origin:match "//(.*)"
+  local label = request.public_only and "(public_only)" or authority
+  if timings.begin("http_client", timings.CLIENT, child, label) then describe_span(request, authority) end
+end
+
+--- Makes a request that belongs to no trace, and is not timed.
+---@param options dozor.ClientRequest
+---@return dozor.ClientResponse
+function M.send_unmeasured(options) return send(read_request(options)) end
+
 --- See `dozor.http.request`.
 ---@param options string|dozor.ClientRequest
 ---@return dozor.ClientResponse
 function M.request(options)
   local request = read_request(options)
   settings.catch_up()
-  if M.handler then return call_stub(request) end
-  if core.simulated then fail_unanswered(request, "tests and simulations have no network") end
-  return send(request)
+  if core.simulated and not M.handler then
+    fail_unanswered(request, "tests and simulations have no network")
+  end
+  gate.pass()
+  begin_measurement(request)
+  add_trace_headers(request)
+  local ok, result = pcall(M.handler and call_stub or send, request)
+  if not ok then
+    core.end_measurement(type(result) == "table" and tostring(result.code) or "error")
+    error(result, 0)
+  end
+  core.describe_span(nil, "http.response.status_code", result.status)
+  core.end_measurement(result.status >= 500 and tostring(result.status) or nil)
+  return result
 end
 
 return M

@@ -57,6 +57,11 @@ end
 ---@return boolean
 function M.is_named(path) return not path:find "^sup_%d+@" end
 
+--- Returns a path's root as a metric's label: "billing" for "billing/in". A generated id loses its "@node".
+---@param path string
+---@return string
+function M.root_label(path) return path:match "^(sup_%d+)@" or path:match "^[^/]*" end
+
 --- Whether a value can be the id of a child in an address.
 ---@return boolean
 function M.is_id(value)

@@ -9,6 +9,7 @@ local errors = require "dozor.runtime.errors"
 local mistakes = require "dozor.runtime.mistakes"
 local process = require "dozor.process"
 local request = require "dozor.runtime.request"
+local timings = require "dozor.runtime.timings"
 local util = require "dozor.runtime.util"
 local values = require "dozor.workflow.values"
 
@@ -151,6 +152,10 @@ end
 
 -- ------------------------------------------------------------------------------------------------- public --
 
+local function error_type_of(outcome)
+  if outcome.status == "failed" then return tostring(outcome.error.code) end
+end
+
 --- Starts the process of an attempt. It begins its work when the running turn has been committed.
 ---@param command dozor.workflow.Command
 ---@param task dozor.workflow.Task
@@ -160,6 +165,9 @@ function M.start(command, task, key)
   local attempt = { name = command.name, command = command, workflow = core.own_path() }
   local function body()
     process.receive()
+    if timings.begin("step", timings.INTERNAL, attempt.workflow, command.name) then
+      core.describe_span(command.name, "dozor.attempt", task.attempts)
+    end
     if command.kind == "call" then
       attempt.outcome = run_call(attempt, task, key)
     elseif command.kind == "map" then
@@ -167,6 +175,7 @@ function M.start(command, task, key)
     else
       attempt.outcome = run_function(attempt, key)
     end
+    core.end_measurement(error_type_of(attempt.outcome))
   end
   attempt.pid = request.without_flush(process.spawn, body, nil, { link = true })
   process.send(attempt.pid, "begin")

@@ -27,6 +27,7 @@ local replays = require "dozor.workflow.replay"
 local request = require "dozor.runtime.request"
 local retention = require "dozor.workflow.retention"
 local steps = require "dozor.workflow.steps"
+local timings = require "dozor.runtime.timings"
 local util = require "dozor.runtime.util"
 local values = require "dozor.workflow.values"
 
@@ -142,6 +143,7 @@ end
 
 function perform.append(turn, row)
   values.normalize_zeros(row)
+  row.trace_id = core.trace_id()
   append_to_history(turn, row)
   if turn.journal then turn.journal:add(row) end
   if row.type == "step" then turn.runtime.command = nil end
@@ -327,11 +329,19 @@ local function report_bug(turn, err)
   log.error("a workflow cannot continue, and will be tried again", fields)
 end
 
+--- Makes the run the root of a new trace.
+---@param turn dozor.workflow.Turn
+function M.begin_trace(turn)
+  timings.begin_trace(path.root_label(turn.owner.key) .. " run")
+  turn.run.trace = core.trace()
+end
+
 local function continue_as_new(turn, input)
   local waiting = turn.journal.waiting
   machine.end_for_next_run(turn)
   perform_actions(turn)
   set_journal(turn, journals.new())
+  M.begin_trace(turn) -- otherwise the trace of a loop would never end
   machine.begin_next_run(turn, input, turn.definition.version, waiting)
   M.set_state(turn, replays.initial_state(turn.definition, input))
 end
@@ -504,6 +514,8 @@ end
 ---@param turn dozor.workflow.Turn
 function M.finish(turn)
   perform_actions(turn)
+  local own_trace = core.trace()
+  core.set_trace(turn.run.trace) -- the steps stay in one trace, whichever message has let them continue
   local wake_at = machine.is_unfinished(turn.workflow) and continue(turn) or math.huge
   if machine.HAS_ENDED[turn.workflow.status] then
     set_journal(turn, nil)
@@ -513,6 +525,7 @@ function M.finish(turn)
   wake_at = math.min(wake_at, retention.settle(turn))
   turn.run.wake_at = wake_at < math.huge and math.ceil(wake_at) or nil
   M.set_alarm(turn.owner, turn.workflow)
+  if own_trace then core.set_trace(own_trace) end
 end
 
 --- Ends the processes of a workflow that is exiting.

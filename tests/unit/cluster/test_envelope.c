@@ -84,6 +84,30 @@ static void message_round_trips_unchanged(void **state)
     end(&p);
 }
 
+static void a_trace_context_travels_beside_the_payload(void **state)
+{
+    static const char given[] = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01 a=1";
+    char text[TRACE_TEXT_MAX];
+    struct pair p;
+    struct envelope e;
+    struct buf buf;
+    (void)state;
+    begin(&p);
+    struct msg *m = message(MSG_CAST, PID_NONE, (struct pid){p.from_a.peer, 8, 9});
+    m->trace = trace_parse(given, sizeof given - 1);
+    assert_int_equal(carry(&p, m, NULL, &e, &buf), 0);
+    assert_int_equal(trace_format(e.msg->trace, text), sizeof given - 1);
+    assert_memory_equal(text, given, sizeof given - 1);
+    assert_int_equal(e.msg->flags, MSG_WIRE);
+    assert_int_equal(e.msg->len, sizeof seven);
+    msg_free(e.msg);
+    for (size_t len = 0; len < buf.len; len++)
+        assert_int_equal(envelope_decode(&p.at_b, buf.data, len, NULL, &e), ERR_FORMAT);
+    msg_free(m);
+    buf_fini(&buf);
+    end(&p);
+}
+
 static void decoded_message_reuses_its_receive_buffer(void **state)
 {
     struct pair p;
@@ -253,6 +277,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(message_round_trips_unchanged),
+        cmocka_unit_test(a_trace_context_travels_beside_the_payload),
         cmocka_unit_test(decoded_message_reuses_its_receive_buffer),
         cmocka_unit_test(pre_cluster_and_third_node_identities_are_preserved),
         cmocka_unit_test(destination_can_be_a_name),

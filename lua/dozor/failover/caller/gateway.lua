@@ -49,7 +49,8 @@ function operations.start_child(name, child) return { supervisor.start_child(nam
 --- Returns when the router has delivered the messages that the gateway received before this request.
 function operations.flush() return process.call(core.router(), { flush = true }, "infinity") end
 
-local function serve(request, from)
+local function serve(request, from, trace)
+  core.set_trace(trace)
   local operation = operations[request[1]] or supervisor[request[1]]
   local ok, result = pcall(operation, unpack(request, 2, 6))
   if ok then
@@ -67,7 +68,8 @@ function M.run(supervisor_api, query_api)
   while true do
     local message = process.receive()
     if message.type == "call" then
-      local ok, err = pcall(spawn.hidden, function() serve(message.message, message.from) end)
+      local trace = core.trace()
+      local ok, err = pcall(spawn.hidden, function() serve(message.message, message.from, trace) end)
       if not ok then core.reply_error(message.from, errors.as_table(err)) end
     else
       local ok, err = pcall(ONE_WAY[message[1]], message[2], message[3])

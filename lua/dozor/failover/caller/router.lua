@@ -112,7 +112,7 @@ local function deliver(route)
   local held = route.held
   while held and held[held.first] do
     local message = held[held.first]
-    if not core.post(route.pid, message.is_cast, message.bytes) then return stall(route) end
+    if not core.post(route.pid, message.is_cast, message.bytes, message.trace) then return stall(route) end
     held[held.first] = nil
     held.first = held.first + 1
     count(message, -1)
@@ -208,6 +208,7 @@ local function on_forward(message)
   end
   local route, err = route_of(message.address)
   if not route then return report_drop(message.address, 1, err) end
+  message.trace = core.trace()
   count(message, 1)
   hold(route, message)
   advance(route)
@@ -367,6 +368,7 @@ function handlers.returned(message)
   end
   if not route then return report_drop(message.pid, 1, "the destination node was lost") end
   close(route)
+  message.trace = core.trace()
   count(message, 1)
   route.returned = route.returned or {}
   route.returned[#route.returned + 1] = message

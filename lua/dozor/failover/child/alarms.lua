@@ -146,12 +146,14 @@ end
 ---@param owner dozor.failover.Owner
 ---@param name string
 function M.fire(owner, name)
-  local alarm, handle_info = owner.alarms[name], owner.class.behavior.handle_info
+  local alarm, handle_info = owner.alarms[name], owner.class.handlers.info
   local firing = { kind = "alarm", name = name, retry = new_retry(alarm) }
   local message = { type = "alarm", name = name, scheduled_at = firing.retry.scheduled_at }
   if alarm.message then message.message = core.unpack(alarm.message) end
   core.describe_turn(TIMER, core.pack(message))
   firing.began_at = math.floor(core.wall_ms())
+  core.set_trace(nil) -- the handler's measurement begins a new one
+  local wait_ms = math.max(firing.began_at - (alarm.due_at or alarm.at), 0)
   local is_suspect = alarm.tries or alarm.at <= (owner.crashed_before or -1)
   if not handle_info then alarm_failures.note(firing.retry, NO_HANDLER) end
   if is_suspect or not handle_info then
@@ -166,7 +168,7 @@ function M.fire(owner, name)
   owner.turn = firing -- first, because `scheduled` raises on a node that lacks the time zone
   owner.alarms[name] = successor_of(alarm)
   if owner.layout then core.hold_outgoing() end
-  commit.take_results(owner, "handle_info", handle_info(message, owner.state))
+  commit.take_results(owner, "handle_info", handle_info(message, owner.state, nil, wait_ms))
   if firing.refusal then postpone_refused(owner, firing) end
   owner.has_new_alarms = true -- only now, because an operation that refuses must not have changed any alarm
   commit.commit_turn(owner)

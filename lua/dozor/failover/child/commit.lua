@@ -24,6 +24,7 @@ local history_rows = require "dozor.failover.child.history_rows"
 local log = require "dozor.log"
 local outgoing = require "dozor.failover.child.outgoing"
 local timer = require "dozor.failover.child.timer"
+local timings = require "dozor.runtime.timings"
 local turn = require "dozor.failover.child.turn"
 local util = require "dozor.runtime.util"
 
@@ -44,6 +45,7 @@ local MAX_GROUP_MS = 10 -- limits how long slow handlers delay the replies of ea
 ---@field turns integer
 ---@field messages integer
 ---@field bytes integer
+---@field traces? string[] the contexts of its turns whose spans are exported
 ---@field positions? table<string, integer> the index of each id in `requests`
 ---@field requests? any[] see dozor.store.Save, like the next four
 ---@field sent? string[]
@@ -252,10 +254,26 @@ local function new_operation(change)
   return fields
 end
 
+--- Returns the running turn's context if its spans are exported.
+local function recorded_trace() return core.exports_spans and core.is_recording() and core.trace() or nil end
+
+--- Runs a save, which becomes a span of each trace that is waiting for it.
+local function run_with_spans(fields, traces)
+  local key = fields.key
+  core.begin_measurement(timings.NO_SPAN)
+  local result = client.run(fields)
+  for _, trace in ipairs(traces) do
+    core.copy_span(trace, "commit", "dozor.child", key)
+  end
+  core.end_measurement()
+  return result
+end
+
 --- Saves the record as the last finished turn has left it, and waits for the commit. Returns false if another
 --- process has claimed the record.
 ---@param change? dozor.failover.Change|dozor.failover.Group
-local function save(owner, requests, sent, change)
+---@param traces? string[]
+local function save(owner, requests, sent, change, traces)
   local version = owner.version + 1
   local fields = change and new_operation(change) or operation
   fields.key = owner.key
@@ -272,7 +290,8 @@ local function save(owner, requests, sent, change)
   fields.history = rows
   fields.at = (requests or sent or rows) and core.wall_ms()
   if sent then outgoing.before_save() end
-  if not client.run(fields) then
+  local run = traces and run_with_spans or client.run
+  if not run(fields, traces) then
     log.warn("a save was rejected: another node or program has changed the record", { record = owner.key })
     return false
   end
@@ -294,7 +313,8 @@ local function commit_alone(owner, must_save, sent, requests)
   if sent then take_size(sent) end
   if owner.key and must_save then
     retain_outgoing(true)
-    if not save(owner, requests, sent) then core.exit_as "superseded" end
+    local trace = recorded_trace()
+    if not save(owner, requests, sent, nil, trace and { trace }) then core.exit_as "superseded" end
   end
   if owner.idle_ms then owner.used_at = now() end
   if not owner.class.layout then return end
@@ -337,6 +357,8 @@ local function join_group(owner, sent, requests)
   end
   if turn.is_forgetting(owner) and not owner.is_listed then group.unmarks = true end
   if requests then add_requests(group, requests) end
+  local trace = recorded_trace()
+  if trace then group.traces = util.append(group.traces or {}, { trace }) end
   group.turns = group.turns + 1
   group.messages = group.messages + messages
   group.bytes = group.bytes + bytes
@@ -348,7 +370,7 @@ end
 
 local function write_group(owner, group)
   local has_change = group.handled or group.unmarks
-  return save(owner, group.requests, group.sent, has_change and group or nil)
+  return save(owner, group.requests, group.sent, has_change and group or nil, group.traces)
 end
 
 --- Saves the group and sends its output. Returns false if the save was rejected. The running turn, if there

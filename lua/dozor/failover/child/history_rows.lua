@@ -182,6 +182,7 @@ function M.end_turn(owner, value)
   row.operation = operation and shortened(operation)
   row.argument = copy
   row.is_cut = is_cut or nil
+  row.trace_id = core.trace_id()
   if add_changes(row, rules, owner.value, value) or has_effects then append(owner, row) end
 end
 

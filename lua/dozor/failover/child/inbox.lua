@@ -11,8 +11,8 @@ local behaviors = require "dozor.runtime.behaviors"
 local client = require "dozor.store.client"
 local commit = require "dozor.failover.child.commit"
 local history_rows = require "dozor.failover.child.history_rows"
-local json = require "dozor.json"
 local log = require "dozor.log"
+local message_body = require "dozor.store.message_body"
 local operations = require "dozor.store.operations"
 local parking = require "dozor.failover.child.parking"
 local refusals = require "dozor.failover.child.refusals"
@@ -27,6 +27,7 @@ local NO_HANDLER =
 
 ---@class dozor.failover.Message: dozor.store.Message
 ---@field due_at number `enqueued_at`, or the time of the read if the store's clock is ahead of that
+---@field trace? string its context, once its turn has begun
 ---@field successor? dozor.failover.Message the next message of its lane
 
 ---@class dozor.failover.Inbox a page of an owner's messages. The times are in Unix ms.
@@ -250,9 +251,10 @@ local function body_of(owner, message)
     if not whole then core.exit_as "superseded" end
     bytes = whole.body
   end
+  bytes, message.trace = message_body.split(bytes)
+  core.set_trace(message.trace)
   core.describe_turn(DELIVER, message.is_json and core.pack(bytes) or bytes)
-  if message.is_json then return json.decode(bytes) end
-  return core.unpack(bytes)
+  return message_body.decode(bytes, message.is_json)
 end
 
 --- Parks a message that its operation has refused, and drops its sender's later messages from the page. A
@@ -294,7 +296,9 @@ local function handle(owner, message)
   end
   core.hold_outgoing()
   local delivery = { id = message.id, attempt = message.attempts + 1, enqueued_at = message.enqueued_at }
-  commit.take_results(owner, "handle_cast", owner.class.behavior.handle_cast(body, owner.state, delivery))
+  local due_at = message.attempts > 0 and message.retry_at or message.due_at
+  local wait_ms = math.max(core.wall_ms() - math.max(due_at, message.due_at), 0)
+  commit.take_results(owner, "handle_cast", owner.class.handlers.cast(body, owner.state, delivery, wait_ms))
   if owner.turn.refusal then return park_refused(owner, message) end
   local successor = message.successor
   commit.end_delivery(owner, message, successor and parking.promoted(successor.seq, successor.id))
@@ -362,6 +366,7 @@ function M.on_exit(owner, reason)
   local message = owner.turn and owner.turn.message
   if not message then return end
   local sender = message.sender ~= message.id and message.sender or nil
+  core.set_trace(message.trace)
   log.warn("a durable message has failed, and will be tried again", { id = message.id, sender = sender })
   commit.save_failure(owner, { parked = { parking.failed(message, owner.class.behavior.backoff, reason) } })
 end

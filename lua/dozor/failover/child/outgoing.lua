@@ -7,6 +7,7 @@ local client = require "dozor.store.client"
 local coordinator = require "dozor.failover.caller.coordinator"
 local ensured = require "dozor.failover.caller.ensured"
 local errors = require "dozor.runtime.errors"
+local message_body = require "dozor.store.message_body"
 local operations = require "dozor.store.operations"
 local path = require "dozor.runtime.path"
 local process = require "dozor.process"
@@ -53,7 +54,7 @@ local function encode(address, message)
     local text = ("the message for %s is %d bytes; the limit is 1 MiB"):format(key, #body)
     errors.raise("too_large", text, { bytes = #body, field = "message" })
   end
-  return key, body
+  return key, message_body.encode(body)
 end
 M.encode = encode
 

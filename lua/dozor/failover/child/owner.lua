@@ -18,6 +18,7 @@ local errors = require "dozor.runtime.errors"
 local history_rows = require "dozor.failover.child.history_rows"
 local identity = require "dozor.failover.child.identity"
 local inbox = require "dozor.failover.child.inbox"
+local measured = require "dozor.failover.child.measured"
 local outgoing = require "dozor.failover.child.outgoing"
 local path = require "dozor.runtime.path"
 local refusals = require "dozor.failover.child.refusals"
@@ -39,6 +40,7 @@ local PEEK_MS = 500
 ---@class dozor.failover.Class the data that all owners of one behaviour share
 ---@field name string
 ---@field behavior table
+---@field handlers dozor.failover.Handlers
 ---@field layout? dozor.store.Layout nil if the behaviour is not durable
 ---@field entity? dozor.failover.Entity if `dozor.entity` has made the behaviour
 ---@field history? dozor.failover.HistoryRules if dozor writes a row for each turn that changes something
@@ -384,11 +386,12 @@ function M.wrap(name, behavior, is_unit, native)
   class.traits = { is_durable = is_durable, has_before_move = behavior.before_move ~= nil or nil }
   if is_durable then class.layout = durable.layout(name, behavior) end
   class.history = history_rows.rules_of(behavior)
+  class.handlers = measured.handlers_of(behavior)
   local callbacks = {
     init = function(...) return init(class, is_unit, ...) end,
-    handle_call = wrap_call(behavior.handle_call, is_durable),
-    handle_cast = wrap_one_way(behavior.handle_cast, is_durable, "handle_cast"),
-    handle_info = wrap_one_way(behavior.handle_info, is_durable, "handle_info"),
+    handle_call = wrap_call(class.handlers.call, is_durable),
+    handle_cast = wrap_one_way(class.handlers.cast, is_durable, "handle_cast"),
+    handle_info = wrap_one_way(class.handlers.info, is_durable, "handle_info"),
     terminate = wrap_terminate(behavior.terminate),
     ["\nowner"] = on_owner_message,
   }

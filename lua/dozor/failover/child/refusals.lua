@@ -18,6 +18,7 @@ local M = {}
 function M.note(owner, err)
   local running = turn.of(owner)
   running.refusal = running.refusal or err
+  if core.exports_spans then core.describe_span(nil, "dozor.rejection", running.refusal.code) end
 end
 
 local function changed_field(owner, value)

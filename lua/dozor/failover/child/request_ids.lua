@@ -316,7 +316,7 @@ end
 ---@param from dozor.From
 function M.handle_call(owner, request, from)
   if not owner.layout then return refuse_volatile(request, from) end
-  local handler = owner.class.behavior.handle_call
+  local handler = owner.class.handlers.call
   if not handler then return refuse(from, M.UNHANDLED_CALL) end
   local call = { owner = owner, id = request.id or request.new_id, from = from, keep_ms = request.keep_ms }
   if not request.keep_ms then

@@ -26,6 +26,9 @@
 --- caller ends during a statement, the connection is closed, and the server cancels the statement within
 --- 50 ms (PostgreSQL 14 and later). A statement that finishes before that is still committed.
 ---
+--- Slow statements: a statement that has been running for a second is logged, without its parameters and
+--- literals. `dozor why` and `dozor status` show it, and the database session that is blocking it.
+---
 --- Errors: `sql_error` has the fields sqlstate, detail, hint and constraint. After `connect_failed` or
 --- `overloaded`, the statement has not been executed. After `connection_lost`, `timeout` or `too_large` (more
 --- than 12 MB of rows), the statement may have been executed. A statement is never retried. After a
@@ -55,7 +58,7 @@ local M = {
 local member = {}
 
 function member.init(url, timeout_ms, owner)
-  return { connection = pg.new(url), timeout_ms = timeout_ms, pool = owner }
+  return { connection = pg.new(url, owner), timeout_ms = timeout_ms, pool = owner }
 end
 
 --- Runs a statement. `msg.inside` is true if a transaction must be open before the statement, and `msg.stays`

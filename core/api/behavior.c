@@ -475,6 +475,7 @@ static void log_suppressed(void *ctx, struct thread *t, int err, const uint8_t *
 static bool admit_crash(struct thread *t, struct c_behavior *b)
 {
     uint64_t now_ns = env_now_ns(t->rt->env), over_ns, ref;
+    crash_rate_count(&b->host->core.metrics, b->name);
     pthread_mutex_lock(&b->host->lock);
     bool admitted = crash_rate_admit(&b->crashes, now_ns, &over_ns);
     pthread_mutex_unlock(&b->host->lock);

@@ -8,6 +8,7 @@
 #include "base/err.h"
 #include "base/log_queue.h"
 #include "cluster/cluster.h"
+#include "dozor.h"
 #include "host/cluster.h"
 #include "host/requests.h"
 #include "host/shutdown.h"
@@ -304,7 +305,8 @@ static int stats(struct service_parts *host, struct service_request *q)
     struct build *b = &q->reply;
     size_t rss = 0;
     uv_resident_set_memory(&rss);
-    build_map(b, 10);
+    build_map(b, 11);
+    build_kstring(b, "version", DZ_VERSION);
     build_kint(b, "expect_nodes", (int64_t)host->expect_nodes);
     build_kbool(b, "script_runs", host_shutdown_script_runs(host->shutdown));
     build_kint(b, "workers_lost", host->sched->watchdog.lost_count);

@@ -1,8 +1,10 @@
 #include "proc/crash_rate.h"
 
 #include <stdio.h>
+#include <string.h>
 
-#define NS_PER_S 1000000000ull
+#define NS_PER_S      1000000000ull
+#define MAX_BEHAVIORS 1000u
 
 bool crash_rate_admit(struct crash_rate *r, uint64_t now_ns, uint64_t *over_ns)
 {
@@ -28,4 +30,20 @@ void crash_rate_report(struct crash_rate *r, const struct log *log, const char *
     r->left_out = 0;
     log_error(log, "too many crashes; further reports are suppressed", "behavior", behavior,
               LOG_NUMBER("left_out", count), NULL);
+}
+
+void crash_rate_count(struct metrics *all, const char *behavior)
+{
+    struct metric_spec spec = {
+        .name = "dozor_crashes",
+        .about = "{\"type\":\"counter\",\"labels\":[\"behavior\"],\"buckets\":[],"
+                 "\"help\":\"Processes that have crashed, or were killed for their use of time or memory.\"}",
+        .cells = 1,
+        .max_series = MAX_BEHAVIORS,
+        .suffixes = metrics_suffixes("counter"),
+    };
+    struct metric *crashes = metrics_define(all, &spec);
+    struct series *series = crashes ? metrics_series(crashes, behavior, strlen(behavior)) : NULL;
+    if (series)
+        metrics_add(series, 0, 0, 1);
 }

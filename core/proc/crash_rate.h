@@ -1,6 +1,6 @@
 /* crash_rate.h - limits the crash reports of one behaviour to a few per second. An extra log line gives the
- * number of suppressed reports.
- * Threads: one at a time.
+ * number of suppressed reports, and a metric counts all crashes.
+ * Threads: one at a time for each `struct crash_rate`.
  * Fails:   never. */
 #ifndef PROC_CRASH_RATE_H
 #define PROC_CRASH_RATE_H
@@ -8,6 +8,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 #include "base/log.h"
+#include "base/metrics.h"
 
 #define CRASH_LINES 10u /* maximum crash reports per behaviour per second */
 
@@ -22,5 +23,7 @@ struct crash_rate {
 bool crash_rate_admit(struct crash_rate *r, uint64_t now_ns, uint64_t *over_ns);
 /* Logs the number of suppressed reports, if any. */
 void crash_rate_report(struct crash_rate *r, const struct log *log, const char *behavior);
+/* Adds a crash to the metric dozor_crashes_total, unless a limit of the metrics has been reached. */
+void crash_rate_count(struct metrics *all, const char *behavior);
 
 #endif

@@ -43,10 +43,11 @@ void report_fini(struct vm *vm, struct handlers *h)
     log_suppressed(vm, h);
 }
 
-/* Applies the behaviour's rate limit. Returns true if this crash may be logged. */
+/* Counts a crash, and applies the behaviour's rate limit. Returns true if this crash may be logged. */
 static bool admit(struct vm *vm, struct handlers *h)
 {
     uint64_t over_ns;
+    crash_rate_count(vm->shared->metrics, name_of(h));
     bool reported = crash_rate_admit(&h->crashes.rate, vm->thread->now_ns, &over_ns);
     if (over_ns) /* if the timer cannot start, the suppressed reports are included in a later count */
         (void)timer_start(vm->thread, &h->crashes.timer, over_ns);
@@ -311,6 +312,7 @@ void report_killed(lua_State *L, struct vm *vm, struct proc *p, enum reason reas
         .reason = vm->shared->rt->reasons[reason],
         .traceback = lua_tostring(L, -1),
     };
+    crash_rate_count(vm->shared->metrics, name_of(p->kind_state ? p->kind_state : &vm->plain));
     report(vm, p, &f);
     lua_pop(L, 1);
 }

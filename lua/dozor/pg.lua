@@ -13,6 +13,7 @@ local gate = require "dozor.runtime.gate"
 local io = require "dozor.runtime.io"
 local json = require "dozor.json"
 local libpq = require "dozor.runtime.libpq"
+local statements = require "dozor.pg.statements"
 local values = require "dozor.pg.values"
 
 local M = { bytes = values.bytes }
@@ -57,7 +58,9 @@ local function one_line(text) return (text:gsub("%s+", " "):gsub(" $", "")) end
 -- --------------------------------------------------------------------------------------------- connecting --
 
 ---@class dozor.pg.ConnectionImpl : dozor.pg.Connection
----@field private settings table<string, string>
+---@field settings table<string, string>
+---@field source? dozor.pg.Source nil if the connection's statements are not measured
+---@field private statement? dozor.pg.Statement the one that is running
 ---@field private handle? ffi.cdata* the PGconn; nil while the connection is closed
 ---@field private result? ffi.cdata* the PGresult that is being read
 ---@field private setup string the statements that configure a new or reset session
@@ -77,9 +80,20 @@ end
 
 local function last_error(self) return one_line(ffi.string(lib.PQerrorMessage(self.handle))) end
 
-local function wait(self, events, deadline)
+local function wait_until(self, events, deadline)
   local left = deadline - core.now()
   return left > 0 and io.wait(lib.PQsocket(self.handle), events, left)
+end
+
+--- Returns false after the deadline. Reports the running statement as soon as it becomes slow.
+local function wait(self, events, deadline)
+  local slow_at = self.statement and self.statement.slow_at
+  if slow_at and slow_at < deadline then
+    if wait_until(self, events, slow_at) then return true end
+    local session = lib.PQbackendPID(self.handle)
+    statements.report_slow(self.statement, session ~= 0 and session or nil)
+  end
+  return wait_until(self, events, deadline)
 end
 
 local function split(list)
@@ -412,6 +426,21 @@ local function encode_parameters(self, sql, parameters, count, deadline)
   return texts
 end
 
+local function run_statement(self, sql, parameters, count, deadline)
+  local texts = encode_parameters(self, sql, parameters, count, deadline)
+  return attempt(self, open_and_execute, sql, texts, count, deadline)
+end
+
+local function run_measured(self, sql, ...)
+  local statement = statements.begin(self.source, sql)
+  self.statement = statement
+  local ok, outcome = pcall(run_statement, self, sql, ...)
+  self.statement = nil
+  statements.finish(statement, not ok and (outcome.code or "error") or nil)
+  if not ok then error(outcome, 0) end
+  return outcome
+end
+
 --- Resets the session to its initial state. Waits. Never raises an error: if the connection is in a
 --- transaction or cannot be reset, it is closed instead.
 ---@param timeout_ms? number default 30000
@@ -445,8 +474,8 @@ function Connection:query(sql, parameters, timeout_ms)
   local count = parameters.n or #parameters
   if count > 65535 then check.fail("parameters", "at most 65535 values", count) end
   local deadline = core.now() + (timeout_ms or 30000)
-  local texts = encode_parameters(self, sql, parameters, count, deadline)
-  local outcome = attempt(self, open_and_execute, sql, texts, count, deadline)
+  local run = self.source and run_measured or run_statement
+  local outcome = run(self, sql, parameters, count, deadline)
   return outcome.rows, outcome.count or #outcome.rows, outcome.command
 end
 
@@ -478,16 +507,19 @@ end
 --- Creates a connection without opening it. Does not wait. Raises `bad_argument`, or `io` if libpq is not
 --- installed.
 ---@param url string a connection URI or a keyword/value string, in libpq's syntax
+---@param pool? dozor.Pid the pool under whose name the statements are measured and logged
 ---@return dozor.pg.Connection
-function M.new(url)
+function M.new(url, pool)
   if type(url) ~= "string" then
     check.fail("url", 'a string such as "postgresql://user@host/database"', url)
   end
+  local is_pid = type(pool) == "string" and core.alive_local(pool) ~= nil
+  if pool ~= nil and not is_pid then check.fail("pool", "the pid of a pool on this node", pool) end
   if core.simulated then return setmetatable({}, Connection) end
   local loaded, why = libpq.load()
   if not loaded then errors.raise("io", assert(why)) end
   lib = loaded
-  return setmetatable({ settings = parse(url) }, Connection)
+  return setmetatable({ settings = parse(url), source = { url = url, pool = pool } }, Connection)
 end
 
 return M

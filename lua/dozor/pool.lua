@@ -12,7 +12,10 @@
 local core = require "dozor.core"
 local check = require "dozor.check"
 local errors = require "dozor.runtime.errors"
+local io = require "dozor.runtime.io"
 local log = require "dozor.log"
+local metrics = require "dozor.runtime.metrics"
+local pool_names = require "dozor.runtime.pool_names"
 local process = require "dozor.process"
 local util = require "dozor.runtime.util"
 
@@ -27,6 +30,50 @@ local OP = true
 
 local function op_of(msg)
   if type(msg) == "table" then return msg[OP] end
+end
+
+-- ------------------------------------------------------------------------------------------------ metrics --
+
+--- Only the calls that find no free member are measured, so the others pay nothing.
+local waits, queue_length, refusals
+
+local function define_metrics()
+  local labels, max_series = { "pool" }, pool_names.MAX_POOLS
+  waits = metrics.define("histogram", "dozor_pool_wait_seconds", {
+    help = "Time in a pool's queue, of the calls that have found no free member.",
+    labels = labels,
+    max_series = max_series,
+  })
+  queue_length = metrics.define("gauge", "dozor_pool_queued_calls", {
+    help = "Calls that are waiting for a member of a pool.",
+    labels = labels,
+    max_series = max_series,
+  })
+  refusals = metrics.define("counter", "dozor_pool_refusals_total", {
+    help = "Calls that have found a pool's queue full, or have waited in it for too long.",
+    labels = labels,
+    max_series = max_series,
+  })
+end
+
+local function end_wait(state, job)
+  if not job.queued_ms then return end
+  queue_length:dec(1, state.labels)
+  waits:observe((process.now() - job.queued_ms) / 1000, state.labels)
+end
+
+local function end_all_waits(state)
+  for _, job in pairs(state.queue) do
+    end_wait(state, job)
+  end
+end
+
+local function start_measuring(state)
+  if not waits then define_metrics() end
+  state.labels = { pool = pool_names.of(process.self(), process.info(process.self())) }
+  queue_length:inc(0, state.labels)
+  refusals:inc(0, state.labels)
+  io.resources()[state] = end_all_waits -- also if the pool is killed
 end
 
 -- ------------------------------------------------------------------------------------------------ proxies --
@@ -102,6 +149,7 @@ end
 local function leave_queue(state, job)
   state.queue[job.position] = nil
   state.queued = state.queued - 1
+  end_wait(state, job)
   if job.timer then process.cancel_timer(job.timer) end
 end
 
@@ -144,6 +192,7 @@ local function enqueue(state, job)
   if not state.free[1] and state.queued >= state.max_queue then
     local message = "all %d members of the pool are busy, and %d calls are queued (max_queue)"
     local err = { code = "overloaded", message = message:format(#state.slots, state.queued) }
+    refusals:inc(1, state.labels)
     process.reply_error(job.from, err)
     return
   end
@@ -152,16 +201,19 @@ local function enqueue(state, job)
   job.position = state.last
   state.queue[state.last] = job
   remember(state, job)
-  if not state.free[1] and state.options.queue_timeout_ms then
+  if state.free[1] then return dispatch(state) end
+  job.queued_ms = process.now()
+  queue_length:inc(1, state.labels)
+  if state.options.queue_timeout_ms then
     local notice = { [OP] = "pool.queue_timeout", position = job.position }
     job.timer = process.send_after(state.options.queue_timeout_ms, process.self(), notice)
   end
-  dispatch(state)
 end
 
 local function on_queue_timeout(state, job)
   if not job then return end
   drop(state, job)
+  refusals:inc(1, state.labels)
   local message = ("no pool member became available within %g ms"):format(state.options.queue_timeout_ms)
   process.reply_error(job.from, { code = "timeout", message = message })
 end
@@ -281,6 +333,7 @@ function M.init(options)
     queued = 0,
     max_queue = count("max_queue", options.max_queue, 0, MAX_QUEUE),
   }
+  start_measuring(state)
   process.trap_exit(true)
   core.watch_callers()
   for index = 1, count("size", options.size, 1, SIZE) do

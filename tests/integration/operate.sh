@@ -561,6 +561,10 @@ a_failed_node_is_lost_until_it_is_replaced_or_forgotten() {
   write failing.lua <<<'error "a bad release"'
   fails() { run 1 "$dozor" run --node "$1@127.0.0.1:$((port + 1))" --seeds "$seed" --store memory "$work/failing.lua"; }
   sees() { wait_until 20 tells "$@" || fail "dozor ${*:2} does not print: $1"; }
+  misses() { # misses NODE COUNT
+    run 0 "$dozor" shell --node "$1" <<<'require("dozor.operate.metrics").text("n"):match "\ndozor_missing_nodes{.-} (%d+)"'
+    expect out "\"$2\""
+  }
   start a "$dozor" run --node "$seed" --store memory "$work/idle.lua"
   sees "fine  1 of 1" status
   run 1 "$dozor" status --expect-nodes 2
@@ -570,11 +574,13 @@ a_failed_node_is_lost_until_it_is_replaced_or_forgotten() {
   sees "b  exited with an error" status
   run 1 "$dozor" status
   expect out "dozor nodes forget b"
+  misses a 1
   run 1 "$dozor" status --expect-nodes 2
   says out "nodes forget" && fail "the hint does not change the number of nodes"
   run 0 "$dozor" status --expect-nodes 1
   start c "$dozor" run --node "c@127.0.0.1:$((port + 2))" --seeds "$seed" --store memory "$work/idle.lua"
   sees "fine  2 of 2" status
+  misses a 0
   fails d
   sees "2 of 3 nodes up" status
   run 2 "$dozor" nodes forget c
@@ -585,6 +591,7 @@ a_failed_node_is_lost_until_it_is_replaced_or_forgotten() {
   sees "d  exited with an error" status
   start e "$dozor" run --node "e@127.0.0.1:$((port + 1))" --seeds "$seed" --store memory --expect-nodes 4 "$work/idle.lua"
   sees "has 3 of the 4 expected nodes" status
+  misses e 1
 }
 
 a_server_at_max_connections_degrades_the_status() {

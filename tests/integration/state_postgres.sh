@@ -27,6 +27,7 @@ hold() { # hold SQL: runs it in a transaction that stays open until `commit`
   echo "BEGIN; $1; SELECT 'holding';" >&9
   wait_until 20 says psql holding || fail "psql does not get its lock"
 }
+prints() { "$dozor" "${@:2}" >"$work/out.log" 2>&1; says out "$1"; } # prints TEXT COMMAND...
 commit() { echo "COMMIT;" >&9; exec 9>&-; }
 
 # operate.lua URL PREFIX OPERATIONS: commits one batch, and prints its first result.
@@ -51,6 +52,7 @@ locked_row_blocks_only_its_own_process_even_with_a_new_agent() {
   counting locked a b
   hold "SELECT FROM locked_record WHERE key = 'a' FOR UPDATE"
   wait_until 20 says counting "a record is locked by another database session" || fail "the log does not name the cause"
+  wait_until 20 says counting "(psql), idle in transaction" || fail "the log does not name the session"
   local stuck
   stuck="$(count_of counting a)"
   goes_on counting b || fail "the other record is not saved"
@@ -67,9 +69,41 @@ locked_table_is_reported_as_the_cause_of_an_outage() {
   counting whole
   hold "LOCK whole_record"
   wait_until 20 says counting "lock timeout" || fail "the log does not name the cause"
+  wait_until 20 says counting '"lock":"AccessExclusiveLock on whole_record"' || fail "the log does not name the lock"
+  wait_until 20 prints "AccessExclusiveLock on whole_record by session" status || fail "status does not name the lock"
+  run 0 "$dozor" shell <<<'require("dozor.operate.metrics").text("n"):match "\ndozor_store_available[^\n]*"'
+  expect out "} 0"
   commit
   goes_on counting || fail "it does not go on"
   counted_without_gaps count
+}
+
+a_blocked_statement_of_a_pool_is_logged_and_explained_while_it_waits() {
+  write pooled.lua <<'LUA'
+local dozor = require "dozor"
+local postgres = dozor.behaviors.get "postgres"
+dozor.supervisor.start { name = "app", children = { { id = "db", behavior = "postgres", args = { { url = arg[1], size = 2 } } } } }
+local db = dozor.supervisor.child("app", "db").pid
+for _ = 1, 5 do
+  dozor.spawn(function() postgres.query(db, 'INSERT INTO audit AS "\27[2J" VALUES ($1), (\'hidden\')', "hidden too") end)
+end
+LUA
+  ask "CREATE TABLE audit (note text)"
+  hold "LOCK audit"
+  start pooled "$dozor" run --workers 1 "$work/pooled.lua" "$POSTGRES" 9>&-
+  wait_until 20 says pooled "is waiting for a lock" || fail "the log does not name the cause"
+  expect pooled '(psql), idle in transaction, began its transaction'
+  wait_until 20 prints "2 statements have been waiting for a lock" why db || fail "why does not list the statements"
+  expect out 'INSERT INTO audit AS "\x1b[2J" VALUES ($1), (?)'
+  expect out "blocked by session"
+  expect out "3 calls are waiting for a connection"
+  run 1 "$dozor" status
+  expect out "3 calls queued  dozor why db"
+  [ "$(grep -c 'running for more than a second pool=db' "$work/pooled.log")" -eq 1 ] || fail "the lines are not limited"
+  commit
+  wait_until 20 says pooled "a slow SQL statement has ended" || fail "the end is not logged"
+  wait_until 20 prints "fine" status || fail "the cluster stays degraded"
+  ! grep -q $'hidden\\|\e' "$work/pooled.log" || fail "the log has a value or an escape"
 }
 
 a_slow_statement_gets_through() {
@@ -476,6 +510,7 @@ run_tests \
   a_lease_is_not_renewed_on_another_timeline \
   locked_row_blocks_only_its_own_process_even_with_a_new_agent \
   locked_table_is_reported_as_the_cause_of_an_outage \
+  a_blocked_statement_of_a_pool_is_logged_and_explained_while_it_waits \
   a_slow_statement_gets_through \
   a_query_waits_through_an_outage_but_not_after_a_permanent_error \
   old_and_new_agents_wait_for_a_read_only_server \

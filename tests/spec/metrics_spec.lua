@@ -79,6 +79,26 @@ describe("metrics", function()
     dozor.stop(pid)
   end)
 
+  it("describe the OS process and the version", function()
+    local function read(name) return parse(require("dozor.operate.metrics").text "n")[name .. '{node="n"}'] end
+    local seconds, files = read "process_cpu_seconds_total", read "process_open_fds"
+    local opened = {}
+    for i = 1, 50 do opened[i] = assert(io.open "/dev/null") end
+    truthy(math.abs(read "process_open_fds" - files - 50) < 10, "50 more files")
+    for _, file in ipairs(opened) do file:close() end
+    truthy(read "process_max_fds" > files + 50, "the limit")
+    truthy(seconds > 0 and read "process_cpu_seconds_total" > seconds, "the CPU time grows")
+    truthy(math.abs(read "process_cpu_seconds_total" - os.clock()) < 0.5, "in seconds")
+    truthy(require("dozor.operate.metrics").text("n"):find 'dozor_build_info{node="n",version="%d+%.%d+%.%d+"} 1\n', "the version")
+  end)
+
+  it("count crashes by behaviour, also those that are not logged", function()
+    dozor.behaviors.register("spec_crashing", server { handle_call = error })
+    for _ = 1, 30 do raises("call_failed", dozor.call, dozor.spawn "spec_crashing", "boom") end
+    dozor.stop(dozor.spawn "spec_crashing")
+    equal(parse(require("dozor.operate.metrics").text "n")['dozor_crashes_total{node="n",behavior="spec_crashing"}'], 30)
+  end)
+
   it("are served together with the health and readiness checks", function()
     local pid = dozor.spawn("metrics", {})
     equal(dozor.call(pid, { method = "GET", path = "/healthz" }), "ok\n")
@@ -146,6 +166,12 @@ describe("the service's metrics", function()
     metrics.gauge "sales_count"
     metrics.gauge "load"
     equal(page():find "\nload_count", nil)
+  end)
+
+  it("may have the name of a metric of the OS process, which is then left out", function()
+    metrics.gauge("process_max_fds"):set(7)
+    equal(select(2, page():gsub("# TYPE process_max_fds ", "")), 1)
+    contains(page(), "process_max_fds{} 7\n")
   end)
 
   it("list label values that are escaped alike as one series", function()

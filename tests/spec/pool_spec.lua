@@ -45,6 +45,32 @@ describe("dozor.reply_error", function()
   end)
 end)
 
+describe("a pool's metrics", function()
+  local function page() return (require("dozor.operate.metrics").text("n"):gsub('node="n",', "")) end
+
+  it("show the calls that wait and those that are refused, until the pool is killed", function()
+    local options = { behavior = "pool_member", args = { dozor.self() }, size = 1, max_queue = 2 }
+    local pid = dozor.spawn("pool", { options }, { name = "measured" })
+    for n = 1, 4 do ask(pid, n) end
+    equal(next_with("error").error.code, "overloaded")
+    contains(page(), 'dozor_pool_queued_calls{pool="measured"} 2\n')
+    contains(page(), 'dozor_pool_refusals_total{pool="measured"} 1\n')
+    finish(next_with "began")
+    next_with "began"
+    contains(page(), 'dozor_pool_queued_calls{pool="measured"} 1\n')
+    contains(page(), 'dozor_pool_wait_seconds_count{pool="measured"} 1\n')
+    dozor.kill(pid)
+    wait_until(function() return page():find 'dozor_pool_queued_calls{pool="measured"} 0\n' end)
+  end)
+
+  it("distinguish at most 100 pools", function()
+    for n = 1, 120 do
+      dozor.stop(dozor.spawn("pool", { { behavior = "counter", size = 1 } }, { name = "tenant " .. n }))
+    end
+    equal(select(2, page():gsub("\ndozor_pool_queued_calls{", "")), 100)
+  end)
+end)
+
 describe("pool", function()
   it("gives each call to a free member, queues the rest in order, and refuses more than max_queue", function()
     local pid = start { size = 2, max_queue = 2 }

@@ -314,6 +314,50 @@ describe("a transaction", function()
   end)
 end)
 
+describe("the metrics", function()
+  local function page() return (require("dozor.operate.metrics").text("n"):gsub('node="n",', "")) end
+
+  it("count a pool's statements and failures, also those of a caller that has ended", function()
+    local db = dozor.spawn("postgres", { { url = URL .. "&application_name=spec" } }, { name = "measured" })
+    query(db, "SELECT 1")
+    raises("sql_error", query, db, "SELECT 1 / 0")
+    contains(page(), 'dozor_sql_duration_seconds_count{pool="measured"} 2\n')
+    contains(page(), 'dozor_sql_failures_total{pool="measured",code="sql_error"} 1\n')
+    local caller = dozor.spawn(function() query(db, "SELECT pg_sleep(60)") end)
+    wait_until(function() return page():find 'dozor_sql_slow_statements{pool="measured"} 1\n' end)
+    local slow_pools = require("dozor.operate.sql").slow_pools
+    wait_until(function() return slow_pools(db)[1] end)
+    equal(slow_pools(db)[1].statements[1].blocker, nil)
+    dozor.kill(caller)
+    wait_until(function() return not slow_pools(db)[1] end)
+    contains(page(), 'dozor_sql_slow_statements{pool="measured"} 0\n')
+    contains(page(), 'dozor_sql_failures_total{pool="measured",code="cancelled"} 1\n')
+    dozor.stop(db)
+  end)
+end)
+
+describe("the text of a statement for operators", function()
+  local excerpt = require("dozor.pg.excerpt").of
+
+  it("has no literals and no comments", function()
+    for sql, expected in pairs {
+      ["SELECT a1, $1 FROM t2\n  WHERE n = 12.5 AND s = 'it''s' "] = "SELECT a1, $1 FROM t2 WHERE n = ? AND s = ?",
+      ["SELECT E'a\\'b', 'c\\', date'd'"] = "SELECT ?, ?, date?",
+      ["SELECT $$a'$$, $x$ b $$ c $x$, a$b$"] = "SELECT ?, ?, a$b$",
+      ["SELECT \"it's\", 'a' -- it's\n, 'b' /* ' /* c */ d */ FROM t"] = "SELECT \"it's\", ? , ? FROM t",
+      ["SELECT 'never closed"] = "SELECT ?",
+    } do
+      equal(excerpt(sql), expected)
+    end
+  end)
+
+  it("is short and printable", function()
+    equal(excerpt("SELECT '" .. ("x"):rep(1e6) .. "'"), "SELECT ?...")
+    equal(#excerpt(("x "):rep(1e6)), 303)
+    equal(excerpt 'SELECT "\27\255"', 'SELECT "\\x1b\\xff"')
+  end)
+end)
+
 describe("a bad server gives an error and leaks no descriptor", function()
   local function fails(port)
     local before, url = peers.sockets(), ("postgresql://localhost:%d/x"):format(port)

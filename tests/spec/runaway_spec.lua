@@ -259,9 +259,14 @@ describe("a loop that can be interrupted", function()
     it("ends its process and nothing else: " .. kind, function() expect_runaway(kind) end)
   end
 
-  it("in init fails the start", function()
+  it("in init fails the start, and is counted as a crash", function()
+    local function crashes()
+      return tonumber(require("dozor.operate.metrics").text("n"):match 'dozor_crashes_total{node="n",behavior="victim"} (%d+)')
+    end
+    local before = crashes() or 0
     local err = raises("init_failed", dozor.spawn, "victim", { { harm = "interpreted" } })
     equal(err.reason, "runaway")
+    equal(crashes(), before + 1)
   end)
 
   it("skips terminate, and aborts terminate if it occurs there", function()

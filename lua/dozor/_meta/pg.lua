@@ -43,8 +43,10 @@ local pg = {}
 ---Returns a connection that is not open yet. Raises `bad_argument`, or `io` if libpq is not installed. Does
 ---not wait.
 ---@param url string a connection URI or a string of keywords and values, in libpq's format
+---@param pool? dozor.Pid the pool that the connection belongs to, on the same node. Metrics, the log and
+---`dozor why` show the connection's statements under that pool's name
 ---@return dozor.pg.Connection
-function pg.new(url) end
+function pg.new(url, pool) end
 
 ---Encodes a byte string as a query parameter of type bytea. Raises `bad_argument`.
 ---@param bytes string

@@ -151,9 +151,9 @@ end
 
 local WRITERS = { requests = request_families, timings = timing_families }
 
-local function recorded_families(add)
+local function recorded_families(add, recorded)
   local dropped = {}
-  for _, metric in ipairs(node.metrics()) do
+  for _, metric in ipairs(recorded) do
     local write = WRITERS[metric.type] or recorded_family
     write(add, metric)
     if metric.dropped > 0 then dropped[#dropped + 1] = { metric.dropped, "metric", metric.name } end
@@ -211,7 +211,6 @@ end
 --- Whether this node reports the messages and alarms in its store. A shared store is read by the first of
 --- the nodes that share a supervisor, or else by the first node of the cluster.
 local function reports_store()
-  if not store.is_open() or store.current_error() then return false end
   if not store.shared() then return true end
   local registrations = shared_view.registrations()
   for _, registration in pairs(registrations) do
@@ -281,6 +280,49 @@ local function behavior_families(add)
   )
 end
 
+--- Returns nil without /proc. Since Linux 6.2, the directory's size is the count, which saves reading it.
+local function count_open_files(uv)
+  local directory = uv.fs_stat "/proc/self/fd"
+  if directory and directory.size > 0 then return directory.size end
+  local entries, count = directory and uv.fs_scandir "/proc/self/fd", 0
+  if not entries then return nil end
+  while uv.fs_scandir_next(entries) do
+    count = count + 1
+  end
+  return count
+end
+
+local function limit_of_open_files()
+  local file = io.open "/proc/self/limits"
+  if not file then return nil end
+  local limits = file:read "*a"
+  file:close()
+  return tonumber(limits:match "\nMax open files +(%d+)" or "")
+end
+
+--- These have the names that Prometheus' client libraries use. A program's own metric takes precedence.
+local function process_families(add, recorded)
+  local uv, is_taken = require "dozor.uv", {}
+  for _, metric in ipairs(recorded) do
+    is_taken[metric.name] = true
+  end
+  local function add_value(name, kind, help, value)
+    if value and not (is_taken[name] or is_taken[name .. "_total"]) then
+      add(name, kind, help, { { value } })
+    end
+  end
+  local usage = assert(uv.getrusage())
+  local seconds = usage.utime.sec + usage.stime.sec + (usage.utime.usec + usage.stime.usec) / 1e6
+  add_value(
+    "process_cpu_seconds",
+    "counter",
+    "User and system CPU time, without the store's agents.",
+    seconds
+  )
+  add_value("process_open_fds", "gauge", "Number of open file descriptors.", count_open_files(uv))
+  add_value("process_max_fds", "gauge", "The limit on open file descriptors.", limit_of_open_files())
+end
+
 --- Returns this node's metrics as text.
 ---@param node_id string
 ---@param plain? boolean use Prometheus' text format, in which a counter's family name ends in _total
@@ -300,6 +342,12 @@ function M.text(node_id, plain)
   end
   local fullest = node.processes({ by = "mailbox", limit = 1 }).list[1]
   local function add(...) write_family(out, { ... }, node_id, plain) end
+  add(
+    "dozor_build_info",
+    "gauge",
+    "Always 1; the label is dozor's version.",
+    { { 1, "version", host.version } }
+  )
   add("dozor_uptime_seconds", "gauge", "Time since the host started.", { { host.uptime_ms / 1000 } })
   add("dozor_processes", "gauge", "Number of processes on this node.", { { host.processes } })
   add("dozor_memory_bytes", "gauge", "Resident memory of the OS process.", { { host.memory_bytes } })
@@ -311,6 +359,8 @@ function M.text(node_id, plain)
     { { host.workers_lost } }
   )
   add("dozor_nodes", "gauge", "Number of cluster nodes by status, as seen from this node.", states)
+  local help = "Nodes that are lost, or with expect_nodes, the number that the cluster lacks."
+  add("dozor_missing_nodes", "gauge", help, { { node.missing_nodes(host.expect_nodes) } })
   add(
     "dozor_fullest_mailbox_messages",
     "gauge",
@@ -326,11 +376,18 @@ function M.text(node_id, plain)
   add("dozor_messages_sent", "counter", "Messages sent to other nodes.", { { host.cluster.messages_out } })
   supervisor_families(add)
   server_families(add, host.servers)
-  local reads_store = reports_store()
+  local is_available = store.is_open() and not store.current_error()
+  if store.is_open() then
+    help = "1 if this node can save state, otherwise 0."
+    add("dozor_store_available", "gauge", help, { { is_available and 1 or 0 } })
+  end
+  local reads_store = is_available and reports_store()
   failing_families(add, reads_store and alarms.totals(STORE_MS))
   queue_families(add, reads_store and messages.totals(STORE_MS))
   behavior_families(add)
-  recorded_families(add)
+  local recorded = node.metrics()
+  process_families(add, recorded)
+  recorded_families(add, recorded)
   out[#out + 1] = "# EOF\n"
   return table.concat(out)
 end

@@ -16,6 +16,7 @@ local records = require "dozor.operate.records"
 local request = require "dozor.runtime.request"
 local settings = require "dozor.runtime.settings"
 local shared_view = require "dozor.operate.shared_view"
+local sql = require "dozor.operate.sql"
 local supervisor = require "dozor.supervisor"
 local timeline = require "dozor.operate.timeline"
 local timings = require "dozor.operate.timings"
@@ -244,6 +245,23 @@ local function lost_nodes()
   return list
 end
 
+--- Returns how many nodes the cluster lacks, as far as this node knows.
+---@param expected integer the option `expect_nodes`, or 0
+---@return integer
+function M.missing_nodes(expected)
+  local count = expected
+  if expected > 0 then
+    for _, node in ipairs(require("dozor.cluster").nodes()) do
+      if node.status ~= "suspect" then count = count - 1 end
+    end
+    return math.max(count, 0)
+  end
+  for _, loss in ipairs(lost_nodes()) do
+    if not loss.is_replaced then count = count + 1 end
+  end
+  return count
+end
+
 --- Makes this node forget the losses of the nodes with this name or id, and returns their ids.
 ---@param word string
 ---@return string[]
@@ -333,17 +351,21 @@ local function reads_totals(reader)
   return store.is_open() and (not store.shared() or not reader or reader == core.node())
 end
 
---- Adds the parts of a summary that need the store. They are read concurrently, so that a slow one does not
+--- Adds the parts of a summary that need a database. They are read concurrently, so that a slow one does not
 --- use up the time of the others.
 local function add_stored(found, reader, timeout_ms)
-  local parts = { function() found.shared = shared_view.report(found.store) end }
+  local parts = {
+    function() found.shared = shared_view.report(found.store) end,
+    function() found.slow_pools = sql.slow_pools() end,
+    function() found.store_blocker = sql.store_blocker(found.store ~= nil) end,
+  }
   local has_totals = not found.store and reads_totals(reader)
   if has_totals then
-    parts[2] = function()
+    parts[4] = function()
       found.alarms, found.read_error = alarms.totals(timeout_ms)
     end
-    parts[3] = function() found.queue = messages.totals(timeout_ms) end
-    parts[4] = function() found.lost_children = lost_children.find() end
+    parts[5] = function() found.queue = messages.totals(timeout_ms) end
+    parts[6] = function() found.lost_children = lost_children.find() end
   end
   for _, result in ipairs(nodes.at_once(parts, function(read) read() end, "infinity")) do
     if not result.ok then error(result.value, 0) end
@@ -637,6 +659,7 @@ end
 
 -- -------------------------------------------------------------------------------------------------- store --
 
+M.slow_pools = sql.slow_pools
 M.record = records.read
 M.records = records.page
 

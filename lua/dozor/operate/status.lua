@@ -6,6 +6,7 @@ local messages = require "dozor.operate.messages"
 local nodes = require "dozor.operate.nodes"
 local refuse = require("dozor.operate.serve").refuse
 local shared_view = require "dozor.operate.shared_view"
+local sql = require "dozor.operate.sql"
 local text = require "dozor.operate.text"
 local util = require "dozor.runtime.util"
 
@@ -13,6 +14,7 @@ local M = {}
 
 local LINES = 15
 local MAX_COUNTED = require("dozor.store.operations").MAX_COUNTED
+local NO_POOL_NAME = require("dozor.runtime.pool_names").NONE
 local EXIT_CODES = { fine = 0, degraded = 1, down = 2 }
 
 --- The weights by which findings are sorted. A finding below DEGRADED does not make the cluster degraded.
@@ -20,7 +22,7 @@ local NODE_SILENT, GAVE_UP, PENDING, RESTARTING, WORKER_LOST = 100, 90, 80, 70, 
 local NO_LEASE, NO_SCAN, FAILING, WORKER_BLOCKED = 85, 82, 75, 65
 local MAILBOX_FULL, NEAR_LIMIT, DEGRADED, DRAINING, STOPPED = 55, 50, 40, 20, 10
 --- These are lower than all others that degrade, because they never mean that the cluster is down.
-local SERVER_FULL, UNDELIVERED = 47, 45
+local SERVER_FULL, SQL_BLOCKED, UNDELIVERED = 47, 46, 45
 
 local LATE_MS = 60000 -- a durable message or an alarm that has waited for this long degrades the cluster
 local ALARMS = 10 -- how many failing alarms are named
@@ -108,6 +110,32 @@ local function check_servers(add, node, servers)
         open
       )
       add(SERVER_FULL, node, what)
+    end
+  end
+end
+
+--- A long statement that delays nobody does not degrade the cluster, because it may be a report.
+---@param slow dozor.operate.SlowPool
+local function check_slow_pool(add, node, slow)
+  local statement = slow.statements[1]
+  local what = ("on %s, %s"):format(node, sql.statement_text(statement, 80))
+  if slow.queued > 0 then what = ("%s; %s queued"):format(what, text.plural(slow.queued, "call")) end
+  local hint = "dozor logs SQL"
+  if slow.pid then
+    local word = slow.name == NO_POOL_NAME and slow.pid or slow.name
+    hint = ("dozor why %s --node %s"):format(text.quoted(word), text.quoted(node))
+  end
+  local is_harmful = statement.blocker or slow.queued > 0
+  add(is_harmful and SQL_BLOCKED or DRAINING, slow.name, what, hint, statement.since)
+end
+
+--- The nodes share the store, so one report is enough. It precedes the failures that the lock causes.
+local function check_store_lock(add, replies)
+  for _, reply in ipairs(replies) do
+    local blocker = reply.value.store_blocker
+    if blocker then
+      local what = ("%s by %s"):format(blocker.lock, text.line(sql.blocker_text(blocker), 160))
+      return add(GAVE_UP, "store", what, nil, blocker.age_ms and core.wall_ms() - blocker.age_ms)
     end
   end
 end
@@ -235,6 +263,9 @@ local function check_node(add, node, found)
   end
   check_workers(add, node, found)
   check_servers(add, node, found.servers)
+  for _, slow in ipairs(found.slow_pools or {}) do
+    check_slow_pool(add, node, slow)
+  end
   if found.store then
     local what = "cannot save state: " .. text.line(found.store, 80)
     add(GAVE_UP, node, what, "dozor logs store_unavailable", found.store_since)
@@ -461,6 +492,7 @@ local function collect(replies, silent, unresponsive, notable, all_shared)
   end
   check_count(add, expected)
   check_ended(add, replies)
+  check_store_lock(add, replies)
   for _, reply in ipairs(replies) do
     check_node(add, text.short(reply.node), reply.value)
   end

@@ -11,6 +11,7 @@ local process = require "dozor.process"
 local root_label = require("dozor.runtime.path").root_label
 local serve = require "dozor.operate.serve"
 local shared_view = require "dozor.operate.shared_view"
+local sql = require "dozor.operate.sql"
 local store = require "dozor.store.client"
 local supervisor = require "dozor.supervisor"
 local text = require "dozor.operate.text"
@@ -226,6 +227,7 @@ local function print_child(out, target, known)
   local policy = is_tree and "a shared tree, which fails over as a whole" or limit_of(known.stats)
   out("%s  %s%s%s%s; %s\n", target.path, status, text.place(child), more or "", restarts, policy)
   if target.activity then out("  %s\n", target.activity.text) end
+  if target.sql then sql.print(out, target.sql) end
   if target.explanation then out("  %s\n", target.explanation) end
   for _, alarm in ipairs(target.unit and target.unit.alarms or {}) do
     out("  %s\n", text.alarm(alarm))
@@ -313,6 +315,7 @@ local function print_process(out, target)
   local form = "%s  %s on %s, %s waiting, no supervisor\n"
   out(form, target.path, info.status, text.short(info.node_id), text.plural(info.mailbox, "message"))
   if target.activity then out("  %s\n", target.activity.text) end
+  if target.sql then sql.print(out, target.sql) end
 end
 
 --- Describes a child or supervisor that no longer exists. Returns false if no node remembers it.
@@ -355,6 +358,14 @@ local function activity_of(target)
   return pid and activity.of(pid)
 end
 
+--- Returns the slow statements of a target that is a pool.
+---@return dozor.operate.SlowPool?
+local function slow_sql_of(target)
+  local pid = target.pid or target.child and target.child.pid
+  if not pid or target.inner then return nil end
+  return nodes.concat_replies((nodes.query("slow_pools", pid, process.node_of(pid))))[1]
+end
+
 ---@param client dozor.operate.Client
 function M.why(client)
   local found = find.maybe(client.words[1], client.options.node)
@@ -368,6 +379,7 @@ function M.why(client)
   target.shared = target.local_supervisors and describe_shared(target)
   target.explanation = explain_unit(target)
   target.activity = activity_of(target)
+  target.sql = slow_sql_of(target)
   if target.child and not (target.unit or {}).store_error then
     target.queue = messages.brief_backlog(target.path)
     target.workflow = store.is_open() and workflow_view.read(target.path) or nil

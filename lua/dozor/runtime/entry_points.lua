@@ -122,6 +122,11 @@ return function(internals)
   --- Starts the processes that send a worker's operations to the store.
   function internals.store_senders() require("dozor.store.client").start_senders() end
 
+  --- Logs which database session has locked the store.
+  function internals.store_locks()
+    require("dozor.pg.locks").log_store_blocker(require("dozor.store.client").LOCK_SEARCH)
+  end
+
   --- Looks for deadlocks among the given stalled processes, and breaks them.
   function internals.deadlock(pids) require("dozor.runtime.deadlock").examine(pids) end
 

@@ -21,6 +21,7 @@ local WATCH_MS = 250 -- the period of watch_batches
 --- shared store that is about when the lease lapses, because a child that is moved during a slow commit must
 --- still reply to its call.
 local LATE_AGE = location.shared() and 9 or 2
+local SLOW_AGE = 5 -- after this many periods, a batch may be waiting for a lock
 local OUTAGE_MS = 250 -- a batch that takes longer shows that the store was unavailable, not merely busy
 local LOCKED_PAUSE_MS, LONGEST_LOCKED_PAUSE_MS = 200, 1000
 local LEASE_MS = 2000
@@ -39,6 +40,7 @@ local describe_wait = core.describe_wait
 -- --------------------------------------------------------------------------------------- the host's store --
 
 local has_agent = core.store ~= "memory" and not core.simulated
+local is_postgres = has_agent and location.url() ~= nil
 local store -- the pid that receives batches: this worker's connection to the agent, or "$store"
 
 --- The request to which "$store" replies with its current error.
@@ -145,6 +147,21 @@ function M.current_error()
   local ok, reply = pcall(send_and_wait, "$store", M.GET_ERROR, 500)
   if not ok then return M.OPENING end
   return reply or nil
+end
+
+--- The name of the process "@store_locks", which exists for some seconds after `look_for_lock`.
+M.LOCK_SEARCH = "$store/locks"
+
+--- Has the log name the database session that has locked the store, if there is one. Does not wait.
+function M.look_for_lock()
+  if is_postgres and not core.whereis_dest(M.LOCK_SEARCH) then core.launch "@store_locks" end
+end
+
+--- Whether a lock could explain a failure of the store, or the store has recently had to wait.
+---@param has_failed boolean
+---@return boolean
+function M.may_be_locked(has_failed)
+  return is_postgres and (has_failed or core.whereis_dest(M.LOCK_SEARCH) ~= nil)
 end
 
 --- Returns the results for which a reply stands; see `reply` and `give_results` in connection.lua.
@@ -258,6 +275,7 @@ end
 local function age_batches(queue)
   for _, batch in ipairs(queue.sent) do
     batch.age = batch.age + 1
+    if batch.age >= SLOW_AGE then M.look_for_lock() end
     if batch.age == LATE_AGE then
       queue.late = queue.late + 1
       wake(batch)
@@ -382,6 +400,7 @@ local function is_locked(name, value) return value == operations.LOCKED and oper
 local function retry_while_locked(operation)
   log.warn(LOCKED .. "; the process that owns it is waiting", { record = operations.key_of(operation) })
   while true do
+    M.look_for_lock()
     core.set_interruptible(true)
     describe_wait "store"
     core.sleep(LOCKED_PAUSE_MS)
@@ -521,12 +540,11 @@ function M.lease(name, ...)
   local ok, reply = pcall(run_lease_operation, { name, ... })
   if ok and reply[1] ~= nil then return reply[1] end
   if not ok and GONE[reply.code] then store = nil end
+  M.look_for_lock()
   return nil, tostring(reply.message or reply.cause or reply)
 end
 
 -- ---------------------------------------------------------------------------- work that may take a while --
-
-local is_postgres = has_agent and location.url() ~= nil
 
 local function unavailable(cause) return { code = "store_unavailable", message = cause } end
 
@@ -541,6 +559,7 @@ function M.scan_and_report(operation, on_failure)
   while true do
     local ok, reply = pcall(run_aside, "scans", operation, timeout_ms, "infinity")
     if ok and reply[1] ~= nil then return reply[1], reply.took_ms end
+    M.look_for_lock()
     if on_failure then on_failure(tostring(reply.message)) end
     if timeout_ms == 2 * SCAN_MS and not M.current_error() then
       log.warn("a scan of the store keeps failing", { cause = reply.message })

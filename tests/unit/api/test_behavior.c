@@ -286,6 +286,10 @@ static void crash_reports_are_limited_to_ten_per_second_per_behavior(void **stat
     hosted_until(f, all_crashes_are_told_of);
     expect_text(f->logged, "too many crashes; further reports are suppressed behavior=all");
     assert_in_range(count_of(f->logged, "process crashed"), 10, 30);
+    struct metric *crashes = metrics_define(
+        &f->host->core.metrics,
+        &(struct metric_spec){.name = "dozor_crashes", .about = "", .cells = 1, .max_series = 1});
+    assert_int_equal((int)metrics_get(metrics_series(crashes, "all", 3), 0), CRASHES);
     seen_clear(&f->heard);
 }
 

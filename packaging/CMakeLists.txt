@@ -1,4 +1,4 @@
-# What a system gets besides the program: manual page, completion, service; and the package, by `cpack -G DEB`.
+# What a system gets besides the program: manual page, completion, service, alert rules; and the package, by `cpack -G DEB`.
 # What `sudo cmake --install` left in the build is root's: a user can remove it, but not write it.
 install(CODE "execute_process(COMMAND find \"${CMAKE_CURRENT_BINARY_DIR}/dozor.1.gz\" \"${PROJECT_BINARY_DIR}/install_manifest.txt\"
     ! -writable -delete ERROR_QUIET)")
@@ -9,6 +9,8 @@ install(CODE "execute_process(COMMAND ${CMAKE_CROSSCOMPILING_EMULATOR} \"$<TARGE
 install(FILES ${CMAKE_CURRENT_BINARY_DIR}/dozor.1.gz DESTINATION ${CMAKE_INSTALL_MANDIR}/man1)
 install(FILES completion.bash DESTINATION ${CMAKE_INSTALL_DATADIR}/bash-completion/completions RENAME dozor)
 install(FILES dozor@.service DESTINATION lib/systemd/system)
+install(FILES dozor-alerts.yml DESTINATION ${CMAKE_INSTALL_DATADIR}/dozor)
+install(FILES ${PROJECT_SOURCE_DIR}/docs/runbooks.md DESTINATION ${CMAKE_INSTALL_DOCDIR})
 
 # The file `copyright`: dozor's licence, then those of the libraries that are linked into it.
 find_file(LUV_LICENSE lua-luv-dev/copyright PATHS /usr/share/doc NO_DEFAULT_PATH)

@@ -10,3 +10,6 @@ set_tests_properties(integration/network PROPERTIES TIMEOUT 300 LABELS integrati
   ENVIRONMENT DOZOR_NET_SWITCH=$<TARGET_FILE:net_switch>)
 # A lost worker leaves its memory behind on purpose.
 set_tests_properties(integration/workers PROPERTIES ENVIRONMENT ASAN_OPTIONS=detect_leaks=0)
+
+add_test(NAME integration/alert_rules COMMAND bash ${CMAKE_CURRENT_LIST_DIR}/alert_rules.sh)
+set_tests_properties(integration/alert_rules PROPERTIES TIMEOUT 120 LABELS integration SKIP_RETURN_CODE 77)

@@ -35,7 +35,7 @@ add_test(NAME spec/dashboard
   COMMAND dozor-bin run --log-level off ${CMAKE_CURRENT_LIST_DIR}/run.lua ${CMAKE_CURRENT_LIST_DIR}/dashboard_spec.lua)
 set_tests_properties(spec/dashboard PROPERTIES TIMEOUT 120 LABELS spec)
 
-foreach(spec durable group_commit ensure address)
+foreach(spec durable group_commit ensure address alerts)
   add_test(NAME spec/${spec} COMMAND dozor-bin run --store memory --workers 2 --log-level off
     ${CMAKE_CURRENT_LIST_DIR}/run.lua ${CMAKE_CURRENT_LIST_DIR}/${spec}_spec.lua)
   set_tests_properties(spec/${spec} PROPERTIES TIMEOUT 120 LABELS spec)

@@ -222,11 +222,23 @@ static bool is_alone(void *ctx)
     return run->switched_on == 0;
 }
 
+static void set_wall_ms(void *ctx, uint64_t ms)
+{
+    struct sim_node *self = ctx;
+    struct sim_run *run = self->run;
+    uint64_t change = ms ? ms - env_wall_ms(self->host->core.rt.env) : -run->wall_shift_ms;
+    run->wall_shift_ms += change;
+    for (size_t i = 0; i < run->options.up->node_count; i++)
+        if (run->nodes[i])
+            run->nodes[i]->own.wall_offset_ms += change;
+}
+
 static void print_note(void *ctx, const char *text, size_t len)
 {
     (void)ctx;
     fwrite(text, 1, len, stdout);
     putchar('\n');
+    fflush(stdout); /* a debugger's prompt may come next */
 }
 
 static struct buf *logged(void *ctx)
@@ -270,6 +282,8 @@ static void set_up(struct sim_node *n)
     n->simulation.power = power;
     n->simulation.is_alone = is_alone;
     n->simulation.logged = logged;
+    n->simulation.set_wall_ms = set_wall_ms;
+    n->own.wall_offset_ms += n->run->wall_shift_ms;
     sim_env_be_exact(&n->own);
 }
 
@@ -341,6 +355,7 @@ static int make_host(struct sim_node *n)
     n->host->core.on_finished = finished;
     n->host->core.on_finished_ctx = n;
     n->host->core.vm_shared.crashes = &n->run->crashes;
+    n->host->core.vm_shared.coverage = n->run->options.coverage;
     n->host->core.vm_shared.ensure = n->up->ensure.data;
     n->host->core.vm_shared.ensure_len = n->up->ensure.len;
     if (n->run->phase == SIM_ALONE && n->index == 0)

@@ -44,6 +44,7 @@ struct sim_options {
     /* For sim_run_alone: */
     const char *code;
     const struct string_list *args;
+    struct coverage *coverage; /* may be NULL */
 };
 
 enum sim_phase { SIM_STORM, SIM_CALM, SIM_SETTLED, SIM_END, SIM_ALONE };
@@ -90,6 +91,7 @@ struct sim_run {
     struct buf log;
     /* For `dozor test`: the paths that the tests have given to dozor.load_native. */
     struct string_list plugins;
+    uint64_t wall_shift_ms; /* what vm_simulation.set_wall_ms has added to the wall clocks, modulo 2^64 */
 };
 
 /* One incarnation of a simulated host. */

@@ -13,6 +13,7 @@
 #include "cli/cli.h"
 #include "api/host.h"
 #include "cli/sim_run.h"
+#include "vm/coverage.h"
 #include "vm/eval.h"
 
 #define PATH_BYTES 4096
@@ -30,6 +31,8 @@ static const char run_tests[] = "require('dozor.testing.runner').run(...)";
 struct tests {
     const char *filter;
     bool real_time;
+    struct coverage *coverage; /* NULL without --coverage */
+    struct coverage counts;
     struct string_list args; /* the filter, then the files */
     struct string_list behaviors;
     char dir[PATH_BYTES]; /* the project directory of the first file */
@@ -51,7 +54,16 @@ static int parse_real_time(void *ctx, const char *value, struct buf *why)
     return OK;
 }
 
+static int parse_coverage(void *ctx, const char *value, struct buf *why)
+{
+    struct tests *t = ctx;
+    (void)value, (void)why;
+    t->coverage = &t->counts;
+    return OK;
+}
+
 static const struct cli_option test_options[] = {
+    {"--coverage", NULL, "write the lines that the tests have run to lcov.info", parse_coverage},
     {"--filter", "TEXT", "run only the tests whose name contains this text", parse_filter},
     {"--real-time", NULL, "use the real clock (for tests that use dozor.uv)", parse_real_time},
     {NULL, NULL, NULL, NULL},
@@ -142,8 +154,13 @@ static int run_simulated(const struct tests *t)
     err = err ? err : up_settings_read(&up, value.data, value.len, &error);
     if (err)
         return cli_fail(EXIT_FAILED, "%s", err_text(err));
-    struct sim_options options = {
-        .seed = 1, .up = &up, .behaviors = &t->behaviors, .dir = t->dir, .code = run_tests, .args = &t->args};
+    struct sim_options options = {.seed = 1,
+                                  .up = &up,
+                                  .behaviors = &t->behaviors,
+                                  .dir = t->dir,
+                                  .code = run_tests,
+                                  .args = &t->args,
+                                  .coverage = t->coverage};
     int code = sim_run_alone(&options);
     fflush(stdout);
     _exit(judge(code)); /* crashed hosts cannot be shut down, so skip all cleanup */
@@ -160,8 +177,10 @@ static int run_real(const struct tests *t)
     options.behavior_count = t->behaviors.count;
     options.store = "memory";
     int err = dz_host_new(&host, &options);
-    if (!err)
+    if (!err) {
         host->core.vm_shared.crashes = &crashes;
+        host->core.vm_shared.coverage = t->coverage;
+    }
     err = err ? err : host_set_script_dir(&host->core, t->dir);
     err = err ? err : dz_host_start(host);
     err = err ? err
@@ -177,6 +196,7 @@ static int test_main(int argc, char **argv)
 {
     struct tests t = {.filter = ""};
     int first = 0;
+    coverage_init(&t.counts);
     int code = cli_parse(&cli_test, argc, argv, &t, NULL, NULL, &first);
     if (!code && string_list_push(&t.args, t.filter, strlen(t.filter)))
         code = EXIT_FAILED;
@@ -186,6 +206,7 @@ static int test_main(int argc, char **argv)
         code = add(&t, argv[i]);
     if (!code)
         code = t.real_time ? run_real(&t) : run_simulated(&t);
+    coverage_fini(&t.counts);
     string_list_fini(&t.args);
     string_list_fini(&t.behaviors);
     return code < 0 ? 0 : code;

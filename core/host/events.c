@@ -56,7 +56,7 @@ static bool matches(const void *subscriber, const char *type, size_t len)
 {
     const struct subscriber *s = subscriber;
     if (s->type_count == 0)
-        return true;
+        return len != strlen(EVENT_CRASHED_TURN) || memcmp(type, EVENT_CRASHED_TURN, len) != 0;
     for (uint32_t i = 0; i < s->type_count; i++)
         if (strlen(s->types[i]) == len && memcmp(s->types[i], type, len) == 0)
             return true;

@@ -2,6 +2,7 @@
 
 #include <string.h>
 #include "base/alloc.h"
+#include "proc/request.h"
 #include "term/read.h"
 
 #define FIRST_CAP 64u
@@ -31,6 +32,7 @@ void history_init(struct history *h)
     memset(h, 0, sizeof *h);
     h->children.most = HISTORY_CHILDREN;
     h->others.most = HISTORY_OTHERS;
+    h->turns.most = HISTORY_TURNS;
 }
 
 static struct history_event *nth(const struct history_ring *r, uint32_t n)
@@ -58,6 +60,7 @@ void history_fini(struct history *h)
 {
     ring_fini(&h->children);
     ring_fini(&h->others);
+    ring_fini(&h->turns);
 }
 
 static bool grow(struct history_ring *r)
@@ -92,6 +95,8 @@ static struct history_slot *slot_at(struct history *h, uint64_t ms)
 void history_add(struct history *h, const char *type, size_t type_len, const struct event *event)
 {
     struct history_ring *r = is_of_a_child(type, type_len) ? &h->children : &h->others;
+    if (type_len == strlen(EVENT_CRASHED_TURN) && memcmp(type, EVENT_CRASHED_TURN, type_len) == 0)
+        r = &h->turns;
     if (type_len == 15 && memcmp(type, "child_restarted", 15) == 0)
         slot_at(h, event->at_ms)->restarts++;
     if (type_len == 14 && memcmp(type, "child_migrated", 14) == 0)
@@ -123,13 +128,13 @@ static bool is_wanted(const struct history_event *e, uint64_t since_ms,
 void history_build(const struct history *h, struct build *b, uint64_t since_ms,
                    bool (*matches)(const void *ctx, const char *type, size_t len), const void *ctx)
 {
-    const struct history_ring *rings[] = {&h->others, &h->children};
+    const struct history_ring *rings[] = {&h->others, &h->children, &h->turns};
     uint32_t count = 0;
-    for (unsigned k = 0; k < 2; k++)
+    for (unsigned k = 0; k < 3; k++)
         for (uint32_t i = 0; i < rings[k]->count; i++)
             count += is_wanted(nth(rings[k], i), since_ms, matches, ctx);
     build_array(b, count);
-    for (unsigned k = 0; k < 2; k++)
+    for (unsigned k = 0; k < 3; k++)
         for (uint32_t i = 0; i < rings[k]->count; i++) {
             const struct history_event *e = nth(rings[k], i);
             if (is_wanted(e, since_ms, matches, ctx))

@@ -1,5 +1,6 @@
 /* history.h - the recent events of a node, stored for later queries.
- * Owns:    copies of the events: at most HISTORY_CHILDREN child events and HISTORY_OTHERS other events.
+ * Owns:    copies of the events: at most HISTORY_CHILDREN child events, HISTORY_TURNS crashed turns and
+ *          HISTORY_OTHERS other events.
  * Threads: one at a time.
  * Fails:   an event is not stored if memory runs out. */
 #ifndef HOST_HISTORY_H
@@ -11,7 +12,8 @@
 
 #define HISTORY_CHILDREN 8000u
 #define HISTORY_OTHERS   2000u
-/* The byte limit for child events and, separately, for other events. */
+#define HISTORY_TURNS    1000u
+/* The byte limit for each of these three kinds. */
 #define HISTORY_BYTES (4u << 20)
 
 /* Restarts and moves are also counted in 15-minute slots, which are kept for one day. The counts are needed
@@ -48,6 +50,7 @@ void event_build(struct build *b, const struct event *event);
 struct history {
     struct history_ring children;
     struct history_ring others;
+    struct history_ring turns; /* EVENT_CRASHED_TURN */
     struct history_slot slots[HISTORY_SLOTS];
 };
 
@@ -56,7 +59,7 @@ void history_fini(struct history *h);
 void history_add(struct history *h, const char *type, size_t type_len, const struct event *event);
 /* Writes the list of events at or after `since_ms` for which `matches` returns true. If `matches` is NULL,
  * only `since_ms` filters the events. Events from the same ring buffer are in chronological order, but the
- * two buffers are not merged. */
+ * buffers are not merged. */
 void history_build(const struct history *h, struct build *b, uint64_t since_ms,
                    bool (*matches)(const void *ctx, const char *type, size_t len), const void *ctx);
 /* Writes an unordered list of { at, restarts, moves } for the slots that have a nonzero count and begin at or

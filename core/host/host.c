@@ -387,6 +387,12 @@ static void interrupt(void *ctx, struct worker *w)
     interrupt_signal(w->thread.vm);
 }
 
+static bool is_in_debugger(void *ctx, struct worker *w)
+{
+    (void)ctx;
+    return interrupt_is_in_debugger(w->thread.vm);
+}
+
 static void on_worker_lost(void *ctx, struct worker *w)
 {
     struct host *host = ctx;
@@ -410,8 +416,11 @@ static int init_sched(struct host *host)
     };
     struct sched_hooks hooks = {
         .ctx = host, .thread_start = thread_start, .thread_stop = thread_stop, .idle = idle};
-    struct watchdog_hooks watchdog = {
-        .ctx = host, .interrupt = interrupt, .take = on_worker_lost, .failed = on_watchdog_failed};
+    struct watchdog_hooks watchdog = {.ctx = host,
+                                      .interrupt = interrupt,
+                                      .is_in_debugger = is_in_debugger,
+                                      .take = on_worker_lost,
+                                      .failed = on_watchdog_failed};
     int err = sched_init(&host->sched, &host->rt, &options, &hooks);
     if (!err && !host->driven)
         watchdog_driver_enable(&host->sched, host->settings.max_turn_ms, &watchdog);

@@ -106,6 +106,16 @@ void alarm_long_turn(struct thread *t, uint32_t worker, struct pid pid, uint64_t
     buf_fini(&buf);
 }
 
+void alarm_prompt(struct thread *t, struct pid pid)
+{
+    char text[PID_TEXT_MAX], who[ALARM_WHO_MAX];
+    const char *field = alarm_identify(t->rt, pid, who) ? "child" : "who";
+    format(t, pid, text);
+    log_warn(t->rt->log, "a process is waiting in a debugger; its worker is paused, so calls may time out",
+             *who ? field : NULL, who, "process", text, "hint",
+             "`dozor test` without --real-time stops the clock at a prompt", NULL);
+}
+
 void alarm_worker_lost(struct thread *t, uint32_t worker, struct pid pid, enum reason reason, uint32_t count)
 {
     struct buf buf;

@@ -20,5 +20,7 @@ void alarm_long_turn(struct thread *t, uint32_t worker, struct pid pid, uint64_t
 /* Reports the loss of a worker that had `count` processes. `pid` is the process that was running, or
  * PID_NONE. Call it on the system thread only. */
 void alarm_worker_lost(struct thread *t, uint32_t worker, struct pid pid, enum reason reason, uint32_t count);
+/* Logs that the process is waiting at a debugger's prompt. System thread only. */
+void alarm_prompt(struct thread *t, struct pid pid);
 
 #endif

@@ -24,6 +24,8 @@ struct watchdog_hooks {
     void *ctx;
     /* Interrupts the thread, which then sets w->watched.received and acts on w->watched.requests. */
     void (*interrupt)(void *ctx, struct worker *w);
+    /* True if the thread is running a debugger's code, which may be waiting at its prompt. */
+    bool (*is_in_debugger)(void *ctx, struct worker *w);
     /* Called when the worker is lost, which means that its thread can never reenter the core. The calling
      * thread is about to end the worker's processes through w->thread. Memory that the user's code may still
      * use must not be touched. */

@@ -62,6 +62,14 @@ static enum watchdog_verdict judge(struct watchdog *d, const struct watchdog_lim
                                                                                          : WATCHDOG_FINE;
 }
 
+static enum watchdog_verdict wait_at_prompt(struct watchdog *d, const struct watchdog_limits *l, uint64_t gap)
+{
+    uint64_t report_ns = within(l->report_ns, 1, WATCHDOG_REPORT_MS * (uint64_t)NS_PER_MS);
+    bool was_reported = d->prompt_ns >= report_ns;
+    d->prompt_ns += gap;
+    return !was_reported && d->prompt_ns >= report_ns ? WATCHDOG_PROMPT : WATCHDOG_FINE;
+}
+
 enum watchdog_verdict watchdog_look(struct watchdog *d, const struct watchdog_limits *l,
                                     const struct watchdog_sight *seen)
 {
@@ -71,14 +79,16 @@ enum watchdog_verdict watchdog_look(struct watchdog *d, const struct watchdog_li
     d->cpu_ns = seen->cpu_ns;
     if (seen->turn == 0 || seen->turn != d->turn) {
         d->turn = seen->turn;
-        d->age_ns = d->waited_ns = 0;
+        d->age_ns = d->waited_ns = d->prompt_ns = 0;
         d->received = false;
         d->last = WATCHDOG_FINE;
         return WATCHDOG_FINE;
     }
     if (gap > GAP_FACTOR * l->every_ns)
         gap = GAP_FACTOR * l->every_ns;
-    d->age_ns += seen->may_block && computed < gap ? computed : gap;
+    if (seen->is_in_debugger && computed < COMPUTES_NS)
+        return wait_at_prompt(d, l, gap);
+    d->age_ns += (seen->may_block || seen->is_in_debugger) && computed < gap ? computed : gap;
     enum watchdog_verdict verdict = judge(d, l, seen, gap, computed);
     if (verdict != WATCHDOG_FINE)
         d->last = verdict;

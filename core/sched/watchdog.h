@@ -30,6 +30,8 @@ enum watchdog_verdict {
     WATCHDOG_LOG,
     WATCHDOG_END,  /* interrupt the process; repeated until its turn ends or the worker is lost */
     WATCHDOG_LOSE, /* interruptions have had no effect, so the worker is abandoned */
+    /* Report that the process is waiting at a debugger's prompt; returned once per turn. */
+    WATCHDOG_PROMPT,
 };
 
 struct watchdog_limits {
@@ -41,11 +43,12 @@ struct watchdog_limits {
 /* One observation of a worker. */
 struct watchdog_sight {
     uint64_t now_ns;
-    uint64_t turn;   /* the current turn number; 0: no process is running */
-    uint64_t cpu_ns; /* total CPU time of the worker's thread */
-    bool may_block;  /* only CPU time counts towards the limit */
-    bool killed;     /* the running process was sent a KILL */
-    bool received;   /* the thread received an interruption since the last check */
+    uint64_t turn;       /* the current turn number; 0: no process is running */
+    uint64_t cpu_ns;     /* total CPU time of the worker's thread */
+    bool may_block;      /* only CPU time counts towards the limit */
+    bool is_in_debugger; /* like may_block, and the thread is left alone while it is blocked */
+    bool killed;         /* the running process was sent a KILL */
+    bool received;       /* the thread received an interruption since the last check */
 };
 
 struct watchdog {
@@ -59,6 +62,7 @@ struct watchdog {
     /* Time since the thread received the interruption. If no interruption has been received, the time since
      * the first END verdict. */
     uint64_t waited_ns;
+    uint64_t prompt_ns; /* how long the turn has been blocked in a debugger */
 };
 
 /* Derives all limits from max_turn_ms. If max_turn_ms is 0 (no limit), no process is reported or ended for

@@ -62,6 +62,7 @@ static uint64_t computed_by(const struct worker *w)
 static struct watchdog_sight see(struct worker *w, uint64_t now)
 {
     struct watched *d = &w->watched;
+    const struct watchdog_hooks *hooks = &w->sched->watchdog.hooks;
     struct watchdog_sight seen = {.now_ns = now, .cpu_ns = d->watch.cpu_ns};
     /* acquire: pairs with the release in sched_turn_begin and sched_turn_end. */
     seen.turn = atomic_load_explicit(&w->turn, memory_order_acquire);
@@ -69,6 +70,7 @@ static struct watchdog_sight see(struct worker *w, uint64_t now)
         return seen;
     seen.cpu_ns = computed_by(w);
     seen.may_block = atomic_load_explicit(&w->may_block, memory_order_relaxed);
+    seen.is_in_debugger = hooks->is_in_debugger(hooks->ctx, w);
     seen.killed = table_is_killed(&w->thread.rt->table, worker_running(w));
     seen.received = atomic_exchange_explicit(&d->received, false, memory_order_relaxed);
     return seen;
@@ -111,6 +113,8 @@ static void judge(struct worker *system, struct worker *w, uint64_t now)
         report_turn(system, w, requested);
     else if (verdict == WATCHDOG_END)
         request_interrupt(w, seen.turn, watch->age_ns, INTERRUPT_END);
+    else if (verdict == WATCHDOG_PROMPT)
+        alarm_prompt(&system->thread, worker_running(w));
     else if (verdict == WATCHDOG_LOSE)
         give_up(w, REASON_WORKER_STUCK, now);
 }

@@ -19,10 +19,11 @@ dz_layer(vm
     lib_process.c lib_message.c lib_metrics.c wait.c lib_link.c lib_name.c lib_timer.c lib_behavior.c
     lib_error.c lib_supervisor.c lib_events.c lib_cluster.c lib_log.c lib_output.c lib_sim.c lib_uv.c lib_program.c
     activity.c lib_address.c lib_durable.c lib_group.c lib_http.c lib_io.c lib_record.c lib_crypto.c lib_trace.c
+    coverage.c profile.c
     ${CMAKE_CURRENT_BINARY_DIR}/embedded.c
   USES dz_sched dz_serve dz_net dz_supervisor lua PkgConfig::OPENSSL)
 # Lua's errors unwind through these files, and must run the cleanup that leaves the core's section.
-set_source_files_properties(interrupt.c lib_uv.c PROPERTIES COMPILE_OPTIONS -fexceptions)
+set_source_files_properties(interrupt.c lib_uv.c profile.c PROPERTIES COMPILE_OPTIONS -fexceptions)
 
 # The libraries and the program depend on this check, so a LuaJIT that breaks an assumption fails every build. In a cross
 # build, CMAKE_CROSSCOMPILING_EMULATOR runs the tool, as it runs `embed`.

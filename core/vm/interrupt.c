@@ -11,7 +11,9 @@
 #include "base/assert.h"
 #include "sched/alarm.h"
 #include "sched/sched.h"
+#include "vm/coverage.h"
 #include "vm/memory.h"
+#include "vm/profile.h"
 #include "vm/report.h"
 #include "vm/state.h"
 #include "vm/traceback.h"
@@ -197,6 +199,29 @@ static void count(lua_State *L, lua_Debug *ar)
     hook(L, ar);
 }
 
+/* A Lua state has only one hook, so this one also calls the hook that it has replaced. */
+static void count_line(lua_State *L, lua_Debug *ar)
+{
+    struct vm *vm = G(L)->allocd;
+    const struct interrupt *x = &vm->interrupt;
+    if (ar->event == LUA_HOOKLINE)
+        coverage_count(vm->shared->coverage, L, ar->currentline);
+    if (x->inner_hook && (x->inner_mask & 1 << ar->event))
+        x->inner_hook(L, ar);
+}
+
+/* Call after the hook has changed. */
+static void keep_counting_lines(struct vm *vm)
+{
+    struct interrupt *x = &vm->interrupt;
+    lua_Hook present = lua_gethook(vm->L);
+    if (!vm->shared->coverage || present == count_line)
+        return;
+    x->inner_hook = present;
+    x->inner_mask = lua_gethookmask(vm->L);
+    lua_sethook(vm->L, count_line, x->inner_mask | LUA_MASKLINE, lua_gethookcount(vm->L));
+}
+
 void interrupt_disarm(struct vm *vm)
 {
     struct interrupt *x = &vm->interrupt;
@@ -206,6 +231,67 @@ void interrupt_disarm(struct vm *vm)
     else if (lua_gethook(vm->L) == hook) /* do not overwrite a hook that the user has set since */
         lua_sethook(vm->L, x->users_hook, x->users_mask, x->users_count);
     x->users_hook = NULL;
+    keep_counting_lines(vm);
+}
+
+/* --- debuggers --- */
+
+/* Calls the function in upvalue 1 with the arguments of the running function. */
+static void call_original(lua_State *L)
+{
+    lua_pushvalue(L, lua_upvalueindex(1));
+    lua_insert(L, 1);
+    lua_call(L, lua_gettop(L) - 1, 0);
+}
+
+/* debug.sethook in a test, where it must not remove dozor's own hooks for good. */
+static int set_hook(lua_State *L)
+{
+    struct vm *vm = vm_state(L);
+    call_original(L);
+    if (vm->shared->simulation && !lua_gethook(L))
+        lua_sethook(L, count, LUA_MASKCOUNT, COUNTED);
+    keep_counting_lines(vm);
+    return 0;
+}
+
+static void leave_prompt(struct vm **vm)
+{
+    atomic_fetch_sub_explicit(&(*vm)->interrupt.prompts, 1, memory_order_relaxed);
+}
+
+/* debug.debug */
+static int prompt(lua_State *L)
+{
+    __attribute__((cleanup(leave_prompt))) struct vm *vm = vm_state(L);
+    atomic_fetch_add_explicit(&vm->interrupt.prompts, 1, memory_order_relaxed);
+    call_original(L);
+    return 0;
+}
+
+static void wrap_debug_function(lua_State *L, const char *name, lua_CFunction wrapper)
+{
+    lua_getglobal(L, "debug");
+    lua_getfield(L, -1, name);
+    lua_pushcclosure(L, wrapper, 1);
+    lua_setfield(L, -2, name);
+    lua_pop(L, 1);
+}
+
+void interrupt_wrap_debug(lua_State *L)
+{
+    wrap_debug_function(L, "debug", prompt);
+    if (vm_shared_of(L)->crashes)
+        wrap_debug_function(L, "sethook", set_hook);
+}
+
+/* Debuggers that are written in Lua show their prompt inside a hook. */
+bool interrupt_is_in_debugger(struct vm *vm)
+{
+    /* relaxed: the watchdog looks again if a value was out of date. */
+    uint8_t hooks = __atomic_load_n(&G(vm->L)->hookmask, __ATOMIC_RELAXED);
+    return (hooks & (HOOK_ACTIVE | HOOK_GC | HOOK_VMEVENT)) == HOOK_ACTIVE ||
+           atomic_load_explicit(&vm->interrupt.prompts, memory_order_relaxed) > 0;
 }
 
 /* --- the signal --- */
@@ -221,14 +307,8 @@ static void allow_hook(struct vm *vm)
     hook_leave(g);
 }
 
-static void on_signal(int signal, siginfo_t *info, void *context)
+static void on_watchdog_signal(struct vm *vm)
 {
-    int saved = errno;
-    (void)signal;
-    (void)context;
-    if (info->si_code != SI_QUEUE || info->si_pid != getpid() || !info->si_value.sival_ptr)
-        return;
-    struct vm *vm = info->si_value.sival_ptr;
     struct worker *w = worker_of(vm);
     atomic_store_explicit(&w->watched.received, true, memory_order_relaxed);
     if (atomic_load_explicit(&w->watched.requested_turn, memory_order_relaxed) ==
@@ -237,6 +317,18 @@ static void on_signal(int signal, siginfo_t *info, void *context)
             allow_hook(vm);
         interrupt_arm(vm);
     }
+}
+
+static void on_signal(int signal, siginfo_t *info, void *context)
+{
+    int saved = errno;
+    struct vm *vm = info->si_value.sival_ptr;
+    (void)signal;
+    (void)context;
+    if (vm && info->si_code == SI_TIMER)
+        profile_on_signal(vm, 1u + (unsigned)info->si_overrun);
+    else if (vm && info->si_code == SI_QUEUE && info->si_pid == getpid())
+        on_watchdog_signal(vm);
     errno = saved;
 }
 
@@ -275,17 +367,20 @@ void interrupt_open(struct vm *vm)
         interrupt_disarm(vm);
         return;
     }
+    keep_counting_lines(vm);
     x->signal = take_signal();
     if (!x->signal)
         return;
     mask(SIG_UNBLOCK, x->signal);
     x->thread_id = (int)syscall(SYS_gettid);
+    profile_open(vm);
 }
 
 void interrupt_close(struct vm *vm)
 {
     if (vm->interrupt.signal)
         mask(SIG_BLOCK, vm->interrupt.signal); /* a pending signal must not reach the freed vm */
+    profile_close(vm);
 }
 
 /* The signal is addressed by kernel thread id, so sending it is harmless if the thread has already exited. */

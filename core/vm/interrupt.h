@@ -1,9 +1,9 @@
 /* interrupt.h - interrupts user code in order to stop it or to report where it is executing. Also marks the
  * boundary between user code and the core.
  * Owns:    struct interrupt of each vm; one real-time signal of the program.
- * Threads: the owning worker, with two exceptions. The system thread calls interrupt_signal, but only while
- *          the worker's thread is known to be running its scheduler loop. The thread that takes over a lost
- *          worker's processes also calls interrupt_c_process.
+ * Threads: the owning worker, with two exceptions. The system thread calls interrupt_signal and
+ *          interrupt_is_in_debugger, but only while the worker's thread is known to be running its scheduler
+ *          loop. The thread that takes over a lost worker's processes also calls interrupt_c_process.
  * Fails:   if no signal is available, code is never interrupted.
  *
  * The signal handler runs on the worker's thread and sets a hook. In interpreted code, LuaJIT calls the hook
@@ -29,6 +29,11 @@ void interrupt_open(struct vm *vm);
 void interrupt_close(struct vm *vm);
 /* Sends the signal, whose handler will run on the vm's thread. */
 void interrupt_signal(struct vm *vm);
+
+/* Replaces the functions of the library `debug` that interruptions must know about. */
+void interrupt_wrap_debug(lua_State *L);
+/* True if the thread is in debug.debug or in a debug hook. */
+bool interrupt_is_in_debugger(struct vm *vm);
 
 /* Sets the Lua hook, which will either unwind the running process (if it is exiting) or check memory use. */
 void interrupt_arm(struct vm *vm);

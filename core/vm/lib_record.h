@@ -1,5 +1,5 @@
-/* lib_record.h - the Lua functions that convert a record's value to JSON and back. Only Lua states without a
- * host have them: those of the store's agent and of the commands. */
+/* lib_record.h - the Lua functions that convert a record's value to JSON and back. They need no host, because the
+ * store's agent calls them. */
 #ifndef VM_LIB_RECORD_H
 #define VM_LIB_RECORD_H
 

@@ -98,6 +98,15 @@ static int sim_power(lua_State *L)
     return 0;
 }
 
+/* sim_set_wall_ms(ms): see vm_simulation.set_wall_ms. Does nothing with a real clock. */
+static int sim_set_wall_ms(lua_State *L)
+{
+    const struct vm_simulation *s = simulation_of(L);
+    if (s && s->set_wall_ms)
+        s->set_wall_ms(s->ctx, (uint64_t)luaL_checknumber(L, 1));
+    return 0;
+}
+
 /* sim_is_alone() -> whether no other node is running; false outside `dozor test` */
 static int sim_is_alone(lua_State *L)
 {
@@ -204,22 +213,13 @@ static int sim_hangs(lua_State *L)
     return 2;
 }
 
-const luaL_Reg lib_sim[] = {{"sim_phase", sim_phase},
-                            {"sim_seed", sim_seed},
-                            {"sim_faults", sim_faults},
-                            {"sim_is_deploying", sim_is_deploying},
-                            {"sim_check", sim_check},
-                            {"sim_held", sim_held},
-                            {"sim_failed", sim_failed},
-                            {"sim_note", sim_note},
-                            {"sim_power", sim_power},
-                            {"sim_is_alone", sim_is_alone},
-                            {"sim_logged", sim_logged},
-                            {"sim_read", sim_read},
-                            {"sim_write", sim_write},
-                            {"sim_hangs", sim_hangs},
-                            {"expect_crash", expect_crash},
-                            {"count_crash", count_crash},
-                            {"counts_crashes", counts_crashes},
-                            {"take_crashes", take_crashes},
-                            {NULL, NULL}};
+const luaL_Reg lib_sim[] = {{"sim_phase", sim_phase},       {"sim_seed", sim_seed},
+                            {"sim_faults", sim_faults},     {"sim_is_deploying", sim_is_deploying},
+                            {"sim_check", sim_check},       {"sim_held", sim_held},
+                            {"sim_failed", sim_failed},     {"sim_note", sim_note},
+                            {"sim_power", sim_power},       {"sim_set_wall_ms", sim_set_wall_ms},
+                            {"sim_is_alone", sim_is_alone}, {"sim_logged", sim_logged},
+                            {"sim_read", sim_read},         {"sim_write", sim_write},
+                            {"sim_hangs", sim_hangs},       {"expect_crash", expect_crash},
+                            {"count_crash", count_crash},   {"counts_crashes", counts_crashes},
+                            {"take_crashes", take_crashes}, {NULL, NULL}};

@@ -2,6 +2,7 @@
 
 #include "vm/interrupt.h"
 #include "vm/lib.h"
+#include "vm/lib_record.h"
 #include "vm/wait.h"
 
 void *vm_noreply(void)
@@ -19,11 +20,11 @@ static void set_token(lua_State *L, const char *name, void *token)
 void vm_open_core(lua_State *L)
 {
     static const luaL_Reg *const lists[] = {
-        lib_activity, lib_address, lib_behavior, lib_cluster, lib_crypto, lib_durable,
-        lib_error,    lib_events,  lib_group,    lib_http,    lib_io,     lib_json,
-        lib_link,     lib_log,     lib_message,  lib_metrics, lib_name,   lib_output,
-        lib_process,  lib_program, lib_release,  lib_sim,     lib_start,  lib_supervisor,
-        lib_timer,    lib_uv,      lib_wait,     lib_yield,   lib_trace,
+        lib_activity, lib_address,  lib_behavior,   lib_cluster, lib_crypto,  lib_durable, lib_error,
+        lib_events,   lib_group,    lib_http,       lib_io,      lib_json,    lib_link,    lib_log,
+        lib_message,  lib_metrics,  lib_name,       lib_output,  lib_process, lib_program, lib_release,
+        lib_sim,      lib_start,    lib_supervisor, lib_timer,   lib_uv,      lib_wait,    lib_yield,
+        lib_trace,    lib_coverage, lib_profile,
     };
     lua_newtable(L);
     for (size_t i = 0; i < sizeof lists / sizeof lists[0]; i++)
@@ -31,6 +32,7 @@ void vm_open_core(lua_State *L)
     interrupt_wrap(L);
     luaL_register(L, NULL, lib_message_inside);
     luaL_register(L, NULL, lib_wait_inside);
+    lib_record_open(L);
     set_token(L, "WAIT", vm_wait_token());
     set_token(L, "NOREPLY", vm_noreply());
     set_token(L, "json_null", NULL);

@@ -17,6 +17,8 @@
 #include "vm/state.h"
 #include "vm/traceback.h"
 
+#define KEPT_MESSAGE_BYTES (1u << 20)
+
 static const char *name_of(const struct handlers *h)
 {
     return h->name ? h->name : "(function)";
@@ -89,16 +91,21 @@ void report_keep_request(lua_State *L, struct vm *vm, const struct proc *p, stru
         lua_pop(L, 1);
 }
 
-/* Formats the message that the coroutine is handling. Writes "" if there is none, or it is dozor's own. */
-static void print_message(const struct co *co, char *out, size_t cap)
+const struct msg *report_message_of(const struct co *co)
 {
     const struct msg *m = co ? co->msg : NULL;
-    out[0] = '\0';
     if (co && co->phase == PHASE_CALL)
         m = calls_find(&co->proc->calls, co->from, co->ref);
     else if (m && co->phase == PHASE_CAST && m->code && !m->blob) /* see describe_turn */
-        return;
-    if (m && m->len)
+        return NULL;
+    return m && m->len ? m : NULL;
+}
+
+static void print_message(const struct co *co, char *out, size_t cap)
+{
+    const struct msg *m = report_message_of(co);
+    out[0] = '\0';
+    if (m)
         term_print_redacted(m->data, m->len, out, cap);
 }
 
@@ -156,6 +163,84 @@ static size_t drop_empty(struct log_field *fields, size_t count)
     return n;
 }
 
+/* Adds the event that `b` has built to the event history, and frees its buffer. */
+static void keep_event(struct vm *vm, const struct build *b)
+{
+    struct msg *m = build_done(b) ? NULL : msg_new_copy(MSG_NOTICE, b->buf->data, b->buf->len);
+    buf_fini(b->buf);
+    if (!m)
+        return;
+    m->code = REQ_EVENT;
+    m->ref = EVENT_KEEP;
+    m->to = vm->shared->rt->events;
+    proc_send_must(vm->thread, m);
+}
+
+/* Writes the field `saved_value` of a durable process's owner (failover/child/owner.lua): the record's value
+ * before the running turn. Writes false if the record has no value, and nil if that is not known. */
+static void build_saved_value(struct build *b, struct vm *vm, const struct proc *p)
+{
+    tvalue owner = (p->flags & PROC_DURABLE) && p->kind_index
+                       ? pages_get(vm->registry, &vm->states, p->kind_index)
+                       : TVALUE_NIL;
+    const GCtab *t = tvalue_type(owner) == T_TABLE ? tvalue_address(owner) : NULL;
+    for (uint32_t i = 0; t && i <= t->hmask; i++) {
+        const Node *n = &tab_nodes(t)[i];
+        if (tvisnil(&n->val) || !tvisstr(&n->key) || strcmp(strVdata(&n->key), "saved_value") != 0)
+            continue;
+        if (tvisstr(&n->val))
+            build_string(b, strVdata(&n->val), strV(&n->val)->len);
+        else
+            build_bool(b, false);
+        return;
+    }
+    build_nil(b);
+}
+
+static const char *kind_of(const struct co *co, const struct msg *m)
+{
+    if (co &&
+        (co->phase == PHASE_PREPARE || co->phase == PHASE_INIT || (co->msg && co->msg->code == OWNER_LOAD)))
+        return "start";
+    if (!m)
+        return NULL;
+    if (co->phase == PHASE_CALL)
+        return m->code ? "request" : "call";
+    if (co->phase == PHASE_CAST && m->code)
+        return m->code == OWNER_DELIVER ? "enqueue" : "alarm";
+    if (co->phase == PHASE_CAST)
+        return "cast";
+    return co->phase == PHASE_INFO ? "send" : NULL;
+}
+
+/* Stores the whole message of a child's crashed turn, and the state before it, for `dozor why --test`. */
+static void store_turn(struct vm *vm, const struct proc *p, const struct co *co, const char *reason)
+{
+    const struct msg *m = report_message_of(co);
+    const struct handlers *h = p->kind_state;
+    struct buf buf;
+    struct build b;
+    if (!p->path || pid_is_none(vm->shared->rt->events) || (co && co->phase == PHASE_TERMINATE))
+        return;
+    buf_init(&buf);
+    build_init(&b, &buf);
+    build_map(&b, 8);
+    build_kstring(&b, "type", EVENT_CRASHED_TURN);
+    build_kstring(&b, "path", p->path);
+    build_kstring(&b, "behavior", h ? h->name : NULL);
+    build_kstring(&b, "reason", reason);
+    build_kstring(&b, "kind", kind_of(co, m));
+    build_kint(&b, "bytes", m ? m->len : 0);
+    build_key(&b, "message");
+    if (m && m->len <= KEPT_MESSAGE_BYTES)
+        build_string(&b, (const char *)m->data, m->len);
+    else
+        build_nil(&b);
+    build_key(&b, "value");
+    build_saved_value(&b, vm, p);
+    keep_event(vm, &b);
+}
+
 /* Stores the crash report in the event history, where `dozor why` finds it. */
 static void store_event(struct vm *vm, const struct proc *p, const struct log_field *fields, size_t count)
 {
@@ -176,14 +261,7 @@ static void store_event(struct vm *vm, const struct proc *p, const struct log_fi
         else
             build_kstring(&b, fields[i].name, fields[i].is_json ? NULL : fields[i].value);
     }
-    struct msg *m = build_done(&b) ? NULL : msg_new_copy(MSG_NOTICE, buf.data, buf.len);
-    buf_fini(&buf);
-    if (!m)
-        return;
-    m->code = REQ_EVENT;
-    m->ref = EVENT_KEEP;
-    m->to = rt->events;
-    proc_send_must(vm->thread, m);
+    keep_event(vm, &b);
 }
 
 struct failure {
@@ -232,6 +310,8 @@ static void report(struct vm *vm, struct proc *p, const struct failure *f)
     };
     if (f->title)
         store_event(vm, p, fields, sizeof fields / sizeof fields[0]);
+    if (f->title)
+        store_turn(vm, p, f->co, text);
     size_t count = drop_empty(fields, sizeof fields / sizeof fields[0]);
     if (f->title)
         log_write(rt->log, LOG_ERROR, f->title, fields, count);

@@ -40,5 +40,8 @@ void report_keep_request(lua_State *L, struct vm *vm, const struct proc *p, stru
 /* Copies to `out` the source line at the traceback's first location. Writes "" if there is no such line. Any
  * thread. */
 void vm_source_line(const char *traceback, char *out, size_t cap);
+/* Returns the message that the coroutine is handling. NULL if `co` is NULL, or has no message or only one of
+ * dozor's own. */
+const struct msg *report_message_of(const struct co *co);
 
 #endif

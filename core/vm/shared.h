@@ -16,6 +16,7 @@
 #include "proc/rt.h"
 #include "vm/behavior.h"
 
+struct coverage;
 struct metrics;
 struct proc;
 struct sched;
@@ -26,6 +27,12 @@ struct printer {
     _Atomic uint64_t line_of; /* slot << 32 | gen of the process whose line is half written; 0: none */
     _Atomic bool failing;     /* the last line could not be written; the failure has been logged */
     _Atomic int to;           /* the kind of descriptor behind stdout (an enum in lib_output.c) */
+};
+
+/* The running profile (profile.h). A zeroed struct is ready for use. */
+struct profiler {
+    _Atomic uint64_t receiver; /* the table_key of the process that gets the samples, which may have exited */
+    _Atomic uint32_t periods;  /* the CPU time of all workers since that process has asked for them */
 };
 
 /* Simulated files that survive the restart of a simulated host. They contain the records and leases of the
@@ -66,6 +73,9 @@ struct vm_simulation {
     void (*power)(void *ctx, uint32_t host, bool on);
     /* Whether no other node is running or about to start. NULL except in `dozor test`. */
     bool (*is_alone)(void *ctx);
+    /* Sets the wall clocks of all nodes to this Unix time, or with 0 takes back all such changes. NULL except
+     * in `dozor test`. */
+    void (*set_wall_ms)(void *ctx, uint64_t ms);
     /* Returns the log output since the buffer was last emptied. NULL except in `dozor test`. */
     struct buf *(*logged)(void *ctx);
 };
@@ -142,6 +152,7 @@ struct vm_shared {
      * is detected by counting instructions. */
     const struct vm_simulation *simulation;
     struct crash_tally *crashes; /* has its own lock; NULL except under `dozor test` and `dozor sim` */
+    struct coverage *coverage;   /* has its own lock; NULL except under `dozor test --coverage` */
     bool hostless;      /* the state only evaluates a file (eval.h): no process and no event loop ever runs */
     uint64_t memory_mb; /* soft memory limit of each Lua state; 0: no limit */
     /* Timers of lost workers; used only by the system thread; empty when zeroed. */
@@ -157,6 +168,7 @@ struct vm_shared {
      * is logged as the reason. NULL if the host has no shutdown function. Any thread. */
     bool (*shutdown)(void *ctx, struct thread *t, int exit_code, const char *why);
     struct printer printer;
+    struct profiler profiler;
     /* Returns false if the program has not registered a module of this name. NULL if the program has no
      * modules. Any thread. */
     bool (*find_module)(void *ctx, const char *name, size_t len, struct vm_module *out);

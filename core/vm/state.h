@@ -10,6 +10,8 @@
 #ifndef VM_STATE_H
 #define VM_STATE_H
 
+#include <time.h>
+
 #include "base/list.h"
 #include "base/map.h"
 #include "proc/crash_rate.h"
@@ -220,6 +222,20 @@ struct interrupt {
     int users_mask, users_count;
     uint64_t counted_turn;        /* under a simulator: the turn in which instructions were last counted */
     const struct proc *c_process; /* the process whose C code is running, or NULL */
+    lua_Hook inner_hook;          /* with coverage: the hook that the counting hook also calls, or NULL */
+    int inner_mask;
+    _Atomic uint32_t prompts; /* the running calls of debug.debug */
+};
+
+/* The state of profile.h. The signal handler begins a sample, and the hook finishes it. */
+struct sampling {
+    timer_t timer;
+    bool has_timer;
+    const struct proc *process; /* the process that was running at the signal; NULL: no sample is pending */
+    unsigned periods;
+    bool was_compiled; /* the signal has interrupted compiled code */
+    uint64_t signalled_ns;
+    uint64_t deadline_ns; /* 0 until the hook has run */
 };
 
 #define KNOWN_TEXT_BITS 8u
@@ -309,6 +325,7 @@ struct vm {
     uint32_t next_dest; /* the entry to replace next when a cache set is full */
     struct text texts[VM_TEXTS];
     struct text formats[VM_TEXTS]; /* formatted strings, indexed by pid */
+    struct sampling sampling;
 };
 
 extern const struct proc_kind vm_kind;

@@ -236,7 +236,8 @@ static int setup(lua_State *L)
     struct vm *vm = lua_touserdata(L, 1);
     lua_gc(L, LUA_GCSTOP, 0); /* setup creates almost no garbage */
     luaL_openlibs(L);
-    if (vm->shared->simulation) /* the JIT compiler's decisions are not deterministic */
+    /* The JIT compiler's decisions are not deterministic, and compiled code calls no line hook. */
+    if (vm->shared->simulation || vm->shared->coverage)
         luaJIT_setmode(L, 0, LUAJIT_MODE_ENGINE | LUAJIT_MODE_OFF);
     if (!vm_check_compiler(L) && vm->generation == 1)
         log_warn(vm->shared->rt->log,
@@ -255,6 +256,7 @@ static int setup(lua_State *L)
     vm->registry = lua_topointer(L, LUA_REGISTRYINDEX);
     vm->globals = lua_topointer(L, LUA_GLOBALSINDEX);
     traceback_open(L);
+    interrupt_wrap_debug(L);
     vm_add_searcher(L);
     boot(L, vm);
     release_init(L, vm);

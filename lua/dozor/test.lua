@@ -144,6 +144,27 @@ function M.expect_crash(text)
   if runner then runner.note_expected_crash(text) end
 end
 
+-- -------------------------------------------------------------------------------------------- saved state --
+
+--- Gives an entity a saved state. See _meta/test.lua.
+---@param address dozor.Address
+---@param saved dozor.TestSaved
+function M.restore(address, saved)
+  local runner = package.loaded["dozor.testing.runner"]
+  if not runner then error("restore works only in a test of `dozor test`", 2) end
+  runner.saved.restore(address, saved)
+end
+
+--- Reads a JSON file in the directory of the running test's file. See _meta/test.lua.
+---@param name string
+---@return any
+function M.read_json(name)
+  check.text("name", name)
+  local runner = package.loaded["dozor.testing.runner"]
+  if not runner then error("read_json works only in a test of `dozor test`", 2) end
+  return runner.saved.read_json(name:find "^/" and name or runner.directory() .. name)
+end
+
 -- -------------------------------------------------------------------------------------------- other nodes --
 
 local function record(number)

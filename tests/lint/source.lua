@@ -161,8 +161,9 @@ local function check_declarations(files)
 end
 
 --- main.c contains only main(), and test_vm.c checks the output of the build tool embed.c. assumptions.c is
---- itself a test, which every build runs.
-local UNTESTED = { ["cli/main"] = true, ["vm/embed"] = true, ["vm/assumptions"] = true }
+--- itself a test, which every build runs. coverage.c and profile.c serve only a command each, which the
+--- script of the same name in tests/integration runs.
+local UNTESTED = { ["cli/main"] = true, ["vm/embed"] = true, ["vm/assumptions"] = true, ["vm/coverage"] = true, ["vm/profile"] = true }
 
 --- True if `word` occurs in the tests.cmake of a folder below tests/.
 local function is_registered(folder, word)

@@ -1169,6 +1169,24 @@ function core.sim_note(text) end
 ---@param is_on boolean
 function core.sim_power(host, is_on) end
 
+---Sets the wall clocks of all nodes. Only under `dozor test` with a simulated clock.
+---@param ms integer Unix ms; 0 takes back all such changes
+function core.sim_set_wall_ms(ms) end
+
+---How often each line has run, packed, by path and line. Nil without `dozor test --coverage`.
+---@return string?
+function core.coverage() end
+
+---Sends the calling process a sample for each period of a worker's CPU time, until that process exits.
+---A sample is { periods, pid, child, behavior, message, stack }; see core/vm/profile.c.
+---@return number period_ms
+---@return integer missed how many workers cannot be sampled
+function core.profile() end
+
+---The periods of all workers since `profile`, including those that were not spent in Lua code.
+---@return integer
+function core.profiled_periods() end
+
 ---Whether no other node is running or about to start. False except under `dozor test` with a simulated clock.
 ---@return boolean
 function core.sim_is_alone() end
@@ -1216,8 +1234,7 @@ function core.counts_crashes() end
 ---@return string report of the first crash
 function core.take_crashes() end
 
---- Converts a record's value to the JSON columns of an SQL store. Only the agent and the commands have this
---- function and its inverse; see core/vm/lib_record.c.
+--- Converts a record's value to the JSON columns of an SQL store; see core/vm/lib_record.c.
 ---@param value string
 ---@return string|false header
 ---@return string state

@@ -33,6 +33,22 @@ function test.eventually(fn, timeout_ms) end
 ---@param text string
 function test.expect_crash(text) end
 
+---Gives an entity the saved state that it would have in production, without running any of its code. Use it
+---to repeat a failure, or to test `upgrade`. The test must have ensured the supervisor, and must not have
+---used the entity yet. The test fails if it ends while one of this entity's alarms or messages is failing.
+---
+---Raises `bad_argument`, `exists` if the entity has a saved state, and `owned_elsewhere` if it is running.
+---Waits.
+---@param address dozor.Address
+---@param saved dozor.TestSaved
+function test.restore(address, saved) end
+
+---Returns the value in a JSON file, such as one that `dozor why --test` has written. Values that JSON lacks
+---are written as in the store, for example `{"$bytes": "00ff"}`. Raises `bad_argument`.
+---@param name string relative to the directory of the test's file
+---@return any
+function test.read_json(name) end
+
 ---Starts another node with the same behaviours and plug-ins, and waits until the new node has joined the
 ---cluster. A test can start at most 7 nodes. Not available with `--real-time`. Waits.
 ---@return string node_id

@@ -620,6 +620,17 @@ function Flow.queue(supervisor, id) end
 ---@field json? any
 ---@field url string the final URL, after any redirects
 
+---The argument of `test.restore`.
+---@class dozor.TestSaved
+---@field state? any the saved fields. A field that is absent gets its initial value
+---@field nil_fields? string[] the fields that were saved as nil, and therefore do not get their initial value
+---@field version? number of the behaviour that has saved the state; default: the current one
+---@field alarms? table<string, dozor.Alarm> by name
+---@field history? table[] the rows of a workflow, as `dozor why --test` writes them
+---Sets the simulated wall clock to this time, in ms since 1970, from where it runs on until the test ends.
+---Ignored with `--real-time`.
+---@field wall_ms? integer
+
 ---The options of `test.request`.
 ---@class dozor.TestRequestOptions
 ---@field headers? table<string, string|number>

@@ -56,6 +56,18 @@ local function resolve_directory(words)
   words[2] = path
 end
 
+--- Names the data file of `why --test`. It goes beside the file to which standard output is redirected, or
+--- else into tests/, if that exists.
+local function add_data_file(_, options)
+  if not options.test then return end
+  if options.json then error({ misuse = "--json and --test cannot be combined" }, 0) end
+  local uv = require "luv"
+  local output = uv.guess_handle(1) == "file" and uv.fs_realpath "/proc/self/fd/1"
+  local directory = (uv.fs_stat "tests" or {}).type == "directory" and "tests/" or ""
+  if output and output:find "%.lua$" then directory = output:match "^.*/" end
+  options.file = ("%scrash_%02x%02x%02x%02x.json"):format(directory, uv.random(4):byte(1, 4))
+end
+
 ---@type dozor.operate.Command[]
 return {
   {
@@ -89,17 +101,21 @@ is valid, lapsed (not renewed in time) or waiting; a node without durable or sha
 
   {
     name = "why",
-    usage = "why CHILD",
+    usage = "why CHILD [--test]",
     takes_path = true,
     file = "why",
-    options = { JSON, NODE },
+    options = { { "--test", "print a test that repeats the child's failure" }, JSON, NODE },
+    prepare = add_data_file,
     least = 1,
     most = 1,
     missing = MISSING_CHILD,
     summary = "explain why a child is down, or where it is running",
     help = [[
 Explains why a child is down, or where it is running and what it is waiting for. CHILD is supervisor/child, a
-name or a pid.]],
+name or a pid.
+With --test, prints a test that repeats the child's last crash, or its failing alarm, message or workflow. The
+state and the message go into a JSON file beside the test, which contains production data:
+  dozor why accounts/ann --test > tests/ann_test.lua]],
   },
 
   {
@@ -123,6 +139,23 @@ name or a pid.]],
     help = [[
 Lists the busiest processes, refreshed every second. `--by cpu` and `--by handled` show current activity;
 `--by restarts` covers the last hour.]],
+  },
+
+  {
+    name = "profile",
+    usage = "profile [--seconds 10]",
+    file = "profile",
+    options = {
+      { "--seconds", "how long to sample: 0.1 to 600 (default 10)", value = "N" },
+      { "--folded", "print folded stacks with their CPU time in ms, for a flame graph" },
+      JSON,
+      NODE,
+    },
+    acts = true,
+    summary = "find the Lua code that uses the CPU",
+    help = [[
+Samples the Lua code of all workers on all nodes, once for every 10 ms of CPU time. Prints the hottest lines,
+supervisors and children, and the message on which each child has spent the most time.]],
   },
 
   {

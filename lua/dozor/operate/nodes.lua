@@ -87,14 +87,13 @@ local WHY = {
   no_available_node = "is stopping", -- a stopping node refuses remote spawns
 }
 
---- Runs a query on every node, or only on the nodes that `only` selects.
----@param query string the name of a function in queries.lua
----@param args any plain data
+--- Runs `run(node)` concurrently for every node, or only for the nodes that `only` selects.
 ---@param only? string|table<string, boolean> a node's name or id, or a set of ids
----@param again? boolean keep the "@query" processes, because another query will follow soon
+---@param timeout_ms number
+---@param run fun(node: string): any
 ---@return { node: string, value: any }[] replies this node's reply first, then the others by node id
 ---@return { node: string, why: string, stopping?: boolean }[] silent the nodes that did not reply, and why
-function M.query(query, args, only, again)
+function M.on_each(only, timeout_ms, run)
   local wanted, replies, silent = {}, {}, {}
   for _, node in ipairs(require("dozor.cluster").nodes()) do
     if is_selected(node, only) then
@@ -105,8 +104,7 @@ function M.query(query, args, only, again)
       end
     end
   end
-  local function run(node) return run_query(node, query, args, M.LIMIT_MS, again) end
-  local results = M.at_once(wanted, run, M.LIMIT_MS + 100)
+  local results = M.at_once(wanted, run, timeout_ms)
   for i, node in ipairs(wanted) do
     local result = results[i]
     if result and result.ok then
@@ -122,6 +120,18 @@ function M.query(query, args, only, again)
     end
   end
   return replies, silent
+end
+
+--- Runs a query on the nodes. See `on_each` for `only` and the results.
+---@param query string the name of a function in queries.lua
+---@param args any plain data
+---@param only? string|table<string, boolean>
+---@param again? boolean keep the "@query" processes, because another query will follow soon
+---@return { node: string, value: any }[] replies
+---@return { node: string, why: string, stopping?: boolean }[] silent
+function M.query(query, args, only, again)
+  local function run(node) return run_query(node, query, args, M.LIMIT_MS, again) end
+  return M.on_each(only, M.LIMIT_MS + 100, run)
 end
 
 --- Prints a warning for each node that did not reply.

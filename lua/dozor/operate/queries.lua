@@ -667,6 +667,10 @@ function M.evaluate(source) return require("dozor.operate.call").evaluate(source
 
 M.history_page = records.history_page
 
+function M.remembered_work(path) return require("dozor.operate.incident").remembered(path) end
+
+function M.stored_work(path) return require("dozor.operate.incident").stored(path) end
+
 function M.live_state(pid) return require("dozor.operate.state").live(pid) end
 
 --- Returns a child's saved state as text, or nil. Does not open a store on a node that uses none.

@@ -368,6 +368,7 @@ end
 
 ---@param client dozor.operate.Client
 function M.why(client)
+  if client.options.test then return require("dozor.operate.reproduce").write_test(client) end
   local found = find.maybe(client.words[1], client.options.node)
   if not found and print_departed(client, client.words[1]) then return 0 end
   if not found then refuse_unknown_receiver(client.words[1]) end

@@ -195,6 +195,9 @@ return function(internals)
   --- Runs the queries of a command that another node has received.
   function internals.query() require("dozor.operate.nodes").run_queries() end
 
+  --- Collects this node's samples for `dozor profile`.
+  function internals.profiler(...) require("dozor.operate.profiler").run(...) end
+
   --- Applies a test's stubs on this worker, or on all workers of this node.
   function internals.stubs(all) require("dozor.testing.stubs").refresh(all) end
 

@@ -9,6 +9,7 @@ local failing_steps = require "dozor.testing.failing_steps"
 local log = require "dozor.log"
 local paths = require "dozor.runtime.path"
 local process = require "dozor.process"
+local saved = require "dozor.testing.saved"
 local spawn = require "dozor.runtime.spawn"
 local store = require "dozor.store.client"
 local stubs = require "dozor.testing.stubs"
@@ -22,7 +23,7 @@ local LOG_LINES = 12
 -- The host's exit codes. If core/cli/test.c sees any other code, a test has stopped the host.
 local PASSED, FAILED = 100, 101
 
-local M = {}
+local M = { saved = saved }
 
 local tests = {}
 
@@ -96,6 +97,7 @@ local function source_line(at)
 end
 
 local loading_from
+local running_from
 local stubs_of = {} -- file -> the stubs that it created while loading
 local expected_by = {} -- file -> the crashes that it declared as expected while loading
 local ensured_by = {} -- file -> the supervisors that it ensured while loading
@@ -104,6 +106,10 @@ local ensured_by = {} -- file -> the supervisors that it ensured while loading
 ---@param name string
 ---@param fn function
 function M.collect(name, fn) tests[#tests + 1] = { file = loading_from, name = name, fn = fn } end
+
+--- Returns the directory of the file that is being loaded or whose test is running, as a prefix for a path.
+---@return string
+function M.directory() return (loading_from or running_from):match "^.*/" or "" end
 
 --- Records a stub that is created outside a test. Such a stub applies to every test of its file.
 ---@param name string?
@@ -158,6 +164,7 @@ local function load_tests(path)
   ensured_by[path] = ensured
   stop_shared()
   if store.is_open() then store.call "clear" end
+  saved.reset()
   stubs.clear()
 end
 
@@ -206,6 +213,7 @@ local function clean_up(known)
     if not known[pid] and pid ~= process.self() then process.kill(pid) end
   end
   if store.is_open() then store.call "clear" end
+  saved.reset()
   while process.receive(0) do
   end
 end
@@ -283,7 +291,7 @@ end
 local function with_cause(problem)
   if problem and not problem.is_symptom then return problem end
   if store.is_open() then failing_steps.check_test() end
-  local cause = take_crashes() or find_misdirected_message()
+  local cause = take_crashes() or find_misdirected_message() or saved.find_failure()
   if not (problem and cause) then return problem or cause end
   problem.text = ("%s\nalso, %s"):format(problem.text, cause.text)
   return problem
@@ -291,7 +299,10 @@ end
 
 -- ---------------------------------------------------------------------------------------------- reporting --
 
-local function indented(text) return "       " .. (text:match "^.*%S" or ""):gsub("\n", "\n       ") end
+--- An error may quote production data, which must not control the terminal.
+local function indented(text)
+  return "       " .. core.printable(text:match "^.*%S" or ""):gsub("\n", "\n       ")
+end
 
 local function print_failure(problem, logged)
   local source = problem.at and source_line(problem.at)
@@ -323,6 +334,7 @@ function M.run(filter, ...)
     if test.problem or test.name:find(filter, 1, true) then
       if file ~= test.file then print(test.file) end
       file = test.file
+      running_from = file
       core.sim_logged()
       for _, stub in ipairs(stubs_of[file]) do
         stubs.set(stub.name, stub.value)
@@ -349,6 +361,7 @@ function M.run(filter, ...)
   end
   print(("%d passed, %d failed"):format(passed, failed))
   local is_success = failed == 0 and passed > 0
+  if core.coverage() and not require("dozor.testing.coverage").write { ... } then is_success = false end
   require "dozor".shutdown(is_success and PASSED or FAILED)
 end
 

@@ -17,7 +17,8 @@ M.HAS_CHILDREN = HAS_CHILDREN
 ---@field kind dozor.workflow.StepKind
 ---@field name string
 ---@field names? string[] of a wait for several signals
----@field hash? integer|string of the step's arguments; a string if dozor 0.2 has saved it
+---Of the step's arguments. It is a string if dozor 0.2 has saved it, and false in a redacted copy for a test.
+---@field hash? integer|string|false
 ---@field to? string the path of the child that gets a message
 ---@field supervisor? string of the child workflows
 ---@field began_at number Unix ms, like the other times
@@ -423,6 +424,8 @@ function M.mismatch_of(step, command)
     err = mismatch(text, reached, step.name)
   elseif step.kind ~= command.kind then
     err = mismatch("the step '%s' was saved by flow.%s, not flow.%s", step.name, step.kind, command.kind)
+  elseif step.hash == false then
+    return nil
   elseif step.hash ~= (type(step.hash) == "string" and command.old_hash() or command.hash) then
     local arguments = step.to and "address or message" or "list or input"
     err = mismatch("the step '%s' was saved with another %s", step.name, arguments)

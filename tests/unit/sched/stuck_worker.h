@@ -46,6 +46,12 @@ static inline void interrupt(void *ctx, struct worker *w)
     atomic_store(&d->received, !atomic_load(&s->deaf));
 }
 
+static inline bool is_in_debugger(void *ctx, struct worker *w)
+{
+    (void)ctx, (void)w;
+    return false;
+}
+
 static inline void take(void *ctx, struct worker *w)
 {
     struct stuck_worker *s = ctx;
@@ -190,7 +196,7 @@ static inline void count_task(struct thread *t, void *arg)
 static inline struct stuck_worker *stuck_worker_new(uint64_t limit_ms)
 {
     struct stuck_worker *s = zalloc_must(1, sizeof *s);
-    struct watchdog_hooks hooks = {s, interrupt, take, failed};
+    struct watchdog_hooks hooks = {s, interrupt, is_in_debugger, take, failed};
     s->world.setup = setup;
     world_init(&s->world, 2, true);
     assert_int_equal(

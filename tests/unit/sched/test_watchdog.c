@@ -30,7 +30,7 @@ static void dog_init(struct dog *d, uint64_t max_turn_ms)
 /* Performs one watchdog check. The request to end a turn is repeated at every check, but is traced only once. */
 static void look(struct dog *d, uint64_t turn)
 {
-    static const char *const names[] = {"", "report", "tell", "end", "lose"};
+    static const char *const names[] = {"", "report", "tell", "end", "lose", "prompt"};
     enum watchdog_verdict last = d->watch.last;
     d->seen.turn = turn;
     d->seen.received = !d->deaf && (last == WATCHDOG_REPORT || last == WATCHDOG_END);
@@ -195,6 +195,28 @@ static void watchdog_does_nothing_without_a_limit(void **state)
     expect(&d, "");
 }
 
+static void debugger_is_left_alone_at_its_prompt_even_after_a_kill(void **state)
+{
+    struct dog d;
+    (void)state;
+    dog_init(&d, 800);
+    d.seen.is_in_debugger = true;
+    d.seen.killed = true;
+    d.computes = 0;
+    stay(&d, 7, 60000);
+    expect(&d, "prompt 400;");
+}
+
+static void hook_that_computes_is_not_taken_for_a_prompt(void **state)
+{
+    struct dog d;
+    (void)state;
+    dog_init(&d, 800);
+    d.seen.is_in_debugger = true;
+    stay(&d, 7, 1100);
+    expect(&d, "report 400;tell 500;end 800;");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -202,6 +224,8 @@ int main(void)
         cmocka_unit_test(the_default_limit_reports_after_a_second),
         cmocka_unit_test(blocked_turn_is_not_interrupted_before_the_limit),
         cmocka_unit_test(turn_that_may_block_is_charged_only_cpu_time),
+        cmocka_unit_test(debugger_is_left_alone_at_its_prompt_even_after_a_kill),
+        cmocka_unit_test(hook_that_computes_is_not_taken_for_a_prompt),
         cmocka_unit_test(killed_process_is_interrupted_immediately),
         cmocka_unit_test(interruptions_are_a_tenth_of_a_second_apart),
         cmocka_unit_test(a_turn_that_ends_in_time_is_forgotten),

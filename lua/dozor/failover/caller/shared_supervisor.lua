@@ -8,6 +8,7 @@ local check = require "dozor.check"
 local client = require "dozor.store.client"
 local coordinator = require "dozor.failover.caller.coordinator"
 local core_request = require "dozor.runtime.request"
+local ensured = require "dozor.failover.caller.ensured"
 local errors = require "dozor.runtime.errors"
 local path = require "dozor.runtime.path"
 local process = require "dozor.process"
@@ -108,6 +109,7 @@ function M.ensure(spec)
   local ok, is_new = pcall(coordinator.call, "ensure", registration_of(spec, name, kind, supervisor))
   if not ok or not is_new then process.stop(supervisor, "normal", "infinity") end
   if not ok then error(is_new, 0) end
+  if is_new and spec.child_template then ensured.set_template_args(name, spec.child_template.args) end
   return name
 end
 

@@ -267,6 +267,11 @@ function waiting.move_record(job)
   return record_edits.move(job)
 end
 
+function waiting.create_record(job)
+  await_greeting()
+  return record_edits.create(job)
+end
+
 function waiting.adopt(job)
   await_greeting()
   return record_edits.adopt(job)

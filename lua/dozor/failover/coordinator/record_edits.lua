@@ -1,5 +1,6 @@
---- record_edits.lua - the coordinator's operations for `dozor state mv` and `dozor state adopt`. They claim a
---- record before they change it, so they raise `owned_elsewhere` while a process owns the record.
+--- record_edits.lua - the coordinator's operations for `dozor state mv`, `dozor state adopt` and
+--- `test.restore`. They claim a record before they change it, so they raise `owned_elsewhere` while a process
+--- owns the record.
 
 local core = require "dozor.core"
 local client = require "dozor.store.client"
@@ -60,6 +61,16 @@ function M.move(job)
       save_target(source, takeover_of(job.from, source))
     end)
     save_source {}
+  end)
+  retry_everywhere()
+end
+
+--- Saves a value, alarms and a history under a key that has none. Raises `exists`.
+---@param job { key: string, record: table, history: dozor.store.HistoryChange? }
+function M.create(job)
+  edit(job.key, function(record, save)
+    if record.value or record.alarms then fail("exists", "%s already has saved state", job.key) end
+    save(job.record, job.history)
   end)
   retry_everywhere()
 end

@@ -1,0 +1,148 @@
+--- saved.lua - `test.restore` and `test.read_json`, and the JSON that `dozor why --test` writes for them.
+
+local core = require "dozor.core"
+local check = require "dozor.check"
+local coordinator = require "dozor.failover.caller.coordinator"
+local durable = require "dozor.store.durable"
+local ensured = require "dozor.failover.caller.ensured"
+local errors = require "dozor.runtime.errors"
+local operations = require "dozor.store.operations"
+local paths = require "dozor.runtime.path"
+local process = require "dozor.process"
+local store = require "dozor.store.client"
+local util = require "dozor.runtime.util"
+
+local M = {}
+
+local FIELDS = { "state", "nil_fields", "version", "alarms", "history", "wall_ms" }
+local TYPES = { nil_fields = "table", alarms = "table", history = "table", version = "number" }
+local ALARM_FIELDS = { "at", "cron", "zone", "message" }
+local HEADER = "[0,0,0]" -- operations.ROW_HEAD as JSON
+
+local restored = {} -- the keys of the records that the running test has restored
+
+-- --------------------------------------------------------------------------------------------------- JSON --
+
+--- Returns the JSON in which the SQL stores would save the value. It loses nothing; see term/state_json.h.
+---@param value any
+---@return string
+function M.encode(value)
+  return (select(2, core.record_to_json(core.pack(value, "value", operations.ROW_HEAD))))
+end
+
+--- The inverse of `encode`, for the contents of a file.
+---@param path string
+---@return any
+function M.read_json(path)
+  local file, why = io.open(path, "rb")
+  if not file then return errors.raise("bad_argument", "cannot read " .. why, { argument = "name" }) end
+  local text = file:read "*a" or ""
+  file:close()
+  local bytes = core.record_from_json(HEADER, text)
+  if bytes == text then
+    errors.raise("bad_argument", path .. " does not contain valid JSON", { argument = "name" })
+  end
+  return core.unpack(bytes, true)[4]
+end
+
+-- ---------------------------------------------------------------------------------------------- restoring --
+
+local function behavior_of(address)
+  local name, id
+  if paths.is_address(address) then
+    name, id = paths.parse_address(address)
+  end
+  local supervisor = name and ensured.get(name)
+  local child = supervisor and supervisor.kind == "units" and (supervisor.children[id] or supervisor.template)
+  if not (child and child.behavior) then
+    check.fail("address", "the address of an entity whose supervisor the test has ensured", address)
+  end
+  return child.behavior, (ensured.behavior_of(child) or {}).version or 1
+end
+
+local function value_of(saved, behavior, version)
+  local known = util.append({}, saved.nil_fields or {})
+  for field in pairs(type(saved.state) == "table" and saved.state or {}) do
+    known[#known + 1] = field
+  end
+  version = saved.version or version
+  return durable.encode { behavior = behavior, version = version, known = known, fields = saved.state }
+end
+
+local function add_alarms(record, given)
+  local alarms = {}
+  for name, alarm in pairs(given) do
+    local argument = "saved.alarms." .. tostring(name)
+    check.options(argument, alarm, ALARM_FIELDS)
+    if not util.is_integer(alarm.at, 0, 2 ^ 50) then
+      check.fail(argument .. ".at", "milliseconds since 1970", alarm.at)
+    end
+    alarms[name] = util.merge({}, alarm)
+    if alarm.message ~= nil then alarms[name].message = core.pack(alarm.message, argument .. ".message") end
+    record.alarm_at = math.min(record.alarm_at or alarm.at, alarm.at)
+  end
+  record.alarms = next(alarms) and core.pack(alarms)
+end
+
+local function history_of(rows)
+  local history = { id = process.unique_id(), last_seq = #rows, rows = {} }
+  for i, row in ipairs(rows) do
+    history.rows[i] = core.pack(row, "saved.history", operations.ROW_HEAD)
+  end
+  return history
+end
+
+--- See `test.restore` in _meta/test.lua.
+---@param address dozor.Address
+---@param saved dozor.TestSaved
+function M.restore(address, saved)
+  local behavior, version = behavior_of(address)
+  if type(saved) ~= "table" then check.fail("saved", "a table, such as { state = { ... } }", saved) end
+  check.options("saved", saved, FIELDS)
+  for field, kind in pairs(TYPES) do
+    if saved[field] ~= nil and type(saved[field]) ~= kind then
+      check.fail("saved." .. field, "a " .. kind, saved[field])
+    end
+  end
+  if saved.wall_ms ~= nil and not util.is_integer(saved.wall_ms, 1, 2 ^ 50) then
+    check.fail("saved.wall_ms", "milliseconds since 1970", saved.wall_ms)
+  end
+  local job = { key = paths.of_address(address), record = {} }
+  if saved.state ~= nil then job.record.value = value_of(saved, behavior, version) end
+  add_alarms(job.record, saved.alarms or {})
+  if saved.history and saved.history[1] then
+    if saved.state == nil then check.fail("saved.state", "given together with saved.history", nil) end
+    job.history = history_of(saved.history)
+  end
+  if saved.wall_ms then core.sim_set_wall_ms(saved.wall_ms) end
+  coordinator.call("create_record", job)
+  table.insert(restored, job.key)
+end
+
+local function failure_of(key)
+  local record = store.call("read", key)
+  for name, alarm in pairs(record and record.alarms and core.unpack(record.alarms) or {}) do
+    if alarm.cause then return ("the alarm %s of %s is still failing: %s"):format(name, key, alarm.cause) end
+  end
+  for _, message in ipairs(store.call("list_messages", core.wall_ms(), true, key, 0, key .. "\0")) do
+    if message.cause then return ("a message for %s is still failing: %s"):format(key, message.cause) end
+  end
+end
+
+--- Describes an alarm or a durable message of a restored child that is still failing. A refusal is not a
+--- crash, so nothing else would fail the test. Waits for the store.
+---@return { text: string }?
+function M.find_failure()
+  for _, key in ipairs(restored) do
+    local text = failure_of(key)
+    if text then return { text = text } end
+  end
+end
+
+--- Call after each test.
+function M.reset()
+  restored = {}
+  core.sim_set_wall_ms(0)
+end
+
+return M

@@ -1,0 +1,80 @@
+--- rewind.lua - takes a copy of a stuck or failed workflow back to the moment before its failure, for `dozor
+--- why --test`. A workflow that is restored from the copy repeats what has failed.
+
+local journals = require "dozor.workflow.journal"
+local machine = require "dozor.workflow.machine"
+local util = require "dozor.runtime.util"
+
+local RUNS_OWN_CODE = { step = true, map = true }
+
+--- Returns the position of the failed step that has ended the workflow: the one that its error names, or else
+--- the last one. Later steps have only compensated for it.
+local function find_failed_step(workflow, rows)
+  local name = type(workflow.error) == "table" and workflow.error.step
+  local last
+  for position = #rows, 1, -1 do
+    local row = rows[position]
+    if row.type == "step" then
+      if row.name == name and row.status == "failed" then return position end
+      last = last or position
+    end
+  end
+  return last and rows[last].status == "failed" and last or nil
+end
+
+--- Returns the rows up to a position, and the later ones that do not come from `run`.
+local function cut_after(rows, position)
+  local kept = util.first(rows, position)
+  for i = position + 1, #rows do
+    if rows[i].type == "signal" or rows[i].type == "cancel" then table.insert(kept, rows[i]) end
+  end
+  return kept
+end
+
+local function reopen(workflow, rows, now)
+  local run, position = workflow.dozor_run, find_failed_step(workflow, rows)
+  local failed = position and RUNS_OWN_CODE[rows[position].kind] and rows[position]
+  rows = cut_after(rows, failed and position or #rows - 1) -- the last row is the end
+  local journal = journals.of(rows)
+  run.steps = #journal.steps
+  run.signals = #journal.waiting
+  run.signal_bytes = 0
+  for _, signal in ipairs(journal.waiting) do
+    run.signal_bytes = run.signal_bytes + signal.bytes
+  end
+  if not failed then return rows end
+  local decision = { workflow = workflow, run = run, now = now, actions = {} }
+  machine.reopen(decision, failed)
+  for _, action in ipairs(decision.actions) do
+    if action[1] == "append" then table.insert(rows, action[2]) end
+  end
+  return rows
+end
+
+--- Changes the workflow, and returns its new history, whose rows are numbered from 1.
+---@param workflow dozor.workflow.Saved
+---@param rows dozor.workflow.Row[] of the current run
+---@param now number
+---@return dozor.workflow.Row[]
+return function(workflow, rows, now)
+  local run = workflow.dozor_run
+  if workflow.status == "failed" then rows = reopen(workflow, rows, now) end
+  for _, task in ipairs(run.step and not run.step.supervisor and run.step.tasks or {}) do
+    task.state = "waiting"
+    task.wake_at = now
+    task.uncertain_since = nil
+    task.failures = 0
+  end
+  if run.step then run.step.error = nil end
+  for _, field in ipairs { "bug", "is_paused", "is_final", "forget_at", "redacting", "unsaved_rows" } do
+    run[field] = nil
+  end
+  run.first_seq = 1
+  run.rows = #rows
+  run.wake_at = now
+  workflow.status = "running"
+  workflow.error = nil
+  workflow.failures = nil
+  workflow.ended_at = nil
+  return rows
+end

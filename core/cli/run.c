@@ -237,7 +237,8 @@ static int make_host(struct run *run, const char *script)
     /* This path refers to the running executable even after the file has been replaced on disk. */
     snprintf(settings->agent, sizeof settings->agent, "/proc/self/exe");
     int err = host_new_with(&run->host, settings, NULL);
-    unsetenv(HOST_KEY_VARIABLE); /* removed even if this node has no dashboard */
+    unsetenv(HOST_KEY_VARIABLE); /* the keys are removed even if this node has no dashboard */
+    unsetenv(HOST_READ_KEY_VARIABLE);
     if (err)
         return cli_fail(EXIT_FAILED, "cannot create the host: %s", dz_error_text(err));
     run->host->core.shutdown.keep = run->keep;

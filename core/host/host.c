@@ -526,6 +526,7 @@ static void fini_base(struct host *host)
     blob_unref(host->main_exit);
     mem_free(host->script_dir);
     mem_free(host->dashboard_key);
+    mem_free(host->dashboard_read_key);
     pthread_cond_destroy(&host->changed);
     pthread_mutex_destroy(&host->lock);
     log_queue_delete(host->log_to.queue, LOG_END_MS);
@@ -541,6 +542,16 @@ static void be_driven(struct host *host, const struct host_drive *drive)
     host->vm_shared.simulation = drive->simulation;
 }
 
+/* Returns a copy of the variable's value, or NULL if it has none. Subprocesses must not inherit a key. */
+static char *take_key(const char *variable)
+{
+    const char *value = getenv(variable);
+    char *key = value && *value ? mem_strndup(value, strlen(value)) : NULL;
+    if (value)
+        unsetenv(variable);
+    return key;
+}
+
 int host_init(struct host *host, const struct host_setup *setup)
 {
     host->settings = setup->settings;
@@ -554,10 +565,10 @@ int host_init(struct host *host, const struct host_setup *setup)
     pthread_cond_init(&host->changed, NULL);
     int err = behaviors_init(&host->behaviors);
     ASSERT(!err);
-    const char *key = *host->settings.dashboard ? getenv(HOST_KEY_VARIABLE) : NULL;
-    host->dashboard_key = key && *key ? mem_strndup(key, strlen(key)) : NULL;
-    if (key)
-        unsetenv(HOST_KEY_VARIABLE); /* subprocesses must not inherit the key */
+    if (*host->settings.dashboard) {
+        host->dashboard_key = take_key(HOST_KEY_VARIABLE);
+        host->dashboard_read_key = take_key(HOST_READ_KEY_VARIABLE);
+    }
     err = init_log(host, setup);
     err = err ? err : init_runtime(host);
     if (err)
@@ -726,10 +737,11 @@ static int serve_pages(struct host *host)
         return OK;
     buf_init(&args);
     build_init(&b, &args);
-    build_array(&b, 3);
+    build_array(&b, 4);
     build_cstring(&b, s->metrics);
     build_cstring(&b, s->dashboard);
     build_cstring(&b, host->dashboard_key ? host->dashboard_key : "");
+    build_cstring(&b, host->dashboard_read_key ? host->dashboard_read_key : "");
     int err = build_done(&b);
     err = err ? err : host_spawn_apart(host, &worker, "@pages", &args, NULL);
     buf_fini(&args);

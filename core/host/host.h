@@ -25,7 +25,9 @@
 #include "supervisor/driver.h"
 #include "vm/vm.h"
 
-#define HOST_KEY_VARIABLE "DOZOR_DASHBOARD_KEY" /* a host with a dashboard reads and removes it */
+/* A host with a dashboard reads and removes these variables. */
+#define HOST_KEY_VARIABLE      "DOZOR_DASHBOARD_KEY"
+#define HOST_READ_KEY_VARIABLE "DOZOR_DASHBOARD_READ_KEY"
 
 enum host_phase { HOST_NEW, HOST_STARTING, HOST_RUNNING, HOST_FINISHED, HOST_JOINING, HOST_JOINED };
 
@@ -102,7 +104,8 @@ struct host {
     bool has_script;
     struct msg *script; /* the script's SPAWN message, stored until the host is running */
     char *script_dir;
-    char *dashboard_key; /* from the environment; NULL: none */
+    char *dashboard_key;      /* from the environment; NULL: none */
+    char *dashboard_read_key; /* likewise */
     uint32_t script_worker;
     struct pid main;        /* the script's process */
     struct blob *main_exit; /* the script's exit reason, once it has ended */

@@ -178,9 +178,9 @@ typedef struct dz_host_options {
     /* Addresses to listen on, such as "127.0.0.1:9464". `metrics` serves /metrics, /healthz and /readyz, and
      * `dashboard` serves the dashboard. Port 0 picks a free port, which is logged. Both servers are disabled
      * by default (also for NULL).
-     * If the dashboard is enabled, dz_host_new reads the dashboard's key from the environment variable
-     * DOZOR_DASHBOARD_KEY and then removes that variable. No other thread may use the environment during that
-     * call. */
+     * If the dashboard is enabled, dz_host_new reads the dashboard's keys from the environment variables
+     * DOZOR_DASHBOARD_KEY and DOZOR_DASHBOARD_READ_KEY, and then removes those variables. No other thread may
+     * use the environment during that call. */
     const char *metrics;
     const char *dashboard;
     /* The time limit for a graceful shutdown, from 1 ms to one day. A shutdown step that exceeds its share of

@@ -100,8 +100,8 @@ page:wait_until [[document.querySelector('.lane [aria-label^="box-2 in the last 
 
 step "a child links to its log"
 page:run "location.hash = 'why=clerk'"
-page:wait_until [[document.querySelector('.panel [href="#log"]')?.isConnected]]
-page:run [[document.querySelector('.panel [href="#log"]').click()]]
+page:wait_until [[document.querySelector('.panel [href^="#log"]')?.isConnected]]
+page:run [[document.querySelector('.panel [href^="#log"]').click()]]
 page:wait_until "document.querySelector('.search input')?.value === 'shop/clerk'"
 page:run "location.hash = 'overview'"
 page:wait_until "document.querySelector('.sups')"
@@ -114,7 +114,7 @@ for count = 1, 2 do
 end
 call "slow"
 page:run "location.hash = 'why=shop/slow'"
-page:wait_until "document.querySelector('.panel dl')?.innerText.includes('attempt to index') && document.querySelector('.actions').innerText.includes('stop')"
+page:wait_until "document.querySelector('.panel dl')?.innerText.includes('attempt to index') && document.querySelector('.actions').innerText.includes('Stop')"
 page:run "location.hash = 'overview'"
 
 step "the page fits the width of the window"

@@ -1,6 +1,5 @@
---- picture.lua - takes the README's screenshot of the dashboard: the three boxes of examples/meters, after one has been unplugged.
---- Run: dozor run tests/browser/picture.lua FILE.png [dark]. METERS sets the number of meters (default 10000). Use an otherwise
---- idle machine.
+--- picture.lua - takes the README's screenshot of the dashboard: the ticket shop on three nodes, after refunds have failed.
+--- Run: dozor run tests/browser/picture.lua FILE.png [dark]. Use an otherwise idle machine.
 
 local here = require("dozor").uv.fs_realpath(arg[0]:match "^(.*)/[^/]*$" or ".")
 package.path = here .. "/?.lua;" .. package.path
@@ -10,33 +9,33 @@ local browser = require "browser"
 
 local root = dozor.uv.fs_realpath(here .. "/../..")
 local file, look = ...
-local PORT, BOXES = 28080, 28090
+local port = browser.free_ports(10)
 local work = dozor.uv.fs_mkdtemp((os.getenv "TMPDIR" or "/tmp") .. "/picture-XXXXXX")
 
--- The boxes of service.lua, except that a box that is unplugged is not restarted.
+-- The shop looks for its folder "public" beside the node's script.
+assert(dozor.uv.fs_symlink(root .. "/examples/tickets/public", work .. "/public"))
+local script = assert(io.open(work .. "/node.lua", "w"))
+script:write(("arg[0] = %q\ndofile(arg[0])\n"):format(here .. "/busy_shop.lua"))
+script:close()
+
 local config = assert(io.open(work .. "/cluster.lua", "w"))
-config:write "return { host = { log_level = 'off' }, nodes = {\n"
+config:write(("return { host = { log_level = 'off', workers = 1 }, behaviors = { %q }, nodes = {\n"):format(root .. "/examples/tickets/behaviors"))
 for n = 1, 3 do
-  local node = "{ id = 'box-%d@127.0.0.1:%d', script = %q, args = { '%d' } },\n"
-  config:write(node:format(n, BOXES + n - 1, root .. "/examples/meters/box.lua", BOXES + n + 2))
+  local node = "{ id = 'shop-%d@127.0.0.1:%d', script = %q, args = { '%d', %q } },\n"
+  config:write(node:format(n, port + n + 2, work .. "/node.lua", port + n + 5, n == 1 and "seed" or ""))
 end
 config:write "} }\n"
 config:close()
 
 local cluster = dozor.spawn("program", { {
-  command = { dozor.uv.exepath(), "up", "--dashboard", "127.0.0.1:" .. PORT, "--store", work .. "/state", work .. "/cluster.lua" },
-  env = { DOZOR_DASHBOARD_KEY = "picture", DOZOR_PORT_BASE = tostring(BOXES) }, ready = { port = PORT }, stop_timeout_ms = 20000,
+  command = { dozor.uv.exepath(), "up", "--dashboard", "127.0.0.1:" .. port, "--store", work .. "/state", work .. "/cluster.lua" },
+  env = { DOZOR_DASHBOARD_KEY = "picture", SERVICES_URL = "http://127.0.0.1:" .. port + 9 }, ready = { port = port }, stop_timeout_ms = 20000,
 } }, { link = true, timeout_ms = 60000 })
-local page = browser.open(("http://127.0.0.1:%d/?key=picture"):format(PORT))
+local page = browser.open(("http://127.0.0.1:%d/?key=picture"):format(port))
 page:resize(1280, 800)
 page:dark(look == "dark")
-page:wait_until "document.querySelector('.fold')"
-page:run "document.querySelector('.fold').click()"
-dozor.sleep(20000) -- so that the boxes rebalance, and the charts have something to show
-dozor.http.request { method = "POST", url = ("http://127.0.0.1:%d/unplug/box-3"):format(BOXES + 3) }
-page:wait_until "document.querySelector('.node.gone')"
-page:wait_until "!document.querySelector('.count.less') && document.querySelector('.node.gone').innerText.includes('children moved')"
-dozor.sleep(4000) -- until the page has refreshed its data once more
+page:wait_until "document.querySelector('.findings')?.innerText.includes('125 workflows have failed')"
+dozor.sleep(10000) -- so that the rates have settled
 page:save_picture(file)
 page:close()
 dozor.stop(cluster, "normal", 30000)

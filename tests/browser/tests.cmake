@@ -1,7 +1,9 @@
 # The pages of the dashboard in a real browser; left out where there is none.
 add_test(NAME browser/dashboard
   COMMAND dozor-bin run --log-level warn ${CMAKE_CURRENT_LIST_DIR}/dashboard.lua)
-set_tests_properties(browser/dashboard PROPERTIES TIMEOUT 300 LABELS browser SKIP_RETURN_CODE 77)
+add_test(NAME browser/work
+  COMMAND dozor-bin run --store memory --log-level off ${CMAKE_CURRENT_LIST_DIR}/work.lua)
+set_tests_properties(browser/dashboard browser/work PROPERTIES TIMEOUT 300 LABELS browser SKIP_RETURN_CODE 77)
 
 # A TypeScript client of examples/tickets, generated from its OpenAPI document; left out without npm's tools.
 add_test(NAME browser/typescript COMMAND bash ${CMAKE_CURRENT_LIST_DIR}/typescript.sh $<TARGET_FILE:dozor-bin>)

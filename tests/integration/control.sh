@@ -223,16 +223,18 @@ return {
   nodes = { { id = "a@127.0.0.1:$((port + 4))" }, { id = "b@127.0.0.1:$((port + 5))" } },
 }
 LUA
-  start pages env DOZOR_DASHBOARD_KEY=k "$dozor" up "$work/pages.lua"
+  start pages env DOZOR_DASHBOARD_KEY=k DOZOR_DASHBOARD_READ_KEY=r "$dozor" up "$work/pages.lua"
   wait_until 30 answers "$((port + 1))" /metrics 'node="b@127.0.0.1:' 2>/dev/null || fail "nobody serves"
   wait_until 30 answers "$((port + 2))" '/query/now?key=k' '"node":"a@127.0.0.1:' 2>/dev/null || fail "no dashboard"
+  fetch "$((port + 2))" '/query/now?key=r'
+  expect fetched '"is_read_only":true'
   kill "$started"
   wait "$started" || fail "exit code $?"
 }
 
 programs_do_not_inherit_the_dashboard_key() {
-  echo 'os.execute "echo key=[$DOZOR_DASHBOARD_KEY]"' | write key.lua
-  run 0 env DOZOR_DASHBOARD_KEY=secret "$dozor" run --dashboard 127.0.0.1:0 "$work/key.lua"
+  echo 'os.execute "echo key=[$DOZOR_DASHBOARD_KEY$DOZOR_DASHBOARD_READ_KEY]"' | write key.lua
+  run 0 env DOZOR_DASHBOARD_KEY=secret DOZOR_DASHBOARD_READ_KEY=other "$dozor" run --dashboard 127.0.0.1:0 "$work/key.lua"
   expect out "key=[]"
 }
 
@@ -243,8 +245,11 @@ dashboard_stops_when_its_command_exits() {
   start page "$dozor" dashboard --node "$node" --port "$port"
   command=$started
   wait_until 30 says page "http://127.0.0.1:$port/?key=" || fail "no address"
-  fetch "$port" "/query/now$(grep -o '?key=.*' "$work/page.log")"
+  fetch "$port" "/query/now$(grep -m 1 -o '?key=.*' "$work/page.log")"
   expect fetched '"state":"fine"'
+  expect fetched '"is_read_only":false'
+  fetch "$port" "/query/now$(grep -o '?key=.*' "$work/page.log" | tail -n 1)"
+  expect fetched '"is_read_only":true'
   fetch "$port" /query/now
   expect fetched "403 Forbidden"
   kill "$command"

@@ -126,3 +126,311 @@ describe("dashboard", function()
     dozor.stop(server)
   end)
 end)
+
+-- ------------------------------------------------------------------------------------------------------ entities and workflows
+
+local is_bank_open
+
+local Account = { balance = 0, owner = "", api_token = "hunter2" }
+function Account:deposit(cents) self.balance = self.balance + cents end
+function Account:rename(owner) self.owner = owner end
+function Account.remind() dozor.set_alarm("remind", 3600000) end
+function Account.crash() error "cannot handle this" end
+dozor.behaviors.register("account", dozor.entity(Account, { history = { keep_ms = 3600000 } }))
+
+dozor.behaviors.register("refund", dozor.workflow { signals = { approval = {}, remark = {} }, run = function(flow, refund)
+  if refund.needs_approval then flow.wait "approval" end
+  if refund.has_child then flow.child("part", "refunds", { is_free = true }) end
+  local options = { max_attempts = not refund.is_patient and 2 or nil, backoff = { first_ms = 1, max_ms = refund.is_patient and 200 or 1 } }
+  flow.step("pay_back", function() assert(is_bank_open or refund.is_free, "the bank is closed") end, options)
+end })
+
+local function encode(value) return (tostring(value):gsub("[^%w]", function(byte) return ("%%%02X"):format(byte:byte()) end)) end
+
+local function url_of(path, params)
+  local parts = {}
+  for name, value in pairs(params or {}) do parts[#parts + 1] = name .. "=" .. encode(value) end
+  return path .. "?" .. table.concat(parts, "&")
+end
+
+--- Runs a test with a shared supervisor, whose records are deleted afterwards. The dashboard runs on the test's worker, so both have
+--- the same modules.
+local function with_supervisor(spec, test)
+  local address, server = require("dozor.operate.dashboard.server").listen("127.0.0.1:0", "dashboard", { { key = "k", read_key = "r" } })
+  local port = tonumber(address:match "%d+$")
+  local page = { port = port }
+  function page.get(name, params) return (select(3, ask(port, "GET " .. url_of("/query/" .. name, params)))) end
+  function page.post(action, params) return (select(3, ask(port, "POST " .. url_of("/do/" .. action, params)))) end
+  function page.work() return page.get("now").work[1] end
+  function page.ids(params)
+    local reply, ids = page.get("entities", params), {}
+    for i, row in ipairs(reply.rows or {}) do ids[i] = row.id end
+    return reply.text or table.concat(ids, " "), reply.after
+  end
+  is_bank_open = false
+  S.ensure(spec)
+  test(page)
+  dozor.unlink(server)
+  require("dozor.listener").stop(server)
+  for _, row in ipairs((dozor.query(spec.name))) do S.forget_child(spec.name, row.id) end
+  S.stop(spec.name)
+  require("dozor.operate.dashboard.work").expire(spec.name)
+end
+
+local ACCOUNTS = { name = "accounts", child_template = { behavior = "account" }, idle_timeout_ms = 20 }
+
+local function with_accounts(test) with_supervisor(ACCOUNTS, test) end
+
+--- Commands recognise a workflow that is registered as a table by its first record.
+local function with_refunds(test)
+  with_supervisor({ name = "refunds", child_template = { behavior = "refund" } }, function(page)
+    dozor.ref("refunds", "first"):start { is_free = true }
+    dozor.ref("refunds", "first"):result()
+    test(page)
+  end)
+end
+
+local function count(status) return dozor.count("refunds", { { "workflow.status", "=", status } }) end
+
+local function fail_refunds(from, to)
+  for n = from, to do dozor.ref("refunds", "r" .. n):start { n = n } end
+  wait_until(function() return count "failed" == to end)
+end
+
+--- This is quicker than waiting until the entities are idle.
+local function put_to_sleep()
+  S.stop "accounts"
+  S.ensure(ACCOUNTS)
+end
+
+describe("the dashboard's first screen", function()
+  it("counts the failed workflows, and names their cause", function()
+    with_refunds(function(page)
+      local workflows = page.work().workflows
+      equal({ workflows.failed, workflows.is_recent }, { 0, false })
+      fail_refunds(1, 3)
+      workflows = wait_until(function() return page.work().workflows.causes[1] and page.work().workflows end)
+      equal({ workflows.failed, workflows.is_recent }, { 3, true })
+      truthy(workflows.causes[1].text:find "^step pay_back: .*the bank is closed")
+    end)
+  end)
+
+  it("has the rate, the latency and the errors of each supervisor, and of each step", function()
+    with_refunds(function(page)
+      fail_refunds(1, 2)
+      local timing, details = page.work().timing, page.get("timings", { of = "refunds" })
+      truthy(timing.error_rate > 0 and timing.rate > timing.error_rate and timing.p99_ms >= timing.p50_ms)
+      equal({ #details.step, details.step[1].name, details.slowest[1].child:match "^refunds/" }, { 1, "pay_back", "refunds/" })
+    end)
+  end)
+
+  it("reports stuck workflows by supervisor, and not one by one", function()
+    with_refunds(function(page)
+      for n = 1, 3 do dozor.ref("refunds", "r" .. n):start { is_patient = true } end
+      local now = wait_until(function()
+        local now = page.get "now"
+        return now.state == "degraded" and now.work[1].workflows.stuck == 3 and now
+      end)
+      equal(now.findings, {})
+    end)
+  end)
+
+  it("repeats a slow count only after a long pause, and shows new failures meanwhile", function()
+    local workflows, counts = require "dozor.operate.workflows", 0
+    local summarize = workflows.summarize
+    function workflows.summarize()
+      counts = counts + 1
+      if counts == 1 then dozor.sleep(100) end -- as a scan of many records would
+      return { counts = { stuck = 0, failed = 0 }, causes = { { text = "counted" } }, lower_bounds = {} }
+    end
+    with_refunds(function(page)
+      wait_until(function() return (page.work().workflows.causes[1] or {}).text == "counted" end)
+      for _ = 1, 5 do page.work() end
+      equal(counts, 1)
+      fail_refunds(1, 2)
+      wait_until(function() return page.work().workflows.failed == 2 end)
+      equal(page.work().workflows.is_recent, true)
+    end)
+    workflows.summarize = summarize
+  end)
+
+  it("runs no query on the records of entities, and counts their failing messages", function()
+    with_accounts(function(page)
+      dozor.ref("accounts", "ann"):deposit(1)
+      dozor.queue("accounts", "bob"):crash()
+      local store, queries = require "dozor.store.client", {}
+      local query = store.query
+      function store.query(name, args)
+        if args.where[1] or args.limit ~= 1 then queries[#queries + 1] = name end
+        return query(name, args)
+      end
+      wait_until(function() return (page.work().messages or {}).failing == 1 end)
+      store.query = query
+      equal(queries, {})
+      local id = page.get("why", { of = "accounts/bob" }).found.queue.messages[1].id
+      equal(page.get("message", { of = "accounts/bob", id = id }).body, '"crash"')
+      truthy(require("dozor.operate.dashboard.commands").change("queue", { "discard", "accounts/bob", id }).ok)
+    end)
+  end)
+
+  it("counts wakes and sleeps, and lists other events", function()
+    with_accounts(function(page)
+      local socket = client.connect(page.port)
+      socket:send("GET /live?key=r HTTP/1.1\r\nHost: a\r\nConnection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n"
+        .. "Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n")
+      contains(socket:receive "\r\n\r\n", " 101 ")
+      for n = 1, 3 do dozor.ref("accounts", "a" .. n):deposit(1) end
+      require("dozor.operate.serve").audit("ann", "shell")
+      local seen = { starts = 0, sleeps = 0, rows = {} }
+      repeat
+        local news = dozor.json.decode(socket:receive("}\n"):match '{".*')
+        seen.starts, seen.sleeps = seen.starts + news.starts, seen.sleeps + news.sleeps
+        for _, row in ipairs(news.rows) do table.insert(seen.rows, row.type) end
+      until seen.rows[1] and seen.sleeps >= 3
+      equal(seen, { starts = 3, sleeps = 3, rows = { "operator" } })
+      socket:close()
+    end)
+  end)
+end)
+
+describe("the dashboard's page of an entity", function()
+  it("has its state, its alarms and its history in pages, and does not wake it", function()
+    with_accounts(function(page)
+      local ann = dozor.ref("accounts", "ann")
+      ann:remind()
+      for n = 1, 30 do ann:deposit(n) end
+      put_to_sleep()
+      local events = collect_events { "child_started" }
+      local reply = wait_until(function()
+        local reply = page.get("why", { of = "accounts/ann" })
+        return reply.found.child.status == "sleeping" and reply
+      end)
+      equal({ reply.saved.state, reply.saved.alarms[1].name }, { '{ api_token = "<redacted>", balance = 465, owner = "" }', "remind" })
+      local newest = page.get("history", { of = "accounts/ann" })
+      equal({ #newest.rows, newest.rows[1].title, newest.rows[1].changes }, { 25, "deposit 30", { { name = "balance", old = "435", new = "465" } } })
+      local older = page.get("history", { of = "accounts/ann", after = newest.after })
+      equal({ older.rows[1].title, older.after }, { "deposit 5", nil })
+      contains(page.get("history", { of = "accounts/ann", after = "nan" }).text, "seq")
+      for _, of in ipairs { "accounts/ann", "ann", dozor.address("accounts", "ann") } do
+        for name in pairs(require("dozor.operate.dashboard.server").queries) do
+          if name ~= "pulse" then page.get(name, { of = of, text = of }) end
+        end
+      end
+      equal(events(), {})
+    end)
+  end)
+
+  it("cuts a large value without losing the other fields", function()
+    with_accounts(function(page)
+      dozor.ref("accounts", "ann"):rename(("x"):rep(200000))
+      local saved = page.get("why", { of = "accounts/ann" }).saved
+      equal({ saved.is_cut, #saved.state < 20000 }, { true, true })
+      contains(saved.state, '  api_token = "<redacted>",\n  balance = 0,')
+      local row = page.get("entities", { of = "accounts" }).rows[1]
+      equal({ #row.state <= 400, row.state:find "hunter2" }, { true, nil })
+    end)
+  end)
+end)
+
+describe("the dashboard's search", function()
+  it("finds a sleeping entity by its id or its path, and by conditions", function()
+    with_accounts(function(page)
+      for n = 1, 27 do dozor.ref("accounts", ("a%02d"):format(n)):deposit(n) end
+      dozor.ref("accounts", "x/y=1"):rename 'Ann "A" Lee'
+      put_to_sleep()
+      for text, path in pairs { a07 = "accounts/a07", ["accounts/a07"] = "accounts/a07", ["x/y=1"] = "accounts/x%2Fy=1" } do
+        local found = page.get("search", { text = text }).found
+        equal({ #found, found[1].path, found[1].is_entity }, { 1, path, true })
+      end
+      equal({ page.get("search", { text = "a99" }).found, page.get("search", { text = "accounts/a99" }).found }, { {}, {} })
+      equal(page.ids { of = "accounts", where = " balance>24  balance<=26" }, "a25 a26")
+      equal(page.ids { of = "accounts", where = 'owner="Ann \\"A\\" Lee" balance=0' }, "x/y=1")
+      equal(page.ids { of = "accounts", after = select(2, page.ids { of = "accounts" }) }, "a26 a27 x/y=1")
+      contains(page.ids { of = "accounts", where = "balance" }, "as in status=held")
+      contains(page.ids { of = "accounts", where = "api_token>h" }, "looks like a credential")
+    end)
+  end)
+end)
+
+describe("the dashboard's workflows", function()
+  it("have a timeline with attempts, errors, signals and children", function()
+    with_refunds(function(page)
+      local refund = dozor.ref("refunds", "r1")
+      refund:start { needs_approval = true, has_child = true }
+      refund:remark {}
+      refund:approval {}
+      wait_until(function() return count "failed" == 1 end)
+      local workflow = page.get("why", { of = "refunds/r1" }).found.workflow
+      local _, child, last = unpack(workflow.steps)
+      equal({ workflow.taken_signals[1].name, workflow.signals[1].name, workflow.can_retry }, { "approval", "remark", true })
+      equal({ last.name, last.status, last.attempts }, { "pay_back", "failed", 2 })
+      contains(last.error, "the bank is closed")
+      equal(page.get("why", { of = child.to }).found.workflow.parent, "refunds/r1")
+    end)
+  end)
+
+  it("are listed by status, and retried or cancelled one by one or all that match", function()
+    with_refunds(function(page)
+      fail_refunds(1, 5)
+      for n = 6, 8 do dozor.ref("refunds", "r" .. n):start { n = n, needs_approval = true } end
+      wait_until(function() return page.ids { of = "refunds", status = "waiting" } == "r6 r7 r8" end)
+      equal(page.get("workflows", { of = "refunds" }).counts.failed, 5)
+      is_bank_open = true
+      local events, filter = collect_events { "operator" }, { to = "refunds", status = "failed", where = "n>2", dry_run = 1 }
+      equal({ page.post("workflows/retry", filter).matched, count "failed", #events() }, { 3, 5, 0 })
+      filter.dry_run = nil
+      equal(page.post("workflows/retry", filter), { ok = true, text = "retried 3 workflows\n" })
+      equal(page.post("workflows/retry", { to = "refunds/r1" }).ok, true)
+      local rows = page.get("entities", { of = "refunds", status = "failed", workflows = 1 }).rows
+      equal({ #rows, rows[1].id, rows[1].status, rows[1].state }, { 1, "r2", "failed", "{ n = 2 }" })
+      contains(rows[1].error, "the bank is closed")
+      wait_until(function() return page.work().workflows.failed == 1 end)
+      equal(page.post("workflows/cancel", { to = "refunds/r6" }).ok, true)
+      equal(page.post("workflows/cancel", { to = "refunds", status = "waiting", where = "n=8" }).text, "cancelled 1 workflow\n")
+      wait_until(function() return page.ids { of = "refunds", status = "cancelled" } == "r6 r8" and count "done" == 5 end)
+      equal(page.post("workflows/cancel", { to = "refunds", dry_run = 1 }).matched, 1)
+      equal(page.post("workflows/cancel", { to = "refunds", where = "n" }).ok, false)
+      equal((ask(page.port, "POST /do/workflows/abort?to=refunds")), 404)
+      equal({ events()[1].user, events()[1].command, events()[1].input }, { "the dashboard", "workflows retry", "--failed --where n>2" })
+    end)
+  end)
+end)
+
+describe("the dashboard's read-only key", function()
+  local READER = "Authorization: Bearer r\r\n"
+
+  it("allows reading, and refuses every action and every query that is not listed", function()
+    with_refunds(function(page)
+      fail_refunds(1, 1)
+      is_bank_open = true
+      local queries = require("dozor.operate.dashboard.server").queries
+      for name in pairs(queries) do
+        if name ~= "pulse" then equal({ name, (ask(page.port, ("GET /query/%s?of=refunds"):format(name), READER)) }, { name, 200 }) end
+      end
+      equal({ select(3, ask(page.port, "GET /query/now", READER)).is_read_only, page.get("now").is_read_only }, { true, false })
+      function queries.new() return { is_new = true } end
+      for _, request in ipairs { "POST /do/stop?to=refunds/r1", "POST /do/workflows/retry?to=refunds/r1", "POST /do/workflows/retry?to=refunds",
+        "GET /do/stop?to=refunds/r1", "POST /query/now", "GET /query/new", "GET /query/now/../new" } do
+        equal({ request, (ask(page.port, request, READER)) }, { request, 403 })
+      end
+      equal({ page.get("new").is_new, count "failed" }, { true, 1 })
+      queries.new = nil
+    end)
+  end)
+
+  it("cannot change anything through a query that runs a command", function()
+    with_refunds(function()
+      fail_refunds(1, 1)
+      local reply = require("dozor.operate.dashboard.commands").read("workflows", { "retry", "refunds/r1" })
+      equal({ reply.ok, reply.text, count "failed" }, { false, "a query of the dashboard cannot run workflows retry\n", 1 })
+    end)
+  end)
+
+  it("takes precedence if both keys are equal, and works without the other", function()
+    for _, options in ipairs { { key = "r", read_key = "r" }, { read_key = "r" } } do
+      local server, port = start(options)
+      equal({ (ask(port, "GET /query/now", READER)), (ask(port, "POST /do/kill?to=x", READER)), (ask(port, "GET /query/now")) }, { 200, 403, 403 })
+      dozor.stop(server)
+    end
+  end)
+end)

@@ -32,7 +32,8 @@ set_tests_properties(spec/shared_in_tests spec/stubs spec/stubs_real_time spec/w
   PROPERTIES TIMEOUT 120 LABELS spec)
 
 add_test(NAME spec/dashboard
-  COMMAND dozor-bin run --log-level off ${CMAKE_CURRENT_LIST_DIR}/run.lua ${CMAKE_CURRENT_LIST_DIR}/dashboard_spec.lua)
+  COMMAND dozor-bin run --store memory --log-level off
+    ${CMAKE_CURRENT_LIST_DIR}/run.lua ${CMAKE_CURRENT_LIST_DIR}/dashboard_spec.lua)
 set_tests_properties(spec/dashboard PROPERTIES TIMEOUT 120 LABELS spec)
 
 foreach(spec durable group_commit ensure address alerts)

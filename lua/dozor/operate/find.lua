@@ -208,6 +208,17 @@ function M.maybe(word, node)
   return serve.refuse("%d processes are named '%s'; choose one:%s", #targets, word, text.lines(choices))
 end
 
+--- Returns every target that `word` may refer to, whereas `maybe` chooses one.
+---@param word string
+---@return dozor.operate.Target[]
+function M.all(word)
+  local targets = { (descend(word)) }
+  for _, target in ipairs(merge((nodes.query("find", { word = word })))) do
+    if not targets[1] or target.path ~= targets[1].path then table.insert(targets, target) end
+  end
+  return targets
+end
+
 --- Returns a hint on escaping the slashes in an id, to append to a "not found" message, or "".
 ---@param word string
 ---@return string

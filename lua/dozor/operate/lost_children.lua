@@ -16,13 +16,13 @@ local M = {}
 
 local PARENTS, AT_ONCE = 200, 20 -- of one supervisor in one search; and children that are read together
 local QUERY_MS, WAIT_MS = 60000, 500
-local PAUSE_FACTOR = 50
+local PAUSE_FACTOR, POLLED_PAUSE_FACTOR = 50, 1000 -- how much longer than a search the pause after it is
 local REMEMBERED = 10
 local HAS_CHILDREN = { "workflow.dozor_run.step.supervisor", ">", "" }
 
 local suspects = {} -- the results of `find`, by the parent's path
 local cursors = {} -- where the search of each supervisor continues
-local search_at = 0 -- on the clock of `core.now`; infinite during a search
+local ended_at, took_ms = 0, 0 -- of the last search, on the clock of `core.now`; infinite during a search
 
 --- Returns the paths of the children that a workflow is waiting for.
 ---@param workflow? dozor.workflow.Saved
@@ -91,15 +91,18 @@ end
 --- `dozor status` reports an unavailable store by other means.
 local function search()
   local began = core.now()
-  search_at = math.huge
+  ended_at = math.huge
   pcall(search_all)
-  search_at = core.now() + PAUSE_FACTOR * math.min(core.now() - began, QUERY_MS)
+  ended_at = core.now()
+  took_ms = math.min(ended_at - began, QUERY_MS)
 end
 
 --- Returns up to REMEMBERED parents whose child has a problem now. This node's store must be open.
+---@param is_polled? boolean the caller asks every few seconds, so it causes fewer searches
 ---@return { parent: string, child: string, problem: "stopped"|"lost" }[]
-function M.find()
-  if core.now() >= search_at then nodes.try(search, true, WAIT_MS) end
+function M.find(is_polled)
+  local pause_ms = took_ms * (is_polled and POLLED_PAUSE_FACTOR or PAUSE_FACTOR)
+  if core.now() >= ended_at + pause_ms then nodes.try(search, true, WAIT_MS) end
   local list, found = util.sorted_values(suspects, "parent"), {}
   local function reexamine(pair) pair.problem = M.problem_of(pair.parent, pair.child) end
   nodes.at_once(list, reexamine, WAIT_MS)

@@ -351,31 +351,35 @@ local function reads_totals(reader)
   return store.is_open() and (not store.shared() or not reader or reader == core.node())
 end
 
+local function in_parallel(functions)
+  for _, result in ipairs(nodes.at_once(functions, function(run) run() end, "infinity")) do
+    if not result.ok then error(result.value, 0) end
+  end
+end
+
 --- Adds the parts of a summary that need a database. They are read concurrently, so that a slow one does not
 --- use up the time of the others.
-local function add_stored(found, reader, timeout_ms)
+local function add_stored(found, args, timeout_ms)
   local parts = {
     function() found.shared = shared_view.report(found.store) end,
     function() found.slow_pools = sql.slow_pools() end,
     function() found.store_blocker = sql.store_blocker(found.store ~= nil) end,
   }
-  local has_totals = not found.store and reads_totals(reader)
+  local has_totals = not found.store and reads_totals(args.reader)
   if has_totals then
     parts[4] = function()
       found.alarms, found.read_error = alarms.totals(timeout_ms)
     end
     parts[5] = function() found.queue = messages.totals(timeout_ms) end
-    parts[6] = function() found.lost_children = lost_children.find() end
+    parts[6] = function() found.lost_children = lost_children.find(args.is_polled) end
   end
-  for _, result in ipairs(nodes.at_once(parts, function(read) read() end, "infinity")) do
-    if not result.ok then error(result.value, 0) end
-  end
+  in_parallel(parts)
   if has_totals and not (found.alarms and found.queue) then found.complete = false end
 end
 
 --- Returns this node's totals and problems for `dozor status`. `notable` lists the supervisors that have
 --- recent restarts or children that are not running.
----@param args? { reader: string? } see `messages.reader`
+---@param args? { reader: string?, is_polled: boolean? } see `messages.reader` and `lost_children.find`
 function M.summary(args)
   local deadline = core.now() + QUERY_MS
   local host = request.call(core.system(), request.STATS_HOST)
@@ -424,7 +428,7 @@ function M.summary(args)
   found.lost = lost_nodes()
   found.ended = recent_ends()
   found.store = store_error()
-  add_stored(found, args and args.reader, math.max(deadline - core.now(), 1))
+  add_stored(found, args or {}, math.max(deadline - core.now(), 1))
   found.store_since = found.store and last_event("store_unavailable").timestamp
   found.worker_lost = host.workers_lost > 0 and last_event "worker_stuck" or nil
   found.long_turns = {}
@@ -477,12 +481,19 @@ function M.shared() return { shared = shared_view.report(store_error()) } end
 
 function M.trees(args) return { trees = trees_of(args), shared = M.shared().shared } end
 
---- Returns the summary, the trees, and the counts of restarts and moves in the last day, for the dashboard.
+--- Returns the summary, the trees, the timings, the counts of restarts and moves in the last day, and how
+--- many workflows have failed, for the dashboard.
 function M.board(args)
   local since = math.floor(core.wall_ms() - DAY_MS)
   local counts = request.call(core.events(), request.HISTORY, { counts = true, since = since })
-  local summary = M.summary(args)
-  return { summary = summary, trees = trees_of(args), shared = summary.shared, counts = counts }
+  local board = { counts = counts, timings = timings.of_node() }
+  in_parallel {
+    function() board.summary = M.summary(args) end,
+    function() board.failed_workflows = nodes.try(workflow_records.failure_counts, true, QUERY_MS) or {} end,
+  }
+  board.trees = trees_of(args)
+  board.shared = board.summary.shared
+  return board
 end
 
 --- Returns the metrics of the servers, the store and the program. Only a shared store's lease can expire.
@@ -673,11 +684,23 @@ function M.stored_work(path) return require("dozor.operate.incident").stored(pat
 
 function M.live_state(pid) return require("dozor.operate.state").live(pid) end
 
---- Returns a child's saved state as text, or nil. Does not open a store on a node that uses none.
-function M.saved_text(path)
+local STATE_BYTES, ALARMS = 16000, 25
+
+--- Returns a child's record for the dashboard, or nil. Its state is text: cut, and without its credentials.
+--- Does not open a store on a node that uses none.
+function M.saved_state(path)
   local record = require("dozor.store.client").is_open() and records.read(path)
-  if not (record and record.behavior) then return nil end
-  return (require("dozor.operate.call").show(workflow_records.without_run(record.state), ""))
+  if not record then return nil end
+  if record.behavior then
+    local state = workflow_records.without_run(record.state)
+    record.state, record.is_cut = require("dozor.operate.dashboard.values").text(state, STATE_BYTES)
+  end
+  record.alarm_count = #(record.alarms or {})
+  record.alarms = util.first(record.alarms or {}, ALARMS)
+  for _, alarm in ipairs(record.alarms) do
+    alarm.cause = alarm.cause and workflow_records.error_text(alarm.cause, 1000)
+  end
+  return record
 end
 
 -- ---------------------------------------------------------------------------------------------- workflows --

@@ -7,6 +7,7 @@ local durable = require "dozor.store.durable"
 local history_pages = require "dozor.store.history_pages"
 local operations = require "dozor.store.operations"
 local redaction = require "dozor.runtime.redaction"
+local util = require "dozor.runtime.util"
 
 local M = {}
 
@@ -132,15 +133,14 @@ local function without_secrets(row)
 end
 
 --- Returns a page of a history, without its credentials.
----@param args { path: string, since: number?, after: integer? }
+---@param args { path: string, since: number?, after: integer?, descending: boolean?, limit: integer? }
 ---@return { rows: dozor.HistoryRow[], after: integer? }
 function M.history_page(args)
   local function read(...)
     local page, err = client.inspect("read_history", args.path, ...)
     return page or error(err, 0)
   end
-  local rows, after =
-    history_pages.read(read, { since = args.since, after = args.after, limit = HISTORY_ROWS })
+  local rows, after = history_pages.read(read, util.merge({ limit = HISTORY_ROWS }, args))
   for i, row in ipairs(rows) do
     rows[i] = without_secrets(row)
   end

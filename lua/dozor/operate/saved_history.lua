@@ -64,16 +64,40 @@ local function cause_text(row)
   return table.concat(words, " ")
 end
 
-local function entity_parts(row)
-  local parts, changes = { cause_text(row) }, {}
+--- Returns the changed fields of an entity's row, with their values as text.
+local function changes_of(row)
+  local changes = {}
   for i, name in ipairs(util.sorted_keys(row.changes)) do
     local change = row.changes[name]
-    changes[i] = ("%s %s -> %s"):format(text.line(name), brief(change.old), brief(change.new))
+    changes[i] = { name = text.line(name), old = brief(change.old), new = brief(change.new) }
+  end
+  return changes
+end
+
+local function entity_parts(row)
+  local parts, changes = { cause_text(row) }, {}
+  for i, change in ipairs(changes_of(row)) do
+    changes[i] = ("%s %s -> %s"):format(change.name, change.old, change.new)
   end
   if changes[1] then table.insert(parts, table.concat(changes, ", ")) end
   if row.is_cut then table.insert(parts, "(cut)") end
   if row.sender then table.insert(parts, "from " .. text.line(row.sender)) end
   return parts
+end
+
+--- Returns the texts of a row for the dashboard.
+---@param row dozor.HistoryRow
+function M.describe(row)
+  local entry = { seq = row.seq, at = row.at, sender = row.sender, trace_id = row.trace_id }
+  if records.is_of_workflow(row) then
+    entry.notes = workflow_parts(row)
+    entry.title = table.remove(entry.notes, 1)
+  else
+    entry.title = cause_text(row)
+    entry.changes = changes_of(row)
+    entry.notes = { row.is_cut and "(cut)" or nil }
+  end
+  return entry
 end
 
 local function print_row(client, row)

@@ -207,7 +207,8 @@ local function check_alarms(add, totals)
   local has_workflows = false
   for _, alarm in ipairs(examples) do
     has_workflows = has_workflows or alarm.is_workflow
-    add(FAILING, alarm.path, failing_text(alarm), hint_about("why", alarm.path), alarm.since)
+    local item = add(FAILING, alarm.path, failing_text(alarm), hint_about("why", alarm.path), alarm.since)
+    item.about = alarm.is_workflow and "stuck_workflows" or nil
     unnamed = unnamed - (alarm.name and 1 or alarm.count)
   end
   if unnamed > 0 then
@@ -217,9 +218,12 @@ local function check_alarms(add, totals)
     if has_workflows then
       subject = text.plural(unnamed, "more alarm or workflow is", "more alarms or workflows are")
     end
-    add(FAILING, "alarms", bound .. subject .. " failing")
+    add(FAILING, "alarms", bound .. subject .. " failing").about = "other_alarms"
   end
-  if has_workflows then add(FAILING, "workflows", "some are stuck; list them by cause", "dozor workflows") end
+  if has_workflows then
+    add(FAILING, "workflows", "some are stuck; list them by cause", "dozor workflows").about =
+      "stuck_workflows"
+  end
   for _, overdue in ipairs(totals.overdue) do
     check_overdue(add, overdue, totals.is_partial)
   end
@@ -255,6 +259,7 @@ local function totals_of(replies, field)
   end
   return list
 end
+M.totals_of = totals_of
 
 --- Reports the problems in one node's reply to the query `summary`.
 local function check_node(add, node, found)
@@ -474,6 +479,7 @@ local function collect(replies, silent, unresponsive, notable, all_shared)
       item.path = hint.path
     end
     findings[#findings + 1] = item
+    return item
   end
   for _, line in ipairs(unresponsive) do
     local name = check_unresponsive(add, line)
@@ -673,6 +679,9 @@ function M.status(client)
   local sum = M.summarize(replies, silent, client.silent)
   local findings = sum.findings
   if client.options.json then
+    for _, item in ipairs(findings) do
+      item.about = nil -- only for the dashboard
+    end
     sum.told = findings -- the key in the output of --json
     sum.findings = nil
     client.json(sum)

@@ -8,6 +8,7 @@ local conversion = require "dozor.workflow.conversion"
 local durable = require "dozor.store.durable"
 local ensured = require "dozor.failover.caller.ensured"
 local machine = require "dozor.workflow.machine"
+local metrics = require "dozor.runtime.metrics"
 local nodes = require "dozor.operate.nodes"
 local paths = require "dozor.runtime.path"
 local query_fields = require "dozor.failover.caller.query_fields"
@@ -67,6 +68,14 @@ function M.without_run(state)
     workflow.dozor_history = nil
   end
   return state
+end
+
+--- Returns the conditions that select the workflows with a status, or the stuck ones.
+---@param group string a status, or "stuck"
+---@return dozor.Condition[]
+function M.conditions_of(group)
+  if group == "stuck" then return { M.STUCK, M.UNFINISHED } end
+  return { { "workflow.status", "=", group } }
 end
 
 local function run_query(operation, query)
@@ -158,6 +167,22 @@ function M.supervisors_everywhere()
   return found, silent
 end
 
+--- Returns, for each of `supervisors`, how many of its workflows have failed on this node since it started.
+---@return table<string, integer>
+function M.failure_counts()
+  local counts = {}
+  for _, path in ipairs(M.supervisors()) do
+    counts[path] = 0
+  end
+  for _, metric in ipairs(metrics.read()) do
+    for _, series in ipairs(metric.name == "dozor_workflows" and metric.series or {}) do
+      local path, outcome = unpack(series.labels)
+      if counts[path] and outcome == "failed" then counts[path] = series.cells[1] end
+    end
+  end
+  return counts
+end
+
 --- Formats an error as one line without credentials. Its text may come from a client or another system.
 ---@param err any
 ---@param most integer bytes
@@ -173,7 +198,8 @@ function M.cause_of(workflow)
   if fields.code == "history_mismatch" and fields.step then
     return ("history_mismatch at '%s'"):format(text.line(fields.step, 100))
   end
-  if workflow.dozor_run.bug or fields.code == "aborted" or not step then return M.error_text(err, 100) end
+  local is_bug = workflow.dozor_run and workflow.dozor_run.bug -- a row of `dozor.query` has no run
+  if is_bug or fields.code == "aborted" or not step then return M.error_text(err, 100) end
   if fields.code == "step_failed" and fields.cause ~= nil then
     err = fields.cause
     step = fields.step or step

@@ -6,10 +6,12 @@ local core = require "dozor.core"
 local client = require "dozor.store.client"
 local history = require "dozor.failover.child.history"
 local json = require "dozor.json"
+local key_of = require("dozor.workflow.steps").key_of
 local lost_children = require "dozor.operate.lost_children"
 local machine = require "dozor.workflow.machine"
 local nodes = require "dozor.operate.nodes"
 local operations = require "dozor.store.operations"
+local paths = require "dozor.runtime.path"
 local text = require "dozor.operate.text"
 local util = require "dozor.runtime.util"
 local workflow_records = require "dozor.operate.workflow_records"
@@ -24,6 +26,7 @@ local ERROR_BYTES = 1000
 ---@field status string "not started" if only messages have arrived
 ---@field error? string
 ---@field failures? integer
+---@field is_stuck boolean
 ---@field began_at? number Unix ms, like the other times
 ---@field ended_at? number
 ---@field run integer 1, and one more after each `continue_as_new`
@@ -33,6 +36,7 @@ local ERROR_BYTES = 1000
 ---@field history "complete"|"partial"|"expired" whether `steps` begins with the run's first step
 ---@field signal_count integer signals that no wait has taken
 ---@field signals { name: string, sent_at: number }[] those among the rows that were read
+---@field taken_signals { name: string, sent_at: number }[] those that a wait has taken, likewise
 ---@field child_count integer children that the current step is waiting for
 ---@field children { path: string, status: string }[] the first of them; "lost" if one will never report
 ---@field can_retry boolean
@@ -46,8 +50,9 @@ local ERROR_BYTES = 1000
 ---@field duration_ms number from its first attempt to its end, or until now
 ---@field wake_at? number its deadline, or the time of its next attempt
 ---@field error? string the last one
+---@field to? string the path of the receiver of its message, or of its child
 ---@field items? table<string, integer> the counts of a list
----@field failed_items? { index: integer, error: string }[] the first few
+---@field failed_items? { index: integer, error: string, path: string? }[] the first few; a child has a path
 
 local function error_text(err) return err ~= nil and workflow_records.error_text(err, ERROR_BYTES) or nil end
 
@@ -74,8 +79,9 @@ local function read_rows(path, run)
 end
 
 ---@param source dozor.workflow.Row|dozor.workflow.Step
+---@param key? string see `steps.key_of`
 ---@return dozor.operate.Step
-local function new_step(source, failed_items)
+local function new_step(source, failed_items, key)
   local step =
     { name = source.names and table.concat(source.names, " or ") or source.name, kind = source.kind }
   step.status = source.status
@@ -85,12 +91,20 @@ local function new_step(source, failed_items)
   step.error = error_text(source.error or source.last_error)
   step.items = source.items
   step.failed_items = failed_items[1] and failed_items
+  step.to = source.to
+  if not source.supervisor or not key then return step end
+  local child = paths.join(paths.escape(source.supervisor), key)
+  if not source.items then step.to = child end
+  for _, item in ipairs(failed_items) do
+    item.path = ("%s-%d"):format(child, item.index)
+  end
   return step
 end
 
----@param open dozor.workflow.Step
-local function open_step(open, failed_items)
-  local step = new_step(open, failed_items)
+---@param run dozor.workflow.Run
+local function open_step(run, failed_items)
+  local open = assert(run.step)
+  local step = new_step(open, failed_items, key_of(run))
   step.status = "waiting"
   step.wake_at = open.deadline
   for _, task in ipairs(open.supervisor and {} or open.tasks) do
@@ -103,20 +117,23 @@ local function open_step(open, failed_items)
   return step
 end
 
-local function add_rows(view, rows, open)
+local function add_rows(view, rows, run)
   local failed_items, signals = {}, {}
   for _, row in ipairs(rows) do
     if row.type == "step" then
-      table.insert(view.steps, new_step(row, failed_items))
+      table.insert(view.steps, new_step(row, failed_items, row.key))
       failed_items = {}
-      if row.signal then signals[row.signal] = nil end
+      if signals[row.signal] then
+        table.insert(view.taken_signals, signals[row.signal])
+        signals[row.signal] = nil
+      end
     elseif row.type == "item" and row.status == "failed" and #failed_items < EXAMPLES then
       table.insert(failed_items, { index = row.index, error = error_text(row.error) })
     elseif row.type == "signal" then
       signals[row.number] = { name = row.name, sent_at = row.sent_at }
     end
   end
-  if open then table.insert(view.steps, open_step(open, failed_items)) end
+  if run.step then table.insert(view.steps, open_step(run, failed_items)) end
   for i, number in ipairs(util.sorted_keys(signals)) do
     view.signals[i] = signals[number]
   end
@@ -159,11 +176,13 @@ local function describe(path, workflow)
     view[field] = workflow[field]
   end
   view.error = error_text(workflow.error)
+  view.is_stuck = workflow_records.is_stuck(workflow)
   view.run = run.number
+  view.taken_signals = json.list {}
   view.signal_count = run.signals
   local rows, extent = read_rows(path, run)
   view.history = extent
-  add_rows(view, rows, run.step)
+  add_rows(view, rows, run)
   add_children(view, path, workflow)
   view.can_retry = can_retry(workflow, view)
   return view

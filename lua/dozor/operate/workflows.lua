@@ -37,11 +37,7 @@ local PROBLEMS = { "stuck", "failed" }
 ---@field example string a path
 ---@field can_retry boolean false if the example's outcome is final, as a child's is
 ---@field since? number Unix ms
-
-local function conditions_of(group)
-  if group == "stuck" then return { workflow_records.STUCK, workflow_records.UNFINISHED } end
-  return { { "workflow.status", "=", group } }
-end
+---@field last_at? number when the last of these workflows has failed
 
 local function group_records(list)
   local groups = {}
@@ -74,7 +70,10 @@ local function causes_of(problem, list)
     end
     local cause = by_text[words]
     cause.count = cause.count + 1
-    if workflow.ended_at then cause.since = math.min(cause.since or math.huge, workflow.ended_at) end
+    if workflow.ended_at then
+      cause.since = math.min(cause.since or math.huge, workflow.ended_at)
+      cause.last_at = math.max(cause.last_at or 0, workflow.ended_at)
+    end
     if (workflow.failures or 0) > (most_failures[words] or 0) then
       most_failures[words] = workflow.failures
       cause.example = record.path
@@ -89,10 +88,10 @@ local function causes_of(problem, list)
 end
 
 --- Lets the store count what the first page cannot tell. Without an index, each query reads all records.
-local function complete(summary, groups)
-  local deadline, path = core.now() + COUNT_MS, summary.supervisor
-  for _, group in ipairs(GROUPS) do
-    local where = conditions_of(group)
+local function complete(summary, groups, wanted, timeout_ms)
+  local deadline, path = core.now() + timeout_ms, summary.supervisor
+  for _, group in ipairs(wanted) do
+    local where = workflow_records.conditions_of(group)
     local count = core.now() < deadline and workflow_records.count(path, where, deadline - core.now())
     if not count then table.insert(summary.lower_bounds, group) end
     summary.counts[group] = count or summary.counts[group]
@@ -104,8 +103,10 @@ local function complete(summary, groups)
   end
 end
 
+---@param path string
+---@param problems_ms? number completes only the counts of stuck and failed workflows, within this time
 ---@return dozor.operate.WorkflowSummary
-local function summarize(path)
+function M.summarize(path, problems_ms)
   local list, has_more = workflow_records.page(path, {}, { limit = SAMPLE, timeout_ms = SAMPLE_MS })
   if not list then error("the store is not responding", 0) end
   local summary = { supervisor = path, counts = {}, lower_bounds = json.list {}, causes = json.list {} }
@@ -113,7 +114,7 @@ local function summarize(path)
   for group, members in pairs(groups) do
     summary.counts[group] = #members
   end
-  if has_more then complete(summary, groups) end
+  if has_more then complete(summary, groups, problems_ms and PROBLEMS or GROUPS, problems_ms or COUNT_MS) end
   for _, problem in ipairs(PROBLEMS) do
     util.append(summary.causes, causes_of(problem, groups[problem]))
   end
@@ -180,7 +181,7 @@ end
 local function overview(client)
   local supervisors, silent = workflow_records.supervisors_everywhere()
   local summaries = json.list {}
-  for i, result in ipairs(nodes.at_once(util.sorted_keys(supervisors), summarize, "infinity")) do
+  for i, result in ipairs(nodes.at_once(util.sorted_keys(supervisors), M.summarize, "infinity")) do
     if not result.ok then error(result.value, 0) end
     summaries[i] = result.value
   end

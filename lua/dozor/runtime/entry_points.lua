@@ -166,8 +166,8 @@ return function(internals)
   function internals.control(fd) pcall(require("dozor.operate.serve").serve, fd) end
 
   --- Serves the metrics endpoint and the dashboard.
-  function internals.pages(metrics, dashboard, key)
-    require("dozor.operate.dashboard.server").serve(metrics, dashboard, key)
+  function internals.pages(metrics, dashboard, key, read_key)
+    require("dozor.operate.dashboard.server").serve(metrics, dashboard, key, read_key)
   end
 
   --- Sends spans to an OpenTelemetry collector.

@@ -350,11 +350,13 @@ static void host_with_a_dashboard_removes_its_key_from_the_environment(void **st
     (void)state;
     dz_host_options_init(&o);
     setenv("DOZOR_DASHBOARD_KEY", "secret", 1);
+    setenv("DOZOR_DASHBOARD_READ_KEY", "other", 1);
     assert_int_equal(make(&o), 0);
     assert_non_null(getenv("DOZOR_DASHBOARD_KEY"));
     o.dashboard = "127.0.0.1:0";
     assert_int_equal(make(&o), 0);
     assert_null(getenv("DOZOR_DASHBOARD_KEY"));
+    assert_null(getenv("DOZOR_DASHBOARD_READ_KEY"));
 }
 
 int main(void)

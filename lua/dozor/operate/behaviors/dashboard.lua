@@ -2,11 +2,12 @@
 --- host option `dashboard` start one.
 ---
 ---     { id = "dashboard", behavior = "http_server",
----       args = { { port = 8080, behavior = "dashboard", args = { { key = "..." } } } } }
+---       args = { { port = 8080, behavior = "dashboard", args = { { key = "...", read_key = "..." } } } } }
 ---
 --- All data and all actions need the key, as `Authorization: Bearer KEY` or as `?key=KEY`. The page takes the
 --- key from its URL and saves it in the browser's local storage. It uses no cookie, because browsers send
---- cookies to every port of the host. Without a configured key, every such request is refused.
+--- cookies to every port of the host. Without a configured key, every such request is refused. The optional
+--- `read_key` is used in the same way, and allows only reading.
 ---
 --- GET /metrics, /healthz and /readyz need no key, and work as in the behaviour "metrics".
 
@@ -30,6 +31,16 @@ local GATHER_MS = 200 -- events that arrive within this interval are sent as one
 
 local REFUSED = "this dashboard requires a key: add ?key=... to the URL, or run `dozor dashboard`\n"
 
+local READ_ONLY = "this key allows only reading\n"
+
+--- The only paths that the read-only key may GET. Whatever is not listed here needs the full key.
+local IS_READING = { ["/live"] = true }
+local READING_QUERIES = [[now children events pulse metrics processes log why history message search entities
+  timings workflows]]
+for name in READING_QUERIES:gmatch "%S+" do
+  IS_READING["/query/" .. name] = true
+end
+
 local response = dozor.http.response
 
 -- ------------------------------------------------------------------------------------------------- access --
@@ -47,24 +58,43 @@ local function has_key(request, key)
     or is_key(bearer and (bearer:gsub("%%(%x%x)", char_of)), key)
 end
 
+--- If the two keys are equal, the lesser access applies.
+---@return "full"|"read"|nil
+local function access_of(request, state)
+  if has_key(request, state.read_key) then return "read" end
+  if has_key(request, state.key) then return "full" end
+end
+
 -- -------------------------------------------------------------------------------------------- live events --
 
---- Subscribes to the cluster's events, and queues them for the WebSocket.
+--- Subscribes to the cluster's events, and gathers them for the WebSocket. Entities wake and sleep all the
+--- time, so those events are only counted.
 local function follow(state)
   local me = dozor.self()
   dozor.on_event(function(event)
-    event.node = event.node or dozor.node()
-    if #state.live == 0 then dozor.send_after(GATHER_MS, me, "flush") end
-    table.insert(state.live, event)
+    if not state.batch then
+      state.batch = { events = {}, starts = 0, sleeps = 0 }
+      dozor.send_after(GATHER_MS, me, "flush")
+    end
+    local batch = state.batch
+    if event.type == "child_started" then
+      batch.starts = batch.starts + 1
+    elseif event.type == "child_stopped" and event.reason == "idle" then
+      batch.sleeps = batch.sleeps + 1
+    else
+      event.node = event.node or dozor.node()
+      table.insert(batch.events, event)
+    end
   end, { cluster = true })
 end
 
 function M.handle_info(message, state)
-  if message ~= "flush" then return end
-  local events = state.live
-  state.live = {}
+  local batch = state.batch
+  if message ~= "flush" or not batch then return end
+  state.batch = nil
+  local news = { rows = dashboard.rows(batch.events), starts = batch.starts, sleeps = batch.sleeps }
   -- json_line replaces invalid UTF-8, which would make the browser close the WebSocket.
-  dozor.cast(state.connection, json_line(dashboard.rows(events)))
+  dozor.cast(state.connection, json_line(news))
 end
 
 -- ----------------------------------------------------------------------------------------------- requests --
@@ -92,10 +122,14 @@ end
 local api = dozor.http.routes {
   ["GET /query/:query"] = function(request, state)
     local query = dashboard.queries[request.params.query]
-    return query and uncached(query(request.query, state.server))
+    return query
+      and uncached(query(request.query, { server = state.server, is_read_only = request.is_read_only }))
   end,
   ["POST /do/:action"] = function(request)
     return uncached(dashboard.act(request.params.action, request.query.to))
+  end,
+  ["POST /do/workflows/:action"] = function(request)
+    return uncached(dashboard.act_on_workflows(request.params.action, request.query))
   end,
   ["GET /live"] = function(_, state)
     follow(state)
@@ -103,17 +137,18 @@ local api = dozor.http.routes {
   end,
 }
 
----@param options? { key?: string, server?: dozor.Pid } the nodes record probe results (pulse.lua) until the
----   process `server` exits or, by default, until this node stops
+---@param options? { key?: string, read_key?: string, server?: dozor.Pid } the nodes record probe results
+---   (pulse.lua) until the process `server` exits or, by default, until this node stops
 function M.init(options, connection)
   if not connection then return M.init({}, options) end
   options = options or {}
   if options.key ~= nil then dozor.check.text("key", options.key) end
+  if options.read_key ~= nil then dozor.check.text("read_key", options.read_key) end
   return {
     key = options.key,
+    read_key = options.read_key,
     server = options.server,
     connection = connection.pid,
-    live = {},
   }
 end
 
@@ -122,14 +157,18 @@ function M.handle_call(request, state)
   if request.path == "/metrics" or request.path == "/healthz" or request.path == "/readyz" then
     return metrics.handle_call(request)
   end
-  local is_allowed = has_key(request, state.key)
+  local access = access_of(request, state)
   request.query.key = nil
   if request.method == "GET" or request.method == "HEAD" then
     -- Static files need no key: they contain no data, and the page's script must load to send the key.
-    if request.path == "/" then return file("index.html", is_allowed and 200 or 403) end
+    if request.path == "/" then return file("index.html", access and 200 or 403) end
     if request.path:find "^/[^/]+%.%l+$" then return file(request.path:sub(2)) end
   end
-  if not is_allowed then return response { status = 403, body = REFUSED } end
+  if not access then return response { status = 403, body = REFUSED } end
+  request.is_read_only = access == "read"
+  if request.is_read_only and not (request.method == "GET" and IS_READING[request.path]) then
+    return response { status = 403, body = READ_ONLY }
+  end
   return api(request, state)
 end
 

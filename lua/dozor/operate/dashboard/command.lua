@@ -28,16 +28,17 @@ end
 
 ---@param client dozor.operate.Client
 function M.dashboard(client)
-  local port, key = client.options.port or "0", new_key()
+  local port = client.options.port or "0"
   if not port:find "^%d+$" or tonumber(port) > 65535 then
     serve.refuse("--port: expected a number from 0 to 65535, got '%s'", port)
   end
-  local address, server =
-    dashboard.listen("127.0.0.1:" .. port, "dashboard", { { key = key, server = process.self() } })
+  local options = { key = new_key(), read_key = new_key(), server = process.self() }
+  local address, server = dashboard.listen("127.0.0.1:" .. port, "dashboard", { options })
   stop_on_exit(server)
   client.audit("dashboard", address)
   local warning = "Anyone with this URL can view and control the cluster until you press Ctrl-C."
-  client.out("http://%s/?key=%s\n%s\n", address, key, warning)
+  local form = "http://%s/?key=%s\n%s\nRead-only: http://%s/?key=%s\n"
+  client.out(form, address, options.key, warning, address, options.read_key)
   require("dozor.operate.nodes").query("pulse", process.self())
   client.read "infinity"
   return 0

@@ -2,45 +2,25 @@
 --- and other commands as data. Also starts the listeners for the host options `dashboard` and `metrics`.
 
 local core = require "dozor.core"
+local commands = require "dozor.operate.dashboard.commands"
+local entities = require "dozor.operate.dashboard.entities"
 local messages = require "dozor.operate.messages"
 local nodes = require "dozor.operate.nodes"
 local process = require "dozor.process"
-local serve = require "dozor.operate.serve"
 local shared_view = require "dozor.operate.shared_view"
 local status = require "dozor.operate.status"
 local supervisor = require "dozor.supervisor"
 local text = require "dozor.operate.text"
 local timeline = require "dozor.operate.timeline"
 local util = require "dozor.runtime.util"
+local work = require "dozor.operate.dashboard.work"
 
 local M = {}
 
 local FOLD = 20 -- a supervisor with more children is sent without them; the page loads them on demand
 local ROWS = 500 -- the maximum number of events or log lines in a reply
 local DAY_MS = 86400000
-local SAVED_BYTES = 4000
 local IDLE_MS = 60000
-local INFO_MS = 1000 -- the timeout of process.info, which does not reply during a long turn
-
--- ------------------------------------------------------------------------------------------- the commands --
-
---- Runs a command. Returns the values that it printed as JSON, its text output and whether it succeeded.
----@param command string
----@param words string[]
----@param options? table<string, any>
----@return { values: any[], text: string, ok: boolean }
-local function run(command, words, options)
-  local values, output = {}, {}
-  options = options or {}
-  local client = { command = command, words = words, options = options, silent = {} }
-  function client.json(value) values[#values + 1] = value end
-  function client.out(...) output[#output + 1] = text.format(...) end
-  client.err = client.out
-  function client.audit(...) serve.audit("the dashboard", ...) end
-  local ok, result = pcall(serve.run, client)
-  if not ok then client.out(serve.error_text(result) .. "\n") end
-  return { values = values, text = table.concat(output), ok = ok and result == 0 }
-end
 
 -- ---------------------------------------------------------------------------------------------------- now --
 
@@ -122,7 +102,8 @@ end
 
 --- Returns the state of the whole cluster, as this node sees it.
 function M.now()
-  local replies, silent = nodes.query("board", { fold = FOLD, reader = messages.reader() }, nil, true)
+  local args = { fold = FOLD, reader = messages.reader(), is_polled = true }
+  local replies, silent = nodes.query("board", args, nil, true)
   local summaries = {}
   for i, reply in ipairs(replies) do
     summaries[i] = { node = reply.node, value = reply.value.summary }
@@ -134,6 +115,9 @@ function M.now()
   sum.nodes = describe_nodes(summaries, silent)
   sum.supervisors = describe_supervisors(replies, notable)
   sum.counts = nodes.concat_replies(replies, "counts")
+  local alarms = status.totals_of(summaries, "alarms")
+  sum.work = work.describe(sum, replies, alarms)
+  sum.findings = work.other_findings(sum.findings, sum.work, alarms)
   return sum
 end
 
@@ -161,9 +145,11 @@ function M.rows(events)
   return rows
 end
 
+--- Each query gets the URL's parameters, and { server, is_read_only }. behaviors/dashboard.lua lists those
+--- that the read-only key may run.
 local queries = {}
 
-queries.now = M.now
+function queries.now(_, session) return util.merge(M.now(), { is_read_only = session.is_read_only }) end
 
 --- Returns one page of children. `of` is a supervisor's pid, or the pids of several local supervisors.
 local function page_of(of, from, limit, state)
@@ -206,11 +192,11 @@ function queries.events()
   return { rows = util.last(M.rows(events), ROWS), since = since }
 end
 
---- Returns the probe results of all nodes as one list. The nodes keep probing until the process `server`
+--- Returns the probe results of all nodes as one list. The nodes keep probing until the server's process
 --- exits or, if there is none, until this node stops.
-function queries.pulse(_, server)
+function queries.pulse(_, session)
   local slots = {}
-  for _, reply in ipairs((nodes.query("pulse", server or core.system(), nil, true))) do
+  for _, reply in ipairs((nodes.query("pulse", session.server or core.system(), nil, true))) do
     for _, slot in ipairs(reply.value) do
       slots[#slots + 1] = slot
       slot.node = text.short(reply.node)
@@ -222,34 +208,22 @@ end
 --- Returns the metrics of each node, in the format of runtime/metrics.lua.
 function queries.metrics() return { time = core.now(), nodes = (nodes.query("metrics", nil, nil, true)) } end
 
---- Returns the saved state of a target of `dozor why` as text, or nil.
-local function saved_text(found)
-  local node = found.child and found.child.node
-  if found.unit then node = process.node_of(found.sup) end
-  local reply = node and nodes.query("saved_text", found.path, node, true)[1]
-  local saved = reply and reply.value
-  if not saved or #saved <= SAVED_BYTES then return saved end
-  local hint = "\n... truncated; for the full state: dozor state show " .. text.quoted(found.path)
-  return saved:sub(1, SAVED_BYTES) .. hint
-end
-
-function queries.why(params)
-  if not params.of then return end
-  local reply = run("why", { params.of }, { json = true })
-  local found = reply.values[1]
-  if not found then return { text = reply.text } end
-  local info = found.pid and nodes.try(process.info, found.pid, INFO_MS)
-  return { found = found, info = info, saved = saved_text(found), text = reply.text }
-end
+queries.why = entities.why
+queries.history = entities.history
+queries.message = entities.message
+queries.search = entities.search
+queries.entities = entities.list
+queries.timings = work.timings
+queries.workflows = work.workflows
 
 function queries.processes(params)
   local by = params.by or "mailbox"
-  local reply = run("ps", { tostring(count_of(params.count, 50, 1000)) }, { json = true, by = by })
+  local reply = commands.read("ps", { tostring(count_of(params.count, 50, 1000)) }, { json = true, by = by })
   return { by = by, list = reply.values[1] or {}, text = reply.text }
 end
 
 function queries.log(params)
-  local reply = run("logs", { params.of ~= "" and params.of or nil }, { json = true })
+  local reply = commands.read("logs", { params.of ~= "" and params.of or nil }, { json = true })
   local all, lines = {}, {}
   for line in reply.text:gmatch "[^\n]+" do
     if line:sub(1, 1) == "{" then all[#all + 1] = line end -- skip warnings about silent nodes
@@ -270,8 +244,25 @@ local ACTIONS = { restart = true, stop = true, start = true, kill = true }
 ---@param target string
 function M.act(action, target)
   if not ACTIONS[action] or type(target) ~= "string" then return end
-  local reply = run(action, { target })
+  local reply = commands.change(action, { target })
   return { ok = reply.ok, text = reply.text }
+end
+
+local WORKFLOW_ACTIONS = { retry = true, cancel = true }
+
+--- Runs `dozor workflows` on one workflow, or on those that the query `entities` lists for the same
+--- parameters. With `dry_run`, it only counts them. Returns nil if the action is not in WORKFLOW_ACTIONS.
+---@param action string
+---@param params { to: string?, status: string?, where: string?, dry_run: string? }
+function M.act_on_workflows(action, params)
+  if not WORKFLOW_ACTIONS[action] or not params.to then return end
+  local options = params.to:find "/" and {} or entities.filters_of(params)
+  options["dry-run"] = params.dry_run ~= nil
+  options.json = params.dry_run ~= nil
+  local reply = commands.change("workflows", { action, params.to }, options)
+  if not params.dry_run then work.expire(params.to:match "^[^/]*") end
+  local outcome = reply.text:gsub("  [%d,]+ %a+ so far\n", "")
+  return { ok = reply.ok, text = outcome, matched = reply.values[1] and reply.values[1].matched }
 end
 
 -- ---------------------------------------------------------------------------------------------- listeners --
@@ -297,13 +288,14 @@ function M.listen(address, behavior, args)
   return process.call(listener, "stats").address, listener
 end
 
-local function serve_at(address, behavior, key)
+---@param keys { key: string?, read_key: string? }
+local function serve_at(address, behavior, keys)
   local log = require "dozor.log"
-  local ok, result = pcall(M.listen, address, behavior, { { key = key, server = core.self() } })
+  local ok, result = pcall(M.listen, address, behavior, { util.merge({ server = core.self() }, keys) })
   if not ok then
     local what = behavior == "metrics" and "metrics endpoint" or "dashboard"
     log.error("cannot start the " .. what, { address = address, cause = tostring(result) })
-  elseif behavior == "dashboard" and not key then
+  elseif behavior == "dashboard" and not next(keys) then
     log.warn(
       "the dashboard has no key and refuses all requests; set DOZOR_DASHBOARD_KEY or use `dozor dashboard`",
       { address = result }
@@ -320,9 +312,11 @@ end
 ---@param metrics string HOST:PORT, or "" if disabled
 ---@param dashboard string HOST:PORT, or "" if disabled
 ---@param key string the dashboard's key, or ""
-function M.serve(metrics, dashboard, key)
-  if dashboard ~= "" then serve_at(dashboard, "dashboard", key ~= "" and key or nil) end
-  if metrics ~= "" and metrics ~= dashboard then serve_at(metrics, "metrics") end
+---@param read_key string its key for read-only access, or ""
+function M.serve(metrics, dashboard, key, read_key)
+  local keys = { key = key ~= "" and key or nil, read_key = read_key ~= "" and read_key or nil }
+  if dashboard ~= "" then serve_at(dashboard, "dashboard", keys) end
+  if metrics ~= "" and metrics ~= dashboard then serve_at(metrics, "metrics", {}) end
   pcall(require("dozor.operate.pulse").keep, core.self()) -- the host may be stopping already
   process.receive "infinity"
 end

@@ -2,17 +2,21 @@
 
 import { h, show } from './dom.js'
 import { clock, duration, number, plural, short } from './format.js'
-import { follow, onChange, refresh, state } from './data.js'
-import { sign } from './parts.js'
-import { overview } from './overview.js'
-import { events, leave, logView, processes } from './lists.js'
-import { metrics, service } from './service.js'
-import { about, panel } from './why.js'
+import { dropUnused, follow, onChange, refresh, state } from './data.js'
+import { forgetAction } from './actions.js'
+import { hashOf, sign } from './parts.js'
+import { entity } from './entity.js'
+import { overview, supervisors } from './overview.js'
+import { enter, events, logView, processes } from './lists.js'
+import { service } from './service.js'
+import { panel } from './why.js'
+import { failedWorkflows, routeOfSearch, search, supervisorPage } from './work.js'
 
-const VIEWS = { overview, service, processes, events, log: logView }
+const TABS = { overview, service, processes, events, log: logView }
+const VIEWS = { ...TABS, entity, search, supervisor: route => supervisorPage(route, tree => supervisors([tree], render)) }
 const WORDS = { fine: 'Fine', degraded: 'Degraded', down: 'Down' }
 
-let view = 'overview', target = null, opener = null, waiting = false
+let view = 'overview', route = { overview: '' }, target = null, opener = null, waiting = false
 
 function render() {
   if (waiting) return
@@ -20,14 +24,24 @@ function render() {
   requestAnimationFrame(() => {
     waiting = false
     show(document.getElementById('app'), page().filter(Boolean))
+    dropUnused()
   })
 }
 
 // ------------------------------------------------------------------------------------------------------------- the header --
 
-function sentence(now) {
+/** `dozor status` does not report failed workflows, because they have ended. Here they take the place of "Fine". */
+function verdict(now) {
+  const failed = failedWorkflows(now)
   const since = now.since ? ` since ${clock(now.since)} (${duration(now.time - now.since)})` : ''
-  return h('div', { class: `state-of-all ${now.state}`, role: 'status' }, sign(now.state), h('b', {}, WORDS[now.state] + since),
+  if (failed === 0 || now.state === 'down') return { kind: now.state, word: WORDS[now.state], text: WORDS[now.state] + since }
+  const word = plural(failed, 'failed workflow')
+  return { kind: 'failed', word, text: now.state === 'fine' ? word : `${WORDS[now.state]}, ${word}` }
+}
+
+function sentence(now) {
+  const { kind, text } = verdict(now)
+  return h('div', { class: `state-of-all ${kind}`, role: 'status' }, sign(kind), h('b', {}, text),
     h('span', {}, `${number(now.up)} of ${plural(now.nodes_known, 'node')} up`),
     h('span', {}, `${number(now.running)} of ${plural(now.children, 'child', 'children')} running`))
 }
@@ -38,12 +52,21 @@ function head() {
   return h('header', { key: 'head', class: 'head-of-page' },
     h('a', { class: 'logo', href: '#' }, h('img', { src: 'icon.svg', alt: '', width: 26, height: 26 }), 'dozor'),
     now && sentence(now),
-    h('span', { class: `how ${how === 'live' ? 'ok' : 'off'}`, title: now ? `as seen from ${now.node}` : '' }, h('i', { 'aria-hidden': 'true' }), how,
+    h('span', { class: `how ${how === 'live' ? 'ok' : 'off'}`, title: now ? `as seen from ${now.node}` : '' },
+      now?.is_read_only && h('span', { key: 'access', class: 'pill dim' }, 'read-only'), h('i', { 'aria-hidden': 'true' }), how,
       now && h('span', { class: 'dim' }, ` on ${short(now.node)}`)))
 }
 
-const tabs = () => h('nav', { key: 'tabs' }, Object.keys(VIEWS).map(name =>
-  h('a', { href: `#${name}`, 'aria-current': name === view ? 'page' : undefined }, name[0].toUpperCase() + name.slice(1))))
+function onsubmit(event) {
+  event.preventDefault()
+  const text = event.target.text.value.trim()
+  if (text) location.hash = hashOf(routeOfSearch(text))
+}
+
+const tabs = () => h('nav', { key: 'tabs' },
+  Object.keys(TABS).map(name => h('a', { href: `#${name}`, 'aria-current': name === view ? 'page' : undefined }, name[0].toUpperCase() + name.slice(1))),
+  h('form', { class: 'find', role: 'search', onsubmit }, h('input', { name: 'text', type: 'search', 'aria-label': 'search', spellcheck: 'false', autocomplete: 'off',
+    placeholder: 'Find an id, or: orders status=held' })))
 
 function fault() {
   if (!state.fault) return null
@@ -52,37 +75,35 @@ function fault() {
 }
 
 function page() {
-  if (state.now) document.title = state.fault ? 'dozor: not responding' : state.now.state === 'fine' ? 'dozor' : `${WORDS[state.now.state]} – dozor`
+  if (state.now) document.title = state.fault ? 'dozor: not responding' : verdict(state.now).kind === 'fine' ? 'dozor' : `${verdict(state.now).word} – dozor`
   return [head(), tabs(), fault(),
-    state.now && h('main', { key: 'main', class: state.fault ? 'old' : '' }, VIEWS[view](render)),
-    state.now && panel(render)]
+    state.now && h('main', { key: 'main', class: state.fault ? 'old' : '' }, VIEWS[view](route, render)),
+    state.now && target && panel(target, hashOf(route))]
 }
 
 // ---------------------------------------------------------------------------------------------------------------- navigation --
 
-/** Applies the URL fragment: "#processes" selects a view, and "#why=meters/c-17" opens the panel beside the current view. */
+/** Applies the URL fragment: "#entity=orders/7" selects a view, and "#why=meters/c-17" opens the panel beside the current view. */
 function go() {
-  const word = decodeURIComponent(location.hash.slice(1))
-  const selected = word.startsWith('why=') ? word.slice(4) : null
-  if (!selected) view = word in VIEWS ? word : 'overview'
-  leave(view)
-  if (view !== 'service') metrics.hide()
+  const params = new URLSearchParams(location.hash.slice(1))
+  const selected = params.get('why') || null, [name] = params.keys()
+  if (!selected) {
+    const isKnown = Object.hasOwn(VIEWS, name), subject = route[view]
+    if (name !== view || params.get(name) !== subject) scrollTo(0, 0)
+    view = isKnown ? name : 'overview'
+    route = isKnown ? Object.fromEntries(params) : { overview: '' }
+  }
+  enter(hashOf(route))
+  forgetAction()
   if (selected && !target) opener = document.activeElement
   const moved = selected !== target
   target = selected
-  about(target, render)
   render()
   if (moved) requestAnimationFrame(() => (target ? document.querySelector('.panel') : opener?.isConnected ? opener : null)?.focus({ preventScroll: true }))
 }
 
-const close = () => { location.hash = view }
 addEventListener('hashchange', go)
-addEventListener('keydown', event => { if (event.key === 'Escape' && target) close() })
-document.addEventListener('click', event => {
-  if (!event.target.closest?.('.close')) return
-  event.preventDefault()
-  close()
-})
+addEventListener('keydown', event => { if (event.key === 'Escape' && target) location.hash = hashOf(route) })
 
 onChange(render)
 go()

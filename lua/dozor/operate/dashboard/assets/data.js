@@ -8,6 +8,8 @@ const HIDDEN_MS = 15000  // the interval while the page is hidden
 const PULSE_MS = 10000   // the interval between polls of the probe results
 const CALM_MS = 15000    // the interval between reloads of children whose supervisor looks unchanged
 const TIMEOUT_MS = 6000  // the timeout of a query
+const TOGETHER_MS = 5000 // supervisors that start within this time of each other share a row
+const SCAN_MS = 35000    // the timeout of a query that is not polled, and may have to read all records
 const MOST_EVENTS = 1000
 const PAGE = 100         // the number of children per query
 
@@ -18,11 +20,12 @@ export const state = {
   live: false,        // true while the WebSocket is connected
   events: null,       // the rows of the timeline, newest last
   pulse: [],          // each node's worst probe results per 15 minutes
+  routine: { since: Date.now(), starts: 0, sleeps: 0 }, // the events that are counted instead of listed
   fresh: 0,           // how many rows of `events` arrived over the WebSocket
   children: new Map() // pid of a supervisor -> { status, pages: Map(from -> rows), loading: Set }
 }
 
-let changed = () => {}
+export let changed = () => {}
 /** Sets the function that is called after each change of `state`. */
 export const onChange = fn => { changed = fn }
 
@@ -51,8 +54,45 @@ async function call(path, options) {
 
 const queryString = params => new URLSearchParams(Object.entries(params).filter(([, value]) => value !== undefined && value !== '')).toString()
 
-export const query = (name, params = {}) => call(`query/${name}?${queryString(params)}`)
-export const act = (action, to) => call(`do/${action}?${queryString({ to })}`, { method: 'POST', signal: undefined }) // no timeout
+const query = (name, params = {}, options = {}) => call(`query/${name}?${queryString(params)}`, options)
+export const act = (action, params) => call(`do/${action}?${queryString(params)}`, { method: 'POST', signal: undefined }) // no timeout
+
+// --------------------------------------------------------------------------------------------------------------- resources --
+
+const resources = []
+
+/** A query whose `reply` or `fault` a view needs. It runs when `get` is called with new parameters, and then every `ms`, if given. */
+export function resource(name, ms) {
+  const self = { params: null, reply: null, fault: null, timer: 0, loads: 0, isUsed: false }
+  self.reload = async () => {
+    clearTimeout(self.timer)
+    const load = ++self.loads
+    if (!self.params) return
+    const outcome = await query(name, self.params, ms ? {} : { signal: AbortSignal.timeout(SCAN_MS) })
+      .then(reply => ({ reply, fault: null }), error => ({ fault: error.message }))
+    if (load !== self.loads) return
+    Object.assign(self, outcome)
+    if (ms) self.timer = setTimeout(self.reload, document.hidden ? HIDDEN_MS : ms)
+    changed()
+  }
+  self.get = params => {
+    self.isUsed = true
+    if (JSON.stringify(params) !== JSON.stringify(self.params)) Object.assign(self, { params, reply: null, fault: null }).reload()
+    return self
+  }
+  resources.push(self)
+  return self
+}
+
+/** Stops the resources that have not been used since the last call. */
+export function dropUnused() {
+  for (const one of resources) {
+    if (!one.isUsed && one.params) Object.assign(one, { params: null }).reload()
+    one.isUsed = false
+  }
+}
+
+export const reloadAll = () => resources.forEach(one => one.reload())
 
 // ---------------------------------------------------------------------------------------------------------- the whole state --
 
@@ -130,6 +170,9 @@ function joined(events, rows) {
     if (goesOn(last, row)) {
       const count = last.count + row.count
       all[all.length - 1] = { ...last, at: row.at, count, text: `${plural(count, 'child', 'children')} ${last.text.replace(MANY, '')}` }
+    } else if (row.type === 'supervisor_started' && last?.type === row.type && row.at - last.at < TOGETHER_MS) {
+      const count = last.count + row.count
+      all[all.length - 1] = { ...last, at: row.at, count, subject: plural(count, 'supervisor') }
     } else if (row.type === 'child_restarted' && last?.type === row.type && last.subject === row.subject && causeOf(last) && causeOf(last) === causeOf(row)) {
       const count = last.count + row.count
       all[all.length - 1] = { ...last, at: row.at, count, path: row.subject, text: `restarted ${plural(count, 'time')}: ${causeOf(row)}` }
@@ -140,9 +183,12 @@ function joined(events, rows) {
   return all
 }
 
-function take(rows) {
+function take({ rows, starts, sleeps }) {
+  state.routine.starts += starts
+  state.routine.sleeps += sleeps
+  if (list(rows).length === 0) return // the next poll shows the counts
   const before = state.events || []
-  const all = joined(before, rows)
+  const all = joined(before, list(rows))
   state.fresh += all.length - before.length
   state.events = all.slice(-MOST_EVENTS)
   changed()
@@ -158,7 +204,7 @@ export function follow() {
     loadEvents()
     refresh()
   }
-  socket.onmessage = message => take(list(JSON.parse(message.data)))
+  socket.onmessage = message => take(JSON.parse(message.data))
   socket.onclose = () => {
     state.live = false
     changed()

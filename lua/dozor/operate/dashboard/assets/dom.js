@@ -6,7 +6,10 @@ const SVG = new Set(['svg', 'path', 'rect', 'line', 'text', 'g', 'title'])
 // The characters with which a client's text could reorder or hide the text around it, as in core/base/utf8.h.
 const CONTROLS = /[\0-\x08\x0b-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069]/g
 
-const printable = text => String(text).replace(CONTROLS, c => `\\u${c.charCodeAt(0).toString(16).padStart(4, '0')}`)
+const MOST_CHARACTERS = 100000 // of one text; the node cuts the values of entities much shorter
+
+const cut = text => text.length > MOST_CHARACTERS ? `${text.slice(0, MOST_CHARACTERS)}...` : text
+const printable = text => cut(String(text)).replace(CONTROLS, c => `\\u${c.charCodeAt(0).toString(16).padStart(4, '0')}`)
 
 /** Describes an element. `key` identifies it among its siblings, `style` is an object, and `on...` are event handlers. */
 export function h(tag, props, ...children) {
@@ -16,6 +19,7 @@ export function h(tag, props, ...children) {
 
 function setProperty(element, name, value, before) {
   if (name === 'key' || value === before) return
+  if (name === 'href' && value !== undefined && !value.startsWith('#')) throw new Error('a link must stay within the page')
   if (name.startsWith('on') || name === 'value' || name === 'ref') {
     element[name] = value ?? null
   } else if (name === 'style') {

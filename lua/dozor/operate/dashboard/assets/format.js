@@ -7,6 +7,13 @@ export const plural = (count, one, many = one + 's') => `${number(count)} ${coun
 export const list = value => Array.isArray(value) ? value : Object.values(value || {})
 export const short = node => String(node ?? '').replace(/@.*/, '')
 
+/** The first segment of a path, and the id that its last segment stands for; see runtime/path.lua. */
+export const rootOf = path => path.split('/')[0]
+export const idOf = path => path.split('/').pop().replace(/%2F|%25/g, escaped => escaped === '%25' ? '%' : '/')
+
+/** Like `duration`, with milliseconds for a short time. */
+export const span = ms => ms < 1000 ? `${ms < 10 ? Number(ms.toPrecision(2)) : Math.round(ms)} ms` : duration(ms)
+
 export function duration(ms) {
   const s = ms / 1000
   if (s < 10) return `${Math.max(0, s).toFixed(1)} s`

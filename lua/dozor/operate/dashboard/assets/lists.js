@@ -2,53 +2,14 @@
 
 import { h } from './dom.js'
 import { bytes, list, number, plural, short } from './format.js'
-import { query, state } from './data.js'
-import { empty, loading, nodeMark, whyLink } from './parts.js'
+import { resource, state } from './data.js'
+import { empty, hashOf, loading, nodeMark, whyLink } from './parts.js'
 import { axis, lane, newest } from './overview.js'
 
 const BY = { mailbox: 'mailbox', memory: 'memory', cpu: 'CPU', handled: 'messages/s', restarts: 'restarts' }
 
-/** Returns the state of a view that repeats the query `name` every `ms` while the view is shown. */
-export function poller(name, ms) {
-  const view = { params: {}, reply: null, fault: null, timer: 0, shown: false }
-  view.load = async render => {
-    clearTimeout(view.timer)
-    const params = view.params
-    try {
-      const reply = await query(name, params)
-      if (params !== view.params) return
-      view.reply = reply
-      view.fault = null
-    } catch (error) {
-      if (params !== view.params) return
-      view.fault = error.message
-    }
-    if (!view.shown) return
-    view.timer = setTimeout(() => view.load(render), ms)
-    render()
-  }
-  view.show = render => {
-    if (!view.shown) {
-      view.shown = true
-      view.load(render)
-    }
-  }
-  view.hide = () => {
-    view.shown = false
-    clearTimeout(view.timer)
-  }
-  view.change = (params, render) => {
-    view.params = params
-    drawn = 0
-    view.load(render)
-    render()
-  }
-  return view
-}
-
-const ranking = poller('processes', 4000)
-ranking.params = { by: 'mailbox' }
-const log = poller('log', 3000)
+const ranking = resource('processes', 4000)
+const log = resource('log', 3000)
 
 const STEP = 15 // the number of rows added per frame
 let drawn = 0, drawnIn = null
@@ -60,11 +21,10 @@ function gradually(count, render) {
   return drawn
 }
 
-export function leave(view) {
-  if (view !== drawnIn) drawn = 0
-  drawnIn = view
-  if (view !== 'processes') ranking.hide()
-  if (view !== 'log') log.hide()
+/** Begins a list from its first rows, unless it is the one that was drawn last. */
+export function enter(hash) {
+  if (hash !== drawnIn) drawn = 0
+  drawnIn = hash
 }
 
 function score(by, info) {
@@ -82,14 +42,13 @@ function processRow(by, info, most) {
     h('td', {}, nodeMark(info.node_id), short(info.node_id)))
 }
 
-export function processes(render) {
-  ranking.show(render)
-  const by = ranking.params.by
-  const reply = ranking.reply?.by === by ? ranking.reply : null
+export function processes(route, render) {
+  const by = Object.hasOwn(BY, route.processes) ? route.processes : 'mailbox'
+  const reply = ranking.get({ by }).reply
   const found = list(reply?.list)
   return h('section', { key: 'processes', class: 'wide' },
     h('div', { class: 'bar-of-buttons', role: 'group', 'aria-label': 'rank by' },
-      Object.keys(BY).map(key => h('button', { 'aria-pressed': String(key === by), onclick: () => ranking.change({ by: key }, render) }, BY[key]))),
+      Object.keys(BY).map(key => h('button', { 'aria-pressed': String(key === by), onclick: () => { location.hash = hashOf({ processes: key }) } }, BY[key]))),
     ranking.fault && !reply ? empty(ranking.fault) : !reply ? loading() : found.length === 0 ? empty(by === 'cpu' ? 'No process is using the CPU right now.' : 'No processes.')
       : h('table', { class: 'ranking' },
         h('thead', {}, h('tr', {}, h('th', {}, BY[by]), h('th', {}, by === 'restarts' ? 'child' : 'process'), h('th', {}, by === 'restarts' ? 'last reason' : 'status'), h('th', {}, 'node'))),
@@ -103,21 +62,15 @@ const lanes = () => h('div', { class: 'lanes' },
   list(state.now.nodes).map(node => lane(state.events.filter(row => placeOf(row) === node.name), 'count', node.name, 'info', count => plural(count, 'event'))),
   axis())
 
-export function events(render) {
+export function events(_, render) {
   return h('section', { key: 'events', class: 'wide' },
     !state.events ? loading() : state.events.length === 0 ? empty('No events in the last 24 hours.') : [lanes(), h('ol', { class: 'events all' }, newest(gradually(Math.min(500, state.events.length), render)))])
 }
 
 const LEVEL = /\b(ERROR|WARN|error|warn)\b/
 
-/** Sets the search text that the log view uses when it next opens. */
-export function searchLog(of) {
-  log.hide()
-  Object.assign(log, { params: { of }, reply: null })
-}
-
-export function logView(render) {
-  log.show(render)
+export function logView(route, render) {
+  log.get({ of: route.log })
   const lines = list(log.reply?.lines)
   const seen = new Map()
   for (const entry of lines) { // stable keys let a new line be added without redrawing the others
@@ -127,8 +80,8 @@ export function logView(render) {
   }
   const several = list(state.now?.nodes).length > 1
   return h('section', { key: 'log', class: 'wide' },
-    h('label', { class: 'search' }, 'Lines containing ', h('input', { type: 'search', key: log.params.of, value: log.params.of, placeholder: 'child, process or text',
-      onchange: event => log.change({ of: event.target.value.trim() }, render) })),
+    h('label', { class: 'search' }, 'Lines containing ', h('input', { type: 'search', key: route.log, value: route.log, placeholder: 'child, process, trace or text',
+      onchange: event => { location.hash = hashOf({ log: event.target.value.trim() }) } })),
     log.fault && !log.reply ? empty(log.fault) : !log.reply ? loading() : lines.length === 0 ? empty('No matching log lines.')
       : h('ol', { class: 'log', tabindex: 0 }, lines.slice(-gradually(lines.length, render)).map(entry => {
         const level = LEVEL.exec(entry.line)?.[0].toLowerCase()

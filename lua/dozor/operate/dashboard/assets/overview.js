@@ -1,19 +1,28 @@
-// overview.js - the default view: problems, nodes, supervisors with their children, and recent events.
+// overview.js - the default view: problems, the work of the entities, nodes, supervision trees and recent events.
 
 import { h } from './dom.js'
-import { bytes, clock, duration, list, number, plural, short } from './format.js'
+import { bytes, clock, duration, idOf, list, number, plural, rootOf, short } from './format.js'
 import { childrenOf, forgetChildren, state } from './data.js'
-import { colourOf, empty, loading, longList, nodeMark, shareBar, sign, whyLink } from './parts.js'
+import { colourOf, empty, link, loading, longList, nodeMark, shareBar, sign, whyLink } from './parts.js'
+import { workTable, workflowFindings } from './work.js'
 
 // --------------------------------------------------------------------------------------------------------------- problems --
 
+function findingRow(item) {
+  const inside = [sign(item.status ?? (item.degrades ? 'degraded' : 'note')), h('b', {}, item.subject),
+    h('span', { class: 'text' }, item.text, item.cause && h('code', {}, item.cause))]
+  const go = h('span', { class: 'go' }, item.route ? 'list them' : 'why?')
+  const kind = item.status === 'failed' ? 'bad' : item.degrades || item.status ? 'warn' : ''
+  return h('li', { class: kind }, item.route ? link(item.route, { class: 'why' }, inside, go) : item.path ? whyLink(item.path, inside, go) : h('span', { class: 'row' }, inside))
+}
+
 function findingList(now) {
-  const findings = list(now.findings)
+  const findings = [...workflowFindings(now), ...list(now.findings)]
+  const isCounting = list(now.work).some(entry => entry.workflows?.is_partial)
+  if (findings.length === 0 && isCounting) return h('p', { class: 'calm' }, sign('waiting'), 'The failed workflows have not been counted yet.')
   if (findings.length === 0) return h('p', { class: 'calm' }, sign('fine'), 'Nothing needs your attention.')
-  return h('ul', { class: 'findings' }, findings.slice(0, 12).map(item => {
-    const inside = [sign(item.degrades ? 'degraded' : 'note'), h('b', {}, item.subject), h('span', { class: 'text' }, item.text)]
-    return h('li', { class: item.degrades ? 'warn' : '' }, item.path ? whyLink(item.path, inside, h('span', { class: 'go' }, 'why?')) : h('span', { class: 'row' }, inside))
-  }), findings.length > 12 && h('li', { class: 'more' }, `${number(findings.length - 12)} more; see dozor status --json`))
+  return h('ul', { class: 'findings' }, findings.slice(0, 12).map(findingRow),
+    findings.length > 12 && h('li', { class: 'more' }, `${number(findings.length - 12)} more; see dozor status --json`))
 }
 
 function queueSection({ count, failing, oldest_ms, is_partial }) {
@@ -119,7 +128,7 @@ function supervisor(tree, below, render) {
     h('div', { class: 'head' },
       h('button', { class: 'fold', 'aria-expanded': String(isOpen), 'aria-label': `children of ${tree.path}`, disabled: tree.count === 0, onclick: toggle },
         h('svg', { viewBox: '0 0 16 16', 'aria-hidden': 'true' }, h('path', { d: 'M6 4l4 4-4 4' }))),
-      whyLink(tree.path, h('b', {}, depth ? decodeURIComponent(tree.path.split('/').pop()) : tree.path)),
+      whyLink(tree.path, h('b', {}, idOf(tree.path))),
       h('span', { class: 'what' }, `${tree.strategy.replaceAll('_', ' ')}${placeOf(tree)}`),
       h('span', { class: `count ${running < count ? 'less' : ''}` }, running === count ? `${plural(count, 'child', 'children')} running` : `${number(running)} of ${number(count)} running`),
       shareBar(tree.by_node, tree.count)),
@@ -128,9 +137,10 @@ function supervisor(tree, below, render) {
     units && restingRows(tree))
 }
 
-function supervisors(now, render) {
-  const trees = list(now.supervisors)
-  if (trees.length === 0) return empty('No supervisor is running. Start one with dozor.supervisor.ensure.')
+/** Renders these supervisors, and all others that have the same roots. */
+export function supervisors(some, render) {
+  const paths = new Set(some.map(tree => rootOf(tree.path)))
+  const trees = list(state.now.supervisors).filter(tree => paths.has(rootOf(tree.path)))
   const below = new Set(trees.map(tree => tree.path))
   return h('ul', { class: 'sups' }, trees.map(tree => supervisor(tree, below, render)))
 }
@@ -203,23 +213,27 @@ export function newest(count) {
 
 function happenings() {
   if (!state.events) return loading()
-  const counts = list(state.now.counts)
+  const counts = list(state.now.counts), { starts, sleeps, since } = state.routine
   return [h('div', { class: 'lanes' }, lane(counts, 'restarts', 'restarts', 'warn'), lane(counts, 'moves', 'moves between nodes', 'info'),
     worstLane('mailbox', 'fullest mailbox', count => plural(count, 'message')),
     worstLane('response_ms', 'slowest probe response', ms => ms < 1000 ? `${Math.ceil(ms)} ms` : duration(ms)), axis(),
     h('small', {}, 'Mailboxes and workers are probed every 10 s while the dashboard or the metrics endpoint is enabled.')),
+    starts + sleeps > 0 && h('p', { key: 'routine', class: 'routine' }, sign('sleeping'), `${plural(starts, 'start or wake', 'starts and wakes')}, ${plural(sleeps, 'sleep')} since ${clock(since)}`),
     state.events.length === 0 ? empty('No events in the last 24 hours.') : h('ol', { class: 'events' }, newest(40))]
 }
 
-export function overview(render) {
+export function overview(_, render) {
   const now = state.now
-  const nodes = list(now.nodes)
+  const nodes = list(now.nodes), hasWork = list(now.work).length > 0
   const all = nodes.reduce((sum, node) => sum + (node.children || 0), 0)
+  const others = list(now.supervisors).filter(tree => !list(now.work).some(entry => entry.is_shared && entry.path === rootOf(tree.path)))
   return h('div', { key: 'overview', class: 'columns' },
     h('div', { class: 'main' },
       h('section', { 'aria-label': 'What needs attention' }, findingList(now)),
-      h('section', {}, h('h2', {}, 'Nodes'), h('ul', { class: 'nodes' }, nodes.map(node => nodeCard(node, all)))),
-      h('section', {}, h('h2', {}, 'Supervisors'), supervisors(now, render)),
+      hasWork && h('section', { key: 'work' }, h('h2', {}, 'Entities and workflows'), workTable(now)),
+      h('section', { key: 'nodes' }, h('h2', {}, 'Nodes'), h('ul', { class: 'nodes' }, nodes.map(node => nodeCard(node, all)))),
+      others.length > 0 && h('section', { key: 'trees' }, h('h2', {}, 'Supervision trees'), supervisors(others, render)),
+      !hasWork && others.length === 0 && empty('No supervisor is running. Start one with dozor.supervisor.ensure.'),
       now.queue?.count > 0 && queueSection(now.queue)),
     h('section', { class: 'side' }, h('h2', {}, 'Last 24 hours'), happenings()))
 }

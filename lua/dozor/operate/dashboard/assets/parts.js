@@ -1,7 +1,8 @@
 // parts.js - components that the views share: status icons, bars and virtualized lists.
 
 import { h } from './dom.js'
-import { number, plural, short } from './format.js'
+import { list, number, plural, rootOf, short } from './format.js'
+import { changed, state } from './data.js'
 
 /** The colour class and SVG path of each icon. The shapes differ too, so that no state is shown by colour alone. */
 const SIGNS = {
@@ -10,6 +11,7 @@ const SIGNS = {
   warn: ['warn', 'M8 3.5v5.5M8 12v.5'],
   turn: ['warn', 'M12.5 8A4.5 4.5 0 1 1 8 3.5h3M9 1.2l2.4 2.3L9 5.8'],
   wait: ['warn', 'M8 4v4l2.5 2M8 1.8a6.2 6.2 0 1 0 0 12.4A6.2 6.2 0 0 0 8 1.8'],
+  clock: ['info', 'M8 4v4l2.5 2M8 1.8a6.2 6.2 0 1 0 0 12.4A6.2 6.2 0 0 0 8 1.8'],
   stop: ['dim', 'M4.5 4.5h7v7h-7z'],
   sleep: ['dim', 'M13 9.8A5.4 5.4 0 0 1 6.2 3 5.4 5.4 0 1 0 13 9.8z'],
   move: ['info', 'M2.5 8h10M9 4.5L12.5 8 9 11.5'],
@@ -21,6 +23,7 @@ const OF_STATE = {
   fine: 'fine', degraded: 'warn', down: 'bad',
   up: 'fine', suspect: 'warn', draining: 'move', silent: 'warn', lost: 'bad',
   note: 'note',
+  done: 'fine', failed: 'bad', stuck: 'turn', waiting: 'clock', paused: 'stop', cancelled: 'stop', blocked: 'wait', signal: 'move', 'not started': 'sleep',
   running: 'fine', starting: 'start', restarting: 'turn', stopping: 'stop', stopped: 'stop', pending: 'wait',
   sleeping: 'sleep', absent: 'sleep', failing: 'bad', missing: 'wait', unreachable: 'bad', unknown: 'warn',
   node_up: 'fine', node_down: 'bad', supervisor_started: 'start', supervisor_stopped: 'stop', child_started: 'start', child_stopped: 'stop',
@@ -29,11 +32,14 @@ const OF_STATE = {
   long_turn: 'warn', worker_stuck: 'bad', store_unavailable: 'bad', operator: 'hand'
 }
 
-export function sign(state) {
-  const [kind, path] = SIGNS[OF_STATE[state] || 'warn']
+const signOf = status => SIGNS[Object.hasOwn(OF_STATE, status) ? OF_STATE[status] : 'warn']
+
+export function sign(status) {
+  const [kind, path] = signOf(status)
   return h('svg', { class: `sign ${kind}`, viewBox: '0 0 16 16', 'aria-hidden': 'true' }, h('path', { d: path }))
 }
-export const kindOf = state => SIGNS[OF_STATE[state] || 'warn'][0]
+
+export const pill = status => h('span', { class: `pill ${signOf(status)[0]}` }, status)
 
 /** The index of each node's colour, which stays the same while the page is open. */
 const colours = new Map()
@@ -52,8 +58,36 @@ export function shareBar(byNode, total) {
     nodes.map(node => h('span', { key: node, class: `c${colourOf(node)}`, style: { 'flex-grow': byNode[node] / Math.max(1, total) } })))
 }
 
-/** A link that opens the panel for `target`. */
-export const whyLink = (target, ...inside) => h('a', { class: 'why', href: `#why=${encodeURIComponent(target)}` }, inside)
+/** The URL fragment of a route. Its first key names the view, and is kept even if its value is empty. */
+export const hashOf = route => `#${new URLSearchParams(Object.entries(route).filter(([, value], i) => value || i === 0))}`.replace(/=$/, '')
+
+export const link = (route, props, ...inside) => h('a', { ...props, href: hashOf(route) }, inside)
+
+/** A link to `target`. An entity and its supervisor have pages, and anything else opens in the panel. */
+export function whyLink(target, ...inside) {
+  const hasPage = list(state.now.work).some(entry => entry.is_shared && entry.path === rootOf(target))
+  const view = hasPage && ['supervisor', 'entity'][target.split('/').length - 1] || 'why'
+  return link({ [view]: target }, { class: 'why' }, inside)
+}
+
+export const traceLink = id => link({ log: id }, { class: 'trace', title: `the log lines of trace ${id}` }, `trace ${id.slice(0, 8)}`)
+
+export const card = (title, ...inside) => h('section', { key: title, 'aria-label': title }, h('h2', {}, title), h('div', { class: 'card' }, inside))
+
+/** Remembers the cursors of the pages that lead to the current one. A new `subject` begins at its first page. */
+export function pager() {
+  let cursors = [], shown = null
+  const button = (label, next) => h('button', { key: label, disabled: !next, onclick: () => { cursors = next; changed() } }, label)
+  return {
+    cursor(subject) {
+      if (subject !== shown) cursors = []
+      shown = subject
+      return cursors.at(-1)
+    },
+    buttons: (after, back, forth) => (after || cursors.length > 0) &&
+      h('div', { key: 'pager', class: 'pager' }, button(back, cursors.length > 0 && cursors.slice(0, -1)), button(forth, after && [...cursors, after]))
+  }
+}
 
 export const empty = text => h('p', { class: 'empty' }, text)
 export const loading = () => h('div', { class: 'loading', role: 'status', 'aria-label': 'loading' }, h('span', {}), h('span', {}), h('span', {}))

@@ -1,15 +1,15 @@
 // service.js - the service's own metrics: HTTP requests by server and route, the store, and the program's metrics.
 
 import { h } from './dom.js'
-import { duration, list, number, plural, short } from './format.js'
+import { list, number, plural, short, span } from './format.js'
+import { resource } from './data.js'
 import { empty, loading, nodeMark } from './parts.js'
-import { poller } from './lists.js'
 
 const WINDOW_MS = 60000 // rates and latencies cover the last minute, or the time since the view was opened
 const MOST_ROWS = 200
 const CLASSES = 5 // the first cells of a route count its responses by the first digit of their status
 
-export const metrics = poller('metrics', 2000)
+const metrics = resource('metrics', 2000)
 
 // ----------------------------------------------------------------------------------------------------------------- numbers --
 
@@ -66,7 +66,7 @@ function quantile(share, bounds, counts, asText) {
 }
 
 const decimal = value => Math.abs(value) >= 100 ? number(value) : String(Number(value.toPrecision(3)))
-const seconds = s => s < 1 ? `${Number((s * 1000).toPrecision(2))} ms` : duration(s * 1000)
+const seconds = s => span(s * 1000)
 
 // ------------------------------------------------------------------------------------------------------------------ tables --
 
@@ -97,9 +97,8 @@ const nameOf = row => h('b', { title: row.metric.help }, row.metric.name)
 const labelsOf = row => list(row.metric.labels).map((name, i) => `${name}=${row.labels[i]}`).join(' ')
 const VALUES = ['value', 'per second', 'median', 'p99']
 
-export function service(render) {
-  metrics.show(render)
-  const reply = metrics.reply
+export function service() {
+  const reply = metrics.get({}).reply
   if (!reply) return h('div', { key: 'service' }, metrics.fault ? empty(metrics.fault) : loading())
   const base = baseline(reply)
   const rate = count => base ? decimal(count * 1000 / (reply.time - base.time)) : '–'

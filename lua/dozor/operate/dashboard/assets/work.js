@@ -1,0 +1,183 @@
+// work.js - the supervisors of entities: their table on the overview, the page of one, and the search.
+
+import { h } from './dom.js'
+import { clock, duration, idOf, list, number, plural, span } from './format.js'
+import { resource, state } from './data.js'
+import { actionBar, bulkOffer } from './actions.js'
+import { card, empty, hashOf, link, loading, pager, pill, sign, whyLink } from './parts.js'
+
+const entities = resource('entities') // never polled, because a list may need a scan
+const summary = resource('workflows')
+const timings = resource('timings', 3000)
+const results = resource('search')
+
+const GROUPS = ['failed', 'stuck', 'running', 'waiting', 'paused', 'done', 'cancelled']
+
+const atLeast = (count, isPartial) => number(count) + (isPartial ? '+' : '')
+const treeOf = path => list(state.now.supervisors).find(tree => tree.path === path)
+
+// ---------------------------------------------------------------------------------------------------------------- overview --
+
+/** Returns how many workflows have failed in the supervisors that have had a failure in the last day. */
+export const failedWorkflows = now => list(now.work).reduce((sum, { workflows }) => sum + (workflows?.is_recent ? workflows.failed : 0), 0)
+
+/** Returns the stuck and the recently failed workflows as findings, each with its most frequent cause. */
+export function workflowFindings(now) {
+  const finding = (path, workflows, status, verb) => {
+    const causes = list(workflows.causes).filter(cause => cause.problem === status)
+    const text = `${workflows.is_partial ? 'at least ' : ''}${plural(workflows[status], ...verb)}`
+    return { subject: idOf(path), text, cause: causes[0] && causes[0].text + (causes.length > 1 ? ', and other causes' : ''), status, route: { supervisor: path, status } }
+  }
+  const all = list(now.work).filter(entry => entry.workflows)
+  return [
+    ...all.filter(({ workflows }) => workflows.is_recent).map(({ path, workflows }) => finding(path, workflows, 'failed', ['workflow has failed', 'workflows have failed'])),
+    ...all.filter(({ workflows }) => workflows.stuck > 0).map(({ path, workflows }) => finding(path, workflows, 'stuck', ['workflow is stuck', 'workflows are stuck']))]
+}
+
+function backlog({ path, messages, overdue, failing_alarms, has_more_alarms, workflows }) {
+  const chip = (kind, count, isPartial, words, status) => count > 0 && link({ supervisor: path, status }, { class: `pill ${kind}` }, `${atLeast(count, isPartial)} ${words}`)
+  const chips = [
+    chip(workflows?.is_recent ? 'bad solid' : 'dim', workflows?.failed, workflows?.is_partial, 'failed', 'failed'),
+    chip('warn', workflows?.stuck, workflows?.is_partial, 'stuck', 'stuck'),
+    chip('bad', messages?.failing, messages?.is_partial, messages?.failing === 1 ? 'message failing' : 'messages failing'),
+    chip('info', messages?.count - messages?.failing, messages?.is_partial, 'queued'),
+    chip('bad', failing_alarms, has_more_alarms, failing_alarms === 1 ? 'alarm failing' : 'alarms failing'),
+    chip('warn', overdue?.count, overdue?.is_partial, 'overdue'),
+    workflows?.is_partial && workflows.failed === 0 && h('span', { class: 'pill dim', title: workflows.error }, workflows.error ? 'not counted' : 'counting …')
+  ].filter(Boolean)
+  return chips.length > 0 ? h('span', { class: 'chips' }, chips) : h('span', { class: 'dim' }, 'none')
+}
+
+const latency = ms => ms === undefined ? '–' : ms < 1 ? '< 1 ms' : span(ms)
+const perSecond = rate => rate === 0 || rate >= 10 ? number(rate) : rate >= 0.1 ? rate.toFixed(1) : '< 0.1'
+const errors = rate => rate > 0 ? h('b', { class: 'failing' }, perSecond(rate)) : h('span', { class: 'dim' }, '0')
+const timingCells = timing => [perSecond(timing?.rate ?? 0), latency(timing?.p50_ms), latency(timing?.p99_ms), errors(timing?.error_rate)]
+
+function population({ count, shared }) {
+  const parts = [`${number(count)} awake`, shared?.sleeping > 0 && `${atLeast(shared.sleeping, shared.is_partial)} asleep`,
+    shared?.stopped > 0 && `${number(shared.stopped)} stopped`, shared?.missing > 0 && `${number(shared.missing)} missing`]
+  return parts.filter(Boolean).join(', ')
+}
+
+function urgencyOf({ workflows, messages, failing_alarms, overdue }) {
+  if (workflows?.is_recent) return 2
+  return workflows?.stuck > 0 || messages?.failing > 0 || failing_alarms > 0 || overdue ? 1 : 0
+}
+
+export function workTable(now) {
+  const row = entry => h('tr', { key: entry.path, class: entry.workflows?.is_recent ? 'bad' : '' },
+    h('td', {}, link({ supervisor: entry.path }, { class: 'why' }, h('b', {}, idOf(entry.path))), h('small', {}, population(treeOf(entry.path)))),
+    timingCells(entry.timing).map(cell => h('td', {}, cell)), h('td', {}, backlog(entry)))
+  return [h('div', { class: 'scrolls' }, h('table', { class: 'work' },
+    h('thead', {}, h('tr', {}, ['supervisor', 'per second', 'median', 'p99', 'errors/s', 'backlog'].map(head => h('th', {}, head)))),
+    h('tbody', {}, [...list(now.work)].sort((a, b) => urgencyOf(b) - urgencyOf(a)).map(row)))),
+  h('small', { class: 'legend' }, 'Operations of entities, and steps of workflows, in the last one to two minutes. Errors are crashes and failed attempts.')]
+}
+
+// ---------------------------------------------------------------------------------------------------------- one supervisor --
+
+/** `counted` is the summary that this page has requested. Where that has run out of time, the overview's count may be complete. */
+function statusTabs(route, counted, workflows) {
+  const tab = (status, ...inside) => link({ ...route, status }, { class: 'tab', 'aria-current': route.status === status ? 'true' : undefined }, inside)
+  const countOf = status => {
+    const isExact = counted?.counts !== undefined && !list(counted.lower_bounds).includes(status), isKnown = status in workflows && !workflows.is_partial
+    const count = !isExact && isKnown ? workflows[status] : counted?.counts?.[status]
+    return (isExact || isKnown || count > 0) && h('small', { class: status === 'failed' && count > 0 ? 'failing' : '' }, atLeast(count, !isExact && !isKnown))
+  }
+  return h('div', { class: 'tabs', role: 'group', 'aria-label': 'status' }, tab(undefined, 'all'), GROUPS.map(status => tab(status, status, !route.where && countOf(status))))
+}
+
+const causeList = causes => causes.length > 0 && card('Causes', h('ul', { class: 'rows' }, causes.slice(0, 5).map(cause => h('li', {},
+  h('p', {}, pill(cause.problem), cause.since && h('span', { class: 'dim' }, `since ${clock(cause.since)}`)),
+  h('p', { class: 'error' }, h('code', {}, cause.text)),
+  h('small', {}, `${causes.length > 1 ? `${plural(cause.count, 'workflow')} of a sample, such as` : 'for example'} `, whyLink(cause.example, idOf(cause.example)))))))
+
+function timingCard(title, rows) {
+  return rows.length > 0 && card(title, h('table', { class: 'metrics small' },
+    h('thead', {}, h('tr', {}, ['', '/s', 'median', 'p99', 'errors/s'].map(head => h('th', {}, head)))),
+    h('tbody', {}, rows.map(row => h('tr', { key: row.name }, h('td', { title: row.name }, h('b', {}, row.name)), timingCells(row).map(cell => h('td', {}, cell)))))))
+}
+
+const slowestCard = rows => rows.length > 0 && card('Slowest recently', h('ul', { class: 'rows' }, rows.map(row => h('li', {},
+  h('p', {}, whyLink(row.child, idOf(row.child)), h('span', { class: 'dim' }, `${row.name}, ${span(row.duration_ms)}`))))))
+
+function entityTable(rows, hasWorkflows) {
+  const age = row => row.began_at && `${duration(Math.max(0, state.now.time - (row.ended_at ?? row.began_at)))} ago`
+  const cells = row => !hasWorkflows ? h('td', {}, h('code', {}, row.state)) : [
+    h('td', {}, row.status && pill(row.status)), h('td', { class: 'dim', title: row.ended_at ? 'when it ended' : 'when it began' }, age(row)),
+    h('td', { title: row.error ?? row.state }, !row.error && row.step && h('b', {}, row.step, ' '), h('code', { class: row.error && 'failing' }, row.error ?? row.state))]
+  return h('table', { class: `entities ${hasWorkflows ? 'of-workflows' : ''}` },
+    h('thead', {}, h('tr', {}, (hasWorkflows ? ['id', 'status', 'when', 'details'] : ['id', 'state']).map(head => h('th', {}, head)))),
+    h('tbody', {}, rows.map(row => h('tr', { key: row.path }, h('td', { title: row.id }, link({ entity: row.path }, { class: 'why' }, row.id)), cells(row)))))
+}
+
+function bulkOffers({ supervisor, status, where }) {
+  const filter = { to: supervisor, status, where }
+  return [status !== 'done' && status !== 'cancelled' && bulkOffer('retry', filter), !['done', 'cancelled', 'failed'].includes(status) && bulkOffer('cancel', filter)].filter(Boolean)
+}
+
+const pages = pager()
+
+function entityList(route, hasWorkflows) {
+  const { reply, fault } = entities.get({ of: route.supervisor, workflows: hasWorkflows || undefined, status: route.status, where: route.where, after: pages.cursor(hashOf(route)) })
+  const rows = list(reply?.rows)
+  const onsubmit = event => {
+    event.preventDefault()
+    location.hash = hashOf({ ...route, where: event.target.where.value.trim() })
+    entities.reload()
+  }
+  return [
+    h('form', { key: hashOf(route), class: 'conditions', onsubmit },
+      h('input', { name: 'where', type: 'search', value: route.where ?? '', 'aria-label': 'conditions', placeholder: 'Conditions, such as status=held seats>2', spellcheck: 'false', autocomplete: 'off' }),
+      h('button', {}, 'Search')),
+    hasWorkflows && actionBar(hashOf(route), rows.length > 0 ? bulkOffers(route) : []),
+    h('div', { key: 'list', class: 'scrolls' }, !reply ? fault ? empty(fault) : loading() : rows.length > 0 ? entityTable(rows, hasWorkflows) : empty(reply.text ?? 'Nothing matches.')),
+    pages.buttons(reply?.after, 'Previous', 'Next')]
+}
+
+/** `running` renders the supervisor's processes. */
+export function supervisorPage(route, running) {
+  const path = route.supervisor, entry = list(state.now.work).find(one => one.path === path) ?? { path }, tree = treeOf(path)
+  if (!tree) return empty(`No supervisor named ${idOf(path)} is running.`)
+  const counted = entry.workflows && summary.get({ of: path }).reply
+  const causes = list((counted?.counts && list(counted.lower_bounds).length === 0 ? counted : entry.workflows)?.causes)
+  const recent = timings.get({ of: path }).reply
+  const tile = (label, value) => h('li', {}, h('small', {}, label), h('p', {}, value))
+  const timing = timingCells(entry.timing)
+  return h('div', { key: 'supervisor' },
+    h('header', { class: 'page-title' }, h('h1', {}, idOf(path)), h('span', { class: 'dim' }, `${entry.workflows ? 'workflows' : 'entities'}: ${population(tree)}`),
+      link({ why: path }, { class: 'go' }, 'Supervision')),
+    h('ul', { class: 'tiles' }, ['per second', 'median', 'p99', 'errors/s'].map((label, i) => tile(label, timing[i])), tile('backlog', backlog(entry))),
+    h('div', { class: 'columns' },
+      h('section', { class: 'stack' }, entry.workflows && statusTabs(route, counted, entry.workflows), entityList(route, entry.workflows !== undefined)),
+      h('div', { class: 'main' },
+        causeList(causes.filter(cause => !route.status || cause.problem === route.status)),
+        timingCard('Operations', list(recent?.operation)), timingCard('Steps', list(recent?.step)), timingCard('Outgoing HTTP', list(recent?.http_client)),
+        slowestCard(list(recent?.slowest)))),
+    h('section', { class: 'below' }, h('h2', {}, 'Processes'), running(tree)))
+}
+
+// ------------------------------------------------------------------------------------------------------------------ search --
+
+const hasCondition = text => /[<>=]/.test(text)
+
+/** Returns the route for the search box's text: "orders status=held" is a query, and anything else an id. */
+export function routeOfSearch(text) {
+  const entry = list(state.now?.work).find(({ path }) => text.startsWith(`${idOf(path)} `))
+  const where = entry && text.slice(idOf(entry.path).length).trim()
+  return where && hasCondition(where) ? { supervisor: entry.path, where } : { search: text }
+}
+
+export function search({ search: text }) {
+  const { reply, fault } = results.get({ text })
+  const found = list(reply?.found)
+  if (found.length === 1 && found[0].is_entity) location.replace(hashOf({ entity: found[0].path }))
+  const row = (route, ...inside) => h('li', {}, link(route, { class: 'why' }, inside))
+  const queries = hasCondition(text) ? list(state.now.work) : []
+  return h('div', { key: 'search', class: 'stack' }, h('header', { class: 'page-title' }, h('h1', {}, 'Search')),
+    !reply ? fault ? empty(fault) : loading()
+      : found.length > 0 ? h('ul', { class: 'findings' }, found.map(({ path, status }) => h('li', {}, whyLink(path, sign(status), h('b', {}, path), h('span', { class: 'text dim' }, status)))))
+        : queries.length === 0 && empty(reply.text ?? ['Nothing has the id ', h('b', {}, text), '. To search by state, enter a supervisor and conditions, such as: orders status=held']),
+    queries.length > 0 && [h('h2', {}, 'Search with these conditions in'),
+      h('ul', { class: 'findings' }, queries.map(({ path }) => row({ supervisor: path, where: text }, h('b', {}, idOf(path)), h('code', { class: 'text dim' }, text))))])
+}

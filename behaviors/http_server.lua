@@ -8,8 +8,8 @@
 ---   max_message_bytes = 2^20,          the maximum size of a request's body
 ---   idle_timeout_ms = 60000,           the maximum time between requests, and the time to wait for a
 ---                                      response after the client has closed its side
----   trust_trace_context = false,       whether a request's sampling flag and tracestate count; set it if only
----                                      your own services can reach the server
+---   trust_trace_context = false,       whether a request's sampling flag and tracestate count; set it if
+---                                      only your own services can reach the server
 --- }
 ---
 --- The other limits of tcp_server apply too. Each request is passed to the behaviour's handle_call:

@@ -16,12 +16,13 @@ groups:
           )
           and supervisor:dozor_operations:rate5m >= 1
 
+      # Clients choose the URLs of `public_only` requests, so their failures are not yours.
       - record: host:dozor_http_client_requests:rate5m
-        expr: sum by (job, host) (rate(dozor_http_client_duration_seconds_count[5m]))
+        expr: sum by (job, supervisor, host) (rate(dozor_http_client_duration_seconds_count{host!="(public_only)"}[5m]))
 
       - record: host:dozor_http_client_seconds:p90_5m
         expr: |
-          histogram_quantile(0.9, sum by (job, host, le) (rate(dozor_http_client_duration_seconds_bucket[5m])))
+          histogram_quantile(0.9, sum by (job, supervisor, host, le) (rate(dozor_http_client_duration_seconds_bucket[5m])))
           and host:dozor_http_client_requests:rate5m >= 0.1
 
       - record: job:dozor_cpu_cores:rate5m
@@ -156,13 +157,13 @@ groups:
           (host:dozor_http_client_seconds:p90_5m > 0.5)
           > 3 * quantile_over_time(0.5, host:dozor_http_client_seconds:p90_5m[1d])
           or
-          (sum by (job, host) (rate(dozor_http_client_failures_total[5m])) > 0.02)
+          (sum by (job, supervisor, host) (rate(dozor_http_client_failures_total[5m])) > 0.02)
           > 0.25 * host:dozor_http_client_requests:rate5m
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: HTTP requests to {{ $labels.host }} take three times as long as usual, or a quarter of them fail.
+          summary: HTTP requests from {{ or $labels.supervisor "a process" }} to {{ $labels.host }} take three times as long as usual, or a quarter of them fail.
           runbook_url: file:///usr/share/doc/dozor/runbooks.md#a-remote-service-is-slow
 
       # One long statement may be a report. An `sql_error` is the server's answer, such as a duplicate key.

@@ -748,7 +748,7 @@ static int serve_pages(struct host *host)
     return err;
 }
 
-/* Starts the process that exports spans (lua/dozor/runtime/exporter.lua). It is a shutdown hook from the start,
+/* Starts the process that exports spans (lua/dozor/operate/exporter.lua). It is a shutdown hook from the start,
  * so that even the shortest script has its spans exported. */
 static int start_exporter(struct host *host)
 {

@@ -73,6 +73,8 @@ tests:
       - { series: 'dozor_http_client_duration_seconds_bucket{job="shop", host="pay", le="+Inf"}', values: 0+60x40 }
       - { series: 'dozor_http_client_duration_seconds_count{job="shop", host="mail"}', values: 0+60x40 }
       - { series: 'dozor_http_client_failures_total{job="shop", host="mail"}', values: 0x25 30+30x14 }
+      - { series: 'dozor_http_client_duration_seconds_count{job="shop", host="(public_only)"}', values: 0+60x40 }
+      - { series: 'dozor_http_client_failures_total{job="shop", host="(public_only)"}', values: 0+60x40 }
     promql_expr_test:
       - { eval_time: 25m, expr: *firing, exp_samples: [] }
       - { eval_time: 36m, expr: *firing, exp_samples: [{ labels: '{alertname="DozorRemoteServiceSlow"}', value: 2 }] }

@@ -1,5 +1,6 @@
 --- export_spec.lua - the spans that a node sends over OTLP/HTTP. The node is export/service.lua, and this host is its
 --- collector. The field numbers are those of OpenTelemetry's trace.proto.
+--- Covers: core/vm/lib_trace.c
 
 local dozor = require "dozor"
 local ffi = require "ffi"
@@ -153,6 +154,13 @@ describe("the exporter", function()
     truthy(refused.trace_id ~= crashed.trace_id)
     contains(output, "trace_id=" .. crashed.trace_id)
     truthy(not requests[1].body:find "secret", "no error message")
+  end)
+
+  it("sends a statement's span, through its pool, without the statement's text", function()
+    local _, spans = run "sql"
+    local statement = find(spans, "SELECT", find(spans, "report"))
+    equal({ statement.kind, statement.attributes["db.system.name"], statement.has_failed }, { CLIENT, "postgresql", true })
+    truthy(not requests[1].body:find "secret", "no SQL text")
   end)
 
   it("follows a request's sampling flag only if the server trusts it", function()

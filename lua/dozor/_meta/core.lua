@@ -1248,7 +1248,7 @@ function core.record_from_json(header, state) end
 
 -- ----------------------------------------------------------------------- traces and timings: lib_trace.c --
 
----Returns the running code's trace context: a `traceparent`, and then a space and a `tracestate` if it has one.
+---Returns the running code's trace context: a `traceparent`, and optionally a space and a `tracestate`.
 ---@return string?
 function core.trace() end
 
@@ -1275,8 +1275,8 @@ function core.begin_operation(metric, name, wait_ms) end
 ---@return any ...
 function core.end_operation(...) end
 
----Begins to measure other work, whose span becomes the current context. Measurements nest. If the process exits
----before `end_measurement`, the core ends the measurement.
+---Begins to measure other work, whose span becomes the current context. Measurements nest. If the process
+---exits before `end_measurement`, the core ends the measurement.
 ---@param span_kind integer see runtime/timings.lua
 ---@param metric? lightuserdata
 ---@param key? string the label values, separated by zero bytes

@@ -846,11 +846,16 @@ local function contains_word(line, word)
   return false
 end
 
+--- `dozor history` shows only the first eight digits of a trace id.
+local function has_trace(line, word)
+  return #word >= 8 and word:find "^%x+$" and line:find('trace_id"?[=:]"?' .. word)
+end
+
 --- Ignores the field that names the line's writer, because a child may have the same name as a node.
 function M.contains_any(line, words)
   line = line:gsub(" node=%S+$", ""):gsub(',"node":"[^"]*"}$', "")
   for _, word in ipairs(words) do
-    if contains_word(line, word) then return true end
+    if contains_word(line, word) or has_trace(line, word) then return true end
   end
   return #words == 0
 end

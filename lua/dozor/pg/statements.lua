@@ -10,12 +10,16 @@ local metrics = require "dozor.runtime.metrics"
 local pool_names = require "dozor.runtime.pool_names"
 local process = require "dozor.process"
 local spawn = require "dozor.runtime.spawn"
+local timings = require "dozor.runtime.timings"
+local util = require "dozor.runtime.util"
 
 local M = { LIST = "$sql" }
 
 local SLOW_MS = 1000
 local PERIOD_MS, MAX_LOGGED = 10000, 10 -- in each period, a worker logs this many different statements
 local BUCKETS = { 0.00025, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30 }
+local COMMANDS =
+  util.set_of { "SELECT", "INSERT", "UPDATE", "DELETE", "MERGE", "CALL", "BEGIN", "COMMIT", "ROLLBACK" }
 local CODES = 8 -- the number of error codes with which a statement can end
 
 ---@class dozor.pg.Source where statements come from
@@ -29,6 +33,7 @@ local CODES = 8 -- the number of error codes with which a statement can end
 ---@field began_ms number
 ---@field slow_at? number when the statement becomes slow; nil after `report_slow`
 ---@field logged_text? string
+---@field has_span? true
 
 local durations, failures, slow
 
@@ -114,6 +119,15 @@ end
 
 local function record_cancelled(statement) record(statement, "cancelled") end
 
+--- The span follows OpenTelemetry's semantic conventions for databases, and has none of the statement's text.
+local function begin_span(statement)
+  local word = (statement.sql:match "^%s*(%a+)" or ""):upper()
+  local command = COMMANDS[word] and word or nil
+  core.begin_measurement(timings.CLIENT)
+  core.describe_span(command or "postgresql", "db.system.name", "postgresql", "db.operation.name", command)
+  statement.has_span = true
+end
+
 --- May wait.
 ---@param source dozor.pg.Source
 ---@param sql string
@@ -128,6 +142,7 @@ function M.begin(source, sql)
   local now = core.now()
   local statement = { source = source, sql = sql, began_ms = now, slow_at = now + SLOW_MS }
   io.resources()[statement] = record_cancelled
+  if core.is_recording() then begin_span(statement) end
   return statement
 end
 
@@ -135,6 +150,7 @@ end
 ---@param code? string the code of its error
 function M.finish(statement, code)
   io.resources()[statement] = nil
+  if statement.has_span then core.end_measurement(code) end
   record(statement, code)
   if not statement.slow_at then process.cast(M.LIST, { pid = core.self(), has_ended = true }) end
 end

@@ -171,7 +171,7 @@ return function(internals)
   end
 
   --- Sends spans to an OpenTelemetry collector.
-  function internals.exporter() require("dozor.runtime.exporter").run() end
+  function internals.exporter() require("dozor.operate.exporter").run() end
 
   --- Records the last day's mailbox and worker statistics for the dashboard.
   function internals.pulse(server) require("dozor.operate.pulse").run(server) end

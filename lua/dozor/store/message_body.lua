@@ -1,5 +1,5 @@
---- message_body.lua - the body of a durable message, as the store keeps it. dozor writes a packed value, after
---- the sender's trace context if there is one. Another program writes JSON.
+--- message_body.lua - the body of a durable message, as the store keeps it. dozor writes a packed value,
+--- after the sender's trace context if there is one. Another program writes JSON.
 
 local core = require "dozor.core"
 local json = require "dozor.json"

@@ -63,7 +63,14 @@ function scenarios.failures()
   dozor.http.request(url .. "/accounts/bob/crash")
 end
 
---- The routes show which of four requests are sampled.
+--- The statement fails, because no server has this socket.
+function scenarios.sql()
+  local db = dozor.spawn("postgres", { { url = "host=/nonexistent", size = 1 } })
+  require("dozor.runtime.timings").begin_trace "report"
+  assert(not pcall(dozor.behaviors.get("postgres").query, db, " select 'secret-in-sql'"))
+end
+
+--- The accounts show which of four requests are sampled.
 function scenarios.flags()
   local urls = { trusting = serve(true), wary = serve() }
   for name, url in pairs(urls) do

@@ -1,5 +1,5 @@
---- measured.lua - runs the handlers of an owner (owner.lua) as measured *operations*; see runtime/timings.lua.
---- Only names from the behaviour's own code become labels, whatever a client sends.
+--- measured.lua - runs the handlers of an owner (owner.lua) as measured *operations*; see
+--- runtime/timings.lua. Only names from the behaviour's own code become labels, whatever a client sends.
 
 local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"

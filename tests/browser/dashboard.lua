@@ -108,10 +108,10 @@ page:wait_until "document.querySelector('.sups')"
 page:wait_until "document.querySelector('.long .child b')?.innerText === 'c-1'" -- the list had been left scrolled to its end
 
 step "a crash loop is one row, and a child that waits for its restart can be stopped"
-for count = 1, 2 do
-  call "clerk"
-  page:wait_until(("document.querySelector('.events li').innerText.includes('%s')"):format(count == 1 and "restart 2" or "restarted 2 times"))
-end
+-- One command causes both crashes, because the event of a second command would separate them.
+local crash_twice = [[for _ = 1, 2 do repeat local _, err = pcall(dozor.call, "clerk", {}) until err.code == "call_failed" end]]
+os.execute(("echo '%s' | %s shell --node box-1@127.0.0.1:%d"):format(crash_twice, dozor.uv.exepath(), port + 2))
+page:wait_until "document.querySelector('.events li').innerText.includes('restarted 2 times')"
 call "slow"
 page:run "location.hash = 'why=shop/slow'"
 page:wait_until "document.querySelector('.panel dl')?.innerText.includes('attempt to index') && document.querySelector('.actions').innerText.includes('Stop')"

@@ -163,7 +163,11 @@ end
 --- Waits until Patroni has promoted a standby.
 function M:await_promotion() self.primary = await_role(standbys(self), "primary") end
 
---- Waits until the primary can commit, for which it needs a synchronous standby.
-function M:await_commits() self:sql "COMMENT ON SCHEMA public IS 'probed'" end
+--- Waits until the primary can commit, for which it needs a synchronous standby. Patroni reports the new role
+--- before the server has left recovery.
+function M:await_commits()
+  wait_until("the primary has left recovery", function() return self:sql("SELECT pg_is_in_recovery()"):find "^f" end)
+  self:sql "COMMENT ON SCHEMA public IS 'probed'"
+end
 
 return M

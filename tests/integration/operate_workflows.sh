@@ -198,7 +198,7 @@ why_explains_a_workflow_and_status_finds_a_lost_child() {
   run 0 "$dozor" why rollouts/r1
   expect out "1 signal was never taken: hurry"
   run 0 "$dozor" history rollouts/r1
-  matches ' item probe\[2\] +failed after .* error: .*no route' && matches ' map probe +done after .* 2 of 3 done, 1 failed$'
+  matches ' item probe\[2\] +failed after .* error: .*no route' && matches ' map probe +done after .* 2 of 3 done, 1 failed +trace [0-9a-f]{8}$'
   matches ' end +failed +error: an operator has aborted the workflow +1 signal never taken$'
   run 0 "$dozor" status
 }

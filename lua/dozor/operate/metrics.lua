@@ -386,7 +386,7 @@ function M.text(node_id, plain)
   queue_families(add, reads_store and messages.totals(STORE_MS))
   behavior_families(add)
   local recorded = node.metrics()
-  process_families(add, recorded)
+  if not core.simulated then process_families(add, recorded) end
   recorded_families(add, recorded)
   out[#out + 1] = "# EOF\n"
   return table.concat(out)

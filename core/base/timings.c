@@ -60,6 +60,7 @@ static void note_slow(struct recent *r, const struct timed_work *work)
 {
     struct minute *m = &r->current;
     struct slow_work *slow = m->count < TIMING_SLOWEST ? &m->slowest[m->count++] : fastest_of(m);
+    slow->ended_ns = work->now_ns;
     slow->duration_ns = work->duration_ns;
     snprintf(slow->child, sizeof slow->child, "%s", work->child ? work->child : "");
     if (!trace_format_id(work->trace, slow->trace_id))

@@ -35,6 +35,7 @@ struct timed_work {
 };
 
 struct slow_work {
+    uint64_t ended_ns;
     uint64_t duration_ns;
     char child[TIMING_CHILD];     /* empty if there is none */
     char trace_id[TRACE_ID_TEXT]; /* likewise */

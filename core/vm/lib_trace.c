@@ -335,9 +335,11 @@ static int timing_layout(lua_State *L)
     return 2;
 }
 
-static void push_slow_work(lua_State *L, const struct slow_work *slow)
+static void push_slow_work(lua_State *L, const struct slow_work *slow, uint64_t now_ns)
 {
-    lua_createtable(L, 0, 3);
+    lua_createtable(L, 0, 4);
+    lua_pushnumber(L, now_ns > slow->ended_ns ? (lua_Number)(now_ns - slow->ended_ns) / 1e6 : 0);
+    lua_setfield(L, -2, "age_ms");
     lua_pushnumber(L, (lua_Number)slow->duration_ns / 1e6);
     lua_setfield(L, -2, "duration_ms");
     lua_pushstring(L, slow->child[0] ? slow->child : NULL);
@@ -361,7 +363,7 @@ static int recent_timings(lua_State *L)
     }
     lua_createtable(L, (int)recent.slow_count, 0);
     for (uint32_t i = 0; i < recent.slow_count; i++) {
-        push_slow_work(L, &recent.slowest[i]);
+        push_slow_work(L, &recent.slowest[i], now_ns);
         lua_rawseti(L, -2, (int)i + 1);
     }
     lua_pushnumber(L, (lua_Number)(now_ns - recent.since_ns) / 1e6);

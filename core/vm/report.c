@@ -101,11 +101,16 @@ const struct msg *report_message_of(const struct co *co)
     return m && m->len ? m : NULL;
 }
 
+/* Leaves out an automatic request id, which has `keep_ms`, because the user's code has never seen it. */
 static void print_message(const struct co *co, char *out, size_t cap)
 {
     const struct msg *m = report_message_of(co);
+    struct read r;
     out[0] = '\0';
-    if (m)
+    bool has_automatic_id = m && m->kind == MSG_CALL && m->code && read_find(m->data, m->len, "keep_ms", &r);
+    if (has_automatic_id && read_find(m->data, m->len, "message", &r))
+        term_print_redacted(r.at, (size_t)(r.end - r.at), out, cap);
+    else if (m)
         term_print_redacted(m->data, m->len, out, cap);
 }
 

@@ -175,7 +175,7 @@ supervisors and children, and the message on which each child has spent the most
     options = { FOLLOW, SINCE, JSON, NODE },
     most = 1,
     summary = "show recent log lines",
-    help = "Shows recent log lines from all nodes, or only those containing TEXT.\n"
+    help = "Shows recent log lines from all nodes, or only those containing TEXT as whole words.\n"
       .. "If TEXT names a child, its own lines and its crashes are included.\n"
       .. "A trace id, or its first 8 digits, selects the lines of that trace.",
   },

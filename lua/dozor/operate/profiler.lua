@@ -59,7 +59,8 @@ end
 
 local function add_sample(tallies, sample, ms)
   local line = blamed_line(sample.stack)
-  local group = sample.child and sample.child:match "^(.*)/" or ("(%s)"):format(sample.behavior or "function")
+  local behavior = (sample.behavior or "function"):match "[^()]+"
+  local group = sample.child and sample.child:match "^(.*)/" or ("(%s)"):format(behavior)
   add(tallies.lines, line, ms, MAX_ENTRIES)
   add(tallies.stacks, folded(group, sample.stack), ms, MAX_ENTRIES)
   add(tallies.supervisors, group, ms, MAX_ENTRIES)

@@ -122,9 +122,9 @@ function M.history(client)
     args.after = page.after
   until not args.after
   if count > 0 or client.options.json then return end
-  if args.since then
-    return client.out("%s has no history since %s\n", record.path, text.clock(args.since))
-  end
+  local has_older = args.since
+    and nodes.query_one("history_page", { path = record.path }, record.node).rows[1]
+  if has_older then return client.out("%s has no history since %s\n", record.path, text.clock(args.since)) end
   serve.refuse("%s has no history; an entity keeps one if it has the option history", record.path)
 end
 

@@ -11,10 +11,12 @@ local util = require "dozor.runtime.util"
 local M = {}
 
 local BUCKETS, FAILURES, DURATION, WAIT = timings.BUCKETS, timings.FAILURES, timings.DURATION, timings.WAIT
+local NOTABLE_MS = 25
 local SHOWN_ROWS, SHOWN_CHILDREN = 12, 3
 
 ---@class dozor.operate.SlowWork
 ---@field duration_ms number
+---@field age_ms number since it has ended
 ---@field child? string
 ---@field trace_id? string
 
@@ -36,6 +38,7 @@ local SHOWN_ROWS, SHOWN_CHILDREN = 12, 3
 ---@field p50_ms number estimated from the buckets, like the next two
 ---@field p99_ms number
 ---@field wait_p99_ms? number
+---@field longest_wait_ms? number the upper bound of its bucket
 ---@field slowest dozor.operate.SlowWork[] longest first
 
 --- Returns this node's series that have had work recently.
@@ -89,6 +92,7 @@ local function combine(all, name)
   timing.failures = cells[FAILURES]
   timing.p50_ms = math.min(assert(quantile_ms(cells, DURATION, 0.5)), longest_ms)
   timing.p99_ms = math.min(assert(quantile_ms(cells, DURATION, 0.99)), longest_ms)
+  timing.longest_wait_ms = quantile_ms(cells, WAIT, 1)
   timing.wait_p99_ms = quantile_ms(cells, WAIT, 0.99)
   return timing
 end
@@ -124,6 +128,12 @@ end
 
 local function title_of(timing) return KINDS[timing.kind] .. " " .. text.line(timing.name, 60) end
 
+---@param work dozor.operate.SlowWork
+local function work_text(work)
+  local trace = work.trace_id and ", trace " .. work.trace_id or ""
+  return ("%s (%s ago)%s"):format(latency(work.duration_ms), text.duration(work.age_ms), trace)
+end
+
 --- Names the children that have the most of a series' slowest work. One child that dominates is the cause.
 ---@param timing dozor.operate.Timing
 local function print_slowest(out, timing)
@@ -139,9 +149,7 @@ local function print_slowest(out, timing)
   end)
   if firsts[1] then out("  the %d slowest of %s:\n", #slowest, title_of(timing)) end
   for _, work in ipairs(util.first(firsts, SHOWN_CHILDREN)) do
-    local trace = work.trace_id and ", trace " .. work.trace_id or ""
-    local child = text.name(work.child)
-    out("    %d by %s, up to %s%s\n", counts[work.child], child, latency(work.duration_ms), trace)
+    out("    %d by %s, up to %s\n", counts[work.child], text.name(work.child), work_text(work))
   end
 end
 
@@ -162,6 +170,51 @@ function M.print(out, merged)
   for _, timing in ipairs(util.first(merged, 2)) do
     print_slowest(out, timing)
   end
+end
+
+--- Prints the longest piece of each kind of work with which a child is among the slowest.
+---@param merged dozor.operate.Timing[] of its root supervisor
+---@param child string
+function M.print_child(out, merged, child)
+  for _, timing in ipairs(merged) do
+    for _, work in ipairs(timing.slowest) do
+      if work.child == child and work.duration_ms >= NOTABLE_MS then
+        out("  slow: %s took %s\n", title_of(timing), work_text(work))
+        break
+      end
+    end
+  end
+end
+
+--- Returns the longest operation of another supervisor, if this one's messages have had to wait and its own
+--- handlers do not explain that. A handler that computes holds up every child on its worker.
+---@param all dozor.operate.Timing[]
+---@param supervisor string
+---@return { title: string, work: dozor.operate.SlowWork }?
+function M.find_neighbour(all, supervisor)
+  local own_ms, has_waited, found = NOTABLE_MS, false, nil
+  for _, timing in ipairs(all) do
+    local work = timing.kind == "operation" and timing.slowest[1]
+    if timing.supervisor == supervisor then
+      has_waited = has_waited or (timing.longest_wait_ms or 0) > NOTABLE_MS
+      own_ms = math.max(own_ms, work and work.duration_ms or 0)
+    elseif work and work.child and not (found and found.work.duration_ms > work.duration_ms) then
+      found = { title = title_of(timing), work = work }
+    end
+  end
+  if has_waited and found and found.work.duration_ms > own_ms then return found end
+end
+
+---@param neighbour { title: string, work: dozor.operate.SlowWork }
+function M.print_neighbour(out, neighbour)
+  local work = neighbour.work
+  out(
+    "  messages have waited, and %s of %s took %s\n",
+    neighbour.title,
+    text.name(work.child),
+    work_text(work)
+  )
+  out "    if that was CPU time, it held up the other children on its worker    dozor profile\n"
 end
 
 return M

@@ -228,6 +228,7 @@ local function print_child(out, target, known)
   out("%s  %s%s%s%s; %s\n", target.path, status, text.place(child), more or "", restarts, policy)
   if target.activity then out("  %s\n", target.activity.text) end
   if target.sql then sql.print(out, target.sql) end
+  timings.print_child(out, target.timings or {}, target.path)
   if target.explanation then out("  %s\n", target.explanation) end
   for _, alarm in ipairs(target.unit and target.unit.alarms or {}) do
     out("  %s\n", text.alarm(alarm))
@@ -298,13 +299,19 @@ local function print_supervisor(out, target)
     out("  %s  %s restarted: %s    dozor why %s\n", at, child.id, reason, text.quoted(child.path))
   end
   timings.print(out, target.timings or {})
+  if target.neighbour then timings.print_neighbour(out, target.neighbour) end
 end
 
---- Nested supervisors are measured under their root.
-local function timings_of(target, node)
-  if target.path:find "/" then return nil end
-  local list = nodes.concat_replies((nodes.query("timings", root_label(target.path), node)))
-  return require("dozor.json").list(timings.merge(list))
+--- Adds the recent timings of a child's root supervisor, or of a root supervisor itself.
+local function add_timings(target, node)
+  local root, is_root = root_label(target.path), not target.path:find "/"
+  if (target.inner ~= nil) ~= is_root then return end
+  local all = timings.merge(nodes.concat_replies((nodes.query("timings", not is_root and root or nil, node))))
+  target.timings = require("dozor.json").list {}
+  for _, timing in ipairs(all) do
+    if timing.supervisor == root then table.insert(target.timings, timing) end
+  end
+  target.neighbour = timings.find_neighbour(all, root)
 end
 
 --- Describes a process without a supervisor.
@@ -376,7 +383,7 @@ function M.why(client)
   local target = util.merge({}, found or find.one(client.words[1]))
   local known = target.child and describe_child(target)
   target.restarted = target.inner and last_restarts(target)
-  target.timings = target.inner and timings_of(target, client.options.node)
+  if target.inner or not client.options.json then add_timings(target, client.options.node) end
   target.shared = target.local_supervisors and describe_shared(target)
   target.explanation = explain_unit(target)
   target.activity = activity_of(target)

@@ -124,10 +124,11 @@ test("log lines and crash reports have the trace id", function()
   test.expect_crash "a planned crash"
   ensure()
   enter(ID)
-  test.raises("call_failed", dozor.call, dozor.address("traced", "a"), "crash")
+  local entity = dozor.ref("traced", "a")
+  test.raises("call_failed", entity.crash, entity)
   local logged = core.sim_logged()
   assert(logged:find("about to crash[^\n]*trace_id=" .. ID), logged)
-  assert(logged:find("process crashed[^\n]*trace_id=" .. ID), logged)
+  assert(logged:find("process crashed[^\n]* message=%W*crash%W* reason=[^\n]*trace_id=" .. ID), logged)
 end)
 
 test("an outgoing request carries the context, unless it is public_only or has its own", function()
@@ -202,7 +203,8 @@ test("operations are timed by supervisor and name, with their waits, crashes and
   end
   local found = recent "timed"
   test.equal({ found.sleep.count, found.refuse.failures, found.crash.failures, found.other.count }, { 22, 0, 1, 2 })
-  test.equal(found.sleep.slowest[1], { child = "timed/slow", duration_ms = found.sleep.p99_ms, trace_id = ID })
+  local slowest = found.sleep.slowest[1]
+  test.equal({ slowest.child, slowest.duration_ms, slowest.trace_id }, { "timed/slow", found.sleep.p99_ms, ID })
   assert(found.sleep.p50_ms > 2.5 and found.sleep.p50_ms <= 5 and found.sleep.p99_ms >= 800)
   assert(found.sleep.wait_p99_ms > 250 and found.sleep.wait_p99_ms <= 500)
   test.equal(sample("dozor_operation_duration_seconds_bucket", 'supervisor="timed",operation="sleep",le="0.5"'), 21)
@@ -213,6 +215,24 @@ test("operations are timed by supervisor and name, with their waits, crashes and
   found = recent "timed"
   test.equal({ found.sleep.count, #found.sleep.slowest, found.crash }, { 1, 1 })
   test.equal(sample("dozor_operation_duration_seconds_count", 'supervisor="timed",operation="sleep"'), 23)
+end)
+
+test("waits that a supervisor's own handlers do not explain point to a slower operation elsewhere", function()
+  ensure "waiting"
+  ensure "busy"
+  local function neighbour() return timings.find_neighbour(timings.merge(timings.of_node()), "waiting") end
+  dozor.sleep(120000)
+  dozor.ref("busy", "b"):sleep(3000)
+  dozor.ref("waiting", "w"):sleep(2)
+  test.equal(neighbour(), nil)
+  dozor.cast(dozor.address("waiting", "w"), { sleep = 100 })
+  dozor.ref("waiting", "w"):get()
+  test.equal({ neighbour().title, neighbour().work.child }, { "operation sleep", "busy/b" })
+  local lines = {}
+  timings.print_child(function(...) table.insert(lines, string.format(...)) end, timings.merge(timings.of_node "busy"), "busy/b")
+  test.equal(lines, { "  slow: operation sleep took 3.0 s (0.1 s ago)\n" })
+  dozor.ref("waiting", "w"):sleep(4000)
+  test.equal(neighbour(), nil)
 end)
 
 test("a step that times out is measured, and so is the request that it was waiting for", function()

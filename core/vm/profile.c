@@ -83,8 +83,8 @@ static int previous_line(lua_State *L, int current_line)
 }
 
 /* Writes the frames of Lua functions as "FILE:LINE", innermost first. dozor's own frames are included only
- * up to the first frame of the user's. */
-static void build_stack(struct build *b, lua_State *L)
+ * up to the first frame of the user's. Returns whether there is such a frame. */
+static bool build_stack(struct build *b, lua_State *L)
 {
     char frames[MAX_LEVELS][LUA_IDSIZE + 12];
     lua_Debug ar;
@@ -100,6 +100,7 @@ static void build_stack(struct build *b, lua_State *L)
     build_array(b, count);
     for (uint32_t i = 0; i < count; i++)
         build_cstring(b, frames[i]);
+    return has_users;
 }
 
 /* Returns the path of the process, or that of a child on this worker to which it is linked, as the attempt of
@@ -131,23 +132,25 @@ static void send_sample(lua_State *L, struct vm *vm, unsigned periods)
     struct proc *p = vm->current;
     const struct handlers *h = p->kind_state;
     const struct co *co = vm->running;
+    const char *child = child_of(vm, p);
     char message[MESSAGE_BYTES];
     struct buf buf;
     struct build b;
     if (co && co->phase == PHASE_CALL)
         report_keep_request(L, vm, p, co->from, co->ref);
-    print_message(co, message, sizeof message);
     buf_init(&buf);
     build_init(&b, &buf);
     build_map(&b, 6);
     build_kint(&b, "periods", periods);
-    build_kstring(&b, "child", child_of(vm, p));
+    build_kstring(&b, "child", child);
     build_kstring(&b, "behavior", h ? h->name : NULL);
-    build_kstring(&b, "message", message);
     build_key(&b, "pid");
     build_pid_of(&b, &vm->shared->rt->nodes, p->pid);
     build_key(&b, "stack");
-    build_stack(&b, L);
+    bool runs_users_code = build_stack(&b, L);
+    /* dozor's own processes pass encoded records, in which no credential can be recognised. */
+    print_message(runs_users_code || (child && *child != '$') ? co : NULL, message, sizeof message);
+    build_kstring(&b, "message", message);
     struct pid to = receiver_of(vm->shared);
     struct msg *m = build_done(&b) || pid_is_none(to) ? NULL : msg_new_copy(MSG_SEND, buf.data, buf.len);
     buf_fini(&buf);
@@ -167,6 +170,15 @@ static uint64_t deadline_of(const struct sampling *s, uint64_t now)
     return now + (delay < MAX_STEP_NS ? delay : MAX_STEP_NS);
 }
 
+static void hook(lua_State *L, lua_Debug *ar);
+
+static void end_sample(struct vm *vm)
+{
+    vm->sampling.process = NULL;
+    if (lua_gethook(vm->L) == hook)
+        lua_sethook(vm->L, NULL, 0, 0);
+}
+
 static void hook(lua_State *L, lua_Debug *ar)
 {
     struct vm *vm = vm_state(L);
@@ -183,9 +195,7 @@ static void hook(lua_State *L, lua_Debug *ar)
     }
     if (is_same_process)
         send_sample(L, vm, s->periods);
-    s->process = NULL;
-    if (lua_gethook(L) == hook)
-        lua_sethook(L, NULL, 0, 0);
+    end_sample(vm);
 }
 
 void profile_on_signal(struct vm *vm, unsigned periods)
@@ -195,6 +205,9 @@ void profile_on_signal(struct vm *vm, unsigned periods)
         set_timer(vm, 0);
         return;
     }
+    /* No hook runs during a finaliser, but compiled code keeps exiting for it, and may then never advance. */
+    if (G(vm->L)->hookmask & HOOK_GC)
+        end_sample(vm);
     if (pid_is_none(receiver_of(vm->shared))) {
         set_timer(vm, 0);
         start_if_wanted(vm); /* another profile may just have begun */

@@ -16,6 +16,18 @@ function Report:pad(size)
   end
   return total
 end
+local ffi = require "ffi"
+local function count()
+  local n = 0
+  for _ in pairs(Report) do n = n + 1 end
+  return n
+end
+function Report:finalise()
+  for _ = 1, 2000 do
+    count()
+    ffi.gc(ffi.new "uint8_t[64]", count)
+  end
+end
 function Report:spin()
   while true do end
 end
@@ -28,6 +40,9 @@ io.stderr:write "ready\n"
 while ... == "busy" do
   dozor.ref("reports", "small"):pad(1)
   dozor.ref("reports", "big\27[2J"):pad(200000)
+end
+while ... == "finalisers" do
+  dozor.ref("reports", "r"):finalise()
 end
 dozor.sleep "infinity"
 LUA
@@ -70,4 +85,12 @@ a_profile_ends_with_its_client_and_spares_no_endless_loop() {
   wait_until 20 has_profiler false || fail "the profile outlives its client"
 }
 
-run_tests the_hottest_line_child_and_message_are_named a_profile_ends_with_its_client_and_spares_no_endless_loop
+a_sample_does_not_hang_a_finaliser_that_has_compiled_code() {
+  start_reports --max-turn-ms 1000 "$work/reports.lua" finalisers
+  run 0 "$dozor" profile --seconds 2
+  run 0 "$dozor" call reports/r finalise
+  ! says reports "runaway process killed" || fail "a healthy process is killed"
+}
+
+run_tests the_hottest_line_child_and_message_are_named a_profile_ends_with_its_client_and_spares_no_endless_loop \
+  a_sample_does_not_hang_a_finaliser_that_has_compiled_code

@@ -136,6 +136,7 @@ function Account:deposit(cents) self.balance = self.balance + cents end
 function Account:rename(owner) self.owner = owner end
 function Account.remind() dozor.set_alarm("remind", 3600000) end
 function Account.crash() error "cannot handle this" end
+function Account:log_in(login) error { code = "upstream_failed", request = login } end
 dozor.behaviors.register("account", dozor.entity(Account, { history = { keep_ms = 3600000 } }))
 
 dozor.behaviors.register("refund", dozor.workflow { signals = { approval = {}, remark = {} }, run = function(flow, refund)
@@ -330,6 +331,18 @@ describe("the dashboard's page of an entity", function()
       equal({ #row.state <= 400, row.state:find "hunter2" }, { true, nil })
     end)
   end)
+
+  it("have no credentials in the reasons of their exits", function()
+    with_accounts(function(page)
+      local ann = dozor.ref("accounts", "ann")
+      truthy(not pcall(ann.log_in, ann, { user = "ann", password = "hunter3" }))
+      local reply = wait_until(function()
+        local text = dozor.json.encode(page.get("why", { of = "accounts/ann" }))
+        return text:find '"user":"ann"' and text
+      end)
+      equal(reply:find "hunter3", nil)
+    end)
+  end)
 end)
 
 describe("the dashboard's search", function()
@@ -348,6 +361,7 @@ describe("the dashboard's search", function()
       equal(page.ids { of = "accounts", after = select(2, page.ids { of = "accounts" }) }, "a26 a27 x/y=1")
       contains(page.ids { of = "accounts", where = "balance" }, "as in status=held")
       contains(page.ids { of = "accounts", where = "api_token>h" }, "looks like a credential")
+      contains(page.ids { of = "accounts", where = "owner>=postgres://u:h" }, "compares text only with =")
     end)
   end)
 end)

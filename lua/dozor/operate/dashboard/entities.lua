@@ -7,6 +7,7 @@ local find = require "dozor.operate.find"
 local nodes = require "dozor.operate.nodes"
 local paths = require "dozor.runtime.path"
 local process = require "dozor.process"
+local redaction = require "dozor.runtime.redaction"
 local saved_history = require "dozor.operate.saved_history"
 local serve = require "dozor.operate.serve"
 local state_where = require "dozor.operate.state_where"
@@ -74,7 +75,8 @@ function M.why(params)
   if not found then return { text = reply.text } end
   shorten_lists(found)
   local info = found.pid and nodes.try(process.info, found.pid, INFO_MS)
-  return { found = with_short_strings(found), info = info, saved = saved_of(found), text = reply.text }
+  found = with_short_strings((redaction.copy(nil, found, math.huge)))
+  return { found = found, info = info, saved = saved_of(found), text = reply.text }
 end
 
 --- Returns a page of a child's history, newest first. `node` is that of the child's saved state.
@@ -155,7 +157,7 @@ function M.filters_of(params)
   return options
 end
 
---- Repeated comparisons would reveal a value that the page redacts.
+--- Repeated comparisons would reveal a value that the page redacts. Any text may contain one, as a URL does.
 local function refuse_secrets(conditions)
   for _, condition in ipairs(conditions) do
     local within
@@ -164,6 +166,9 @@ local function refuse_secrets(conditions)
         serve.refuse("%s looks like a credential, so the dashboard does not search it", condition[1])
       end
       if name == "headers" or name == "query" then within = name end
+    end
+    if type(condition[3]) == "string" and condition[2] ~= "=" then
+      serve.refuse("%s: the dashboard compares text only with =; use dozor state ls --where", condition[1])
     end
   end
 end

@@ -345,6 +345,8 @@ describe("the text of a statement for operators", function()
       ["SELECT E'a\\'b', 'c\\', date'd'"] = "SELECT ?, ?, date?",
       ["SELECT $$a'$$, $x$ b $$ c $x$, a$b$"] = "SELECT ?, ?, a$b$",
       ["SELECT \"it's\", 'a' -- it's\n, 'b' /* ' /* c */ d */ FROM t"] = "SELECT \"it's\", ? , ? FROM t",
+      ["SELECT E'a' -- b\n 'c\\'secret' FROM t"] = "SELECT ? FROM t",
+      ["SELECT -- a\r'b\nsecret'"] = "SELECT ?",
       ["SELECT 'never closed"] = "SELECT ?",
     } do
       equal(excerpt(sql), expected)

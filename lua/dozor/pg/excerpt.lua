@@ -20,6 +20,17 @@ local function after_quoted(sql, at, has_escapes)
   return #sql + 1
 end
 
+--- A string that follows on another line continues an E'' string, and so has escapes too.
+local function after_escaped_string(sql, at)
+  local after = after_quoted(sql, at, true)
+  local position = after
+  while sql:find("^%s", position) or sql:find("^%-%-", position) do
+    position = sql:match("^%s+()", position) or sql:match("^[^\r\n]*()", position)
+  end
+  if sql:find("^'", position) then return after_escaped_string(sql, position) end
+  return after
+end
+
 local function after_text(sql, from, text)
   local _, last = sql:find(text, from, true)
   return (last or #sql) + 1
@@ -40,9 +51,9 @@ end
 --- Returns the position after the token at `at`, and the token's replacement, if it has one.
 local function read_token(sql, at)
   if sql:find("^'", at) then return after_quoted(sql, at), "?" end
-  if sql:find("^[eE]'", at) then return after_quoted(sql, at + 1, true), "?" end
+  if sql:find("^[eE]'", at) then return after_escaped_string(sql, at + 1), "?" end
   if sql:find('^"', at) then return after_quoted(sql, at) end
-  if sql:find("^%-%-", at) then return after_text(sql, at, "\n"), " " end
+  if sql:find("^%-%-", at) then return sql:match("^[^\r\n]*()", at), " " end
   if sql:find("^/%*", at) then return after_comment(sql, at), " " end
   local parameter = sql:match("^%$%d+()", at)
   if parameter then return parameter end

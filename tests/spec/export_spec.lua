@@ -150,6 +150,7 @@ describe("the exporter", function()
     local output, spans = run "failures"
     local refused, crashed = find(spans, "accounts refuse"), find(spans, "accounts crash")
     equal({ refused.attributes["dozor.child"], refused.attributes["dozor.rejection"], refused.has_failed }, { "accounts/??", "no_funds" })
+    equal(find(spans, "accounts explain").attributes["dozor.rejection"], "other")
     equal({ crashed.has_failed, crashed.attributes["error.type"] }, { true, "crash" })
     truthy(refused.trace_id ~= crashed.trace_id)
     contains(output, "trace_id=" .. crashed.trace_id)

@@ -12,6 +12,7 @@ local Account = { balance = 0 }
 function Account:add(cents) self.balance = self.balance + cents end
 
 function Account:refuse() return dozor.reject "no_funds" end
+function Account:explain() return dozor.reject "no account for ann@example.com" end
 
 function Account:crash() error "secret-in-an-error" end
 
@@ -60,6 +61,7 @@ end
 function scenarios.failures()
   local url = serve()
   dozor.http.request(url .. "/accounts/%FF%1B/refuse")
+  dozor.http.request(url .. "/accounts/a/explain")
   dozor.http.request(url .. "/accounts/bob/crash")
 end
 

@@ -18,7 +18,9 @@ local M = {}
 function M.note(owner, err)
   local running = turn.of(owner)
   running.refusal = running.refusal or err
-  if core.exports_spans then core.describe_span(nil, "dozor.rejection", running.refusal.code) end
+  if not core.exports_spans then return end
+  local is_name = running.refusal.code:find "^[%a_][%w_]*$" -- any other text may quote a client's data
+  core.describe_span(nil, "dozor.rejection", is_name and running.refusal.code or "other")
 end
 
 local function changed_field(owner, value)

@@ -39,10 +39,10 @@ return dozor.workflow {
     if is_real and order.kind == "stuck" then order.missing() end -- bug
     local is_charged, err = flow.try(flow.step, "charge", function()
       if is_real and order.kind ~= "stuck" then error "declined" end -- bug
-    end, { max_attempts = order.kind == "failed" and 1 or nil })
+    end, { max_attempts = order.kind ~= "retrying" and 1 or nil })
     if is_charged then return end
     flow.step("release", function() end)
-    flow.fail(err)
+    flow.fail(order.kind == "replaced" and "not_charged" or err)
   end,
 }
 LUA
@@ -89,7 +89,7 @@ each_kind_of_failure_becomes_a_test_that_passes_after_the_fix() {
     account("alarm"):schedule()
     account "poison" dozor.queue("accounts", "poison"):credit(12)
     account "refused" dozor.queue("accounts", "refused"):credit(13)
-    for _, kind in ipairs { "stuck", "retrying", "failed" } do local order = dozor.ref("orders", kind) order:start { kind = kind, password = "hunter2" } order:await() end
+    for _, kind in ipairs { "stuck", "retrying", "failed", "replaced" } do local order = dozor.ref("orders", kind) order:start { kind = kind, password = "hunter2" } order:await() end
     for _ = 1, 2 do dozor.cast(dozor.supervisor.children("root")[1].pid, 1) end'
   rm production
 
@@ -107,6 +107,7 @@ each_kind_of_failure_becomes_a_test_that_passes_after_the_fix() {
   repeats orders/stuck order order.missing
   repeats orders/retrying order declined
   repeats orders/failed order declined
+  ! says why "replays the failure" || fail "a step that runs again is reported as replayed"
   sees "crashed in" why root/plain
   repeats root/plain plain 'error "cast'
 
@@ -116,6 +117,8 @@ each_kind_of_failure_becomes_a_test_that_passes_after_the_fix() {
   run 0 "$dozor" events --json
   ! says out hunter2 || fail "dozor events shows a crashed turn"
 
+  run 0 "$dozor" why orders/replaced --test
+  expect err "replays the failure of 'charge'"
   run 1 "$dozor" why accounts/big --test
   expect err "keeps only those of up to 1 MiB"
   run 1 "$dozor" why accounts/shop --test

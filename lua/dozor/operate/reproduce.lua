@@ -218,7 +218,13 @@ local function add_workflow(saved, case, mask, counts)
   if run.is_final then
     warn(case, "the workflow was aborted, or `history.redact` has removed fields of its history")
   end
-  saved.history = rewind(workflow, core.unpack(case.work.rows, true), saved.wall_ms)
+  local history, replayed = rewind(workflow, core.unpack(case.work.rows, true), saved.wall_ms)
+  if replayed then
+    local form = "the test replays the failure of '%s', and runs only what follows; if the bug is in a child "
+      .. "or an entity, make the test from that"
+    warn(case, form, text.line(replayed, 100))
+  end
+  saved.history = history
   saved.alarms = { workflow = { at = saved.wall_ms } }
   saved.state.workflow = nil
   saved.state = mask(saved.state)
@@ -308,7 +314,8 @@ local function data_of(case, failure, target)
   end
   if counts.redacted > 0 then
     local names = table.concat(util.first(util.sorted_keys(counts.names), 10), ", ")
-    local form = "credentials were redacted (%s); if the test fails differently, put in harmless ones"
+    local form =
+      "credentials were redacted (%s); if the test passes or fails differently, put in harmless ones"
     warn(case, form, names == "" and "inside strings" or text.line(names, 300))
   end
   if counts.cut > 0 then warn(case, "values that are nested more than 32 levels deep were left out") end

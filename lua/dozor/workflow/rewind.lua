@@ -22,6 +22,12 @@ local function find_failed_step(workflow, rows)
   return last and rows[last].status == "failed" and last or nil
 end
 
+local function last_failure(rows)
+  for position = #rows, 1, -1 do
+    if rows[position].type == "step" and rows[position].status == "failed" then return rows[position].name end
+  end
+end
+
 --- Returns the rows up to a position, and the later ones that do not come from `run`.
 local function cut_after(rows, position)
   local kept = util.first(rows, position)
@@ -42,7 +48,7 @@ local function reopen(workflow, rows, now)
   for _, signal in ipairs(journal.waiting) do
     run.signal_bytes = run.signal_bytes + signal.bytes
   end
-  if not failed then return rows end
+  if not failed then return rows, last_failure(rows) end
   local decision = { workflow = workflow, run = run, now = now, actions = {} }
   machine.reopen(decision, failed)
   for _, action in ipairs(decision.actions) do
@@ -56,9 +62,12 @@ end
 ---@param rows dozor.workflow.Row[] of the current run
 ---@param now number
 ---@return dozor.workflow.Row[]
+---@return string? replayed the last step that has failed, if the copy runs no such step again
 return function(workflow, rows, now)
-  local run = workflow.dozor_run
-  if workflow.status == "failed" then rows = reopen(workflow, rows, now) end
+  local run, replayed = workflow.dozor_run, nil
+  if workflow.status == "failed" then
+    rows, replayed = reopen(workflow, rows, now)
+  end
   for _, task in ipairs(run.step and not run.step.supervisor and run.step.tasks or {}) do
     task.state = "waiting"
     task.wake_at = now
@@ -76,5 +85,5 @@ return function(workflow, rows, now)
   workflow.error = nil
   workflow.failures = nil
   workflow.ended_at = nil
-  return rows
+  return rows, replayed
 end

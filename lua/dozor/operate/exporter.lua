@@ -134,7 +134,7 @@ end
 --- Returns nothing after a success. Otherwise returns the cause, and whether another attempt may succeed.
 local function post(self, body)
   self.request.body = body
-  local ok, response = pcall(http_client.send_unmeasured, self.request)
+  local ok, response = pcall(http_client.send_unmeasured, self.request) ---@type boolean, any
   if not ok then return tostring(response.message), response.code ~= "too_large" end
   if response.status >= 200 and response.status < 300 then return nil end
   return ("the collector has responded with the status %d"):format(response.status),

@@ -32,6 +32,8 @@ local HISTORY_ROWS = 200 -- in a page
 ---@field mark? "always"|"stopped"
 ---@field alarm_at? number the time of the earliest alarm
 ---@field alarms? dozor.operate.Alarm[] earliest first; omitted by M.page
+---@field alarm_count? integer for the dashboard, which gets only the first alarms
+---@field is_cut? boolean for the dashboard: the state has been shortened
 ---@field node? string the node whose store contains the record
 
 --- Returns the result of a store operation that does not wait for an unavailable store, or raises its error.

@@ -47,7 +47,7 @@ local SHOWN_ROWS, SHOWN_CHILDREN = 12, 3
 function M.of_node(supervisor)
   local list, uptime_ms = {}, request.call(core.system(), request.STATS_HOST).uptime_ms
   local function add(kind, labels)
-    local series = core.metric_series(timings.metric(kind), table.concat(labels, "\0"))
+    local series = core.metric_series(assert(timings.metric(kind)), table.concat(labels, "\0"))
     local cells, slowest, window_ms = core.recent_timings(series)
     local count = timings.count(cells, DURATION)
     if count == 0 then return end

@@ -39,10 +39,11 @@ end
 
 --- The body of a helper. There is one at a time, so that a struggling server gets only one more connection.
 local function explain(state)
-  while next(state.unexplained) do
-    local pid, statement = next(state.unexplained)
+  local pid, statement = next(state.unexplained)
+  while pid do
     state.unexplained[pid] = nil
-    log_blocker(statement)
+    log_blocker(assert(statement))
+    pid, statement = next(state.unexplained)
   end
   state.is_explaining = false
 end

@@ -42,7 +42,7 @@ end
 local function of_info(handler, metric, operations)
   if not handler then return nil end
   return function(message, state, _, wait_ms)
-    local name = "handle_info"
+    local name = "handle_info" ---@type any
     if wait_ms then
       name = message.message or message.name
       if type(name) == "table" then name = next(name) end

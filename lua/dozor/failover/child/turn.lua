@@ -18,7 +18,7 @@ local M = {}
 ---@field cause? dozor.failover.Cause see history_rows.lua
 ---@field is_forgetting? boolean the turn has called `dozor.forget`
 ---@field refusal? { code: string, message: string } see refusals.lua
----@field message? dozor.store.Message for a delivery
+---@field message? dozor.failover.Message for a delivery
 ---@field name? string for an alarm, like the next two
 ---@field retry? dozor.failover.Alarm replaces the alarm if the turn fails
 ---@field began_at? number in Unix ms

@@ -146,7 +146,8 @@ end
 ---@param params { status: string?, where: string? }
 ---@return table<string, any>
 function M.filters_of(params)
-  local options, status = { where = words_of(params.where) }, params.status
+  local options = { where = words_of(params.where) } ---@type table<string, any>
+  local status = params.status
   if status == "failed" or status == "stuck" then
     options[status] = true
   elseif status then

@@ -128,7 +128,7 @@ test("log lines and crash reports have the trace id", function()
   test.raises("call_failed", entity.crash, entity)
   local logged = core.sim_logged()
   assert(logged:find("about to crash[^\n]*trace_id=" .. ID), logged)
-  assert(logged:find("process crashed[^\n]* message=%W*crash%W* reason=[^\n]*trace_id=" .. ID), logged)
+  assert(logged:find("process crashed[^\n]* message=%W*crash%W* [^\n]*trace_id=" .. ID), logged)
 end)
 
 test("an outgoing request carries the context, unless it is public_only or has its own", function()

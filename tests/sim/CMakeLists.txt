@@ -46,13 +46,15 @@ if(TARGET dozor-bin)
   set(progress --nodes 3 --time-ms 10000 --calm-ms 110000 ${lua}/progress.lua)
   add_test(NAME sim/lua_progress COMMAND dozor-bin sim --swarm --runs ${few} ${progress})
   set(swarm --time-ms 20000 --calm-ms 40000 ${lua}/swarm.lua)
-  set(swarm_seeds 50)
+  set(swarm_seeds 30)
+  set(swarm_share 15) # of each of the two tests below
   if(DOZOR_SANITIZE OR DOZOR_COVERAGE)
     set(swarm_seeds 2)
+    set(swarm_share ${runs})
   endif()
-  foreach(first 1 26) # scripts/nightly runs thousands
+  foreach(first 1 16) # scripts/nightly runs thousands
     add_test(NAME sim/lua_swarm_${first}
-      COMMAND dozor-bin sim --swarm --first ${first} --runs ${runs} --jobs 1 --nodes 3 ${swarm})
+      COMMAND dozor-bin sim --swarm --first ${first} --runs ${swarm_share} --jobs 1 --nodes 3 ${swarm})
     set_tests_properties(sim/lua_swarm_${first} PROPERTIES LABELS sim TIMEOUT 900)
   endforeach()
   # scripts/nightly runs thousands of each. A script for --upgrade has the same relative path in both folders.

@@ -158,11 +158,33 @@ end)
 
 test("request ids are looked up and saved together, and a repeat in the same backlog is applied once", function()
   local child = start():block()
+  child:call(ADD)
+  child:run()
+  child:block()
   for _, id in ipairs { "a", "b", "c" } do child:call(ADD, id) end
-  equal({ child:run(), store.look_ups, store.saves }, { { 1, 2, 3 }, 1, 1 })
+  equal({ child:run(), store.look_ups, store.saves }, { { 2, 3, 4 }, 1, 1 })
   child:block()
   for _, id in ipairs { "d", "b", "e", "d", "e", "a" } do child:call(ADD, id) end
-  equal({ child:run(), child:saved() }, { { 4, 2, 5, 4, 5, 1 }, 5 })
+  equal({ child:run(), child:saved() }, { { 5, 3, 6, 5, 6, 2 }, 6 })
+end)
+
+test("a new request id is not looked up, and every repeat is recognized, also by a later process", function()
+  local child = start():block()
+  child:run()
+  local function add(first, last)
+    store.look_ups = 0
+    for i = first, last do equal(dozor.call(child.pid, ADD, { id = "id " .. i }), i) end
+    return store.look_ups
+  end
+  equal(add(1, 5), 0)
+  truthy(add(6, 1000) < 30, "only false positives and the growth of the filter may need look-ups")
+  add(1, 1000)
+  S.restart_child(child.name, "only")
+  child:block():run()
+  add(990, 1000) -- the process has read only some of the ids
+  truthy(add(1001, 1500) < 30)
+  add(1, 1500)
+  equal(child:saved(), 1500)
 end)
 
 test("a repeat receives a deferred reply that was sent after the repeat was looked up", function()

@@ -16,7 +16,7 @@ local pid = dozor.spawn({
     if message == "?" then return store.holds == "all" and "the disk is full" end
     if message.part then return connection.add_part(message) end
     local batch, is_held = frame.values(connection.bytes_of(message)), store.holds == "all"
-    if batch[1][1] == "find_request" then store.look_ups = store.look_ups + 1 end -- counts round trips
+    if batch[#batch][1] == "find_request" then store.look_ups = store.look_ups + 1 end -- counts round trips
     for _, operation in ipairs(batch) do
       store.saves = store.saves + (operation[1] == "save" and 1 or 0)
       is_held = is_held or operation[1] == store.holds

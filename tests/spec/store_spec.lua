@@ -251,6 +251,19 @@ describe("a save", function()
   end)
 end)
 
+describe("list_requests", function()
+  it("returns the request ids of one record in pages, in the order of their bytes", function()
+    local holder, ids = new_lease(), { "\0", "A", "a", "a\0", "\255" }
+    local key, token = claimed(holder)
+    local other, other_token = claimed(holder)
+    equal(call("list_requests", key, "", 3), {})
+    save(other, holder, other_token, 1, "v", "B", "reply")
+    for i = 1, #ids do save(key, holder, token, i, "v", ids[#ids + 1 - i], "reply") end
+    equal(call("list_requests", key, "", 3), { "\0", "A", "a" })
+    equal(call("list_requests", key, "a", 3), { "a\0", "\255" })
+  end)
+end)
+
 describe("a mark", function()
   it("leaves version and value alone, and clears the alarms if asked to", function()
     local holder = new_lease()

@@ -177,6 +177,17 @@ function operations.find_request(self, key, id, max_bytes)
   return request and common.limit_reply(request.reply, max_bytes) or false
 end
 
+function operations.list_requests(self, key, after, limit)
+  local page, ids = memory_queue.due_page(0, after), {}
+  for id in pairs(self.requests[key] or {}) do
+    page.add(0, id)
+  end
+  for i, row in ipairs(util.first(page.rows(), limit)) do
+    ids[i] = row.key
+  end
+  return ids
+end
+
 function operations.enqueue(self, key, id, body, request_id, now_ms, digest)
   local ids_key, receipt = common.enqueue_key(key), common.enqueue_receipt(digest)
   local earlier = operations.find_request(self, ids_key, request_id)

@@ -26,6 +26,7 @@
 ---   erase(key, lease, token)          deletes the record and its request ids if both match. True if the
 ---                                     record is gone, so that a repeat has the same result
 ---   find_request(key, id, max_bytes)  the saved reply, or false; "" if it is longer than `max_bytes`
+---   list_requests(key, after, limit)  the first `limit` of the record's request ids that follow `after`
 ---   list(after, before)               { key, lease, mark, alarm_at, value, args } of the first PAGE records
 ---                                     between the two keys; `lease` only if that lease exists. The list has
 ---                                     `is_cut` if it ends early, to stay within LIST_BYTES
@@ -272,7 +273,7 @@ end
 
 M.READS = set_of_words [[store_id look_up read find_request list query count read_messages old_snapshot
   find_message count_messages list_messages queue_totals due_always_on due_alarms due_messages due_retries
-  list_failing list_overdue read_history]]
+  list_failing list_overdue read_history list_requests]]
 M.WRITES = set_of_words [[claim save mark release erase purge_requests purge_records enqueue build_index
   purge_rows purge_histories]]
 M.LEASES = set_of_words "enter renew expire leave"

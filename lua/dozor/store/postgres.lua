@@ -37,6 +37,7 @@ local ORDER = {
   "look_up",
   "read",
   "find_request",
+  "list_requests",
   "read_messages",
   "find_message",
   "count_messages",
@@ -295,6 +296,15 @@ local function take_messages(self, page, rows, results)
   end
   for _, read in ipairs(page) do
     self.floors:note_messages(read.key, results[read.place].ready)
+  end
+end
+
+local function take_request_ids(page, rows, results)
+  for _, operation in ipairs(page) do
+    results[operation.place] = {}
+  end
+  for _, row in ipairs(rows) do
+    table.insert(results[page[row.position].place], row.id)
   end
 end
 
@@ -616,6 +626,7 @@ local function take_results(self, job, outcomes, results)
   if job.name == "save" then return take_saves(self, job, rows, results) end
   if job.name == "read_messages" then return take_messages(self, job, rows, results) end
   if job.name == "read_history" then return take_history(job, rows, results) end
+  if job.name == "list_requests" then return take_request_ids(job, rows, results) end
   if job.name == "due_messages" then take_receivers(self, job[1], rows) end
   if job.name == "enqueue" then return take_enqueues(self, job, rows, results) end
   if job.name == "claim" then

@@ -277,6 +277,11 @@ M.KEYED = {
       LATERAL (SELECT CASE WHEN length(reply) > max_bytes THEN '' ELSE reply END AS reply
         FROM dozor_request q WHERE q.key = n.key AND q.id = n.id LIMIT 1) found]],
   },
+  list_requests = {
+    columns = "key:bytes after:bytes max_rows:integer",
+    sql = [[SELECT position, found.id FROM $ARGUMENTS, LATERAL (SELECT id FROM dozor_request q
+      WHERE q.key = n.key AND q.id > after ORDER BY q.id LIMIT max_rows) found]],
+  },
   read_messages = {
     columns = "key:bytes now_ms:integer from_ms:integer .floor:integer",
     sql = [[SELECT position, found.* FROM $ARGUMENTS, LATERAL (

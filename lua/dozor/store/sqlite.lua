@@ -336,6 +336,14 @@ function operations.find_request(self, key, id, max_bytes)
   return row and common.limit_reply(row.reply, max_bytes) or false
 end
 
+function operations.list_requests(self, key, after, limit)
+  local ids = query(self, "list_requests", key, after, limit)
+  for i, row in ipairs(ids) do
+    ids[i] = row.id
+  end
+  return ids
+end
+
 function operations.list(self, after, before)
   local statement = self.statements.list or prepare(self, "list")
   local rows, bytes = {}, 0

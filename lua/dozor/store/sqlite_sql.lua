@@ -145,6 +145,7 @@ M.STATEMENTS = {
   erase = "DELETE FROM dozor_record WHERE $HELD RETURNING history_id",
   erase_requests = "DELETE FROM dozor_request WHERE key = ?1",
   find_request = "SELECT reply FROM dozor_request WHERE key = ?1 AND id = ?2",
+  list_requests = "SELECT id FROM dozor_request WHERE key = ?1 AND id > ?2 ORDER BY id LIMIT ?3",
   list = [[SELECT key, $LEASE AS lease, mark, alarm_at, header, state, args FROM dozor_record r
     WHERE key > ?1 AND key < ?2 ORDER BY key LIMIT $PAGE]],
   list_failing = [[SELECT key, failing_alarms AS count,

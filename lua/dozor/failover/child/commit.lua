@@ -21,6 +21,7 @@ local durable = require "dozor.store.durable"
 local errors = require "dozor.runtime.errors"
 local history = require "dozor.failover.child.history"
 local history_rows = require "dozor.failover.child.history_rows"
+local known_ids = require "dozor.failover.child.known_ids"
 local log = require "dozor.log"
 local outgoing = require "dozor.failover.child.outgoing"
 local timer = require "dozor.failover.child.timer"
@@ -289,6 +290,7 @@ local function save(owner, requests, sent, change, traces)
   local rows = owner.history and owner.history.unsaved
   fields.history = rows
   fields.at = (requests or sent or rows) and core.wall_ms()
+  if requests and owner.known_ids then known_ids.note_save(owner.known_ids, requests) end
   if sent then outgoing.before_save() end
   local run = traces and run_with_spans or client.run
   if not run(fields, traces) then

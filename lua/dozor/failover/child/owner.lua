@@ -97,6 +97,8 @@ local PEEK_MS = 500
 ---@field agenda? dozor.failover.Agenda
 --- inbox.lua
 ---@field inbox? dozor.failover.Inbox
+--- known_ids.lua
+---@field known_ids? dozor.failover.KnownIds
 --- request_ids.lua
 ---@field look_ahead? dozor.failover.LookAhead
 ---@field deferred? dozor.failover.Deferred

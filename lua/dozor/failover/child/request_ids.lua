@@ -4,6 +4,7 @@
 --- An *automatic* id, which a reference makes (failover/caller/address.lua), is saved only with a change. Its
 --- first attempt needs no look-up, because no other attempt can have been handled before it: an attempt goes
 --- to one process, whose mailbox keeps the order, and that process cannot save once it has a successor.
+--- Any other id is looked up unless known_ids.lua shows that it is new.
 ---
 --- A call whose reply is deferred has no receipt if its turn has changed nothing, so its caller repeats it
 --- after the process has exited. Otherwise its receipt contains an error at first. The turn that replies
@@ -13,6 +14,7 @@ local core = require "dozor.core"
 local client = require "dozor.store.client"
 local commit = require "dozor.failover.child.commit"
 local identified_calls = require("dozor.runtime.request").identified_calls
+local known_ids = require "dozor.failover.child.known_ids"
 local mistakes = require "dozor.runtime.mistakes"
 local operations = require "dozor.failover.child.operations"
 local process = require "dozor.process"
@@ -173,22 +175,22 @@ end
 --- Returns the id's receipt, or false.
 local function look_up(owner, id)
   commit.commit_finished_turns(owner) -- so that the store has every id that this process has handled
-  if owner.look_ahead then owner.look_ahead = nil end
-  local ids = core.waiting_ids(LOOK_AHEAD)
-  if not ids then return client.call("find_request", owner.key, id) end
-  local reads, receipts = {}, { [id] = false }
-  for _, other in ipairs(ids) do
-    if receipts[other] == nil then
-      receipts[other] = false
+  local ids, page = core.waiting_ids(LOOK_AHEAD), known_ids.next_read(owner)
+  if not ids and not page then return client.call("find_request", owner.key, id) end
+  local reads, receipts = { page }, { [id] = false }
+  for _, other in ipairs(ids or {}) do
+    if receipts[other] == nil and not known_ids.is_new(owner, other) then
       table.insert(reads, { "find_request", owner.key, other, LOOK_AHEAD_BYTES })
     end
+    receipts[other] = false
   end
   table.insert(reads, { "find_request", owner.key, id })
   local results = client.call_all(reads)
-  for i, read in ipairs(reads) do
-    receipts[read[3]] = results[i]
+  if page and results[1] then known_ids.note_page(owner.known_ids, page, results[1]) end
+  for i = page and 2 or 1, #reads do
+    receipts[reads[i][3]] = results[i]
   end
-  owner.look_ahead = { receipts = receipts, calls = #ids }
+  if ids then owner.look_ahead = { receipts = receipts, calls = #ids } end
   return receipts[id]
 end
 
@@ -196,7 +198,10 @@ end
 local function find_receipt(owner, id)
   local look_ahead = owner.look_ahead
   local receipt = look_ahead and look_ahead.receipts[id]
-  if receipt == nil then return look_up(owner, id) end
+  if receipt == nil then
+    if look_ahead then owner.look_ahead = nil end
+    return not known_ids.is_new(owner, id) and look_up(owner, id)
+  end
   look_ahead.calls = look_ahead.calls - 1
   if look_ahead.calls == 0 then owner.look_ahead = nil end
   if receipt ~= TOO_LARGE then return receipt end
@@ -230,6 +235,7 @@ end
 --- look-up waits.
 local function answer_repeat(call, first_sent_at)
   local owner, id = call.owner, call.id
+  if owner.key and call.digest then known_ids.prepare(owner, call.keep_ms) end
   local receipt = owner.key and find_receipt(owner, id)
   core.hold_outgoing()
   local pending = owner.deferred and owner.deferred.calls[id]

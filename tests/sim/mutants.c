@@ -153,8 +153,9 @@ static const struct replacement {
     /* A lease is expired while its holder still considers it valid. */
     {"early_expiry", "dozor.failover.coordinator.lease", "or M.EXPIRE_MS", "or 1500"},
     /* A claim does not compare the token. */
-    {"blind_claim", "dozor.store.memory", "if (record and record.token or 0) ~= token_seen then",
-     "if false then"},
+    {"blind_claim", "dozor.store.memory", "(record and record.token or 0) == token_seen", "true"},
+    /* A claim without a look-up takes a record that another node owns. */
+    {"claim_of_owned", "dozor.store.memory", "not record.lease and record.token <=", "record.token <="},
     /* A save compares neither lease, token nor version. */
     {"blind_save", "dozor.store.memory",
      "if not record or version ~= record.version + 1 and version ~= record.version then",

@@ -245,12 +245,26 @@ end)
 
 it("a call that has timed out while its address was resolved is never sent", function()
   with("till", function(address)
-    store.holds = "look_up"
+    store.holds = "claim"
     local err = raises("timeout", dozor.call, address "a", { "add", 1 }, 20)
     equal({ err.dest, err.timeout_ms }, { address "a", 20 })
     dozor.cast(address "a", { "add", 10 })
     store.release()
     equal(dozor.call(address "a", { "add", 0 }), 10)
+  end)
+end)
+
+it("a wake and the creation of a child each take one operation of the store", function()
+  with("till", function(address, name)
+    dozor.call(dozor.address(name, "first"), { "add", 0 }) -- the node now has its lease
+    for _ = 1, 2 do
+      store.log = {}
+      dozor.call(address "a", { "add", 0 })
+      equal(store.log[name .. "/a"], { "claim" })
+      dozor.call(address "a", { "add", 1 })
+      dozor.cast(address "a", { "exit", "normal" })
+      wait_until(function() return not store.run("look_up", name .. "/a").lease end)
+    end
   end)
 end)
 

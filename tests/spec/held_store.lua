@@ -10,6 +10,13 @@ local frame = require "dozor.store.frame"
 
 local store = { memory = require("dozor.store.memory").open(), held = {}, saves = 0, look_ups = 0 }
 
+--- Lists the names of the operations by key, once a test has set `store.log = {}`.
+local function note(operation)
+  local key = operation.key or operation[2] or ""
+  store.log[key] = store.log[key] or {}
+  table.insert(store.log[key], operation[1])
+end
+
 local pid = dozor.spawn({
   init = function() return {} end,
   handle_call = function(message, _, from)
@@ -19,6 +26,7 @@ local pid = dozor.spawn({
     if batch[#batch][1] == "find_request" then store.look_ups = store.look_ups + 1 end -- counts round trips
     for _, operation in ipairs(batch) do
       store.saves = store.saves + (operation[1] == "save" and 1 or 0)
+      if store.log then note(operation) end
       is_held = is_held or operation[1] == store.holds
     end
     if store.holds == "all" and message[3] then return { cause = "the disk is full" } end

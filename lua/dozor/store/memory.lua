@@ -82,9 +82,15 @@ local function new_record()
   }
 end
 
-function operations.claim(self, key, lease, token_seen)
+local function is_claimable(record, token_seen, is_blind)
+  if not is_blind then return (record and record.token or 0) == token_seen end
+  if not record then return true end
+  return not record.lease and record.token <= token_seen and record.mark ~= "stopped"
+end
+
+function operations.claim(self, key, lease, token_seen, is_blind)
   local record = self.records[key]
-  if (record and record.token or 0) ~= token_seen then return false end
+  if not is_claimable(record, token_seen, is_blind) then return false end
   record = record or new_record()
   self.token = self.token + 1
   self.records[key] = record
@@ -159,10 +165,12 @@ end
 
 function operations.release(self, key, lease, token, has_crashed)
   local record = held(self, key, lease, token)
-  if not record then return true end
+  self.token = self.token + 1
+  if not record then return self.token end
   record.lease = has_crashed and 0 or false
+  record.token = self.token
   if not has_crashed and is_empty(self, key, record) then delete(self, key) end
-  return true
+  return self.token
 end
 
 function operations.erase(self, key, lease, token)

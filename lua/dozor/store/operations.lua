@@ -13,16 +13,20 @@
 ---   look_up(key)                      { token, lease, mark, last_lease }: token 0 without a record; `lease`
 ---                                     only if that lease exists, and `last_lease` also if it has ended
 ---   read(key)                         a dozor.store.Record, or false
----   claim(key, lease, token_seen)     the record with its new token, or false. Compares only the token; 0
----                                     inserts the record
+---   claim(key, lease, token_seen, is_blind)
+---                                     the record with its new token, or false. Compares only the token; 0
+---                                     inserts the record. A *blind* claim has not seen the record, and
+---                                     `token_seen` is any earlier token. It takes a record that is absent,
+---                                     or has no lease, no greater token and no mark "stopped"
 ---   save { ... }                      see dozor.store.Save. True if lease and token match, the stored
 ---                                     version is `version - 1`, and all its messages still exist. Also true,
 ---                                     without any effect, if the stored version is already `version`
 ---   mark(key, lease, token, mark, args, clear_alarms)
 ---                                     true if lease and token match
 ---   release(key, lease, token, has_crashed)
----                                     true. If both match, clears the lease, and deletes an empty record.
----                                     After a crash it only sets the lease to 0, which never exists
+---                                     a new token. If both match, clears the lease and stores that token, or
+---                                     deletes an empty record. After a crash the record stays, and gets the
+---                                     lease 0, which never exists
 ---   erase(key, lease, token)          deletes the record and its request ids if both match. True if the
 ---                                     record is gone, so that a repeat has the same result
 ---   find_request(key, id, max_bytes)  the saved reply, or false; "" if it is longer than `max_bytes`
@@ -97,6 +101,8 @@
 ---
 --- Every operation can be repeated safely; the repeat of a successful claim is refused, and its caller looks
 --- the record up again. The result of a repeat, and a reply from `find_request`, are as durable as a write.
+--- A lost connection may also deliver a claim after its repeat was refused. That claim is refused too, even
+--- if it is blind, because the next release gives the record a greater token.
 ---
 --- A lease has an `id`, an opaque `holder`, a renewal counter `beat`, and `cut`, the ids of the leases whose
 --- holders it cannot reach.

@@ -50,7 +50,6 @@ local CHANGES_NO_RECORD = { enqueue = true, locked_messages = true }
 local HAS_FLOOR = { read = true, read_messages = true }
 local NO_RECORD = { token = 0, lease = false, mark = false }
 local NOTHING = {}
-local DEFAULT_RESULTS = { release = true, look_up = NO_RECORD }
 local TYPES = { bytes = "bytea", integer = "bigint", text = "text", boolean = "boolean" }
 
 -- --------------------------------------------------------------------------------------------- statements --
@@ -332,8 +331,10 @@ end
 
 local function take_keyed(page, rows, results)
   local name = page.name
+  local default = name == "look_up" and NO_RECORD
+  if name == "release" then default = rows[1].token end
   for _, operation in ipairs(page) do
-    results[operation.place] = DEFAULT_RESULTS[name] or false
+    results[operation.place] = default
   end
   if common.READS[name] then
     for _, row in ipairs(name == "read" and query_sql.with_values(rows) or rows) do
@@ -586,7 +587,7 @@ end
 local function new_records(claims)
   local rows = {}
   for _, claim in ipairs(claims) do
-    if claim[4] == 0 then
+    if claim[4] == 0 or claim[5] then
       local row = { key = claim.key }
       row.supervisor, row.id = common.names_of(claim.key)
       rows[#rows + 1] = row

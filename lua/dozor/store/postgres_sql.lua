@@ -317,8 +317,8 @@ M.KEYED = {
     sql = [[SELECT position, (SELECT count(*) FROM dozor_message m WHERE $OF_RECEIVER) AS result
       FROM $ARGUMENTS]],
   },
-  --- Runs before the claim of a key that had no record. A token is drawn only when the row exists, or a slow
-  --- claim could insert a key with a smaller token than that of a record that was deleted meanwhile.
+  --- Runs before the claim of a key that may lack a record. A token is drawn only when the row exists, or a
+  --- slow claim could insert a key with a smaller token than that of a record that was deleted meanwhile.
   insert = {
     columns = ".key:bytes .supervisor:text .id:text",
     sql = [[INSERT INTO dozor_record (key, token, supervisor, id)
@@ -328,10 +328,12 @@ M.KEYED = {
   --- claims nothing with a token below that range, or below a stored one; see RAISE_TOKEN. It must not read
   --- the leases: its snapshot may be older than the lease that it would take the record from.
   claim = {
-    columns = "key:bytes lease:integer token:integer",
+    columns = "key:bytes lease:integer token:integer is_blind:boolean",
     sql = [[WITH next AS MATERIALIZED (SELECT nextval('dozor_token') AS token, $FIRST_TOKEN AS floor),
       claimed AS (UPDATE dozor_record r SET lease = n.lease, token = (SELECT token FROM next) FROM $ARGUMENTS
-        WHERE r.key = n.key AND r.token = n.token AND n.token < (SELECT token FROM next WHERE token > floor)
+        WHERE r.key = n.key AND n.token < (SELECT token FROM next WHERE token > floor) AND CASE WHEN is_blind
+          THEN r.token <= n.token AND r.lease IS NULL AND mark IS DISTINCT FROM 'stopped'
+          ELSE r.token = n.token END
         RETURNING position)
       SELECT token, floor, (SELECT $POSITIONS FROM claimed) FROM next]],
   },
@@ -364,7 +366,10 @@ M.KEYED = {
   },
   release = {
     columns = "key:bytes lease:integer token:integer has_crashed:boolean",
-    sql = "UPDATE dozor_record r SET lease = CASE WHEN has_crashed THEN 0 END FROM $ARGUMENTS WHERE $HELD",
+    sql = [[WITH next AS MATERIALIZED (SELECT nextval('dozor_token') AS token),
+      released AS (UPDATE dozor_record r SET lease = CASE WHEN has_crashed THEN 0 END,
+        token = greatest(r.token, (SELECT token FROM next)) FROM $ARGUMENTS WHERE $HELD)
+      SELECT token FROM next]],
   },
   --- Runs before each `release`. A single statement for both would not lock its rows in key order.
   delete_empty = {

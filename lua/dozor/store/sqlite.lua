@@ -196,18 +196,21 @@ function operations.read(self, key)
   return query_sql.with_value(record)
 end
 
---- The claims of a transaction share one token, unless a key is claimed twice.
-function operations.claim(self, key, lease, token_seen)
-  if not self.claimed or self.claimed[key] then
+--- The claims and releases of a transaction share one token, unless a key has two of them.
+local function new_token(self, key)
+  if not self.has_token or self.has_token[key] then
     self.token = query(self, "next_token")[1].token
-    self.claimed = {}
+    self.has_token = {}
   end
-  self.claimed[key] = true
-  local count
-  if token_seen == 0 then
-    count = change(self, "insert", key, lease, self.token, common.names_of(key))
-  else
-    count = change(self, "claim", key, lease, self.token, token_seen)
+  self.has_token[key] = true
+  return self.token
+end
+
+function operations.claim(self, key, lease, token_seen, is_blind)
+  local token = new_token(self, key)
+  local count = change(self, is_blind and "claim_blindly" or "claim", key, lease, token, token_seen)
+  if count == 0 and (is_blind or token_seen == 0) then
+    count = change(self, "insert", key, lease, token, common.names_of(key))
   end
   return count == 1 and operations.read(self, key)
 end
@@ -317,10 +320,11 @@ function operations.mark(self, key, lease, token, mark, args, clears_alarms)
 end
 
 function operations.release(self, key, lease, token, has_crashed)
+  local next_token = new_token(self, key)
   if has_crashed or change(self, "delete_empty", key, lease, token) == 0 then
-    change(self, "release", key, lease, token, has_crashed and 0)
+    change(self, "release", key, lease, token, has_crashed and 0, next_token)
   end
-  return true
+  return next_token
 end
 
 function operations.erase(self, key, lease, token)
@@ -631,7 +635,7 @@ local function transact(self, batch, results)
     if common.WRITES[name] then writes = true end
     if common.LEASES[name] and batch[i][2] then leases = true end
   end
-  self.claimed = nil
+  self.has_token = nil
   self.seq = nil
   self.read_bytes = 0
   self.began_at = os.time()

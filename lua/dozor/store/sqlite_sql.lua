@@ -125,6 +125,8 @@ M.STATEMENTS = {
   insert = [[INSERT INTO dozor_record (key, lease, token, supervisor, id)
     VALUES (?1, ?2, ?3, CAST(?4 AS TEXT), CAST(?5 AS TEXT)) ON CONFLICT DO NOTHING]],
   claim = "UPDATE dozor_record SET lease = ?2, token = ?3 WHERE key = ?1 AND token = ?4",
+  claim_blindly = [[UPDATE dozor_record SET lease = ?2, token = ?3
+    WHERE key = ?1 AND token <= ?4 AND lease IS NULL AND mark IS NOT 'stopped']],
   read = [[SELECT lease, token, version, header, state, alarms, alarm_at, failing_alarms, mark, args,
     history_id, history_seq,
     EXISTS (SELECT 1 FROM dozor_message WHERE is_parked IN (0, 1) AND receiver = ?1) AS has_messages,
@@ -141,7 +143,7 @@ M.STATEMENTS = {
     alarms = iif(?6, NULL, alarms), alarm_at = iif(?6, NULL, alarm_at),
     failing_alarms = iif(?6, NULL, failing_alarms) WHERE $HELD]],
   delete_empty = "DELETE FROM dozor_record AS r WHERE $HELD AND $IS_BLANK AND $NO_REQUESTS",
-  release = "UPDATE dozor_record SET lease = ?4 WHERE $HELD",
+  release = "UPDATE dozor_record SET lease = ?4, token = ?5 WHERE $HELD",
   erase = "DELETE FROM dozor_record WHERE $HELD RETURNING history_id",
   erase_requests = "DELETE FROM dozor_request WHERE key = ?1",
   find_request = "SELECT reply FROM dozor_request WHERE key = ?1 AND id = ?2",

@@ -25,6 +25,7 @@ local ORDERLY_EXITS = { idle = true, normal = true, shutdown = true }
 ---@type table<string, dozor.failover.Claim>
 local claims = {}
 local unit_counts = {} -- by supervisor name
+local latest_token = 0 -- of this node's claims and releases
 
 --- How many entries have been removed so far.
 M.removed = 0
@@ -125,8 +126,20 @@ local function write(claim, operation, ...)
   return result
 end
 
+--- Makes one claim, and returns the record or false.
+local function try_claim(claim, seen_token, was_released, is_blind)
+  local read_at = core.wall_ms()
+  local record = client.call("claim", claim.key, claim.lease, seen_token, is_blind)
+  if not record then return false end
+  latest_token = math.max(latest_token, record.token)
+  record.read_at = read_at
+  if not was_released then record.follows_crash = true end
+  return record
+end
+
 --- Returns the claimed record. If another lease owns the record, returns nil and that lease.
 local function compare_and_set(claim, seen_token, was_released)
+  if seen_token == "blind" then return M.has_lease(claim) and try_claim(claim, latest_token, true, true) end
   while M.has_lease(claim) do
     if not seen_token then
       local seen = client.call("look_up", claim.key)
@@ -134,13 +147,8 @@ local function compare_and_set(claim, seen_token, was_released)
       seen_token = seen.token
       was_released = not seen.last_lease
     end
-    local read_at = core.wall_ms()
-    local record = client.call("claim", claim.key, claim.lease, seen_token)
-    if record then
-      record.read_at = read_at
-      if not was_released then record.follows_crash = true end
-      return record
-    end
+    local record = try_claim(claim, seen_token, was_released, false)
+    if record then return record end
     seen_token = nil
   end
 end
@@ -148,7 +156,8 @@ end
 --- Claims a record that names no existing lease, or this node's lease. Each claim gives the record a new
 --- token, so the store rejects the late saves of any earlier process.
 ---@param claim dozor.failover.Claim
----@param seen_token? integer the record's token when it was last seen to be free, or handed to this node
+---@param seen_token? integer|"blind" the record's token when it was last seen to be free, or handed to this
+---   node. "blind" makes one attempt without a look-up, which may fail although the record is free
 ---@param was_released? boolean the process that had that token has ended in an orderly way
 ---@return dozor.failover.ClaimedRecord? record nil if another node has it, or this node has lost its lease
 ---@return integer? holder the lease of that other node
@@ -196,7 +205,8 @@ function M.release(claim)
   local token = M.owns(claim) and claim.token
   M.step(claim, "release")
   local has_crashed = claim.has_run and not ORDERLY_EXITS[claim.reason]
-  if token then write(claim, "release", token, has_crashed or false) end
+  local new_token = token and write(claim, "release", token, has_crashed or false)
+  latest_token = math.max(latest_token, new_token or 0)
   M.step(claim, "released")
 end
 

@@ -3,7 +3,8 @@
 --- The store records which node owns a unit, so a node with a valid lease looks the owner up itself. Any
 --- other node passes the request to the unit's *directory node*, which is chosen by rendezvous hash among the
 --- nodes that have ensured the supervisor. A selector only proposes where a unit starts: if two nodes choose
---- differently, the claim decides.
+--- differently, the claim decides. A node that the hash of the child's id would choose therefore claims the
+--- record at once, and looks it up only if that fails.
 
 local core = require "dozor.core"
 local client = require "dozor.store.client"
@@ -23,6 +24,7 @@ M.ROUND_MS = 1000
 local RECHECK_MS = 250 -- no event reports that a node has stopped being suspect
 local SUPERVISOR_RECHECK_MS = 5
 local HOLDERS_KEPT = 256
+local NOBODY = {}
 local me = peers.me
 
 local holders = {} -- lease -> node id
@@ -108,9 +110,17 @@ function M.choose(request, excluded)
   return select_among(all, request)
 end
 
+--- Whether the selector would choose this node. Other selectors than "hash" may have effects, so they run
+--- only for a record that is free.
+local function is_hashed_here(registration, request)
+  local child = request.id and (registration.children[request.id] or registration.template)
+  return child and child.is_hashed and M.choose(request, NOBODY) == me.node
+end
+
 --- Offers a free unit to one node after another, until a node does not decline it.
+---@param own_refusal? dozor.failover.Outcome this node has already declined the unit
 ---@return dozor.failover.Outcome
-local function place(request)
+local function place(request, own_refusal)
   local declined, expects_room = {}, false
   local cause, load_error
   while me.registrations[request.name] do
@@ -120,7 +130,7 @@ local function place(request)
       cause = cause or selector_error
       break
     end
-    local outcome = run_on(profile, "start", request)
+    local outcome = profile == me and own_refusal or run_on(profile, "start", request)
     if outcome.kind ~= "declined" then return outcome end
     declined[profile.node] = true
     load_error = load_error or outcome.load_error
@@ -181,7 +191,7 @@ local function exists(registration, operation, request, seen)
 end
 
 --- Runs the operation for a unit whose record no node owns.
-local function locate_free(registration, operation, request, seen)
+local function locate_free(registration, operation, request, seen, own_refusal)
   if request.only_if_running then return { kind = "absent" } end
   if not has_spec(registration, request) then
     local newer = peers.nodes_with(request.name, function(_, theirs) return is_listed(theirs, request) end)
@@ -198,22 +208,40 @@ local function locate_free(registration, operation, request, seen)
     request.from_node = lost_node
     request.cause = "node_down"
   end
-  return place(request)
+  return place(request, own_refusal)
+end
+
+--- Starts the unit on this node without a look-up, if that is likely to succeed.
+---@return dozor.failover.Outcome?
+local function start_blindly(registration, request)
+  if request.only_if_running or not is_hashed_here(registration, request) then return nil end
+  request.token = "blind"
+  return units.start(request)
+end
+
+--- Whether this node has the unit. A claim in progress may yet find that another node runs it.
+local function is_here(request)
+  local unit = units.find(request)
+  return unit and not (request.only_if_running and unit.state == "claiming")
 end
 
 ---@return dozor.failover.Outcome
-local function locate_unit(operation, request)
+local function locate_unit(operation, request, is_first_attempt)
   local seen = request.scanned
   if seen then request.scanned = nil end
-  if units.find(request) then return run_on(me, operation, request) end
+  if is_here(request) then return run_on(me, operation, request) end
   local registration = me.registrations[request.name]
   if not registration or not me.is_ready then
     return delegate(operation, request, peers.nodes_with(request.name, is_ready_peer))
   end
-  seen = seen or client.call("look_up", units.key(request.name, request.id))
+  local may_skip_look_up = is_first_attempt and operation == "start" and not seen
+  local outcome = may_skip_look_up and start_blindly(registration, request)
   request.token = nil
+  local own_refusal = outcome and outcome.kind == "declined" and outcome or nil
+  if outcome and not own_refusal then return outcome end
+  seen = seen or client.call("look_up", units.key(request.name, request.id))
   if seen.lease then return run_on_holder(seen.lease, operation, request) end
-  return locate_free(registration, operation, request, seen)
+  return locate_free(registration, operation, request, seen, own_refusal)
 end
 
 -- ---------------------------------------------------------------------------- children that are not units --
@@ -310,9 +338,9 @@ local ENDS_ROUND = { running = true, done = true, absent = true, paused = true, 
 function M.locate(operation, request)
   local deadline = core.now() + M.ROUND_MS
   local pause_ms = SUPERVISOR_RECHECK_MS
-  while true do
+  for attempt = 1, math.huge do
     local is_unit = not request.id or peers.kinds[request.name] == "units"
-    local outcome = is_unit and locate_unit(operation, request) or locate_child(request)
+    local outcome = is_unit and locate_unit(operation, request, attempt == 1) or locate_child(request)
     if ENDS_ROUND[outcome.kind] or core.now() >= deadline then return outcome end
     if outcome.kind ~= "retry_now" then
       tasks.wait(peers.changed, is_unit and RECHECK_MS or pause_ms)

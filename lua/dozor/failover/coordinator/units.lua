@@ -49,7 +49,7 @@ local me = peers.me
 ---@class dozor.failover.Request a request to find, start, restart or change a unit
 ---@field name string the supervisor
 ---@field id string|false the child's id, or false for a whole tree
----@field token? integer the record's token, if the record is free or is being handed over
+---@field token? integer|"blind" see `claims.acquire`
 ---@field scanned? table the scan's row for the free record, which takes the place of the first `look_up`
 ---@field has_no_caller? boolean the request may wait for the store even after this node has lost its lease
 ---@field was_released? boolean see `claims.acquire`
@@ -637,6 +637,8 @@ function M.start(request, has_room)
   local unit = get(key)
   if unit then
     local outcome = await_outcome(unit, request)
+    local is_handed_over = outcome.kind == "retry_now" and request.from_node -- a blind claim was in the way
+    if is_handed_over then return M.start(request) end
     local was_needless = outcome == unit.outcome and outcome.kind == "absent" -- for an earlier request
     return was_needless and { kind = "retry_now" } or outcome
   end

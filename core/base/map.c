@@ -49,7 +49,7 @@ static inline uint64_t word(const char *p)
 }
 
 /* The kernel gives each program 16 random bytes, so a seed needs neither a system call nor a global. */
-static void choose_seed(uint64_t seed[2])
+void smap_choose_seed(uint64_t seed[2])
 {
     const char *bytes = (const char *)getauxval(AT_RANDOM);
     ASSERT(bytes);
@@ -59,7 +59,7 @@ static void choose_seed(uint64_t seed[2])
 
 /* Both factors of each product depend on the seed. Otherwise a key could make one of them zero, which would
  * erase the seed and all earlier bytes. */
-static uint32_t hash_string(const uint64_t seed[2], const char *key, size_t len)
+uint32_t smap_hash_key(const uint64_t seed[2], const char *key, size_t len)
 {
     uint64_t h = seed[1];
     size_t left = len;
@@ -301,7 +301,7 @@ static struct smap_entry *smap_find(const struct smap *m, const char *key, size_
 
 void *smap_get(const struct smap *m, const char *key, size_t len)
 {
-    const struct smap_entry *e = smap_find(m, key, len, hash_string(m->seed, key, len));
+    const struct smap_entry *e = smap_find(m, key, len, smap_hash_key(m->seed, key, len));
     return e ? e->value : NULL;
 }
 
@@ -311,8 +311,8 @@ int smap_put(struct smap *m, const char *key, size_t len, void *value)
     if (len > UINT32_MAX)
         return ERR_NOMEM;
     if (m->cap == 0)
-        choose_seed(m->seed);
-    uint32_t hash = hash_string(m->seed, key, len);
+        smap_choose_seed(m->seed);
+    uint32_t hash = smap_hash_key(m->seed, key, len);
     struct smap_entry *e = smap_find(m, key, len, hash);
     if (e) {
         e->value = value;
@@ -334,7 +334,7 @@ int smap_put(struct smap *m, const char *key, size_t len, void *value)
 
 void *smap_remove(struct smap *m, const char *key, size_t len)
 {
-    struct smap_entry *e = smap_find(m, key, len, hash_string(m->seed, key, len));
+    struct smap_entry *e = smap_find(m, key, len, smap_hash_key(m->seed, key, len));
     if (!e)
         return NULL;
     void *value = e->value;

@@ -66,6 +66,10 @@ struct smap_entry {
     void *value; /* NULL: removed */
 };
 
+/* The hash of smap, for other tables whose keys may come from clients. The seed differs between runs. */
+void smap_choose_seed(uint64_t seed[2]);
+uint32_t smap_hash_key(const uint64_t seed[2], const char *key, size_t len);
+
 void smap_init(struct smap *m);
 void smap_fini(struct smap *m);
 void *smap_get(const struct smap *m, const char *key, size_t len);

@@ -105,7 +105,8 @@ enum owner_code {
     OWNER_STAY,   /* CAST: switch the child to always-on mode */
     OWNER_COMMIT, /* CAST: commit the turns of the messages that were ahead of this one */
     /* CAST: read the durable messages from the store. A process has at most one of these *hints* in its
-     * mailbox, where it takes no room, and only a durable process gets any. */
+     * mailbox, where it takes no room, and only a durable process gets any. data: nil, or the address to
+     * which a router has sent the hint. */
     OWNER_DELIVER,
     /* A pending CALL that has changed nothing, and that its caller repeats if the process exits. It holds up
      * no handover. */

@@ -42,6 +42,7 @@ int rt_init(struct rt *rt, const struct env *env, const struct log *log)
     map_init(&rt->system_processes);
     table_init(&rt->table);
     names_init(&rt->names);
+    addresses_init(&rt->addresses, &rt->nodes, &rt->table);
     /* The life has 53 bits, so that a Lua or JSON number can represent it exactly. */
     int err = nodes_init(&rt->nodes, env_random(env) >> 11);
     if (!err)
@@ -57,6 +58,7 @@ void rt_fini(struct rt *rt)
     map_fini(&rt->system_processes);
     for (int i = 0; i < REASON_COUNT; i++)
         blob_unref(rt->reasons[i]);
+    addresses_fini(&rt->addresses);
     names_fini(&rt->names);
     table_fini(&rt->table);
     nodes_fini(&rt->nodes);

@@ -1,5 +1,5 @@
 /* rt.h - the state shared by all processes of a host, and the per-thread context.
- * Owns:    the process table, the names, the node identities, the common exit reasons.
+ * Owns:    the process table, the names, the addresses, the node identities, the common exit reasons.
  * Threads: see each member; a struct thread is used only by the thread that it describes.
  * The host sets the ports (callbacks into higher layers) once, before any thread starts. Every function that
  * may send takes the current thread as an argument. */
@@ -11,6 +11,7 @@
 #include "base/list.h"
 #include "base/log.h"
 #include "base/map.h"
+#include "proc/addresses.h"
 #include "proc/message.h"
 #include "proc/names.h"
 #include "proc/pid.h"
@@ -144,6 +145,7 @@ struct rt {
     struct nodes nodes;
     struct table table;
     struct names names;
+    struct addresses addresses;
     struct blob *reasons[REASON_COUNT];
     struct ports ports;
     struct tracer *tracer; /* NULL unless the host exports spans (tracer.h) */

@@ -16,7 +16,14 @@ bool address_is(lua_State *L, int idx)
     return s && len > 2 && s[0] == '<' && s[1] == '@';
 }
 
-bool address_route(lua_State *L, struct vm *vm, int idx, struct pid *pid)
+static bool find_shared(lua_State *L, struct vm *vm, int idx, struct address_target *target)
+{
+    size_t len;
+    const char *address = luaL_checklstring(L, idx, &len);
+    return addresses_find(&vm->shared->rt->addresses, address, len, target);
+}
+
+bool address_route(lua_State *L, struct vm *vm, int idx, enum msg_kind kind, struct pid *pid)
 {
     const struct slot *router = table_find(&vm->shared->rt->table, vm->router);
     if (!router || !vm->routes || table_messages(router) > 0)
@@ -25,6 +32,14 @@ bool address_route(lua_State *L, struct vm *vm, int idx, struct pid *pid)
     lua_pushvalue(L, idx);
     lua_rawget(L, -2);
     int top = lua_gettop(L);
+    if (lua_isnil(L, top)) {
+        struct address_target target;
+        lua_pop(L, 2);
+        if (kind != MSG_CALL || !find_shared(L, vm, idx, &target))
+            return false;
+        *pid = target.pid;
+        return true;
+    }
     bool found = ident_known(vm, L, top, pid);
     if (!found && (found = vm_to_pid(L, top, pid)))
         ident_learn(vm, L, top, *pid);
@@ -106,7 +121,7 @@ static int router(lua_State *L)
     return 1;
 }
 
-/* routes() -> a new route table (address -> pid), which address_route uses from now on */
+/* routes() -> a new route table (address -> pid or false), which address_route uses from now on */
 static int routes(lua_State *L)
 {
     lua_newtable(L);
@@ -115,24 +130,95 @@ static int routes(lua_State *L)
     return 1;
 }
 
-/* post(pid, is_cast, bytes, trace) -> false if the pid's node is not connected or its link is full, otherwise true.
- * Sends an encoded message without yielding. As with any cast, a full mailbox drops the message. A cast
- * without `bytes` is the hint OWNER_DELIVER. `trace` is the text form of the message's context, if it has one. */
-static int post(lua_State *L)
+/* find_route(address) -> the pid, worker and lease in the host's table, or nothing */
+static int find_route(lua_State *L)
+{
+    struct address_target target;
+    if (!find_shared(L, vm_state(L), 1, &target))
+        return 0;
+    vm_push_pid(L, target.pid);
+    lua_pushnumber(L, target.worker);
+    lua_pushnumber(L, (lua_Number)target.lease);
+    return 3;
+}
+
+/* put_route(address, pid, worker, lease) -> true if the host's table has a new entry for another node */
+static int put_route(lua_State *L)
+{
+    struct rt *rt = vm_rt(L);
+    size_t len;
+    const char *address = luaL_checklstring(L, 1, &len);
+    struct address_target target = {.pid = vm_check_pid(L, 2),
+                                    .worker = (uint32_t)luaL_checkint(L, 3),
+                                    .lease = (uint64_t)luaL_optnumber(L, 4, 0)};
+    bool is_new = addresses_put(&rt->addresses, address, len, target);
+    lua_pushboolean(L, is_new && !nodes_is_self(&rt->nodes, target.pid.node));
+    return 1;
+}
+
+/* drop_route(address, pid): removes the address from the host's table, if it leads to that pid. */
+static int drop_route(lua_State *L)
+{
+    size_t len;
+    const char *address = luaL_checklstring(L, 1, &len);
+    addresses_drop(&vm_rt(L)->addresses, address, len, vm_check_pid(L, 2));
+    return 0;
+}
+
+/* drop_routes_to(node): removes the processes of a node from the host's table. */
+static int drop_routes_to(lua_State *L)
+{
+    addresses_drop_node(&vm_rt(L)->addresses, luaL_checkstring(L, 1));
+    return 0;
+}
+
+/* has_taken_all(pid) -> true if the local process has taken every message that was sent to it */
+static int has_taken_all(lua_State *L)
+{
+    struct pid pid = vm_check_pid(L, 1);
+    const struct slot *slot = rt_slot(vm_rt(L), pid);
+    /* The second look-up shows that the count was not that of the slot's next process. */
+    lua_pushboolean(L, slot && table_messages(slot) == 0 && rt_slot(vm_rt(L), pid));
+    return 1;
+}
+
+/* Takes ownership of the message, which may be NULL, and pushes the result of `post`. */
+static int post_to(lua_State *L, struct pid to, struct msg *m)
 {
     struct vm *vm = vm_state(L);
-    struct pid to = vm_check_pid(L, 1);
-    size_t len;
-    const char *bytes = luaL_optlstring(L, 3, "\xc0" /* nil */, &len);
-    struct msg *m = msg_new_copy(lua_toboolean(L, 2) ? MSG_CAST : MSG_SEND, (const uint8_t *)bytes, len);
-    if (m && lua_isnoneornil(L, 3))
-        m->code = OWNER_DELIVER;
-    if (m && lua_type(L, 4) == LUA_TSTRING)
-        m->trace = trace_parse(lua_tostring(L, 4), lua_objlen(L, 4));
     int err = m ? address_post(vm, to, &m) : ERR_NOMEM;
     msg_free(m);
     lua_pushboolean(L, !err || (err == ERR_OVERLOADED && nodes_is_self(&vm->shared->rt->nodes, to.node)));
     return 1;
+}
+
+/* post(pid, is_cast, bytes, trace) -> false if the pid's node is not connected or its link is full, otherwise
+ * true. Sends an encoded message without yielding. As with any cast, a full mailbox drops the message.
+ * `trace` is the text form of the message's context, if it has one. */
+static int post(lua_State *L)
+{
+    struct pid to = vm_check_pid(L, 1);
+    size_t len;
+    const char *bytes = luaL_checklstring(L, 3, &len);
+    struct msg *m = msg_new_copy(lua_toboolean(L, 2) ? MSG_CAST : MSG_SEND, (const uint8_t *)bytes, len);
+    if (m && lua_type(L, 4) == LUA_TSTRING)
+        m->trace = trace_parse(lua_tostring(L, 4), lua_objlen(L, 4));
+    return post_to(L, to, m);
+}
+
+/* post_hint(address, pid) -> like post, for OWNER_DELIVER. The default pid is the one in the host's table. */
+static int post_hint(lua_State *L)
+{
+    struct vm *vm = vm_state(L);
+    struct address_target target;
+    if (!lua_isnoneornil(L, 2))
+        target.pid = vm_check_pid(L, 2);
+    else if (!find_shared(L, vm, 1, &target))
+        return 0;
+    (void)router_of(L, vm);
+    struct msg *m = encode_message(L, vm->thread, 1, "address", 0, MSG_CAST);
+    m->code = OWNER_DELIVER;
+    return post_to(L, target.pid, m);
 }
 
 /* post_marker(pid, worker) -> true if the marker was sent. `pid` is a process that has exited on `worker`.
@@ -207,7 +293,13 @@ const luaL_Reg lib_address[] = {
     {"launch", launch},
     {"router", router},
     {"routes", routes},
+    {"find_route", find_route},
+    {"put_route", put_route},
+    {"drop_route", drop_route},
+    {"drop_routes_to", drop_routes_to},
+    {"has_taken_all", has_taken_all},
     {"post", post},
+    {"post_hint", post_hint},
     {"post_marker", post_marker},
     {"is_connected", is_connected},
     {"abandon_calls", abandon_calls},

@@ -4,9 +4,9 @@
  * Threads: the thread of the Lua state only.
  * Fails:   by raising a Lua error.
  *
- * If the address is in that table, the message is sent directly to the pid. Otherwise the message is sent to
- * the router (lua/dozor/failover/caller/router.lua), which also receives the messages that are returned
- * unhandled. */
+ * If that table has a pid for the address, the message is sent directly. If it does not list the address at
+ * all, a call uses the host's table (proc/addresses.h). Otherwise the message is sent to the router
+ * (lua/dozor/failover/caller/router.lua), which also receives the messages that are returned unhandled. */
 #ifndef VM_LIB_ADDRESS_H
 #define VM_LIB_ADDRESS_H
 
@@ -17,7 +17,7 @@ bool address_is(lua_State *L, int idx);
 /* Resolves the address at idx to a pid. Returns false if the message must go through the router. The function
  * also returns false while the router has unread messages, because one of those messages may be an earlier
  * message from the running process. */
-bool address_route(lua_State *L, struct vm *vm, int idx, struct pid *pid);
+bool address_route(lua_State *L, struct vm *vm, int idx, enum msg_kind kind, struct pid *pid);
 /* Sends a SEND or CAST to `to`. The message is flagged so that it returns to the router if no process handles
  * it. Returns the same errors as proc_send. */
 int address_post(struct vm *vm, struct pid to, struct msg **take);

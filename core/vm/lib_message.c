@@ -120,7 +120,7 @@ static int one_way_to_address(lua_State *L, struct vm *vm, enum msg_kind kind)
 {
     struct pid to;
     bool holds = vm->running && vm->running->holds_outgoing;
-    if (!holds && address_route(L, vm, 1, &to)) {
+    if (!holds && address_route(L, vm, 1, kind, &to)) {
         struct msg *m = encode_message(L, vm->thread, 2, "message", 0, kind);
         m->trace = trace_ref(trace_current(vm));
         int err = address_post(vm, to, &m);
@@ -359,7 +359,7 @@ static int call(lua_State *L)
         (void)find_target(L, vm, 1, &to, &n, &remote);
         return send_call(L, vm, to, remote ? &n : NULL, timeout, 0, 0);
     }
-    if (!address_route(L, vm, 1, &to))
+    if (!address_route(L, vm, 1, MSG_CALL, &to))
         return wait_not_begun(L);
     vm->running->called_ns = vm->thread->now_ns;
     return send_call(L, vm, to, NULL, given > LUA_TNIL ? timeout : ADDRESS_TIMEOUT_NS, MSG_ADDRESSED, 0);
@@ -381,7 +381,7 @@ static int call_with(lua_State *L)
     uint8_t flags = lua_toboolean(L, 5) ? MSG_ADDRESSED : 0;
     if (!address_is(L, 1))
         (void)check_target(L, vm, 1, &to, &n, &remote);
-    else if (!address_route(L, vm, 1, &to))
+    else if (!address_route(L, vm, 1, MSG_CALL, &to))
         return wait_not_begun(L);
     return send_call(L, vm, to, remote ? &n : NULL, timeout, flags, code);
 }

@@ -167,9 +167,11 @@ static const struct replacement {
     {"lost_ids", "dozor.store.memory", "self.token = self.token + 1",
      "self.token, self.requests[key] = self.token + 1, nil"},
     /* A request id skips its look-up before the owner has read all earlier ids. */
-    {"known_ids_incomplete", "dozor.failover.child.known_ids", "not filter or filter.after or", "not filter or"},
+    {"known_ids_incomplete", "dozor.failover.child.known_ids", "not filter or filter.after or",
+     "not filter or"},
     /* An owner forgets the request ids that it has saved itself. */
-    {"known_ids_not_noted", "dozor.failover.child.commit", "if requests and owner.known_ids then", "if false then"},
+    {"known_ids_not_noted", "dozor.failover.child.commit", "if requests and owner.known_ids then",
+     "if false then"},
     /* A request id counts as new while its turn is waiting for the save. */
     {"known_ids_unsaved", "dozor.failover.child.known_ids", " or unsaved and unsaved[id]", ""},
     /* The output of a group leaves before its save. */

@@ -6,10 +6,12 @@ local store = require "held_store"
 local S = dozor.supervisor
 local number = 0
 
-local function with(behavior, test)
+local function with(behavior, test, idle_timeout_ms)
   number = number + 1
   local limits = { max_restarts = 100000 }
-  local name = S.ensure { name = "addressed_" .. number, child_template = { behavior = behavior }, restart_intensity = limits }
+  local name = S.ensure {
+    name = "addressed_" .. number, child_template = { behavior = behavior }, restart_intensity = limits, idle_timeout_ms = idle_timeout_ms,
+  }
   dozor.register "watcher"
   test(function(id) return dozor.address(name, id) end, name)
   dozor.unregister "watcher"
@@ -254,18 +256,16 @@ it("a call that has timed out while its address was resolved is never sent", fun
   end)
 end)
 
-it("a wake and the creation of a child each take one operation of the store", function()
+it("a wake and the creation of a child need no look-up", function()
   with("till", function(address, name)
     dozor.call(dozor.address(name, "first"), { "add", 0 }) -- the node now has its lease
     for _ = 1, 2 do
       store.log = {}
-      dozor.call(address "a", { "add", 0 })
-      equal(store.log[name .. "/a"], { "claim" })
       dozor.call(address "a", { "add", 1 })
-      dozor.cast(address "a", { "exit", "normal" })
       wait_until(function() return not store.run("look_up", name .. "/a").lease end)
+      equal(store.log[name .. "/a"], { "claim", "save", "release" })
     end
-  end)
+  end, 20)
 end)
 
 it("an address also names a child of supervisor.start", function()

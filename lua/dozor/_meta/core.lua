@@ -661,14 +661,50 @@ function core.launch(name) end
 function core.router() end
 
 ---Creates this worker's route table. `send`, `cast` and `call` read it while the router's mailbox is empty.
----@return table<dozor.Address, dozor.Pid>
+---False sends a message through the router. A call to an address that is not listed uses the node's table.
+---@return table<dozor.Address, dozor.Pid|false>
 function core.routes() end
+
+---Looks an address up in the node's table, which all workers share (core/proc/addresses.h).
+---@param address dozor.Address
+---@return dozor.Pid? pid
+---@return integer worker
+---@return integer lease 0 if the process is not a unit
+function core.find_route(address) end
+
+---Adds an address to the node's table.
+---@param address dozor.Address
+---@param pid dozor.Pid
+---@param worker integer
+---@param lease? integer
+---@return boolean must_drop the entry is new and leads to another node, so it does not end with its process
+function core.put_route(address, pid, worker, lease) end
+
+---Removes an address from the node's table, if it leads to this process.
+---@param address dozor.Address
+---@param pid dozor.Pid
+function core.drop_route(address, pid) end
+
+---Removes all processes of a node from this node's table.
+---@param node string
+function core.drop_routes_to(node) end
+
+---Whether a process of this host is alive, and has taken every message that was sent to it.
+---@param pid dozor.Pid
+---@return boolean
+function core.has_taken_all(pid) end
+
+---Like `post`, for the hint OWNER_DELIVER. If the hint returns to the router, its field `hinted` is the address.
+---@param address dozor.Address
+---@param pid? dozor.Pid default: the process in the node's table; without one, nothing is sent
+---@return boolean? is_sent
+function core.post_hint(address, pid) end
 
 ---Delivers a message for an address to a pid. If the process exits without handling the message, the router
 ---gets it back as `{ type = "returned" }`. A full local mailbox drops the message. Never yields.
 ---@param pid dozor.Pid
 ---@param is_cast boolean
----@param bytes? string the serialized message; a cast without it is the hint OWNER_DELIVER
+---@param bytes string the serialized message
 ---@param trace? string the message's trace context
 ---@return boolean is_sent false if the node is not connected or its link is full
 function core.post(pid, is_cast, bytes, trace) end

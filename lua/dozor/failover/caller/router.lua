@@ -1,15 +1,19 @@
---- router.lua - a worker's router. It maps each address to a process, and queues messages while an address
---- has no process. A process never changes its worker, so one router per worker keeps each sender's messages
---- in order.
+--- router.lua - a worker's router. It queues messages while an address has no process, and follows the casts
+--- and sends that a process has yet to take. A process never changes its worker, so one router per worker
+--- keeps each sender's messages in order. Calls and hints need no route here, because nothing resends them in
+--- order: they use the node's table (coordinator/routes.lua), unless the worker has a route.
 ---
----     resolving --a process is found--> open --a message comes back, or the lease ends--> closing
+---     resolving --a process is found--> open, or forgotten if only calls and hints were waiting
 ---     resolving --the start fails--> retrying --a pause, or a call--> resolving
----     open, closing --the process has ended--> draining --the marker comes back--> resolving, or forgotten
+---     open --a sweep--> unused --a message--> open
+---     unused --the process has taken all its messages--> forgotten
+---     open, unused --a message comes back, or the lease ends--> closing
+---     open, unused, closing --the process has ended--> draining
+---     draining --the marker comes back--> resolving, or forgotten
 ---
---- Only an open route is in `cache`, the table that the core reads. When a route's process has exited, the
---- router sends a *marker* along the same path as the messages. Once the marker has come back, so have all
---- unhandled messages, and they can be resent in their original order. A route lasts only as long as its
---- process, so a sleeping child uses no memory here.
+--- `cache`, the table that the core reads, has the pid of an open route, and false for any other. When a
+--- route's process has exited, the router sends a *marker* along the same path as the messages. Once the
+--- marker has come back, so have all unhandled messages, and they can be resent in their original order.
 ---
 --- A route's `hint` is "new" until the coordinator has been asked for the route, and then "submitted".
 
@@ -29,12 +33,14 @@ local MAX_HELD, MAX_HELD_BYTES, MAX_RESOLVING = 1000000, 256 * 1024 * 1024, 1000
 local MAX_HINTED = 1000 -- while this many routes are being resolved, further hints are left to the scan
 local STALLED_MS, ROUND_MS = 20, 1000
 local REPORT_EVERY_MS = 5000
+local SWEEP_MS, MAX_PROBED = 2000, 1000
 local FIRST_RETRY_MS, LONGEST_RETRY_MS, RETRY_FOR_MS = 100, 10000, 600000
 
 local cache, coordinator_pid, me
 local routes, by_pid, by_monitor = {}, {}, {}
 local stalled, is_stall_timer_set = {}, false -- routes that wait for a suspect node or a full link
 local held_count, held_bytes, resolving = 0, 0, 0
+local swept, sweeps = {}, 0 -- the routes that the next sweep examines, and how many sweeps have run
 local reported_at, unreported = -math.huge, 0
 
 local function report_drop(address, count, cause)
@@ -89,22 +95,43 @@ local function set_state(route, state)
   if state == "resolving" then resolving = resolving + 1 end
   if route.state == "resolving" then resolving = resolving - 1 end
   route.state = state
-  cache[route.address] = nil
+  cache[route.address] = false
 end
 
---- Requests the route from the coordinator, or removes the route if nothing is waiting for it.
+local function forget(route)
+  set_state(route, nil)
+  cache[route.address] = nil
+  routes[route.address] = nil
+  finish_flushes(route)
+end
+
+local open
+
+--- Looks for the route's process, or removes the route if nothing is waiting for it.
 local function resolve(route)
   if route.paused then route.paused = nil end
   if route.state then prune_callers(route) end
-  if not (route.held or route.callers or route.hint) then
-    set_state(route, nil)
-    routes[route.address] = nil
-    return finish_flushes(route)
-  end
+  if not (route.held or route.callers or route.hint) then return forget(route) end
+  local pid, worker, lease = core.find_route(route.address)
+  if pid then return open(route, pid, worker, lease) end
   set_state(route, "resolving")
   if route.hint then route.hint = "submitted" end
   local is_only_hint = not (route.held or route.callers) or nil
   process.cast(coordinator_pid, { "route", { route.address, me, is_only_hint } })
+end
+
+local function send_hint(route, pid)
+  if not route.hint then return end
+  route.hint = nil
+  core.post_hint(route.address, pid)
+end
+
+local function reply_to_callers(route, pid)
+  local callers = route.callers
+  route.callers = nil
+  for _, caller in ipairs(callers or {}) do
+    process.reply(caller.from, pid)
+  end
 end
 
 --- Sends an open route's queued messages, and then replies to its callers with the pid.
@@ -118,18 +145,36 @@ local function deliver(route)
     count(message, -1)
   end
   if held then route.held = nil end
-  if route.hint then
-    route.hint = nil
-    core.post(route.pid, true) -- a hint
-  end
+  send_hint(route, route.pid)
   if route.callers and not core.is_connected(route.pid) then return stall(route) end
-  local callers = route.callers
-  route.callers = nil
   cache[route.address] = route.pid
   finish_flushes(route)
-  for _, caller in ipairs(callers or {}) do
-    process.reply(caller.from, route.pid)
+  reply_to_callers(route, route.pid)
+end
+
+local function schedule_sweep(route)
+  if not swept[1] then process.send_after(SWEEP_MS, me, { type = "sweep" }) end
+  swept[#swept + 1] = route
+  route.is_swept = true
+end
+
+--- Gives a route the process that has been found for it.
+function open(route, pid, worker, lease)
+  if not route.held and core.is_connected(pid) then
+    send_hint(route, pid)
+    forget(route)
+    return reply_to_callers(route, pid)
   end
+  route.retry = nil
+  route.pid = pid
+  route.worker = worker
+  route.lease = lease
+  route.monitor = process.monitor(pid)
+  by_pid[pid] = route
+  by_monitor[route.monitor] = route
+  set_state(route, "open")
+  if not route.is_swept then schedule_sweep(route) end
+  deliver(route)
 end
 
 local function hold(route, message)
@@ -139,14 +184,19 @@ local function hold(route, message)
   held[held.last] = message
 end
 
---- Detaches a route from its process, which will return no more messages. The returned messages are older
---- than the queued ones, so they go first.
-local function detach(route)
+local function stop_watching(route)
   if route.monitor then
     process.demonitor(route.monitor)
     by_monitor[route.monitor] = nil
   end
   by_pid[route.pid] = nil
+end
+
+--- Detaches a route from its process, which will return no more messages. The returned messages are older
+--- than the queued ones, so they go first.
+local function detach(route)
+  stop_watching(route)
+  core.drop_route(route.address, route.pid)
   local returned, held = route.returned, route.held
   route.pid = nil
   route.monitor = nil
@@ -166,7 +216,7 @@ local function detach(route)
 end
 
 local function close(route)
-  if route.state == "open" then set_state(route, "closing") end
+  if route.state == "open" or route.state == "unused" then set_state(route, "closing") end
 end
 
 local function send_marker(route)
@@ -192,8 +242,8 @@ end
 
 local function advance(route)
   if not route.state or route.state == "retrying" and route.callers then return resolve(route) end
-  if route.state ~= "open" then return end
-  cache[route.address] = nil
+  if route.state ~= "open" and route.state ~= "unused" then return end
+  set_state(route, "open")
   if not route.is_stalled then deliver(route) end
 end
 
@@ -214,14 +264,23 @@ local function on_forward(message)
   advance(route)
 end
 
+local function on_hint(address)
+  local route = routes[address] or resolving < MAX_HINTED and route_of(address)
+  if not route then return end
+  route.hint = "new"
+  advance(route)
+end
+
 function handlers.hint(message)
   for _, address in ipairs(message.addresses) do
-    local route = routes[address] or resolving < MAX_HINTED and route_of(address)
-    if route then
-      route.hint = "new"
-      advance(route)
-    end
+    on_hint(address)
   end
+end
+
+--- Notes that a process has not taken a message, because it has exited.
+local function on_gone(address, pid)
+  core.drop_route(address, pid)
+  if by_pid[pid] then close(by_pid[pid]) end
 end
 
 local function on_flush(lease, from)
@@ -247,10 +306,11 @@ local function on_leaving(node, from)
   process.reply(from, true)
 end
 
---- Raises if an invariant of the routes does not hold.
+--- Raises if an invariant of the routes does not hold. Returns their number.
 local function check()
-  local messages, unresolved = 0, 0
+  local total, messages, unresolved = 0, 0, 0
   for address, route in pairs(routes) do
+    total = total + 1
     local held, state = route.held, route.state
     if held then messages = messages + held.last - held.first + 1 end
     if route.returned then messages = messages + #route.returned end
@@ -258,10 +318,12 @@ local function check()
     local is_detached = state == "resolving" or state == "retrying"
     assert(state and is_detached == not route.pid, "only a resolving or retrying route may lack a pid")
     assert(not route.pid or by_pid[route.pid] == route, "a route must be indexed by its pid")
+    assert(cache[address] ~= nil, "a call must not bypass a route")
     assert(not cache[address] or state == "open" and not held, "a message must not overtake queued messages")
     assert(state ~= "open" or cache[address] or route.is_stalled, "an open route must be in use or stalled")
   end
   assert(messages == held_count and unresolved == resolving, "the totals must equal the sums over all routes")
+  return total
 end
 
 --- Logs the messages that are lost because this node stops before it could deliver them.
@@ -280,11 +342,11 @@ function handlers.call(call)
   local request = call.message
   if request.leaving then return on_leaving(request.leaving, call.from) end
   if request.stop then return on_stop(call.from) end
-  if request.check then return process.reply(call.from, select(2, pcall(check)) or false) end
+  if request.check then return process.reply(call.from, (select(2, pcall(check)))) end
   if request.flush then return on_flush(request.flush, call.from) end
   local route, err = route_of(request.address)
   if not route then return core.reply_error(call.from, err) end
-  if request.gone and request.gone == route.pid then close(route) end
+  if request.gone then on_gone(request.address, request.gone) end
   route.callers = route.callers or {}
   route.callers[#route.callers + 1] = { from = call.from, deadline = request.deadline }
   if route.paused and request.deadline <= route.retry_at then prune_callers(route, route.paused) end
@@ -333,17 +395,7 @@ function handlers.route(outcome)
   if route.hint and not keeps_hint then route.hint = nil end -- the scan takes over
   if outcome.kind == "failed" then return on_failure(route, outcome.cause, false) end
   if outcome.kind == "no_child" then return on_failure(route, outcome.cause, true) end
-  if outcome.kind == "running" then
-    route.retry = nil
-    route.pid = outcome.pid
-    route.worker = outcome.worker
-    route.lease = outcome.lease
-    route.monitor = process.monitor(route.pid)
-    by_pid[route.pid] = route
-    by_monitor[route.monitor] = route
-    set_state(route, "open")
-    return deliver(route)
-  end
+  if outcome.kind == "running" then return open(route, outcome.pid, outcome.worker, outcome.lease) end
   if not outcome.cause then return resolve(route) end
   local retry_in_ms = outcome.retry_in_ms or 0
   route.paused = outcome
@@ -361,10 +413,10 @@ function handlers.returned(message)
     if route and route.state == "draining" then detach(route) end
     return
   end
-  if not message.bytes then -- a hint
-    if not route then return end
-    route.hint = "new"
-    return close(route)
+  if not message.bytes then
+    if not path.is_address(message.hinted) then return end
+    on_gone(message.hinted, message.pid)
+    return on_hint(message.hinted)
   end
   if not route then return report_drop(message.pid, 1, "the destination node was lost") end
   close(route)
@@ -389,13 +441,11 @@ local function attached(accepts) return util.sorted_values(by_pid, "address", ac
 --- Handles the end of a lease. If its node is connected, that node will stop its units and return their
 --- messages. Otherwise the routes are detached at once.
 function handlers.lease_ended(message)
-  local has_abandoned = false
+  if message.holder and not core.is_connected(message.holder) then core.abandon_calls(message.holder) end
   for _, route in ipairs(attached(function(route) return route.lease == message.lease end)) do
     if core.is_connected(route.pid) then
       close(route)
     else
-      if not has_abandoned then core.abandon_calls(route.pid) end
-      has_abandoned = true
       detach(route)
     end
   end
@@ -424,16 +474,46 @@ function handlers.unstall()
   end
 end
 
+--- Marks the open routes as unused. For those that have been unused since the last sweep, asks whether their
+--- processes have taken all messages.
+function handlers.sweep()
+  local list, pids = swept, {}
+  swept = {}
+  sweeps = sweeps + 1
+  for _, route in ipairs(list) do
+    if route.state then schedule_sweep(route) end
+    if route.state == "unused" then
+      table.insert(pids, route.pid)
+    elseif route.state == "open" and cache[route.address] then
+      set_state(route, "unused")
+      route.unused_since = sweeps
+    end
+  end
+  for first = 1, #pids, MAX_PROBED do
+    local probe =
+      { router = me, sweep = sweeps, pids = table.move(pids, first, first + MAX_PROBED - 1, 1, {}) }
+    process.cast(coordinator_pid, { "probe_routes", probe })
+  end
+end
+
+--- Handles the reply to a sweep.
+function handlers.taken(probe)
+  for _, pid in ipairs(probe.pids) do
+    local route = by_pid[pid]
+    if route and route.state == "unused" and route.unused_since < probe.sweep then
+      stop_watching(route)
+      forget(route)
+    end
+  end
+end
+
 --- Tells the children at these addresses that they have durable messages, and wakes them if necessary. Any
 --- process on this worker may call this function. It never waits, and a hint may be lost.
 ---@param addresses dozor.Address[]
 function M.hint(addresses)
   local unrouted
   for _, address in ipairs(addresses) do
-    local pid = cache and cache[address]
-    if pid then
-      core.post(pid, true)
-    elseif not unrouted or #unrouted < MAX_HINTED then
+    if not core.post_hint(address) and (not unrouted or #unrouted < MAX_HINTED) then
       unrouted = unrouted or {}
       unrouted[#unrouted + 1] = address
     end
@@ -447,6 +527,7 @@ function M.run()
   process.cast(coordinator_pid, { "add_router", core.self() })
   cache, routes, by_pid, by_monitor = core.routes(), {}, {}, {}
   stalled, is_stall_timer_set, held_count, held_bytes, resolving = {}, false, 0, 0, 0
+  swept = {}
   while true do
     local message = process.receive();
     (handlers[message.type] or on_forward)(message)

@@ -23,6 +23,7 @@ local process = require "dozor.process"
 local process_claims = require "dozor.failover.coordinator.process_claims"
 local record_edits = require "dozor.failover.coordinator.record_edits"
 local registrations = require "dozor.failover.coordinator.registrations"
+local routes = require "dozor.failover.coordinator.routes"
 local scan = require "dozor.failover.coordinator.scan"
 local tasks = require "dozor.failover.coordinator.tasks"
 local units = require "dozor.failover.coordinator.units"
@@ -48,6 +49,10 @@ local routers = {} -- pids
 
 function immediate.add_router(pid) routers[#routers + 1] = pid end
 
+immediate.watch_route = routes.watch
+immediate.list_idle = routes.list_idle
+waiting.probe_routes = routes.probe
+
 local function notify_routers(message)
   for i = #routers, 1, -1 do
     if not core.alive_local(routers[i]) then table.remove(routers, i) end
@@ -60,6 +65,8 @@ end
 --- Waits until this node's routers have delivered their queued messages. If a lease is given, waits until
 --- every message that they sent to that lease's units has been handled or returned.
 function waiting.flush(lease)
+  local holder = lease and peers.holder_of(lease)
+  if holder then core.drop_routes_to(holder.node) end
   local gateway = not lease and core.gateway()
   if gateway then pcall(process.call, gateway, { "flush" }, FLUSH_MS) end
   tasks.each(routers, function(router) pcall(process.call, router, { flush = lease or true }, FLUSH_MS) end)
@@ -68,6 +75,7 @@ end
 --- Waits until this node's routers have stopped sending to `node`. The reply therefore reaches `node` after
 --- their last messages.
 function waiting.leaving(node)
+  core.drop_routes_to(node)
   tasks.each(routers, function(router) pcall(process.call, router, { leaving = node }, FLUSH_MS) end)
 end
 
@@ -87,6 +95,7 @@ function waiting.route(route)
   end
   if outcome.kind == "running" then
     failures.clear_start(units.key(name, id))
+    routes.add(address, outcome)
   elseif outcome.kind == "unplaced" or outcome.kind == "failed" then
     failures.note_start(units.key(name, id), outcome.cause)
   end
@@ -281,8 +290,8 @@ end
 function waiting.check()
   claims.check()
   for _, router in ipairs { unpack(routers) } do
-    local violation = process.call(router, { check = true }, "infinity")
-    if violation then error(violation, 0) end
+    local count_or_violation = process.call(router, { check = true }, "infinity")
+    if type(count_or_violation) ~= "number" then error(count_or_violation, 0) end
   end
 end
 
@@ -408,7 +417,8 @@ function lease_driver.hooks.ended(lease, node)
   local peer = peers.others[node]
   if peer and peer.lease == lease then core.abandon_calls(peer.pid) end
   directory.note_holder(lease, node)
-  notify_routers { type = "lease_ended", lease = lease }
+  core.drop_routes_to(node)
+  notify_routers { type = "lease_ended", lease = lease, holder = peer and peer.pid }
   scan.wake()
   tasks.start(process_claims.retry_pending)
 end
@@ -463,6 +473,7 @@ function M.run()
       units.on_report(message)
     elseif kind == "down" then
       process_claims.on_down(message.ref, message.reason)
+      routes.on_down(message.ref, message.pid)
       peers.on_down(message.ref)
       registrations.on_down(message.ref)
     else

@@ -101,7 +101,8 @@ local function run_trial(name, options)
   local trial, samples = rows.trials[name], {}
   local contenders = contenders_of(name, options)
   for run = 1, trial.is_slow and 1 or options.runs do
-    for _, contender in ipairs(contenders) do
+    for i = 1, #contenders do
+      local contender = contenders[run % 2 == 1 and i or #contenders + 1 - i] -- nobody is always first
       local figures, lists = trial.run(contender, options.scale), samples[contender.name] or {}
       samples[contender.name] = lists
       for _, row in ipairs(rows.all) do

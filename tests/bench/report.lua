@@ -58,12 +58,26 @@ local function times(ratio)
   return (ratio >= 10 and "%.0fx" or ratio >= 1 and "%.1fx" or "%.2fx"):format(ratio)
 end
 
+--- Formats the change from the other build's figure: its median and its range over the pairs of runs.
+local function change(row, results, other_build)
+  local trial = results.trials[row.trial]
+  local percents = {}
+  for run, ours in ipairs(trial.dozor[row.figure]) do
+    local theirs = trial[other_build][row.figure][run]
+    if theirs <= 0 then return "" end
+    percents[run] = (ours / theirs - 1) * 100
+  end
+  local found = summary(percents)
+  return ("; change %+.0f %% (%+.0f to %+.0f)"):format(found.median, found.min, found.max)
+end
+
 --- Formats one row for the terminal.
 function M.line(row, results, other_build)
   local ours, theirs, ratio = evaluate(row, results, other_build)
   local line = ("%-4s %-56s %s"):format(row.id, row.name, with_range(ours, row.unit))
   if not theirs then return line end
-  return ("%s; %s %s; %s"):format(line, other_build or row.rival, with_range(theirs, row.unit), times(ratio))
+  line = ("%s; %s %s; %s"):format(line, other_build or row.rival, with_range(theirs, row.unit), times(ratio))
+  return other_build and line .. change(row, results, other_build) or line
 end
 
 local function markdown(head, body)
@@ -85,7 +99,18 @@ local function side_by_side_table(section, results)
   return markdown({ "row", "measure", "dozor", unpack(section.rivals) }, body)
 end
 
+--- Builds a table in which the rows with the same id share a line.
+local function columns_table(section, results)
+  local body = {}
+  for i, row in ipairs(section) do
+    if (i - 1) % #section.columns == 0 then body[#body + 1] = { row.id, row.title } end
+    table.insert(body[#body], amount(evaluate(row, results), row.unit))
+  end
+  return markdown({ "row", "operation", unpack(section.columns) }, body)
+end
+
 local function section_table(section, results)
+  if section.columns then return columns_table(section, results) end
   if section.rivals then return side_by_side_table(section, results) end
   local body, rival, is_mixed = {}, section[1].rival, false
   for _, row in ipairs(section) do is_mixed = is_mixed or row.rival ~= rival end

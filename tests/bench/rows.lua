@@ -9,6 +9,7 @@ local trials = require "trials"
 ---@field unit string "/s" and "x": more is better; otherwise less is better
 ---@field rival? string
 ---@field theirs? string the rival's figure, if it has another name
+---@field title? string its name in a table with several figures on each line
 ---@field short? string its name in the README and the chart, which show only rows that compare like with like
 
 local NODE, PG, OTP = "Node.js", "Node.js + pg", "OTP"
@@ -47,6 +48,19 @@ local function backlogs(names)
   return section
 end
 
+--- Returns the section with the CPU times of operations. Its table has a column for each part of the system.
+local function operations(titles)
+  local columns = { "total", "coordinator", "system thread", "busiest agent", "busiest backend" }
+  local section = { name = "operations", columns = columns }
+  for number, title in ipairs(titles) do
+    for i, figure in ipairs { "total_us", "coordinator_us", "system_us", "agent_us", "backend_us" } do
+      local name = title .. ": " .. columns[i]
+      table.insert(section, row("T" .. number, name, figure, "us", nil, { title = title }))
+    end
+  end
+  return section
+end
+
 local function slow_on_postgres(run) return { run = run, needs_postgres = true, is_slow = true } end
 
 local M = {}
@@ -71,6 +85,13 @@ M.sections = {
     { "R5", "writes to one account with request ids", "hot_once_per_s" },
     { "R6", "transfers, counted when the credit is saved", "transfer_per_s" },
   }),
+  operations {
+    "a write without a request id",
+    "a write with a request id",
+    "a wake",
+    "a read with 16 workers and cold routes",
+    "a transfer",
+  },
   { name = "addresses",
     row("A1", "time of a local call to an address, relative to its pid", "slowdown", "times"),
     row("A2", "waking sleeping children, 64 callers", "wakes_per_s", "/s"),
@@ -198,6 +219,11 @@ M.trials = {
   S = { run = trials.accounts, needs_postgres = true },
   S7 = { run = trials.transfers, needs_postgres = true },
   R = { run = trials.rivals, needs_postgres = true },
+  T1 = { run = trials.operation "write", needs_postgres = true },
+  T2 = { run = trials.operation "write_once", needs_postgres = true },
+  T3 = { run = trials.operation "wake", needs_postgres = true },
+  T4 = { run = trials.operation("cold_read", 16), needs_postgres = true },
+  T5 = { run = trials.operation "transfer", needs_postgres = true },
   A1 = { run = trials.program("a1", { workers = 1 }) },
   A2 = { run = trials.on_postgres "a2", needs_postgres = true },
   A3 = slow_on_postgres(trials.on_postgres "a3"),

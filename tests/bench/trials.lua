@@ -265,6 +265,16 @@ function M.on_postgres(name, options)
   end
 end
 
+--- Returns a trial of programs/operations.lua. It counts CPU time, so idle threads must not busy-wait.
+function M.operation(name, workers)
+  return function(contender, scale)
+    return with_database(function(url)
+      return shell.figures(dozor_run(contender, "--store", url, "--workers", workers or 0, "--spin-us", 0,
+        "--behaviors", here .. "/accounts/behaviors", here .. "/programs/operations.lua", scale, url, name))
+    end)
+  end
+end
+
 --- Returns a trial that also runs `trial` at a fraction of its size. Each figure X gains small_X, and X_growth = X / small_X.
 function M.at_two_sizes(trial, fraction)
   return function(contender, scale)

@@ -4,7 +4,7 @@ local uv = dozor.uv
 
 local M = {}
 
-local TIMEOUT_MS = 180000
+local TIMEOUT_MS = 300000
 
 --- Starts a program with a pipe on its standard input, which stays open until `stop`.
 ---@param command (string|number)[] the program and its arguments

@@ -353,8 +353,11 @@ end
 function M.http_client(contender, scale)
   return shell.with_server(server_command(THIS_BUILD, "http", 1), function(_, port)
     local url, crowd = ("http://127.0.0.1:%d/meters/17?unit=kwh"):format(port), math.max(50, 1000 * scale)
-    return shell.figures(contender.dozor and dozor_run(contender, "--workers", 1, here .. "/clients/request.lua", url, crowd, 3)
-      or { "node", here .. "/clients/fetch.js", url, crowd, 3 })
+    if not contender.dozor then
+      return shell.figures { "node", here .. "/clients/fetch.js", url, crowd, 3 }
+    end
+    return shell.figures(dozor_run(contender, "--workers", 1, "--behaviors", here .. "/programs/behaviors",
+      here .. "/clients/request.lua", url, crowd, 3))
   end)
 end
 

@@ -127,6 +127,11 @@ local function main(options)
     versions = versions,
     trials = {},
   }
+  if options.publish and options.only then
+    is_available("PostgreSQL", options) -- finds its version
+    local conflict = report.conflict(results)
+    if conflict then fail(conflict) end
+  end
   local tried, failures = {}, 0
   local shown = {}
   for _, row in ipairs(choose_rows(options)) do

@@ -205,23 +205,47 @@ local function encode(value, indent)
   return "{\n" .. table.concat(parts, ",\n") .. "\n" .. indent .. "}"
 end
 
---- All results in one file must be comparable, so rows from another machine or another version of a rival are refused.
-local function merge(results, earlier)
-  local function same(what, now, before)
-    if before == nil or now == before then return end
-    error(("results.json has %s %s, and this run %s; publish all rows, without --only"):format(what, before, now), 0)
+local function read_results()
+  local text = shell.read(RESULTS)
+  return text and dozor.json.decode(text)
+end
+
+--- All results in one file must be comparable. Returns the reason why these cannot be added, if there is one.
+function M.conflict(results)
+  local earlier = read_results() or results
+  for what, pair in pairs {
+    machine = { earlier.machine, results.machine },
+    runs = { earlier.runs, results.runs },
+    scale = { earlier.scale, results.scale },
+    PostgreSQL = { earlier.versions.PostgreSQL, results.versions.PostgreSQL },
+  } do
+    if pair[1] and pair[2] and pair[1] ~= pair[2] then
+      local text = "results.json has %s %s, and this run %s; publish all rows, without --only"
+      return text:format(what, pair[1], pair[2])
+    end
   end
-  for _, field in ipairs { "machine", "runs", "scale" } do same(field, results[field], earlier[field]) end
-  for name, version in pairs(results.versions) do same(name, version, earlier.versions[name]) end
-  for _, field in ipairs { "versions", "trials" } do
-    for key, value in pairs(earlier[field]) do results[field][key] = results[field][key] or value end
+end
+
+--- Adds the earlier trials that did not run now, without the figures of a rival whose version has changed.
+local function merge(results, earlier)
+  for name, version in pairs(earlier.versions) do
+    results.versions[name] = results.versions[name] or version
+  end
+  for name, trial in pairs(earlier.trials) do
+    for rival in pairs(results.trials[name] and {} or trial) do
+      if results.versions[rival] ~= earlier.versions[rival] then
+        print(("removed: %s %s from the trial %s; run it again"):format(rival, earlier.versions[rival], name))
+        trial[rival] = nil
+      end
+    end
+    results.trials[name] = results.trials[name] or trial
   end
 end
 
 ---@param is_partial boolean keep the other trials of results.json
 function M.publish(results, is_partial)
-  local earlier = is_partial and shell.read(RESULTS)
-  if earlier then merge(results, dozor.json.decode(earlier)) end
+  local earlier = is_partial and read_results()
+  if earlier then merge(results, earlier) end
   shell.write(RESULTS, encode(results, "") .. "\n")
   M.render()
 end

@@ -59,6 +59,8 @@ end
 local VERSIONS = {
   ["Node.js"] = "node -p process.versions.node",
   ["Node.js + pg"] = [[node -p 'require("pg"), process.versions.node + " + " + require("pg/package.json").version']],
+  DBOS = [[node -p 'require("pg"), require("@dbos-inc/dbos-sdk"), require(path.join(
+    require.resolve("@dbos-inc/dbos-sdk"), "../../../package.json")).version']],
   Restate = [[node -p 'require("@restatedev/restate-server/package.json").version + " with SDK "
     + require("@restatedev/restate-sdk/package.json").version']],
   workerd = [[node -p 'require("workerd").version']],
@@ -87,7 +89,10 @@ end
 --- Returns dozor and every available rival that a row of this trial refers to.
 local function contenders_of(trial, options)
   local list, seen = { { name = "dozor", dozor = dozor.uv.exepath() } }, {}
-  if options.against then return { list[1], { name = "other build", dozor = options.against } } end
+  if options.against then
+    list[1].is_paired = true
+    return { list[1], { name = "other build", dozor = options.against, is_paired = true } }
+  end
   for _, row in ipairs(rows.all) do
     if row.trial == trial and row.rival and not seen[row.rival] and is_available(row.rival, options) then
       list[#list + 1], seen[row.rival] = { name = row.rival }, true
@@ -96,7 +101,7 @@ local function contenders_of(trial, options)
   return list
 end
 
---- Returns samples[contender][figure], a list with one value for each run.
+--- Returns samples[contender][figure], a list with one value for each run. FIGURE_pool is a number.
 local function run_trial(name, options)
   local trial, samples = rows.trials[name], {}
   local contenders = contenders_of(name, options)
@@ -110,6 +115,7 @@ local function run_trial(name, options)
         if row.trial == name and (contender.dozor or row.rival == contender.name) then
           lists[figure] = lists[figure] or {}
           lists[figure][run] = assert(figures[figure], contender.name .. " did not report " .. figure)
+          lists[figure .. "_pool"] = figures[figure .. "_pool"] -- the same in every run
         end
       end
     end

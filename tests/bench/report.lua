@@ -30,6 +30,7 @@ local function evaluate(row, results, other_build)
   local ours = summary(trial.dozor and trial.dozor[row.figure])
   local rival = trial[other_build or row.rival]
   local theirs = summary(rival and rival[not other_build and row.theirs or row.figure])
+  if theirs then theirs.pool = rival[row.figure .. "_pool"] end
   if not (ours and theirs and ours.median > 0 and theirs.median > 0) then return ours, theirs end
   local ratio = ours.median / theirs.median
   return ours, theirs, (row.unit == "/s" or row.unit == "x") and ratio or 1 / ratio
@@ -48,9 +49,12 @@ local function amount(figure, unit)
   return figure and number(figure.median) .. (SUFFIXES[unit] or " " .. unit) or "not measured"
 end
 
+local function pool_of(figure) return figure and figure.pool and ", pool of " .. figure.pool or "" end
+
 local function with_range(figure, unit)
-  if not figure or figure.min == figure.max then return amount(figure, unit) end
-  return ("%s (%s–%s)"):format(amount(figure, unit), number(figure.min), number(figure.max))
+  if not figure or figure.min == figure.max then return amount(figure, unit) .. pool_of(figure) end
+  local range = (" (%s–%s)"):format(number(figure.min), number(figure.max))
+  return amount(figure, unit) .. range .. pool_of(figure)
 end
 
 local function times(ratio)
@@ -94,7 +98,8 @@ local function side_by_side_table(section, results)
   for _, row in ipairs(section) do
     local ours, theirs, ratio = evaluate(row, results)
     if row.rival == section.rivals[1] then body[#body + 1] = { row.id, row.name, amount(ours, row.unit) } end
-    table.insert(body[#body], amount(theirs, row.unit) .. (ratio and " (" .. ratio_cell(ratio) .. ")" or ""))
+    local cell = amount(theirs, row.unit) .. (ratio and " (" .. ratio_cell(ratio) .. ")" or "")
+    table.insert(body[#body], cell .. pool_of(theirs))
   end
   return markdown({ "row", "measure", "dozor", unpack(section.rivals) }, body)
 end
@@ -156,7 +161,7 @@ end
 local function capacity(results)
   local body = {}
   for _, entry in ipairs {
-    { "S", "write_per_s", "changes, spread over many children (S1)" },
+    { "S", "write_per_s", "changes of many children, with automatic request ids (S1)" },
     { "S", "once_per_s", "changes with request ids (S5)" },
     { "S", "hot_per_s", "changes of one child (S3)" },
     { "A2", "wakes_per_s", "children woken from sleep (A2)" },
@@ -188,7 +193,8 @@ function M.render()
   local best, body = highlights(results), {}
   for i, h in ipairs(best) do body[i] = { h.name, h.ours, h.rival .. ": " .. h.theirs, h.label } end
   local short = markdown({ "", "dozor", "rival", "ratio" }, body)
-  fill("README.md", { summary = short .. "\n\n" .. setting(results, { "Node.js + pg", "OTP", "PostgreSQL" }) })
+  local versions = setting(results, { "Node.js + pg", "DBOS", "OTP", "PostgreSQL" })
+  fill("README.md", { summary = short .. "\n\n" .. versions })
   shell.write(ROOT .. "docs/performance.svg", chart.draw(best))
 end
 

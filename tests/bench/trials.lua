@@ -1,6 +1,7 @@
 --- trials.lua - how each benchmark is run. A trial runs one contender once, in fresh OS processes, and returns
 --- its measurements by name. rows.lua assigns the measurements to rows.
 local dozor = require "dozor"
+local loads = require "loads"
 local shell = require "shell"
 
 local M = {}
@@ -11,6 +12,7 @@ local work = arg[1]
 ---@class bench.Contender
 ---@field name string
 ---@field dozor? string the path of its binary, if it is a build of dozor
+---@field is_paired? boolean it is one of two builds, which must run the same programs
 
 local THIS_BUILD = { dozor = dozor.uv.exepath() }
 
@@ -73,14 +75,12 @@ end
 
 -- The accounts service
 
----@class bench.Service
----@field load fun(kind: string, accounts: integer, seconds: number): table<string, number> runs accounts/load.c
----@field is_settled? fun(sum: number): boolean true once all credits are saved; absent if they are saved before the reply
-
 local RIVAL_ACCOUNTS = 5000 -- workerd keeps three files open for each
 
 local function load_on(port)
-  return function(kind, accounts, seconds) return shell.figures { accounts_load(), port, accounts, seconds, kind } end
+  return function(kind, accounts, seconds, rate)
+    return shell.figures { accounts_load(), port, accounts, seconds, kind, rate }
+  end
 end
 
 local function empty_directory(name)
@@ -94,8 +94,8 @@ local function isolated(...) return { "unshare", "--map-root-user", "--net", "--
 local function with_restate(fn)
   return shell.with_server(isolated("node", here .. "/accounts/restate.js", empty_directory "restate"), function(pid, port)
     local function inside(...) return { "nsenter", "--target", pid, "--user", "--net", "--preserve-credentials", ... } end
-    local function load(kind, accounts, seconds)
-      return shell.figures(inside(accounts_load(), port, accounts, seconds, kind, "restate"))
+    local function load(kind, accounts, seconds, rate)
+      return shell.figures(inside(accounts_load(), port, accounts, seconds, kind, rate, "restate"))
     end
     local function is_settled(sum)
       local query = '{"query": "SELECT sum(CAST(value_utf8 AS bigint)) AS sum FROM state"}'
@@ -127,97 +127,85 @@ function M.obstacle(name, scale)
   end
 end
 
---- Starts the accounts service with an empty store, and calls fn.
----@param fn fun(service: bench.Service): table
-local function with_accounts(contender, fn)
-  if contender.name == "Restate" then return with_restate(fn) end
-  if contender.name == "workerd" then return with_workerd(fn) end
+local function with_postgres_service(contender, fn)
   return with_database(function(url)
-    local command = contender.dozor and dozor_run(contender, "--store", url, here .. "/accounts/main.lua")
-      or { "node", here .. "/accounts/server.js", url }
-    local function is_settled() return sql(url, "SELECT 1 FROM dozor_message LIMIT 1") == "" end
+    local form = contender.is_paired and "plain" or "entities"
+    local script = contender.name == "DBOS" and "/accounts/dbos.js" or "/accounts/server.js"
+    local main = here .. "/accounts/main.lua"
+    local command = contender.dozor and dozor_run(contender, "--store", url, main, form)
+      or { "node", here .. script, url }
     return shell.with_server(command, function(_, port)
-      return fn { load = load_on(port), is_settled = contender.dozor and is_settled }
+      local service = { name = contender.name, load = load_on(port) }
+      function service.sql(statement) return sql(url, statement) end
+      if contender.dozor then
+        function service.is_settled() return service.sql "SELECT 1 FROM dozor_message LIMIT 1" == "" end
+      else
+        function service.resize_pool(size)
+          local request = { method = "PUT", url = ("http://127.0.0.1:%d/pool/%d"):format(port, size) }
+          assert(dozor.http.request(request).status == 200, "the pool was not resized")
+        end
+      end
+      return fn(service)
     end)
   end)
 end
 
---- Measures writes and reads, each after a warm-up. Returns the figures, and the balances after checking them.
----@param paid number the sum of the balances at the start
-local function measure_requests(service, accounts, scale, paid)
-  local figures = {}
-  local function load(kind, count, seconds)
-    local found = service.load(kind, count, seconds * scale)
-    if kind:find "^pay" then paid = paid + found.requests end
-    return found
-  end
-  local function phase(name, kind, count)
-    load(kind, count, 0.3)
-    local found = load(kind, count, 2)
-    figures[name .. "_per_s"] = found.per_s
-    figures[name .. "_p99_ms"] = found.p99_ms
-  end
-  phase("write", "pay", accounts)
-  phase("read", "read", accounts)
-  phase("once", "pay_once", accounts)
-  phase("hot", "pay", 1)
-  phase("hot_once", "pay_once", 1)
-  local balances = load("sum", accounts, 0)
-  assert(balances.sum == paid, "the balances do not add up to the payments")
-  return figures, balances
-end
-
---- Returns the transfers per second, after a warm-up. dozor and Restate reply when the debit is saved, so the clock runs on until
---- the last credit is saved too.
----@param before table<string, number> the result of the load `sum`
-local function measure_transfers(service, accounts, scale, before)
-  local weighted = before.weighted
-  local function transfer(seconds)
-    local began = dozor.now()
-    local found = service.load("transfer", accounts, seconds * scale)
-    while service.is_settled and not service.is_settled(before.sum) do
-      assert(dozor.now() - began < 90000, "some credits were never saved")
-      dozor.sleep(20)
-    end
-    weighted = weighted + found.weighted
-    return found.requests / (dozor.now() - began) * 1000
-  end
-  transfer(1)
-  local per_s = transfer(5)
-  local after = service.load("sum", accounts, 0)
-  assert(after.sum == before.sum, "the transfers have changed the sum of the balances")
-  assert(after.weighted == weighted, "the balances do not match the transfers")
-  return per_s
+--- Starts the service with an empty store, and calls fn.
+---@param fn fun(session: bench.Session): table?
+local function with_session(contender, accounts, scale, fn)
+  local function run(service) return fn(loads.session(service, math.ceil(accounts * scale), scale)) end
+  if contender.name == "Restate" then return with_restate(run) end
+  if contender.name == "workerd" then return with_workerd(run) end
+  return with_postgres_service(contender, run)
 end
 
 -- Trials
 
 --- The accounts service. The first load fills the empty database.
 function M.accounts(contender, scale)
-  local accounts = math.ceil(10000 * scale)
-  return with_accounts(contender, function(service)
-    local first = service.load("pay", accounts, 15 * scale)
-    local figures = measure_requests(service, accounts, scale, first.requests)
-    figures.new_per_s = first.per_s
-    return figures
+  if not contender.dozor then
+    with_session(contender, 10000, scale, function(session) session:choose_pool "write" end)
+  end
+  return with_session(contender, 10000, scale, function(session)
+    session:measure_first_writes()
+    session:measure { "write", "read", "paced_write", "paced_read", "once", "hot", "hot_once" }
+    return session:check_balances()
   end)
 end
 
-function M.transfers(contender, scale)
-  local accounts = math.ceil(10000 * scale)
-  return with_accounts(contender, function(service)
-    service.load("fund", accounts, 0)
-    return { per_s = measure_transfers(service, accounts, scale, service.load("sum", accounts, 0)) }
-  end)
+--- Returns a trial that measures these loads of loads.lua on accounts that have funds.
+local function funded(accounts, names)
+  return function(contender, scale)
+    return with_session(contender, accounts, scale, function(session)
+      session:fund()
+      session:measure(names)
+      return session:check_balances()
+    end)
+  end
 end
 
---- The loads of `accounts` and `transfers` in one trial with fewer accounts, because workerd is slow to create them.
-function M.rivals(contender, scale)
-  local accounts = math.ceil(RIVAL_ACCOUNTS * scale)
-  return with_accounts(contender, function(service)
-    local funds = service.load("fund", accounts, 0).sum
-    local figures, balances = measure_requests(service, accounts, scale, funds)
-    figures.transfer_per_s = measure_transfers(service, accounts, scale, balances)
+M.transfers = funded(10000, { "transfer", "transfer_once" })
+
+--- This trial has fewer accounts, because workerd is slow to create them.
+M.rivals = funded(RIVAL_ACCOUNTS, { "write", "read", "once", "hot", "hot_once", "transfer" })
+
+local STEPS = 10 -- of the workflow in accounts/behaviors/job.lua and accounts/dbos.js
+
+local SAVED_STEPS = {
+  dozor = [[SELECT sum((state ->> 'steps')::int) FROM dozor_state
+    WHERE state -> 'workflow' ->> 'status' = 'done']],
+  DBOS = [[SELECT count(*) FROM dbos.operation_outputs JOIN dbos.workflow_status USING (workflow_uuid)
+    WHERE status = 'SUCCESS']],
+}
+
+function M.workflows(contender, scale)
+  return with_session(contender, 1, scale, function(session)
+    session:measure { "workflow", "paced_workflow" }
+    local figures = session.figures
+    local saved = tonumber((session.service.sql(SAVED_STEPS[contender.dozor and "dozor" or contender.name])))
+    assert(session.totals.sum == STEPS * session.totals.requests, "a reply has the wrong number of steps")
+    assert(saved == session.totals.sum, "the saved steps do not match the replies")
+    figures.workflow_per_s = figures.workflow_per_s * STEPS
     return figures
   end)
 end

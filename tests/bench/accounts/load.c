@@ -1,11 +1,14 @@
-/* load.c - HTTP load for the accounts service: load PORT ACCOUNTS SECONDS read|pay|pay_once|transfer|fund|sum [restate]
+/* load.c - HTTP load for the accounts service: load PORT ACCOUNTS SECONDS KIND [RATE [restate]]
  * Each of 64 connections sends a request for a random account, and the next one when it has the response.
- * `pay_once` adds an Idempotency-Key. `transfer` moves one cent to another random account.
- * `fund` pays into every account once, and `sum` reads every account once, whatever SECONDS is.
- * The result `weighted` is the sum of each account's number times its balance. After `transfer`, it is the
- * amount by which that sum must have changed.
+ * With a RATE above 0, requests are instead due at even intervals, whether or not earlier ones have been
+ * answered. A latency then counts from the time at which the request was due, even if it was sent later.
+ * KIND is `read`, `pay`, or `transfer`, which moves one cent to another random account. `pay_once` and
+ * `transfer_once` add an Idempotency-Key. `workflow` runs a workflow with a new key. `fund` pays into every
+ * account once, and `sum` reads every account once, whatever SECONDS is.
+ * The result `sum` adds up the responses, and `weighted` each response times the number of its account.
+ * `added` and `added_weighted` are the amounts by which this load must have changed those results of `sum`.
  * With `restate`, each URL ends with the name of a handler, as Restate's ingress requires.
- * Fails: on any response but 200 with a balance. */
+ * Fails: on any response but 200 with a number. */
 #include <arpa/inet.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
@@ -15,7 +18,9 @@
 #include <string.h>
 #include <sys/epoll.h>
 #include <sys/socket.h>
+#include <sys/timerfd.h>
 #include <time.h>
+#include <unistd.h>
 
 #define CONNECTIONS 64
 #define TIMEOUT_MS  30000
@@ -24,14 +29,16 @@
 struct client {
     int fd;
     long account;
-    double sent_at;
+    bool is_busy;
+    double due_at;
     size_t len;
     char response[1024];
 };
 
 static double latencies[MAX_SAMPLES];
-static long accounts, transferred;
+static long accounts, added, added_weighted;
 static bool is_restate;
+static int timer;
 
 static void fail(const char *what, const char *detail)
 {
@@ -59,39 +66,55 @@ static void open_client(struct client *c, int port, int epoll)
     epoll_ctl(epoll, EPOLL_CTL_ADD, c->fd, &event);
 }
 
-static void send_request(struct client *c, const char *kind, long account)
+/* Makes `epoll` report an event without a client each time that a request is due. */
+static void start_timer(int epoll, double began, double rate)
 {
-    char request[512], key[64] = "", body[64] = "";
-    const char *route = is_restate ? "/pay" : "";
+    struct itimerspec times = {.it_interval.tv_nsec = (long)(1e9 / rate), .it_value.tv_sec = (time_t)began};
+    struct epoll_event event = {.events = EPOLLIN};
+    times.it_value.tv_nsec = (long)((began - (double)times.it_value.tv_sec) * 1e9);
+    timer = timerfd_create(CLOCK_MONOTONIC, 0);
+    if (timerfd_settime(timer, TFD_TIMER_ABSTIME, &times, NULL) ||
+        epoll_ctl(epoll, EPOLL_CTL_ADD, timer, &event))
+        fail("cannot start the timer", "");
+}
+
+static void send_request(struct client *c, const char *kind, long account, double due_at)
+{
+    char request[512], path[64], key[64] = "", body[64] = "";
+    const char *route = is_restate ? "/balance" : "";
+    bool is_workflow = strcmp(kind, "workflow") == 0;
+    long cents = strcmp(kind, "fund") == 0 ? 1000000 : strncmp(kind, "pay", 3) == 0;
     int len;
-    if (strcmp(kind, "pay_once") == 0)
+    if (strstr(kind, "_once") || is_workflow)
         snprintf(key, sizeof key, "Idempotency-Key: %08lx%08lx%08lx\r\n", random(), random(), random());
-    if (strcmp(kind, "transfer") == 0) {
+    if (strncmp(kind, "transfer", 8) == 0) {
         long to = (account + 1 + random() % (accounts - 1)) % accounts;
         snprintf(body, sizeof body, "{\"to\":\"%ld\",\"cents\":1}", to);
         route = "/transfers";
-        transferred += to - account;
-    } else if (strcmp(kind, "fund") == 0) {
-        strcpy(body, "{\"pay\":1000000}");
-    } else if (strncmp(kind, "pay", 3) == 0) {
-        strcpy(body, "{\"pay\":1}");
+        added_weighted += to - account;
+    } else if (cents > 0) {
+        snprintf(body, sizeof body, "{\"pay\":%ld}", cents);
+        route = is_restate ? "/pay" : "";
+        added += cents;
+        added_weighted += account * cents;
     }
-    if (body[0])
+    snprintf(path, sizeof path, "/accounts/%ld%s", account, route);
+    if (body[0] || is_workflow)
         len = snprintf(request, sizeof request,
-                       "POST /accounts/%ld%s HTTP/1.1\r\nHost: localhost\r\n%s"
+                       "POST %s HTTP/1.1\r\nHost: localhost\r\n%s"
                        "Content-Type: application/json\r\nContent-Length: %zu\r\n\r\n%s",
-                       account, route, key, strlen(body), body);
+                       is_workflow ? "/jobs" : path, key, strlen(body), body);
     else
-        len = snprintf(request, sizeof request, "GET /accounts/%ld%s HTTP/1.1\r\nHost: localhost\r\n\r\n",
-                       account, is_restate ? "/balance" : "");
+        len = snprintf(request, sizeof request, "GET %s HTTP/1.1\r\nHost: localhost\r\n\r\n", path);
     c->account = account;
-    c->sent_at = now_s();
+    c->is_busy = true;
+    c->due_at = due_at;
     if (send(c->fd, request, (size_t)len, 0) != len)
         fail("cannot send", "");
 }
 
-/* Returns true, with the balance, once the response is complete. */
-static bool read_response(struct client *c, long *balance)
+/* Returns true, with its number, once the response is complete. */
+static bool read_response(struct client *c, long *number)
 {
     ssize_t n = recv(c->fd, c->response + c->len, sizeof c->response - 1 - c->len, 0);
     if (n <= 0)
@@ -103,8 +126,9 @@ static bool read_response(struct client *c, long *balance)
         fail("a request failed:", c->response);
     if (!body || !strchr(body, '}'))
         return false;
-    if (sscanf(body, " {\"balance\":%ld}", balance) != 1)
-        fail("a response has no balance:", c->response);
+    if (sscanf(body, " {\"%*[a-z]\":%ld}", number) != 1)
+        fail("a response has no number:", c->response);
+    c->is_busy = false;
     c->len = 0;
     return true;
 }
@@ -118,44 +142,55 @@ static int compare_doubles(const void *a, const void *b)
 int main(int argc, char **argv)
 {
     static struct client clients[CONNECTIONS];
-    is_restate = argc == 6 && strcmp(argv[5], "restate") == 0;
-    if (argc != 5 && !is_restate)
-        fail("usage:", "load PORT ACCOUNTS SECONDS read|pay|pay_once|transfer|fund|sum [restate]");
+    is_restate = argc == 7 && strcmp(argv[6], "restate") == 0;
+    if (argc != 5 && argc != 6 && !is_restate)
+        fail("usage:", "load PORT ACCOUNTS SECONDS KIND [RATE [restate]]");
     const char *kind = argv[4];
-    bool is_sum = strcmp(kind, "sum") == 0;
-    bool visits_all = is_sum || strcmp(kind, "fund") == 0;
-    long sent = 0, answered = 0, sum = 0, weighted = 0, balance;
+    bool visits_all = strcmp(kind, "sum") == 0 || strcmp(kind, "fund") == 0;
+    double seconds = atof(argv[3]), rate = argc > 5 ? atof(argv[5]) : 0;
+    long sent = 0, answered = 0, sum = 0, weighted = 0, number;
     accounts = atol(argv[2]);
+    long limit = visits_all ? accounts : rate > 0 ? (long)(seconds * rate) + 1 : MAX_SAMPLES;
+    long due = rate > 0 ? 0 : limit;
     int epoll = epoll_create1(0);
     for (int i = 0; i < CONNECTIONS; i++)
         open_client(&clients[i], atoi(argv[1]), epoll);
-    double began = now_s(), until = began + atof(argv[3]);
+    double began = now_s();
     srandom((unsigned)(long)(began * 1e6)); /* so that no two runs use the same idempotency keys */
-    for (; sent < CONNECTIONS && (!visits_all || sent < accounts); sent++)
-        send_request(&clients[sent], kind, visits_all ? sent : random() % accounts);
-    while (answered < sent) {
+    if (rate > 0)
+        start_timer(epoll, began, rate);
+    while (answered < limit) {
+        for (int i = 0; i < CONNECTIONS && sent < due && sent < limit; i++) {
+            if (clients[i].is_busy)
+                continue;
+            double due_at = rate > 0 ? began + (double)sent / rate : now_s();
+            send_request(&clients[i], kind, visits_all ? sent : random() % accounts, due_at);
+            sent++;
+        }
         struct epoll_event events[CONNECTIONS];
         int n = epoll_wait(epoll, events, CONNECTIONS, TIMEOUT_MS);
-        if (n <= 0)
+        if (n <= 0 || (rate > 0 && now_s() > began + seconds + TIMEOUT_MS / 1e3))
             fail("no response for 30 s", "");
         for (int i = 0; i < n; i++) {
             struct client *c = events[i].data.ptr;
-            if (!read_response(c, &balance))
+            uint64_t ticks;
+            if (!c && read(timer, &ticks, sizeof ticks) == sizeof ticks)
+                due += (long)ticks;
+            if (!c || !read_response(c, &number))
                 continue;
-            double now = now_s();
-            latencies[answered++] = now - c->sent_at;
-            sum += balance;
-            weighted += c->account * balance;
-            if (visits_all ? sent < accounts : now < until && sent < MAX_SAMPLES) {
-                send_request(c, kind, visits_all ? sent : random() % accounts);
-                sent++;
-            }
+            latencies[answered++] = now_s() - c->due_at;
+            sum += number;
+            weighted += c->account * number;
         }
+        if (!visits_all && rate == 0 && now_s() > began + seconds)
+            limit = sent;
     }
     double took = now_s() - began;
     qsort(latencies, (size_t)answered, sizeof *latencies, compare_doubles);
-    printf("RESULT per_s %.0f\nRESULT p99_ms %.3f\nRESULT requests %ld\nRESULT sum %ld\n",
-           (double)answered / took, latencies[answered * 99 / 100] * 1e3, answered, sum);
-    printf("RESULT weighted %ld\n", is_sum ? weighted : transferred);
+    printf("RESULT per_s %.1f\nRESULT p50_ms %.3f\nRESULT p99_ms %.3f\nRESULT requests %ld\n",
+           (double)answered / took, latencies[answered / 2] * 1e3, latencies[answered * 99 / 100] * 1e3,
+           answered);
+    printf("RESULT sum %ld\nRESULT weighted %ld\nRESULT added %ld\nRESULT added_weighted %ld\n", sum,
+           weighted, added, added_weighted);
     return 0;
 }

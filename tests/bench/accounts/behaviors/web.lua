@@ -12,7 +12,13 @@ return {
       return ask(request, { pay = request.json.pay }, { id = request.headers["idempotency-key"] })
     end,
     ["POST /accounts/:id/transfers"] = function(request)
-      return ask(request, { to = request.json.to, cents = request.json.cents })
+      local order = { to = request.json.to, cents = request.json.cents }
+      return ask(request, order, { id = request.headers["idempotency-key"] })
+    end,
+    ["POST /jobs"] = function(request)
+      local job = dozor.address("jobs", request.headers["idempotency-key"])
+      dozor.call(job, { start = {} })
+      return { steps = dozor.call(job, "await").steps }
     end,
   },
 }

@@ -149,28 +149,6 @@ static int check_delay(lua_State *L)
     return 0;
 }
 
-/* notify_owner(pid, code [, delay_ms]) -> a timer if `delay_ms` is given. Sends a cast with this enum
- * owner_code. Those that run alarms and durable messages are flagged MSG_ADDRESSED, so that an error in
- * their handlers does not count as a crash of the child. */
-static int notify_owner(lua_State *L)
-{
-    static const uint8_t nil[] = {0xc0};
-    (void)vm_self(L);
-    struct pid to = vm_check_pid(L, 1);
-    uint16_t code = (uint16_t)luaL_checkint(L, 2);
-    uint64_t delay = vm_check_time(L, 3, "delay_ms", 0);
-    struct msg *m = msg_new_must(MSG_CAST, NULL, sizeof nil);
-    memcpy(m->bytes, nil, sizeof nil);
-    m->to = to;
-    m->code = code;
-    m->flags |= code == OWNER_TIMER || code == OWNER_DELIVER || code == OWNER_RESUME ? MSG_ADDRESSED : 0;
-    if (!lua_isnoneornil(L, 3))
-        return begin(L, make(L, m, (struct named_dest){0}), delay, false);
-    (void)proc_send(vm_thread(L), &m);
-    msg_free(m);
-    return 0;
-}
-
 /* cancel_timer(timer) -> true if the timer had not fired yet */
 static int cancel_timer(lua_State *L)
 {
@@ -198,6 +176,94 @@ static int wall_ms(lua_State *L)
     return 1;
 }
 
+/* --- casts to owners --- */
+
+/* Sends a cast with this enum owner_code. Those that run alarms and durable messages are flagged
+ * MSG_ADDRESSED, so that an error in their handlers does not count as a crash of the child. */
+static void notify(struct thread *t, struct pid to, uint16_t code)
+{
+    static const uint8_t nil[] = {0xc0};
+    struct msg *m = msg_new_must(MSG_CAST, NULL, sizeof nil);
+    memcpy(m->bytes, nil, sizeof nil);
+    m->to = to;
+    m->code = code;
+    m->flags |= code == OWNER_TIMER || code == OWNER_DELIVER || code == OWNER_RESUME ? MSG_ADDRESSED : 0;
+    (void)proc_send(t, &m);
+    msg_free(m);
+}
+
+/* notify_owner(pid, code) */
+static int notify_owner(lua_State *L)
+{
+    (void)vm_self(L);
+    notify(vm_thread(L), vm_check_pid(L, 1), (uint16_t)luaL_checkint(L, 2));
+    return 0;
+}
+
+/* Nearly every awake child has one of these, so it is much smaller than a send_timer and needs no handle. */
+struct owner_timer {
+    struct timer timer;
+    struct map *timers; /* vm.owner_timers */
+    struct pid pid;
+    uint16_t code;
+};
+
+static uint64_t owner_timer_key(struct pid pid, uint16_t code)
+{
+    return (uint64_t)pid.slot << 16 | code;
+}
+
+static void delete_owner_timer(struct thread *t, struct owner_timer *timer)
+{
+    timer_stop(t, &timer->timer);
+    map_remove(timer->timers, owner_timer_key(timer->pid, timer->code));
+    mem_free(timer);
+}
+
+static void fire_owner_timer(struct thread *t, struct timer *base)
+{
+    struct owner_timer *timer = container_of(base, struct owner_timer, timer);
+    notify(t, timer->pid, timer->code);
+    delete_owner_timer(t, timer);
+}
+
+static void free_owner_timers(struct vm *vm)
+{
+    uint32_t it = 0;
+    uint64_t key;
+    void *timer;
+    while (map_next(&vm->owner_timers, &it, &key, &timer))
+        delete_owner_timer(vm->thread, timer);
+    map_fini(&vm->owner_timers);
+}
+
+/* set_owner_timer(code, delay_ms): replaces this process's timer for the code; nil only cancels it. */
+static int set_owner_timer(lua_State *L)
+{
+    struct vm *vm = vm_state(L);
+    struct pid pid = vm_self(L)->pid;
+    uint16_t code = (uint16_t)luaL_checkint(L, 1);
+    uint64_t delay = vm_check_time(L, 2, "delay_ms", TIME_FOREVER);
+    struct owner_timer *timer = map_get(&vm->owner_timers, owner_timer_key(pid, code));
+    if (timer)
+        delete_owner_timer(vm->thread, timer);
+    if (delay == TIME_FOREVER)
+        return 0;
+    timer = mem_alloc(sizeof *timer);
+    if (!timer)
+        return vm_raise(L, ERR_NOMEM, "out of memory");
+    *timer = (struct owner_timer){.timers = &vm->owner_timers, .pid = pid, .code = code};
+    timer_init(&timer->timer, fire_owner_timer);
+    if (map_put(&vm->owner_timers, owner_timer_key(pid, code), timer) ||
+        timer_start(vm->thread, &timer->timer, env_now_ns(vm->shared->rt->env) + delay)) {
+        delete_owner_timer(vm->thread, timer);
+        return vm_raise(L, ERR_NOMEM, "out of memory");
+    }
+    return 0;
+}
+
+/* --- the end of a Lua state --- */
+
 static void free_all(struct thread *t, struct map *timers)
 {
     uint32_t it = 0;
@@ -211,6 +277,7 @@ static void free_all(struct thread *t, struct map *timers)
 void lib_timer_free(struct vm *vm)
 {
     free_all(vm->thread, &vm->timers);
+    free_owner_timers(vm);
 }
 
 /* --- timers of lost workers --- */
@@ -246,6 +313,7 @@ void vm_inherit_timers(struct vm *lost, struct thread *system)
     void *timer;
     while (map_next(&lost->timers, &it, &num, &timer))
         inherit(lost->thread, system, timer, &lost->shared->inherited_timers);
+    free_owner_timers(lost);
 }
 
 void vm_free_inherited_timers(struct vm_shared *shared, struct thread *system)
@@ -256,6 +324,7 @@ void vm_free_inherited_timers(struct vm_shared *shared, struct thread *system)
 const luaL_Reg lib_timer[] = {{"send_after", send_after},
                               {"check_delay", check_delay},
                               {"notify_owner", notify_owner},
+                              {"set_owner_timer", set_owner_timer},
                               {"cancel_timer", cancel_timer},
                               {"now", now},
                               {"wall_ms", wall_ms},

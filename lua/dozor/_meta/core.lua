@@ -493,9 +493,12 @@ function core.cancel_timer(timer) end
 ---Sends a cast that the wrapper in failover/child/owner.lua handles. `hold_outgoing` does not hold it back.
 ---@param pid dozor.Pid
 ---@param code integer an `enum owner_code` of core/proc/message.h
----@param delay_ms? dozor.Time
----@return dozor.core.Timer? timer if there is a delay
-function core.notify_owner(pid, code, delay_ms) end
+function core.notify_owner(pid, code) end
+
+---Sends this process such a cast later. Replaces the process's earlier timer for the same code.
+---@param code integer
+---@param delay_ms? dozor.Time nil only cancels the earlier timer
+function core.set_owner_timer(code, delay_ms) end
 
 -- ----------------------------------------------------------------------------- behaviours: lib_behavior.c --
 

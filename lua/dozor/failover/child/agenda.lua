@@ -27,7 +27,6 @@ local now = core.now
 ---@class dozor.failover.Agenda exists while an owner has work that is due, or is pausing
 ---@field cutoff? number the fresh work up to this time goes before the next retry; nil stands for now
 ---@field paused_until? number on the clock of `core.now`
----@field resume_timer? any
 
 ---@class dozor.failover.ExitReport
 ---@field key string
@@ -104,8 +103,7 @@ local function work(owner)
   local agenda = owner.agenda or {}
   owner.agenda = agenda
   if (agenda.paused_until or 0) > now() then return timer.wake_within(owner, agenda.paused_until - now()) end
-  if agenda.resume_timer then core.cancel_timer(agenda.resume_timer) end
-  agenda.resume_timer = nil
+  core.set_owner_timer(RESUME, nil)
   if owner.has_new_alarms then commit.commit_turn(owner) end -- a luv callback has changed them
   local took_ms = run_slice(owner, agenda)
   commit.commit_unless_backlog(owner)
@@ -113,7 +111,7 @@ local function work(owner)
     owner.agenda = nil
     inbox.close(owner)
   elseif core.has_mail() then
-    agenda.resume_timer = core.notify_owner(core.self(), RESUME, math.max(took_ms, SLICE_MS))
+    core.set_owner_timer(RESUME, math.max(took_ms, SLICE_MS))
   end
   if inbox.has_work(owner) then inbox.hint() end
   timer.set(owner)
@@ -153,8 +151,7 @@ end
 ---@param can_save boolean
 function M.on_exit(owner, reason, can_save)
   local has_failed, is_forgetting = turn.is_retried(owner), turn.is_forgetting(owner)
-  local resume_timer = owner.agenda and owner.agenda.resume_timer
-  if resume_timer then core.cancel_timer(resume_timer) end
+  core.set_owner_timer(RESUME, nil)
   timer.cancel(owner)
   if can_save then
     alarms.on_exit(owner, reason)

@@ -91,7 +91,6 @@ local PEEK_MS = 500
 ---@field has_added_alarm? boolean an alarm has been set since then, so the record may have grown
 ---@field crashed_before? number an alarm that was due by this time may have killed the last process
 --- timer.lua
----@field timer? any
 ---@field timer_at? number when the timer expires, on the clock of `core.now`
 --- agenda.lua
 ---@field agenda? dozor.failover.Agenda

@@ -13,11 +13,8 @@ local now = core.now
 ---@param delay_ms number
 function M.wake_within(owner, delay_ms)
   delay_ms = math.max(delay_ms, 0)
-  if owner.timer then
-    if owner.timer_at <= now() + delay_ms then return end
-    core.cancel_timer(owner.timer)
-  end
-  owner.timer = core.notify_owner(core.self(), TIMER, delay_ms)
+  if owner.timer_at and owner.timer_at <= now() + delay_ms then return end
+  core.set_owner_timer(TIMER, delay_ms)
   owner.timer_at = now() + delay_ms
 end
 
@@ -38,11 +35,11 @@ end
 
 --- Notes that the timer has expired.
 ---@param owner dozor.failover.Owner
-function M.on_expiry(owner) owner.timer = nil end
+function M.on_expiry(owner) owner.timer_at = nil end
 
 ---@param owner dozor.failover.Owner
 function M.cancel(owner)
-  if owner.timer then core.cancel_timer(owner.timer) end
+  if owner.timer_at then core.set_owner_timer(TIMER, nil) end
 end
 
 return M

@@ -24,6 +24,7 @@ local ORDERLY_EXITS = { idle = true, normal = true, shutdown = true }
 
 ---@type table<string, dozor.failover.Claim>
 local claims = {}
+local conditions = {} -- by entry, only while a task is waiting for it
 local unit_counts = {} -- by supervisor name
 local latest_token = 0 -- of this node's claims and releases
 
@@ -74,6 +75,23 @@ function M.list(accepts) return util.sorted_values(claims, "key", accepts) end
 ---@return integer
 function M.count_units(name) return unit_counts[name] or 0 end
 
+--- Returns a condition that is signalled by the entry's next change.
+---@param claim dozor.failover.Claim
+---@return table
+function M.changed(claim)
+  conditions[claim] = conditions[claim] or {}
+  return conditions[claim]
+end
+
+--- Wakes the tasks that wait for a change of the entry.
+---@param claim dozor.failover.Claim
+function M.notify(claim)
+  local condition = conditions[claim]
+  if not condition then return end
+  conditions[claim] = nil
+  tasks.wake(condition)
+end
+
 --- Like `lifecycle.step`. It also wakes the tasks that wait for the entry, and removes an entry that is gone.
 ---@param claim dozor.failover.Claim
 ---@param event dozor.failover.Event
@@ -84,7 +102,7 @@ function M.step(claim, event, value)
   local is_applied, must_clean_up = lifecycle.step(claim, event, value)
   if not is_applied then return false end
   if claim.state == "gone" then remove(claim) end
-  tasks.wake(claim.changed)
+  M.notify(claim)
   return true, must_clean_up
 end
 
@@ -113,7 +131,7 @@ function M.has_lease(claim) return claim.lease == me.lease end
 ---@return boolean
 function M.owns(claim)
   while claim.write and claim.token do
-    tasks.wait(claim.changed)
+    tasks.wait(M.changed(claim))
   end
   return claim.token ~= nil and M.has_lease(claim)
 end
@@ -122,7 +140,7 @@ local function write(claim, operation, ...)
   claim.write = operation
   local result = client.call(operation, claim.key, claim.lease, ...)
   claim.write = nil
-  tasks.wake(claim.changed) -- the waiting tasks run only when the caller waits again
+  M.notify(claim) -- the waiting tasks run only when the caller waits again
   return result
 end
 
@@ -165,7 +183,7 @@ function M.acquire(claim, seen_token, was_released)
   claim.write = "claim"
   local record, holder = compare_and_set(claim, seen_token, was_released)
   claim.write = nil
-  tasks.wake(claim.changed)
+  M.notify(claim)
   if not record or not M.has_lease(claim) then
     claim.token = nil
     return nil, holder

@@ -105,7 +105,6 @@ local HAS_NO_TOKEN = { claiming = true, releasing = true, fenced = true, gone = 
 ---@field reason? any why the last process has crashed or exited
 ---@field retry_at? number when a restarting child is started again, on the clock of `core.now`
 ---@field write? string the store operation that is changing the record; see claims.lua
----@field changed table a condition that claims.lua signals after every change
 
 ---@param key string
 ---@param kind "unit"|"process"
@@ -113,13 +112,12 @@ local HAS_NO_TOKEN = { claiming = true, releasing = true, fenced = true, gone = 
 ---@param job dozor.failover.Job
 ---@return dozor.failover.Claim
 function M.new(key, kind, lease, job)
-  local claim = table_new(0, 16)
+  local claim = table_new(0, 16) -- a 17th field would double the size of an awake child's entry
   claim.key = key
   claim.kind = kind
   claim.state = "claiming"
   claim.job = job
   claim.lease = lease
-  claim.changed = {}
   return claim
 end
 

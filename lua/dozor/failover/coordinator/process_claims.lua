@@ -79,7 +79,7 @@ function M.await_release(key)
     local claim = claims.get(key) --[[@as dozor.failover.ProcessClaim?]]
     if not claim then return true end
     if claim.kind == "unit" or core.alive_local(claim.requester) then return false end
-    wait_for_store(claim.changed)
+    wait_for_store(claims.changed(claim))
   end
 end
 

@@ -3,6 +3,7 @@
 
 local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
+local claims = require "dozor.failover.coordinator.claims"
 local directory = require "dozor.failover.coordinator.directory"
 local ensured = require "dozor.failover.caller.ensured"
 local failures = require "dozor.failover.coordinator.failures"
@@ -46,7 +47,7 @@ local function stop_supervisor(registration)
   units.on_supervisor_down(registration)
   tasks.each(units.list(registration.name), function(unit)
     while unit.registration == registration and unit.state ~= "gone" do
-      tasks.wait(unit.changed)
+      tasks.wait(claims.changed(unit))
     end
   end)
 end

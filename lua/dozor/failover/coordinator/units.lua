@@ -33,14 +33,13 @@ local me = peers.me
 ---A unit that is on demand may sleep. A temporary unit never sleeps, and is never started again.
 ---@field mode? "on_demand"|"always_on"|"temporary"
 ---@field mark? dozor.store.Mark the record's mark
----@field args? string|false the record's saved arguments
+---@field args? string the record's saved arguments
 ---@field spec? dozor.ChildSpec of a child that was added at run time to a supervisor without a template
 ---@field record? dozor.store.Record read for the start, and kept until it is given to the first process
 ---@field is_durable? boolean
 ---@field has_before_move? boolean
 ---@field has_work? boolean the last process has left alarms or messages that are due
 ---@field is_forgotten? boolean the last process has called `dozor.forget`, and the unit is on demand
----@field idle_ms? number the idle timeout that the process was given
 ---@field used_at? number a time at which an on-demand unit is known to have been used; see eviction.lua
 ---@field outcome? dozor.failover.Outcome why the start has failed, for all requests that waited for it
 
@@ -155,22 +154,26 @@ local function add(key, request, job)
   return unit
 end
 
+--- An assignment of nil would make the table grow, so only a change is written.
+local function note_mark(unit, mark, args)
+  if unit.mark or mark then unit.mark = mark or nil end
+  if unit.args or args then unit.args = args or nil end
+end
+
 --- Claims the record. Returns nil if another node has it.
 local function acquire(unit, seen_token, was_released)
   local record = claims.acquire(unit, seen_token, was_released)
   if not record then return nil end
-  unit.mark = record.mark
-  unit.args = record.args
+  note_mark(unit, record.mark, record.args)
   return record
 end
 
 --- Writes the mark and the arguments, unless the record has them. Returns false if the record is lost.
 local function set_mark(unit, mark, args, clears_alarms)
-  local is_unchanged = unit.mark == mark and unit.args == args
+  local is_unchanged = unit.mark == (mark or nil) and unit.args == (args or nil)
   if is_unchanged and not clears_alarms then return true end
-  if not claims.mark(unit, mark, args, clears_alarms or false) then return false end
-  unit.mark = mark
-  unit.args = args
+  if not claims.mark(unit, mark, args or false, clears_alarms or false) then return false end
+  note_mark(unit, mark, args)
   return true
 end
 
@@ -211,13 +214,9 @@ local function new_grant(unit, record, traits)
   if unit.has_before_move ~= traits.has_before_move then unit.has_before_move = traits.has_before_move end
   if unit.has_work then unit.has_work = nil end -- even a nil would make the table grow
   if unit.is_forgotten then unit.is_forgotten = nil end
-  if unit.idle_ms then unit.idle_ms = nil end
   local grant = record --[[@as dozor.failover.Grant]]
   local registration, pause_ms = unit.registration, pauses.before_work(unit.key, unit.has_run)
-  if unit.mode == "on_demand" then
-    unit.idle_ms = registration.idle_timeout_ms or math.huge
-    grant.idle_ms = unit.idle_ms
-  end
+  if unit.mode == "on_demand" then grant.idle_ms = registration.idle_timeout_ms or math.huge end
   if registration.keep_ids_ms then grant.keep_ids_ms = registration.keep_ids_ms end
   if pause_ms then grant.pause_ms = pause_ms end
   if is_static(unit) then grant.is_listed = true end
@@ -314,7 +313,7 @@ end
 function M.begin_job(unit, job)
   while not lifecycle.begin_job(unit, job) do
     if unit.state == "gone" then return false end
-    tasks.wait(unit.changed)
+    tasks.wait(claims.changed(unit))
   end
   return true
 end
@@ -323,7 +322,7 @@ end
 ---@param unit dozor.failover.Unit
 function M.end_job(unit)
   if lifecycle.end_job(unit) then tasks.start(clean_up, unit) end
-  tasks.wake(unit.changed)
+  claims.notify(unit)
 end
 
 --- Handles a local supervisor's report about one of its children. Does not wait.
@@ -355,7 +354,7 @@ end
 function M.stop(unit, reason)
   if claims.step(unit, "stop") then terminate(unit, reason or "shutdown") end
   while lifecycle.has_process(unit) do
-    tasks.wait(unit.changed)
+    tasks.wait(claims.changed(unit))
   end
   if claims.owns(unit) then return unit.token end
 end
@@ -583,7 +582,7 @@ local function make_always_on(unit, request)
   M.begin_job(unit, "mark")
   unit.mode = mode_of(unit, request)
   save_mode(unit, request, request.with or { unit.id })
-  if unit.idle_ms and unit.pid then core.notify_owner(unit.pid, OWNER_STAY) end
+  if unit.has_owner and unit.pid then core.notify_owner(unit.pid, OWNER_STAY) end
   M.end_job(unit)
 end
 
@@ -619,7 +618,7 @@ local function await_outcome(unit, request)
     elseif unit.state == "restarting" and unit.retry_at > core.now() then
       return { kind = "paused", retry_in_ms = unit.retry_at - core.now(), cause = unit.reason }
     else
-      tasks.wait(unit.changed)
+      tasks.wait(claims.changed(unit))
     end
   end
   local outcome = unit.outcome or { kind = "retry_now" }

@@ -40,16 +40,32 @@ static void resume_all(struct thread *t, void *arg)
         lease_resume(t, list_entry(t->paused.next, struct proc, run));
 }
 
-void lease_set(struct thread *t, uint64_t until_ns)
+static void resume_if_renewed(struct thread *t, uint64_t before, uint64_t until_ns)
 {
     struct rt *rt = t->rt;
-    /* seq_cst: pairs with the loads in lease_is_valid. */
-    uint64_t before = atomic_exchange_explicit(&rt->lease_until_ns, until_ns, memory_order_seq_cst);
     uint64_t now = env_boot_ns(rt->env);
     if (now < before || now >= until_ns)
         return;
     for (uint32_t i = THREAD_WORKER; i < rt_thread_count(rt); i++)
         thread_post_must(t, i, resume_all, NULL);
+}
+
+void lease_set(struct thread *t, uint64_t until_ns)
+{
+    /* seq_cst: pairs with the loads in lease_is_valid. */
+    uint64_t before = atomic_exchange_explicit(&t->rt->lease_until_ns, until_ns, memory_order_seq_cst);
+    resume_if_renewed(t, before, until_ns);
+}
+
+void lease_extend(struct thread *t, uint8_t generation, uint64_t until_ns)
+{
+    /* seq_cst, both: a fence after this load changes the expiry time, so the exchange fails. */
+    uint64_t before = atomic_load_explicit(&t->rt->lease_until_ns, memory_order_seq_cst);
+    if (before == 0 || before >= until_ns || lease_generation(t->rt) != generation)
+        return;
+    if (atomic_compare_exchange_strong_explicit(&t->rt->lease_until_ns, &before, until_ns,
+                                                memory_order_seq_cst, memory_order_seq_cst))
+        resume_if_renewed(t, before, until_ns);
 }
 
 void lease_fence(struct thread *t)

@@ -1,6 +1,7 @@
 /* lease.h - pauses guarded processes while the host's lease is not valid.
  * Owns:    rt.lease_until_ns, rt.lease_generation, and each thread's list of paused processes.
- * Threads: lease_set and lease_fence run on any thread; the other functions run on the thread of the process.
+ * Threads: lease_set, lease_extend and lease_fence run on any thread; the other functions run on the thread
+ *          of the process.
  * Fails:   never.
  *
  * Three kinds of process are guarded (ROLE_GUARDED): durable processes, units, and processes supervised by a
@@ -55,6 +56,8 @@ void lease_resume(struct thread *t, struct proc *p);
 /* Sets the time at which the lease expires, on the env_boot_ns clock. 0 means that there is no lease, and
  * TIME_FOREVER means that the lease never expires. */
 void lease_set(struct thread *t, uint64_t until_ns);
+/* Postpones the expiry time, unless the lease of this generation has been lost or another thread sets it. */
+void lease_extend(struct thread *t, uint8_t generation, uint64_t until_ns);
 /* Ends the generation of a lost lease. The caller must stop the guarded processes. */
 void lease_fence(struct thread *t);
 

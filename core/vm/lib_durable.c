@@ -195,6 +195,13 @@ static int set_lease(lua_State *L)
     return 0;
 }
 
+/* extend_lease(generation, until_ms) */
+static int extend_lease(lua_State *L)
+{
+    lease_extend(vm_thread(L), (uint8_t)luaL_checkint(L, 1), vm_check_time(L, 2, "until_ms", 0));
+    return 0;
+}
+
 /* is_quiet() -> true if this process has no unread messages or links, and no pending call other than the one
  * that it is handling */
 static int is_quiet(lua_State *L)
@@ -233,6 +240,7 @@ const luaL_Reg lib_durable[] = {{"guard", guard},
                                 {"fence", fence},
                                 {"boot_ms", boot_ms},
                                 {"set_lease", set_lease},
+                                {"extend_lease", extend_lease},
                                 {"is_quiet", is_quiet},
                                 {"excuse_delay", excuse_delay},
                                 {"is_stopping", is_stopping},

@@ -321,11 +321,7 @@ void vm_free_inherited_timers(struct vm_shared *shared, struct thread *system)
     free_all(system, &shared->inherited_timers);
 }
 
-const luaL_Reg lib_timer[] = {{"send_after", send_after},
-                              {"check_delay", check_delay},
-                              {"notify_owner", notify_owner},
-                              {"set_owner_timer", set_owner_timer},
-                              {"cancel_timer", cancel_timer},
-                              {"now", now},
-                              {"wall_ms", wall_ms},
-                              {NULL, NULL}};
+const luaL_Reg lib_timer[] = {{"send_after", send_after},     {"check_delay", check_delay},
+                              {"notify_owner", notify_owner}, {"set_owner_timer", set_owner_timer},
+                              {"cancel_timer", cancel_timer}, {"now", now},
+                              {"wall_ms", wall_ms},           {NULL, NULL}};

@@ -813,6 +813,11 @@ function core.boot_ms() end
 ---@param until_ms dozor.Time on the clock of `boot_ms`; 0 if there is no lease
 function core.set_lease(until_ms) end
 
+---Like `set_lease`, but only postpones the expiry, and only while the lease has this generation.
+---@param generation integer see `lease_generation`
+---@param until_ms number
+function core.extend_lease(generation, until_ms) end
+
 ---The generation of the current lease, which `fence` increments.
 ---@return integer
 function core.lease_generation() end

@@ -511,8 +511,8 @@ end
 ---@param role dozor.store.Role
 local function run_aside(role, operation, timeout_ms, wait_ms)
   local name = "$store/" .. role
-  local is_for_users = role == "queries" or role == "listings"
-  local dest = core.whereis_dest(name) or find_or_spawn("dozor.store.side", name, is_for_users, { role })
+  local has_own_worker = role == "queries" or role == "listings" or role == "leases"
+  local dest = core.whereis_dest(name) or find_or_spawn("dozor.store.side", name, has_own_worker, { role })
   operation.timeline = M.timeline()
   describe_wait "store"
   local reply = send_and_wait(dest, { operation = operation, timeout_ms = timeout_ms, pid = self() }, wait_ms)

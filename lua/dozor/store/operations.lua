@@ -110,7 +110,8 @@
 ---   enter(id, holder, alone)          true. `alone` first deletes all other leases
 ---   renew(id, holder, cut)            { renewed, leases = { { id, holder, beat, cut }, ... } }, by id. With
 ---                                     id false it only reads. The renewed lease may show its old values.
----                                     PostgreSQL adds the server's `timeline`, if the server reveals it
+---                                     PostgreSQL adds the server's `timeline`, if the server reveals it.
+---                                     The engines ignore a fourth argument, which is for side.lua
 ---   expire(id, beat)                  deletes the lease if its counter is still `beat`; true if it did
 ---   leave(id)                         true
 

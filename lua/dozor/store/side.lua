@@ -1,6 +1,9 @@
 --- side.lua - the behaviour of a process that runs single operations on agents of its own, so that they
 --- neither wait for commits nor delay them. An agent that does not reply in time is killed, so a late reply
 --- never arrives.
+---
+--- The process for leases has a worker of its own. If the coordinator is late with a renewal, for example
+--- during a long garbage collection, this process repeats the last one for a while.
 
 local core = require "dozor.core"
 local buffer = require "string.buffer"
@@ -32,7 +35,13 @@ local CONNECT_MS = 30000
 ---@field agent? { pipe: table, kill: function, started_ms: number, is_ready: boolean? }
 ---@field request? table the call that the slot is serving
 
-local start_agent, take_next
+---@class dozor.store.StandIn the terms on which a renewal is repeated; the last argument of `renew`
+---@field generation integer of the lease
+---@field after_ms number the pause after each reply
+---@field valid_ms number how long a renewal is trusted from the time at which it was sent
+---@field ends_at number on the clock of `core.boot_ms`
+
+local start_agent, take_next, begin
 
 local function close_agent(slot)
   slot.agent.kill()
@@ -40,11 +49,38 @@ local function close_agent(slot)
   slot.agent = nil
 end
 
+local function repeat_renewal(state, slot)
+  local renewal = state.renewal
+  local terms, now = renewal.terms, core.boot_ms()
+  if now > terms.ends_at or terms.generation ~= core.lease_generation() then return end
+  begin(state, slot, { operation = renewal.operation, timeout_ms = renewal.timeout_ms, sent_at = now })
+end
+
+--- Keeps the last renewal of the coordinator that the store has accepted, and applies the result of a repeat.
+local function note_renewal(state, request, result)
+  local operation, last = request.operation, state.renewal
+  if operation[1] == "expire" then return end
+  local is_renewed = operation[1] == "renew" and result and result.renewed
+  state.renewal = nil
+  if is_renewed and request.from and operation[5] then
+    local timeout_ms = request.timeout_ms
+    state.renewal =
+      { operation = operation, terms = operation[5], timeline = result.timeline, timeout_ms = timeout_ms }
+  elseif is_renewed and not request.from and result.timeline == last.timeline then
+    state.renewal = last
+    core.extend_lease(last.terms.generation, request.sent_at + last.terms.valid_ms)
+  end
+end
+
 local function finish(state, slot, reply)
   local request, idle_ms = slot.request, ROLES[state.role].idle_ms
   slot.request = nil
   slot.timer:stop()
-  if request then connection.give_results(request.from, request.pid, reply) end
+  if request and request.from then connection.give_results(request.from, request.pid, reply) end
+  if request and state.role == "leases" then note_renewal(state, request, reply[1]) end
+  if state.renewal then
+    slot.timer:start(state.renewal.terms.after_ms, 0, function() repeat_renewal(state, slot) end)
+  end
   if idle_ms and slot.agent then slot.timer:start(idle_ms, 0, function() close_agent(slot) end) end
   take_next(state, slot)
 end
@@ -100,18 +136,20 @@ local function on_timeout(state, slot)
   finish(state, slot, { message = cause })
 end
 
+function begin(state, slot, request)
+  slot.request = request
+  slot.timer:start(request.timeout_ms, 0, function() on_timeout(state, slot) end)
+  if not slot.agent then return start_agent(state, slot) end
+  send(state, slot)
+end
+
 --- Gives a free slot the oldest request whose caller is still waiting.
 function take_next(state, slot)
   while not slot.request and state.first <= state.last do
     local request = state.waiting[state.first]
     state.waiting[state.first] = nil
     state.first = state.first + 1
-    if process.is_waiting(request.from) then
-      slot.request = request
-      slot.timer:start(request.timeout_ms, 0, function() on_timeout(state, slot) end)
-      if not slot.agent then return start_agent(state, slot) end
-      send(state, slot)
-    end
+    if process.is_waiting(request.from) then begin(state, slot, request) end
   end
 end
 

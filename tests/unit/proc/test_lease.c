@@ -86,6 +86,25 @@ static void a_new_lease_does_not_resume_the_processes_of_a_lost_one(void **state
     stepped_fini(&runtime);
 }
 
+static void only_the_current_lease_can_be_extended(void **state)
+{
+    (void)state;
+    struct stepped_runtime runtime;
+    stepped_init(&runtime);
+    struct thread *t = &runtime.threads[2];
+    uint8_t lost = lease_generation(&runtime.rt);
+    lease_fence(t);
+    lease_extend(t, lost + 1, runtime.now_ns + STEPPED_MS);
+    assert_false(lease_is_valid(&runtime.rt));
+    lease_set(t, runtime.now_ns);
+    lease_extend(t, lost, runtime.now_ns + STEPPED_MS);
+    assert_false(lease_is_valid(&runtime.rt));
+    lease_extend(t, lost + 1, runtime.now_ns + STEPPED_MS);
+    lease_extend(t, lost + 1, runtime.now_ns);
+    assert_true(lease_is_valid(&runtime.rt));
+    stepped_fini(&runtime);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -93,6 +112,7 @@ int main(void)
         cmocka_unit_test(a_renewal_resumes_paused_processes_unless_it_comes_too_late),
         cmocka_unit_test(a_paused_process_stops_without_handling_its_messages),
         cmocka_unit_test(a_new_lease_does_not_resume_the_processes_of_a_lost_one),
+        cmocka_unit_test(only_the_current_lease_can_be_extended),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -70,7 +70,9 @@ function M.edit_here(job)
     local has_changed = edit_claimed(claim, edit)
     if has_changed ~= nil then return has_changed end
     if core.now() >= deadline then fail_busy(key, "is starting or stopping") end
-    if claim.pid == pid and claim.state ~= "gone" then tasks.wait(claims.changed(claim), deadline - core.now()) end
+    if claim.pid == pid and claim.state ~= "gone" then
+      tasks.wait(claims.changed(claim), deadline - core.now())
+    end
   end
   return process_claims.edit(key, function(_, record) return edit_record(key, record, edit) end)
 end

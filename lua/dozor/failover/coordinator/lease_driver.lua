@@ -29,6 +29,9 @@ local OUTAGE_TOLERANCE_MS, TOLERANCE_KEPT_MS = 10000, 3600000
 --- periodically, until the time at which its peers may revoke the lease.
 local ISOLATION_CHECK_MS = 100
 local ISOLATION_CHECKS = (lease.EXPIRE_MS - lease.VALID_MS) / ISOLATION_CHECK_MS
+--- Renewals go on for this long without the coordinator (store/side.lua). The lease then lapses before any
+--- node that is still connected would end it, so a coordinator that is stuck keeps no children.
+local STAND_IN_MS, STAND_IN_AFTER_MS = 5000, lease.RENEW_MS + 100
 local NO_RECORDS = "this node cannot reach the records in the store, although other nodes can"
 local me = peers.me
 
@@ -308,7 +311,14 @@ end
 
 --- Returns the store's reply to a renewal, or nil and the cause.
 local function send_renewal(sent)
-  local reply, cause = client.lease("renew", sent.id, sent.holder, sent.cut)
+  ---@type dozor.store.StandIn
+  local terms = {
+    generation = core.lease_generation(),
+    after_ms = STAND_IN_AFTER_MS,
+    valid_ms = lease.VALID_MS,
+    ends_at = sent.at + STAND_IN_MS,
+  }
+  local reply, cause = client.lease("renew", sent.id, sent.holder, sent.cut, terms)
   if not reply or not reply.timeline then return reply, cause end
   if reply.timeline ~= me.timeline then
     me.timeline = reply.timeline

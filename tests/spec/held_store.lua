@@ -19,10 +19,10 @@ end
 
 local pid = dozor.spawn({
   init = function() return {} end,
-  handle_call = function(message, _, from)
+  handle_call = function(message, parts, from)
     if message == "?" then return store.holds == "all" and "the disk is full" end
-    if message.part then return connection.add_part(message) end
-    local batch, is_held = frame.values(connection.bytes_of(message)), store.holds == "all"
+    if message.part then return connection.add_part(parts, message) end
+    local batch, is_held = frame.values(connection.bytes_of(parts, message)), store.holds == "all"
     if batch[#batch][1] == "find_request" then store.look_ups = store.look_ups + 1 end -- counts round trips
     for _, operation in ipairs(batch) do
       store.saves = store.saves + (operation[1] == "save" and 1 or 0)

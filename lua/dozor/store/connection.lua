@@ -65,22 +65,19 @@ function M.piece(message)
   return pieces[message.piece]
 end
 
-local parts_of = {} -- pid -> the first parts of a large batch
-
 --- Handles { part = bytes, pid = }, which precedes a batch that is too large for one message.
+---@param parts_of table<dozor.Pid, string> the parts that the calling process has received, by sender
 ---@return true
-function M.add_part(message)
+function M.add_part(parts_of, message)
   parts_of[message.pid] = (parts_of[message.pid] or "") .. message.part
   return true
 end
 
---- Call when a new process begins to receive batches. Their senders start again from the first part.
-function M.forget_parts() parts_of = {} end
-
 --- Returns all encoded operations of a batch.
+---@param parts_of table<dozor.Pid, string> see `add_part`
 ---@param message any[] see `call`
 ---@return string
-function M.bytes_of(message)
+function M.bytes_of(parts_of, message)
   local parts = message[4] and parts_of[message[4]]
   if not parts then return message[1] end
   parts_of[message[4]] = nil
@@ -91,6 +88,7 @@ end
 ---@return table
 function M.new(pipe)
   local self = { pipe = pipe, gathered = buffer.new(), callers = {}, in_flight = {}, first = 1, last = 0 }
+  self.parts = {}
   return setmetatable(self, M)
 end
 
@@ -151,7 +149,7 @@ end
 ---@param message any[] { encoded operations, their count, whether the caller fails fast, the caller's pid }
 ---@param from dozor.From
 function M:call(message, from)
-  local operations, count, fails_fast = M.bytes_of(message), message[2], message[3]
+  local operations, count, fails_fast = M.bytes_of(self.parts, message), message[2], message[3]
   if self.cause and fails_fast then return { cause = self.cause } end
   self.callers[#self.callers + 1] =
     { from = from, operations = operations, count = count, fails_fast = fails_fast, pid = message[4] }
@@ -183,7 +181,6 @@ end
 M.behavior = {}
 
 function M.behavior.init()
-  M.forget_parts()
   local uv = require "dozor.uv"
   local ends = assert(uv.socketpair("stream", nil, { nonblock = true }, { nonblock = true }))
   local pipe, input = uv.new_pipe(false), buffer.new()
@@ -209,7 +206,7 @@ end
 
 function M.behavior.handle_call(message, self, from)
   if message.piece then return M.piece(message) end
-  if message.part then return M.add_part(message) end
+  if message.part then return M.add_part(self.parts, message) end
   return self:call(message, from)
 end
 

@@ -114,11 +114,11 @@ local M = {}
 --- After a fatal error the store is not reopened during the shutdown, because its file may have been
 --- replaced.
 function M.init()
-  connection.forget_parts()
   local lost = runtime_settings.fixed "store_lost"
   if lost then error({ code = "store_unavailable", message = lost }, 0) end
   if core.store == "memory" then
-    return { memory = require("dozor.store.memory").open(core.self():match "/(%d+)") } -- the host's random id
+    local id = core.self():match "/(%d+)" -- the host's random id
+    return { memory = require("dozor.store.memory").open(id), parts = {} }
   end
   local state = { me = core.self(), connections = {} }
   if core.simulated then -- a simulated host has only one worker
@@ -201,9 +201,10 @@ function M.handle_call(message, state, from)
   if message == client.GET_ERROR then return state.cause or false end
   if message.connection then return pass_connection(state, message.connection, message.pid) end
   if message.piece then return connection.piece(message) end
-  if message.part then return connection.add_part(message) end
+  if message.part then return connection.add_part(state.parts or state.connection.parts, message) end
   if not state.memory then return state.connection:call(message, from) end
-  connection.reply(from, message[4], state.memory:commit(frame.values(connection.bytes_of(message))))
+  local batch = frame.values(connection.bytes_of(state.parts, message))
+  connection.reply(from, message[4], state.memory:commit(batch))
   return process.NOREPLY
 end
 

@@ -18,11 +18,21 @@
 #define DEFAULT_SHUTDOWN_MS 25000u /* Kubernetes sends SIGKILL after 30 s */
 #define DEFAULT_SPIN_US     20u
 
+/* More connections make smaller batches, which cost the database more for each change. */
+#define WORKERS_PER_CONNECTION  4u
+#define DEFAULT_CONNECTIONS_MAX 8u
+#define CONNECTIONS_MAX         32u
+
 /* --- host settings --- */
 
 static bool starts_with(const char *s, size_t len, const char *head)
 {
     return len >= strlen(head) && memcmp(s, head, strlen(head)) == 0;
+}
+
+static bool is_postgres(const char *s, size_t len)
+{
+    return starts_with(s, len, "postgresql://") || starts_with(s, len, "postgres://");
 }
 
 /* True for a URL, even a misspelt one, and for libpq's "host=db password=..." form. */
@@ -42,8 +52,7 @@ static int read_store(struct fields *x, struct read *r, void *target)
     const char *s;
     size_t len;
     bool known = read_string(&copy, &s, &len) == OK && len > 0 && len < STORE_MAX && !memchr(s, 0, len);
-    bool is_database = known && (starts_with(s, len, "postgresql://") || starts_with(s, len, "postgres://"));
-    if (!known || (!is_database && looks_like_address(s, len)))
+    if (!known || (!is_postgres(s, len) && looks_like_address(s, len)))
         return fields_fail(x, ERR_CONFIG,
                            "expected a directory, a postgresql:// URL or \"memory\" (1 to %d bytes)",
                            STORE_MAX - 1);
@@ -126,6 +135,9 @@ const struct field host_fields[HOST_FIELDS] = {
      .help = "where to save state: a directory (default dozor-state), postgresql://... or memory"},
     {"store_flush", FIELD_BOOL, .at = HOST(store_flush), .value = "BOOL",
      .help = "if true, sync each change to disk so that it survives a power failure"},
+    {"store_connections", FIELD_COUNT, .at = HOST(store_connections), .least = 0, .most = CONNECTIONS_MAX,
+     .value = "N",
+     .help = "connections that save to PostgreSQL (default: one per four workers, from 1 to 8)"},
     {"store_prefix", FIELD_OWN, .read = read_store_prefix, .value = "NAME",
      .help = "prefix for the store's table names, as in NAME_record (default dozor)"},
     {"metrics", FIELD_OWN, .at = HOST(metrics), .read = read_address, .value = "HOST:PORT",
@@ -194,6 +206,25 @@ int host_settings_set(struct host_settings *s, const char *name, const char *val
         return err;
     }
     return ERR_EXIST;
+}
+
+int host_settings_check(const struct host_settings *s, struct field_error *error)
+{
+    struct fields x;
+    if (s->store_connections <= 1 || is_postgres(s->store, strlen(s->store)))
+        return OK;
+    fields_init(&x, error, ERR_CONFIG, "store_connections");
+    return fields_fail(&x, ERR_CONFIG, "only a PostgreSQL store can have more than one connection");
+}
+
+uint32_t host_settings_store_connections(const struct host_settings *s, uint32_t workers)
+{
+    uint32_t count = workers / WORKERS_PER_CONNECTION;
+    if (s->store_connections)
+        return (uint32_t)s->store_connections;
+    if (count == 0 || !is_postgres(s->store, strlen(s->store)))
+        return 1;
+    return count < DEFAULT_CONNECTIONS_MAX ? count : DEFAULT_CONNECTIONS_MAX;
 }
 
 /* --- cluster settings --- */

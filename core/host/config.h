@@ -29,6 +29,7 @@ struct host_settings {
     int log_format;        /* 1: JSON */
     char store[STORE_MAX]; /* "": the default */
     bool store_flush;
+    uint64_t store_connections;          /* 0: see host_settings_store_connections */
     char store_prefix[STORE_PREFIX_MAX]; /* "": the default */
     char metrics[ADDRESS_MAX];           /* HOST:PORT; "": disabled */
     char dashboard[ADDRESS_MAX];         /* HOST:PORT; "": disabled */
@@ -37,7 +38,7 @@ struct host_settings {
 };
 
 /* The host options that config files and command lines accept. */
-#define HOST_FIELDS 13u
+#define HOST_FIELDS 14u
 extern const struct field host_fields[HOST_FIELDS];
 
 void host_settings_init(struct host_settings *s);
@@ -47,6 +48,10 @@ int host_settings_read(struct host_settings *s, struct fields *x, struct read *r
  * ERR_EXIST, without a description, if `name` is not a host option. */
 int host_settings_set(struct host_settings *s, const char *name, const char *value,
                       struct field_error *error);
+/* Checks the options that depend on each other. Call it once all options are set. */
+int host_settings_check(const struct host_settings *s, struct field_error *error);
+/* Returns how many connections for records a host with this many workers has. */
+uint32_t host_settings_store_connections(const struct host_settings *s, uint32_t workers);
 
 struct cluster_settings {
     char *node_name;

@@ -492,6 +492,7 @@ static int init_services(struct host *host)
     vm->store = *host->settings.store ? host->settings.store : NULL;
     vm->shutdown_timeout_ms = host->settings.shutdown_timeout_ms;
     vm->store_flush = host->settings.store_flush;
+    vm->store_connections = host_settings_store_connections(&host->settings, host->sched.options.workers);
     vm->store_prefix = *host->settings.store_prefix ? host->settings.store_prefix : NULL;
     vm->agent = *host->settings.agent ? host->settings.agent : NULL;
     vm->metrics = &host->metrics;

@@ -190,6 +190,9 @@ typedef struct dz_host_options {
      * database. The prefix is up to 40 characters (a-z, 0-9 and _), and must start with a letter. Default
      * (also for NULL) "dozor". */
     const char *store_prefix;
+    /* How many connections save records to PostgreSQL, at most 32. Each has its own agent. Other stores have
+     * only one. Default 0: one per four workers, at least 1 and at most 8. */
+    unsigned store_connections;
 } dz_host_options;
 
 /* Sets the fields in the first `size` bytes to their defaults, and writes nothing beyond those bytes. This

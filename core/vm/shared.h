@@ -66,8 +66,8 @@ struct vm_simulation {
     /* Writes at offset `at` and discards the previous contents from there on. Returns false if the write
      * failed or its outcome is unknown. */
     bool (*write)(void *ctx, enum vm_file file, size_t at, const void *data, size_t len, bool flush);
-    /* Returns how often this host's store connection has hung. A connection that was opened before the count
-     * last changed never replies again. Sets *all to true if all store connections are currently hanging. */
+    /* Returns how often this host's store connections have hung, and sets *all to true while new connections
+     * hang too. lua/dozor/store/simulated.lua chooses which of several connections are hit. */
     uint32_t (*hangs)(void *ctx, bool *all);
     /* Starts or crashes another node once the calling process yields. NULL except in `dozor test`. */
     void (*power)(void *ctx, uint32_t host, bool on);
@@ -143,6 +143,7 @@ struct vm_shared {
     const char *script_dir; /* the first directory in package.path; NULL: none */
     const char *store;      /* the value of the host option; NULL: not set */
     bool store_flush;
+    uint32_t store_connections; /* 0 counts as 1 */
     uint64_t shutdown_timeout_ms;
     const char *store_prefix; /* the value of the host option; NULL: not set */
     const uint8_t *ensure;    /* a cluster config's `ensure`, as a term that outlives the host; NULL: none */

@@ -132,6 +132,8 @@ static void boot(lua_State *L, struct vm *vm)
     lua_setfield(L, -2, "store");
     lua_pushboolean(L, vm->shared->store_flush);
     lua_setfield(L, -2, "store_flush");
+    lua_pushinteger(L, vm->shared->store_connections ? vm->shared->store_connections : 1);
+    lua_setfield(L, -2, "store_connections");
     lua_pushboolean(L, vm->shared->rt && vm->shared->rt->tracer);
     lua_setfield(L, -2, "exports_spans");
     lua_pushnumber(L, (lua_Number)vm->shared->shutdown_timeout_ms);

@@ -583,7 +583,7 @@ local store = require "dozor.store.service"
 local function init()
   for i = 1, 20 do add("c-" .. i) end
   repeat dozor.sleep(1) until dozor.info(dozor.self()).mailbox > 0 or dozor.whereis "$store/opened"
-  return store.init()
+  return store.init(1)
 end
 dozor.spawn({ init = init, handle_call = store.handle_call, handle_cast = store.handle_cast }, nil, { name = "$store", timeout_ms = "infinity" })
 for _ = 1, 20 do assert(dozor.receive "infinity" == 1) end

@@ -170,6 +170,68 @@ node_is_not_ready_until_its_database_is_available() {
   wait_until 20 readyz ready || fail "it does not become ready"
 }
 
+one_of_four_connections_hangs_and_fails_alone() {
+  write four.lua <<'LUA'
+local dozor = require "dozor"
+require("dozor.store.client").await_available() -- so that the four agents are the oldest
+local function add(_, state)
+  state.n = state.n + 1
+  return state.n
+end
+dozor.behaviors.register("counter", { durable = true, init = function() return { n = 0 } end, handle_call = add })
+dozor.supervisor.ensure { name = "four", child_template = { behavior = "counter" } }
+local main = dozor.self()
+for i = 1, 16 do
+  dozor.spawn(function()
+    repeat
+      print(("c%d %d"):format(i, dozor.call(dozor.address("four", "c" .. i), "add", 60000)))
+      dozor.sleep(5)
+    until dozor.uv.fs_stat(arg[1])
+    dozor.send(main, "done")
+  end, {}, { link = true })
+end
+for _ = 1, 16 do dozor.receive() end
+dozor.shutdown()
+LUA
+  local port agents key stuck=() before=()
+  port="$(free_port)"
+  readyz() { curl -s "http://127.0.0.1:$port/readyz" | grep -q "^$1"; }
+  counts() { awk '/^c[0-9]+ / { last[$1] = $2 } END { for (key in last) print key "|" last[key] }' "$work/counting.log" | sort; }
+  all_count() { [ "$(counts | wc -l)" -eq 16 ]; }
+  have_advanced() { [ "$(count_of counting "c[0-9]*")" -ge "$1" ]; }
+  others_go_on() { wait_until 4 have_advanced $(($(count_of counting "c[0-9]*") + 100)); } # a silent agent is replaced after 5 s
+  ln -s "$socket" "$work/four"
+  start counting "$dozor" run --store "postgres://dozor@/postgres?host=$work/four" --store-prefix four --store-connections 4 \
+    --metrics "127.0.0.1:$port" "$work/four.lua" "$work/stop"
+  wait_until 20 all_count || fail "it does not count"
+  mapfile -t agents < <(ps -o pid:1= --ppid "$started" --sort start_time,pid)
+
+  kill -STOP "${agents[3]}"
+  for key in {1..16}; do before[key]="$(count_of counting "c$key")"; done
+  others_go_on || fail "a frozen agent stops the other connections"
+  rm "$work/four" # the next agent cannot connect
+  kill -9 "${agents[3]}"
+  wait_until 20 readyz "the node cannot save state: PostgreSQL" || fail "/readyz does not report the failed connection"
+  others_go_on || fail "a failed connection stops the others"
+  for key in {1..16}; do [ "$(count_of counting "c$key")" -gt $((before[key] + 1)) ] || stuck+=("c$key"); done
+  [ "${#stuck[@]}" -gt 0 ] || fail "no child uses the failed connection"
+
+  ln -s "$socket" "$work/four"
+  goes_on counting "${stuck[0]}" || fail "the connection is not replaced"
+  wait_until 20 readyz ready || fail "it does not become ready"
+  kill -0 "${agents[0]}" && kill -0 "${agents[1]}" && kill -0 "${agents[2]}" || fail "a healthy agent was replaced"
+  [ "$(grep -c "store_unavailable.*connection=[2-4]" "$work/counting.log")" -eq 1 ] || fail "the log does not name one connection"
+  touch "$work/stop"
+  wait "$started" || fail "the host has failed"
+  for key in {1..16}; do counted_without_gaps "c$key"; done
+  [ "$(ask "SELECT id, state ->> 'n' FROM four_state" | sort)" = "$(counts)" ] || fail "the saved totals differ from the replies"
+}
+
+only_postgres_accepts_several_connections() {
+  run 2 "$dozor" run --store "$work/file" --store-connections 2 "$work/count.lua" 1
+  expect err "store_connections: only a PostgreSQL store can have more than one connection"
+}
+
 # The host has nothing to save, and whenever its agent has exited, it makes one attempt at a read.
 an_outage_ends_only_when_an_agent_has_connected() {
   write idle.lua <<'LUA'
@@ -515,6 +577,8 @@ run_tests \
   a_query_waits_through_an_outage_but_not_after_a_permanent_error \
   old_and_new_agents_wait_for_a_read_only_server \
   node_is_not_ready_until_its_database_is_available \
+  one_of_four_connections_hangs_and_fails_alone \
+  only_postgres_accepts_several_connections \
   an_outage_ends_only_when_an_agent_has_connected \
   refusal_of_an_earlier_timeline_warns_of_lost_commits \
   a_node_that_cannot_scan_is_not_ready_and_its_peer_takes_its_share \

@@ -20,6 +20,7 @@
 ---@field store? string the host option `store`
 ---@field store_prefix? string the host option `store_prefix`
 ---@field store_flush boolean whether a commit to a local store is flushed to the disk
+---@field store_connections integer how many connections for records the host has; at least 1
 ---@field exports_spans boolean whether the host sends spans to a collector
 ---@field shutdown_timeout_ms integer the time limit of the host's shutdown
 ---@field ensure? string the `ensure` list of the cluster config, serialized as by `pack`
@@ -1253,8 +1254,8 @@ function core.sim_read(file, offset) end
 ---@return boolean ok false if the write has failed or its outcome is unknown
 function core.sim_write(file, offset, bytes, flush) end
 
----How often this host's connection for records has hung. A connection that was opened before the number
----changed never responds again.
+---How often this host's connections for records have hung. A connection that was opened before the number
+---changed never responds again, if store/simulated.lua chooses it.
 ---@return integer count
 ---@return boolean is_hanging true while new connections hang too
 function core.sim_hangs() end

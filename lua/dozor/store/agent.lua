@@ -38,7 +38,7 @@ end
 
 -- ------------------------------------------------------------------------------------------------ sockets --
 
---- The first socket is the control socket, which leads to the "$store" process. It delivers the settings, and
+--- The first socket is the control socket, which leads to service.lua. It delivers the settings, and
 --- then one more socket for each worker. Batches arrive on the workers' sockets.
 local sockets = { { fd = 3, input = buffer.new() } }
 local watched -- the array for poll(): the sockets, followed by host_fd and signal_fd

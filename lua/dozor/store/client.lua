@@ -1,5 +1,8 @@
 --- client.lua - the interface through which every process uses the host's store. operations.lua lists the
 --- operations. Concurrent operations from one worker are sent as a batch. The store is opened on first use.
+---
+--- A host may have several connections to PostgreSQL. All operations on one key use the same connection, on
+--- every worker, so they keep their order. Operations on different keys have no order, as on different nodes.
 
 local core = require "dozor.core"
 local buffer = require "string.buffer"
@@ -35,13 +38,51 @@ local BATCH_COUNT = location.url() and operations.PAGE or 200
 local encode, remove = buffer.encode, table.remove
 local self, call, result = core.self, core.call, core.result
 local await_token, await_park, await_wake = core.await_token, core.await_park, core.await_wake
-local describe_wait = core.describe_wait
+local describe_wait, digest, key_of = core.describe_wait, core.digest, operations.key_of
 
 -- --------------------------------------------------------------------------------------- the host's store --
 
 local has_agent = core.store ~= "memory" and not core.simulated
 local is_postgres = has_agent and location.url() ~= nil
-local store -- the pid that receives batches: this worker's connection to the agent, or "$store"
+
+--- What this worker has for one of the host's connections.
+---@class dozor.store.Channel
+---@field number integer
+---@field service string the name of the process that runs the connection's agent
+---@field dest? dozor.Pid receives the batches: this worker's connection to the agent, or the service
+---@field blocking table the queue of `run`; see `new_queue`
+---@field fail_fast table the queue of `try`
+
+local channels = {} ---@type dozor.store.Channel[]
+local queues = {} -- of all channels
+
+--- A process only adds its operation to the last batch of a queue and waits, so it can be stopped or killed
+--- at any moment. Separate *sender* processes send the batches. `try` has its own queue, because the senders
+--- of the other queue block while the store is unavailable.
+local function new_queue(channel, fails_fast)
+  local queue = { waiting = {}, sent = {}, idle = {}, bytes = frame.new_buffer(), late = 0 }
+  queue.channel = channel
+  queue.fails_fast = fails_fast
+  queues[#queues + 1] = queue
+  return queue
+end
+
+for number = 1, core.store_connections do
+  local channel = { number = number, service = location.service_name(number) }
+  channel.blocking = new_queue(channel, false)
+  channel.fail_fast = new_queue(channel, true)
+  channels[number] = channel
+end
+
+local first_channel, channel_count = channels[1], #channels
+
+--- Returns the channel of the operation's key, or the first one if the operation has no key.
+local function channel_of(operation)
+  if channel_count == 1 then return first_channel end
+  local key = key_of(operation)
+  if type(key) ~= "string" or operation[1] == "list" then return first_channel end
+  return channels[digest(key) % channel_count + 1]
+end
 
 --- The request to which "$store" replies with its current error.
 M.GET_ERROR = "?"
@@ -63,38 +104,50 @@ local function find_or_spawn(behavior, name, own_worker, args)
   error(found.reason or found, 0)
 end
 
---- The behaviour of "$store/opened". It reads the store's id, which also reveals at once if the database is
---- down.
+local enqueue
+
+--- Sends an operation over every connection, and does not wait.
+local function enqueue_everywhere(operation)
+  for _, channel in ipairs(channels) do
+    enqueue(channel.blocking, operation, false, 0)
+  end
+end
+
+--- The behaviour of "$store/opened". It reads the store's id over every connection, which also reveals at
+--- once if the database is down.
 local opened = {}
 
 function opened.init() core.cast(self(), "identify") end
 
 function opened.handle_cast()
-  if has_agent then location.expect_id(M.store_id()) end
+  if not has_agent then return end
+  if not location.expected_id() then location.expect_id(M.store_id()) end
+  enqueue_everywhere { "store_id" }
 end
 
 --- Has the store's id read again, and does not wait. An agent tries to connect only while it has work, so
 --- without this, an idle host would not notice the end of an outage.
 function M.identify() core.cast("$store/opened", "identify") end
 
---- Starts the store's processes, and returns the one that receives this worker's batches. The existence of
+--- Starts a channel's processes, and returns the one that receives this worker's batches. The existence of
 --- "$store/opened" shows that the store has been opened. It is therefore started only after a reply from
 --- "$store", which another process may have started and which may still be opening the file.
-local function start()
-  local found = find_or_spawn("dozor.store.service", "$store", not core.simulated)
+local function start(channel)
+  local service = channel.service
+  local found = find_or_spawn("dozor.store.service", service, not core.simulated, { channel.number })
   if has_agent then send_and_wait(found, M.GET_ERROR, "infinity") end
   find_or_spawn(opened, "$store/opened")
   if not has_agent then return found end
-  return find_or_spawn(connection.behavior, "$store/" .. core.own_info().worker)
+  return find_or_spawn(connection.behavior, service .. "/" .. core.own_info().worker, false, { service })
 end
 
 --- Opens the host's store, unless it is open; raises if it cannot. Tries again if the agent is killed
 --- meanwhile.
 function M.open()
-  while not store do
-    local ok, found = pcall(start) ---@type boolean, any
+  while not first_channel.dest do
+    local ok, found = pcall(start, first_channel) ---@type boolean, any
     if ok then
-      store = found
+      first_channel.dest = found
     elseif GONE[found.code] then
       core.sleep(PAUSE_MS)
       result()
@@ -106,7 +159,7 @@ end
 
 --- Whether this host has opened its store. "$store" does not show that, because it exits with each agent.
 ---@return boolean
-function M.is_open() return store ~= nil or core.whereis_dest "$store/opened" ~= nil end
+function M.is_open() return first_channel.dest ~= nil or core.whereis_dest "$store/opened" ~= nil end
 
 local function file_exists(path)
   local file = io.open(path)
@@ -140,13 +193,16 @@ function M.open_for_host()
   if is_settled or core.store and not is_usable(core.store) then return M.open() end
 end
 
---- Returns why the store is unavailable, or nil if it is available or has not been started.
+--- Returns why some connection to the store is unavailable, or nil if all are available or not started.
 ---@return string?
 function M.current_error()
-  if not core.whereis_dest "$store" then return end
-  local ok, reply = pcall(send_and_wait, "$store", M.GET_ERROR, 500)
-  if not ok then return M.OPENING end
-  return reply or nil
+  for _, channel in ipairs(channels) do
+    if core.whereis_dest(channel.service) then
+      local ok, reply = pcall(send_and_wait, channel.service, M.GET_ERROR, 500)
+      if not ok then return M.OPENING end
+      if reply then return reply end
+    end
+  end
 end
 
 --- The name of the process "@store_locks", which exists for some seconds after `look_for_lock`.
@@ -187,38 +243,39 @@ local function send_pieces(dest, message)
   return { bytes:sub(offset + 1), unpack(message, 2) }
 end
 
-local function send_batch(message)
-  local dest = store or start()
-  store = dest
+--- The other agents start only when the first one has read the store's id, so that none of them can create
+--- the tables or reach another store.
+local function send_batch(channel, message)
+  if channel ~= first_channel and not channel.dest and has_agent and not location.expected_id() then
+    local id, err = (message[3] and M.try or M.call) "store_id"
+    if err then return { cause = err.message } end
+    location.expect_id(id)
+  end
+  local dest = channel.dest or start(channel)
+  channel.dest = dest
   if #message[1] > PIECE_BYTES then message = send_pieces(dest, message) end
   return results_of(dest, send_and_wait(dest, message, "infinity"))
 end
 
 --- Sends a batch and returns the reply. Sends the batch again whenever the agent is killed.
+---@param channel dozor.store.Channel
 ---@param message any[] see connection.lua
 ---@return any[]|{ cause: string } results
-local function send_with_retry(message)
+local function send_with_retry(channel, message)
   while true do
-    local ok, reply = pcall(send_batch, message)
+    local ok, reply = pcall(send_batch, channel, message)
     if ok then return reply end
     if not GONE[reply.code] then error(reply, 0) end
     core.sleep(PAUSE_MS)
     result()
-    store = nil
+    channel.dest = nil
   end
 end
 
 -- ------------------------------------------------------------------------------------------------ batches --
 
---- A process only adds its operation to the last batch of a queue and waits, so it can be stopped or killed
---- at any moment. Separate *sender* processes send the batches. `try` has its own queue, because the senders
---- of the other queue block while the store is unavailable.
-local function new_queue(fails_fast)
-  return { waiting = {}, sent = {}, idle = {}, bytes = frame.new_buffer(), late = 0, fails_fast = fails_fast }
-end
-
-local blocking, fail_fast = new_queue(false), new_queue(true)
 local has_senders = false
+local in_flight = 0 -- the sent batches of all queues
 local watcher -- { pid =, token = } of watch_batches, while no batch is in flight
 
 local LATENCY_BUCKETS = { 0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1, 5 }
@@ -234,12 +291,18 @@ local function define_metrics()
   backlog = define("gauge", "dozor_store_backlog", { help = "Operations waiting for the store." })
 end
 
+local function count_operations(batches)
+  local count = 0
+  for _, batch in ipairs(batches) do
+    count = count + batch.count
+  end
+  return count
+end
+
 local function report_backlog()
   local count = 0
-  for _, batches in ipairs { blocking.waiting, blocking.sent, fail_fast.waiting, fail_fast.sent } do
-    for _, batch in ipairs(batches) do
-      count = count + batch.count
-    end
+  for _, queue in ipairs(queues) do
+    count = count + count_operations(queue.waiting) + count_operations(queue.sent)
   end
   backlog:inc(count - reported)
   reported = count
@@ -290,15 +353,16 @@ end
 --- so that they can make themselves interruptible.
 local function watch_batches()
   while true do
-    if #blocking.sent + #fail_fast.sent == 0 then
+    if in_flight == 0 then
       watcher = { pid = self(), token = await_token() }
       await_park(watcher.token, "infinity")
       result()
     end
     core.sleep(WATCH_MS)
     result()
-    age_batches(blocking)
-    age_batches(fail_fast)
+    for _, queue in ipairs(queues) do
+      age_batches(queue)
+    end
     report_backlog()
   end
 end
@@ -307,9 +371,11 @@ local function deliver(queue, batch)
   if batch == queue.open then close_batch(queue) end
   local sent = queue.sent
   sent[#sent + 1] = batch
+  in_flight = in_flight + 1
   if watcher then await_wake(watcher.pid, watcher.token) end
   watcher = nil
-  local ok, reply = pcall(send_with_retry, { batch.bytes, batch.count, queue.fails_fast, self() })
+  local ok, reply =
+    pcall(send_with_retry, queue.channel, { batch.bytes, batch.count, queue.fails_fast, self() })
   if not ok then
     batch.err = reply
   elseif reply.cause then
@@ -321,6 +387,7 @@ local function deliver(queue, batch)
   end
   if batch.age >= LATE_AGE then queue.late = queue.late - 1 end
   remove(sent, sent[1] == batch and 1 or 2)
+  in_flight = in_flight - 1
   wake(batch)
 end
 
@@ -341,14 +408,16 @@ end
 function M.start_senders()
   define_metrics()
   spawn.hidden(watch_batches)
-  for _, queue in ipairs { blocking, blocking, fail_fast, fail_fast } do -- two batches in flight per queue
-    spawn.hidden(function() run_sender(queue) end)
+  for _, queue in ipairs(queues) do
+    for _ = 1, 2 do -- two batches in flight
+      spawn.hidden(function() run_sender(queue) end)
+    end
   end
 end
 
 --- Adds an operation to the open batch, whose reply wakes `pid`. Returns the batch and the operation's index
 --- in it.
-local function enqueue(queue, operation, pid, token)
+function enqueue(queue, operation, pid, token)
   queue.bytes:encode(operation)
   local batch = queue.open or open_batch(queue)
   local place = batch.count + 1
@@ -385,7 +454,7 @@ local function submit(queue, operation)
   if not is_deferred(first) then return batch, place end
   local record
   repeat
-    batch, place = submit_once(queue, { "read", operations.key_of(operation) })
+    batch, place = submit_once(queue, { "read", key_of(operation) })
     record = batch.results and batch.results[place]
   until not is_deferred(record)
   if record and operation[1] == "claim" and record.token ~= first.token then batch.results[place] = false end
@@ -398,14 +467,14 @@ local function is_locked(name, value) return value == operations.LOCKED and oper
 
 --- Repeats an operation until no other session has its record locked, and returns its result.
 local function retry_while_locked(operation)
-  log.warn(LOCKED .. "; the process that owns it is waiting", { record = operations.key_of(operation) })
+  log.warn(LOCKED .. "; the process that owns it is waiting", { record = key_of(operation) })
   while true do
     M.look_for_lock()
     core.set_interruptible(true)
     describe_wait "store"
     core.sleep(LOCKED_PAUSE_MS)
     result()
-    local batch, place = submit(blocking, operation)
+    local batch, place = submit(channel_of(operation).blocking, operation)
     if batch.err then error(batch.err, 0) end
     core.excuse_delay()
     if not is_locked(operation[1], batch.results[place]) then return batch.results[place] end
@@ -419,7 +488,7 @@ end
 ---@return any
 function M.run(operation)
   local name = operation[1]
-  local batch, place = submit(blocking, operation)
+  local batch, place = submit(channel_of(operation).blocking, operation)
   if batch.err then error(batch.err, 0) end
   local value = batch.results[place]
   if is_locked(name, value) then return retry_while_locked(frame.values(batch.bytes)[place]) end
@@ -436,7 +505,7 @@ function M.call(name, ...) return M.run { name, ... } end
 --- still be committed.
 local function run_until(operation, deadline)
   local token = await_token()
-  local batch, place = enqueue(blocking, operation, self(), token)
+  local batch, place = enqueue(channel_of(operation).blocking, operation, self(), token)
   while not batch.results and not batch.err do
     describe_wait "store"
     await_park(token, math.max(deadline - core.now(), 0))
@@ -449,13 +518,14 @@ end
 M.run_until = run_until
 
 --- Like `run` for a list of operations, which share their round trips. Returns their results, by index. Only
---- the last result is always present: a batch is committed after earlier ones, but may be answered first.
+--- the last result is always present: a batch is committed after the earlier ones of its connection, but may
+--- be answered first. An operation on another key may not even have been committed.
 ---@param list any[][] at least one operation
 ---@return any[]
 function M.call_all(list)
   local batches, places, results = {}, {}, {}
   for i = 1, #list - 1 do
-    batches[i], places[i] = enqueue(blocking, list[i], false, 0)
+    batches[i], places[i] = enqueue(channel_of(list[i]).blocking, list[i], false, 0)
   end
   results[#list] = M.run(list[#list])
   for i, batch in ipairs(batches) do
@@ -465,14 +535,15 @@ function M.call_all(list)
   return results
 end
 
---- Like `call`, but returns nil and the error `store_unavailable` while the store is known to be unavailable.
---- The operation may still be committed later.
+--- Like `call`, but returns nil and the error `store_unavailable` while the operation's connection is known
+--- to be unavailable. The operation may still be committed later.
 ---@param name string
 ---@param ... any
 ---@return any
 ---@return { code: string, message: string }?
 function M.try(name, ...)
-  local batch, place = submit(fail_fast, { name, ... })
+  local operation = { name, ... }
+  local batch, place = submit(channel_of(operation).fail_fast, operation)
   local err = batch.err
   if err and err.code ~= "store_unavailable" then error(err, 0) end
   if err then return nil, err end
@@ -485,6 +556,18 @@ end
 ---@return string
 function M.store_id() return M.call "store_id" end
 
+--- Waits until every connection has answered a read, and none has failed meanwhile. Raises like `call`.
+function M.await_available()
+  local probe = { "look_up", "" }
+  repeat
+    enqueue_everywhere(probe) -- so that connections that hang are all replaced at the same time
+    for _, channel in ipairs(channels) do
+      local batch = submit(channel.blocking, probe)
+      if batch.err then error(batch.err, 0) end
+    end
+  until not M.current_error()
+end
+
 -- ----------------------------------------------------------------------------------- leases and timelines --
 
 --- Whether no other node can use this host's store at the moment. For a shared store, only the simulator can
@@ -495,7 +578,11 @@ function M.is_exclusive() return not M.shared() or core.sim_is_alone() end
 --- Returns the latest PostgreSQL timeline that this host knows of, or 0. A promotion begins a new timeline.
 ---@return integer
 function M.timeline()
-  return math.max(runtime_settings.get "store_timeline" or 0, runtime_settings.get "records_timeline" or 0)
+  local latest = runtime_settings.get "store_timeline" or 0
+  for number = 1, channel_count do
+    latest = math.max(latest, runtime_settings.get("records_timeline" .. number) or 0)
+  end
+  return latest
 end
 
 --- Makes the host refuse servers on an earlier timeline. Only the lease driver may call this.
@@ -503,7 +590,9 @@ end
 function M.require_timeline(timeline)
   if timeline <= (runtime_settings.get "store_timeline" or 0) then return end
   runtime_settings.set("store_timeline", timeline)
-  core.cast("$store", { timeline = false })
+  for _, channel in ipairs(channels) do
+    core.cast(channel.service, { timeline = false })
+  end
 end
 
 --- Makes one attempt at an operation on another agent (side.lua). Returns { result } or { message = }. Raises
@@ -526,8 +615,8 @@ local function run_lease_operation(operation)
     return require("dozor.store.simulated").lease(operation)
   end
   if M.shared() then return run_aside("leases", operation, LEASE_MS, 2 * LEASE_MS) end
-  store = store or start()
-  return send_and_wait(store, { encode(operation), 1, true }, LEASE_MS)
+  first_channel.dest = first_channel.dest or start(first_channel)
+  return send_and_wait(first_channel.dest, { encode(operation), 1, true }, LEASE_MS)
 end
 
 --- Makes one attempt at a lease operation, and waits at most 4 s. Never raises. Only one process of a host
@@ -539,7 +628,7 @@ end
 function M.lease(name, ...)
   local ok, reply = pcall(run_lease_operation, { name, ... })
   if ok and reply[1] ~= nil then return reply[1] end
-  if not ok and GONE[reply.code] then store = nil end
+  if not ok and GONE[reply.code] then first_channel.dest = nil end
   M.look_for_lock()
   return nil, tostring(reply.message or reply.cause or reply)
 end

@@ -1,4 +1,4 @@
---- connection.lua - a worker's connection to the agent (agent.lua), and the process that owns it. Requests
+--- connection.lua - a worker's connection to one agent (agent.lua), and the process that owns it. Requests
 --- are queued while the agent commits earlier ones. The process exits when the connection closes, and
 --- client.lua then resends the pending requests on a new connection.
 
@@ -85,10 +85,12 @@ function M.bytes_of(parts_of, message)
 end
 
 ---@param pipe { write: fun(self: table, bytes: string) }
+---@param service string the name of the agent's process in the host (service.lua)
 ---@return table
-function M.new(pipe)
+function M.new(pipe, service)
   local self = { pipe = pipe, gathered = buffer.new(), callers = {}, in_flight = {}, first = 1, last = 0 }
   self.parts = {}
+  self.service = service
   return setmetatable(self, M)
 end
 
@@ -174,23 +176,23 @@ function M:check()
   local silent_ms = self.checks * CHECK_MS
   if silent_ms % M.SILENT_MS ~= 0 then return end
   local message = ("the store agent has not responded for %g s"):format(silent_ms / 1000)
-  process.cast("$store", { message = message, silent_ms = silent_ms })
+  process.cast(self.service, { message = message, silent_ms = silent_ms })
 end
 
---- The behaviour of the connection's process. "$store" passes the other end of the socket to the agent.
+--- The behaviour of the connection's process. The service passes the other end of the socket to the agent.
 M.behavior = {}
 
-function M.behavior.init()
+function M.behavior.init(service)
   local uv = require "dozor.uv"
   local ends = assert(uv.socketpair("stream", nil, { nonblock = true }, { nonblock = true }))
   local pipe, input = uv.new_pipe(false), buffer.new()
   pipe:open(ends[1])
-  local ok, cause = pcall(process.call, "$store", { connection = ends[2], pid = core.self() }, "infinity")
+  local ok, cause = pcall(process.call, service, { connection = ends[2], pid = core.self() }, "infinity")
   if not ok then
     uv.fs_close(ends[2])
     error(cause, 0)
   end
-  local self = M.new(pipe)
+  local self = M.new(pipe, service)
   self.cause = cause or nil
   pipe:read_start(function(failure, part)
     if failure or not part then
@@ -216,7 +218,7 @@ function M.behavior.handle_info(_, self) self:check() end
 --- probe cannot arrive before the report.
 function M.behavior.handle_cast(failure, self)
   self:on_frame(failure)
-  process.cast("$store", { probe = true })
+  process.cast(self.service, { probe = true })
 end
 
 return M

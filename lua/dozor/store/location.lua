@@ -37,6 +37,11 @@ function M.shared_file() return core.store and core.store:match "^shared:(.*)$" 
 ---@return boolean
 function M.shared() return (M.url() or M.shared_file()) ~= nil end
 
+--- Returns the name of the process (service.lua) that runs the agent for one of the host's connections.
+---@param number integer from 1 to core.store_connections
+---@return string
+function M.service_name(number) return number == 1 and "$store" or "$store" .. number end
+
 --- The directory of this node's own store.
 ---@return string
 function M.directory() return core.store or (core.script_dir or ".") .. "/dozor-state" end
@@ -59,10 +64,14 @@ function M.expect_id(id)
   runtime_settings.fixed("store_id", function() return id end)
 end
 
+--- Returns the id from `expect_id`, or nil before that call.
+---@return string?
+function M.expected_id() return runtime_settings.fixed "store_id" end
+
 ---@return dozor.store.Settings
 function M.settings()
   local settings = { url = M.url(), prefix = core.store_prefix, flush = core.store_flush }
-  settings.id = runtime_settings.fixed "store_id"
+  settings.id = M.expected_id()
   settings.timeline = runtime_settings.get "store_timeline"
   if settings.url then return settings end
   settings.path = (M.shared_file() or M.directory() .. "/" .. M.file_name()) .. ".db"

@@ -2,6 +2,9 @@
 --- and gives each worker a connection to it. With store = "memory", it holds the records itself. The process
 --- exits when its agent does, and the next "$store" starts a new agent. Other modules use client.lua.
 ---
+--- A host with several connections to its store also has "$store2" and so on. Each has its own agent, error
+--- and time limit, and knows nothing about the others.
+---
 --- The connection to a shared store may hang without an error, so an agent that is silent for too long is
 --- killed. The next agent gets twice the time, so that a slow statement eventually completes.
 
@@ -22,18 +25,24 @@ local LIMIT_KEPT_MS = 60000 -- how long a doubled time limit applies after the l
 -- ---------------------------------------------------------------------------------------------- the agent --
 
 --- Records that the agent has been silent for `silent_ms`, and returns true if it must be replaced.
-local function is_silent_too_long(silent_ms)
+local function is_silent_too_long(state, silent_ms)
   if not location.shared() then return false end
-  local last = runtime_settings.get "store_silence_limit"
+  local setting = "store_silence_limit" .. state.number
+  local last = runtime_settings.get(setting)
   local is_recent = last and core.now() - last.at < LIMIT_KEPT_MS
   local limit_ms = is_recent and last.ms or connection.SILENT_MS
   local is_over = silent_ms >= limit_ms
-  runtime_settings.set("store_silence_limit", { at = core.now(), ms = is_over and 2 * limit_ms or limit_ms })
+  runtime_settings.set(setting, { at = core.now(), ms = is_over and 2 * limit_ms or limit_ms })
   return is_over
 end
 
+--- Returns the fields of a log line, which names the connection if the host has several.
+local function log_fields(state, cause)
+  return { cause = cause, connection = core.store_connections > 1 and state.number or nil }
+end
+
 local function replace_agent(state, cause)
-  log.warn("replacing the connection to the store", { cause = cause })
+  log.warn("replacing the connection to the store", log_fields(state, cause))
   if state.kill then state.kill() end -- a simulated agent exits through its link
   core.exit { code = "store_unavailable", message = cause }
 end
@@ -50,7 +59,7 @@ local function on_failure(state, failure)
   if state.cause and not state.is_silent then return end
   state.cause = failure.message
   state.is_silent = failure.silent_ms ~= nil
-  log.error("store_unavailable", { cause = state.cause })
+  log.error("store_unavailable", log_fields(state, state.cause))
   process.cast(state.me, state.cause)
 end
 
@@ -59,7 +68,7 @@ local function on_frame(state, value)
   if value.timeline then return process.cast(state.me, value) end
   if value.message then return on_failure(state, value) end
   if not state.cause then return end
-  log.info "the store is available again"
+  log.info("the store is available again", log_fields(state))
   state.cause = nil
 end
 
@@ -72,7 +81,7 @@ local function start_agent(state)
   timer:start(connection.SILENT_MS, connection.SILENT_MS, function()
     silent_ms = silent_ms + connection.SILENT_MS
     if not state.cause then on_failure(state, { message = client.OPENING, silent_ms = silent_ms }) end
-    has_hung = is_silent_too_long(silent_ms)
+    has_hung = is_silent_too_long(state, silent_ms)
     if has_hung then state.kill() end
   end)
   local input = buffer.new()
@@ -82,7 +91,7 @@ local function start_agent(state)
       if phase == "failed" then return end -- the agent exits after it has failed to open the store
       if failure or not part then
         if phase == "open" then
-          log.warn "the store agent has exited unexpectedly; restarting it"
+          log.warn("the store agent has exited unexpectedly; restarting it", log_fields(state))
           core.exit { code = "store_unavailable", message = "the store agent has exited" }
         end
         phase = "failed"
@@ -113,19 +122,21 @@ local M = {}
 
 --- After a fatal error the store is not reopened during the shutdown, because its file may have been
 --- replaced.
-function M.init()
+---@param number integer which of the host's connections this process serves
+function M.init(number)
   local lost = runtime_settings.fixed "store_lost"
   if lost then error({ code = "store_unavailable", message = lost }, 0) end
   if core.store == "memory" then
     local id = core.self():match "/(%d+)" -- the host's random id
     return { memory = require("dozor.store.memory").open(id), parts = {} }
   end
-  local state = { me = core.self(), connections = {} }
+  local state = { me = core.self(), number = number, connections = {} }
   if core.simulated then -- a simulated host has only one worker
-    state.connection = connection.new(require("dozor.store.simulated").start(function(value)
+    local pipe = require("dozor.store.simulated").start(number, function(value)
       on_frame(state, value)
       state.connection:on_frame(value)
-    end))
+    end)
+    state.connection = connection.new(pipe, location.service_name(number))
     return state
   end
   local ok, err
@@ -145,7 +156,7 @@ local function probe(state) state.pipe:write "?" end
 --- Notifies all workers that one of them gets no reply from the agent, or has the agent replaced.
 local function on_silence(state, failure)
   if not state.cause then on_failure(state, failure) end
-  if is_silent_too_long(failure.silent_ms) then
+  if is_silent_too_long(state, failure.silent_ms) then
     return process.cast(state.me, { replace = failure.message }) -- queued after the store_unavailable event
   end
   if state.connection then return state.connection:on_frame(failure) end
@@ -160,7 +171,7 @@ end
 local function compare_timelines(state, timeline)
   if timeline then
     state.timeline = timeline
-    runtime_settings.set("records_timeline", timeline)
+    runtime_settings.set("records_timeline" .. state.number, timeline)
   end
   if state.timeline and state.timeline < (runtime_settings.get "store_timeline" or 0) then
     replace_agent(state, "the database has failed over")

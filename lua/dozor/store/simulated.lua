@@ -1,4 +1,4 @@
---- simulated.lua - the agent of a simulated host: a process that runs the real agent's loop on a simulated
+--- simulated.lua - an agent of a simulated host: a process that runs the real agent's loop on a simulated
 --- disk. During the storm phase commits take time, and the simulator makes them fail or hang.
 
 local core = require "dozor.core"
@@ -60,15 +60,36 @@ function M.lease(operation)
   return is_written and results or { message = BROKEN }
 end
 
-local function wait_while_all_hang()
-  while select(2, core.sim_hangs()) do
-    process.sleep(HUNG_STEP_MS)
-  end
+--- Returns a number from 0 to `count` - 1 that depends only on the seed and the name.
+local function draw(name, count) return core.digest { core.sim_seed() or 0, name } % count end
+
+--- Whether a fault hits this connection. It hits either one of the host's connections, or all of them.
+local function is_hit(number, fault)
+  local chosen = draw(fault, core.store_connections + 1)
+  return chosen == number or chosen == 0
 end
 
---- Opens an engine for agent.lua. Its file is a log of the batches that change records, each with the leases
---- of that moment, and every host replays it.
-local function open()
+--- Whether a connection that was opened after this many hangs of its host has hung since.
+local function has_hung(number, hangs_at_open)
+  for hang = hangs_at_open + 1, core.sim_hangs() do
+    if is_hit(number, hang) then return true end
+  end
+  return false
+end
+
+--- Waits while even a new connection would hang. In half of the runs with several connections, it fails
+--- instead, and the result is false.
+local function reach_database(number)
+  while select(2, core.sim_hangs()) and is_hit(number, "new connections") do
+    if core.store_connections > 1 and draw("refusal", 2) == 0 then return false end
+    process.sleep(HUNG_STEP_MS)
+  end
+  return true
+end
+
+--- Opens the host's view of the store, which its agents share. The file is a log of the batches that change
+--- records, each with the leases of that moment, and every host replays it.
+local function open_database()
   local records = memory.open "simulated"
   local check = queue_check.new(history_check.wrap(records))
   local file ---@type table
@@ -87,9 +108,20 @@ local function open()
     if not operations.only_reads(batch) then return file:add(entry, flush) end
     return file:is_writable() and apply(entry)
   end
-  local engine = { maintain = function() file:flush() end }
+  return {
+    attempt = attempt,
+    flush = function() file:flush() end,
+    start_watching = function() check:start_watching(catch_up) end,
+  }
+end
+
+local database
+
+--- Opens an engine for agent.lua.
+local function open(number)
+  database = database or open_database()
+  local engine, attempt = { maintain = database.flush }, database.attempt
   local hangs_at_open = core.sim_hangs()
-  local function is_hung() return core.sim_hangs() ~= hangs_at_open end
   --- Never returns. The batch is lost, applied at once, or applied late, even after the agent was replaced.
   local function hang_with(batch)
     local fate = math.random(3)
@@ -105,14 +137,12 @@ local function open()
   end
   function engine.commit(_, batch)
     delay()
-    if is_hung() then hang_with(batch) end
-    wait_while_all_hang()
-    local results = attempt(batch)
-    check:start_watching(catch_up)
+    if has_hung(number, hangs_at_open) then hang_with(batch) end
+    local results = reach_database(number) and attempt(batch)
+    database.start_watching()
     delay()
-    if is_hung() then process.sleep "infinity" end
-    wait_while_all_hang()
-    if results then return results end
+    if has_hung(number, hangs_at_open) then process.sleep "infinity" end
+    if reach_database(number) and results then return results end
     if math.random(KILLED_ONE_IN) == 1 then process.exit "killed" end
     error({ message = BROKEN, fatal = false }, 0)
   end
@@ -140,10 +170,11 @@ local function host_of(on_frame)
 end
 
 --- Starts the agent, and links it to the calling process.
+---@param number integer which of the host's connections the agent has
 ---@param on_frame fun(value: any) receives each value that the agent writes
 ---@return { write: fun(self: table, bytes: string) } pipe
-function M.start(on_frame)
-  local pid = assert(spawn.hidden(function() agent.serve(open(), host_of(on_frame), buffer.new()) end))
+function M.start(number, on_frame)
+  local pid = assert(spawn.hidden(function() agent.serve(open(number), host_of(on_frame), buffer.new()) end))
   process.link(pid)
   return { write = function(_, bytes) process.send(pid, bytes) end }
 end

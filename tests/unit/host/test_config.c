@@ -215,6 +215,28 @@ static void an_option_is_the_same_from_the_command_line_and_from_a_map(void **st
     assert_int_equal(s.workers, 3);
 }
 
+static void only_postgres_has_several_connections_and_they_follow_the_workers(void **state)
+{
+    struct host_settings s;
+    struct field_error error;
+    (void)state;
+    host_settings_init(&s);
+    assert_int_equal(host_settings_store_connections(&s, 64), 1);
+    assert_int_equal(host_settings_set(&s, "store", "postgres://db/shop", &error), OK);
+    assert_int_equal(host_settings_store_connections(&s, 2), 1);
+    assert_int_equal(host_settings_store_connections(&s, 7), 1);
+    assert_int_equal(host_settings_store_connections(&s, 16), 4);
+    assert_int_equal(host_settings_store_connections(&s, 64), 8);
+    assert_int_equal(host_settings_set(&s, "store_connections", "33", &error), ERR_CONFIG);
+    assert_int_equal(host_settings_set(&s, "store-connections", "12", &error), OK);
+    assert_int_equal(host_settings_check(&s, &error), OK);
+    assert_int_equal(host_settings_store_connections(&s, 2), 12);
+    assert_int_equal(host_settings_set(&s, "store", "memory", &error), OK);
+    assert_int_equal(host_settings_check(&s, &error), ERR_CONFIG);
+    assert_int_equal(host_settings_set(&s, "store_connections", "1", &error), OK);
+    assert_int_equal(host_settings_check(&s, &error), OK);
+}
+
 static void cluster_config_requires_unique_node_ids(void **state)
 {
     struct up_settings up;
@@ -245,6 +267,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(unknown_key_suggests_the_closest_known_key, setup, teardown),
         cmocka_unit_test_setup_teardown(malformed_seed_is_reported_with_its_index, setup, teardown),
         cmocka_unit_test(only_addresses_of_this_machine_are_loopback),
+        cmocka_unit_test(only_postgres_has_several_connections_and_they_follow_the_workers),
         cmocka_unit_test_setup_teardown(secret_and_certificates_are_mutually_exclusive, setup, teardown),
         cmocka_unit_test_setup_teardown(non_loopback_address_requires_a_32_byte_secret, setup, teardown),
         cmocka_unit_test_setup_teardown(inconsistent_timeouts_are_rejected, setup, teardown),

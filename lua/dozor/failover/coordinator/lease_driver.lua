@@ -22,7 +22,7 @@ local M = {}
 local SHORTEST_WATCH_MS, LONGEST_WATCH_MS, WATCH_FOR_MS = 2, 20, 1000
 local WARN_AFTER_MS = 1000
 local GREETING_MS = 1000
---- How long a node keeps its lease while only its connection for records fails. The time doubles whenever it
+--- How long a node keeps its lease while only a connection for records fails. The time doubles whenever it
 --- has run out within the last hour, so that a very slow statement does not make every node give up in turn.
 local OUTAGE_TOLERANCE_MS, TOLERANCE_KEPT_MS = 10000, 3600000
 --- No event reports that a node has become suspect, so a node whose lease has lapsed checks its connections
@@ -47,7 +47,7 @@ local lost_at = {} -- node id -> when the node was lost, for the losses since `l
 local former_holder -- this node's holder before its node id changed
 local foreign_node -- a node that has used the cluster's store, if this node uses another store
 local obstacle -- { text, since, is_logged }: why this node has no lease
-local outage -- { since, has_cost_the_lease }, while the connection for records does not work
+local outage -- { since, has_cost_the_lease }, while some connection for records does not work
 local tolerance = { ms = OUTAGE_TOLERANCE_MS, at = -math.huge }
 
 --- Set by coordinator_process.lua. `fence()` begins to stop all owners. `ended(id, node)` reports that
@@ -160,7 +160,7 @@ local function check_store()
 end
 
 --- After a failover of the database, the old primary may still accept writes. A node that learns of a later
---- timeline, from a peer or from one of its two connections, must stop using the old primary. Returns the
+--- timeline, from a peer or from one of its own connections, must stop using the old primary. Returns the
 --- latest known timeline.
 local function follow_timeline()
   local latest = math.max(client.timeline(), me.timeline or 0)
@@ -181,7 +181,7 @@ local function has_healthy_peer()
   return false
 end
 
---- Returns why this node must give up a lease that it can still renew, if its children cannot save anything.
+--- Returns why this node must give up a lease that it can still renew, if some of its children cannot save.
 local function check_records()
   if not outage then return end
   if core.now() - tolerance.at > TOLERANCE_KEPT_MS then tolerance.ms = OUTAGE_TOLERANCE_MS end
@@ -198,7 +198,7 @@ function M.on_store_unavailable()
   me.has_store_outage = true
   peers.announce()
   tasks.start(function()
-    pcall(client.call, "look_up", "")
+    pcall(client.await_available)
     outage = nil
     me.has_store_outage = nil
     peers.announce()

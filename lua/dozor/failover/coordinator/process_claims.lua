@@ -35,7 +35,7 @@ end
 local function fail(code, message) error({ code = code, message = message }, 0) end
 
 local function retry_when_store_works()
-  client.call("look_up", "")
+  client.await_available()
   while not me.is_ready do
     tasks.wait(peers.changed)
   end

@@ -32,7 +32,6 @@ struct sim {
     uint64_t runs, first, nodes, jobs;
     bool single; /* --seed */
     bool replay;
-    bool swarm;
     bool has_faults; /* --faults */
     bool stop;       /* --stop */
     bool here;       /* --one: this process executes a single run */
@@ -169,7 +168,7 @@ static int parse_stop(void *ctx, const char *value, struct buf *why)
 static int parse_swarm(void *ctx, const char *value, struct buf *why)
 {
     (void)value, (void)why;
-    ((struct sim *)ctx)->swarm = true;
+    ((struct sim *)ctx)->run.swarm = true;
     return OK;
 }
 
@@ -201,7 +200,8 @@ static const struct cli_option sim_options[] = {
      "faults to inject: cut, stall, partition, freeze, crash, slow, power, store, tangle, stop, drift, "
      "hang or none (default: all)",
      parse_faults},
-    {"--swarm", NULL, "let each seed choose its own subset of the faults", parse_swarm},
+    {"--swarm", NULL, "let each seed choose its own subset of the faults, and its store_connections",
+     parse_swarm},
     {"--upgrade", "OLD_DIR",
      "start with the code in OLD_DIR, upgrade each node to the current directory's code, and roll back",
      parse_upgrade},
@@ -281,6 +281,9 @@ static int read_nodes(const struct sim *sim, const char *path, struct up_setting
         return code;
     if (up->node_count > SIM_HOSTS_MAX)
         return cli_fail(EXIT_FAILED, "%s: cannot simulate more than %d nodes", path, SIM_HOSTS_MAX);
+    struct field_error error;
+    if (*up->host.store && host_settings_check(&up->host, &error)) /* the default store is a database */
+        return cli_fail(EXIT_FAILED, "%s: host.%s", path, error.message);
     int err = sim->nodes ? OK : complete_all(sim, up);
     return err ? cli_fail(EXIT_FAILED, "%s", err_text(err)) : 0;
 }
@@ -343,7 +346,7 @@ static int prepare_upgrade(struct sim *sim, const char *path)
     sim->run.old_code = &sim->old_code;
     sim->run.new_code = &sim->new_code;
     sim->run.kinds &= ~(1u << SIM_STOP); /* the deployment stops the nodes */
-    sim->swarm |= !sim->has_faults;      /* so that some runs have no fault that could excuse a failed call */
+    sim->run.swarm |= !sim->has_faults;  /* so that some runs have no fault that could excuse a failed call */
     if (sim->new_code.dir_fd < 0 || sim->old_code.dir_fd < 0 || fchdir(sim->old_code.dir_fd) != 0)
         return cli_fail(EXIT_FAILED, "--upgrade: %s: %s", sim->old_dir, strerror(errno));
     int code = read_old_cluster(sim, path);
@@ -360,7 +363,7 @@ static int run_here(struct sim *sim)
     sim->run.up = &sim->up;
     sim->run.behaviors = &sim->behaviors;
     sim->run.dir = sim->dir;
-    if (sim->swarm)
+    if (sim->run.swarm)
         sim->run.kinds = sim_faults_subset(sim->run.kinds, sim->run.seed);
     setvbuf(stdout, NULL, _IOLBF, 0); /* line-buffered, so that an aborted run loses no output */
     int failed = sim_run_once(&sim->run, &hash);

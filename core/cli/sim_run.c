@@ -23,6 +23,8 @@
 #define DATABASE      "postgresql://simulated"
 #define FREE_PORTS    40000u /* a host that listens on port 0 gets this port plus its index */
 
+#define SWARM_CONNECTIONS 4u /* the most connections for records that a seed chooses */
+
 void sim_run_fail(struct sim_run *run, const char *format, ...)
 {
     char text[4096];
@@ -348,6 +350,9 @@ static int make_host(struct sim_node *n)
     settings.workers = WORKERS;
     settings.shutdown_timeout_ms = n->up->host.shutdown_timeout_ms;
     settings.store_flush = n->up->host.store_flush;
+    settings.store_connections = n->up->host.store_connections;
+    if (!settings.store_connections && n->run->options.swarm && has_database(n->run))
+        settings.store_connections = 1 + n->run->options.seed % SWARM_CONNECTIONS;
     snprintf(settings.store, sizeof settings.store, "%s", store_of(n->run));
     int err = host_new_with(&n->host, &settings, &drive);
     if (err)

@@ -35,6 +35,7 @@ struct sim_options {
     uint64_t storm_ms;
     uint64_t calm_ms;
     unsigned kinds; /* the kinds of faults to inject */
+    bool swarm;     /* the seed chooses `store_connections`, unless the config sets it */
     bool trace;
     const struct up_settings *up; /* the cluster config, with its paths resolved */
     const struct string_list *behaviors;

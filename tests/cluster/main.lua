@@ -4,6 +4,7 @@
 ---     --short   the rows for CI. Times may exceed their bounds by SLACK_MS, because the machine may be busy
 ---     --list    print the names of the rows
 ---     --keep    keep the logs and histories even if all rows pass
+---     --connections=N   the nodes' `store_connections`; default: 4, or 1 with --short
 ---
 --- A row fails on any failed request to a healthy node, stale read, wrong sum or restart of an account on a
 --- healthy node, and if the time until every account is served again exceeds its bound. It also fails on a
@@ -34,6 +35,8 @@ local function read_arguments()
   for _, word in ipairs(arg) do
     if word == "--short" or word == "--list" or word == "--keep" then
       options[word:sub(3)] = true
+    elseif word:find "^%-%-connections=%d+$" then
+      options.connections = word:match "%d+"
     elseif
       not choose(function(row) return row.name == word end)
       and not choose(function(row) return row.name:sub(1, #word) == word end)
@@ -42,6 +45,7 @@ local function read_arguments()
     end
   end
   if #chosen == 0 then choose(function(row) return row.is_short or not options.short end) end
+  options.connections = options.connections or options.short and "1" or "4"
 end
 
 --- Prints a row's line and its first faults. Returns true if it has passed.
@@ -105,7 +109,7 @@ local function run_all()
   for i, row in ipairs(chosen) do
     local path = ("%s/%d-%s"):format(folder, i, row.name)
     machine.shell("mkdir -m 755 %s", path)
-    local result, err = world.new(row, path):run()
+    local result, err = world.new(row, path, options.connections):run()
     if not result then print(("%-28s FAILED: %s"):format(row.name, tostring(err))) end
     has_passed = result and report(row, result) and has_passed
   end

@@ -243,10 +243,11 @@ row("two-primaries", 4000, function(w)
   wait_until("no node uses the old primary", function() return w.db:sql(sessions) == "0" end)
 end, { has_standby = true })
 
---- Freezes the server process of a node's connection for records, at a moment when it holds no locks.
+--- Freezes the server process of a node's latest used connection for records, at a moment when it holds no locks.
 local function freeze_records_connection(w, node)
   local sessions = "SELECT pid FROM pg_stat_activity WHERE application_name = 'dozor' AND client_addr = '%s' "
-    .. "AND query LIKE '%%WITH ORDINALITY%%'" -- leases and scans have no statements for many keys
+    .. "AND query LIKE '%%WITH ORDINALITY%%' " -- leases and scans have no statements for many keys
+    .. "ORDER BY query_start DESC LIMIT 1"
   local pid = wait_until("the connection is found", function() return tonumber(w.db:sql(sessions:format(node.ip))) end)
   wait_until("the connection is frozen while it is idle", function()
     dozor.uv.kill(pid, "sigstop")

@@ -15,8 +15,10 @@ local SERVICE = arg[0]:match "^(.*)/" .. "/service/main.lua"
 local LOAD_MS = 1000 -- how long the load runs before and after the event
 local wait_until, now = machine.wait_until, clients.now
 
-function M.new(row, folder)
-  return setmetatable({ row = row, folder = folder, machines = {}, nodes = {}, hurt = {}, notes = {}, release = 1 }, M)
+function M.new(row, folder, connections)
+  local self = { row = row, folder = folder, machines = {}, nodes = {}, hurt = {}, notes = {}, release = 1 }
+  self.connections = connections
+  return setmetatable(self, M)
 end
 
 local URL = "postgresql://dozor@%s/postgres"
@@ -67,6 +69,8 @@ function M:launch(names)
       ("%s@%s:7000"):format(node.name, node.ip),
       "--store",
       self.url,
+      "--store-connections",
+      self.connections,
       "--secret-file",
       self.folder .. "/secret",
       "--metrics",

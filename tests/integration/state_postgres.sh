@@ -13,7 +13,8 @@ end_sessions() { for pid in $(sessions); do ask "SELECT pg_terminate_backend($pi
 ask "ALTER SYSTEM SET fsync = off" && ask "SELECT pg_reload_conf()" >/dev/null # no test crashes the server
 
 counting() { # counting PREFIX [KEY...]: a host that counts until it is stopped; its pid is in $host
-  start counting "$dozor" run --log-format json --store "$POSTGRES" --store-prefix "$1" "$work/count.lua" 1000000 "${@:2}"
+  start counting "$dozor" run --log-format json --store "$POSTGRES" --store-prefix "$1" --store-connections 1 \
+    "$work/count.lua" 1000000 "${@:2}"
   host="$started"
   goes_on counting "${2:-count}" || fail "it does not count"
 }
@@ -39,7 +40,7 @@ LUA
 
 counted_without_gaps() { grep "^$1 " "$work/counting.log" | awk '$2 != NR { exit 1 }' || fail "a count is missing, or came twice"; }
 
-database_leases_end_with_their_hosts() { leases_end_with_their_hosts "$POSTGRES" --store-prefix leases; }
+database_leases_end_with_their_hosts() { leases_end_with_their_hosts "$POSTGRES" --store-prefix leases --store-connections 1; }
 
 a_lease_is_not_renewed_on_another_timeline() {
   start renews "$dozor" run --store "$POSTGRES" --store-prefix timeline "$work/lease.lua" 1
@@ -247,7 +248,8 @@ LUA
   ln -s "$work/silent" "$work/server"
   start silent nc -dlU "$work/silent/.s.PGSQL.5432" # accepts one connection, and never replies
   wait_until 20 test -S "$work/silent/.s.PGSQL.5432" || fail "nc does not listen"
-  start idle "$dozor" run --store "postgres://dozor@/postgres?host=$work/server" --store-prefix idle "$work/idle.lua"
+  start idle "$dozor" run --store "postgres://dozor@/postgres?host=$work/server" --store-prefix idle --store-connections 1 \
+    "$work/idle.lua"
   for round in 1 2; do
     wait_until 20 has_logged "store_unavailable.*PostgreSQL" "$round" || fail "the log does not name the cause"
     has_logged "available again" $((round - 1)) || fail "the outage has ended too early"
@@ -425,7 +427,7 @@ a_table_that_has_grown_is_never_scanned() {
   goes_on counting || fail "it does not go on"
   kill -TERM "$host"
   wait_until 20 has_ended "$host" || fail "it does not end"
-  run 0 "$dozor" run --store "$POSTGRES" --store-prefix grown "$work/count.lua" 2 $(seq 1000)
+  run 0 "$dozor" run --store "$POSTGRES" --store-prefix grown --store-connections 1 "$work/count.lua" 2 $(seq 1000)
   no_sessions() { [ -z "$(sessions)" ]; }
   wait_until 20 no_sessions || fail "a session stays"
   # While the table had a few pages, a scan was the cheapest way to read it.

@@ -8,7 +8,7 @@ trap '[ -z "$pooler" ] || kill "$pooler"; rm -rf "$work"' EXIT
 
 against() {
   echo "== $*"
-  "$dozor" run --log-level error --store "$@" "$here/run.lua" "$here/store_spec.lua"
+  "$dozor" run --log-level error --store "$@" --store-connections 1 "$here/run.lua" "$here/store_spec.lua"
   "$dozor" run --log-level off --store "$@" "$here/run.lua" "$here/saved_values_spec.lua"
 }
 
@@ -28,7 +28,7 @@ fi
 
 against "$POSTGRES"
 "$dozor" run --store memory "$here/run.lua" "$here/postgres_plans_spec.lua"
-query "$POSTGRES" --store-prefix queries
+query "$POSTGRES" --store-prefix queries --store-connections 4
 PATH="$PATH:/usr/sbin"
 command -v pgbouncer >/dev/null || { echo "skipped: there is no pgbouncer"; exit 77; }
 cat >"$work/pool.ini" <<END

@@ -161,7 +161,9 @@ enum exit_how process_exit_how(const struct rt *rt, const struct proc *p)
         return EXIT_IDLE;
     if (reason_is(reason->data, reason->len, "normal") || reason_is(reason->data, reason->len, "shutdown"))
         return p->exit_how;
-    if (reason == rt->reasons[REASON_FENCED] || (lease_is_lost(rt, p) && p->exit_how != EXIT_BY_MESSAGE))
+    /* A process that is stopped during an alarm or a durable message also has EXIT_BY_MESSAGE. */
+    bool has_failed = p->exit_how == EXIT_BY_MESSAGE && !reason_is(reason->data, reason->len, "fenced");
+    if (reason == rt->reasons[REASON_FENCED] || (lease_is_lost(rt, p) && !has_failed))
         return EXIT_FENCED;
     if (p->flags & PROC_PAUSES)
         return EXIT_SUPERSEDED;

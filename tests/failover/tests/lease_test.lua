@@ -146,3 +146,31 @@ test("a start that is passed on to another worker ends when the lease is lost, a
   test.eventually(function() return dozor.whereis(dozor.address("slow", "a")) end, 20000)
   test.equal(starts, 2)
 end)
+
+test("a call with retry is sent again if its child is fenced while it handles a durable message", function()
+  local calls, is_handling = 0, false
+  dozor.behaviors.register("busy", {
+    durable = true,
+    init = function() return { n = 0 } end,
+    handle_call = function(_, state)
+      calls = calls + 1
+      state.n = calls
+      return calls == 1 and dozor.NOREPLY or "done"
+    end,
+    handle_cast = function()
+      if is_handling then return end
+      is_handling = true
+      dozor.sleep "infinity"
+    end,
+  })
+  test.start_node() -- so that the lease is renewed
+  S.ensure { name = "busy", child_template = { behavior = "busy" } }
+  local address = dozor.address("busy", "x")
+  dozor.spawn(function()
+    test.eventually(function() return calls == 1 end)
+    dozor.enqueue(address, "work")
+    test.eventually(function() return is_handling end)
+    client.lease("leave", status_of(dozor.node()).lease.id)
+  end, {}, { link = true })
+  test.equal(dozor.call(address, "ask", { retry = true, timeout_ms = 60000 }), "done")
+end)

@@ -109,7 +109,6 @@ static int read_settings(struct host_settings *s, const dz_host_options *o, stru
 {
     host_settings_init(s);
     int err = read_common(s, o, error);
-    err = err ? err : host_settings_check(s, error);
     if (!err && !o->log && fcntl(o->log_fd, F_GETFD) < 0)
         err = wrong(error, "log_fd", "expected an open file descriptor");
     return err ? err : check_behaviors(o, error);

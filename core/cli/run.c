@@ -233,10 +233,7 @@ static void script_dir(const char *script, char *out, size_t size)
 static int make_host(struct run *run, const char *script)
 {
     struct host_settings *settings = &run->host_options.settings;
-    struct field_error error;
     char dir[4096];
-    if (host_settings_check(settings, &error))
-        return cli_fail(EXIT_USAGE, "%s", error.message);
     /* This path refers to the running executable even after the file has been replaced on disk. */
     snprintf(settings->agent, sizeof settings->agent, "/proc/self/exe");
     int err = host_new_with(&run->host, settings, NULL);

@@ -281,9 +281,6 @@ static int read_nodes(const struct sim *sim, const char *path, struct up_setting
         return code;
     if (up->node_count > SIM_HOSTS_MAX)
         return cli_fail(EXIT_FAILED, "%s: cannot simulate more than %d nodes", path, SIM_HOSTS_MAX);
-    struct field_error error;
-    if (*up->host.store && host_settings_check(&up->host, &error)) /* the default store is a database */
-        return cli_fail(EXIT_FAILED, "%s: host.%s", path, error.message);
     int err = sim->nodes ? OK : complete_all(sim, up);
     return err ? cli_fail(EXIT_FAILED, "%s", err_text(err)) : 0;
 }

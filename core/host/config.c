@@ -137,7 +137,7 @@ const struct field host_fields[HOST_FIELDS] = {
      .help = "if true, sync each change to disk so that it survives a power failure"},
     {"store_connections", FIELD_COUNT, .at = HOST(store_connections), .least = 0, .most = CONNECTIONS_MAX,
      .value = "N",
-     .help = "connections that save to PostgreSQL (default: one per four workers, from 1 to 8)"},
+     .help = "connections that save to PostgreSQL, up to 32 (default 0: a quarter of the workers, 1 to 8)"},
     {"store_prefix", FIELD_OWN, .read = read_store_prefix, .value = "NAME",
      .help = "prefix for the store's table names, as in NAME_record (default dozor)"},
     {"metrics", FIELD_OWN, .at = HOST(metrics), .read = read_address, .value = "HOST:PORT",
@@ -208,21 +208,14 @@ int host_settings_set(struct host_settings *s, const char *name, const char *val
     return ERR_EXIST;
 }
 
-int host_settings_check(const struct host_settings *s, struct field_error *error)
-{
-    struct fields x;
-    if (s->store_connections <= 1 || is_postgres(s->store, strlen(s->store)))
-        return OK;
-    fields_init(&x, error, ERR_CONFIG, "store_connections");
-    return fields_fail(&x, ERR_CONFIG, "only a PostgreSQL store can have more than one connection");
-}
-
 uint32_t host_settings_store_connections(const struct host_settings *s, uint32_t workers)
 {
     uint32_t count = workers / WORKERS_PER_CONNECTION;
+    if (!is_postgres(s->store, strlen(s->store)))
+        return 1;
     if (s->store_connections)
         return (uint32_t)s->store_connections;
-    if (count == 0 || !is_postgres(s->store, strlen(s->store)))
+    if (count == 0)
         return 1;
     return count < DEFAULT_CONNECTIONS_MAX ? count : DEFAULT_CONNECTIONS_MAX;
 }

@@ -48,8 +48,6 @@ int host_settings_read(struct host_settings *s, struct fields *x, struct read *r
  * ERR_EXIST, without a description, if `name` is not a host option. */
 int host_settings_set(struct host_settings *s, const char *name, const char *value,
                       struct field_error *error);
-/* Checks the options that depend on each other. Call it once all options are set. */
-int host_settings_check(const struct host_settings *s, struct field_error *error);
 /* Returns how many connections for records a host with this many workers has. */
 uint32_t host_settings_store_connections(const struct host_settings *s, uint32_t workers);
 

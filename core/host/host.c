@@ -493,6 +493,8 @@ static int init_services(struct host *host)
     vm->shutdown_timeout_ms = host->settings.shutdown_timeout_ms;
     vm->store_flush = host->settings.store_flush;
     vm->store_connections = host_settings_store_connections(&host->settings, host->sched.options.workers);
+    if (host->settings.store_connections > vm->store_connections)
+        log_warn(host->rt.log, "store_connections is ignored, because the store is not PostgreSQL", NULL);
     vm->store_prefix = *host->settings.store_prefix ? host->settings.store_prefix : NULL;
     vm->agent = *host->settings.agent ? host->settings.agent : NULL;
     vm->metrics = &host->metrics;

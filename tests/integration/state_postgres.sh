@@ -228,9 +228,9 @@ LUA
   [ "$(ask "SELECT id, state ->> 'n' FROM four_state" | sort)" = "$(counts)" ] || fail "the saved totals differ from the replies"
 }
 
-only_postgres_accepts_several_connections() {
-  run 2 "$dozor" run --store "$work/file" --store-connections 2 "$work/count.lua" 1
-  expect err "store_connections: only a PostgreSQL store can have more than one connection"
+another_store_warns_that_it_has_one_connection() {
+  run 0 "$dozor" run --store "$work/file" --store-connections 2 "$work/count.lua" 1
+  expect err "store_connections is ignored, because the store is not PostgreSQL"
 }
 
 # The host has nothing to save, and whenever its agent has exited, it makes one attempt at a read.
@@ -580,7 +580,7 @@ run_tests \
   old_and_new_agents_wait_for_a_read_only_server \
   node_is_not_ready_until_its_database_is_available \
   one_of_four_connections_hangs_and_fails_alone \
-  only_postgres_accepts_several_connections \
+  another_store_warns_that_it_has_one_connection \
   an_outage_ends_only_when_an_agent_has_connected \
   refusal_of_an_earlier_timeline_warns_of_lost_commits \
   a_node_that_cannot_scan_is_not_ready_and_its_peer_takes_its_share \

@@ -698,7 +698,7 @@ function core.drop_routes_to(node) end
 ---@return boolean
 function core.has_taken_all(pid) end
 
----Like `post`, for the hint OWNER_DELIVER. If the hint returns to the router, its field `hinted` is the address.
+---Like `post`, for the hint OWNER_DELIVER. A hint that returns to the router has the address in `hinted`.
 ---@param address dozor.Address
 ---@param pid? dozor.Pid default: the process in the node's table; without one, nothing is sent
 ---@return boolean? is_sent

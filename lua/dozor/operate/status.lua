@@ -272,19 +272,19 @@ local function check_node(add, node, found)
     check_slow_pool(add, node, slow)
   end
   if found.store then
-    local what = "cannot save state: " .. text.line(found.store, 80)
+    local what = "cannot save state: " .. text.line(found.store, 240)
     add(GAVE_UP, node, what, "dozor logs store_unavailable", found.store_since)
   end
   local outage = not found.store and found.shared.scan_outage
   if outage then
-    local what = "cannot scan the store for alarms and messages: " .. text.line(outage.cause, 160)
+    local what = "cannot scan the store for alarms and messages: " .. text.line(outage.cause, 240)
     add(NO_SCAN, node, what, "dozor logs scan", outage.since)
   elseif found.read_error then
     local what = "cannot check alarms and messages: " .. text.line(text.reason(found.read_error), 160)
     add(UNDELIVERED, node, what)
   end
   local problem = shared_view.lease_problem(found.shared.lease)
-  if problem then add(NO_LEASE, node, text.line(problem, 120), "dozor logs lease") end
+  if problem then add(NO_LEASE, node, text.line(problem, 280), "dozor logs lease") end
   for _, err in pairs(found.shared.refused or {}) do
     add(GAVE_UP, node, text.line(err.message, 160), "dozor logs")
   end

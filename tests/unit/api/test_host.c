@@ -60,8 +60,6 @@ static void out_of_range_or_misspelled_options_are_rejected(void **state)
     refused(&o, "log_level: expected debug, info, warn, error or off, got \"loud\"");
     o.log_format = "xml";
     refused(&o, "log_format: expected text or json, got \"xml\"");
-    o.store_connections = 2;
-    refused(&o, "store_connections: only a PostgreSQL store can have more than one connection");
     o.log_fd = -1;
     refused(&o, "log_fd: expected an open file descriptor");
     o.behavior_count = 1;

@@ -229,12 +229,9 @@ static void only_postgres_has_several_connections_and_they_follow_the_workers(vo
     assert_int_equal(host_settings_store_connections(&s, 64), 8);
     assert_int_equal(host_settings_set(&s, "store_connections", "33", &error), ERR_CONFIG);
     assert_int_equal(host_settings_set(&s, "store-connections", "12", &error), OK);
-    assert_int_equal(host_settings_check(&s, &error), OK);
     assert_int_equal(host_settings_store_connections(&s, 2), 12);
     assert_int_equal(host_settings_set(&s, "store", "memory", &error), OK);
-    assert_int_equal(host_settings_check(&s, &error), ERR_CONFIG);
-    assert_int_equal(host_settings_set(&s, "store_connections", "1", &error), OK);
-    assert_int_equal(host_settings_check(&s, &error), OK);
+    assert_int_equal(host_settings_store_connections(&s, 2), 1);
 }
 
 static void cluster_config_requires_unique_node_ids(void **state)

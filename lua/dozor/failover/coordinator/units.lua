@@ -485,9 +485,10 @@ end
 --- Asks the local supervisor for a process. Returns an outcome only if the start has not succeeded.
 local function submit(unit, request, with)
   if not unit.id then stop_older_copies(unit) end
-  admission.enter()
+  local gate = request.has_no_caller and admission.for_scans or admission.for_callers
+  gate:enter()
   if not claims.owns(unit) then
-    admission.leave()
+    gate:leave()
     return { kind = "retry_later" }
   end
   claims.step(unit, "submit")
@@ -502,7 +503,7 @@ local function submit(unit, request, with)
     start.cause = request.cause
   end
   local ok, reply = pcall(call_supervisor, unit, core_request.START_CHILD, start)
-  admission.leave()
+  gate:leave()
   unit.record = nil -- a child that is a function or a tree never asks for it
   if ok then
     claims.step(unit, "start", reply[1])

@@ -4,7 +4,7 @@
 ---     --short   the rows for CI. Times may exceed their bounds by SLACK_MS, because the machine may be busy
 ---     --list    print the names of the rows
 ---     --keep    keep the logs and histories even if all rows pass
----     --connections=N   the nodes' `store_connections`; default: 4, or 1 with --short
+---     --connections=N   the nodes' `store_connections`; default: 1, as on a machine with up to 7 cores
 ---
 --- A row fails on any failed request to a healthy node, stale read, wrong sum or restart of an account on a
 --- healthy node, and if the time until every account is served again exceeds its bound. It also fails on a
@@ -45,7 +45,7 @@ local function read_arguments()
     end
   end
   if #chosen == 0 then choose(function(row) return row.is_short or not options.short end) end
-  options.connections = options.connections or options.short and "1" or "4"
+  options.connections = options.connections or "1"
 end
 
 --- Prints a row's line and its first faults. Returns true if it has passed.

@@ -177,8 +177,8 @@ static int has_taken_all(lua_State *L)
 {
     struct pid pid = vm_check_pid(L, 1);
     const struct slot *slot = rt_slot(vm_rt(L), pid);
-    /* The second look-up shows that the count was not that of the slot's next process. */
-    lua_pushboolean(L, slot && table_messages(slot) == 0 && rt_slot(vm_rt(L), pid));
+    /* A process that is ending may be returning its messages, or have left the slot to another one. */
+    lua_pushboolean(L, slot && table_messages(slot) == 0 && !table_is_ending(&vm_rt(L)->table, pid));
     return 1;
 }
 

@@ -66,6 +66,13 @@ locked_row_blocks_only_its_own_process_even_with_a_new_agent() {
   counted_without_gaps a
 }
 
+a_blind_claim_does_not_wait_for_a_session_that_is_changing_an_owned_record() {
+  "$dozor" run --log-level error "$work/operate.lua" "$POSTGRES" blind '{ "claim", "a", 1, 0 }' >/dev/null 2>&1
+  hold "UPDATE blind_record SET mark = mark"
+  prints "result: false" run "$work/operate.lua" "$POSTGRES" blind '{ "claim", "a", 2, 0, true }' || fail "the claim has met the lock"
+  commit
+}
+
 locked_table_is_reported_as_the_cause_of_an_outage() {
   counting whole
   hold "LOCK whole_record"
@@ -573,6 +580,7 @@ run_tests \
   database_leases_end_with_their_hosts \
   a_lease_is_not_renewed_on_another_timeline \
   locked_row_blocks_only_its_own_process_even_with_a_new_agent \
+  a_blind_claim_does_not_wait_for_a_session_that_is_changing_an_owned_record \
   locked_table_is_reported_as_the_cause_of_an_outage \
   a_blocked_statement_of_a_pool_is_logged_and_explained_while_it_waits \
   a_slow_statement_gets_through \

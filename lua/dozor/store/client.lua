@@ -491,8 +491,10 @@ function M.run(operation)
   local batch, place = submit(channel_of(operation).blocking, operation)
   if batch.err then error(batch.err, 0) end
   local value = batch.results[place]
-  if is_locked(name, value) then return retry_while_locked(frame.values(batch.bytes)[place]) end
-  return value
+  if not is_locked(name, value) then return value end
+  local sent = frame.values(batch.bytes)[place]
+  local is_blind_claim = name == "claim" and sent[5] -- the record may belong to a child that is running
+  return not is_blind_claim and retry_while_locked(sent)
 end
 
 --- Like `run`, given the operation's name and arguments.

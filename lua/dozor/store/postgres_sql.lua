@@ -319,10 +319,12 @@ M.KEYED = {
   },
   --- Runs before the claim of a key that may lack a record. A token is drawn only when the row exists, or a
   --- slow claim could insert a key with a smaller token than that of a record that was deleted meanwhile.
+  --- ON CONFLICT alone would wait for any session that is changing an existing row.
   insert = {
     columns = ".key:bytes .supervisor:text .id:text",
     sql = [[INSERT INTO dozor_record (key, token, supervisor, id)
-      SELECT key, 0, supervisor, id FROM $ARGUMENTS ON CONFLICT DO NOTHING]],
+      SELECT key, 0, supervisor, id FROM $ARGUMENTS
+      WHERE NOT EXISTS (SELECT FROM dozor_record r WHERE r.key = n.key OFFSET 0) ON CONFLICT DO NOTHING]],
   },
   --- A promoted standby may lack the last claims, so each timeline has its own range of tokens. The statement
   --- claims nothing with a token below that range, or below a stored one; see RAISE_TOKEN. It must not read

@@ -155,9 +155,22 @@ local function try_claim(claim, seen_token, was_released, is_blind)
   return record
 end
 
+--- A claim that was refused may be the repeat of one that has succeeded, so the record must be looked up.
+local function claim_blindly(claim)
+  local record = try_claim(claim, latest_token, true, true)
+  if record then return record end
+  local seen = client.call("look_up", claim.key)
+  return nil, seen.lease == claim.lease and seen.token
+end
+
 --- Returns the claimed record. If another lease owns the record, returns nil and that lease.
 local function compare_and_set(claim, seen_token, was_released)
-  if seen_token == "blind" then return M.has_lease(claim) and try_claim(claim, latest_token, true, true) end
+  if seen_token == "blind" and M.has_lease(claim) then
+    local record, own_token = claim_blindly(claim)
+    if not own_token then return record end
+    seen_token = own_token
+    was_released = true
+  end
   while M.has_lease(claim) do
     if not seen_token then
       local seen = client.call("look_up", claim.key)

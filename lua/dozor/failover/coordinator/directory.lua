@@ -4,7 +4,8 @@
 --- other node passes the request to the unit's *directory node*, which is chosen by rendezvous hash among the
 --- nodes that have ensured the supervisor. A selector only proposes where a unit starts: if two nodes choose
 --- differently, the claim decides. A node that the hash of the child's id would choose therefore claims the
---- record at once, and looks it up only if that fails.
+--- record at once, and looks it up only if that fails. After a restart or the loss of a node, most of those
+--- *blind* claims would fail, so they are made only while the last look-up has found a released record.
 
 local core = require "dozor.core"
 local client = require "dozor.store.client"
@@ -27,6 +28,7 @@ local HOLDERS_KEPT = 256
 local NOBODY = {}
 local me = peers.me
 
+local expects_released = false
 local holders = {} -- lease -> node id
 local holder_order = {} -- those leases, oldest first
 
@@ -211,12 +213,14 @@ local function locate_free(registration, operation, request, seen, own_refusal)
   return place(request, own_refusal)
 end
 
---- Starts the unit on this node without a look-up, if that is likely to succeed.
----@return dozor.failover.Outcome?
-local function start_blindly(registration, request)
-  if request.only_if_running or not is_hashed_here(registration, request) then return nil end
+--- Starts the unit on this node without a look-up, if that is likely to succeed. A full node must know that
+--- the record is free before it puts another child to sleep.
+---@return dozor.failover.Outcome? outcome nil if the record must be looked up
+local function start_blindly(request)
+  if not expects_released or units.refusal(request) then return nil end
   request.token = "blind"
-  return units.start(request)
+  local outcome = units.start(request)
+  if outcome.kind ~= "retry_now" then return outcome end
 end
 
 --- Whether this node has the unit. A claim in progress may yet find that another node runs it.
@@ -226,7 +230,7 @@ local function is_here(request)
 end
 
 ---@return dozor.failover.Outcome
-local function locate_unit(operation, request, is_first_attempt)
+local function locate_unit(operation, request)
   local seen = request.scanned
   if seen then request.scanned = nil end
   if is_here(request) then return run_on(me, operation, request) end
@@ -234,12 +238,14 @@ local function locate_unit(operation, request, is_first_attempt)
   if not registration or not me.is_ready then
     return delegate(operation, request, peers.nodes_with(request.name, is_ready_peer))
   end
-  local may_skip_look_up = is_first_attempt and operation == "start" and not seen
-  local outcome = may_skip_look_up and start_blindly(registration, request)
+  local is_wake = operation == "start" and not (seen or request.only_if_running)
+  local is_own_wake = is_wake and is_hashed_here(registration, request)
+  local outcome = is_own_wake and start_blindly(request)
   request.token = nil
   local own_refusal = outcome and outcome.kind == "declined" and outcome or nil
   if outcome and not own_refusal then return outcome end
   seen = seen or client.call("look_up", units.key(request.name, request.id))
+  if is_own_wake then expects_released = not seen.last_lease and seen.mark ~= "stopped" end
   if seen.lease then return run_on_holder(seen.lease, operation, request) end
   return locate_free(registration, operation, request, seen, own_refusal)
 end
@@ -338,9 +344,9 @@ local ENDS_ROUND = { running = true, done = true, absent = true, paused = true, 
 function M.locate(operation, request)
   local deadline = core.now() + M.ROUND_MS
   local pause_ms = SUPERVISOR_RECHECK_MS
-  for attempt = 1, math.huge do
+  while true do
     local is_unit = not request.id or peers.kinds[request.name] == "units"
-    local outcome = is_unit and locate_unit(operation, request, attempt == 1) or locate_child(request)
+    local outcome = is_unit and locate_unit(operation, request) or locate_child(request)
     if ENDS_ROUND[outcome.kind] or core.now() >= deadline then return outcome end
     if outcome.kind ~= "retry_now" then
       tasks.wait(peers.changed, is_unit and RECHECK_MS or pause_ms)

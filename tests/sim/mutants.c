@@ -173,7 +173,7 @@ static const struct replacement {
     {"known_ids_not_noted", "dozor.failover.child.commit", "if requests and owner.known_ids then",
      "if false then"},
     /* A request id counts as new while its turn is waiting for the save. */
-    {"known_ids_unsaved", "dozor.failover.child.known_ids", " or unsaved and unsaved[id]", ""},
+    {"known_ids_unsaved", "dozor.failover.child.known_ids", "unsaved and unsaved[id]", "false"},
     /* The output of a group leaves before its save. */
     {"group_early_output", "dozor.failover.child.commit", "group.state = \"saving\"",
      "group.state = \"saving\" core.flush_sealed()"},

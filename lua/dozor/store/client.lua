@@ -45,7 +45,7 @@ local describe_wait, digest, key_of = core.describe_wait, core.digest, operation
 local has_agent = core.store ~= "memory" and not core.simulated
 local is_postgres = has_agent and location.url() ~= nil
 
---- What this worker has for one of the host's connections.
+--- This worker's queues for one of the host's connections.
 ---@class dozor.store.Channel
 ---@field number integer
 ---@field service string the name of the process that runs the connection's agent

@@ -74,7 +74,8 @@ end
 ---@return boolean
 function M.is_new(owner, id)
   local filter, unsaved = owner.known_ids, owner.group and owner.group.positions
-  if not filter or filter.after or is_full(filter) or unsaved and unsaved[id] then return false end
+  if not filter or filter.after or is_full(filter) then return false end
+  if unsaved and unsaved[id] then return false end
   local at, bits = bits_of(filter, id)
   return band(filter[at], bits) ~= bits
 end

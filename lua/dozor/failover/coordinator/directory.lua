@@ -242,12 +242,11 @@ local function locate_unit(operation, request)
   local is_own_wake = is_wake and is_hashed_here(registration, request)
   local outcome = is_own_wake and start_blindly(request)
   request.token = nil
-  local own_refusal = outcome and outcome.kind == "declined" and outcome or nil
-  if outcome and not own_refusal then return outcome end
+  if outcome and outcome.kind ~= "declined" then return outcome end
   seen = seen or client.call("look_up", units.key(request.name, request.id))
   if is_own_wake then expects_released = not seen.last_lease and seen.mark ~= "stopped" end
   if seen.lease then return run_on_holder(seen.lease, operation, request) end
-  return locate_free(registration, operation, request, seen, own_refusal)
+  return locate_free(registration, operation, request, seen, outcome)
 end
 
 -- ---------------------------------------------------------------------------- children that are not units --

@@ -17,11 +17,10 @@ local watched = {} ---@type table<dozor.Monitor, dozor.Address>
 ---@param address dozor.Address
 ---@param outcome dozor.failover.Outcome
 function M.add(address, outcome)
-  local pid = outcome.pid
-  if not core.is_connected(pid) or not core.put_route(address, pid, outcome.worker, outcome.lease) then
-    return
-  end
-  process.cast(me.pid, { "watch_route", { address, pid } })
+  local pid = assert(outcome.pid)
+  if not core.is_connected(pid) then return end
+  local must_watch = core.put_route(address, pid, outcome.worker, outcome.lease)
+  if must_watch then process.cast(me.pid, { "watch_route", { address, pid } }) end
 end
 
 --- Must run in the coordinator's own process.
@@ -57,8 +56,8 @@ function M.probe(probe)
     table.insert(by_node[node], pid)
   end
   tasks.each(util.sorted_keys(by_node), function(node)
-    local peer, pids = peers.get(node), by_node[node]
-    local idle = peer == me and M.list_idle(pids) or peer and peers.call(peer, "list_idle", pids)
+    local peer = peers.get(node)
+    local idle = peer and peers.call(peer, "list_idle", by_node[node])
     if idle then process.send(probe.router, { type = "taken", sweep = probe.sweep, pids = idle }) end
   end)
 end

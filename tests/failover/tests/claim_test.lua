@@ -41,6 +41,19 @@ test("a record that a blind claim cannot take is claimed, although each operatio
   test.equal({ reply, blind_claims }, { 1, 1 })
 end)
 
+test("the look-up that follows a refused blind claim is not repeated", function()
+  ensure()
+  call("claim", "nappers/a", 77, 0)
+  local names = {}
+  function client.call(name, key, ...)
+    if key == "nappers/a" then table.insert(names, name) end
+    return call(name, key, ...)
+  end
+  dozor.call(napper "a", {})
+  client.call = call
+  test.equal(names, { "claim", "look_up", "claim" })
+end)
+
 test("after a look-up has found a lease that has ended, the next wake looks its record up first", function()
   ensure()
   for _, id in ipairs { "a", "b" } do call("claim", "nappers/" .. id, 77, 0) end

@@ -145,42 +145,30 @@ local function write(claim, operation, ...)
 end
 
 --- Makes one claim, and returns the record or false.
-local function try_claim(claim, seen_token, was_released, is_blind)
-  local read_at = core.wall_ms()
-  local record = client.call("claim", claim.key, claim.lease, seen_token, is_blind)
+local function try_claim(claim, seen_token, was_released)
+  local read_at, is_blind = core.wall_ms(), seen_token == "blind"
+  local record =
+    client.call("claim", claim.key, claim.lease, is_blind and latest_token or seen_token, is_blind)
   if not record then return false end
   latest_token = math.max(latest_token, record.token)
   record.read_at = read_at
-  if not was_released then record.follows_crash = true end
+  if not (was_released or is_blind) then record.follows_crash = true end
   return record
 end
 
---- A claim that was refused may be the repeat of one that has succeeded, so the record must be looked up.
-local function claim_blindly(claim)
-  local record = try_claim(claim, latest_token, true, true)
-  if record then return record end
-  local seen = client.call("look_up", claim.key)
-  return nil, seen.lease == claim.lease and seen.token
-end
-
---- Returns the claimed record. If another lease owns the record, returns nil and that lease.
+--- Returns the claimed record, or nil and the result of the last look-up. A claim that was refused may be the
+--- repeat of one that has succeeded, so a look-up follows even a blind one.
 local function compare_and_set(claim, seen_token, was_released)
-  if seen_token == "blind" and M.has_lease(claim) then
-    local record, own_token = claim_blindly(claim)
-    if not own_token then return record end
-    seen_token = own_token
-    was_released = true
-  end
+  local is_blind = seen_token == "blind"
   while M.has_lease(claim) do
-    if not seen_token then
-      local seen = client.call("look_up", claim.key)
-      if seen.lease and seen.lease ~= claim.lease then return nil, seen.lease end
-      seen_token = seen.token
-      was_released = not seen.last_lease
+    if seen_token then
+      local record = try_claim(claim, seen_token, was_released)
+      if record then return record end
     end
-    local record = try_claim(claim, seen_token, was_released, false)
-    if record then return record end
-    seen_token = nil
+    local seen = client.call("look_up", claim.key)
+    if seen.lease ~= claim.lease and (seen.lease or is_blind) then return nil, seen end
+    seen_token = seen.token
+    was_released = is_blind or not seen.last_lease
   end
 end
 
@@ -191,15 +179,15 @@ end
 ---   node. "blind" makes one attempt without a look-up, which may fail although the record is free
 ---@param was_released? boolean the process that had that token has ended in an orderly way
 ---@return dozor.failover.ClaimedRecord? record nil if another node has it, or this node has lost its lease
----@return integer? holder the lease of that other node
+---@return table? seen the result of the look-up that has ended the attempt
 function M.acquire(claim, seen_token, was_released)
   claim.write = "claim"
-  local record, holder = compare_and_set(claim, seen_token, was_released)
+  local record, seen = compare_and_set(claim, seen_token, was_released)
   claim.write = nil
   M.notify(claim)
   if not record or not M.has_lease(claim) then
     claim.token = nil
-    return nil, holder
+    return nil, seen
   end
   if not M.step(claim, "claim", record.token) then claim.token = record.token end -- it is past "claiming"
   return record

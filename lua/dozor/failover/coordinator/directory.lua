@@ -193,7 +193,7 @@ local function exists(registration, operation, request, seen)
 end
 
 --- Runs the operation for a unit whose record no node owns.
-local function locate_free(registration, operation, request, seen, own_refusal)
+local function locate_free(registration, operation, request, seen)
   if request.only_if_running then return { kind = "absent" } end
   if not has_spec(registration, request) then
     local newer = peers.nodes_with(request.name, function(_, theirs) return is_listed(theirs, request) end)
@@ -210,17 +210,17 @@ local function locate_free(registration, operation, request, seen, own_refusal)
     request.from_node = lost_node
     request.cause = "node_down"
   end
-  return place(request, own_refusal)
+  return place(request)
 end
 
---- Starts the unit on this node without a look-up, if that is likely to succeed. A full node must know that
---- the record is free before it puts another child to sleep.
----@return dozor.failover.Outcome? outcome nil if the record must be looked up
+--- Starts the unit on this node without a look-up. If the claim is refused, the outcome has `seen`.
+---@return dozor.failover.Outcome
 local function start_blindly(request)
-  if not expects_released or units.refusal(request) then return nil end
   request.token = "blind"
   local outcome = units.start(request)
-  if outcome.kind ~= "retry_now" then return outcome end
+  request.token = nil
+  if outcome.kind == "declined" then return place(request, outcome) end
+  return outcome
 end
 
 --- Whether this node has the unit. A claim in progress may yet find that another node runs it.
@@ -240,13 +240,17 @@ local function locate_unit(operation, request)
   end
   local is_wake = operation == "start" and not (seen or request.only_if_running)
   local is_own_wake = is_wake and is_hashed_here(registration, request)
-  local outcome = is_own_wake and start_blindly(request)
   request.token = nil
-  if outcome and outcome.kind ~= "declined" then return outcome end
+  -- A full node must know that the record is free before it puts another child to sleep.
+  if is_own_wake and expects_released and not units.refusal(request) then
+    local outcome = start_blindly(request)
+    if not outcome.seen then return outcome end
+    seen = outcome.seen
+  end
   seen = seen or client.call("look_up", units.key(request.name, request.id))
   if is_own_wake then expects_released = not seen.last_lease and seen.mark ~= "stopped" end
   if seen.lease then return run_on_holder(seen.lease, operation, request) end
-  return locate_free(registration, operation, request, seen, outcome)
+  return locate_free(registration, operation, request, seen)
 end
 
 -- ---------------------------------------------------------------------------- children that are not units --

@@ -88,12 +88,12 @@ local function acquire(claim)
   local seen, err = client.try("look_up", claim.key)
   if not seen then return fail_unavailable(assert(err).message) end
   local is_free = not seen.lease or seen.lease == claim.lease
-  local record, other_lease = claims.acquire(claim, is_free and seen.token or nil, not seen.last_lease)
-  local holder = other_lease and peers.holder_of(other_lease)
+  local record, owned = claims.acquire(claim, is_free and seen.token or nil, not seen.last_lease)
+  local holder = owned and peers.holder_of(owned.lease)
   if holder and peers.call(holder, "await_release", claim.key) then
-    record, other_lease = claims.acquire(claim)
+    record, owned = claims.acquire(claim)
   end
-  if other_lease then fail_owned(claim.key, holder and holder.node or "a node that is not connected") end
+  if owned then fail_owned(claim.key, holder and holder.node or "a node that is not connected") end
   if not record then fail("fenced", "this node has lost its lease") end
   return record
 end

@@ -73,13 +73,14 @@ local me = peers.me
 ---| "declined" this node cannot run the unit, but another might: `cause`, `load_error` and `expects_room`
 ---| "paused" the unit is waiting for its next restart: `retry_in_ms` and `cause`
 ---| "unplaced" every node has declined the unit: `retry_in_ms` and `cause`
----| "retry_now" the record has changed hands, so look it up again
+---| "retry_now" the record has changed hands, so look it up again; `seen` after a refused claim
 ---| "retry_later" try again when a node or a lease has changed; `cause` if it is known
 ---| "failed" the start has raised `cause`
 ---| "no_child" like "failed", but the child does not exist or is stopped, so another attempt is pointless
 
 ---@class dozor.failover.Outcome
 ---@field kind dozor.failover.OutcomeKind
+---@field seen? table the result of `look_up`
 ---@field pid? dozor.Pid
 ---@field worker? integer
 ---@field lease? integer
@@ -160,10 +161,10 @@ local function note_mark(unit, mark, args)
   if unit.args or args then unit.args = args or nil end
 end
 
---- Claims the record. Returns nil if another node has it.
+--- Like `claims.acquire`.
 local function acquire(unit, seen_token, was_released)
-  local record = claims.acquire(unit, seen_token, was_released)
-  if not record then return nil end
+  local record, seen = claims.acquire(unit, seen_token, was_released)
+  if not record then return nil, seen end
   note_mark(unit, record.mark, record.args)
   return record
 end
@@ -550,8 +551,8 @@ end
 --- Returns an outcome only if the start has not succeeded. A static unit is marked before its start, so that
 --- a failed start is retried. A dynamic child is marked afterwards, so that a failed start leaves no trace.
 local function claim_and_start(unit, request)
-  local record = acquire(unit, request.token, request.was_released)
-  if not record then return { kind = "retry_now" } end
+  local record, seen = acquire(unit, request.token, request.was_released)
+  if not record then return { kind = "retry_now", seen = seen } end
   if record.mark == "stopped" and not request.is_manual then M.fail(request, "noproc", "is stopped") end
   unit.record = record
   if is_static(unit) then
@@ -637,8 +638,7 @@ function M.start(request, has_room)
   local unit = get(key)
   if unit then
     local outcome = await_outcome(unit, request)
-    local is_handed_over = outcome.kind == "retry_now" and request.from_node -- a blind claim was in the way
-    if is_handed_over then return M.start(request) end
+    if outcome.seen and request.token then return M.start(request) end -- the refused claim lacked this token
     local was_needless = outcome == unit.outcome and outcome.kind == "absent" -- for an earlier request
     return was_needless and { kind = "retry_now" } or outcome
   end

@@ -337,12 +337,16 @@ end, { has_patroni = true })
 --- No node fails in these rows, so the bound applies to the slowest request.
 local AT_ONCE_MS = 500
 
+local function restart_gracefully(w, name)
+  w:hit(name)
+  w[name]:signal "sigterm"
+  assert(w[name]:await_exit() == 0, "a graceful shutdown has failed")
+  w:start(name)
+end
+
 local function restart_each(w)
   for name in ("abc"):gmatch "%a" do
-    w:hit(name)
-    w[name]:signal "sigterm"
-    assert(w[name]:await_exit() == 0, "a graceful shutdown has failed")
-    w:start(name)
+    restart_gracefully(w, name)
   end
 end
 
@@ -457,7 +461,11 @@ end)
 
 -- ------------------------------------------------------------------------------------------------- random --
 
---- Injects a series of faults into one node. Each fault may end at any stage of the failover.
+--- A node that is lost this often within a minute is *flapping*, and is refused for a while.
+local FLAPS = 5
+
+--- Injects a series of faults into one node. Each fault may end at any stage of the failover. The node is
+--- restarted before it could count as flapping, which has a row of its own.
 local function interrupt(name)
   local faults = {
     function(w) w:cut(name, others(w, name)) end,
@@ -478,12 +486,28 @@ local function interrupt(name)
       w:note "repaired"
       dozor.sleep(2000)
       w:await_ready(name)
+      if i % (FLAPS - 1) == 0 then restart_gracefully(w, name) end
     end
   end
 end
 
 row("brief-faults-a", 5000, interrupt "a")
 row("brief-faults-c", 5000, interrupt "c")
+
+--- If the node thaws in time to keep its lease, its refusal adds a partition to the last freeze.
+row("flapping", 4000 + 5000, function(w)
+  for losses = 1, FLAPS do
+    w:hit "a"
+    w.a:signal_all "sigstop"
+    wait_until("a is lost", function() return w.b:count_in_log "node lost peer_node=a@" >= losses end)
+    w.a:signal_all "sigcont"
+    if losses == FLAPS then
+      wait_until("a is refused", function() return w.a:count_in_log "reason=denied" > 0 end)
+    end
+    wait_until("a is back", function() return w.b:count_in_log "node up peer_node=a@" > losses end)
+    w:await_ready "a"
+  end
+end)
 
 local function restart(w, node, signal)
   if node.exit_code then return w:launch(node.name) end

@@ -44,8 +44,8 @@ local PROGRESS = [[SELECT drawn, witness::bigint,
 local FIRST_READY = [[SELECT (SELECT min(seq) FROM dozor_message WHERE NOT is_parked) AS seq
   WHERE pg_relation_size('dozor_message') <= 134217728]]
 
-local function query(self, text, ...)
-  local outcome = self.session:run { { SETTINGS }, { self.expand(text), ... } }
+local function query(self, statement, is_frequent)
+  local outcome = self.session:run_all({ { { SETTINGS }, statement, is_frequent = is_frequent } })[1]
   if outcome.sqlstate then error(outcome, 0) end
   return outcome[1]
 end
@@ -82,11 +82,11 @@ local function start_over(self)
   self.recent = {} -- key -> floor
   self.older = {}
   self.count = 0 -- of `recent`
-  local progress = query(self, PROGRESS, false)
+  local progress = query(self, { self.progress_sql, false })
   self.witness = progress.witness
   self.era = progress.era
   take_progress(self, progress)
-  local first = self.settled > 0 and query(self, FIRST_READY)
+  local first = self.settled > 0 and query(self, { self.first_ready_sql })
   if first then self.common = floor_below(self, first.seq) end
 end
 
@@ -94,7 +94,9 @@ end
 ---@param session table see postgres_session.lua
 ---@param expand fun(text: string): string completes a statement
 function M.new(session, expand)
-  local self = setmetatable({ session = session, expand = expand }, M)
+  local self = setmetatable({ session = session }, M)
+  self.progress_sql = expand(PROGRESS)
+  self.first_ready_sql = expand(FIRST_READY)
   start_over(self)
   return self
 end
@@ -103,7 +105,7 @@ end
 function M:settle()
   local is_urgent = self.messages_read >= BUSY_MESSAGES or not self.session:is_direct()
   if posix.now_ms() - self.checked_at < (is_urgent and BUSY_MS or IDLE_MS) then return end
-  local progress = query(self, PROGRESS, integer(self.witness))
+  local progress = query(self, { self.progress_sql, integer(self.witness) }, true)
   local has_gone_back = progress.drawn and progress.drawn < self.settled
   if progress.era ~= self.era or has_gone_back then return start_over(self) end
   take_progress(self, progress)

@@ -60,10 +60,15 @@ seedless_first_node_finds_its_peers_and_their_state_after_a_restart() {
   answers a m 100 101 && answers b m 0 101 || fail "the nodes do not share one meter"
 }
 
-the_lease_stays_valid_while_the_coordinators_worker_is_busy() {
+the_lease_outlasts_a_pause_of_the_coordinators_worker_but_not_a_hang() {
   write behaviors/hog.lua <<'LUA'
 local dozor = require "dozor"
-return { init = function() return {} end, handle_cast = function(until_ms) repeat until dozor.wall_ms() > until_ms end }
+local ffi = require "ffi"
+ffi.cdef "int usleep(unsigned microseconds);"
+return {
+  init = function() return {} end,
+  handle_cast = function(stop_file) repeat ffi.C.usleep(20000) until dozor.uv.fs_stat(stop_file) end,
+}
 LUA
   write busy.lua <<'LUA'
 local dozor = require "dozor"
@@ -71,17 +76,21 @@ dozor.supervisor.ensure { name = "site", child_template = { behavior = "meter" }
 local meter = dozor.address("site", "m")
 dozor.call(meter, 1)
 local worker = dozor.info(dozor.whereis "$coordinator").worker
-local until_ms = dozor.wall_ms() + 4000
-dozor.cast(require("dozor.runtime.spawn").hidden("hog", {}, { worker = worker }), until_ms)
-while dozor.wall_ms() < until_ms do
-  dozor.call(meter, 1, 1000)
+local stop_file, began = ..., dozor.wall_ms()
+dozor.cast(require("dozor.runtime.spawn").hidden("hog", {}, { worker = worker }), stop_file)
+local served_ms = 0
+while served_ms < 10000 and pcall(dozor.call, meter, 1, 1000) do
+  served_ms = dozor.wall_ms() - began
   dozor.sleep(20)
 end
-print "served throughout"
+io.open(stop_file, "w"):close()
+assert(served_ms > 4000 and served_ms < 8000, ("the child was served for %d ms"):format(served_ms))
+dozor.call(meter, 1)
+print "served, paused, and served again"
 dozor.shutdown()
 LUA
-  run 0 "$dozor" run --store "$POSTGRES" --store-prefix busy "$work/busy.lua"
-  expect out "served throughout"
+  run 0 "$dozor" run --store "$POSTGRES" --store-prefix busy "$work/busy.lua" "$work/stop"
+  expect out "served, paused, and served again"
 }
 
 a_node_that_leaves_reports_every_child_that_it_has_moved() {
@@ -359,7 +368,7 @@ run_tests \
   a_frozen_node_does_not_resume_a_child_that_its_tree_has_replaced \
   a_node_that_loses_the_database_and_its_peer_ends_its_children_and_their_helpers \
   a_long_handler_does_not_delay_the_next_lease \
-  the_lease_stays_valid_while_the_coordinators_worker_is_busy \
+  the_lease_outlasts_a_pause_of_the_coordinators_worker_but_not_a_hang \
   a_node_named_local_is_part_of_a_cluster_too \
   a_cluster_without_a_shared_store_refuses_ensure_and_names_the_remedies \
   a_host_with_its_own_store_gives_up_its_supervisor_when_it_joins_another_that_runs_it \

@@ -52,8 +52,9 @@ What the service
 runs.
 .TP
 .I /etc/dozor/NAME/options
-DOZOR_OPTIONS="..." holds more options for its
-.BR "dozor run" .
+Sets the options of its
+.B dozor run
+as variables, one to a line, such as DOZOR_WORKERS=2.
 .SH EXAMPLE
 .EX
 dozor new shop && cd shop && dozor test && dozor run main.lua

@@ -2,14 +2,21 @@
 
 #include <stdarg.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
+#include "base/alloc.h"
+#include "base/assert.h"
 #include "base/err.h"
 #include "base/near.h"
 #include "base/renamed.h"
+#include "host/host.h"
 #include "vm/eval.h"
 
-#define MAX_NAMES 64u
+#define MAX_NAMES  64u
+#define PREFIX     "DOZOR_"
+#define PREFIX_LEN (sizeof PREFIX - 1)
 
 int cli_fail(int code, const char *format, ...)
 {
@@ -97,23 +104,52 @@ static bool is_host_option(const struct cli_command *command, const char *name, 
     return false;
 }
 
+/* The options that a command's help lists. */
+struct listed {
+    const char *names[MAX_NAMES + 1]; /* with room for --help */
+    size_t count;
+    bool is_given[MAX_NAMES]; /* the option is on the command line */
+    char of_host[HOST_FIELDS][32];
+};
+
+static void add_name(struct listed *listed, const char *name)
+{
+    ASSERT(listed->count < MAX_NAMES);
+    listed->names[listed->count++] = name;
+}
+
+static void list_options(struct listed *listed, const struct cli_command *command)
+{
+    memset(listed, 0, sizeof *listed);
+    for (const struct cli_option *o = command->options; o->name; o++)
+        if (o->help)
+            add_name(listed, o->name);
+    for (size_t i = 0; command->host_options && i < HOST_FIELDS; i++)
+        add_name(listed, cli_option_name(&host_fields[i], listed->of_host[i]));
+}
+
+/* `word` is "--name" or "--name=value". */
+static void mark_given(struct listed *listed, const char *word)
+{
+    size_t len = strcspn(word, "=");
+    for (size_t i = 0; i < listed->count; i++)
+        if (strlen(listed->names[i]) == len && memcmp(listed->names[i], word, len) == 0)
+            listed->is_given[i] = true;
+}
+
 static int unknown_option(const struct cli_command *command, const char *name, size_t len)
 {
-    char of_host[HOST_FIELDS][32];
-    const char *names[MAX_NAMES] = {"--help"};
-    size_t count = 1;
-    for (const struct cli_option *o = command->options; o->name && count < MAX_NAMES; o++)
-        if (o->help)
-            names[count++] = o->name;
-    for (size_t i = 0; command->host_options && i < HOST_FIELDS && count < MAX_NAMES; i++)
-        names[count++] = cli_option_name(&host_fields[i], of_host[i]);
-    const char *near = near_misspelt(name, len, names, count);
+    struct listed listed;
+    list_options(&listed, command);
+    listed.names[listed.count] = "--help";
+    const char *near = near_misspelt(name, len, listed.names, listed.count + 1);
     if (near)
         return cli_fail(EXIT_USAGE, "unknown option %.*s; did you mean %s?", (int)len, name, near);
     return cli_fail(EXIT_USAGE, "unknown option %.*s; see dozor %s --help", (int)len, name, command->name);
 }
 
-static int parse_host_option(struct cli_host *host, const char *name, const char *value)
+/* `source` is the option or the variable that an error names. */
+static int parse_host_option(struct cli_host *host, const char *name, const char *source, const char *value)
 {
     struct field_error error;
     int err = host_settings_set(&host->settings, name + 2, value, &error);
@@ -124,15 +160,15 @@ static int parse_host_option(struct cli_host *host, const char *name, const char
     if (!err)
         return 0;
     const char *what = strchr(error.message, ':'); /* skips the field name, which is spelled as in a config */
-    return cli_fail(EXIT_USAGE, "%s%s", name, what ? what : "");
+    return cli_fail(EXIT_USAGE, "%s%s", source, what ? what : "");
 }
 
-static int parse_option(const struct cli_option *o, void *ctx, const char *value)
+static int parse_option(const struct cli_option *o, void *ctx, const char *source, const char *value)
 {
     struct buf why;
     buf_init(&why);
     int err = o->take(ctx, value, &why);
-    int code = err ? cli_fail(EXIT_USAGE, "%s: %.*s", o->name, (int)why.len, (const char *)why.data) : 0;
+    int code = err ? cli_fail(EXIT_USAGE, "%s: %.*s", source, (int)why.len, (const char *)why.data) : 0;
     buf_fini(&why);
     return code;
 }
@@ -155,18 +191,115 @@ static int parse_one(const struct cli_command *command, int argc, char **argv, v
                         o->name);
     snprintf(name, sizeof name, "%.*s", (int)len, word);
     if (o && !o->value)
-        return equals ? cli_fail(EXIT_USAGE, "%s does not take a value", name) : parse_option(o, ctx, NULL);
+        return equals ? cli_fail(EXIT_USAGE, "%s does not take a value", name)
+                      : parse_option(o, ctx, o->name, NULL);
     const char *value = equals ? equals + 1 : *i + 1 < argc ? argv[++*i] : NULL;
     if (!value)
         return cli_fail(EXIT_USAGE, "%s requires a value", name);
-    return of_host ? parse_host_option(host, name, value) : parse_option(o, ctx, value);
+    return of_host ? parse_host_option(host, name, name, value) : parse_option(o, ctx, o->name, value);
 }
+
+/* --- options in the environment --- */
+
+const char *cli_variable(const char *option, char name[static CLI_VARIABLE_MAX])
+{
+    snprintf(name, CLI_VARIABLE_MAX, PREFIX "%s", option + 2);
+    for (char *c = name; *c; c++)
+        *c = *c == '-' ? '_' : *c >= 'a' && *c <= 'z' ? (char)(*c - 'a' + 'A') : *c;
+    const char *value = getenv(name);
+    return value && *value ? value : NULL;
+}
+
+static bool is_path_list(const struct cli_command *command, const char *option)
+{
+    for (const char *const *name = command->path_lists; name && *name; name++)
+        if (strcmp(*name, option) == 0)
+            return true;
+    return false;
+}
+
+/* Empty elements are skipped, so that "$DOZOR_PLUGIN:new.so" is valid even if the variable was unset. */
+static int parse_path_list(const struct cli_option *o, void *ctx, const char *variable, const char *value)
+{
+    char *rest, *copy = mem_strndup(value, strlen(value));
+    int code = 0;
+    if (!copy)
+        return cli_fail(EXIT_FAILED, "%s", err_text(ERR_NOMEM));
+    for (char *path = strtok_r(copy, ":", &rest); path && !code; path = strtok_r(NULL, ":", &rest))
+        code = parse_option(o, ctx, variable, path);
+    mem_free(copy);
+    return code;
+}
+
+static int parse_flag(const struct cli_option *o, void *ctx, const char *variable, const char *value)
+{
+    if (strcmp(value, "true") == 0)
+        return parse_option(o, ctx, variable, NULL);
+    if (strcmp(value, "false") == 0)
+        return 0;
+    return cli_fail(EXIT_USAGE, "%s: expected true or false, got '%s'", variable, value);
+}
+
+static int parse_variable(const struct cli_command *command, const char *option, void *ctx,
+                          struct cli_host *host)
+{
+    char variable[CLI_VARIABLE_MAX];
+    const char *value = cli_variable(option, variable);
+    if (!value)
+        return 0;
+    const struct cli_option *o = find_option(command, option, strlen(option));
+    if (!o)
+        return parse_host_option(host, option, variable, value);
+    if (!o->value)
+        return parse_flag(o, ctx, variable, value);
+    if (is_path_list(command, option))
+        return parse_path_list(o, ctx, variable, value);
+    return parse_option(o, ctx, variable, value);
+}
+
+void cli_unset_variables(const struct cli_command *command, const char *warning)
+{
+    struct listed listed;
+    char variable[CLI_VARIABLE_MAX];
+    list_options(&listed, command);
+    for (size_t i = 0; i < listed.count; i++) {
+        if (cli_variable(listed.names[i], variable) && warning)
+            cli_fail(0, "warning: %s %s", variable, warning);
+        unsetenv(variable);
+    }
+}
+
+void cli_warn_misspelt_variables(const struct cli_command *command)
+{
+    struct listed listed;
+    char variables[MAX_NAMES][CLI_VARIABLE_MAX];
+    const char *known[MAX_NAMES + 2] = {HOST_KEY_VARIABLE, HOST_READ_KEY_VARIABLE};
+    size_t count = 2;
+    list_options(&listed, command);
+    for (size_t i = 0; i < listed.count; i++) {
+        cli_variable(listed.names[i], variables[i]);
+        known[count++] = variables[i];
+    }
+    for (char **entry = environ; *entry; entry++) {
+        if (strncmp(*entry, PREFIX, PREFIX_LEN) != 0)
+            continue;
+        size_t len = strcspn(*entry, "=");
+        /* A third of the letters after the prefix may differ, so "HOME" is not taken for "NODE". */
+        const char *near = near_name(*entry, len, known, count, (unsigned)(len - PREFIX_LEN + 1) / 3);
+        if (near && (strlen(near) != len || memcmp(near, *entry, len) != 0))
+            cli_fail(0, "warning: unknown variable %.*s; did you mean %s?", (int)len, *entry, near);
+    }
+}
+
+/* --- commands --- */
 
 int cli_parse(const struct cli_command *command, int argc, char **argv, void *ctx, struct cli_host *host,
               uint32_t *old_names, int *first)
 {
     struct spellings used = {0};
+    struct listed listed;
     int i = 0;
+    list_options(&listed, command);
     for (; i < argc && argv[i][0] == '-' && argv[i][1]; i++) {
         if (strcmp(argv[i], "--") == 0) {
             i++;
@@ -176,7 +309,13 @@ int cli_parse(const struct cli_command *command, int argc, char **argv, void *ct
             cli_help(command);
             return -1;
         }
+        mark_given(&listed, argv[i]);
         int code = parse_one(command, argc, argv, ctx, host, old_names ? &used : NULL, &i);
+        if (code)
+            return code;
+    }
+    for (size_t n = 0; command->reads_variables && n < listed.count; n++) {
+        int code = listed.is_given[n] ? 0 : parse_variable(command, listed.names[n], ctx, host);
         if (code)
             return code;
     }

@@ -1,6 +1,6 @@
 /* cli.h - the commands that are written in C, their options, and their shared helpers.
  * Owns:    nothing; strings point into argv.
- * Threads: the main thread.
+ * Threads: the main thread. The environment is read and changed only before other threads exist.
  * Fails:   a usage error is reported on stderr with a suggestion of the closest valid name; the exit code is
  *          2. */
 #ifndef CLI_H
@@ -14,6 +14,8 @@
 
 #define EXIT_FAILED 1
 #define EXIT_USAGE  2
+
+#define CLI_VARIABLE_MAX 48 /* the size of a variable's name */
 
 struct cli_option {
     const char *name;  /* "--node" */
@@ -29,6 +31,10 @@ struct cli_command {
     const char *help;
     const struct cli_option *options; /* ends with a NULL name */
     bool host_options;                /* the command also accepts the host options */
+    /* Each option that the help lists can also come from a variable: --log-level from DOZOR_LOG_LEVEL. */
+    bool reads_variables;
+    /* The options whose variable is a list of paths, separated by colons. Ends with NULL; may be NULL. */
+    const char *const *path_lists;
     int (*main)(int argc, char **argv);
 };
 
@@ -50,9 +56,18 @@ struct cli_host {
 const char *cli_option_name(const struct field *f, char out[static 32]);
 /* Parses options up to the first argument that is not an option, and sets *first to that argument's index.
  * `old_names` receives the renamed options (base/renamed.h) that were given by their old name; if it is NULL,
- * those names are unknown. Returns 0 on success, -1 if help was requested, or an exit code. */
+ * those names are unknown. If the command reads variables, they supply the options that were not given.
+ * Returns 0 on success, -1 if help was requested, or an exit code. */
 int cli_parse(const struct cli_command *command, int argc, char **argv, void *ctx, struct cli_host *host,
               uint32_t *old_names, int *first);
+/* Writes the name of an option's variable to `name`. Returns its value, or NULL if it is unset or empty. */
+const char *cli_variable(const char *option, char name[static CLI_VARIABLE_MAX]);
+/* Removes the variables of the command's options from the environment, so that subprocesses do not inherit
+ * them. If `warning` is not NULL, it is printed for each variable that had a value. */
+void cli_unset_variables(const struct cli_command *command, const char *warning);
+/* Prints a warning for each DOZOR_ variable whose name is nearly that of an option. Other unknown names are
+ * accepted, because applications use the prefix too, and so does Kubernetes for a Service named dozor. */
+void cli_warn_misspelt_variables(const struct cli_command *command);
 /* Prints a warning on stderr for each old name in the set. `where` is a file's name, or NULL. */
 void cli_warn_old_names(const char *where, uint32_t old_names);
 void cli_help(const struct cli_command *command);

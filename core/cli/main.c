@@ -29,6 +29,8 @@ static int run_lua(int argc, char **argv)
     int code = EXIT_FAILED;
     struct buf message;
     buf_init(&message);
+    /* The host of a standalone shell must not take the id, the ports or the store of a real node. */
+    cli_unset_variables(&cli_run, NULL);
     /* Without arguments, dozor starts a host, so the directory is created if necessary. */
     if (!control_folder(folder, sizeof folder, argc < 2))
         folder[0] = '\0';

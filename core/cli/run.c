@@ -236,6 +236,8 @@ static int make_host(struct run *run, const char *script)
     char dir[4096];
     /* This path refers to the running executable even after the file has been replaced on disk. */
     snprintf(settings->agent, sizeof settings->agent, "/proc/self/exe");
+    /* A subprocess must not inherit the node's id, or a password in the store's URL. */
+    cli_unset_variables(&cli_run, NULL);
     int err = host_new_with(&run->host, settings, NULL);
     unsetenv(HOST_KEY_VARIABLE); /* the keys are removed even if this node has no dashboard */
     unsetenv(HOST_READ_KEY_VARIABLE);
@@ -515,6 +517,10 @@ static int check_joins(const struct run *run)
                                                   : NULL;
     if (!option || run->joins)
         return 0;
+    char variable[CLI_VARIABLE_MAX];
+    if (cli_variable(option, variable))
+        return cli_fail(EXIT_USAGE, "%s is a cluster option and requires DOZOR_NODE or --node NAME@HOST:PORT",
+                        variable);
     return cli_fail(EXIT_USAGE, "%s is a cluster option and requires --node NAME@HOST:PORT", option);
 }
 
@@ -528,6 +534,8 @@ static int run_main(int argc, char **argv)
     host_settings_init(&run.host_options.settings);
     cluster_settings_init(&run.cluster);
     int code = cli_parse(&cli_run, argc, argv, &run, &run.host_options, NULL, &first);
+    if (!code && run.life_fd < 0) /* otherwise the launcher has printed the warnings */
+        cli_warn_misspelt_variables(&cli_run);
     if (!code && run.boot_fd >= 0)
         code = follow_launcher(&run);
     if (!code)
@@ -559,8 +567,12 @@ const struct cli_command cli_run = {
             "running\n"
             "as long as the node is in a cluster or any supervisor or other process is running. Options go "
             "before\n"
-            "the script name; arguments after the script name are passed to the script as `...` and `arg`.",
+            "the script name; arguments after the script name are passed to the script as `...` and `arg`.\n"
+            "An option that is not given is read from its environment variable, such as DOZOR_LOG_LEVEL for\n"
+            "--log-level. A flag's variable is true or false. Separate repeated values with colons.",
     .options = run_options,
     .host_options = true,
+    .reads_variables = true,
+    .path_lists = (const char *const[]){"--behaviors", "--plugin", NULL},
     .main = run_main,
 };

@@ -13,6 +13,7 @@ static int launch(const char *path, const struct cli_host *host)
     size_t size = sizeof program;
     if (uv_exepath(program, &size))
         return cli_fail(EXIT_FAILED, "cannot find the path of the dozor executable");
+    cli_unset_variables(&cli_run, "is ignored; dozor up takes options only from its command line and config");
     return launcher_run(program, path, host);
 }
 

@@ -383,7 +383,8 @@ waits_for_a_line() { [ "$(tail -c 7 "$work/shell.log")" = "local> " ]; }
 program_without_arguments_opens_a_shell_on_a_terminal() {
   mkfifo "$work/terminal"
   exec 7<>"$work/terminal"
-  HOME="$work" script -qfec "$dozor" /dev/null <&7 >"$work/shell.log" 2>&1 &
+  # The host must ignore the variables of `dozor run`.
+  DOZOR_NODE=invalid HOME="$work" script -qfec "$dozor" /dev/null <&7 >"$work/shell.log" 2>&1 &
   started=$!
   children+=("$started")
   wait_until 20 says shell "local> " || fail "there is no prompt"

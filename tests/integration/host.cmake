@@ -1,6 +1,6 @@
 # The program and the libraries as a user meets them.
 foreach(name cli up names environment output control operate operate_shared operate_queue operate_workflows
-    reproduce profile coverage debugger state project services loading upgrade watch)
+    reproduce profile coverage debugger state project services loading upgrade variables watch)
   add_test(NAME integration/${name} COMMAND bash ${PROJECT_SOURCE_DIR}/tests/integration/${name}.sh $<TARGET_FILE:dozor-bin>)
   set_tests_properties(integration/${name} PROPERTIES TIMEOUT 180 LABELS integration)
 endforeach()

@@ -1,5 +1,7 @@
 #include "cli/cli.h"
 
+#include <errno.h>
+#include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -36,6 +38,19 @@ const char *cli_option_name(const struct field *f, char out[static 32])
     for (int i = 2; i < len; i++)
         out[i] = out[i] == '_' ? '-' : out[i];
     return out;
+}
+
+int cli_parse_number(uint64_t *out, const char *value, uint64_t least, uint64_t most, struct buf *why)
+{
+    char *end;
+    errno = 0;
+    uint64_t n = strtoull(value, &end, 10);
+    if (errno || end == value || *end || *value == '-' || n < least || n > most) {
+        buf_printf(why, "expected a number from %" PRIu64 " to %" PRIu64 ", got '%s'", least, most, value);
+        return ERR_CONFIG;
+    }
+    *out = n;
+    return OK;
 }
 
 static void print_option(const char *name, const char *value, const char *help)

@@ -54,6 +54,8 @@ struct cli_host {
 
 /* Returns the option name of a field, such as "--max-turn-ms" for max_turn_ms. */
 const char *cli_option_name(const struct field *f, char out[static 32]);
+/* Parses an option's value as a whole number from `least` to `most`. Fails with ERR_CONFIG, and sets `why`. */
+int cli_parse_number(uint64_t *out, const char *value, uint64_t least, uint64_t most, struct buf *why);
 /* Parses options up to the first argument that is not an option, and sets *first to that argument's index.
  * `old_names` receives the renamed options (base/renamed.h) that were given by their old name; if it is NULL,
  * those names are unknown. If the command reads variables, they supply the options that were not given.

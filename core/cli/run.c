@@ -4,6 +4,7 @@
  * Fails:   with exit code 2 after a usage error, and 1 if the host cannot be started. */
 #include <errno.h>
 #include <fcntl.h>
+#include <inttypes.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -24,7 +25,14 @@
 #include "api/values.h"
 #include "sched/dump.h"
 
-#define SECRET_MAX 4096
+#define SECRET_MAX            4096
+#define SHUTDOWN_DELAY_MAX_MS 3600000u
+
+enum stop {
+    STOP_NONE,
+    STOP_DELAYED, /* a signal has arrived, and the host serves until the shutdown delay has passed */
+    STOP_BEGUN,   /* the host has been asked to stop gracefully */
+};
 
 struct run {
     struct cli_host host_options;
@@ -36,7 +44,8 @@ struct run {
     bool watch;
     int boot_fd; /* the pipe with the boot message, or -1 */
     int life_fd; /* a pipe that the launcher closes to stop this host, or -1 */
-    bool stops;  /* a graceful stop has been requested */
+    uint64_t shutdown_delay_ms;
+    enum stop stop;
     struct boot boot;
     dz_host *host;
     uv_loop_t loop;
@@ -45,6 +54,7 @@ struct run {
     atomic_bool is_finished;
     dz_answer *answer; /* the result of joining the cluster */
     uv_poll_t life;    /* watches the launcher's pipe, if there is a launcher */
+    uv_timer_t delay;  /* runs in STOP_DELAYED */
     struct signals signals;
     struct control control;
     uv_signal_t trace; /* handles SIGQUIT */
@@ -167,6 +177,12 @@ static int parse_keep(void *ctx, const char *value, struct buf *why)
     return OK;
 }
 
+static int parse_shutdown_delay(void *ctx, const char *value, struct buf *why)
+{
+    struct run *run = ctx;
+    return cli_parse_number(&run->shutdown_delay_ms, value, 0, SHUTDOWN_DELAY_MAX_MS, why);
+}
+
 static int parse_boot_fd(void *ctx, const char *value, struct buf *why)
 {
     struct run *run = ctx;
@@ -204,6 +220,9 @@ static const struct cli_option run_options[] = {
     {"--keep", NULL, "keep running after the last supervisor gives up, instead of exiting with code 1",
      parse_keep},
     {"--watch", NULL, "restart when a .lua file under the script's directory changes", parse_watch},
+    {"--shutdown-delay-ms", "N",
+     "after a signal, fail /readyz but keep serving this long before the shutdown (default 0)",
+     parse_shutdown_delay},
     {"--boot-fd", "N", NULL, parse_boot_fd},       /* used by `dozor up`; see boot.h */
     {"--watcher-fd", "N", NULL, parse_watcher_fd}, /* used by lua/dozor/cli/watch.lua */
     {NULL, NULL, NULL, NULL},
@@ -317,19 +336,42 @@ static void run_loop_until(struct run *run, atomic_bool *condition)
         uv_run(&run->loop, UV_RUN_DEFAULT);
 }
 
+/* A signal and the launcher may both request a stop. A second dz_host_interrupt would force an exit. */
+static void stop_host(struct run *run)
+{
+    if (run->stop != STOP_BEGUN)
+        dz_host_interrupt(run->host);
+    run->stop = STOP_BEGUN;
+}
+
 static void end_host(void *ctx)
 {
     struct run *run = ctx;
+    stop_host(run); /* the next call must be the second one, also during the delay */
     dz_host_interrupt(run->host);
 }
 
-/* A signal and the launcher may both request a stop. A second dz_host_interrupt would force an exit. */
-static void stop_host(void *ctx)
+static void on_delay_passed(uv_timer_t *timer)
+{
+    stop_host(timer->data);
+}
+
+/* The delay gives a load balancer time to notice the failing /readyz. Nothing else changes until it ends. */
+static void stop_host_after_delay(void *ctx)
 {
     struct run *run = ctx;
-    if (!run->stops)
-        dz_host_interrupt(run->host);
-    run->stops = true;
+    struct host *host = &run->host->core;
+    char delay_ms[24];
+    if (!run->shutdown_delay_ms || run->stop != STOP_NONE || host_shutdown_begun(&host->shutdown)) {
+        stop_host(run);
+        return;
+    }
+    run->stop = STOP_DELAYED;
+    atomic_store(&host->shutdown.is_announced, true);
+    snprintf(delay_ms, sizeof delay_ms, "%" PRIu64, run->shutdown_delay_ms);
+    log_info(&host->log, "shutting down after a delay; the node is no longer ready, but keeps serving",
+             LOG_NUMBER("delay_ms", delay_ms), NULL);
+    uv_timer_start(&run->delay, on_delay_passed, run->shutdown_delay_ms, 0);
 }
 
 /* The launcher has closed its end of the pipe, either to request a stop or because it has exited. SIGALRM
@@ -359,7 +401,10 @@ static int open_loop(struct run *run)
     if (err)
         return cli_fail(EXIT_FAILED, "%s", uv_strerror(err));
     uv_async_init(&run->loop, &run->wake, on_wake);
-    run->signals.stop = stop_host;
+    uv_timer_init(&run->loop, &run->delay);
+    run->delay.data = run;
+    run->signals.delay_ms = run->shutdown_delay_ms;
+    run->signals.stop = stop_host_after_delay;
     run->signals.end_at_once = end_host;
     run->signals.ctx = run;
     signals_open(&run->signals, &run->loop);

@@ -23,7 +23,7 @@ static void on_signal(uv_signal_t *handle, int number)
         s->first_ms = uv_now(handle->loop);
         s->stop(s->ctx);
     } else if (twin) {
-        uv_timer_start(&s->limit, on_limit, SIGNALS_LIMIT_MS, 0);
+        uv_timer_start(&s->limit, on_limit, s->delay_ms + SIGNALS_LIMIT_MS, 0);
     } else {
         s->end_at_once(s->ctx);
     }

@@ -22,6 +22,7 @@ struct signals {
     uv_timer_t limit;
     unsigned count;
     uint64_t first_ms;
+    uint64_t delay_ms;              /* how long `stop` waits before it acts; extends SIGNALS_LIMIT_MS */
     void (*stop)(void *ctx);        /* called once */
     void (*end_at_once)(void *ctx); /* called one or more times, after `stop` */
     void *ctx;

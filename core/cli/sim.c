@@ -41,54 +41,41 @@ struct sim {
 
 /* --- options --- */
 
-static int parse_number(uint64_t *out, const char *value, uint64_t least, uint64_t most, struct buf *why)
-{
-    char *end;
-    errno = 0;
-    uint64_t n = strtoull(value, &end, 10);
-    if (errno || end == value || *end || *value == '-' || n < least || n > most) {
-        buf_printf(why, "expected a number from %" PRIu64 " to %" PRIu64 ", got '%s'", least, most, value);
-        return ERR_CONFIG;
-    }
-    *out = n;
-    return OK;
-}
-
 static int parse_seed(void *ctx, const char *value, struct buf *why)
 {
     struct sim *sim = ctx;
     sim->single = true;
-    return parse_number(&sim->first, value, 0, UINT64_MAX, why);
+    return cli_parse_number(&sim->first, value, 0, UINT64_MAX, why);
 }
 
 static int parse_runs(void *ctx, const char *value, struct buf *why)
 {
-    return parse_number(&((struct sim *)ctx)->runs, value, 1, UINT32_MAX, why);
+    return cli_parse_number(&((struct sim *)ctx)->runs, value, 1, UINT32_MAX, why);
 }
 
 static int parse_first(void *ctx, const char *value, struct buf *why)
 {
-    return parse_number(&((struct sim *)ctx)->first, value, 0, UINT64_MAX, why);
+    return cli_parse_number(&((struct sim *)ctx)->first, value, 0, UINT64_MAX, why);
 }
 
 static int parse_time(void *ctx, const char *value, struct buf *why)
 {
-    return parse_number(&((struct sim *)ctx)->run.storm_ms, value, 1, 24u * 3600u * 1000u, why);
+    return cli_parse_number(&((struct sim *)ctx)->run.storm_ms, value, 1, 24u * 3600u * 1000u, why);
 }
 
 static int parse_calm(void *ctx, const char *value, struct buf *why)
 {
-    return parse_number(&((struct sim *)ctx)->run.calm_ms, value, 1, 24u * 3600u * 1000u, why);
+    return cli_parse_number(&((struct sim *)ctx)->run.calm_ms, value, 1, 24u * 3600u * 1000u, why);
 }
 
 static int parse_nodes(void *ctx, const char *value, struct buf *why)
 {
-    return parse_number(&((struct sim *)ctx)->nodes, value, 1, SIM_HOSTS_MAX, why);
+    return cli_parse_number(&((struct sim *)ctx)->nodes, value, 1, SIM_HOSTS_MAX, why);
 }
 
 static int parse_jobs(void *ctx, const char *value, struct buf *why)
 {
-    return parse_number(&((struct sim *)ctx)->jobs, value, 1, JOBS_MAX, why);
+    return cli_parse_number(&((struct sim *)ctx)->jobs, value, 1, JOBS_MAX, why);
 }
 
 static bool find_fault(const char *word, size_t len, unsigned *kind)
@@ -183,7 +170,7 @@ static int parse_one(void *ctx, const char *value, struct buf *why)
 {
     struct sim *sim = ctx;
     sim->here = true;
-    return parse_number(&sim->run.seed, value, 0, UINT64_MAX, why);
+    return cli_parse_number(&sim->run.seed, value, 0, UINT64_MAX, why);
 }
 
 static const struct cli_option sim_options[] = {

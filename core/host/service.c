@@ -305,10 +305,11 @@ static int stats(struct service_parts *host, struct service_request *q)
     struct build *b = &q->reply;
     size_t rss = 0;
     uv_resident_set_memory(&rss);
-    build_map(b, 11);
+    build_map(b, 12);
     build_kstring(b, "version", DZ_VERSION);
     build_kint(b, "expect_nodes", (int64_t)host->expect_nodes);
     build_kbool(b, "script_runs", host_shutdown_script_runs(host->shutdown));
+    build_kbool(b, "is_shutdown_announced", atomic_load(&host->shutdown->is_announced));
     build_kint(b, "workers_lost", host->sched->watchdog.lost_count);
     build_kstring(b, "node_id", nodes_self_id(&rt->nodes));
     build_kint(b, "processes", atomic_load_explicit(&rt->table.count, memory_order_relaxed));

@@ -64,6 +64,8 @@ struct host_shutdown {
     /* If true, the host keeps running after its last root supervisor exceeds its restart limit. Set this
      * field before starting the host. */
     bool keep;
+    /* Set by any thread if the shutdown will begin after a delay. Only makes /readyz fail. */
+    atomic_bool is_announced;
 
     pthread_mutex_t lock;
     bool begun;                  /* guarded by `lock` */

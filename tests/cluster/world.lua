@@ -71,6 +71,8 @@ function M:launch(names)
       self.url,
       "--store-connections",
       self.connections,
+      "--shutdown-delay-ms", -- time for the load balancer to see /readyz fail
+      "1000",
       "--secret-file",
       self.folder .. "/secret",
       "--metrics",

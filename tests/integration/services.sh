@@ -190,6 +190,41 @@ shutdown_timeout_ms_cuts_off_a_request_and_the_log_reports_it() {
   expect slow "connections=1"
 }
 
+start_project_with_delay() { # start_project_with_delay NAME DELAY_MS
+  port=$(free_port 2)
+  export XDG_RUNTIME_DIR="$work"
+  run 0 "$dozor" new "$work/$1"
+  start shop "$dozor" run --metrics "127.0.0.1:$((port + 1))" --shutdown-delay-ms "$2" "$work/$1/main.lua" "$port"
+  node=$started
+  wait_until 20 answers "$((port + 1))/readyz" 200 || fail "it is not ready"
+}
+
+node_serves_during_the_shutdown_delay_until_a_second_signal() {
+  start_project_with_delay patient 600000
+  kill -TERM "$node"
+  wait_until 5 answers "$((port + 1))/readyz" 503 || fail "it stays ready"
+  answers "$((port + 1))/healthz" 200 || fail "it is not healthy"
+  answers "$port/news?visitor=Ann" 200 || fail "it does not start an entity for a new connection"
+  run 0 "$dozor" why news
+  expect shop "delay_ms=600000"
+  # A signal that closely follows the first one counts as a duplicate.
+  is_interrupted() { kill -INT "$node" 2>/dev/null; have_ended "$node"; }
+  wait_until 10 is_interrupted || fail "it is still running"
+  wait "$node"
+  [ $? = 130 ] || fail "it has not exited at once"
+}
+
+shutdown_begins_after_the_delay_even_if_the_signal_arrives_twice() {
+  local signalled_ms
+  start_project_with_delay brief 2300 # longer than the time that a duplicate signal leaves for the shutdown
+  signalled_ms=$(date +%s%3N)
+  kill -TERM "$node" && kill -HUP "$node"
+  wait_until 20 have_ended "$node" || fail "it is still running"
+  wait "$node" || fail "exit code $?"
+  [ $(($(date +%s%3N) - signalled_ms)) -ge 2290 ] || fail "it has not waited"
+  expect shop "draining the servers"
+}
+
 exceeded_limits_and_an_unmarked_response_table_are_logged_once() {
   local port
   port=$(free_port)
@@ -212,6 +247,8 @@ run_tests \
   exceeded_limits_and_an_unmarked_response_table_are_logged_once \
   sigterm_fails_readyz_and_answers_requests_before_the_supervisors_stop \
   shutdown_timeout_ms_cuts_off_a_request_and_the_log_reports_it \
+  node_serves_during_the_shutdown_delay_until_a_second_signal \
+  shutdown_begins_after_the_delay_even_if_the_signal_arrives_twice \
   a_flood_of_connections_leaves_descriptors_for_the_operator \
   replies_to_clients_that_never_read_do_not_accumulate \
   a_crashed_request_is_logged_without_its_credentials \

@@ -404,6 +404,7 @@ end
 ---@return string?
 function M.missing()
   local host = request.call(core.system(), request.STATS_HOST)
+  if host.is_shutdown_announced then return "the node is shutting down" end
   if host.cluster.awaits_seeds then
     return "the node has not joined the cluster: no seed node has been reached"
   end

@@ -12,4 +12,3 @@ dozor.supervisor.start {
     { id = "web", behavior = "http_server", args = { { host = "0.0.0.0", port = 8080, behavior = "api" } } },
   },
 }
-dozor.on_shutdown(function() dozor.sleep(1000) end) -- time for the load balancer to see /readyz fail

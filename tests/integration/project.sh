@@ -16,6 +16,18 @@ a_new_project_is_valid_and_its_tests_pass() {
   grep -qx secret .gitignore && grep -qx secret .dockerignore || fail "the cluster's secret would be published"
 }
 
+# tests/kubernetes.sh runs the manifest.
+the_manifest_has_valid_names_and_sets_only_options_that_exist() {
+  local variable options
+  run 0 "$dozor" new My_Shop_
+  [ "$(grep -cx '  name: "my-shop"' My_Shop_/kubernetes.yaml)" = 3 ] || fail "its objects are not named my-shop"
+  options="$("$dozor" run --help)"
+  grep -o 'DOZOR_[A-Z_]*' My_Shop_/kubernetes.yaml >variables || fail "it sets no option"
+  while read -r variable; do
+    [[ "$options" == *"  --$(tr A-Z_ a-z- <<<"${variable#DOZOR_}") "* ]] || fail "$variable is not an option"
+  done <variables
+}
+
 a_copied_program_gives_a_project_the_public_declarations() {
   mkdir -p copy/of/bin
   cp "$dozor" copy/of/bin/dozor
@@ -416,6 +428,7 @@ run_tests \
   ending_with_a_failing_step_fails_a_test_and_a_simulation \
   a_check_that_fails_in_another_process_fails_the_test \
   a_new_project_is_valid_and_its_tests_pass \
+  the_manifest_has_valid_names_and_sets_only_options_that_exist \
   a_copied_program_gives_a_project_the_public_declarations \
   invalid_name_and_existing_directory_are_rejected \
   new_project_survives_a_crash_and_runs_until_stopped \

@@ -21,7 +21,7 @@ local LOCAL = {
     missing = "missing project name",
     summary = "create a working project with a test",
     help = "Creates the directory NAME with a behaviour, its supervisor, a test, a cluster config, "
-      .. "a systemd unit and a Dockerfile.",
+      .. "a systemd unit, a Dockerfile and a Kubernetes manifest.",
     run = function(name) return require "dozor.cli.new"(name) end,
   },
   {

@@ -18,6 +18,7 @@ local FILES = {
   { "gitignore", ".dockerignore" },
   { "project.service", "@NAME@.service" },
   { "Dockerfile" },
+  { "kubernetes.yaml" },
 }
 --- The files of lua/dozor/_meta. A project has its own copy, so that an editor finds them on any machine.
 local DECLARATIONS = { "dozor.lua", "pg.lua", "pool.lua", "test.lua", "types.lua" }
@@ -47,6 +48,9 @@ local function check_name(name)
   error({ misuse = ("'%s' is not a valid project name: %s%s"):format(name, rule, example) })
 end
 
+--- Converts a valid name to a DNS label, which Kubernetes requires as the name of a Service.
+local function label_of(name) return (name:lower():gsub("_", "-"):sub(1, 63):match "^.*%w") end
+
 --- Returns the command that runs this program: "dozor" if PATH resolves to it, and otherwise its full path.
 local function typed()
   for dir in (os.getenv "PATH" or ""):gmatch "[^:]+" do
@@ -72,7 +76,7 @@ return function(path)
     local made, why = uv.fs_mkdir(path .. folder, FOLDER_MODE)
     if not made then refuse("%s", why) end
   end
-  local words = { NAME = name }
+  local words = { NAME = name, LABEL = label_of(name) }
   for _, file in ipairs(FILES) do
     local to = (file[2] or file[1]):gsub("@NAME@", name)
     write(path .. "/" .. to, (core.embedded("new/" .. file[1]):gsub("@(%u+)@", words)))

@@ -4,7 +4,8 @@
 # are checked. In a block ```console each `$ command` is run, and prints what stands
 # below it; `...` stands for any text. A command that ends in & goes on, and those behind it are tried until they print that.
 # A block ```sh is a file, too. cd, export and kill run in this shell, so they affect the later commands.
-# A page that uses $POSTGRES runs only when it is named, under with_postgres.sh.
+# A page that uses $POSTGRES runs only when it is named, under with_postgres.sh. So does the page that runs
+# luarocks, because scripts/setup does not install its tools. Its blocks ```fennel and ```teal are files.
 dozor="$1" build="$2" cflags="${3:-}"
 source "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
 docs="$(cd "$(dirname "${BASH_SOURCE[0]}")/../../docs" && pwd)"
@@ -58,7 +59,7 @@ $2"
 }
 
 begin_file() {
-  [[ "$1" =~ ^(--|/\*|#)\ ([a-z/_-]+\.(lua|c|sh)) ]] || fail "a block begins with the name of its file, not with: $1"
+  [[ "$1" =~ ^(--|/\*|#|\;\;)\ ([a-z0-9./_-]+\.(lua|c|sh|rockspec|fnl|tl)) ]] || fail "a block begins with the name of its file, not with: $1"
   file="${BASH_REMATCH[2]}"
   mkdir -p "$(dirname "$file")" && : >"$file"
 }
@@ -88,7 +89,7 @@ check_page() {
       kind="" file="" command="" expected=""
     else
       kind="${line#\`\`\`}"
-      [[ "$kind" =~ ^(lua|c|sh|console|sql)$ ]] || fail "$1: a block is lua, c, sh, console or sql, not '$kind'"
+      [[ "$kind" =~ ^(lua|c|sh|fennel|teal|console|sql)$ ]] || fail "$1: a block is lua, c, sh, fennel, teal, console or sql, not '$kind'"
     fi
   done < <(with_free_ports "$1")
   [ ! -d behaviors ] || dozor check behaviors/*.lua >"$work/check.log" 2>&1 || fail "a behaviour is not valid"
@@ -99,7 +100,7 @@ mkdir "$work/bin"
 ln -s "$(realpath "$dozor")" "$work/bin/dozor"
 PATH="$work/bin:$PATH"
 pages=("${@:4}")
-[ $# -gt 3 ] || mapfile -t pages < <(grep -LF '$POSTGRES' "$docs/../README.md" "$docs"/*.md)
+[ $# -gt 3 ] || mapfile -t pages < <(grep -LF -e '$POSTGRES' -e 'luarocks --' "$docs/../README.md" "$docs"/*.md)
 for page in "${pages[@]}"; do
   echo "$(basename "$page")"
   (trap end_children EXIT; check_page "$(realpath "$page")") || exit 1

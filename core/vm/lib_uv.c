@@ -232,7 +232,7 @@ static lua_State *open_thread(void)
 }
 
 /* open_uv(run, lose, threads) -> the unwrapped luv module, and true if the worker has an event loop. Without
- * a loop, only synchronous file functions may be called. Called once per Lua state, on first use of
+ * a loop, only the functions that need none may be called. Called once per Lua state, on first use of
  * `dozor.uv`. */
 static int open_uv(lua_State *L)
 {

@@ -5,8 +5,10 @@
 local dozor = require "dozor"
 local fakes = require "fakes"
 local test = require "dozor.test"
-local token = require "token"
 local sim = dozor.sim
+
+dozor.uv.os_setenv("TICKETS_SECRET", ("t"):rep(32))
+local token = require "token"
 
 local EVENTS = {
   club = { title = "Club", seats = 10, price = 700 }, -- sells out

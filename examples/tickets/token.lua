@@ -1,10 +1,8 @@
 --- token.lua - signed tokens of the form USER.EXPIRY.SIGNATURE, which are valid for a day.
 
 local crypto = require("dozor").crypto
-local sim = require("dozor").sim
 
-local is_rehearsal = sim.seed() ~= nil -- under `dozor test` or `dozor sim`
-local SECRET = is_rehearsal and ("t"):rep(32) or os.getenv "TICKETS_SECRET" or ""
+local SECRET = os.getenv "TICKETS_SECRET" or ""
 
 local M = {}
 

@@ -2,6 +2,8 @@
 
 local dozor = require "dozor"
 local test = require "dozor.test"
+
+dozor.uv.os_setenv("TICKETS_SECRET", ("t"):rep(32))
 local token = require "token"
 
 require "main" -- each test gets new supervisors and an empty store

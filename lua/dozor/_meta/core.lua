@@ -1130,7 +1130,7 @@ function core.at_end(fn) end
 ---@param on_orphan fun(callback: function) called instead of `run` if that process has ended
 ---@param threads table<userdata, true> the threads of `uv.new_thread` that have not been joined
 ---@return table luv
----@return true? has_loop without a loop, only the synchronous file functions may be called
+---@return true? has_loop without a loop, only the functions that need none may be called
 function core.open_uv(run, on_orphan, threads) end
 
 ---Returns its arguments, with each function replaced by a luv callback that this process owns.

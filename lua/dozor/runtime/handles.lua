@@ -191,9 +191,12 @@ local function refuse(name)
   return function() errors.raise("bad_argument", text:format(name)) end
 end
 
+local IS_OF_ENVIRONMENT = { os_environ = true, os_getenv = true, os_setenv = true, os_unsetenv = true }
+
 --- Wraps a luv function for simulations and `dozor check`, which have no event loop. A file can still require
---- the module, and use luv's constants and synchronous file functions.
+--- the module, and use luv's constants, synchronous file functions and environment variables.
 local function without_loop(name, fn)
+  if IS_OF_ENVIRONMENT[name] then return fn end
   local is_file_function = name:find "^fs_" and not name:find "^fs_event" and not name:find "^fs_poll"
   return function(...)
     local has_callback = false

@@ -194,6 +194,11 @@ local function exposed_route(pattern, exposed, settings)
   return route
 end
 
+--- A handler may replace a client's previous connection, so it must not run for a plain request.
+local function admit_upgrade(request)
+  if not protocols.is_upgrade(request) then return 426, "Upgrade Required\n" end
+end
+
 local ROUTE_FIELDS = { "handler", "body", "keep_nulls", "protocols" }
 
 --- Returns a route without its path: the `handler`, and how to `decode` and `validate` its body.
@@ -211,6 +216,7 @@ local function read_definition(pattern, definition, settings)
   if route.body ~= nil then route.validate = body_validator(route.body, argument .. ".body") end
   if route.protocols ~= nil then
     protocols.check(argument .. ".protocols", route.protocols)
+    route.admit = admit_upgrade
     route.handler = protocols.negotiating(route.protocols, route.handler)
   end
   return route

@@ -723,7 +723,8 @@ function Flow.queue(supervisor, id) end
 ---@field keep_nulls? boolean
 ---The subprotocols of a WebSocket, in the server's order of preference. The first one that the client offers
 ---becomes `request.protocol`, and is named in the response with status 101 that the handler returns. If the
----client offers none of them, the route raises `invalid_input`.
+---client offers none of them, the route raises `invalid_input`. A request that does not ask for a WebSocket
+---gets status 426, and the handler does not run.
 ---@field protocols? string[]
 
 ---@alias dozor.JsonType "object"|"array"|"string"|"number"|"integer"|"boolean"|"null"

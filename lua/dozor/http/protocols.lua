@@ -7,6 +7,7 @@ local util = require "dozor.runtime.util"
 local M = {}
 
 local HEADER = "sec-websocket-protocol"
+local KEY_BYTES = 24 -- 16 bytes in base64
 
 --- Raises `bad_argument` unless the value is a list of subprotocols.
 ---@param argument string
@@ -20,11 +21,29 @@ function M.check(argument, protocols)
   end
 end
 
-local function choose(protocols, request)
-  local is_offered = {}
-  for name in (request.headers[HEADER] or ""):gmatch "[^,%s]+" do
-    is_offered[name] = true
+--- Returns the set of the words in a header's value.
+local function words_of(value)
+  local words = {}
+  for word in value:gmatch "[^,%s]+" do
+    words[word] = true
   end
+  return words
+end
+
+--- True if a request asks for a WebSocket (RFC 6455, section 4.2.1).
+---@param request dozor.Request
+---@return boolean?
+function M.is_upgrade(request)
+  local headers = request.headers
+  return request.method == "GET"
+    and words_of((headers.upgrade or ""):lower()).websocket
+    and words_of((headers.connection or ""):lower()).upgrade
+    and headers["sec-websocket-version"] == "13"
+    and #(headers["sec-websocket-key"] or "") == KEY_BYTES
+end
+
+local function choose(protocols, request)
+  local is_offered = words_of(request.headers[HEADER] or "")
   for _, name in ipairs(protocols) do
     if is_offered[name] then return name end
   end

@@ -73,6 +73,21 @@ test("a route chooses its favourite among the offered subprotocols", function()
   end
 end)
 
+test("a route with subprotocols refuses an incomplete upgrade request before its handler runs", function()
+  local upgrade = { upgrade = "WebSocket", connection = "keep-alive, Upgrade", ["sec-websocket-version"] = "13",
+    ["sec-websocket-key"] = ("A"):rep(22) .. "==" }
+  local function status_of(request, without)
+    local headers = { ["sec-websocket-protocol"] = "ocpp1.6" }
+    for name, value in pairs(upgrade) do headers[name] = name ~= without and value or nil end
+    return test.request("talker", request, { headers = headers }).status
+  end
+  for name in pairs(upgrade) do test.equal(status_of("GET /ocpp", name), 426) end
+  test.equal(status_of "HEAD /ocpp", 426)
+  test.equal(test.request("talker", "GET /ocpp").status, 426)
+  test.equal(dozor.receive(0), nil) -- the handler casts a greeting to its caller
+  test.equal(test.websocket("talker", "GET /ocpp", { headers = upgrade, protocols = { "ocpp1.6" } }).protocol, "ocpp1.6")
+end)
+
 test("misuse raises an error that says what to write", function()
   test.raises("GET /live", test.websocket, "talker", "/talk")
   test.raises("no_such", test.websocket, "no_such", "GET /")

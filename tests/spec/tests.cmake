@@ -104,6 +104,11 @@ set_tests_properties(example/tickets_secret PROPERTIES TIMEOUT 30 LABELS example
 set_tests_properties(example/tickets example/tickets_tests example/tickets_sim PROPERTIES TIMEOUT 240 LABELS example)
 set_tests_properties(example/tickets PROPERTIES SKIP_RETURN_CODE 77 ENVIRONMENT no_proxy=*)
 
+add_test(NAME example/chargers_tests COMMAND dozor-bin test ${PROJECT_SOURCE_DIR}/examples/chargers)
+add_test(NAME example/chargers_sim
+  COMMAND dozor-bin sim --nodes 3 --runs 1 --calm-ms 120000 ${PROJECT_SOURCE_DIR}/examples/chargers/sim.lua)
+set_tests_properties(example/chargers_tests example/chargers_sim PROPERTIES TIMEOUT 240 LABELS example)
+
 # The bounds on CPU time and memory do not apply under a sanitizer.
 if(NOT DOZOR_SANITIZE AND NOT DOZOR_COVERAGE)
   add_test(NAME spec/hostile COMMAND dozor-bin run --log-level error ${CMAKE_CURRENT_LIST_DIR}/run.lua ${CMAKE_CURRENT_LIST_DIR}/hostile_spec.lua)

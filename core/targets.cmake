@@ -11,7 +11,7 @@ function(dz_whole target)
   target_include_directories(${target} PUBLIC $<BUILD_INTERFACE:${PROJECT_SOURCE_DIR}/core/include>
     $<INSTALL_INTERFACE:${CMAKE_INSTALL_INCLUDEDIR}>)
   target_include_directories(${target} PRIVATE ${PROJECT_SOURCE_DIR}/core)
-  target_link_libraries(${target} PRIVATE lua llhttp PkgConfig::LIBUV PkgConfig::OPENSSL Threads::Threads ${CMAKE_DL_LIBS} m)
+  target_link_libraries(${target} PRIVATE lua llhttp PkgConfig::LIBUV PkgConfig::OPENSSL Threads::Threads ${CMAKE_DL_LIBS} m rt)
 endfunction()
 
 # A program may have a Lua of its own, so the libraries export LuaJIT's API with a prefix: lua_gettop as dozor_lua_gettop.

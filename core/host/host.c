@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/syscall.h>
 #include <unistd.h>
 
 #include "base/alloc.h"
@@ -334,9 +335,15 @@ static int start_system(struct host *host, struct thread *t)
     return err;
 }
 
+/* glibc has gettid only from 2.30 on. */
+static int thread_id(void)
+{
+    return (int)syscall(SYS_gettid);
+}
+
 bool host_is_inside(const struct host *host)
 {
-    int self = gettid();
+    int self = thread_id();
     /* relaxed: only a value that this thread wrote itself can match. */
     for (uint32_t i = 0; i < THREADS_MAX; i++)
         if (atomic_load_explicit(&((struct host *)(uintptr_t)host)->thread_ids[i], memory_order_relaxed) ==
@@ -355,7 +362,7 @@ static void note_thread(struct host *host, uint32_t index, int id)
 static int thread_start(void *ctx, struct worker *w)
 {
     struct host *host = ctx;
-    note_thread(host, w->thread.index, gettid());
+    note_thread(host, w->thread.index, thread_id());
     block_sigpipe();
     if (w->thread.index == THREAD_SYSTEM)
         return start_system(host, &w->thread);

@@ -21,7 +21,7 @@ dz_layer(vm
     activity.c lib_address.c lib_durable.c lib_group.c lib_http.c lib_io.c lib_record.c lib_crypto.c lib_trace.c
     coverage.c profile.c
     ${CMAKE_CURRENT_BINARY_DIR}/embedded.c
-  USES dz_sched dz_serve dz_net dz_supervisor lua PkgConfig::OPENSSL)
+  USES dz_sched dz_serve dz_net dz_supervisor lua PkgConfig::OPENSSL rt) # before glibc 2.34, the timers are in librt
 # Lua's errors unwind through these files, and must run the cleanup that leaves the core's section.
 set_source_files_properties(interrupt.c lib_uv.c profile.c PROPERTIES COMPILE_OPTIONS -fexceptions)
 

@@ -398,6 +398,21 @@ static CURLcode on_ssl_context(CURL *easy, void *ssl_ctx, void *ctx)
     return curl->ssl_load_verify_locations(ssl_ctx, NULL, directory) ? CURLE_OK : CURLE_SSL_CACERT_BADFILE;
 }
 
+/* Returns the CA bundle of this distribution. If there is none, the path serves for the error message. */
+static const char *find_ca_bundle(void)
+{
+    static const char *const bundles[] = {
+        "/etc/ssl/certs/ca-certificates.crt",                /* Debian, Ubuntu, Arch */
+        "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem", /* Fedora, RHEL, Amazon Linux */
+        "/etc/ssl/ca-bundle.pem",                            /* SUSE */
+        "/etc/ssl/cert.pem",
+    };
+    for (size_t i = 0; i < sizeof bundles / sizeof bundles[0]; i++)
+        if (access(bundles[i], R_OK) == 0)
+            return bundles[i];
+    return bundles[0];
+}
+
 /* libcurl may be built with both a CA bundle and a CA directory, and a certificate may be in only one of
  * them. Parsing the bundle takes 40 ms, and libcurl caches the result only if it has no directory. The
  * directory is therefore given directly to OpenSSL. Before 7.87 and from 8.21 on, libcurl still parses the
@@ -406,10 +421,13 @@ static CURLcode set_system_trust(const struct libcurl *curl, struct http_transfe
 {
     CURLcode err = CURLE_OK;
     const char *bundle = NULL, *directory = NULL;
-    curl->easy_getinfo(t->easy, CURLINFO_CAINFO, &bundle);
+    if (curl->easy_getinfo(t->easy, CURLINFO_CAINFO, &bundle) != CURLE_OK)
+        return CURLE_OK; /* before 7.84, libcurl does not report its paths */
     curl->easy_getinfo(t->easy, CURLINFO_CAPATH, &directory);
+    if (!bundle && !directory) /* the release archive's libcurl, which is built for no particular system */
+        SET(CAINFO, find_ca_bundle());
     if (!bundle || !directory)
-        return CURLE_OK;
+        return err;
     if (access(bundle, R_OK) != 0) {
         SET(CAINFO, (char *)NULL);
     } else if (curl->ssl_load_verify_locations) {

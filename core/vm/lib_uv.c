@@ -5,6 +5,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <limits.h>
 #include <luv/lhandle.h>
 #include <luv/luv.h>
 #include <pthread.h>
@@ -316,9 +317,25 @@ static int agent_stop(lua_State *L)
     return 1;
 }
 
+/* program_path() -> the path of this OS process's executable, or nil if /proc is not mounted. */
+static int program_path(lua_State *L)
+{
+    char path[PATH_MAX];
+    size_t len = sizeof path;
+    if (uv_exepath(path, &len))
+        return 0;
+    lua_pushlstring(L, path, len);
+    return 1;
+}
+
 const luaL_Reg lib_uv[] = {
-    {"open_uv", open_uv},         {"uv_own", uv_own},         {"uv_requests", uv_requests},
-    {"agent_spawn", agent_spawn}, {"agent_stop", agent_stop}, {NULL, NULL},
+    {"open_uv", open_uv},
+    {"uv_own", uv_own},
+    {"uv_requests", uv_requests},
+    {"agent_spawn", agent_spawn},
+    {"agent_stop", agent_stop},
+    {"program_path", program_path},
+    {NULL, NULL},
 };
 
 /* --- closing the Lua state --- */

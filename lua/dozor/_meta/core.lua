@@ -1142,6 +1142,10 @@ function core.uv_own(...) end
 ---@return integer
 function core.uv_requests() end
 
+---The path of this OS process's executable, without symbolic links; nil if /proc is not mounted.
+---@return string?
+function core.program_path() end
+
 ---Starts `PROGRAM agent` as an OS process. Both descriptors stay open in the host.
 ---@param program string
 ---@param socket_fd integer becomes the agent's descriptor 3

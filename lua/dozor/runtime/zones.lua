@@ -3,6 +3,7 @@
 
 local calendar = require "dozor.runtime.calendar"
 local check = require "dozor.check"
+local core = require "dozor.core"
 local errors = require "dozor.runtime.errors"
 
 local M = {}
@@ -162,18 +163,23 @@ local function is_name(name)
   return ("/" .. name):gsub("/[A-Z][A-Za-z0-9_+-]*", "") == ""
 end
 
---- Returns $TZDIR, as the C library does, or else the first of the usual directories that exists.
+local function exists(path)
+  local file = io.open(path)
+  if file then file:close() end
+  return file ~= nil
+end
+
+--- Returns $TZDIR, as the C library does, or else the first of the usual directories that exists. A system
+--- without any of them uses the release archive's copy, which is found relative to the program.
 local function find_directory()
   local chosen = os.getenv "TZDIR"
   if chosen and chosen ~= "" then return chosen end
   for _, path in ipairs(DIRECTORIES) do
-    local directory = io.open(path)
-    if directory then
-      directory:close()
-      return path
-    end
+    if exists(path) then return path end
   end
-  return DIRECTORIES[1]
+  local prefix = (core.program_path() or ""):match "^(.*)/bin/[^/]+$"
+  local bundled = prefix and prefix .. "/share/dozor/zoneinfo"
+  return bundled and exists(bundled) and bundled or DIRECTORIES[1]
 end
 
 local function read_file(path)

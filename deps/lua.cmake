@@ -1,5 +1,7 @@
 # The target `lua`: LuaJIT as deps/luajit/build has made it, with luv and lua-cjson, all linked statically. Nothing is fetched here.
 set(DOZOR_LUAJIT_SOURCE "" CACHE PATH "A checkout of LuaJIT to build, instead of the one that scripts/setup has made ready")
+set(DOZOR_LUV_SOURCE "" CACHE PATH "A release of luv to build, instead of using the system's static library")
+set(DOZOR_CJSON_SOURCE "" CACHE PATH "A release of lua-cjson to build, instead of using the system's static library")
 
 if(DOZOR_LUAJIT_SOURCE)
   set(arguments --source ${DOZOR_LUAJIT_SOURCE})
@@ -10,6 +12,34 @@ execute_process(COMMAND ${CMAKE_COMMAND} -E env CC=${CMAKE_C_COMPILER} ${CMAKE_C
   OUTPUT_VARIABLE luajit OUTPUT_STRIP_TRAILING_WHITESPACE COMMAND_ERROR_IS_FATAL ANY)
 if(NOT EXISTS ${luajit}/lib/libluajit.a)
   message(FATAL_ERROR "LuaJIT is not ready: run ./scripts/setup, or give -DDOZOR_LUAJIT_SOURCE=DIR")
+endif()
+
+# Builds a module of Lua from its sources, which are not held to dozor's standard of C.
+function(dz_lua_module name)
+  add_library(${name} STATIC ${ARGN})
+  set_target_properties(${name} PROPERTIES C_EXTENSIONS ON ARCHIVE_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/deps/built)
+  target_include_directories(${name} PRIVATE ${luajit}/include)
+  set(LUA_${name} $<TARGET_FILE:${name}> PARENT_SCOPE)
+endfunction()
+
+if(DOZOR_LUV_SOURCE)
+  dz_lua_module(luv ${DOZOR_LUV_SOURCE}/src/luv.c)
+  target_include_directories(luv PRIVATE ${DOZOR_LUV_SOURCE}/deps/lua-compat-5.3/c-api)
+  target_link_libraries(luv PRIVATE PkgConfig::LIBUV)
+  set(LUA_MODULES_INCLUDE_DIR ${PROJECT_BINARY_DIR}/deps/include)
+  file(MAKE_DIRECTORY ${LUA_MODULES_INCLUDE_DIR})
+  file(CREATE_LINK ${DOZOR_LUV_SOURCE}/src ${LUA_MODULES_INCLUDE_DIR}/luv SYMBOLIC)
+  set(LUV_LICENSE ${DOZOR_LUV_SOURCE}/LICENSE.txt)
+endif()
+
+if(DOZOR_CJSON_SOURCE)
+  # Version 2.1.0 defines a function that LuaJIT has since added.
+  file(READ ${DOZOR_CJSON_SOURCE}/lua_cjson.c text)
+  string(REPLACE "static void luaL_setfuncs" "static inline void unused_setfuncs" text "${text}")
+  file(CONFIGURE OUTPUT deps/lua_cjson.c CONTENT "@text@" @ONLY)
+  dz_lua_module(cjson ${PROJECT_BINARY_DIR}/deps/lua_cjson.c ${DOZOR_CJSON_SOURCE}/strbuf.c ${DOZOR_CJSON_SOURCE}/fpconv.c)
+  target_include_directories(cjson PRIVATE ${DOZOR_CJSON_SOURCE})
+  set(CJSON_LICENSE ${DOZOR_CJSON_SOURCE}/LICENSE)
 endif()
 
 # Debian's archives of luv and lua-cjson are made for programs. One thing keeps them out of a shared library: they take

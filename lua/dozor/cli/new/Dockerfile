@@ -1,6 +1,8 @@
-# docker build -t @NAME@ . && docker run --rm --network host -v @NAME@:/@NAME@/dozor-state @NAME@
-# The volume contains the saved state. The base image `dozor` is built from the Dockerfile in dozor's repository.
+# docker build -t @NAME@ .
+# docker run --rm --read-only --tmpfs /tmp -p 127.0.0.1:8080:8080 -v @NAME@:/app/dozor-state @NAME@
+# The volume contains the saved state. The base image runs as user 65532, who must be able to read the project's files.
+# Build the base image from dozor's unpacked release archive: docker build -t dozor /opt/dozor
 FROM dozor
-COPY . /@NAME@
-WORKDIR /@NAME@
+COPY . /app
+ENV HTTP_HOST=0.0.0.0
 CMD ["run", "main.lua"]

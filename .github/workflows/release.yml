@@ -1,0 +1,74 @@
+name: release
+
+on:
+  push:
+    tags: ["v*"]
+  workflow_dispatch: # builds and tests the archives, and publishes nothing
+
+permissions:
+  contents: read
+
+jobs:
+  archive:
+    name: ${{ matrix.arch }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    strategy:
+      fail-fast: false
+      matrix:
+        arch: [amd64, arm64]
+    container:
+      image: debian:12
+      # The test creates namespaces and mounts.
+      options: --init --privileged
+    steps:
+      - name: Install Debian's tools
+        run: |
+          apt-get update
+          apt-get install -y --no-install-recommends bison build-essential busybox-static bzip2 ca-certificates cmake curl flex git \
+            iproute2 ninja-build openssl patchelf pkg-config postgresql qemu-user qemu-user-static tcl
+          git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-version: 2.9.0-0
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
+      - uses: actions/checkout@v4
+      - run: scripts/release ${{ matrix.arch }}
+      - run: tests/archive.sh ${{ matrix.arch }}
+      - uses: actions/upload-artifact@v4
+        with:
+          name: ${{ matrix.arch }}
+          path: build/archive/dozor-*.tar.gz*
+
+  image:
+    needs: archive
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/download-artifact@v4
+        with:
+          name: amd64
+          path: build/archive
+      - run: tests/image.sh
+
+  publish:
+    if: github.event_name == 'push'
+    needs: [archive, image]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          merge-multiple: true
+      # The files are named after the tag, so this fails if the tag is not the version in CMakeLists.txt.
+      - name: Create a draft of the release
+        env:
+          GH_TOKEN: ${{ github.token }}
+          GH_REPO: ${{ github.repository }}
+        run: |
+          gh release create "$GITHUB_REF_NAME" --draft --verify-tag --notes "CHANGELOG.md lists the changes." \
+            "dozor-${GITHUB_REF_NAME#v}"-linux-{amd64,arm64}.tar.gz{,.sha256}

@@ -1,0 +1,157 @@
+#!/usr/bin/env bash
+# archive.sh amd64|arm64 - runs the archive that scripts/release has built, in a root that has only the oldest supported glibc and a
+# static BusyBox. It compiles its C code with the toolchain that scripts/release has left in build/archive.
+# Needs root and the packages busybox-static, iproute2, openssl and postgresql; for arm64 also qemu-user-static and Linux 6.7.
+set -euo pipefail
+source "$(dirname "${BASH_SOURCE[0]}")/support/release_archive.sh"
+# The servers get a network of their own, and every process and mount ends with the test.
+[ $$ = 1 ] || exec unshare --mount --net --pid --mount-proc --kill-child "$BASH" "$0" "$@"
+ip link set lo up
+
+arch="${1:-}"
+unpack_archive "$arch"
+processor="$([ "$arch" = amd64 ] && echo x86_64 || echo aarch64)"
+tools="$source_dir/build/archive/$arch/tools"
+cc="$tools/bin/$processor-conda-linux-gnu-gcc"
+root="$work/root"
+prefix="/any where/dozor"
+
+make_root() {
+  local sysroot="$tools/$processor-conda-linux-gnu/sysroot" name
+  mkdir -p "$root"/{bin,lib64,etc,dev,proc,run,tmp,work,"any where"}
+  cp -L "$sysroot"/lib64/{ld-linux-*,lib{c,dl,m,pthread,resolv,rt,util,nss_files}}.so.[0-9] "$root/lib64/"
+  ln -s lib64 "$root/lib"
+  cp "$(command -v busybox)" "$root/bin/"
+  for name in $(busybox --list | grep -vx busybox); do ln -s busybox "$root/bin/$name"; done
+  echo "127.0.0.1 localhost" >"$root/etc/hosts"
+  echo "root:x:0:0::/:/bin/sh" >"$root/etc/passwd"
+  printf "hosts: files\npasswd: files\n" >"$root/etc/nsswitch.conf"
+  cp -a "$unpacked" "$root$prefix"
+  ln -s "$prefix/bin/dozor" "$root/bin/dozor"
+  cp -r "$source_dir/tests" "$root/work/"
+}
+
+# inside [NAME=VALUE...] COMMAND...: runs a command in the root's /work. For arm64, a user namespace confines the registration of
+# QEMU to that command.
+inside() {
+  local user=()
+  [ "$arch" = amd64 ] || user=(--map-root-user)
+  timeout 600 unshare "${user[@]}" --mount bash -ec '
+    root="$1" arch="$2"
+    shift 2
+    mount --rbind /dev "$root/dev"
+    mount --rbind /proc "$root/proc"
+    if [ "$arch" = arm64 ]; then
+      mount -t binfmt_misc none /proc/sys/fs/binfmt_misc
+      grep "^:" /usr/lib/binfmt.d/qemu-aarch64.conf >/proc/sys/fs/binfmt_misc/register
+    fi
+    exec unshare --root "$root" --wd /work /bin/env -i PATH=/bin "$@"' inside "$root" "$arch" "$@" </dev/null
+}
+
+# lua <CODE: runs a script in the root.
+lua() {
+  { echo 'local dozor = require "dozor"'; cat; echo 'dozor.shutdown()'; } >"$root/work/script.lua"
+  inside dozor run --log-level warn script.lua
+}
+
+spec() {
+  quietly inside "POSTGRES=${POSTGRES:-}" PGPASSWORD=secret dozor run --log-level off "${@:2}" tests/spec/run.lua "tests/spec/$1_spec.lua"
+}
+
+# rejects MESSAGE COMMAND...: the check rejects an archive that the command has changed.
+rejects() {
+  rm -rf "$work/changed"
+  cp -a "$unpacked" "$work/changed"
+  (cd "$work/changed" && "${@:2}")
+  tar -C "$work" -cf - changed | gzip -1 >"$work/changed.tar.gz"
+  fails_with "$1" "$source_dir/packaging/archive/check" "$work/changed.tar.gz"
+}
+
+step "the contents"
+quietly "$source_dir/packaging/archive/check" "$archive"
+for library in LuaJIT luv lua-cjson llhttp curl postgresql openssl libuv lua-compat53 sqlite3 zlib libgcc tzdata; do
+  grep -A 12 -E "^===== .* contains ${library}[-0-9]*," "$unpacked/share/doc/dozor/copyright" | sed -n '2,/^===== /p' |
+    grep -v '^===== ' | grep . >/dev/null || fail "the licence of $library is missing"
+done
+
+step "the check of the archive"
+rejects "needs glibc 2\.[3-9]" cp /bin/ls bin/
+rejects "libcurl.so.4 needs libz.so.1" rm lib/dozor/libz.so.1
+rejects "/home/builder, which is outside" patchelf --add-rpath /home/builder bin/dozor
+rejects "the limit is 15000000" dd if=/dev/urandom of=padding bs=1M count=15 status=none
+
+step "the bare root"
+make_root
+source "$source_dir/packaging/archive/versions.sh"
+prints "release version $glibc" inside /lib64/libc.so.6
+
+step "the demo"
+small=()
+[ "$arch" = amd64 ] || small=(METERS=300)
+prints "The sums are equal" inside PAUSE_MS=0 "${small[@]}" dozor up --store dozor-state \
+  "$prefix/share/doc/dozor/examples/meters/cluster.lua"
+
+step "a new project, and SQLite"
+quietly inside sh -ec 'dozor new shop && cd shop && dozor test'
+spec store --store sqlite-store
+
+step "PostgreSQL, with TLS and a password"
+openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=localhost -addext subjectAltName=DNS:localhost \
+  -keyout "$work/server.key" -out "$work/server.crt" 2>/dev/null
+cp "$work/server.crt" "$root/work/"
+postgres="$(find /usr/lib/postgresql -name initdb -printf '%h\n' | sort -V | tail -n 1)"
+install -d -o nobody "$work/postgres"
+as_nobody() { (cd / && setpriv --reuid nobody --regid nogroup --clear-groups "$@"); }
+echo secret >"$work/password"
+quietly as_nobody "$postgres/initdb" -D "$work/postgres" -U dozor -A scram-sha-256 --pwfile "$work/password" --no-sync
+install -o nobody -m 600 "$work"/server.{key,crt} "$work/postgres/"
+quietly as_nobody "$postgres/pg_ctl" -D "$work/postgres" -w -l "$work/postgres/log" -o "-c ssl=on -k $work/postgres" start
+POSTGRES="postgresql://dozor@/postgres?sslmode=verify-full&sslrootcert=/work/server.crt&host=localhost"
+spec store --store "$POSTGRES" --store-connections 1
+spec postgres
+
+step "HTTPS, with the CA certificates of each family of distributions"
+openssl s_server -accept 127.0.0.1:443 -cert "$work/server.crt" -key "$work/server.key" -www -quiet </dev/null &>/dev/null &
+eventually bash -c ': </dev/tcp/127.0.0.1/443'
+request() { lua <<<'print("status " .. dozor.http.request("https://localhost/").status)'; }
+fails_with "/etc/ssl/certs/ca-certificates.crt" request
+for bundle in ssl/certs/ca-certificates.crt pki/ca-trust/extracted/pem/tls-ca-bundle.pem ssl/ca-bundle.pem ssl/cert.pem; do
+  install -D "$work/server.crt" "$root/etc/$bundle"
+  prints "status 200" request
+  rm "$root/etc/$bundle"
+done
+openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=other -keyout /dev/null -out "$root/etc/ssl/cert.pem" 2>/dev/null
+fails_with "self-signed certificate" request
+
+step "time zones: the archive's, unless the system has some"
+offset() { lua <<<'local zones = require "dozor.runtime.zones"
+  print("offset " .. zones.offset_at(zones.get("zone", "Europe/Prague"), 1814400000) / 3600)'; }
+prints "offset 2$" offset
+install -D "$unpacked/share/dozor/zoneinfo/Asia/Tokyo" "$root/usr/share/zoneinfo/Europe/Prague"
+prints "offset 9$" offset
+
+step "a C rock, built with LuaJIT's headers and with the archive's"
+cat >"$work/rock.c" <<'END'
+#include <lauxlib.h>
+static int twice(lua_State *L) { lua_pushnumber(L, 2 * luaL_checknumber(L, 1)); return 1; }
+int luaopen_rock(lua_State *L) { lua_pushcfunction(L, twice); return 1; }
+END
+# rock HEADERS DIRECTORY
+rock() {
+  mkdir -p "$root$2"
+  quietly "$cc" -shared -fPIC -I"$1" "$work/rock.c" -o "$root$2/rock.so"
+  prints "^42.*number expected" lua <<<'local twice = require "rock" print(twice(21), select(2, pcall(twice, {})))'
+  rm "$root$2/rock.so"
+}
+rock "$unpacked/include/dozor" /work/lua_modules/lib/lua/5.1
+rock "$source_dir/build/archive/sources/luajit/src" "/usr/lib/$processor-linux-gnu/lua/5.1"
+
+step "a plug-in"
+quietly "$cc" -shared -fPIC -I"$unpacked/include" "$source_dir/examples/plugin/words.c" -o "$root/work/words.so"
+prints "words: 4" inside dozor run --plugin words.so "$prefix/share/doc/dozor/examples/plugin/main.lua"
+
+step "the C library"
+read -ra flags <<<"$(PKG_CONFIG_LIBDIR="$unpacked/lib/pkgconfig" pkg-config --cflags --libs dozor)"
+quietly "$cc" "$source_dir/examples/embed/main.c" "${flags[@]}" -Wl,-rpath,"$prefix/lib" -o "$root/work/embed"
+quietly inside ./embed "$prefix/share/doc/dozor/examples/embed"
+echo "PASSED"

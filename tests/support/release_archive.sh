@@ -1,0 +1,42 @@
+# release_archive.sh - what the tests of the release archive and of its container image share. Source it.
+
+source "$(dirname "${BASH_SOURCE[0]}")/debian_root.sh"
+
+# unpack_archive ARCH: verifies and unpacks what scripts/release has built. Sets $archive, $unpacked and the scratch directory $work.
+unpack_archive() {
+  local version
+  [[ "$1" =~ ^(amd64|arm64)$ ]] || fail "the architecture must be amd64 or arm64, got '$1'"
+  version="$(sed -nE 's/^project\(dozor VERSION ([0-9.]+) .*/\1/p' "$source_dir/CMakeLists.txt")"
+  archive="$source_dir/build/archive/dozor-$version-linux-$1.tar.gz"
+  [ -f "$archive" ] || fail "there is no $archive; run scripts/release $1"
+  (cd "$(dirname "$archive")" && sha256sum --quiet --check "$archive.sha256") || fail "the checksum is wrong"
+  work="$(mktemp -d /var/tmp/dozor-archive.XXXXXX)"
+  trap 'rm -rf --one-file-system "$work"' EXIT
+  chmod 755 "$work"
+  unpacked="$work/dozor"
+  mkdir "$unpacked"
+  tar -xzf "$archive" --strip-components=1 -C "$unpacked"
+}
+
+expect_output() {
+  grep -qE "$1" "$work/quiet.log" || { tail -n 30 "$work/quiet.log" >&2; fail "the output does not match '$1'"; }
+}
+
+# prints PATTERN COMMAND...: the command succeeds, and a line of its output matches.
+prints() {
+  quietly "${@:2}"
+  expect_output "$1"
+}
+
+# fails_with PATTERN COMMAND...: the command fails, and a line of its output matches.
+fails_with() {
+  ! "${@:2}" >"$work/quiet.log" 2>&1 || fail "this should have failed: ${*:2}"
+  expect_output "$1"
+}
+
+# eventually COMMAND...: the command succeeds within a minute.
+eventually() {
+  local deadline=$((SECONDS + 60))
+  until "$@" &>/dev/null || [ "$SECONDS" -ge "$deadline" ]; do sleep 0.1; done
+  quietly "$@"
+}

@@ -1,5 +1,5 @@
 cmake_minimum_required(VERSION 3.25)
-project(dozor VERSION 0.2.0 LANGUAGES C DESCRIPTION "A Lua-scriptable supervision host")
+project(dozor VERSION 0.3.0 LANGUAGES C DESCRIPTION "A Lua-scriptable supervision host")
 
 set(CMAKE_C_STANDARD 11)
 set(CMAKE_C_STANDARD_REQUIRED ON)

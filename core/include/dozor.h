@@ -50,10 +50,10 @@ extern "C" {
 #define DZ_RENAMED(name)
 #endif
 
-#define DZ_VERSION "0.2.0"
+#define DZ_VERSION "0.3.0"
 #define DZ_FOREVER UINT64_MAX
 
-/* Returns the version of the library in use, such as "0.2.0", as a static string. Thread-safe. */
+/* Returns the version of the library in use, such as "0.3.0", as a static string. Thread-safe. */
 DZ_API const char *dz_version(void);
 
 /* Error codes, as returned by functions and passed to dz_done. Each name is the upper-case form of the `code`

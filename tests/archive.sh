@@ -85,6 +85,11 @@ make_root
 source "$source_dir/packaging/archive/versions.sh"
 prints "release version $glibc" inside /lib64/libc.so.6
 
+step "LD_LIBRARY_PATH does not replace the bundled libraries"
+mkdir "$root/decoys"
+for library in "$unpacked"/lib/dozor/*; do echo "not a library" >"$root/decoys/${library##*/}"; done
+prints "^dozor [0-9]" inside LD_LIBRARY_PATH=/decoys dozor --version
+
 step "the demo"
 small=()
 [ "$arch" = amd64 ] || small=(METERS=300)

@@ -113,7 +113,8 @@ install -o nobody -m 600 "$work"/server.{key,crt} "$work/postgres/"
 quietly as_nobody "$postgres/pg_ctl" -D "$work/postgres" -w -l "$work/postgres/log" -o "-c ssl=on -k $work/postgres" start
 POSTGRES="postgresql://dozor@/postgres?sslmode=verify-full&sslrootcert=/work/server.crt&host=localhost"
 spec store --store "$POSTGRES" --store-connections 1
-spec postgres
+# The client's spec receives results of up to 1 GB within time limits that QEMU cannot keep.
+[ "$arch" = arm64 ] || spec postgres
 
 step "HTTPS, with the CA certificates of each family of distributions"
 openssl s_server -accept 127.0.0.1:443 -cert "$work/server.crt" -key "$work/server.key" -www -quiet </dev/null &>/dev/null &

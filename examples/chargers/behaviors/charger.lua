@@ -53,6 +53,7 @@ end
 
 ---@param details { site: string }
 function Charger:register(details)
+  if #self.id > 200 then return dozor.reject "invalid_input" end -- the ids of its sessions are longer
   dozor.ref("sites", details.site):get() -- refuses an unknown site
   self.site = details.site
 end

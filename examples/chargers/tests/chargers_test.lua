@@ -95,6 +95,7 @@ test("a key opens only its own charger's WebSocket, and only the office's key op
   test.equal(status_of(post(nil, "sites/depot/set_limit", 1e6)), 401)
   test.equal(status_of(office("sites/depot/release", "a.1")), 404)
   test.equal(status_of(office("chargers/c/register", { site = "unknown" })), 404)
+  test.equal(status_of(office("chargers/" .. ("c"):rep(201) .. "/register", { site = "depot" })), 400)
   test.equal(call(a, "heartbeat"), { session = 0 }) -- none of this has disturbed the real charger
 end)
 

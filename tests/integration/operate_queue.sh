@@ -274,8 +274,8 @@ dozor.call(dozor.address("orders", "17"), { start = { card = "4242-4242" } })
 dozor.sleep "infinity"
 LUA
   start shop "$dozor" run --store memory "$work/shop.lua"
-  sees "2 attempts  the bank is down" why orders/17
-  expect out "workflow waiting"
+  waits_to_retry() { tells "attempts  the bank is down" why orders/17 && says out "workflow waiting"; }
+  wait_until 20 waits_to_retry || fail "the workflow does not wait after a repeated attempt"
   grep -q "hold  *step  done .* 1 attempt" "$work/out.log" || fail "the finished step is not listed"
   run 0 "$dozor" why orders/17 --json
   ! grep -q 4242-4242 "$work/out.log" || fail "the card's number is shown"

@@ -4,11 +4,13 @@
 
 local core = require "dozor.core"
 local check = require "dozor.check"
+local ports = require "dozor.runtime.ports"
 local process = require "dozor.process"
 
 local M = {}
 
 local CHECK_INTERVAL_MS = 500
+local CAUSE_TIMEOUT_MS = 50
 local OPTIONS = { always = "boolean" }
 
 --- The phase of the run: "storm" (faults are being injected), "calm" (all faults have healed) or "settled"
@@ -62,11 +64,24 @@ function M.remembered()
   return remembered
 end
 
+--- A failed check ends the run before a failing step would be reported, and often shows only its symptom.
+--- Earlier phases get no such cause, because a fault could end this node while it waits for the store.
+local function fail(number, why)
+  if core.sim_phase() ~= "settled" then return core.sim_failed(number, why) end
+  process.spawn(function() -- the first report ends the run, so this one matters only if the store hangs
+    process.sleep(CAUSE_TIMEOUT_MS)
+    core.sim_failed(number, why)
+  end)
+  local is_read, cause = pcall(ports.steps.describe_first)
+  core.sim_failed(number, is_read and cause and ("%s\n  also, %s"):format(why, cause) or why)
+end
+
 local function run_check(number, fn)
   local ok, result, why = pcall(fn)
   if ok and result ~= false then return core.sim_held(number) end
   if not ok then why = result end
-  core.sim_failed(number, why == nil and "the check returned false" or tostring(why))
+  if why == nil then why = "the check returned false" end
+  fail(number, tostring(why))
 end
 
 local function watch(number, fn, always)

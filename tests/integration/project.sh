@@ -355,6 +355,7 @@ local dozor = require "dozor"
 if os.getenv "EXPECTED" then require("dozor.test").expect_crash(os.getenv "EXPECTED") end
 dozor.supervisor.ensure { name = "letters", child_template = { behavior = "letter" }, idle_timeout_ms = 100 }
 dozor.ref("letters", "1"):start { fails_until = dozor.wall_ms() + tonumber(os.getenv "OUTAGE_MS") }
+if os.getenv "CHECK" then dozor.sim.check("the letter has arrived", function() return false, "no letter" end) end
 LUA
   write mail/tests/letter_test.lua <<'LUA'
 local dozor, test = require "dozor", require "dozor.test"
@@ -390,6 +391,9 @@ LUA
   local sim=("$dozor" sim --nodes 2 --seed 1 --faults none --time-ms 1000 --calm-ms 1000 "$work/mail/post.lua")
   OUTAGE_MS=60000 run 1 "${sim[@]}"
   expect out "$report"
+  OUTAGE_MS=60000 CHECK=1 run 1 "${sim[@]}"
+  expect out "the letter has arrived: no letter"
+  expect out "also, $report"
   OUTAGE_MS=60000 EXPECTED=503 run 0 "${sim[@]}"
   OUTAGE_MS=5000 run 0 "${sim[@]}"
 }

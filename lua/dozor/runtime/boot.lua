@@ -17,6 +17,7 @@ ports.provide("address", "dozor.failover.caller.address")
 ports.provide("coordinator", "dozor.failover.caller.coordinator")
 ports.provide("native", "dozor.failover.child.native")
 ports.provide("owner", "dozor.failover.child.owner")
+ports.provide("steps", "dozor.testing.failing_steps")
 ports.provide("stubs", "dozor.testing.stubs")
 ports.provide("queries", "dozor.operate.queries")
 

@@ -9,6 +9,7 @@
 ---                  is_unit) returns callbacks that load and save its record; alarms, enqueue, forget,
 ---                  the fencing token and commit_finished_turns()
 ---     queries      the functions that a node runs for a command on another node, by name
+---     steps        describe_first() describes a workflow's failing step, for a simulation's failed check
 ---     stubs        the stubs that a test has installed with `test.stub` and `test.http`
 
 local M = {}

@@ -47,11 +47,21 @@ local function list_failing()
   return found
 end
 
-local function count(entry)
-  local workflow = entry.workflow
+local function describe(entry)
   local text = "the step '%s' of the workflow %s is still failing at the end: %s"
-  text = text:format(workflow.step, entry.key, errors.text(workflow.error))
-  core.count_crash({ code = workflow.error.code, message = text }, text)
+  return text:format(entry.workflow.step, entry.key, errors.text(entry.workflow.error))
+end
+
+local function count(entry)
+  local text = describe(entry)
+  core.count_crash({ code = entry.workflow.error.code, message = text }, text)
+end
+
+--- Describes one of the steps that are failing, if there are any. Waits for the store.
+---@return string?
+function M.describe_first()
+  local entry = client.is_open() and list_failing()[1] or nil
+  return entry and describe(entry)
 end
 
 --- Counts each failing step as a crash. Waits for the store.

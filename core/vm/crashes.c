@@ -87,6 +87,14 @@ void crashes_add(struct crash_tally *c, const struct blob *reason, const struct 
     pthread_mutex_unlock(&c->lock);
 }
 
+uint32_t crashes_count(struct crash_tally *c)
+{
+    pthread_mutex_lock(&c->lock);
+    uint32_t count = c->count;
+    pthread_mutex_unlock(&c->lock);
+    return count;
+}
+
 uint32_t crashes_take(struct crash_tally *c, struct buf *report)
 {
     pthread_mutex_lock(&c->lock);

@@ -32,6 +32,8 @@ void crashes_expect(struct crash_tally *c, const char *text);
  * the crash's log entry. Does nothing if `c` is NULL. */
 void crashes_add(struct crash_tally *c, const struct blob *reason, const struct log_field *fields,
                  size_t count);
+/* The number of crashes that have been counted since the last crashes_take. */
+uint32_t crashes_count(struct crash_tally *c);
 /* Returns the number of crashes and moves the first one's report to `report`, which the caller finalizes.
  * Also resets the count, the expected errors and `has_faults`. */
 uint32_t crashes_take(struct crash_tally *c, struct buf *report);

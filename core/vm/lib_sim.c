@@ -138,10 +138,14 @@ static int expect_crash(lua_State *L)
     return 1;
 }
 
-/* counts_crashes() -> true under `dozor test` and `dozor sim` */
-static int counts_crashes(lua_State *L)
+/* crash_count() -> the number of unexpected crashes so far; false outside `dozor test` and `dozor sim` */
+static int crash_count(lua_State *L)
 {
-    lua_pushboolean(L, vm_shared_of(L)->crashes != NULL);
+    struct crash_tally *crashes = vm_shared_of(L)->crashes;
+    if (crashes)
+        lua_pushnumber(L, crashes_count(crashes));
+    else
+        lua_pushboolean(L, false);
     return 1;
 }
 
@@ -221,5 +225,5 @@ const luaL_Reg lib_sim[] = {{"sim_phase", sim_phase},       {"sim_seed", sim_see
                             {"sim_is_alone", sim_is_alone}, {"sim_logged", sim_logged},
                             {"sim_read", sim_read},         {"sim_write", sim_write},
                             {"sim_hangs", sim_hangs},       {"expect_crash", expect_crash},
-                            {"count_crash", count_crash},   {"counts_crashes", counts_crashes},
+                            {"count_crash", count_crash},   {"crash_count", crash_count},
                             {"take_crashes", take_crashes}, {NULL, NULL}};

@@ -325,6 +325,28 @@ LUA
   done
 }
 
+a_waiting_test_is_stopped_after_an_unexpected_crash() {
+  write_crashing_order
+  write orders/loop_test.lua <<'LUA'
+local dozor, test = require "dozor", require "dozor.test"
+local function pay_and_wait(ms)
+  dozor.supervisor.ensure { name = "orders", child_template = { behavior = "order" } }
+  dozor.call(dozor.address("orders", "1"), "pay")
+  dozor.sleep(ms)
+  print("waited for " .. ms)
+end
+test("unexpected", function() pay_and_wait(180000) end)
+test("expected", function() test.expect_crash "untidy" pay_and_wait(240000) end)
+LUA
+  run 1 "$dozor" test "$work/orders/loop_test.lua"
+  expect out "the test was stopped while it was still waiting"
+  expect out "order.lua:6: untidy"
+  ! says out "waited for 180000" || fail "the failed test has continued"
+  expect out "waited for 240000"
+  expect out "1 passed, 1 failed"
+  rm "$work/orders/loop_test.lua"
+}
+
 an_unexpected_crash_fails_a_simulation() {
   write_crashing_order
   local sim=("$dozor" sim --nodes 1 --runs 1 --time-ms 2000 --calm-ms 2000 "$work/orders/pay.lua")
@@ -428,6 +450,7 @@ run_tests \
   simulated_random_bytes_depend_only_on_the_seed \
   a_simulation_writes_each_line_at_once \
   an_unexpected_crash_fails_its_test_and_no_other \
+  a_waiting_test_is_stopped_after_an_unexpected_crash \
   an_unexpected_crash_fails_a_simulation \
   ending_with_a_failing_step_fails_a_test_and_a_simulation \
   a_check_that_fails_in_another_process_fails_the_test \

@@ -1274,9 +1274,9 @@ function core.expect_crash(text) end
 ---@param text string what the report shows
 function core.count_crash(err, text) end
 
----Whether the host runs under `dozor test` or `dozor sim`.
----@return boolean
-function core.counts_crashes() end
+---The number of crashes that `take_crashes` would report. Returns false outside `dozor test` and `dozor sim`.
+---@return integer|false
+function core.crash_count() end
 
 ---The unexpected crashes since the previous call. Returns nothing outside `dozor test` and `dozor sim`.
 ---@return integer count

@@ -34,7 +34,7 @@ local MISSPELT_FIELD = "the durable field '%s' is not set, but a similar field i
 ---@return dozor.store.Watch
 function M.new(name, behavior)
   local watch = { name = name, name_turns = 0, lossy_turns = 0, is_reported = {} }
-  watch.is_testing = core.counts_crashes()
+  watch.is_testing = core.crash_count() ~= false
   if behavior.durable == true then return watch end
   watch.is_durable = util.set_of(behavior.durable)
   if not behavior[behaviors.ENTITY] then watch.unset = behavior.durable end -- nobody types an entity's list

@@ -266,6 +266,7 @@ local function run(test)
   end, {}, { monitor = true })
   local began, cpu = core.now(), cpu_ms()
   while true do
+    local had_crashed = core.crash_count() > 0
     local msg = process.receive(CHECK_MS)
     if type(msg) == "table" and msg.problem then problem = msg.problem end
     if type(msg) == "table" and msg.ref == ref then
@@ -279,6 +280,9 @@ local function run(test)
       problem = { text = "the test was still waiting after a week of simulated time" }
     end
     if cpu_ms() - cpu > REAL_MS then problem = { text = "the test was still running after a minute" } end
+    if had_crashed and not (msg or problem) then -- the test has failed, and a crash loop is slow to simulate
+      problem = { text = "the test was stopped while it was still waiting", is_symptom = true }
+    end
     if problem and not msg then
       process.kill(pid)
       return elsewhere or problem

@@ -9,7 +9,7 @@ local M = {}
 
 --- True under `dozor test`, on any of the test's nodes.
 ---@return boolean
-function M.is_enabled() return core.counts_crashes() and not core.sim_phase() end
+function M.is_enabled() return core.crash_count() ~= false and not core.sim_phase() end
 
 local EFFECTS = { "call", "cast", "count", "enqueue", "query", "send" }
 

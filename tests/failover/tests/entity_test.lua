@@ -226,10 +226,10 @@ end)
 test("a durable message for an unknown operation waits for code that has it", function()
   local old = start { log = {}, note = function(self, text) table.insert(self.log, text) end }
   dozor.enqueue(thing(), { shout = "first" })
+  test.eventually(function() return core.take_crashes() > 0 end)
+  test.expect_crash "has no operation 'shout'"
   dozor.sleep(HOUR)
   test.equal({ parked()[1].attempts, parked()[1].cause:match "has no operation 'shout'" }, { 0, "has no operation 'shout'" })
-  assert(core.take_crashes() > 0)
-  test.expect_crash "has no operation 'shout'"
   old:note "healthy"
   local behavior = dozor.behaviors.get("thing" .. defined)
   local entity = behavior["\nentity"]

@@ -87,7 +87,23 @@ LUA
   run 0 "$dozor" check everything.lua
 }
 
+an_error_in_the_options_names_the_file_and_if_possible_the_line() {
+  write typos/behaviors/dock.lua <<<'return require("dozor").entity({}, { acepts = {} })'
+  write typos/behaviors/web.lua <<'LUA'
+local dozor = require "dozor"
+return { init = print, handle_call = dozor.http.routes { befor = print } }
+LUA
+  write typos/main.lua <<<'require("dozor").spawn(arg[1])'
+  run 1 "$dozor" check typos/behaviors/dock.lua
+  expect err "typos/behaviors/dock.lua: bad_argument: options: unknown key 'acepts'"
+  run 1 "$dozor" run typos/main.lua dock
+  expect err "did you mean 'accepts'? (in typos/behaviors/dock.lua)"
+  run 1 "$dozor" run typos/main.lua web
+  expect err "(in typos/behaviors/web.lua:2)"
+}
+
 run_tests \
+  an_error_in_the_options_names_the_file_and_if_possible_the_line \
   every_example_passes_the_check_from_another_directory \
   every_behaviour_of_the_examples_loads_in_every_host \
   every_function_that_needs_no_process_works_at_the_top_of_a_file \

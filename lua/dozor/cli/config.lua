@@ -120,7 +120,11 @@ function M.file(path, text)
   if not chunk then return nil, err end
   if is_script(text) then return "script" end
   local globals, written = environment()
-  local ok, value = xpcall(setfenv(chunk, globals), trace, ("/" .. path):match "/([^/]*)%.lua$")
+  local function trace_in_file(raised)
+    if getmetatable(raised) == errors.META then raised.where = raised.where or path end -- after a tail call
+    return trace(raised)
+  end
+  local ok, value = xpcall(setfenv(chunk, globals), trace_in_file, ("/" .. path):match "/([^/]*)%.lua$")
   if not ok then return nil, value end
   local kind = kind_of(value)
   if kind == "config" then return kind, value end

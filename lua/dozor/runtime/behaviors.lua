@@ -171,9 +171,11 @@ local function reason_of(err) return (errors.reason(err, debug.traceback(nil, 2)
 
 local NO_RETURN_VALUE = "%s did not return a value; the file must end by returning the behaviour table"
 
-local function load_failed(name, path, err)
+---@param location? string for an error whose message has none
+local function load_failed(name, path, err, location)
   local reason = type(err) == "table" and err or { message = err }
   local text = ("behaviour '%s' failed to load: %s"):format(name, tostring(reason.message or reason.code))
+  if location then text = ("%s (in %s)"):format(text, location) end
   reason.behavior = reason.behavior or name
   reason.path = reason.path or path
   reason.is_load_error = true
@@ -187,8 +189,16 @@ local function compile(name, source, path, overrides)
   local chunk, err = loadstring(source, path:sub(1, 1) == "=" and path or "@" .. path)
   if not chunk then return load_failed(name, path, err) end
   setfenv(chunk, environment(overrides))
-  local ok, value = xpcall(chunk, reason_of, name)
-  if not ok then load_failed(name, path, value) end
+  local location
+  local function locate(raised)
+    if type(raised) == "table" then
+      local line = loading.line_in(chunk) -- nil in a tail call, such as `return dozor.entity(Class)`
+      location = line and ("%s:%d"):format(path, line) or path
+    end
+    return reason_of(raised)
+  end
+  local ok, value = xpcall(chunk, locate, name)
+  if not ok then load_failed(name, path, value, location) end
   if type(value) == "table" and value.jit == false then jit.off(chunk, true) end
   return value
 end

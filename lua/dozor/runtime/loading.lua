@@ -8,24 +8,27 @@ local M = {}
 
 local getinfo, running = debug.getinfo, coroutine.running
 
---- True if `fn` is on the stack of the coroutine `co`, or of the running coroutine if `co` is nil.
-local function is_on_stack(fn, co)
+--- Returns the line at which `fn` is running, or nil if it is not on the stack.
+---@param fn function
+---@param co? thread default: the running coroutine
+---@return integer?
+function M.line_in(fn, co)
   local level = 0
   while true do
     local info
     if co then
-      info = getinfo(co, level, "f")
+      info = getinfo(co, level, "fl")
     else
-      info = getinfo(level, "f")
+      info = getinfo(level, "fl")
     end
-    if not info then return false end
-    if info.func == fn then return true end
+    if not info then return nil end
+    if info.func == fn then return info.currentline end
     level = level + 1
   end
 end
 
 local function is_loading(load)
-  return (load.process == nil or core.alive_local(load.process)) and is_on_stack(load.fn, load.coroutine)
+  return (load.process == nil or core.alive_local(load.process)) and M.line_in(load.fn, load.coroutine)
 end
 
 --- Returns two functions that fill `loaded` safely. `wait(name)` waits for any load in progress and returns

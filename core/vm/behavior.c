@@ -192,17 +192,15 @@ int behaviors_find(struct behaviors *b, const char *name, size_t len, const stru
     return err;
 }
 
-int behaviors_places(struct behaviors *b, const char *name, size_t len, struct buf *out)
+void behaviors_each_dir(struct behaviors *b, void (*visit)(void *ctx, const char *dir, size_t len), void *ctx)
 {
     uint32_t it = 0;
     const char *dir;
     void *value;
-    int err = 0;
     pthread_mutex_lock(&b->lock);
-    while (!err && smap_next(&b->dirs, &it, &dir, &value))
-        err = buf_printf(out, "%s/%.*s.lua; %s/%.*s/init.lua; ", dir, (int)len, name, dir, (int)len, name);
+    while (smap_next(&b->dirs, &it, &dir, &value))
+        visit(ctx, dir, strlen(dir));
     pthread_mutex_unlock(&b->lock);
-    return err ? err : buf_printf(out, "the built-in behaviours");
 }
 
 /* --- registering --- */

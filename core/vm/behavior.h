@@ -61,8 +61,9 @@ int behaviors_add_dir(struct behaviors *b, const char *dir);
 /* Finds a behaviour by name: a registered one, or NAME.lua or NAME/init.lua in the search path. Returns
  * ERR_NOBEHAVIOR if there is none. */
 int behaviors_find(struct behaviors *b, const char *name, size_t len, const struct behavior **out);
-/* Appends the locations that are searched for a name, separated by "; ". Used for behavior_not_found. */
-int behaviors_places(struct behaviors *b, const char *name, size_t len, struct buf *out);
+/* Calls `visit` for each directory of the search path, in order. */
+void behaviors_each_dir(struct behaviors *b, void (*visit)(void *ctx, const char *dir, size_t len),
+                        void *ctx);
 
 /* Reads the file `path` immediately and registers it under a name. Registering the same contents again
  * succeeds; registering different contents returns ERR_EXIST. */

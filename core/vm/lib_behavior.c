@@ -47,19 +47,6 @@ static int behavior_find(lua_State *L)
     return 3;
 }
 
-/* behavior_places(name) -> a string that lists the locations searched for this name */
-static int behavior_places(lua_State *L)
-{
-    size_t len;
-    const char *name = check_text(L, 1, "name", &len);
-    struct buf *b = encode_scratch(vm_state(L));
-    int err = behaviors_places(behaviors(L), name, len, b);
-    if (err)
-        return vm_raise(L, err, "%s", err_text(err));
-    lua_pushlstring(L, (const char *)b->data, b->len);
-    return 1;
-}
-
 /* behavior_bind(name or nil, number, table, takes_from, local, counts_args, as_unit, routes): caches the
  * table's callbacks for later spawns by that name or reference number. See struct handlers for the flags. */
 static int behavior_bind(lua_State *L)
@@ -214,6 +201,13 @@ static int behavior_names(lua_State *L)
     return name_list_push(L, &names);
 }
 
+static int behavior_directories(lua_State *L)
+{
+    struct name_list names = {.buf = encode_scratch(vm_state(L))};
+    behaviors_each_dir(behaviors(L), collect, &names);
+    return name_list_push(L, &names);
+}
+
 static int load_native(lua_State *L)
 {
     size_t len;
@@ -228,7 +222,7 @@ static int load_native(lua_State *L)
 
 const luaL_Reg lib_behavior[] = {
     {"behavior_find", behavior_find},
-    {"behavior_places", behavior_places},
+    {"behavior_directories", behavior_directories},
     {"behavior_bind", behavior_bind},
     {"behavior_register_file", behavior_register_file},
     {"behavior_register_table", behavior_register_table},

@@ -102,7 +102,23 @@ LUA
   expect err "(in typos/behaviors/web.lua:2)"
 }
 
+a_misspelt_behaviour_gets_a_suggestion() {
+  write names/behaviors/bike.lua <<<'return { init = print }'
+  write names/main.lua <<'LUA'
+local dozor = require "dozor"
+dozor.supervisor.ensure { name = "bikes", child_template = { behavior = "bkie" } }
+print(pcall(dozor.spawn, "bikes"))
+print(pcall(dozor.spawn, "car"))
+dozor.shutdown()
+LUA
+  run 0 "$dozor" run --store memory names/main.lua
+  expect err "only on other nodes; did you mean 'bike'?"
+  expect out "names/behaviors/bikes/init.lua; behaviors/bikes.lua; behaviors/bikes/init.lua; the built-in behaviours; did you mean 'bike'?"
+  grep -q "'car' .* the built-in behaviours$" out.log || fail "a distant name gets a suggestion"
+}
+
 run_tests \
+  a_misspelt_behaviour_gets_a_suggestion \
   an_error_in_the_options_names_the_file_and_if_possible_the_line \
   every_example_passes_the_check_from_another_directory \
   every_behaviour_of_the_examples_loads_in_every_host \

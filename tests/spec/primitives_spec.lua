@@ -262,7 +262,6 @@ describe("behaviours", function()
   it("are named by strings", function()
     for _, fn in ipairs {
       core.behavior_find,
-      core.behavior_places,
       core.behavior_register_table,
       core.c_behavior,
     } do

@@ -511,10 +511,9 @@ function core.set_owner_timer(code, delay_ms) end
 ---@return any path_or_is_here
 function core.behavior_find(name) end
 
----The places in which `behavior_find` searches for the name, for an error message.
----@param name string
----@return string
-function core.behavior_places(name) end
+---The directories in which `behavior_find` searches, in order.
+---@return string[]
+function core.behavior_directories() end
 
 ---The names of the behaviours that are registered, built in or have been used, in no particular order.
 ---@return string[]

@@ -590,9 +590,8 @@ end
 function M.check_behavior(name)
   local behaviors = require "dozor.runtime.behaviors"
   if not behaviors.has(name) then
-    return {
-      error = ("there is no behaviour '%s'; use the file name without its directory and .lua"):format(name),
-    }
+    local form = "there is no behaviour '%s'; use the file name without its directory and .lua%s"
+    return { error = form:format(name, behaviors.hint(name)) }
   end
   local readable, source, path = pcall(behaviors.changed_file, name) ---@type boolean, any
   if not readable then return { error = source.message } end

@@ -205,11 +205,36 @@ end
 
 -- -------------------------------------------------------------------------------------------------- names --
 
+local function places_of(name)
+  local places = {}
+  for i, directory in ipairs(core.behavior_directories()) do
+    places[i] = ("%s/%s.lua; %s/%s/init.lua; "):format(directory, name, directory, name)
+  end
+  return table.concat(places) .. "the built-in behaviours"
+end
+
+--- Returns the end of an error about an unknown behaviour; see `spelling.hint`. Reads the directories.
+---@param name string
+---@return string
+function M.hint(name)
+  local known = core.behavior_names()
+  for _, directory in ipairs(core.behavior_directories()) do
+    local uv = require "luv"
+    local entries = uv.fs_scandir(directory)
+    if entries then
+      for file in uv.fs_scandir_next, entries do
+        known[#known + 1] = file:match "^(.+)%.lua$"
+      end
+    end
+  end
+  return spelling.hint(name, known)
+end
+
 --- Raises `behavior_not_found`. The error names this node and the places that were searched.
 ---@param name string
 function M.not_found(name)
-  local node, places = core.node(), core.behavior_places(name)
-  local text = ("there is no behaviour '%s' on %s; searched %s"):format(name, node, places)
+  local node, places = core.node(), places_of(name)
+  local text = ("there is no behaviour '%s' on %s; searched %s%s"):format(name, node, places, M.hint(name))
   errors.raise("behavior_not_found", text, { behavior = name, node = node, places = places })
 end
 

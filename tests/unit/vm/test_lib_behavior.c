@@ -9,7 +9,7 @@ static void built_in_behavior_is_found_with_its_source(void **state)
     machine_test("local kind, source, path = core.behavior_find('counter')\n"
                  "eq(kind, 'file') eq(path, '=[builtin]/counter.lua') assert(source:find('handle_call'))\n"
                  "eq(core.behavior_find('nothing'), nil) eq(core.behavior_find('../counter'), nil)\n"
-                 "eq(core.behavior_places('nothing'), 'the built-in behaviours')\n");
+                 "eq(core.behavior_directories(), {})\n");
 }
 
 static void a_table_belongs_to_the_state_that_registered_it(void **state)

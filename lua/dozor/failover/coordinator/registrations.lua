@@ -171,8 +171,8 @@ local function warn_of_missing_behaviors(registration)
     if not name or seen[name] then return end
     seen[name] = true
     if behaviors.has(name) then return end
-    local text = "this node has no behaviour '%s'; children that use it can start only on other nodes"
-    log.warn(text:format(name), { supervisor = registration.name })
+    local text = "this node has no behaviour '%s'; children that use it can start only on other nodes%s"
+    log.warn(text:format(name, behaviors.hint(name)), { supervisor = registration.name })
   end
   check(registration.template)
   for _, id in ipairs(registration.order) do

@@ -347,6 +347,19 @@ LUA
   rm "$work/orders/loop_test.lua"
 }
 
+a_message_for_a_misspelt_supervisor_names_its_sender() {
+  write misdirected_test.lua <<'LUA'
+local dozor, test = require "dozor", require "dozor.test"
+dozor.behaviors.register("dock", dozor.entity { put = function() dozor.queue("dokcs", "2"):put() end })
+test("sends", function()
+  dozor.supervisor.ensure { name = "docks", child_template = { behavior = "dock" } }
+  dozor.ref("docks", "1"):put()
+end)
+LUA
+  run 1 "$dozor" test misdirected_test.lua
+  expect out "the test has left a message from docks/1 for the unknown receiver dokcs/2; did you mean 'docks'?"
+}
+
 an_unexpected_crash_fails_a_simulation() {
   write_crashing_order
   local sim=("$dozor" sim --nodes 1 --runs 1 --time-ms 2000 --calm-ms 2000 "$work/orders/pay.lua")
@@ -451,6 +464,7 @@ run_tests \
   a_simulation_writes_each_line_at_once \
   an_unexpected_crash_fails_its_test_and_no_other \
   a_waiting_test_is_stopped_after_an_unexpected_crash \
+  a_message_for_a_misspelt_supervisor_names_its_sender \
   an_unexpected_crash_fails_a_simulation \
   ending_with_a_failing_step_fails_a_test_and_a_simulation \
   a_check_that_fails_in_another_process_fails_the_test \

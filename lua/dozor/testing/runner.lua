@@ -14,6 +14,7 @@ local spawn = require "dozor.runtime.spawn"
 local store = require "dozor.store.client"
 local stubs = require "dozor.testing.stubs"
 local supervisor = require "dozor.supervisor"
+local supervisor_hint = require("dozor.failover.caller.ensured").hint
 local util = require "dozor.runtime.util"
 
 local CHECK_MS = 60000
@@ -225,6 +226,12 @@ local function is_known_receiver(key)
   return unit.kind == "units" and (unit.is_listed or unit.has_template or store.call("look_up", key).mark)
 end
 
+local function describe_misdirected(row)
+  local sender = row.sender ~= row.id and " from " .. row.sender or ""
+  local text = "the test has left a message%s for the unknown receiver %s%s"
+  return text:format(sender, row.key, supervisor_hint(paths.split(row.key)[1]))
+end
+
 --- Returns a failure if the test has left a durable message that nothing would ever handle.
 local function find_misdirected_message()
   for _, is_parked in ipairs(store.is_open() and { true, false } or {}) do
@@ -233,7 +240,7 @@ local function find_misdirected_message()
       local rows = store.call("list_messages", 0, is_parked, after, 2 ^ 53 - 1, "\255")
       for _, row in ipairs(rows) do
         if row.key ~= after and not is_known_receiver(row.key) then
-          return { text = ("the test has left a message for the unknown receiver %s"):format(row.key) }
+          return { text = describe_misdirected(row) }
         end
         after = row.key
       end

@@ -46,6 +46,14 @@ failing_messages_are_reported_and_managed_through_another_node() {
   touch "$work/broken-card"
   run 0 "$dozor" queue ls
   prints "no messages are waiting"
+  for command in why history "state show"; do
+    run 2 "$dozor" $command box/bob
+    expect err "did you mean 'boxes'?"
+  done
+  run 2 "$dozor" why b
+  expect err "b is a node; see dozor nodes"
+  run 2 "$dozor" reload meters
+  expect err "did you mean 'meter'?"
   gets bob "{}"
   place boxes/bob b
   send ann bob '{ n = 1, bad = "card", note = "\27]0;x\7\255" }, { n = 2 }'

@@ -2,6 +2,8 @@
 --- (`meters/c-17`), a child's id, a registered name or a pid.
 
 local child_path = require("dozor.runtime.path").join
+local cluster = require "dozor.cluster"
+local ensured = require "dozor.failover.caller.ensured"
 local id_in = require("dozor.runtime.path").last
 local nodes = require "dozor.operate.nodes"
 local process = require "dozor.process"
@@ -219,12 +221,13 @@ function M.all(word)
   return targets
 end
 
---- Returns a hint on escaping the slashes in an id, to append to a "not found" message, or "".
+--- Returns a hint to append to a "not found" message, or "". The word may begin with a misspelt supervisor,
+--- or contain an id whose slashes need escaping.
 ---@param word string
 ---@return string
-function M.escape_hint(word)
+function M.hint(word)
   local root, id = word:match "^([^/]+)/(.+)$"
-  if not id or not id:find "/" then return "" end
+  if not id or not id:find "/" then return ensured.hint(root or word) end
   return ("; if '%s' is one id, write %s"):format(id, text.quoted(child_path(root, id)))
 end
 
@@ -234,7 +237,7 @@ local function refuse_ended(word)
   local unit = above and M.maybe(above)
   if unit and unit.unit and not unit.pid then
     local form = "%s is not running because %s is not running; see dozor why %s%s"
-    serve.refuse(form, word, above, text.quoted(above), M.escape_hint(word))
+    serve.refuse(form, word, above, text.quoted(above), M.hint(word))
   end
   for _, reply in ipairs((nodes.query("departed", { word = word, limit = 0 }))) do
     local ended = reply.value.ended
@@ -266,13 +269,16 @@ function M.one(word, node)
   local target, silent = M.maybe(word, node)
   if target then return target end
   if #silent == 0 then refuse_ended(word) end -- do not wait for a silent node a second time
+  for _, member in ipairs(cluster.nodes()) do
+    if word == member.id or word == member.name then serve.refuse("%s is a node; see dozor nodes", word) end
+  end
   local silent_nodes = {}
   for i, one in ipairs(silent) do
     silent_nodes[i] = one.node
   end
   local missing = #silent > 0 and "; no reply from " .. table.concat(silent_nodes, ", ") or ""
   local form = "there is no child, supervisor or process '%s'%s; see dozor tree%s"
-  return serve.refuse(form, word, missing, M.escape_hint(word))
+  return serve.refuse(form, word, missing, M.hint(word))
 end
 
 return M

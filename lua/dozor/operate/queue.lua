@@ -30,7 +30,7 @@ function actions.ls(client, path)
   local backlog = messages.backlog(path)
   if client.options.json then return client.json(backlog) end
   if backlog.count == 0 then
-    return client.out("no messages are waiting%s\n", path and " for " .. path .. find.escape_hint(path) or "")
+    return client.out("no messages are waiting%s\n", path and " for " .. path .. find.hint(path) or "")
   end
   local rows = { { "receiver", "id", "status", "age", "attempts", "retry", "error" } }
   for _, message in ipairs(backlog.messages) do
@@ -65,7 +65,7 @@ local function read(path, id)
   end
   if not message or not bytes then
     local what = id and "message " .. id or "messages"
-    return serve.refuse("%s has no %s; see dozor queue ls%s", path, what, find.escape_hint(path))
+    return serve.refuse("%s has no %s; see dozor queue ls%s", path, what, find.hint(path))
   end
   local is_valid, body = pcall(message_body.decode, bytes, is_json)
   if is_valid then
@@ -112,7 +112,7 @@ function actions.retry(client, path)
   elseif retried > 0 then
     client.out("retrying the failed messages of %s\n", text.plural(retried, "child", "children"))
   elseif #errors == 0 then
-    client.out("%s has no failed messages%s\n", path, find.escape_hint(path))
+    client.out("%s has no failed messages%s\n", path, find.hint(path))
   end
   return #errors > 0 and 1 or 0
 end

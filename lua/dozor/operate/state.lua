@@ -64,7 +64,7 @@ end
 
 ---@return dozor.operate.Record
 local function must_exist(record, path)
-  return record or serve.refuse("%s has no saved state; see dozor state ls%s", path, find.escape_hint(path))
+  return record or serve.refuse("%s has no saved state; see dozor state ls%s", path, find.hint(path))
 end
 
 --- Returns the record of a child, which need not be running. Raises a usage error if there is none.

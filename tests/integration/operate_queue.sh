@@ -281,14 +281,14 @@ dozor.supervisor.ensure { name = "jobs", children = { { id = "report", behavior 
 dozor.call(dozor.address("orders", "17"), { start = { card = "4242-4242" } })
 dozor.sleep "infinity"
 LUA
-  start shop "$dozor" run --store memory "$work/shop.lua"
+  start shop env TZ=UTC "$dozor" run --store memory "$work/shop.lua"
   waits_to_retry() { tells "attempts  the bank is down" why orders/17 && says out "workflow waiting"; }
   wait_until 20 waits_to_retry || fail "the workflow does not wait after a repeated attempt"
   grep -q "hold  *step  done .* 1 attempt" "$work/out.log" || fail "the finished step is not listed"
   run 0 "$dozor" why orders/17 --json
   ! grep -q 4242-4242 "$work/out.log" || fail "the card's number is shown"
   json_is 'j.workflow.steps[2].name == "charge" and j.workflow.steps[2].attempts >= 2'
-  sees "repeats at '0 3 * * *' in Europe/Prague" why jobs/report
+  sees ":00:00 UTC, repeats at '0 3 * * *' in Europe/Prague" why jobs/report
 }
 
 run_tests \

@@ -71,9 +71,13 @@ end
 ---@param alarm dozor.operate.Alarm
 function M.alarm(alarm)
   local tries = alarm.tries and ", postponed after " .. M.plural(alarm.tries, "attempt") or ""
-  local schedule = alarm.cron and (", repeats at '%s' in %s"):format(alarm.cron, alarm.zone) or ""
+  local time, schedule = M.clock(alarm.at), ""
+  if alarm.cron then -- whose zone may differ from the node's
+    time = ("%s %s"):format(time, os.date("%Z", math.floor(alarm.at / 1000)))
+    schedule = (", repeats at '%s' in %s"):format(alarm.cron, alarm.zone)
+  end
   local cause = alarm.cause and "; last error: " .. M.line(alarm.cause, 160) or ""
-  return ("alarm %s at %s%s%s%s"):format(M.name(alarm.name), M.clock(alarm.at), tries, schedule, cause)
+  return ("alarm %s at %s%s%s%s"):format(M.name(alarm.name), time, tries, schedule, cause)
 end
 
 --- "box-1@10.0.0.1:4369" -> "box-1"

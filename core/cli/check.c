@@ -234,8 +234,7 @@ static int check_kind(const char *path, enum eval_kind kind, const struct buf *v
     case EVAL_CONFIG:
         return check_config(path, value);
     case EVAL_FUNCTION:
-        return good(
-            path, "function that returns a supervisor spec; the spec is checked when the supervisor starts");
+        return good(path, "function; not called, so a supervisor spec that it returns is not checked");
     case EVAL_SCRIPT:
         return good(path, "script; compiled but not run");
     case EVAL_MODULE:

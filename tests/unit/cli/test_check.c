@@ -34,7 +34,7 @@ static void each_kind_of_file_is_recognized(void **state)
          "ok (supervisor spec)");
     files_write(&c->files, "m.lua", "");
     good(c, "return { nodes = { { id = 'a@127.0.0.1:1001', script = 'm.lua' } } }", "ok (cluster config)");
-    good(c, "return function(n) return { children = {} } end", "function that returns a supervisor spec");
+    good(c, "return function(n) return { children = {} } end", "function; not called");
 }
 
 static void script_is_compiled_but_not_run(void **state)

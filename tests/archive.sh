@@ -133,6 +133,8 @@ step "time zones: the archive's, unless the system has some"
 offset() { lua <<<'local zones = require "dozor.runtime.zones"
   print("offset " .. zones.offset_at(zones.get("zone", "Europe/Prague"), 1814400000) / 3600)'; }
 prints "offset 2$" offset
+install -D "$unpacked/share/dozor/zoneinfo/UTC" "$root/usr/share/zoneinfo/UTC"
+prints "offset 2$" offset
 install -D "$unpacked/share/dozor/zoneinfo/Asia/Tokyo" "$root/usr/share/zoneinfo/Europe/Prague"
 prints "offset 9$" offset
 

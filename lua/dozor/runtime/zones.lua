@@ -169,17 +169,18 @@ local function exists(path)
   return file ~= nil
 end
 
---- Returns $TZDIR, as the C library does, or else the first of the usual directories that exists. A system
---- without any of them uses the release archive's copy, which is found relative to the program.
+--- Returns $TZDIR, as the C library does, or else the first directory that has zones. The last candidate is
+--- the release archive's copy, which is found relative to the program.
 local function find_directory()
   local chosen = os.getenv "TZDIR"
   if chosen and chosen ~= "" then return chosen end
-  for _, path in ipairs(DIRECTORIES) do
-    if exists(path) then return path end
-  end
+  local candidates = { unpack(DIRECTORIES) }
   local prefix = (core.program_path() or ""):match "^(.*)/bin/[^/]+$"
-  local bundled = prefix and prefix .. "/share/dozor/zoneinfo"
-  return bundled and exists(bundled) and bundled or DIRECTORIES[1]
+  if prefix then table.insert(candidates, prefix .. "/share/dozor/zoneinfo") end
+  for _, path in ipairs(candidates) do
+    if exists(path .. "/Europe") then return path end -- a minimal image may have only UTC, or nothing
+  end
+  return DIRECTORIES[1]
 end
 
 local function read_file(path)

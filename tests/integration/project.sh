@@ -28,6 +28,12 @@ the_manifest_has_valid_names_and_sets_only_options_that_exist() {
   done <variables
 }
 
+the_next_steps_quote_a_path_with_a_space() {
+  mkdir "my projects"
+  run 0 "$dozor" new "my projects/shop"
+  expect out "cd 'my projects/shop'"
+}
+
 a_copied_program_gives_a_project_the_public_declarations() {
   mkdir -p copy/of/bin
   cp "$dozor" copy/of/bin/dozor
@@ -470,6 +476,7 @@ run_tests \
   a_check_that_fails_in_another_process_fails_the_test \
   a_new_project_is_valid_and_its_tests_pass \
   the_manifest_has_valid_names_and_sets_only_options_that_exist \
+  the_next_steps_quote_a_path_with_a_space \
   a_copied_program_gives_a_project_the_public_declarations \
   invalid_name_and_existing_directory_are_rejected \
   new_project_survives_a_crash_and_runs_until_stopped \

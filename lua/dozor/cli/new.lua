@@ -60,6 +60,11 @@ local function typed()
   return PROGRAM
 end
 
+local function quoted(word)
+  if word:find "^[%w_@%%+=:,./-]+$" then return word end
+  return "'" .. word:gsub("'", [['\'']]) .. "'"
+end
+
 local function write(path, text)
   local file, why = io.open(path, "w")
   if not file or not file:write(text) or not file:close() then
@@ -84,7 +89,7 @@ return function(path)
   for _, file in ipairs(DECLARATIONS) do
     write(path .. "/dozor-types/" .. file, core.embedded("_meta/" .. file))
   end
-  words.PATH = path
-  words.DOZOR = typed()
+  words.PATH = quoted(path)
+  words.DOZOR = quoted(typed())
   print((NEXT:gsub("@(%u+)@", words)))
 end

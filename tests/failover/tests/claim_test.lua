@@ -68,6 +68,26 @@ test("after a look-up has found a lease that has ended, the next wake looks its 
   test.equal(names, { "look_up", "claim" })
 end)
 
+test("a call does not pause if the owner's lease has ended during the look-up", function()
+  S.ensure { name = "wallets", children = { { id = "a", behavior = "wallet" } } }
+  local node = test.start_node()
+  S.restart_child("wallets", "a", node)
+  local replied_at
+  function client.call(name, key, ...)
+    local result = call(name, key, ...)
+    if name == "look_up" and key == "wallets/a" and result.lease then
+      client.call = call
+      test.crash_node(node)
+      test.eventually(function() return not call("look_up", key).lease end)
+      dozor.sleep(100) -- the reply is slow, so this node notices the end of the lease first
+      replied_at = dozor.now()
+    end
+    return result
+  end
+  dozor.call(dozor.address("wallets", "a"), "get", 60000)
+  test.equal(dozor.now() - replied_at < 50, true)
+end)
+
 test("an alarm fires although the reply to a blind claim was lost and the caller has given up", function()
   ensure(nil, 100)
   dozor.call(napper "a", { alarm = 60000 })

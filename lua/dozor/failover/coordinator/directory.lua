@@ -361,9 +361,10 @@ function M.locate(operation, request)
   local pause_ms = SUPERVISOR_RECHECK_MS
   while true do
     local is_unit = not request.id or peers.kinds[request.name] == "units"
+    local change_count = peers.change_count
     local outcome = is_unit and locate_unit(operation, request) or locate_child(request)
     if ENDS_ROUND[outcome.kind] or core.now() >= deadline then return outcome end
-    if outcome.kind ~= "retry_now" then
+    if outcome.kind ~= "retry_now" and change_count == peers.change_count then
       tasks.wait(peers.changed, is_unit and RECHECK_MS or pause_ms)
       pause_ms = math.min(2 * pause_ms, RECHECK_MS)
     end

@@ -63,6 +63,8 @@ M.others = {}
 
 --- A condition that is signalled when a profile changes, a peer is lost or a lease ends.
 M.changed = {}
+--- How often `changed` has been signalled. A task that was waiting for something else can miss a signal.
+M.change_count = 0
 
 --- The kind of every supervisor that some node has ensured, even if that node is currently down.
 ---@type table<string, string>
@@ -71,7 +73,10 @@ M.kinds = {}
 local monitors = {} -- monitor -> node id
 
 --- Wakes the tasks that wait for any change.
-function M.notify() tasks.wake(M.changed) end
+function M.notify()
+  M.change_count = M.change_count + 1
+  tasks.wake(M.changed)
+end
 
 local function note(profile)
   for name, registration in pairs(profile.registrations) do

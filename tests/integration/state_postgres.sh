@@ -22,7 +22,8 @@ counting() { # counting PREFIX [KEY...]: a host that counts until it is stopped;
 hold() { # hold SQL: runs it in a transaction that stays open until `commit`
   rm -f "$work/sql"
   mkfifo "$work/sql"
-  psql -qAt "$POSTGRES" <"$work/sql" >"$work/psql.log" 2>&1 &
+  : >"$work/psql.log" # now: the redirection below happens only once the pipe is open
+  psql -qAt "$POSTGRES" <"$work/sql" >>"$work/psql.log" 2>&1 &
   children+=("$!")
   exec 9>"$work/sql"
   echo "BEGIN; $1; SELECT 'holding';" >&9

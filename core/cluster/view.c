@@ -55,9 +55,12 @@ struct node_stats view_own_stats(const struct view *v)
 
 /* --- candidates --- */
 
+/* A node that has gone down stays lost while its next session is opening. */
 static bool is_lost(const struct node *n)
 {
-    return n->incarnation && n->index && !n->peer && !n->gone && !node_is_met(n);
+    if (!n->incarnation || !n->index || n->gone || node_is_met(n))
+        return false;
+    return !n->peer || n->lost_incarnation;
 }
 
 static struct candidate own_candidate(const struct view *v)

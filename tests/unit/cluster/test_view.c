@@ -93,6 +93,27 @@ static void down_node_is_listed_last_until_it_returns(void **state)
     world_fini(&w);
 }
 
+static void down_node_stays_listed_while_a_new_session_is_opening(void **state)
+{
+    struct world w;
+    struct candidate nodes[4];
+    (void)state;
+    world_init(&w, 2);
+    world_mesh(&w);
+    mem_net_cut(&w.net, 0, 1, true);
+    world_run(&w, 10000);
+    struct node *n = membership_find(&w.hosts[0].cluster->membership, w.hosts[1].id, strlen(w.hosts[1].id));
+    assert_int_equal(n->status, NODE_DOWN);
+    n->status = NODE_JOINING;
+    n->peer = 99;
+    size_t count = view_candidates(&w.hosts[0].cluster->view, nodes, 4);
+    n->status = NODE_DOWN;
+    n->peer = 0;
+    assert_int_equal(count, 2);
+    assert_true(nodes[1].down);
+    world_fini(&w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -100,6 +121,7 @@ int main(void)
         cmocka_unit_test(placements_since_the_last_load_report_are_counted),
         cmocka_unit_test(candidates_include_node_attributes),
         cmocka_unit_test(down_node_is_listed_last_until_it_returns),
+        cmocka_unit_test(down_node_stays_listed_while_a_new_session_is_opening),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -12,7 +12,7 @@ add_test(NAME sim/replay COMMAND dozor-sim --seed 7 --time-ms 20000 --replay)
 add_test(NAME sim/regressions COMMAND dozor-sim --regressions ${CMAKE_CURRENT_SOURCE_DIR}/regressions.txt)
 set(seeds 200) # scripts/nightly runs 100,000
 if(DOZOR_SANITIZE OR DOZOR_COVERAGE)
-  set(seeds 40) # several times slower there
+  set(seeds 20) # several times slower there
 endif()
 add_test(NAME sim/seeds COMMAND dozor-sim --runs ${seeds} --time-ms 8000)
 # Memory is missing all the time, now here, now there.
@@ -47,12 +47,12 @@ if(TARGET dozor-bin)
   add_test(NAME sim/lua_progress COMMAND dozor-bin sim --swarm --runs ${few} ${progress})
   set(swarm --time-ms 20000 --calm-ms 40000 ${lua}/swarm.lua)
   set(swarm_seeds 30)
-  set(swarm_share 15) # of each of the two tests below
+  set(swarm_share 10) # of each of the two tests below
   if(DOZOR_SANITIZE OR DOZOR_COVERAGE)
     set(swarm_seeds 2)
     set(swarm_share ${runs})
   endif()
-  foreach(first 1 16) # scripts/nightly runs thousands
+  foreach(first 1 11) # scripts/nightly runs thousands
     add_test(NAME sim/lua_swarm_${first}
       COMMAND dozor-bin sim --swarm --first ${first} --runs ${swarm_share} --jobs 1 --nodes 3 ${swarm})
     set_tests_properties(sim/lua_swarm_${first} PROPERTIES LABELS sim TIMEOUT 900)

@@ -20,6 +20,12 @@ cut_power() {
 
 shared_file_leases_end_with_their_hosts() { leases_end_with_their_hosts "shared:$work/leases"; }
 
+a_shared_file_may_be_in_the_current_directory() {
+  cd "$work" || exit 1
+  run 0 "$dozor" run --store shared:here count.lua 1
+  [ -s here.db ] || fail "the file is missing"
+}
+
 a_renewal_does_not_wait_for_the_saves_of_a_shared_file() {
   start renews "$dozor" run --store "shared:$work/busy" "$work/lease.lua" 1
   wait_until 10 says renews "renewed=true" || fail "it has no lease"
@@ -202,6 +208,7 @@ no_password_is_printed() {
 run_tests \
   the_buffers_of_the_agent_are_not_collected \
   shared_file_leases_end_with_their_hosts \
+  a_shared_file_may_be_in_the_current_directory \
   a_renewal_does_not_wait_for_the_saves_of_a_shared_file \
   stale_wal_is_not_applied_to_a_backup \
   restore_replaces_the_records_of_a_stopped_host_and_keeps_the_old_ones \

@@ -135,7 +135,7 @@ end
 ---@return fun() kill
 function M.start_agent(settings)
   local uv = require "dozor.uv"
-  if settings.path then make_directory(uv, settings.path:match "^(.*)/") end
+  if settings.path then make_directory(uv, settings.path:match "^(.+)/" or ".") end
   local running, program = own_agents(), core.agent or "dozor"
   local pipe, its_pipe = socket_pair(uv, true)
   local output, its_output = socket_pair(uv, false)

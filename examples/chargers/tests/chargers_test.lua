@@ -332,7 +332,7 @@ local function roll_out(max_failures, fails)
   start()
   local fleet, ids = { began = {}, ended = 0, most = 0 }, {}
   local function run(n, socket)
-    local update
+    local update ---@type any
     repeat
       local ok, frame = pcall(receive, socket) -- times out after a minute
       if not ok then socket:send { id = 1, operation = "heartbeat", argument = {} } end

@@ -317,7 +317,9 @@ test("an operation that refuses after a change crashes, even if it forgets to re
 end)
 
 test("a table whose keys have only changed their order counts as unchanged", function()
-  local a = run_in({ set = { a = 1, b = 2, c = 3, d = 4, e = 5, f = 6 } }, function(self)
+  local set = {} -- with few keys, the order can stay the same by chance
+  for word in ("a b c d e f type pairs error print name code table insert floor sleep"):gmatch "%S+" do set[word] = 1 end
+  local a = run_in({ set = set }, function(self)
     local before = core.pack(self.set)
     for i = 1, 100 do self.set["k" .. i] = true end
     for i = 1, 100 do self.set["k" .. i] = nil end

@@ -407,12 +407,12 @@ function M.exit(reason)
   core.exit(reason)
 end
 
---- Resolves `{ name =, node = }` to a pid, or to nil if the name is not registered on that node. Any other
---- destination is returned unchanged.
-local function resolve(dest, argument)
-  if type(dest) ~= "table" then return dest end
-  if type(dest.name) ~= "string" or type(dest.node) ~= "string" then
-    check.fail(argument, "a pid, a registered name or { name =, node = }", dest)
+--- Resolves a destination to a pid, or to nil if its name is not registered. An operation of several steps
+--- must resolve its destination once, because a restarted process can take over the name between two steps.
+local function resolve(dest)
+  if type(dest) == "string" then return core.whereis_dest(dest) end
+  if type(dest) ~= "table" or type(dest.name) ~= "string" or type(dest.node) ~= "string" then
+    check.fail("dest", "a pid, a registered name or { name =, node = }", dest)
   end
   if core.send_control("info", dest, nil, 5000) == false then return nil end
   return core.result_sender()
@@ -420,7 +420,7 @@ end
 
 --- Like `resolve`, but returns nil and "noconnection" if the node is unreachable.
 local function resolve_reachable(dest)
-  local ok, found = pcall(request.without_flush, resolve, dest, "dest")
+  local ok, found = pcall(request.without_flush, resolve, dest)
   if ok then return found end
   if found.code ~= "noconnection" then error(found, 0) end
   return nil, found.code
@@ -445,13 +445,11 @@ local function is_supervisor(pid) return (pcall(request.call, pid, request.IS_SU
 ---@param timeout_ms? number|"infinity" default 5000
 function M.stop(dest, reason, timeout_ms)
   if reason == nil then reason = "normal" end
-  local pid = resolve(dest, "dest")
-  if pid == nil then
-    if dest == nil then check.fail("dest", "a pid, a registered name or { name =, node = }", dest) end
-    return
-  end
   if timeout_ms ~= nil then check.time("timeout_ms", timeout_ms) end
-  if pid == core.self() or core.whereis_dest(pid) == core.self() then core.exit(reason) end
+  gate.pass()
+  local pid = resolve(dest)
+  if pid == nil then return end
+  if pid == core.self() then core.exit(reason) end
   if wait_for_stop(pid, reason, timeout_ms) then return end
   if timeout_ms == nil and is_supervisor(pid) then
     wait_for_stop(pid, reason, "infinity")
@@ -466,8 +464,7 @@ end
 function M.kill(dest)
   gate.pass()
   local pid = resolve_reachable(dest)
-  if pid == nil and dest ~= nil then return end
-  pid = pid or dest -- core.kill raises an error for an invalid `dest`
+  if pid == nil then return end
   core.kill(pid)
   core.check_exiting()
   if core.alive_local(pid) then pcall(request.without_flush, wait_for_stop, pid, "killed", 1000) end
@@ -542,9 +539,10 @@ M.trap_exit = core.trap_exit
 ---@param dest dozor.Dest
 ---@return dozor.Monitor
 function M.monitor(dest)
-  local target, why = resolve_reachable(dest)
-  if target == nil and dest ~= nil then return core.monitor(dest.name, why or "noproc") end
-  return core.monitor(target or dest)
+  if type(dest) ~= "table" then return core.monitor(dest) end
+  local pid, why = resolve_reachable(dest)
+  if pid == nil then return core.monitor(dest.name, why or "noproc") end
+  return core.monitor(pid)
 end
 
 M.demonitor = core.demonitor

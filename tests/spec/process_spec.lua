@@ -581,6 +581,20 @@ describe("ending", function()
     equal(expect_message().ref, ref)
   end)
 
+  it("stop by name does not end the process that takes over the name meanwhile", function()
+    local first = dozor.spawn(server {
+      terminate = function()
+        dozor.unregister "holder"
+        dozor.spawn(probe(), {}, { name = "holder" })
+        dozor.sleep("infinity")
+      end,
+    }, {}, { name = "holder" })
+    dozor.stop("holder", "normal", 500)
+    equal(dozor.alive(first), false)
+    equal(dozor.call("holder", "get"), 0)
+    dozor.stop "holder"
+  end)
+
   -- The process counts the messages that it has handled. Each handler waits in a different way.
   local waits = {
     function() dozor.sleep(1) end,

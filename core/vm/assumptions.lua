@@ -114,6 +114,16 @@ assume("release.c", "all userdata are listed after the main coroutine, newest fi
   assert_same({ probe.is_listed(older, 2) }, { true, true }, "older")
 end)
 
+assume("embed.lua, runtime/settings.lua", "string.dump writes the keys of a table constructor", function()
+  local fn = assert(loadstring(("return { %s = nil }"):format(("k"):rep(30)), "=chunk"))
+  collectgarbage()
+  local others = {} -- they would take the place of a key that has been freed
+  for i = 1, 1000 do
+    others[i] = ("%030d"):format(i)
+  end
+  assert(string.dump(fn):find(("k"):rep(30), 1, true) and others[1])
+end)
+
 --- Creates, resizes and frees objects of every type. Returns string keys in the order of `pairs`.
 local WORKLOAD = [[
   local ffi, set, order = require "ffi", {}, {}

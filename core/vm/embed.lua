@@ -25,13 +25,19 @@ end
 local out = assert(io.open(out_path, "wb"))
 local entries = { sources = {}, code = {} }
 
+local ESCAPES = {}
+for byte = 0, 255 do
+  ESCAPES[string.char(byte)] = ("\\%03o"):format(byte)
+end
+
+--- A string literal compiles many times faster than a list of numbers.
 local function put(list, name, path, data)
   local entry = #entries[list] + 1
-  out:write(("static const unsigned char %s_%d[] = {\n"):format(list, entry))
-  for at = 1, #data, 32 do
-    out:write(table.concat({ data:byte(at, at + 31) }, ","), ",\n")
+  out:write(('static const unsigned char %s_%d[] = ""'):format(list, entry))
+  for at = 1, #data, 1024 do
+    out:write('\n"', data:sub(at, at + 1023):gsub("[^%w ]", ESCAPES) .. '"')
   end
-  out:write "0};\n"
+  out:write ";\n"
   entries[list][entry] = ('    {"%s", "%s", %s_%d, %d},\n'):format(name, path, list, entry, #data)
 end
 

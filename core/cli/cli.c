@@ -284,6 +284,20 @@ void cli_unset_variables(const struct cli_command *command, const char *warning)
     }
 }
 
+/* Returns the known variable that has no value, and whose name is `name` with more or fewer words at its end.
+ * If that variable has a value, the user knows its name. */
+static const char *related_unset_variable(const char *name, size_t len, const char *const *known,
+                                          size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        size_t known_len = strlen(known[i]), common = known_len < len ? known_len : len;
+        const char *longer = known_len < len ? name : known[i], *value = getenv(known[i]);
+        if (longer[common] == '_' && memcmp(name, known[i], common) == 0 && !(value && *value))
+            return known[i];
+    }
+    return NULL;
+}
+
 void cli_warn_misspelt_variables(const struct cli_command *command)
 {
     struct listed listed;
@@ -301,6 +315,8 @@ void cli_warn_misspelt_variables(const struct cli_command *command)
         size_t len = strcspn(*entry, "=");
         /* A third of the letters after the prefix may differ, so "HOME" is not taken for "NODE". */
         const char *near = near_name(*entry, len, known, count, (unsigned)(len - PREFIX_LEN + 1) / 3);
+        if (!near)
+            near = related_unset_variable(*entry, len, known, count);
         if (near && (strlen(near) != len || memcmp(near, *entry, len) != 0))
             cli_fail(0, "warning: unknown variable %.*s; did you mean %s?", (int)len, *entry, near);
     }

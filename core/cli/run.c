@@ -614,7 +614,7 @@ const struct cli_command cli_run = {
             "before\n"
             "the script name; arguments after the script name are passed to the script as `...` and `arg`.\n"
             "An option that is not given is read from its environment variable, such as DOZOR_LOG_LEVEL for\n"
-            "--log-level. A flag's variable is true or false. Separate repeated values with colons.",
+            "--log-level. A flag's variable is true or false. Separate several paths with colons.",
     .options = run_options,
     .host_options = true,
     .reads_variables = true,

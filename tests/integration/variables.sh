@@ -73,6 +73,11 @@ only_a_near_miss_of_an_option_causes_a_warning() {
   expect err "unknown variable DOZOR_SHUTDOWN_TIMEOUT; did you mean DOZOR_SHUTDOWN_TIMEOUT_MS?"
   expect err "did you mean DOZOR_BEHAVIORS?"
   expect err "did you mean DOZOR_DASHBOARD_KEY?"
+  run 0 env DOZOR_STORE_URL=x DOZOR_SECRET=x "$dozor" run node.lua
+  expect err "unknown variable DOZOR_STORE_URL; did you mean DOZOR_STORE?"
+  expect err "unknown variable DOZOR_SECRET; did you mean DOZOR_SECRET_FILE?"
+  run 0 env DOZOR_STORE_URL=x DOZOR_STORE=memory "$dozor" run node.lua
+  is_silent
   # Kubernetes sets these for a Service named dozor.
   run 0 env DOZOR_{PORT,PORT_8080_TCP,PORT_8080_TCP_ADDR,SERVICE_HOST,SERVICE_PORT,SERVICE_PORT_HTTP}=x "$dozor" run node.lua
   is_silent

@@ -130,6 +130,12 @@ describe("spawn", function()
     contains(err.message, "timeout_ms")
   end)
 
+  it("a key with swapped letters is nearer than another key with as many edits", function()
+    for _, known in ipairs { { "sleep", "step" }, { "step", "sleep" } } do
+      equal({ dozor.check.nearest("setp", known) }, { "step", 2 })
+    end
+  end)
+
   it("an unknown behaviour is behavior_not_found", function()
     contains(raises("behavior_not_found", dozor.spawn, "no_such_behaviour_anywhere").message, "no_such_behaviour_anywhere")
   end)

@@ -24,7 +24,18 @@ local function distance(a, b)
   return row[#b]
 end
 
---- Returns the known word that is closest to `word`, and the Levenshtein distance between them.
+local function sorted_letters(name)
+  local letters = { name:byte(1, -1) }
+  table.sort(letters)
+  return string.char(unpack(letters))
+end
+
+local function is_anagram(a, b)
+  return #a == #b and #a <= MAX_WORD_BYTES and sorted_letters(a) == sorted_letters(b)
+end
+
+--- Returns the known word that is closest to `word`, and the Levenshtein distance between them. In a tie, a
+--- word with the same letters wins, because swapping two letters is one mistake, but two edits.
 ---@param word string
 ---@param known string[]
 ---@return string nearest, integer distance
@@ -32,7 +43,7 @@ function M.nearest(word, known)
   local best, least = known[1], math.huge
   for _, name in ipairs(known) do
     local d = distance(word, name)
-    if d < least then
+    if d < least or d == least and is_anagram(word, name) then
       best, least = name, d
     end
   end
@@ -51,16 +62,10 @@ end
 
 local function initials(name) return (name:gsub("([^_])[^_]*", "%1")) end
 
-local function sorted_letters(name)
-  local letters = { name:byte(1, -1) }
-  table.sort(letters)
-  return string.char(unpack(letters))
-end
-
 --- How many edits may separate a misspelling from the known name. Other initials suggest another word, as in
 --- `session` and `version`, or `before_save` and `before_move`.
 local function edits_allowed(word, known)
-  if #word == #known and sorted_letters(word) == sorted_letters(known) then return 2 end -- swapped letters
+  if is_anagram(word, known) then return 2 end
   local edits = #known > 3 and 2 or 1
   return initials(word) == initials(known) and edits or edits - 1
 end

@@ -129,11 +129,11 @@ done
 openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=other -keyout /dev/null -out "$root/etc/ssl/cert.pem" 2>/dev/null
 fails_with "self-signed certificate" request
 
-step "time zones: the archive's, unless the system has some"
+step "time zones: the archive's, unless the system has the zone"
 offset() { lua <<<'local zones = require "dozor.runtime.zones"
   print("offset " .. zones.offset_at(zones.get("zone", "Europe/Prague"), 1814400000) / 3600)'; }
 prints "offset 2$" offset
-install -D "$unpacked/share/dozor/zoneinfo/UTC" "$root/usr/share/zoneinfo/UTC"
+install -D "$unpacked/share/dozor/zoneinfo/UTC" "$root/usr/share/zoneinfo/Europe/London"
 prints "offset 2$" offset
 install -D "$unpacked/share/dozor/zoneinfo/Asia/Tokyo" "$root/usr/share/zoneinfo/Europe/Prague"
 prints "offset 9$" offset

@@ -163,24 +163,15 @@ local function is_name(name)
   return ("/" .. name):gsub("/[A-Z][A-Za-z0-9_+-]*", "") == ""
 end
 
-local function exists(path)
-  local file = io.open(path)
-  if file then file:close() end
-  return file ~= nil
-end
-
---- Returns $TZDIR, as the C library does, or else the first directory that has zones. The last candidate is
---- the release archive's copy, which is found relative to the program.
-local function find_directory()
+--- Returns $TZDIR, as the C library does, or else the system's directories and then the release archive's
+--- copy, which is found relative to the program.
+local function list_directories()
   local chosen = os.getenv "TZDIR"
-  if chosen and chosen ~= "" then return chosen end
-  local candidates = { unpack(DIRECTORIES) }
+  if chosen and chosen ~= "" then return { chosen } end
+  local directories = { unpack(DIRECTORIES) }
   local prefix = (core.program_path() or ""):match "^(.*)/bin/[^/]+$"
-  if prefix then table.insert(candidates, prefix .. "/share/dozor/zoneinfo") end
-  for _, path in ipairs(candidates) do
-    if exists(path .. "/Europe") then return path end -- a minimal image may have only UTC, or nothing
-  end
-  return DIRECTORIES[1]
+  if prefix then table.insert(directories, prefix .. "/share/dozor/zoneinfo") end
+  return directories
 end
 
 local function read_file(path)
@@ -189,6 +180,16 @@ local function read_file(path)
   local data = file:read(MAX_FILE_BYTES) -- nil for a directory, such as "Europe"
   file:close()
   return data
+end
+
+--- Returns the contents and the path of the zone's first file in these directories.
+local function find_file(directories, name)
+  if not is_name(name) then return nil end
+  for _, directory in ipairs(directories) do
+    local path = directory .. "/" .. name
+    local data = read_file(path)
+    if data then return data, path end
+  end
 end
 
 local loaded = { UTC = { times = {}, offsets = { [0] = 0 } } }
@@ -200,16 +201,14 @@ local loaded = { UTC = { times = {}, offsets = { [0] = 0 } } }
 ---@return dozor.Zone
 function M.get(argument, name)
   if loaded[name] then return loaded[name] end
-  local directory = find_directory()
-  local data = is_name(name) and read_file(directory .. "/" .. name)
+  local directories = list_directories()
+  local data, path = find_file(directories, name)
   if not data then
     local expected = 'a time zone in %s (from the package tzdata; see TZDIR), such as "Europe/Prague"'
-    check.fail(argument, expected:format(directory), name)
+    check.fail(argument, expected:format(directories[1]), name)
   end
   loaded[name] = M.decode(data --[[@as string]])
-  if not loaded[name] then
-    errors.raise("bad_format", ("%s/%s is not a valid time zone file"):format(directory, name))
-  end
+  if not loaded[name] then errors.raise("bad_format", path .. " is not a valid time zone file") end
   return loaded[name]
 end
 

@@ -331,13 +331,15 @@ end)
 local function roll_out(max_failures, fails)
   start()
   local fleet, ids = { began = {}, ended = 0, most = 0 }, {}
-  local function run(n, socket)
-    local update ---@type any
-    repeat
+  local function await_update(socket)
+    while true do
       local ok, frame = pcall(receive, socket) -- times out after a minute
+      if ok and frame.update then return frame.update end
       if not ok then socket:send { id = 1, operation = "heartbeat", argument = {} } end
-      update = ok and frame.update
-    until update
+    end
+  end
+  local function run(n, socket)
+    local update = await_update(socket)
     table.insert(fleet.began, { number = n, after = fleet.ended })
     fleet.most = math.max(fleet.most, #fleet.began - fleet.ended)
     dozor.sleep(10000)

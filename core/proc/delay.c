@@ -1,5 +1,7 @@
 #include "proc/delay.h"
 
+#include <string.h>
+
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "proc/send.h"
@@ -31,10 +33,12 @@ static void fire(struct thread *t, struct timer *timer)
     mem_free(d);
 }
 
-static void arm(struct thread *t, void *arg)
+/* Allocates here, because a task that is posted while the host stops may never run. */
+static void arm(struct thread *t, void *request)
 {
-    struct delayed *d = arg;
+    struct delayed *d = zalloc_must(1, sizeof *d);
     ASSERT(t->index == THREAD_SYSTEM);
+    memcpy(d, request, sizeof *d);
     list_push_back(&t->delayed, &d->all);
     timer_init(&d->timer, fire);
     timer_start_lazy(t, &d->timer, d->delay_ms * 1000000u);
@@ -43,16 +47,12 @@ static void arm(struct thread *t, void *arg)
 static void send_after(struct thread *t, enum msg_kind kind, struct pid to, uint16_t code, uint64_t ref,
                        uint64_t delay_ms)
 {
-    struct delayed *d = zalloc_must(1, sizeof *d);
-    d->kind = kind;
-    d->to = to;
-    d->code = code;
-    d->ref = ref;
-    d->delay_ms = delay_ms < UINT64_MAX / 2000000u ? delay_ms : UINT64_MAX / 2000000u;
+    struct delayed request = {.kind = kind, .to = to, .code = code, .ref = ref};
+    request.delay_ms = delay_ms < UINT64_MAX / 2000000u ? delay_ms : UINT64_MAX / 2000000u;
     if (t->index == THREAD_SYSTEM)
-        arm(t, d);
+        arm(t, &request);
     else
-        thread_post_must(t, THREAD_SYSTEM, arm, d);
+        thread_post_copy_must(t, THREAD_SYSTEM, arm, &request, sizeof request);
 }
 
 void delay_notice(struct thread *t, struct pid to, uint16_t code, uint64_t ref, uint64_t delay_ms)

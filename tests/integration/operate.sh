@@ -283,7 +283,9 @@ stopped_or_killed_nodes_are_reported_immediately() {
   expect out "c  may still be running children whose supervisors are on the nodes that did not respond"
   kill -9 "$b"
   kill -9 "$c"
-  wait_until 10 tells "1 of 3 nodes up, 13 of 13 children running" status || fail "the losses are not told"
+  wait_until 10 tells "b  lost" status || fail "b is not reported as lost"
+  wait_until 10 tells "c  lost" status || fail "c is not reported as lost"
+  wait_until 10 tells "1 of 3 nodes up, 13 of 13 children running" status || fail "the children have not moved"
   expect out "b  lost"
   expect out "c  lost"
 }

@@ -3,6 +3,7 @@
 #ifndef TESTS_SERVER_H
 #define TESTS_SERVER_H
 
+#include <errno.h>
 #include <netinet/in.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -81,6 +82,17 @@ static inline int server_connect(int port)
     return -1;
 }
 
+/* Like recv. The kernel does not restart an interrupted recv on a socket with a timeout, and the clean-up of
+ * an earlier event loop's io_uring interrupts the thread that has created the loop. */
+static inline ssize_t server_receive(int fd, void *buffer, size_t len, int flags)
+{
+    ssize_t n;
+    do
+        n = recv(fd, buffer, len, flags);
+    while (n < 0 && errno == EINTR);
+    return n;
+}
+
 /* Sends the text and reads the same number of bytes. Returns true if they match the text. */
 static inline bool server_echoes(int fd, const char *text, size_t len)
 {
@@ -89,7 +101,7 @@ static inline bool server_echoes(int fd, const char *text, size_t len)
     if (send(fd, text, len, MSG_NOSIGNAL) != (ssize_t)len)
         return false;
     while (got < len) {
-        ssize_t n = recv(fd, back + got, sizeof back - got, 0);
+        ssize_t n = server_receive(fd, back + got, sizeof back - got, 0);
         if (n <= 0)
             return false;
         got += (size_t)n;

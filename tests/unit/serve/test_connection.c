@@ -31,9 +31,9 @@ static void half_closed_client_gets_its_replies_before_the_close(void **state)
     int fd = server_connect((int)options.port);
     assert_int_equal(send(fd, "one\ntwo\nhalf", 12, 0), 12);
     shutdown(fd, SHUT_WR);
-    assert_int_equal(recv(fd, back, 8, MSG_WAITALL), 8);
+    assert_int_equal(server_receive(fd, back, 8, MSG_WAITALL), 8);
     assert_memory_equal(back, "one\ntwo\n", 8);
-    assert_int_equal(recv(fd, back, sizeof back, 0), 0);
+    assert_int_equal(server_receive(fd, back, sizeof back, 0), 0);
     close(fd);
     assert_true(world_reaches(&world.done, 1));
     world_stop(&world);
@@ -51,7 +51,7 @@ static void a_message_that_is_too_long_ends_its_connection_only(void **state)
     server_start(&world, &options);
     int good = server_connect((int)options.port), bad = server_connect((int)options.port);
     assert_int_equal(send(bad, text, sizeof text, 0), sizeof text);
-    assert_int_equal(recv(bad, back, sizeof back, 0), 0);
+    assert_int_equal(server_receive(bad, back, sizeof back, 0), 0);
     assert_true(server_echoes(good, "still here\n", 11));
     close(bad);
     close(good);

@@ -20,7 +20,7 @@ static void connections_end_with_their_listener(void **state)
     }
     proc_send_stop(&world.foreign, PID_NONE, listener, world.rt.reasons[REASON_SHUTDOWN], 1000);
     for (int i = 0; i < 10; i++) {
-        assert_int_equal(recv(fds[i], back, sizeof back, 0), 0);
+        assert_int_equal(server_receive(fds[i], back, sizeof back, 0), 0);
         close(fds[i]);
     }
     assert_true(world_reaches(&world.done, 10));
@@ -41,9 +41,9 @@ static void connections_beyond_the_limit_wait_for_a_free_slot(void **state)
     assert_true(server_echoes(first, "1\n", 2));
     int second = server_connect((int)options.port);
     assert_int_equal(send(second, "2\n", 2, 0), 2);
-    assert_int_equal(recv(second, back, 2, MSG_DONTWAIT), -1);
+    assert_int_equal(server_receive(second, back, 2, MSG_DONTWAIT), -1);
     close(first);
-    assert_int_equal(recv(second, back, 2, MSG_WAITALL), 2);
+    assert_int_equal(server_receive(second, back, 2, MSG_WAITALL), 2);
     close(second);
     world_stop(&world);
 }

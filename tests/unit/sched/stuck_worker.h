@@ -40,7 +40,8 @@ static inline void interrupt(void *ctx, struct worker *w)
 {
     struct stuck_worker *s = ctx;
     struct watched *d = &w->watched;
-    assert_true(w->thread.index == 1 && atomic_load(&d->requested_turn) != 0);
+    assert_int_equal(w->thread.index, 1);
+    assert_int_not_equal(atomic_load(&d->requested_turn), 0);
     uint32_t requests = atomic_load(&d->requests);
     atomic_fetch_add(requests & INTERRUPT_END ? &s->ends : &s->reports, 1);
     atomic_store(&d->received, !atomic_load(&s->deaf));

@@ -10,6 +10,9 @@ static void dump_lists_each_thread_and_its_running_process(void **state)
     struct buf text;
     buf_init(&text);
     stuck_worker_block(s);
+    /* The dump interrupts every worker that is in a turn, so the watcher's first turn must have ended. */
+    while (atomic_load(&sched_worker(&s->world.sched, 2)->turn) != 0)
+        sched_yield();
     sched_dump(&s->world.sched, &text);
     assert_int_equal(buf_append_u8(&text, 0), 0);
     assert_non_null(strstr((char *)text.data, "system 0  "));

@@ -40,18 +40,13 @@ local function free_port()
   return port
 end
 
---- Returns the first of `count` consecutive free ports, below the range that outgoing connections use.
+--- Returns the first of `count` consecutive free ports that no other test will use.
 function M.free_ports(count)
-  math.randomseed(dozor.uv.hrtime() % 2 ^ 31)
-  while true do
-    local base, free = math.random(10000, 30000), true
-    for port = base, base + count - 1 do
-      local socket = dozor.uv.new_tcp()
-      free = free and socket:bind("127.0.0.1", port) == 0 and socket:listen(1, function() end) == 0
-      socket:close()
-    end
-    if free then return base end
-  end
+  local here = debug.getinfo(1, "S").source:match "^@(.*)/" or "."
+  local pipe = assert(io.popen(("'%s/../free_ports' %d"):format(here, count)))
+  local port = pipe:read "*n"
+  pipe:close()
+  return (assert(port, "tests/free_ports has failed"))
 end
 
 --- Sends one request on a new connection, and returns the value in the response.

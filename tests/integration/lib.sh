@@ -57,18 +57,10 @@ gone() { ! kill -0 "$1" 2>/dev/null; }
 
 write() { mkdir -p "$(dirname "$work/$1")" && cat >"$work/$1"; }
 
-# The first of COUNT ports in a row that nobody listens on, below the range of outgoing connections.
-free_port() {
-  local base port
-  while :; do
-    base=$((10000 + RANDOM % 20000))
-    for ((port = base; port < base + ${1:-1}; port++)); do
-      (exec 3<>"/dev/tcp/127.0.0.1/$port") 2>/dev/null && continue 2
-    done
-    echo "$base"
-    return
-  done
-}
+free_ports_script="$(realpath "$(dirname "${BASH_SOURCE[0]}")/../free_ports")"
+
+# free_port [COUNT]: the first of COUNT consecutive free ports.
+free_port() { "$free_ports_script" "${1:-1}"; }
 
 run_tests() {
   local test

@@ -87,20 +87,12 @@ function M.new(name)
   return self
 end
 
-local taken = {}
-
---- Returns a free port below the range that outgoing connections use.
+--- Returns a free port that no other test will use.
 function World:port()
-  while true do
-    local port = math.random(10000, 31999)
-    local socket = uv.new_tcp()
-    local ok = not taken[port] and socket:bind("127.0.0.1", port) == 0 and socket:listen(1, function() end) == 0
-    socket:close()
-    if ok then
-      taken[port] = true
-      return port
-    end
-  end
+  local pipe = assert(io.popen(("'%s/../free_ports' 1"):format(here)))
+  local port = pipe:read "*n"
+  pipe:close()
+  return (assert(port, "tests/free_ports has failed"))
 end
 
 --- Defines a node without starting it. `opts` may contain any setting of cluster.start. `proxied = true` puts a proxy in front of

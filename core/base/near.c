@@ -1,5 +1,6 @@
 #include "base/near.h"
 
+#include <stdbool.h>
 #include <string.h>
 
 static unsigned least_of(unsigned a, unsigned b, unsigned c)
@@ -8,22 +9,23 @@ static unsigned least_of(unsigned a, unsigned b, unsigned c)
     return m < c ? m : c;
 }
 
-/* Returns the Levenshtein distance. Neither word may be longer than NEAR_MAX. */
+/* Returns the optimal string alignment distance: Levenshtein's, except that swapping two adjacent letters is
+ * one edit. Neither word may be longer than NEAR_MAX. */
 static unsigned distance(const char *a, size_t a_len, const char *b, size_t b_len)
 {
-    unsigned row[NEAR_MAX + 1];
+    unsigned d[NEAR_MAX + 1][NEAR_MAX + 1];
     for (unsigned j = 0; j <= b_len; j++)
-        row[j] = j;
-    for (size_t i = 1; i <= a_len; i++) {
-        unsigned diagonal = row[0];
-        row[0] = (unsigned)i;
-        for (size_t j = 1; j <= b_len; j++) {
-            unsigned above = row[j];
-            row[j] = least_of(above + 1, row[j - 1] + 1, diagonal + (a[i - 1] != b[j - 1]));
-            diagonal = above;
+        d[0][j] = j;
+    for (unsigned i = 1; i <= a_len; i++) {
+        d[i][0] = i;
+        for (unsigned j = 1; j <= b_len; j++) {
+            d[i][j] = least_of(d[i - 1][j] + 1, d[i][j - 1] + 1, d[i - 1][j - 1] + (a[i - 1] != b[j - 1]));
+            bool is_swap = i > 1 && j > 1 && a[i - 1] == b[j - 2] && a[i - 2] == b[j - 1];
+            if (is_swap && d[i - 2][j - 2] + 1 < d[i][j])
+                d[i][j] = d[i - 2][j - 2] + 1;
         }
     }
-    return row[b_len];
+    return d[a_len][b_len];
 }
 
 const char *near_name(const char *word, size_t len, const char *const *names, size_t count, unsigned most)

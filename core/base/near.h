@@ -8,8 +8,8 @@
 
 #define NEAR_MAX 40u /* longer words never match */
 
-/* Returns the name with the smallest edit (Levenshtein) distance from `word`, if that distance is at most
- * `most`. In a tie the first name wins. */
+/* Returns the name with the smallest edit distance from `word`, if that distance is at most `most`. An edit
+ * inserts, deletes or replaces a letter, or swaps two adjacent ones. In a tie the first name wins. */
 const char *near_name(const char *word, size_t len, const char *const *names, size_t count, unsigned most);
 /* Returns the name that was probably meant by `word`. The closest name is chosen, provided that no more than
  * about a third of the letters differ. */

@@ -1,5 +1,6 @@
 #include "cli/cli.h"
 
+#include <ctype.h>
 #include <errno.h>
 #include <inttypes.h>
 #include <stdarg.h>
@@ -312,11 +313,16 @@ void cli_warn_misspelt_variables(const struct cli_command *command)
     for (char **entry = environ; *entry; entry++) {
         if (strncmp(*entry, PREFIX, PREFIX_LEN) != 0)
             continue;
+        char upper[CLI_VARIABLE_MAX];
         size_t len = strcspn(*entry, "=");
+        if (len > sizeof upper)
+            continue;
+        for (size_t i = 0; i < len; i++)
+            upper[i] = (char)toupper((unsigned char)(*entry)[i]);
         /* A third of the letters after the prefix may differ, so "HOME" is not taken for "NODE". */
-        const char *near = near_name(*entry, len, known, count, (unsigned)(len - PREFIX_LEN + 1) / 3);
+        const char *near = near_name(upper, len, known, count, (unsigned)(len - PREFIX_LEN + 1) / 3);
         if (!near)
-            near = related_unset_variable(*entry, len, known, count);
+            near = related_unset_variable(upper, len, known, count);
         if (near && (strlen(near) != len || memcmp(near, *entry, len) != 0))
             cli_fail(0, "warning: unknown variable %.*s; did you mean %s?", (int)len, *entry, near);
     }

@@ -73,6 +73,9 @@ only_a_near_miss_of_an_option_causes_a_warning() {
   expect err "unknown variable DOZOR_SHUTDOWN_TIMEOUT; did you mean DOZOR_SHUTDOWN_TIMEOUT_MS?"
   expect err "did you mean DOZOR_BEHAVIORS?"
   expect err "did you mean DOZOR_DASHBOARD_KEY?"
+  run 0 env DOZOR_NDOE=x DOZOR_workers=2 "$dozor" run node.lua
+  expect err "unknown variable DOZOR_NDOE; did you mean DOZOR_NODE?"
+  expect err "unknown variable DOZOR_workers; did you mean DOZOR_WORKERS?"
   run 0 env DOZOR_STORE_URL=x DOZOR_SECRET=x "$dozor" run node.lua
   expect err "unknown variable DOZOR_STORE_URL; did you mean DOZOR_STORE?"
   expect err "unknown variable DOZOR_SECRET; did you mean DOZOR_SECRET_FILE?"

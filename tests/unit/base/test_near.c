@@ -12,14 +12,15 @@ static const char *near(const char *word, unsigned most)
     return near_name(word, strlen(word), names, 5, most);
 }
 
-static void substitution_insertion_and_deletion_have_distance_one(void **state)
+static void substitution_insertion_deletion_and_swap_have_distance_one(void **state)
 {
     (void)state;
     assert_string_equal(near("children", 0), "children");
-    assert_string_equal(near("childern", 2), "children");
+    assert_string_equal(near("childern", 1), "children");
     assert_string_equal(near("chldren", 1), "children");
     assert_string_equal(near("strategyy", 1), "strategy");
-    assert_null(near("childern", 1));
+    assert_null(near("childern", 0));
+    assert_null(near("hcildern", 1));
     assert_null(near("xyz", 2));
 }
 
@@ -54,7 +55,7 @@ static void overlong_words_match_nothing(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(substitution_insertion_and_deletion_have_distance_one),
+        cmocka_unit_test(substitution_insertion_deletion_and_swap_have_distance_one),
         cmocka_unit_test(first_of_two_equally_close_names_is_chosen),
         cmocka_unit_test(unlimited_distance_always_finds_a_match),
         cmocka_unit_test(overlong_words_match_nothing),

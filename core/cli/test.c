@@ -84,16 +84,25 @@ static int add_project(struct tests *t, const char *dir)
     return string_list_push(&t->behaviors, behaviors, strlen(behaviors));
 }
 
+static bool ends_in_tests(const char *dir)
+{
+    const char *slash = strrchr(dir, '/');
+    return slash && strcmp(slash, "/tests") == 0;
+}
+
+/* A file's project is its directory, or the one above if that is named "tests". */
 static int add_file(struct tests *t, const char *path)
 {
     char dir[PATH_BYTES];
+    char cwd[PATH_BYTES];
     const char *slash = strrchr(path, '/');
     snprintf(dir, sizeof dir, "%.*s", slash ? (int)(slash - path) : 1, slash ? path : ".");
-    size_t len = strlen(dir);
     if (strcmp(dir, "tests") == 0)
         strcpy(dir, ".");
-    else if (len > 6 && strcmp(dir + len - 6, "/tests") == 0)
-        dir[len - 6] = '\0';
+    else if (strcmp(dir, "/tests") != 0 && ends_in_tests(dir))
+        *strrchr(dir, '/') = '\0';
+    else if (strcmp(dir, ".") == 0 && getcwd(cwd, sizeof cwd) && ends_in_tests(cwd))
+        strcpy(dir, "..");
     int err = add_project(t, dir);
     return err ? err : string_list_push(&t->args, path, strlen(path));
 }
@@ -104,10 +113,11 @@ static int add_folder(struct tests *t, const char *dir)
     char pattern[PATH_BYTES + 16];
     glob_t found = {0};
     size_t before = t->args.count;
+    const char *prefix = strcmp(dir, ".") ? dir : "";
+    const char *separator = *prefix && prefix[strlen(prefix) - 1] != '/' ? "/" : "";
     int err = OK;
     for (size_t i = 0; i < 2; i++) {
-        snprintf(pattern, sizeof pattern, "%s%s%s", strcmp(dir, ".") ? dir : "", strcmp(dir, ".") ? "/" : "",
-                 patterns[i]);
+        snprintf(pattern, sizeof pattern, "%s%s%s", prefix, separator, patterns[i]);
         (void)glob(pattern, i ? GLOB_APPEND : 0, NULL, &found);
     }
     for (size_t i = 0; i < found.gl_pathc && !err; i++)

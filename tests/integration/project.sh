@@ -16,6 +16,17 @@ a_new_project_is_valid_and_its_tests_pass() {
   grep -qx secret .gitignore && grep -qx secret .dockerignore || fail "the cluster's secret would be published"
 }
 
+the_tests_find_their_project_however_their_directory_is_named() {
+  run 0 "$dozor" new kiosk
+  cd kiosk || exit 1
+  run 0 "$dozor" test tests/
+  expect out "4 passed, 0 failed"
+  cd tests || exit 1
+  run 0 "$dozor" test --coverage
+  expect out "4 passed, 0 failed"
+  grep -q '^SF:.*behaviors/page.lua$' lcov.info || fail "the coverage lacks the project's behaviours"
+}
+
 # tests/kubernetes.sh runs the manifest.
 the_manifest_has_valid_names_and_sets_only_options_that_exist() {
   local variable options
@@ -475,6 +486,7 @@ run_tests \
   ending_with_a_failing_step_fails_a_test_and_a_simulation \
   a_check_that_fails_in_another_process_fails_the_test \
   a_new_project_is_valid_and_its_tests_pass \
+  the_tests_find_their_project_however_their_directory_is_named \
   the_manifest_has_valid_names_and_sets_only_options_that_exist \
   the_next_steps_quote_a_path_with_a_space \
   a_copied_program_gives_a_project_the_public_declarations \

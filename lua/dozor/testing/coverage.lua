@@ -28,6 +28,7 @@ end
 --- Like `add_file` in core/cli/test.c.
 local function project_of(test_file)
   local directory = test_file:match "^(.*)/" or "."
+  if directory == "." then directory = assert(uv.fs_realpath ".") end
   return uv.fs_realpath(("/" .. directory):find "/tests$" and directory .. "/.." or directory)
 end
 

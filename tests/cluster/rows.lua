@@ -494,7 +494,8 @@ end
 row("brief-faults-a", 5000, interrupt "a")
 row("brief-faults-c", 5000, interrupt "c")
 
---- If the node thaws in time to keep its lease, its refusal adds a partition to the last freeze.
+--- If the node thaws in time to keep its lease, its refusal adds a partition to the last freeze. The bound is
+--- that of one freeze, so the next one begins only when every account has replied.
 row("flapping", 4000 + 5000, function(w)
   for losses = 1, FLAPS do
     w:hit "a"
@@ -506,6 +507,7 @@ row("flapping", 4000 + 5000, function(w)
     end
     wait_until("a is back", function() return w.b:count_in_log "node up peer_node=a@" > losses end)
     w:await_ready "a"
+    w.clients:probe(w:named "bc")
   end
 end)
 

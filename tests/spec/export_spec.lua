@@ -191,7 +191,7 @@ describe("the exporter", function()
       return function() return dozor.http.response { status = #requests == 1 and status or 200 } end
     end
     local output = run("batches", nil, answering(503))
-    truthy(requests[1].body == requests[2].body and not output:find "503", output)
+    truthy(requests[1].body == requests[2].body and not output:find "status 503", output)
     output = run("batches", nil, answering(400))
     truthy(requests[1].body ~= requests[2].body)
     contains(output, "the collector has responded with the status 400")

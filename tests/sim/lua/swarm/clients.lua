@@ -35,6 +35,12 @@ local TIMEOUT_MS = mix.is_graceful and 30000 or 15000 -- long enough to wait beh
 
 local function is_planned(err) return tostring(err):find "a planned crash" or tostring(err):find "changed in place" end
 
+--- While one node is drained, a second may be stopping and the third starting. A call with a short timeout then finds no node.
+local function is_due_to_drain(err)
+  local cause = err.code == "child_start_failed" and err.cause
+  return remembered().draining and type(cause) == "table" and cause.code == "no_available_node"
+end
+
 --- Whether the run's faults, limits or planned crashes can make a call fail with this error.
 local function is_explained(err, key, message, options, was_late)
   if is_stopping or err.code == options.expected then return true end
@@ -42,6 +48,7 @@ local function is_explained(err, key, message, options, was_late)
   if err.code == "overloaded" then return mix.small_mailbox or mix.max_children end
   if not mix.is_graceful then return BY_FAULTS[err.code] end
   if err.code == "timeout" then return options.timeout_ms ~= nil end
+  if options.timeout_ms and is_due_to_drain(err) then return true end
   if err.code == "child_start_failed" then return is_planned(err) or key == "jobs/new" end
   if err.code ~= "call_failed" then return false end
   local lacks_capacity = err.reason == "shutdown" or type(err.reason) == "table" and err.reason.code == "overloaded" -- in its retry
@@ -306,6 +313,7 @@ end
 local function be_customer(name, role)
   local numbers = { name = name, number = 0 }
   local client = { next_name = function() return next_name(numbers) end, is_stopping = function() return is_stopping end }
+  client.is_due_to_drain = is_due_to_drain
   M.running = M.running + 1
   while is_storm() do
     orders[role](client)

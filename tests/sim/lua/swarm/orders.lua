@@ -11,11 +11,11 @@ local M = { VAULTS = { "1", "2" } }
 
 local BY_FAULTS = { timeout = true, call_failed = true, child_start_failed = true, supervisor_not_found = true, overloaded = true }
 
-local function is_explained(err, operation, options)
+local function is_explained(client, err, operation, options)
   if err.code == "empty" then return operation == "take" end
   if err.code == "outcome_unknown" then return mix.expired_ids end
   if not mix.is_graceful then return BY_FAULTS[err.code] end
-  if err.code == "timeout" then return operation == "take_or_wait" end
+  if err.code == "timeout" or client.is_due_to_drain(err) then return operation == "take_or_wait" end
   local is_retry_shed = err.code == "call_failed" and type(err.reason) == "table" and err.reason.code == "overloaded"
   if err.code == "overloaded" or is_retry_shed then return options.timeout_ms < 15000 end
   return operation == "crash" and tostring(err):find "a planned crash" ~= nil
@@ -27,7 +27,7 @@ local function call(client, id, operation, argument, options)
   local vault = dozor.ref("vaults", id, options)
   local ok, result = pcall(vault[operation], vault, argument)
   if ok then return result end
-  if not client.is_stopping() and not is_explained(result, operation, options) then
+  if not client.is_stopping() and not is_explained(client, result, operation, options) then
     verdict.fail("a call fails", "vaults/%s (%s): %s", id, operation, tostring(result))
   end
   return nil, result

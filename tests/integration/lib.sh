@@ -67,5 +67,6 @@ run_tests() {
   for test in "$@"; do
     echo "$test"
     (trap end_children EXIT; "$test") || exit 1
+    rm -f "$work"/dozor/*.sock # the nodes of a killed `dozor up` are still stopping, and the next test must not find them
   done
 }

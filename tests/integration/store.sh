@@ -110,6 +110,12 @@ host_exits_if_its_store_file_is_modified() {
   counting shortened
   : >"$work/shortened/count.db-wal"
   ends_with "shortened/count.db-wal: the file was truncated while in use"
+  counting holed # the commit in progress extends a truncated log again, so the size shows nothing
+  kill -STOP $(agents_of "$host")
+  : >"$work/holed/count.db-wal"
+  truncate --size 100M "$work/holed/count.db-wal"
+  kill -CONT $(agents_of "$host")
+  ends_with "holed/count.db-wal: the file was truncated while in use"
   counting unlocked
   rm "$work/unlocked/count.db.lock"
   ends_with "unlocked/count.db.lock: the file was deleted while in use"

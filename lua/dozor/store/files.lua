@@ -24,6 +24,7 @@ local OWNER_ONLY = 384 -- rw-------
 local LOCK_MS = 2000 -- how long the agent of a host that was killed may keep the lock
 local CHECK_MS = 20 -- the minimum interval between the file checks that follow commits
 local NO_STAMP = 0
+local LOG_MAGIC = "\x37\x7f\x06" -- how a log begins in either byte order (SQLite's file format, section 4.1)
 
 local function fail(fatal, text, ...) error({ message = text:format(...), fatal = fatal }, 0) end
 
@@ -156,12 +157,17 @@ local function check_records_file(store)
 end
 
 --- SQLite never truncates a log that is in use. If another program does, SQLite writes beyond the end and
---- leaves a hole, so this check runs before and after every commit.
-local function check_log_size(store)
+--- leaves a hole, so this check runs before and after every commit. A commit in progress can restore the size
+--- of an emptied log, but not its header.
+local function check_log(store)
   if not store.log then return end
   local size = tonumber(C.lseek(store.log, 0, SEEK_END))
-  if size < store.log_size then fail(true, "%s-wal: the file was truncated while in use", store.path) end
+  local has_header = uv.fs_read(store.log, #LOG_MAGIC, 0) == LOG_MAGIC
+  if size < store.log_size or (store.log_has_header and not has_header) then
+    fail(true, "%s-wal: the file was truncated while in use", store.path)
+  end
   store.log_size = size
+  store.log_has_header = has_header
 end
 
 --- Checks all files of the store. Call it only after the first commit, which opens the log and the leases.
@@ -176,7 +182,7 @@ local function check_files(store)
   refuse_replaced(log, store.log_stat)
   refuse_replaced(leases, store.leases_stat)
   refuse_replaced(store.path .. ".lock", store.lock_stat)
-  check_log_size(store)
+  check_log(store)
   store.checked_ms = posix.now_ms()
 end
 
@@ -267,7 +273,7 @@ function M.open(settings)
 
   --- Closing checkpoints the log into the database, so it is skipped if either file has been tampered with.
   function engine.close()
-    if is_open and pcall(check_records_file, store) and pcall(check_log_size, store) then db:close() end
+    if is_open and pcall(check_records_file, store) and pcall(check_log, store) then db:close() end
     is_open = false
   end
 
@@ -281,14 +287,14 @@ function M.open(settings)
   end
 
   function engine.commit(_, batch)
-    check_log_size(store)
+    check_log(store)
     local needs_turn = turn and not operations.only_reads(batch)
     local ok, results = pcall(in_turn, needs_turn and turn, path, db.commit, db, batch)
     if not ok then
       check_records_file(store) -- may raise a more specific error than SQLite's
       error(results, 0)
     end
-    check_log_size(store)
+    check_log(store)
     if posix.now_ms() - store.checked_ms > CHECK_MS then check() end
     return results
   end

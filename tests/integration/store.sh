@@ -119,6 +119,14 @@ host_exits_if_its_store_file_is_modified() {
   counting unlocked
   rm "$work/unlocked/count.db.lock"
   ends_with "unlocked/count.db.lock: the file was deleted while in use"
+  local suffix
+  for suffix in -shm -leases -leases-wal -leases-shm .turn; do # a node that joins would create its own
+    start counting "$dozor" run --store "shared:$work/without$suffix" "$work/count.lua" 1000000
+    host="$started"
+    goes_on counting || fail "it does not count"
+    rm "$work/without$suffix.db$suffix"
+    ends_with "without$suffix.db$suffix: the file was deleted while in use"
+  done
   counting swapped
   kill -STOP "$host"
   kill -9 $(agents_of "$host")

@@ -22,8 +22,9 @@ local LOCK_SH, LOCK_EX, LOCK_NB, LOCK_UN = 1, 2, 4, 8
 local SEEK_END = 2
 local OWNER_ONLY = 384 -- rw-------
 local LOCK_MS = 2000 -- how long the agent of a host that was killed may keep the lock
-local CHECK_MS = 20 -- the minimum interval between the file checks that follow commits
+local CHECK_MS = 20 -- the minimum interval between the file checks around commits
 local NO_STAMP = 0
+local SQLITE_SUFFIXES = { "-wal", "-shm", "-leases", "-leases-wal", "-leases-shm" }
 local LOG_MAGIC = "\x37\x7f\x06" -- how a log begins in either byte order (SQLite's file format, section 4.1)
 
 local function fail(fatal, text, ...) error({ message = text:format(...), fatal = fatal }, 0) end
@@ -170,18 +171,23 @@ local function check_log(store)
   store.log_has_header = has_header
 end
 
---- Checks all files of the store. Call it only after the first commit, which opens the log and the leases.
+--- Adds a file to those that `check_files` watches.
+local function watch(store, path, stat) table.insert(store.watched, { path = path, stat = stat }) end
+
+--- Checks all files of the store. If one of them were lost, the next agent or node would create its own, and
+--- would not see this one's commits or locks. Call it only after the first commit, which opens them all.
 local function check_files(store)
   check_records_file(store)
-  local log, leases = store.path .. "-wal", store.path .. "-leases"
   if not store.log then
-    store.log = open(log, "r+")
-    store.log_stat = uv.fs_fstat(store.log)
-    store.leases_stat = must(leases, uv.fs_stat(leases))
+    store.log = open(store.path .. "-wal", "r+")
+    for _, suffix in ipairs(SQLITE_SUFFIXES) do
+      local path = store.path .. suffix
+      watch(store, path, must(path, uv.fs_stat(path)))
+    end
   end
-  refuse_replaced(log, store.log_stat)
-  refuse_replaced(leases, store.leases_stat)
-  refuse_replaced(store.path .. ".lock", store.lock_stat)
+  for _, file in ipairs(store.watched) do
+    refuse_replaced(file.path, file.stat)
+  end
   check_log(store)
   store.checked_ms = posix.now_ms()
 end
@@ -264,10 +270,11 @@ function M.open(settings)
   if settings.role == "leases" then return open_leases(settings) end
   if settings.role == "queries" then return open_for_queries(settings) end
   local path = settings.path
-  local store = { path = path, log_size = 0, checked_ms = -math.huge }
+  local store = { path = path, watched = {}, log_size = 0, checked_ms = -math.huge }
   store.lock = lock(path .. ".lock", settings.shared)
-  store.lock_stat = uv.fs_fstat(store.lock)
+  watch(store, path .. ".lock", uv.fs_fstat(store.lock))
   local turn = settings.shared and create(path .. ".turn") or nil
+  if turn then watch(store, path .. ".turn", uv.fs_fstat(turn)) end
   local db = in_turn(turn, path, open_records, store, settings)
   local engine, is_open = {}, true
 
@@ -286,7 +293,12 @@ function M.open(settings)
     error(err, 0)
   end
 
+  local function check_if_due()
+    if posix.now_ms() - store.checked_ms > CHECK_MS then check() end
+  end
+
   function engine.commit(_, batch)
+    if store.log then check_if_due() end -- after a pause, another node may be using other files
     check_log(store)
     local needs_turn = turn and not operations.only_reads(batch)
     local ok, results = pcall(in_turn, needs_turn and turn, path, db.commit, db, batch)
@@ -295,7 +307,7 @@ function M.open(settings)
       error(results, 0)
     end
     check_log(store)
-    if posix.now_ms() - store.checked_ms > CHECK_MS then check() end
+    check_if_due()
     return results
   end
 
@@ -385,7 +397,7 @@ function M.restore(backup, path)
   copy(db, path, function(partial)
     give_to_owner(partial)
     aside = target and set_aside(path)
-    for _, suffix in ipairs { "-wal", "-shm", "-journal", "-leases", "-leases-wal", "-leases-shm" } do
+    for _, suffix in ipairs { "-journal", unpack(SQLITE_SUFFIXES) } do
       os.remove(path .. suffix)
     end
     note_stamp(lock_fd, NO_STAMP)

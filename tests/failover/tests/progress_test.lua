@@ -184,6 +184,34 @@ test("a supervisor at max_children delays no alarm of another supervisor", funct
   test.eventually(function() return counts.render == 60 end, 120000)
 end)
 
+test("children that keep failing to start, and slowly, delay no alarm of their siblings", function()
+  test.expect_crash "the other service is down"
+  local is_down, starts, fired_at = false, {}, {}
+  dozor.behaviors.register("client", {
+    durable = true,
+    init = function(id)
+      if not (is_down and id:find "^bad") then return {} end
+      starts[id] = (starts[id] or 0) + 1
+      dozor.sleep(3000)
+      error "the other service is down"
+    end,
+    handle_call = function(at) return true, dozor.set_alarm("go", { at = at }) end,
+    handle_info = function() fired_at[dozor.child_id()] = dozor.wall_ms() end,
+  })
+  S.ensure { name = "clients", child_template = { behavior = "client" }, max_children = 8, idle_timeout_ms = 100 }
+  local at = dozor.wall_ms() + 120000
+  local function due_at(i) return at + 40000 + i * 10000 end -- the first attempts take 30 s
+  for i = 1, 40 do dozor.call(dozor.address("clients", "bad " .. i), at) end
+  for i = 1, 10 do dozor.call(dozor.address("clients", "good " .. i), due_at(i)) end
+  dozor.sleep(at - 1000 - dozor.wall_ms())
+  is_down = true
+  dozor.sleep(due_at(11) - dozor.wall_ms())
+  for i = 1, 10 do at_most((fired_at["good " .. i] or math.huge) - due_at(i), 1100) end
+  for i = 1, 40 do test.equal(starts["bad " .. i] >= 2, true) end
+  is_down = false
+  test.eventually(function() return fired_at["bad 40"] end, 70000)
+end)
+
 test("an alarm that is set for a past time gets a read of its own", function()
   desks()
   dozor.call(desk(), { sends = { { ms = 100 }, { ms = 100, alarms = { late = { name = "alarm", ms = 1000, delay_ms = -1000 } } } } })

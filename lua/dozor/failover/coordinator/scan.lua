@@ -6,7 +6,8 @@
 --- Each *source* of work is scanned on its own, and has a limited number of starts under way for each
 --- supervisor. A pass never waits for that limit. It leaves the rest of such a supervisor's rows to a
 --- *feeder*, which does wait. A large backlog therefore takes bounded memory, and delays neither the other
---- sources, nor the other supervisors, nor the starts that calls ask for.
+--- sources, nor the other supervisors, nor the starts that calls ask for. The retries of failed starts have a
+--- limit and a feeder of their own, so they do not delay the first attempts of later rows.
 
 local core = require "dozor.core"
 local claims = require "dozor.failover.coordinator.claims"
@@ -29,6 +30,7 @@ local M = {}
 local EVERY_MS = 1000
 local HORIZON_MS = 600000 -- a node with an exclusive lease looks this far ahead for alarms
 local FIRST_PAUSE_MS, LONGEST_PAUSE_MS = 1000, 60000
+local FIRST_PORTION, RETRY_PORTION = 1 / 2, 1 / 4 -- of `max_children`; the rest is left to the calls
 local EXPECT_MS = 5000 -- see `expect_work`
 local REST_FACTOR, BACKLOG_REST_FACTOR, LONGEST_REST_MS = 10, 5, 10000 -- see `rest`
 local PURGE_EVERY_MS = 60000
@@ -40,19 +42,25 @@ local me = peers.me
 ---@field delivers? boolean the keys are those of receivers
 ---@field limit integer the maximum number of starts under way for one supervisor
 ---@field shares table<string, dozor.failover.Share> by supervisor; "" for unknown receivers
+---@field retry_shares table<string, dozor.failover.Share> the same, for the starts that have failed before
 ---@field state "idle"|"scanning"|"repeating" "repeating" if another pass must follow the current one
 ---@field cost_ms? number how long the store has worked on the last page
 ---@field previous_cost_ms? number the same for the previous pass
 
 ---@class dozor.failover.Share the starts that one source makes for one supervisor
+---@field source dozor.failover.Source
 ---@field name string
+---@field portion number of the supervisor's `max_children` that may be under way
 ---@field under_way integer
 ---@field room table a condition that is signalled when more starts may begin
 ---@field has_feeder boolean
 
 ---@return dozor.failover.Source
 local function new_source(operation, limit, delivers)
-  return { operation = operation, limit = limit, delivers = delivers, shares = {}, state = "idle" }
+  local source = { operation = operation, limit = limit, delivers = delivers, state = "idle" }
+  source.shares = {}
+  source.retry_shares = {}
+  return source
 end
 
 local ALWAYS_ON = new_source("due_always_on", 4000)
@@ -126,25 +134,29 @@ local function start(key, request, source)
   back_off(key, outcome.code == "child_not_found" and unlisted(key) or outcome, source)
 end
 
+--- A receiver that fails to start has no backoff here, because its messages are postponed in the store.
+local function backoff_of(source, key) return not source.delivers and backoffs[key] end
+
 ---@param source dozor.failover.Source
 ---@return dozor.failover.Share
-local function share_of(source, request)
-  local name = request and request.name or ""
-  local share = source.shares[name] or { name = name, under_way = 0, room = {}, has_feeder = false }
-  source.shares[name] = share
-  return share
+local function share_of(source, key, request)
+  local name, is_retry = request and request.name or "", backoff_of(source, key)
+  local shares = is_retry and source.retry_shares or source.shares
+  local portion = is_retry and RETRY_PORTION or FIRST_PORTION
+  shares[name] = shares[name]
+    or { source = source, name = name, portion = portion, under_way = 0, room = {}, has_feeder = false }
+  return shares[name]
 end
 
---- Whether the source may begin another start. It leaves half of `max_children` to the calls.
-local function has_room(source, share)
+local function has_room(share)
   local registration = me.registrations[share.name]
   local max_children = registration and registration.max_children or math.huge
-  return share.under_way < math.min(source.limit, math.ceil(max_children / 2))
+  return share.under_way < math.min(share.source.limit, math.ceil(max_children * share.portion))
 end
 
-local function run_job(key, request, source)
+local function run_job(key, request, share)
+  local source = share.source
   local ok, err = pcall(source.delivers and delivery.deliver or start, key, request, source)
-  local share = share_of(source, request)
   starting[key] = nil
   share.under_way = share.under_way - 1
   tasks.wake(share.room)
@@ -152,15 +164,15 @@ local function run_job(key, request, source)
 end
 
 --- Begins the start for a row, unless one is under way or its last failure is too recent. Waits for room.
-local function begin_job(source, share, key, request)
-  local backoff = not source.delivers and backoffs[key]
+local function begin_job(share, key, request)
+  local backoff = backoff_of(share.source, key)
   if starting[key] or backoff and backoff.retry_at > core.now() then return end
   starting[key] = true
-  while not has_room(source, share) do
+  while not has_room(share) do
     tasks.wait(share.room)
   end
   share.under_way = share.under_way + 1
-  tasks.start(run_job, key, request, source)
+  tasks.start(run_job, key, request, share)
 end
 
 local BEFORE_FIRST = { at = -1, key = "" }
@@ -225,10 +237,10 @@ local function each_own_row(source, last, visit)
   end)
 end
 
---- Begins the starts of one supervisor, after the row `last`, as fast as it has room for them.
-local function feed(source, share, last)
-  local ok, err = pcall(each_own_row, source, last, function(row, request)
-    if share_of(source, request) == share then begin_job(source, share, row.key, request) end
+--- Begins the starts of one share, after the row `last`, as fast as it has room for them.
+local function feed(share, last)
+  local ok, err = pcall(each_own_row, share.source, last, function(row, request)
+    if share_of(share.source, row.key, request) == share then begin_job(share, row.key, request) end
   end)
   share.has_feeder = false
   if not ok then error(err, 0) end
@@ -237,14 +249,14 @@ end
 local function scan_once(source)
   local still_failing, previous = {}, BEFORE_FIRST
   each_own_row(source, BEFORE_FIRST, function(row, request)
-    local share = share_of(source, request)
-    if backoffs[row.key] and not source.delivers then still_failing[row.key] = true end
-    if not share.has_feeder and not has_room(source, share) then
+    local share = share_of(source, row.key, request)
+    if backoff_of(source, row.key) then still_failing[row.key] = true end
+    if not share.has_feeder and not has_room(share) then
       share.has_feeder = true
-      tasks.start(feed, source, share, previous)
+      tasks.start(feed, share, previous)
     end
     if not share.has_feeder then
-      begin_job(source, share, row.key, request)
+      begin_job(share, row.key, request)
     elseif source.delivers then
       delivery.hint_if_running(row.key) -- it needs no start, so it does not wait for the feeder
     end
@@ -263,8 +275,8 @@ local function scan(source)
   end
 end
 
-local function has_feeder(source)
-  for _, share in pairs(source.shares) do
+local function has_feeder(shares)
+  for _, share in pairs(shares) do
     if share.has_feeder then return true end
   end
   return false
@@ -276,7 +288,8 @@ end
 local function rest(source, pass_ms)
   local rest_ms = REST_FACTOR * math.min(source.cost_ms or 0, source.previous_cost_ms or 0)
   source.previous_cost_ms = source.cost_ms
-  if has_feeder(source) then rest_ms = math.max(rest_ms, BACKLOG_REST_FACTOR * pass_ms) end
+  local has_backlog = has_feeder(source.shares) or has_feeder(source.retry_shares)
+  if has_backlog then rest_ms = math.max(rest_ms, BACKLOG_REST_FACTOR * pass_ms) end
   if rest_ms > EVERY_MS then tasks.wait(due, math.min(rest_ms, LONGEST_REST_MS)) end
 end
 

@@ -79,6 +79,22 @@ test("an alarm that has failed once is not reported during its second attempt", 
   test.equal({ attempts, verdict() }, { 2, {} })
 end)
 
+test("an attempt that was killed counts as soon as the child has restarted", function()
+  local attempts = 0
+  ensure(function()
+    attempts = attempts + 1
+    dozor.kill(dozor.self())
+    dozor.sleep(100)
+  end, { name = "clocks", children = { { id = "a", behavior = "clock" } }, restart_intensity = { max_restarts = 10, within_ms = 1000 } })
+  dozor.call(CLOCK, { alarms = { ring = 0 } })
+  test.eventually(function() return attempts == 3 end) -- the first kill leaves no trace in the record
+  dozor.sleep(500)
+  local line = "clocks/a alarm ring has failed 2 times: the process or its node was killed during the handler"
+  test.equal({ attempts, verdict() }, { 3, { line } })
+  on_alarm = function() end
+  test.eventually(function() return verdict()[1] == nil end)
+end)
+
 test("the failures of a record survive the saves of other turns, and take bounded space", function()
   ensure()
   local alarms = {}

@@ -37,8 +37,8 @@ end
 ---@return boolean
 function M.is_retry(when) return getmetatable(when) == Retry end
 
---- Returns how many attempts are known to have failed. An attempt that kills its host is counted when the
---- next one begins.
+--- Returns how many attempts are known to have failed. An attempt that is killed is counted when the next
+--- process loads the record.
 ---@param alarm dozor.failover.Alarm
 ---@return integer
 function M.count(alarm) return (alarm.tries or 0) - (alarm.is_unfinished and 1 or 0) end

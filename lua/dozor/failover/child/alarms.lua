@@ -24,6 +24,7 @@ local M = {}
 local TIMER = core.constants().OWNER_TIMER
 local CLOCK_SKEW_MS = 30000 -- a clock that is behind by less than this does not repeat a scheduled run
 local NO_HANDLER = "this node's code of the behaviour has no handle_info"
+local KILLED = "the process or its node was killed during the handler"
 local NO_ALARMS = {}
 local now = core.now
 
@@ -238,13 +239,20 @@ local function merged(saved, new)
   return kept
 end
 
---- Adds the record's alarms to those that `init` has set.
+--- Adds the record's alarms to those that `init` has set. An attempt that an earlier process has left
+--- unfinished has failed.
 ---@param owner dozor.failover.Owner
 ---@param grant dozor.failover.Grant
 function M.restore(owner, grant)
   local saved = core.unpack(grant.alarms)
   if grant.follows_crash then owner.crashed_before = core.wall_ms() end
   owner.has_new_alarms = nil
+  for _, alarm in pairs(saved) do
+    if alarm.is_unfinished then
+      alarm_failures.note(alarm, KILLED)
+      owner.has_new_alarms = true
+    end
+  end
   for name, alarm in pairs(owner.alarms or {}) do
     alarm = merged(saved[name], alarm)
     if alarm ~= saved[name] then owner.has_new_alarms = true end

@@ -19,7 +19,7 @@ local EXIT_CODES = { fine = 0, degraded = 1, down = 2 }
 
 --- The weights by which findings are sorted. A finding below DEGRADED does not make the cluster degraded.
 local NODE_SILENT, GAVE_UP, PENDING, RESTARTING, WORKER_LOST = 100, 90, 80, 70, 60
-local NO_LEASE, NO_SCAN, FAILING, WORKER_BLOCKED = 85, 82, 75, 65
+local STORE_LOCKED, NO_LEASE, NO_SCAN, FAILING, WORKER_BLOCKED = 95, 85, 82, 75, 65
 local MAILBOX_FULL, NEAR_LIMIT, DEGRADED, DRAINING, STOPPED = 55, 50, 40, 20, 10
 --- These are lower than all others that degrade, because they never mean that the cluster is down.
 local SERVER_FULL, SQL_BLOCKED, UNDELIVERED = 47, 46, 45
@@ -135,7 +135,7 @@ local function check_store_lock(add, replies)
     local blocker = reply.value.store_blocker
     if blocker then
       local what = ("%s by %s"):format(blocker.lock, text.line(sql.blocker_text(blocker), 160))
-      return add(GAVE_UP, "store", what, nil, blocker.age_ms and core.wall_ms() - blocker.age_ms)
+      return add(STORE_LOCKED, "store", what, nil, blocker.age_ms and core.wall_ms() - blocker.age_ms)
     end
   end
 end
@@ -633,9 +633,12 @@ local function headline(state, sum)
   )
 end
 
-local function overall_state(sum, worst)
+--- A lock may concern a single record, so only the failures that it causes can mean "down".
+local function overall_state(sum, findings)
+  local worst = findings[1]
   if not worst or worst.weight < DEGRADED then return "fine" end
-  if worst.weight <= SERVER_FULL then return "degraded" end
+  if worst.weight == STORE_LOCKED then worst = findings[2] end
+  if not worst or worst.weight <= SERVER_FULL then return "degraded" end
   if sum.running == 0 and (sum.children > sum.stopped or worst.weight == GAVE_UP) then return "down" end
   return "degraded"
 end
@@ -650,7 +653,7 @@ function M.summarize(replies, silent, unresponsive)
   add_resting(sum, all_shared)
   sum.queue = add_up_queues(replies)
   sum.since = since(findings)
-  sum.state = overall_state(sum, findings[1])
+  sum.state = overall_state(sum, findings)
   sum.findings = require("dozor.json").list(findings)
   for _, item in ipairs(findings) do
     item.degrades = item.weight >= DEGRADED

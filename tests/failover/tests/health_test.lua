@@ -157,6 +157,20 @@ test("stopped children with failing alarms do not hide the failing alarm of anot
   test.equal(verdict(), { "alarms 1 alarm is failing" })
 end)
 
+test("a cluster whose children are asleep is down only if a lock keeps it from saving", function()
+  ensure()
+  local found = queries.summary()
+  found.lost = {} -- by the tests of other files
+  local function verdict_of(value)
+    local sum = status.summarize({ { node = core.node(), value = value } }, {}, {})
+    return { sum.state, sum.running, sum.findings[1].subject }
+  end
+  found.store_blocker = { session = 7, client = "psql", lock = "a row is locked" }
+  test.equal(verdict_of(found), { "degraded", 0, "store" })
+  found.store = "a table is locked"
+  test.equal(verdict_of(found), { "down", 0, "store" })
+end)
+
 test("a cluster whose children are asleep or stopped is degraded by a failing alarm, and not down", function()
   test.expect_crash "broken"
   ensure(function() error("broken", 0) end)

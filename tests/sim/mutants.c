@@ -199,7 +199,7 @@ static const struct replacement {
     /* A message overtakes an earlier one of its sender that has failed. */
     {"queue_overtaking", "dozor.failover.child.inbox", "if message.is_behind then", "if false then"},
     /* A message that has failed is not tried again. */
-    {"queue_no_retry", "dozor.failover.coordinator.scan", "new_source(\"due_retries\", 500, true),", ""},
+    {"queue_no_retry", "dozor.failover.coordinator.scan", "  RETRIES,\n", ""},
     /* An alarm fires without a look at the messages that were enqueued before its time. */
     {"alarm_overtaking", "dozor.failover.child.agenda", "choice and after or NEVER",
      "choice and -NEVER or NEVER"},

@@ -184,32 +184,66 @@ test("a supervisor at max_children delays no alarm of another supervisor", funct
   test.eventually(function() return counts.render == 60 end, 120000)
 end)
 
-test("children that keep failing to start, and slowly, delay no alarm of their siblings", function()
+local function client(id) return dozor.address("clients", id) end
+
+local world -- { is_down, starts, fired_at }
+
+--- The children "bad ..." take 3 s to fail in `init` while `world.is_down`.
+dozor.behaviors.register("client", {
+  durable = true,
+  init = function(id)
+    if not (world.is_down and id:find "^bad") then return {} end
+    world.starts[id] = (world.starts[id] or 0) + 1
+    dozor.sleep(3000)
+    error "the other service is down"
+  end,
+  handle_call = function(job) return true, job.at and dozor.set_alarm("go", { at = job.at }) end,
+  handle_cast = function(job) dozor.sleep(job.ms or 0) end,
+  handle_info = function() world.fired_at[dozor.child_id()] = dozor.wall_ms() end,
+})
+
+local function clients(max_children)
   test.expect_crash "the other service is down"
-  local is_down, starts, fired_at = false, {}, {}
-  dozor.behaviors.register("client", {
-    durable = true,
-    init = function(id)
-      if not (is_down and id:find "^bad") then return {} end
-      starts[id] = (starts[id] or 0) + 1
-      dozor.sleep(3000)
-      error "the other service is down"
-    end,
-    handle_call = function(at) return true, dozor.set_alarm("go", { at = at }) end,
-    handle_info = function() fired_at[dozor.child_id()] = dozor.wall_ms() end,
-  })
-  S.ensure { name = "clients", child_template = { behavior = "client" }, max_children = 8, idle_timeout_ms = 100 }
+  world = { starts = {}, fired_at = {} }
+  S.ensure { name = "clients", child_template = { behavior = "client" }, max_children = max_children, idle_timeout_ms = 100 }
+end
+
+for _, max_children in ipairs { 2, 8 } do
+  test("children that keep failing to start delay no alarm or call of a sibling, with max_children = " .. max_children, function()
+    clients(max_children)
+    local at = dozor.wall_ms() + 120000
+    local function due_at(i) return at + 200000 + i * 10000 end -- the first attempts take up to 120 s
+    for i = 1, 40 do dozor.call(client("bad " .. i), { at = at }) end
+    for i = 1, 10 do dozor.call(client("good " .. i), { at = due_at(i) }) end
+    dozor.sleep(at - 1000 - dozor.wall_ms())
+    world.is_down = true
+    for i = 1, 20 do dozor.enqueue(client("bad receiver " .. i), {}) end
+    for i = 1, 10 do
+      dozor.sleep(due_at(i) + 5000 - dozor.wall_ms())
+      at_most((world.fired_at["good " .. i] or math.huge) - due_at(i), 1100)
+      test.equal(dozor.call(client("caller " .. i), {}, 1000), true)
+    end
+    dozor.sleep(300000)
+    test.equal({ world.starts["bad 40"] >= 2, world.starts["bad receiver 20"] >= 2 }, { true, true })
+    world.is_down = false
+    test.eventually(function() return world.fired_at["bad 40"] and store.call("count_messages", "clients/bad receiver 20") == 0 end, 70000)
+  end)
+end
+
+test("an alarm whose child has found no room does not queue behind the children that fail to start", function()
+  clients(2)
   local at = dozor.wall_ms() + 120000
-  local function due_at(i) return at + 40000 + i * 10000 end -- the first attempts take 30 s
-  for i = 1, 40 do dozor.call(dozor.address("clients", "bad " .. i), at) end
-  for i = 1, 10 do dozor.call(dozor.address("clients", "good " .. i), due_at(i)) end
+  for i = 1, 100 do dozor.call(client("bad " .. i), { at = at }) end
+  dozor.call(client "good", { at = at + 400000 })
   dozor.sleep(at - 1000 - dozor.wall_ms())
-  is_down = true
-  dozor.sleep(due_at(11) - dozor.wall_ms())
-  for i = 1, 10 do at_most((fired_at["good " .. i] or math.huge) - due_at(i), 1100) end
-  for i = 1, 40 do test.equal(starts["bad " .. i] >= 2, true) end
-  is_down = false
-  test.eventually(function() return fired_at["bad 40"] end, 70000)
+  world.is_down = true
+  dozor.sleep(399000)
+  dozor.cast(client "busy", { ms = 6000 })
+  dozor.sleep(5500)
+  test.equal(world.fired_at.good, nil)
+  at_most(time_until(function() return world.fired_at.good end), 10000)
+  world.is_down = false
+  test.eventually(function() return world.fired_at["bad 100"] end, 70000)
 end)
 
 test("an alarm that is set for a past time gets a read of its own", function()

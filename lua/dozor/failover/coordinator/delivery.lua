@@ -111,10 +111,16 @@ end
 --- The errors of a start that say nothing about the child.
 local PASSING = { overloaded = true, fenced = true, no_available_node = true }
 
+--- False if a start has failed only because no node could take the child.
+---@param cause any
+---@return boolean
+function M.is_own_failure(cause) return not (type(cause) == "table" and PASSING[cause.code]) end
+
 local function not_started(cause)
   local code = type(cause) == "table" and cause.code
   if code == "child_not_found" then return misdirected("unknown receiver: " .. cause.message) end
-  if not PASSING[code] then return { action = "postpone", cause = cause or "the receiver has crashed" } end
+  if not M.is_own_failure(cause) then return nil end
+  return { action = "postpone", cause = cause or "the receiver has crashed" }
 end
 
 --- Starts the receiver, and gives it a hint. Returns an edit if its messages must be postponed instead.

@@ -6,8 +6,8 @@
 --- Each *source* of work is scanned on its own, and has a limited number of starts under way for each
 --- supervisor. A pass never waits for that limit. It leaves the rest of such a supervisor's rows to a
 --- *feeder*, which does wait. A large backlog therefore takes bounded memory, and delays neither the other
---- sources, nor the other supervisors, nor the starts that calls ask for. The retries of failed starts have a
---- limit and a feeder of their own, so they do not delay the first attempts of later rows.
+--- sources, nor the other supervisors, nor the starts that calls ask for. Work that has failed has a feeder
+--- of its own, and yields to first attempts.
 
 local core = require "dozor.core"
 local claims = require "dozor.failover.coordinator.claims"
@@ -30,7 +30,6 @@ local M = {}
 local EVERY_MS = 1000
 local HORIZON_MS = 600000 -- a node with an exclusive lease looks this far ahead for alarms
 local FIRST_PAUSE_MS, LONGEST_PAUSE_MS = 1000, 60000
-local FIRST_PORTION, RETRY_PORTION = 1 / 2, 1 / 4 -- of `max_children`; the rest is left to the calls
 local EXPECT_MS = 5000 -- see `expect_work`
 local REST_FACTOR, BACKLOG_REST_FACTOR, LONGEST_REST_MS = 10, 5, 10000 -- see `rest`
 local PURGE_EVERY_MS = 60000
@@ -42,18 +41,22 @@ local me = peers.me
 ---@field delivers? boolean the keys are those of receivers
 ---@field limit integer the maximum number of starts under way for one supervisor
 ---@field shares table<string, dozor.failover.Share> by supervisor; "" for unknown receivers
----@field retry_shares table<string, dozor.failover.Share> the same, for the starts that have failed before
+---@field retry_shares table<string, dozor.failover.Share> the same, for the work that has failed before
 ---@field state "idle"|"scanning"|"repeating" "repeating" if another pass must follow the current one
 ---@field cost_ms? number how long the store has worked on the last page
 ---@field previous_cost_ms? number the same for the previous pass
 
 ---@class dozor.failover.Share the starts that one source makes for one supervisor
 ---@field source dozor.failover.Source
+---@field load dozor.failover.Load
+---@field is_retry boolean
+---@field under_way integer
+---@field has_feeder boolean
+
+---@class dozor.failover.Load the starts of all shares of one supervisor
 ---@field name string
----@field portion number of the supervisor's `max_children` that may be under way
 ---@field under_way integer
 ---@field room table a condition that is signalled when more starts may begin
----@field has_feeder boolean
 
 ---@return dozor.failover.Source
 local function new_source(operation, limit, delivers)
@@ -64,11 +67,12 @@ local function new_source(operation, limit, delivers)
 end
 
 local ALWAYS_ON = new_source("due_always_on", 4000)
+local RETRIES = new_source("due_retries", 500, true)
 local SOURCES = {
   ALWAYS_ON,
   new_source("due_alarms", 500),
   new_source("due_messages", 500, true),
-  new_source("due_retries", 500, true),
+  RETRIES,
 }
 
 local due = {} -- a condition that starts a scan
@@ -76,7 +80,8 @@ local is_due, is_started = false, false
 local is_purging = {} -- by the function that purges
 local expected_until = -math.huge
 local starting = {} -- keys whose start is under way
-local backoffs = {} -- key -> { pause_ms, retry_at, cause, source }
+local backoffs = {} -- key -> { pause_ms, retry_at, cause, source, has_failed }
+local loads = {} ---@type table<string, dozor.failover.Load>
 
 --- The static units that `ensure` is still trying to start: key -> { cause }. They may have no record yet.
 M.unstarted = {}
@@ -111,6 +116,7 @@ local function back_off(key, cause, source)
   local has_waited = before and before.retry_at > 0 -- see `wake`
   if has_waited then pause_ms = math.min(2 * pause_ms, LONGEST_PAUSE_MS) end
   backoffs[key] = { pause_ms = pause_ms, retry_at = core.now() + pause_ms, cause = cause, source = source }
+  backoffs[key].has_failed = before and before.has_failed or delivery.is_own_failure(cause)
   failures.note_start(key, cause)
 end
 
@@ -140,26 +146,35 @@ local function backoff_of(source, key) return not source.delivers and backoffs[k
 ---@param source dozor.failover.Source
 ---@return dozor.failover.Share
 local function share_of(source, key, request)
-  local name, is_retry = request and request.name or "", backoff_of(source, key)
+  local name, backoff = request and request.name or "", backoff_of(source, key)
+  local is_retry = source == RETRIES or backoff and backoff.has_failed or false
   local shares = is_retry and source.retry_shares or source.shares
-  local portion = is_retry and RETRY_PORTION or FIRST_PORTION
+  loads[name] = loads[name] or { name = name, under_way = 0, room = {} }
   shares[name] = shares[name]
-    or { source = source, name = name, portion = portion, under_way = 0, room = {}, has_feeder = false }
+    or { source = source, load = loads[name], is_retry = is_retry, under_way = 0, has_feeder = false }
   return shares[name]
 end
 
+--- Whether the share may begin another start. It leaves half of `max_children` to the calls. A retry also
+--- counts the starts of all other shares, so that failing work never has more than that half.
 local function has_room(share)
-  local registration = me.registrations[share.name]
-  local max_children = registration and registration.max_children or math.huge
-  return share.under_way < math.min(share.source.limit, math.ceil(max_children * share.portion))
+  local registration = me.registrations[share.load.name]
+  local half = math.ceil((registration and registration.max_children or math.huge) / 2)
+  local under_way = share.is_retry and share.load.under_way or share.under_way
+  return share.under_way < share.source.limit and under_way < half
+end
+
+local function count_start(share, change)
+  share.under_way = share.under_way + change
+  share.load.under_way = share.load.under_way + change
 end
 
 local function run_job(key, request, share)
   local source = share.source
   local ok, err = pcall(source.delivers and delivery.deliver or start, key, request, source)
   starting[key] = nil
-  share.under_way = share.under_way - 1
-  tasks.wake(share.room)
+  count_start(share, -1)
+  tasks.wake(share.load.room)
   if not ok then error(err, 0) end
 end
 
@@ -169,9 +184,9 @@ local function begin_job(share, key, request)
   if starting[key] or backoff and backoff.retry_at > core.now() then return end
   starting[key] = true
   while not has_room(share) do
-    tasks.wait(share.room)
+    tasks.wait(share.load.room)
   end
-  share.under_way = share.under_way + 1
+  count_start(share, 1)
   tasks.start(run_job, key, request, share)
 end
 

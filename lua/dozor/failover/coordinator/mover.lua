@@ -126,9 +126,8 @@ end
 --- or that the node no longer accepts it.
 ---@param interrupt_at? number see `deadline` in dozor.failover.MoveOptions
 ---@return "ready"|"busy"|"changed"
-local function await_ready(unit, request, node, interrupt_at)
+local function hand_over(unit, request, node, interrupt_at)
   local pid, job, began = unit.pid, unit.job, core.now()
-  if not pid then return "ready" end
   units.end_job(unit)
   local deadline = interrupt_at or began + REBALANCE_WAIT_MS
   local has_replied = announce_move(unit, pid, deadline)
@@ -145,6 +144,29 @@ local function await_ready(unit, request, node, interrupt_at)
   end
   if not is_ready then handover.report_interruption { child = unit.key } end
   return "ready"
+end
+
+local handovers = {} -- unit -> a condition that is signalled when the unit's handover has ended
+
+--- Like `hand_over`, but for one move of a unit at a time. A move that gives up lets the child take its next
+--- message, which another move would interrupt. A move that has waited must begin again.
+---@return "ready"|"busy"|"changed"
+local function await_ready(unit, request, node, interrupt_at)
+  if not unit.pid then return "ready" end
+  if handovers[unit] then
+    local patience_ms = interrupt_at and interrupt_at - core.now() or REBALANCE_WAIT_MS
+    if patience_ms <= 0 then return hand_over(unit, request, node, interrupt_at) end
+    units.end_job(unit)
+    local has_ended = tasks.wait(handovers[unit], patience_ms)
+    return (has_ended or interrupt_at) and "changed" or "busy"
+  end
+  local ended = {}
+  handovers[unit] = ended
+  local ok, result = pcall(hand_over, unit, request, node, interrupt_at)
+  handovers[unit] = nil
+  tasks.wake(ended)
+  if not ok then error(result, 0) end
+  return result
 end
 
 local function stop_for_move(unit) return units.stop(unit, not unit.id and MOVED or nil) end

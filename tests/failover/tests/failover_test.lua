@@ -545,6 +545,27 @@ test("ensuring the same name with an incompatible strategy is refused", function
   test.raises("name_taken", S.ensure, { name = "mixed", strategy = "one_for_all", children = {} })
 end)
 
+test("an incompatible strategy is refused although its node is lost in the middle of ensure", function()
+  local lease_driver = require "dozor.failover.coordinator.lease_driver"
+  local peers = require "dozor.failover.coordinator.peers"
+  local b, await_holders, greet = test.start_node(), lease_driver.await_holders, peers.greet
+  on(b, "supervisor.ensure", { name = "lost", strategy = "one_for_all", children = {} })
+  test.eventually(function() return peers.nodes_with("lost")[1] and dozor.global.whereis "lost" end)
+  local function lose_rival() -- this node cannot tell a crash from a partition
+    peers.greet = greet
+    test.crash_node(b)
+    test.eventually(function() return not peers.others[b] end)
+  end
+  function lease_driver.await_holders(...)
+    await_holders(...)
+    peers.greet = lose_rival
+  end
+  local ok, err = pcall(S.ensure, { name = "lost", children = {} })
+  lease_driver.await_holders = await_holders
+  peers.greet = greet
+  test.equal({ ok, err.code }, { false, "name_taken" })
+end)
+
 test("a child starts on the only node whose spec lists it, whichever node calls it", function()
   local b, c = test.start_node(), test.start_node()
   on(b, "supervisor.ensure", { name = "jobs", children = { { id = "new", behavior = "room" } } })

@@ -132,9 +132,13 @@ local function kind_conflict(registration, rival)
   return name_taken(registration.name, text:format(rival.node, KINDS[theirs.kind], KINDS[registration.kind]))
 end
 
-local function check_name(registration)
+local function check_rivals(registration)
   local rival = peers.rival_of(registration)
   if rival then error(kind_conflict(registration, rival), 0) end
+end
+
+local function check_name(registration)
+  check_rivals(registration)
   local owner = core.whereis_dest(registration.name)
   local is_shared_tree = registration.kind ~= "units" and peers.nodes_with(registration.name)[1]
   if owner and core.is_connected(owner) and not is_shared_tree then
@@ -221,6 +225,8 @@ end
 function M.ensure(registration)
   if me.registrations[registration.name] then return false end
   lease_driver.await_holders(ENSURE_MS) -- another node may have a conflicting registration
+  if me.registrations[registration.name] then return false end
+  check_rivals(registration) -- a rival that is cut off during the greeting is forgotten, but keeps running
   greet_owner(registration.name)
   if me.registrations[registration.name] then return false end
   check_name(registration)

@@ -230,6 +230,23 @@ for _, max_children in ipairs { 2, 8 } do
   end)
 end
 
+test("with max_children = 1, an alarm waits for one failing start, and not for the retries that follow", function()
+  clients(1)
+  local at = dozor.wall_ms() + 120000
+  local function due_at(i) return at + 300000 + i * 10000 end -- the first attempts take up to 180 s
+  for i = 1, 40 do dozor.call(client("bad " .. i), { at = at }) end
+  for i = 1, 10 do dozor.call(client("good " .. i), { at = due_at(i) }) end
+  dozor.sleep(at - 1000 - dozor.wall_ms())
+  world.is_down = true
+  for i = 1, 20 do dozor.enqueue(client("bad receiver " .. i), {}) end
+  for i = 1, 10 do
+    dozor.sleep(due_at(i) + 5000 - dozor.wall_ms())
+    at_most((world.fired_at["good " .. i] or math.huge) - due_at(i), 1100 + 3000)
+  end
+  world.is_down = false
+  test.eventually(function() return world.fired_at["bad 40"] and store.call("count_messages", "clients/bad receiver 20") == 0 end, 130000)
+end)
+
 test("an alarm whose child has found no room does not queue behind the children that fail to start", function()
   clients(2)
   local at = dozor.wall_ms() + 120000

@@ -40,30 +40,30 @@ local me = peers.me
 ---@field operation string see store/operations.lua
 ---@field delivers? boolean the keys are those of receivers
 ---@field limit integer the maximum number of starts under way for one supervisor
----@field shares table<string, dozor.failover.Share> by supervisor; "" for unknown receivers
----@field retry_shares table<string, dozor.failover.Share> the same, for the work that has failed before
+---@field shares table<dozor.failover.Lane, dozor.failover.Share>
 ---@field state "idle"|"scanning"|"repeating" "repeating" if another pass must follow the current one
 ---@field cost_ms? number how long the store has worked on the last page
 ---@field previous_cost_ms? number the same for the previous pass
 
----@class dozor.failover.Share the starts that one source makes for one supervisor
----@field source dozor.failover.Source
+---@class dozor.failover.Lane the first attempts or the retries of one supervisor, from all sources
 ---@field load dozor.failover.Load
----@field is_retry boolean
----@field under_way integer
----@field has_feeder boolean
-
----@class dozor.failover.Load the starts of all shares of one supervisor
----@field name string
 ---@field under_way integer
 ---@field room table a condition that is signalled when more starts may begin
 
+---@class dozor.failover.Load the starts of one supervisor
+---@field name string "" for unknown receivers
+---@field first dozor.failover.Lane
+---@field retries dozor.failover.Lane
+
+---@class dozor.failover.Share the starts that one source makes in one lane
+---@field source dozor.failover.Source
+---@field lane dozor.failover.Lane
+---@field under_way integer
+---@field has_feeder boolean
+
 ---@return dozor.failover.Source
 local function new_source(operation, limit, delivers)
-  local source = { operation = operation, limit = limit, delivers = delivers, state = "idle" }
-  source.shares = {}
-  source.retry_shares = {}
-  return source
+  return { operation = operation, limit = limit, delivers = delivers, state = "idle", shares = {} }
 end
 
 local ALWAYS_ON = new_source("due_always_on", 4000)
@@ -143,30 +143,49 @@ end
 --- A receiver that fails to start has no backoff here, because its messages are postponed in the store.
 local function backoff_of(source, key) return not source.delivers and backoffs[key] end
 
+local function is_retry(source, key)
+  if source == RETRIES then return true end
+  local backoff = backoff_of(source, key)
+  return backoff and backoff.has_failed
+end
+
+---@return dozor.failover.Load
+local function load_of(name)
+  if loads[name] then return loads[name] end
+  local load = { name = name }
+  load.first = { load = load, under_way = 0, room = {} }
+  load.retries = { load = load, under_way = 0, room = {} }
+  loads[name] = load
+  return load
+end
+
 ---@param source dozor.failover.Source
 ---@return dozor.failover.Share
 local function share_of(source, key, request)
-  local name, backoff = request and request.name or "", backoff_of(source, key)
-  local is_retry = source == RETRIES or backoff and backoff.has_failed or false
-  local shares = is_retry and source.retry_shares or source.shares
-  loads[name] = loads[name] or { name = name, under_way = 0, room = {} }
-  shares[name] = shares[name]
-    or { source = source, load = loads[name], is_retry = is_retry, under_way = 0, has_feeder = false }
-  return shares[name]
+  local load = load_of(request and request.name or "")
+  local lane = is_retry(source, key) and load.retries or load.first
+  local shares = source.shares
+  shares[lane] = shares[lane] or { source = source, lane = lane, under_way = 0, has_feeder = false }
+  return shares[lane]
 end
 
 --- Whether the share may begin another start. It leaves half of `max_children` to the calls. A retry also
---- counts the starts of all other shares, so that failing work never has more than that half.
+--- counts the starts of all other shares, so that failing work never has more than that half. If that half is
+--- the only place, a first attempt waits for it, because a refused start would lose it to the next retry.
+---@param share dozor.failover.Share
 local function has_room(share)
-  local registration = me.registrations[share.load.name]
-  local half = math.ceil((registration and registration.max_children or math.huge) / 2)
-  local under_way = share.is_retry and share.load.under_way or share.under_way
-  return share.under_way < share.source.limit and under_way < half
+  if share.under_way >= share.source.limit then return false end
+  local load = share.lane.load
+  local registration = me.registrations[load.name]
+  local max_children = registration and registration.max_children or math.huge
+  local half = math.ceil(max_children / 2)
+  if share.lane == load.retries then return load.first.under_way + load.retries.under_way < half end
+  return share.under_way < half and load.retries.under_way < max_children
 end
 
 local function count_start(share, change)
   share.under_way = share.under_way + change
-  share.load.under_way = share.load.under_way + change
+  share.lane.under_way = share.lane.under_way + change
 end
 
 local function run_job(key, request, share)
@@ -174,7 +193,9 @@ local function run_job(key, request, share)
   local ok, err = pcall(source.delivers and delivery.deliver or start, key, request, source)
   starting[key] = nil
   count_start(share, -1)
-  tasks.wake(share.load.room)
+  local load = share.lane.load
+  tasks.wake(load.first.room) -- before the retries, which get the room that is left
+  tasks.wake(load.retries.room)
   if not ok then error(err, 0) end
 end
 
@@ -184,7 +205,7 @@ local function begin_job(share, key, request)
   if starting[key] or backoff and backoff.retry_at > core.now() then return end
   starting[key] = true
   while not has_room(share) do
-    tasks.wait(share.load.room)
+    tasks.wait(share.lane.room)
   end
   count_start(share, 1)
   tasks.start(run_job, key, request, share)
@@ -303,8 +324,7 @@ end
 local function rest(source, pass_ms)
   local rest_ms = REST_FACTOR * math.min(source.cost_ms or 0, source.previous_cost_ms or 0)
   source.previous_cost_ms = source.cost_ms
-  local has_backlog = has_feeder(source.shares) or has_feeder(source.retry_shares)
-  if has_backlog then rest_ms = math.max(rest_ms, BACKLOG_REST_FACTOR * pass_ms) end
+  if has_feeder(source.shares) then rest_ms = math.max(rest_ms, BACKLOG_REST_FACTOR * pass_ms) end
   if rest_ms > EVERY_MS then tasks.wait(due, math.min(rest_ms, LONGEST_REST_MS)) end
 end
 

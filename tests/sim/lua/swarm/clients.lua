@@ -20,7 +20,12 @@ local M = {
 local is_stopping = false
 local observer
 
-dozor.on_shutdown(function() is_stopping = true end) -- registered before the supervisors start, which may be slow
+local node_name = dozor.node():match "^[^@]+"
+
+dozor.on_shutdown(function() -- registered before the supervisors start, which may be slow
+  is_stopping = true
+  remember("serving " .. node_name, false)
+end)
 
 local function pick(list) return list[random(#list)] end
 local function is_storm() return dozor.sim.phase() == "storm" and not is_stopping end
@@ -38,7 +43,9 @@ local function is_planned(err) return tostring(err):find "a planned crash" or to
 --- While one node is drained, a second may be stopping and the third starting. A call with a short timeout then finds no node.
 local function is_due_to_drain(err)
   local cause = err.code == "child_start_failed" and err.cause
-  return remembered().draining and type(cause) == "table" and cause.code == "no_available_node"
+  if type(cause) ~= "table" or cause.code ~= "no_available_node" then return false end
+  local notes = remembered()
+  return notes.draining and not (notes["serving n1"] and notes["serving n2"] and notes["serving n3"])
 end
 
 --- Whether the run's faults, limits or planned crashes can make a call fail with this error.
@@ -391,7 +398,8 @@ local function spawn(fn, ...)
 end
 
 function M.start()
-  local life = ("%s.%d"):format(dozor.node():match "^[^@]+", random(1e6))
+  local life = ("%s.%d"):format(node_name, random(1e6))
+  remember("serving " .. node_name, not is_stopping)
   if mix.monitor_before_raise or mix.group_before_raise then observer = spawn(observe) end
   for i = 1, 2 do spawn(be_client, life .. "." .. i) end
   for i = 1, mix.reference and 2 or 0 do spawn(be_customer, life .. ".c" .. i, "act") end

@@ -37,7 +37,7 @@ struct encoder {
     struct encode_losses *losses; /* NULL except in encode_state */
 };
 
-static void value(struct encoder *e, tvalue v, const struct level *at);
+static inline void value(struct encoder *e, tvalue v, const struct level *at) __attribute__((always_inline));
 
 /* --- paths and errors --- */
 
@@ -346,7 +346,9 @@ static void other(struct encoder *e, tvalue v, const struct level *at)
 static void key(struct encoder *e, tvalue k, const struct level *here)
 {
     uint32_t type = tvalue_type(k);
-    if (type == T_STRING || type <= T_NUMBER_MAX || type == T_TRUE || type == T_FALSE) {
+    if (type == T_STRING) {
+        string(e, tvalue_address(k), here);
+    } else if (type <= T_NUMBER_MAX || type == T_TRUE || type == T_FALSE) {
         value(e, k, here);
     } else if (e->flags & ENCODE_LOSSY) {
         stack_push(e->L, k);
@@ -456,7 +458,8 @@ static void table(struct encoder *e, tvalue v, const struct level *at)
     lua_pop(e->L, 1);
 }
 
-static void value(struct encoder *e, tvalue v, const struct level *at)
+/* This is inlined into the loops over a table, so that a number costs no call. */
+static inline void value(struct encoder *e, tvalue v, const struct level *at)
 {
     uint32_t type = tvalue_type(v);
     if (type <= T_NUMBER_MAX) {

@@ -347,8 +347,9 @@ end
 --- Adds the turn that has just ended to the group. Returns true if the group has reached a limit.
 local function join_group(owner, sent, requests)
   local messages, bytes = core.seal_outgoing()
+  local time = now()
   if not owner.group then
-    owner.group = { state = "open", began = now(), turns = 0, messages = 0, bytes = 0 }
+    owner.group = { state = "open", began = time, turns = 0, messages = 0, bytes = 0 }
     core.set_unsaved(true)
   end
   local group = owner.group
@@ -364,10 +365,10 @@ local function join_group(owner, sent, requests)
   group.turns = group.turns + 1
   group.messages = group.messages + messages
   group.bytes = group.bytes + bytes
-  if owner.idle_ms then owner.used_at = now() end
+  if owner.idle_ms then owner.used_at = time end
   if math.max(group.turns, group.messages) >= MAX_GROUP_COUNT then return true end
   local rows = owner.history and owner.history.unsaved
-  return group.bytes + (rows and rows.bytes or 0) >= MAX_GROUP_BYTES or now() - group.began >= MAX_GROUP_MS
+  return group.bytes + (rows and rows.bytes or 0) >= MAX_GROUP_BYTES or time - group.began >= MAX_GROUP_MS
 end
 
 local function write_group(owner, group)

@@ -29,9 +29,7 @@
  * of them except replies. */
 static int hold_outgoing(lua_State *L)
 {
-    struct co *co = vm_state(L)->running;
-    co->holds_outgoing = true;
-    held_retain(co, false);
+    held_begin(vm_state(L)->running);
     return 0;
 }
 

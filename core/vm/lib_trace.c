@@ -12,8 +12,10 @@
 #include "sup/strategy.h"
 #include "vm/encode.h"
 #include "vm/lib.h"
+#include "vm/unsent.h"
 
 #define LABEL_MAX 128u /* a longer label value is cut */
+#define KEY_MAX   (2 * (LABEL_MAX + 1))
 #define UNKNOWN   (-1)
 
 struct measurement {
@@ -186,30 +188,66 @@ static int64_t wait_of(const struct co *co, uint64_t now_ns)
     return wait_ms > 0 ? wait_ms * INT64_C(1000000) : 0;
 }
 
-/* begin_operation(metric, name [, wait_ms]): begins the measurement of an owner's handler, with the labels of
- * its root supervisor and `name`. `wait_ms` is given for an alarm or a durable message, which begins a trace if
- * it has none. */
+static size_t operation_key(char key[KEY_MAX], const char *path, const GCstr *name)
+{
+    size_t at = path ? append_label(key, 0, path, root_len(path)) : 0;
+    return append_label(key, at, strdata(name), name->len) - 1;
+}
+
+/* Whether the series has the labels of this path's root and this name. */
+static bool is_series_of(const struct series *s, const char *path, const GCstr *name)
+{
+    size_t at = 0;
+    while (s->key[at] && s->key[at] == path[at])
+        at++;
+    bool has_root = !s->key[at] && (path[at] == '/' || !path[at]);
+    return has_root && s->key_len == at + 1 + name->len && !memcmp(s->key + at + 1, strdata(name), name->len);
+}
+
+/* Building a key and looking it up would cost more than the rest of the measurement. */
+static struct series *operation_series(lua_State *L, struct vm *vm, const GCstr *name)
+{
+    const char *path = vm->current->path;
+    if (!path)
+        return NULL;
+    struct series **cached = &vm->operation_series[name->hash % VM_SERIES];
+    if (!*cached || !is_series_of(*cached, path, name)) {
+        char key[KEY_MAX];
+        *cached = series_of(lua_touserdata(L, 1), key, operation_key(key, path, name));
+    }
+    return *cached;
+}
+
+static void describe_operation(struct span *span, const char *path, const GCstr *name)
+{
+    char key[KEY_MAX];
+    operation_key(key, path, name);
+    span_set_name(span, key, path ? strdata(name) : NULL);
+    span_add_string(span, "dozor.operation", strdata(name));
+}
+
+/* begin_operation(metric, name, is_durable, wait_ms): begins the measurement of an owner's handler, with the labels of
+ * its root supervisor and `name`, and holds back the output of a durable one. `metric` is the same in every call.
+ * `wait_ms` is nil except for an alarm or a durable message, which begins a trace if it has none. */
 static int begin_operation(lua_State *L)
 {
     struct vm *vm = vm_state(L);
-    const char *path = vm->current->path;
-    char key[2 * (LABEL_MAX + 1)];
-    size_t name_len;
-    const char *name = luaL_checklstring(L, 2, &name_len);
-    size_t at = path ? append_label(key, 0, path, root_len(path)) : 0;
-    size_t len = append_label(key, at, name, name_len) - 1;
-    struct measurement *m = begin(vm, path ? series_of(lua_touserdata(L, 1), key, len) : NULL);
+    luaL_checktype(L, 2, LUA_TSTRING);
+    const GCstr *name = stack_string(L, 2);
+    if (lua_toboolean(L, 3))
+        held_begin(vm->running);
+    struct measurement *m = begin(vm, operation_series(L, vm, name));
     m->is_operation = true;
-    bool is_saved_work = lua_isnumber(L, 3);
+    bool is_saved_work = lua_isnumber(L, 4);
     if (is_saved_work)
-        m->wait_ns = (int64_t)(lua_tonumber(L, 3) * 1e6);
+        m->wait_ns = (int64_t)(lua_tonumber(L, 4) * 1e6);
     else
         m->wait_ns = wait_of(vm->running, m->began_ns);
     if (!is_saved_work && !tracer_records(vm->shared->rt, vm->running->trace))
         return 0;
     begin_span(vm, m, is_saved_work ? SPAN_CONSUMER : SPAN_SERVER, !vm->running->trace);
-    span_set_name(m->span, key, path ? name : NULL);
-    span_add_string(m->span, "dozor.operation", name);
+    if (m->span)
+        describe_operation(m->span, vm->current->path, name);
     return 0;
 }
 

@@ -26,6 +26,7 @@
 
 #define MEMORY_EATERS      16u
 #define VM_POOL            64u   /* maximum number of idle coroutines in the pool */
+#define VM_SERIES          64u   /* cached series of the metric that times operations */
 #define VM_NESTED          8u    /* maximum depth of direct calls to idle processes on the same worker */
 #define VM_SENDS           1000u /* maximum messages that a process sends before it yields */
 #define VM_LONG_MAILBOX    1000u /* a sender yields if the receiver's mailbox has more messages than this */
@@ -262,11 +263,12 @@ struct vm {
     struct co *pool;
     uint32_t pooled;
     struct list cos;
-    struct measurement *spare_measurement; /* saves an allocation for each operation */
-    struct buf scratch;                    /* encode buffer */
-    struct buf met;                        /* the addresses of the tables that encode_state has met */
-    struct smap handlers;                  /* name -> struct handlers */
-    struct map tables;                     /* number of a function reference -> struct handlers */
+    struct measurement *spare_measurement;      /* saves an allocation for each operation */
+    struct series *operation_series[VM_SERIES]; /* a cache; see lib_trace.c */
+    struct buf scratch;                         /* encode buffer */
+    struct buf met;                             /* the addresses of the tables that encode_state has met */
+    struct smap handlers;                       /* name -> struct handlers */
+    struct map tables;                          /* number of a function reference -> struct handlers */
     struct list unused; /* behaviour tables that no process is using, least recently used first */
     uint32_t unused_count;
     struct list forgotten;   /* replaced behaviours that still have processes */

@@ -203,6 +203,12 @@ void held_retain(struct co *co, bool on)
     co->must_flush = !on && (co->output.first || !list_empty(&co->output.timers));
 }
 
+void held_begin(struct co *co)
+{
+    co->holds_outgoing = true;
+    held_retain(co, false);
+}
+
 int held_add(lua_State *L, struct co *co, struct msg **take, const struct named_dest *n)
 {
     append_held(co, new_unsent(L, take, n));

@@ -46,6 +46,8 @@ int held_try_add(struct vm *vm, struct msg **take);
 /* Call before the running process waits. Sends the held messages, except replies: a reply acknowledges a
  * change, so only output_flush sends it. If a link is full, drops the rest and raises `overloaded`. */
 void held_flush_before_wait(lua_State *L, struct vm *vm);
+/* Holds back the coroutine's messages and timers until output_flush. */
+void held_begin(struct co *co);
 /* While `on` is set, held_flush_before_wait sends nothing. */
 void held_retain(struct co *co, bool on);
 

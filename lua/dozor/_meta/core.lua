@@ -1316,8 +1316,9 @@ function core.is_recording() end
 ---before `end_operation`, the core ends the measurement.
 ---@param metric lightuserdata?
 ---@param name string
+---@param is_durable boolean also does what `hold_outgoing` does
 ---@param wait_ms? number for an alarm or a durable message, which begins a trace if there is none
-function core.begin_operation(metric, name, wait_ms) end
+function core.begin_operation(metric, name, is_durable, wait_ms) end
 
 ---Ends the measurement of `begin_operation`, and returns its arguments.
 ---@return any ...

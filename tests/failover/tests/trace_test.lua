@@ -217,6 +217,17 @@ test("operations are timed by supervisor and name, with their waits, crashes and
   test.equal(sample("dozor_operation_duration_seconds_count", 'supervisor="timed",operation="sleep"'), 23)
 end)
 
+test("an operation counts for its own supervisor, among others with similar names", function()
+  local names = { "shop", "shops", "sho", "shop@home" }
+  for _, name in ipairs(names) do ensure(name) end
+  for round = 1, #names do
+    for i = round, #names do
+      for id = 1, 16 do dozor.ref(names[i], tostring(id)):get() end -- every worker runs some of them
+    end
+  end
+  for i, name in ipairs(names) do test.equal(recent(name).get.count, 16 * i) end
+end)
+
 test("waits that a supervisor's own handlers do not explain point to a slower operation elsewhere", function()
   ensure "waiting"
   ensure "busy"

@@ -168,7 +168,6 @@ function M.fire(owner, name)
   end
   owner.turn = firing -- first, because `scheduled` raises on a node that lacks the time zone
   owner.alarms[name] = successor_of(alarm)
-  if owner.layout then core.hold_outgoing() end
   commit.take_results(owner, "handle_info", handle_info(message, owner.state, nil, wait_ms))
   if firing.refusal then postpone_refused(owner, firing) end
   owner.has_new_alarms = true -- only now, because an operation that refuses must not have changed any alarm

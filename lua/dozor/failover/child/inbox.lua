@@ -294,7 +294,6 @@ local function handle(owner, message)
   if owner.class.history then
     history_rows.begin(owner, "message", body, message.sender ~= message.id and message.sender or nil)
   end
-  core.hold_outgoing()
   local delivery = { id = message.id, attempt = message.attempts + 1, enqueued_at = message.enqueued_at }
   local due_at = message.attempts > 0 and message.retry_at or message.due_at
   local wait_ms = math.max(core.wall_ms() - math.max(due_at, message.due_at), 0)

@@ -1,5 +1,6 @@
 --- measured.lua - runs the handlers of an owner (owner.lua) as measured *operations*; see
 --- runtime/timings.lua. Only names from the behaviour's own code become labels, whatever a client sends.
+--- The handlers of a durable behaviour also hold back their output, until commit.lua releases it.
 
 local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
@@ -19,27 +20,27 @@ local type, next = type, next
 ---@field info? dozor.failover.Handler
 
 ---@param entity dozor.failover.Entity
-local function of_entity(handler, metric, entity)
+local function of_entity(handler, metric, is_durable, entity)
   local operations, name_of_internal = entity.operations, entity.name_of_internal
   return function(message, state, context, wait_ms)
     local name = message
     if type(message) == "table" then name = next(message) end
     if not operations[name] then name = name_of_internal and name_of_internal(message) or "other" end
-    begin_operation(metric, name, wait_ms)
+    begin_operation(metric, name, is_durable, wait_ms)
     return end_operation(handler(message, state, context))
   end
 end
 
-local function of_one_kind(handler, metric, name)
+local function of_one_kind(handler, metric, is_durable, name)
   if not handler then return nil end
   return function(message, state, context, wait_ms)
-    begin_operation(metric, name, wait_ms)
+    begin_operation(metric, name, is_durable, wait_ms)
     return end_operation(handler(message, state, context))
   end
 end
 
 --- An entity's alarm runs the operation in its message, or else the one that has its name.
-local function of_info(handler, metric, operations)
+local function of_info(handler, metric, is_durable, operations)
   if not handler then return nil end
   return function(message, state, _, wait_ms)
     local name = "handle_info" ---@type any
@@ -48,24 +49,33 @@ local function of_info(handler, metric, operations)
       if type(name) == "table" then name = next(name) end
       if not (operations and operations[name]) then name = "alarm" end
     end
-    begin_operation(metric, name, wait_ms)
+    begin_operation(metric, name, is_durable, wait_ms)
     return end_operation(handler(message, state))
   end
 end
 
---- Returns the measured handlers of a behaviour. Only a workflow's own machinery uses its `handle_info`.
+--- Only a workflow's own machinery uses its `handle_info`, so that is not an operation.
+local function of_workflow_info(handler)
+  return function(message, state)
+    core.hold_outgoing()
+    return handler(message, state)
+  end
+end
+
+--- Returns the measured handlers of a behaviour.
 ---@param behavior table
 ---@return dozor.failover.Handlers
 function M.handlers_of(behavior)
   local metric, entity = timings.metric "operation", behavior[behaviors.ENTITY]
-  local handlers = { info = of_info(behavior.handle_info, metric, entity and entity.operations) }
-  if behavior[behaviors.WORKFLOW] then handlers.info = behavior.handle_info end
+  local is_durable = behavior.durable ~= nil
+  local handlers = { info = of_info(behavior.handle_info, metric, is_durable, entity and entity.operations) }
+  if behavior[behaviors.WORKFLOW] then handlers.info = of_workflow_info(behavior.handle_info) end
   if entity then
-    handlers.call = of_entity(behavior.handle_call, metric, entity)
-    handlers.cast = of_entity(behavior.handle_cast, metric, entity)
+    handlers.call = of_entity(behavior.handle_call, metric, is_durable, entity)
+    handlers.cast = of_entity(behavior.handle_cast, metric, is_durable, entity)
   else
-    handlers.call = of_one_kind(behavior.handle_call, metric, "handle_call")
-    handlers.cast = of_one_kind(behavior.handle_cast, metric, "handle_cast")
+    handlers.call = of_one_kind(behavior.handle_call, metric, is_durable, "handle_call")
+    handlers.cast = of_one_kind(behavior.handle_cast, metric, is_durable, "handle_cast")
   end
   return handlers
 end

@@ -29,7 +29,6 @@ local table_new = require "table.new"
 
 local M = { check = durable.check }
 
-local hold_outgoing = core.hold_outgoing
 local end_turn, take_state = commit.end_turn, commit.take_state
 local take_results = commit.take_results
 local select = select
@@ -296,7 +295,7 @@ local function finish_call(self, ...)
 end
 
 local function before_move(self, from)
-  if self.class.layout then hold_outgoing() end
+  if self.class.layout then core.hold_outgoing() end
   if self.class.history then history_rows.begin(self, "before_move") end
   local result = self.class.behavior.before_move(self.state, from)
   return end_turn(self, result == core.NOREPLY and result or true)
@@ -335,20 +334,18 @@ local function on_owner_message(message, self, from)
   if message == C.OWNER_STAY then stay_on(self) end
 end
 
-local function wrap_call(handler, is_durable)
+local function wrap_call(handler)
   if not handler then return nil end
   return function(message, self, from)
     if not self.is_loaded then load(self) end
-    if is_durable then hold_outgoing() end
     return finish_call(self, handler(message, self.state, from))
   end
 end
 
-local function wrap_one_way(handler, is_durable, callback)
+local function wrap_one_way(handler, callback)
   if not handler then return nil end
   return function(message, self)
     if not self.is_loaded then load(self) end
-    if is_durable then hold_outgoing() end
     take_results(self, callback, handler(message, self.state))
     if self.turn and self.turn.refusal then return (refusals.drop(self)) end
     end_turn(self)
@@ -390,9 +387,9 @@ function M.wrap(name, behavior, is_unit, native)
   class.handlers = measured.handlers_of(behavior)
   local callbacks = {
     init = function(...) return init(class, is_unit, ...) end,
-    handle_call = wrap_call(class.handlers.call, is_durable),
-    handle_cast = wrap_one_way(class.handlers.cast, is_durable, "handle_cast"),
-    handle_info = wrap_one_way(class.handlers.info, is_durable, "handle_info"),
+    handle_call = wrap_call(class.handlers.call),
+    handle_cast = wrap_one_way(class.handlers.cast, "handle_cast"),
+    handle_info = wrap_one_way(class.handlers.info, "handle_info"),
     terminate = wrap_terminate(behavior.terminate),
     ["\nowner"] = on_owner_message,
   }

@@ -330,9 +330,7 @@ function M.handle_call(owner, request, from)
     call.digest = core.digest(request.message)
     call.saves_refusal = request.saves_refusal
   end
-  if request.new_id then
-    core.hold_outgoing()
-  else
+  if not request.new_id then
     local is_answered, reply = answer_repeat(call, request.first_sent_at)
     if is_answered then return commit.end_unhandled_turn(owner, reply) end
   end

@@ -188,17 +188,21 @@ local function client(id) return dozor.address("clients", id) end
 
 local world -- { is_down, starts, fired_at }
 
---- The children "bad ..." take 3 s to fail in `init` while `world.is_down`.
+--- The children "bad ..." take 3 s to fail in `init` while `world.is_down`. The children "slow ..." take 1 s to start.
 dozor.behaviors.register("client", {
   durable = true,
   init = function(id)
+    if id:find "^slow" then dozor.sleep(1000) end
     if not (world.is_down and id:find "^bad") then return {} end
     world.starts[id] = (world.starts[id] or 0) + 1
     dozor.sleep(3000)
     error "the other service is down"
   end,
   handle_call = function(job) return true, job.at and dozor.set_alarm("go", { at = job.at }) end,
-  handle_cast = function(job) dozor.sleep(job.ms or 0) end,
+  handle_cast = function(job, _, delivery)
+    if job.retry_after_ms and delivery.attempt == 1 then error { message = "the other service is down", retry_after_ms = job.retry_after_ms } end
+    dozor.sleep(job.ms or 0)
+  end,
   handle_info = function() world.fired_at[dozor.child_id()] = dozor.wall_ms() end,
 })
 
@@ -245,6 +249,55 @@ test("with max_children = 1, an alarm waits for one failing start, and not for t
   end
   world.is_down = false
   test.eventually(function() return world.fired_at["bad 40"] and store.call("count_messages", "clients/bad receiver 20") == 0 end, 130000)
+end)
+
+test("a drained node adds no retries to those of the node that runs the children", function()
+  test.expect_crash "a planned failure"
+  local other = test.start_node()
+  S.ensure { name = "rooms", child_template = { behavior = "flaky" }, max_children = 4, idle_timeout_ms = 100 }
+  dozor.sleep(3000)
+  dozor.call({ name = require("dozor.failover.caller.coordinator").NAME, node = other }, { "drain", true })
+  for i = 1, 60 do dozor.enqueue(dozor.address("rooms", "bad " .. i), {}) end
+  dozor.sleep(200000) -- the first attempts take up to 180 s
+  for i = 1, 10 do
+    test.equal(dozor.call(dozor.address("rooms", "caller " .. i), {}, 1000), true)
+    dozor.sleep(4321)
+  end
+end)
+
+--- Gives the supervisor about 200 s of first attempts.
+local function enqueue_backlog(max_children)
+  for i = 1, 100 * max_children do
+    store.run { "enqueue", "clients/slow " .. i, "id", require("dozor.core").pack {}, "id", math.floor(dozor.wall_ms()) }
+  end
+end
+
+for _, max_children in ipairs { 2, 8 } do
+  test("a backlog of first attempts does not starve a retry, with max_children = " .. max_children, function()
+    clients(max_children)
+    dozor.enqueue(client "good", { retry_after_ms = 20000 })
+    dozor.sleep(3000)
+    enqueue_backlog(max_children)
+    dozor.sleep(22000)
+    test.equal(store.call("count_messages", "clients/good"), 0)
+    test.eventually(function() return store.call("count_messages", "clients/slow 99") == 0 end, 300000)
+    dozor.sleep(10000)
+  end)
+end
+
+test("a retry that is waiting for room does not delay an alarm of its child", function()
+  clients(2)
+  local at = dozor.wall_ms() + 16000
+  dozor.call(client "good", { at = at })
+  dozor.enqueue(client "good", { retry_after_ms = 10000 })
+  world.is_down = true
+  dozor.enqueue(client "bad", {}) -- its retry is followed by a rest of 9 s
+  test.eventually(function() return world.starts.bad == 2 end, 9000)
+  enqueue_backlog(2)
+  dozor.sleep(at + 1200 - dozor.wall_ms())
+  at_most((world.fired_at.good or math.huge) - at, 1100)
+  world.is_down = false
+  dozor.sleep(250000)
 end)
 
 test("an alarm whose child has found no room does not queue behind the children that fail to start", function()

@@ -32,6 +32,7 @@ local HORIZON_MS = 600000 -- a node with an exclusive lease looks this far ahead
 local FIRST_PAUSE_MS, LONGEST_PAUSE_MS = 1000, 60000
 local EXPECT_MS = 5000 -- see `expect_work`
 local REST_FACTOR, BACKLOG_REST_FACTOR, LONGEST_REST_MS = 10, 5, 10000 -- see `rest`
+local RETRY_REST_FACTOR = 3 -- see `has_room`
 local PURGE_EVERY_MS = 60000
 local HISTORIES_EVERY_MS = 30000 -- a forgotten history must be deleted within a minute
 local me = peers.me
@@ -54,6 +55,7 @@ local me = peers.me
 ---@field name string "" for unknown receivers
 ---@field first dozor.failover.Lane
 ---@field retries dozor.failover.Lane
+---@field rested_at number from this time on, a retry no longer yields to the first attempts
 
 ---@class dozor.failover.Share the starts that one source makes in one lane
 ---@field source dozor.failover.Source
@@ -152,7 +154,7 @@ end
 ---@return dozor.failover.Load
 local function load_of(name)
   if loads[name] then return loads[name] end
-  local load = { name = name }
+  local load = { name = name, rested_at = 0 }
   load.first = { load = load, under_way = 0, room = {} }
   load.retries = { load = load, under_way = 0, room = {} }
   loads[name] = load
@@ -169,9 +171,11 @@ local function share_of(source, key, request)
   return shares[lane]
 end
 
---- Whether the share may begin another start. It leaves half of `max_children` to the calls. A retry also
---- counts the starts of all other shares, so that failing work never has more than that half. If that half is
+--- Whether the share may begin another start. It leaves half of `max_children` to the calls. If a retry has
 --- the only place, a first attempt waits for it, because a refused start would lose it to the next retry.
+---
+--- Retries get what the first attempts leave of their half. To prevent starvation, a single retry may run
+--- beyond that, for a quarter of the time.
 ---@param share dozor.failover.Share
 local function has_room(share)
   if share.under_way >= share.source.limit then return false end
@@ -179,8 +183,9 @@ local function has_room(share)
   local registration = me.registrations[load.name]
   local max_children = registration and registration.max_children or math.huge
   local half = math.ceil(max_children / 2)
-  if share.lane == load.retries then return load.first.under_way + load.retries.under_way < half end
-  return share.under_way < half and load.retries.under_way < max_children
+  if share.lane == load.first then return share.under_way < half and load.retries.under_way < max_children end
+  if load.retries.under_way == 0 and core.now() >= load.rested_at then return true end
+  return load.first.under_way + load.retries.under_way < half
 end
 
 local function count_start(share, change)
@@ -189,24 +194,31 @@ local function count_start(share, change)
 end
 
 local function run_job(key, request, share)
-  local source = share.source
+  local source, load, began = share.source, share.lane.load, core.now()
   local ok, err = pcall(source.delivers and delivery.deliver or start, key, request, source)
   starting[key] = nil
   count_start(share, -1)
-  local load = share.lane.load
+  if share.lane == load.retries then
+    load.rested_at = core.now() + RETRY_REST_FACTOR * (core.now() - began)
+  end
   tasks.wake(load.first.room) -- before the retries, which get the room that is left
   tasks.wake(load.retries.room)
   if not ok then error(err, 0) end
 end
 
---- Begins the start for a row, unless one is under way or its last failure is too recent. Waits for room.
+--- False if a start is under way, or the last failure is too recent.
+local function needs_start(source, key)
+  local backoff = backoff_of(source, key)
+  return not starting[key] and not (backoff and backoff.retry_at > core.now())
+end
+
+--- Begins the start for a row that needs one. Waits for room, during which another source may start it.
 local function begin_job(share, key, request)
-  local backoff = backoff_of(share.source, key)
-  if starting[key] or backoff and backoff.retry_at > core.now() then return end
-  starting[key] = true
-  while not has_room(share) do
+  while needs_start(share.source, key) and not has_room(share) do
     tasks.wait(share.lane.room)
   end
+  if not needs_start(share.source, key) then return end
+  starting[key] = true
   count_start(share, 1)
   tasks.start(run_job, key, request, share)
 end
@@ -223,13 +235,19 @@ local function each_page(source, last, visit)
   until visit(rows) or #rows < operations.PAGE
 end
 
---- Leaves out the nodes that cannot scan. If none can, all remain, because some sources may still work.
-local function able_to_scan(nodes)
-  local able = {}
+--- Returns the nodes whose profiles lack the field, or all of them if there are none.
+local function preferably_without(field, nodes)
+  local preferred = {}
   for _, node in ipairs(nodes) do
-    if not peers.get(node).scan_outage then able[#able + 1] = node end
+    if not peers.get(node)[field] then preferred[#preferred + 1] = node end
   end
-  return able[1] and able or nodes
+  return preferred[1] and preferred or nodes
+end
+
+--- Returns the nodes that share the rows. Even if none can scan, some sources may still work. The starts of a
+--- draining node would add to those of the others, and take the room that `has_room` leaves there.
+local function scanners_among(nodes)
+  return preferably_without("is_draining", preferably_without("scan_outage", nodes))
 end
 
 local function ready_nodes()
@@ -247,7 +265,7 @@ end
 local function is_mine(source, row, directories)
   local name, id = unit_of(row.key)
   if name and not directories[name] then
-    directories[name] = able_to_scan(peers.nodes_with(name, is_ready))
+    directories[name] = scanners_among(peers.nodes_with(name, is_ready))
   end
   if name and directories[name][1] then
     if core.rendezvous(id or name, directories[name]) ~= core.node() then return false end
@@ -257,7 +275,7 @@ local function is_mine(source, row, directories)
   end
   if not source.delivers then return false end
   if name and peers.nodes_with(name)[1] then return false end -- its nodes are about to be ready
-  directories[false] = directories[false] or able_to_scan(ready_nodes())
+  directories[false] = directories[false] or scanners_among(ready_nodes())
   return core.rendezvous(row.key, directories[false]) == core.node()
 end
 

@@ -152,6 +152,8 @@ a_host_with_its_own_store_retries_messages_and_reports_unknown_receivers() {
   sees "queue retry boxes" events
   run 0 "$dozor" queue retry boxes/cid
   prints "boxes/cid has no failed messages"
+  run 0 "$dozor" queue retry cid
+  prints "the supervisor cid has no failed messages"
 
   lua 'dozor.enqueue(dozor.address("boxs", "x"), 1)'
   sees "unknown receiver" status

@@ -26,11 +26,15 @@ local function retry_text(message)
   return delay_ms > 0 and "in " .. text.duration(delay_ms) or "now"
 end
 
+--- A path without a slash is never a child's id here, unlike in other commands.
+local function subject_of(path) return path:find "/" and path or "the supervisor " .. path end
+
 function actions.ls(client, path)
   local backlog = messages.backlog(path)
   if client.options.json then return client.json(backlog) end
   if backlog.count == 0 then
-    return client.out("no messages are waiting%s\n", path and " for " .. path .. find.hint(path) or "")
+    local subject = path and " for " .. subject_of(path) .. find.hint(path) or ""
+    return client.out("no messages are waiting%s\n", subject)
   end
   local rows = { { "receiver", "id", "status", "age", "attempts", "retry", "error" } }
   for _, message in ipairs(backlog.messages) do
@@ -112,7 +116,7 @@ function actions.retry(client, path)
   elseif retried > 0 then
     client.out("retrying the failed messages of %s\n", text.plural(retried, "child", "children"))
   elseif #errors == 0 then
-    client.out("%s has no failed messages%s\n", path, find.hint(path))
+    client.out("%s has no failed messages%s\n", subject_of(path), find.hint(path))
   end
   return #errors > 0 and 1 or 0
 end

@@ -49,6 +49,7 @@ M.at_holder = { start = units.start, change = units.change }
 
 ---@return dozor.failover.Outcome
 local function run_on(profile, operation, request)
+  if request.to and request.to ~= profile.node then request.is_move = true end
   if profile == me then return M.at_holder[operation](request) end
   return peers.call(profile, operation, request) or { kind = "retry_later" }
 end

@@ -158,7 +158,8 @@ local function await_ready(unit, request, node, interrupt_at)
     if patience_ms <= 0 then return hand_over(unit, request, node, interrupt_at) end
     units.end_job(unit)
     local has_ended = tasks.wait(handovers[unit], patience_ms)
-    return (has_ended or interrupt_at) and "changed" or "busy"
+    if has_ended or interrupt_at then return "changed" end
+    return "busy"
   end
   local ended = {}
   handovers[unit] = ended
@@ -246,7 +247,8 @@ end
 ---@return dozor.failover.Outcome
 function M.restart(request)
   local unit = units.find(request)
-  if not unit then
+  local has_arrived = request.is_move and request.to == core.node() -- through another move
+  if not unit or has_arrived then
     local outcome = units.start(request)
     local must_move_on = outcome.kind == "running" and request.to and request.to ~= core.node()
     return must_move_on and { kind = "retry_now" } or outcome

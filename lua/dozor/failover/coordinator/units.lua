@@ -59,6 +59,7 @@ local me = peers.me
 ---@field only_for_work? boolean start an on-demand unit only if it has a durable message or a due alarm
 ---@field change? "terminate"|"stop"|"forget" for the operation "change"
 ---@field to? string the only node that may start the unit
+---@field is_move? boolean the unit was not on the node `to` at first, so it must not be restarted there
 ---@field origin? string the node that made the request
 ---@field from_node? string the node on which the unit ran before
 ---@field cause? string why the unit left that node

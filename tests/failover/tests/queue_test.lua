@@ -198,6 +198,16 @@ test("messages for an unknown receiver wait for its supervisor", function()
   test.equal(dozor.call(dozor.address("later", "x"), {}).log, { "early" })
 end)
 
+test("a node that is still ensuring its supervisors postpones no message", function()
+  store.run { "enqueue", "later/x", "id", require("dozor.core").pack { name = "early" }, "id", math.floor(dozor.wall_ms()) - 60000 }
+  boxes()
+  dozor.sleep(1500)
+  test.equal(parked(), {})
+  boxes { name = "later" }
+  dozor.sleep(1100)
+  test.equal(waiting "later/x", 0)
+end)
+
 test("a receiver that turns out to be unfit loses nothing", function()
   boxes()
   run("a", { "send", "plain", "x", {} }, { "send", "deaf", "x", {} })

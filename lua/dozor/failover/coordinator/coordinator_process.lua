@@ -224,7 +224,7 @@ end
 
 function immediate.is_ensured(name) return me.registrations[name] ~= nil end
 
-immediate.has_ensured_within = registrations.has_ensured_within
+immediate.is_ensuring = registrations.is_ensuring
 
 function waiting.describe(name)
   await_greeting()

@@ -4,6 +4,7 @@
 local core = require "dozor.core"
 local claims = require "dozor.failover.coordinator.claims"
 local client = require "dozor.store.client"
+local coordinator = require "dozor.failover.caller.coordinator"
 local directory = require "dozor.failover.coordinator.directory"
 local log = require "dozor.log"
 local outgoing = require "dozor.failover.child.outgoing"
@@ -94,8 +95,10 @@ local function misdirected(cause) return { action = "postpone", cause = cause, i
 
 local has_warned = {} -- by hint, because there are only as many hints as supervisors
 
---- A supervisor may be ensured later, so only a name that is close to a known one deserves a warning.
+--- A supervisor may be ensured later, so only a name that is close to a known one deserves a warning. A node
+--- that is starting may be about to ensure it, and postpones nothing.
 local function without_supervisor(key)
+  if coordinator.call "is_ensuring" then return nil end
   local name = path.split(key)[1]
   local is_valid, pid = pcall(core.whereis_dest, name) -- another program may have enqueued for any name
   if peers.kinds[name] == "tree" or is_valid and pid then return misdirected(outgoing.UNFIT) end

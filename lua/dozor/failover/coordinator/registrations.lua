@@ -20,6 +20,7 @@ local units = require "dozor.failover.coordinator.units"
 local M = {}
 
 local ENSURE_MS = 10000
+local NEXT_ENSURE_MS = 2000
 local me = peers.me
 
 local by_monitor = {}
@@ -252,10 +253,9 @@ function M.ensure(registration)
   error(spec_error, 0)
 end
 
---- Whether an `ensure` is in progress, or has finished within the last `ms` milliseconds.
----@param ms number
+--- Whether an `ensure` is in progress, or has finished so recently that the script may go on to another one.
 ---@return boolean
-function M.has_ensured_within(ms) return ensuring > 0 or core.now() - ensured_at < ms end
+function M.is_ensuring() return ensuring > 0 or core.now() - ensured_at < NEXT_ENSURE_MS end
 
 --- Returns the kind of a shared supervisor and its local supervisors on the connected nodes, or nil if no
 --- connected node has ensured it.

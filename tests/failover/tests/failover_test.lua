@@ -335,23 +335,28 @@ test("a rebalance that gives up on a busy child does not make a drain interrupt 
   drain()
 end)
 
-test("a move that a drain has overtaken does not restart the child on its new node", function()
-  local b = test.start_node()
-  S.ensure { name = "rooms", child_template = { behavior = "room" } }
-  dozor.sleep(2000)
-  dozor.call(room "a", {})
-  S.restart_child("rooms", "a", b)
-  local first = begin_call(room "a", { sleep = 3000 })
-  dozor.sleep(100)
-  local drain = begin_call({ name = coordinator.NAME, node = b }, { "drain", true })
-  dozor.sleep(100)
-  local move = begin_call(dozor.spawn("agent"), { "supervisor.restart_child", "rooms", "a", dozor.node() })
-  local deferred = begin_call(room "a", { defer = 2000 })
-  local second = begin_call(room "a", { sleep = 4000, add = 1 })
-  test.equal({ first().node, deferred(), second().n or second() }, { b, "late", 1 })
-  test.equal({ move()[2], where "a" }, { dozor.whereis(room "a"), dozor.node() })
-  drain()
-end)
+for _, origin in ipairs { "its new node", "a node without the supervisor" } do
+  test("a move that a drain has overtaken does not restart the child, if it comes from " .. origin, function()
+    local b, c = test.start_node(), test.start_node()
+    S.ensure { name = "agents", child_template = { behavior = "agent" } }
+    for _, node in ipairs { b, c } do
+      on(node, "supervisor.ensure", { name = "halls", child_template = { behavior = "room" } })
+    end
+    dozor.sleep(2000)
+    local hall = dozor.address("halls", "a")
+    local mover = dozor.spawn("agent", {}, { node = origin == "its new node" and c or nil })
+    dozor.call(hall, {})
+    S.restart_child("halls", "a", b)
+    local first = begin_call(hall, { sleep = 3000 })
+    local drain = begin_call({ name = coordinator.NAME, node = b }, { "drain", true })
+    local move = begin_call(mover, { "supervisor.restart_child", "halls", "a", c })
+    local deferred = begin_call(dozor.spawn("agent", {}, { node = c }), { "call", hall, { defer = 2000 }, 60000 })
+    local second = begin_call(dozor.spawn("agent", {}, { node = c }), { "call", hall, { sleep = 4000, add = 1 }, 60000 })
+    test.equal({ first().node, deferred(), second()[2].n or second() }, { b, { true, "late" }, 1 })
+    test.equal({ move()[2], dozor.call(hall, {}).node }, { dozor.whereis(hall), c })
+    drain()
+  end)
+end
 
 test("a move does not revive a child that finishes while its new node is being chosen", function()
   local b = test.start_node()

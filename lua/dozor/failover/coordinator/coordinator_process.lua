@@ -139,7 +139,11 @@ waiting.restart = mover.restart
 waiting.await_release = process_claims.await_release
 waiting.stop_registration = registrations.stop
 
-function waiting.locate(job) return directory.locate(job[1], job[2]) end
+function waiting.locate(job)
+  local outcome = directory.locate(job[1], job[2])
+  outcome.is_move = job[2].is_move
+  return outcome
+end
 
 function waiting.supersede(older)
   core_request.call(core.system(), core_request.SUPERSEDE, older)

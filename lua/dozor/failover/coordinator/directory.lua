@@ -166,7 +166,9 @@ local function delegate(operation, request, nodes)
   local ok, outcome = pcall(peers.call, peer, "locate", { operation, request })
   request.is_delegated = nil
   if not ok then error(outcome, 0) end
-  return outcome or { kind = "retry_later" }
+  if not outcome then return { kind = "retry_later" } end
+  request.is_move = outcome.is_move
+  return outcome
 end
 
 --- Returns the nodes to which a node that cannot look the unit up passes its request. If some specs list the

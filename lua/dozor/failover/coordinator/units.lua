@@ -87,6 +87,7 @@ local me = peers.me
 ---@field lease? integer
 ---@field is_durable? boolean
 ---@field created? boolean this request has started the unit
+---@field is_move? boolean that of a delegated request, for its next round
 ---@field retry_in_ms? number
 ---@field cause? any
 ---@field expects_room? boolean the node is at `max_children`, but a child will probably be idle soon

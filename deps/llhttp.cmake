@@ -2,7 +2,8 @@
 # LLHTTP_ARCHIVE is its file, LLHTTP_LICENSE its licence. Nothing is fetched here.
 set(DOZOR_LLHTTP_SOURCE "" CACHE PATH "A release of llhttp, 8.1 or later, to build instead of using the system's library")
 
-find_library(LLHTTP_SYSTEM_LIBRARY libllhttp.a)
+# CMake would also search the PATH, where a build directory of dozor may have the library that this file builds.
+find_library(LLHTTP_SYSTEM_LIBRARY libllhttp.a NO_SYSTEM_ENVIRONMENT_PATH)
 if(LLHTTP_SYSTEM_LIBRARY AND NOT DOZOR_LLHTTP_SOURCE)
   # Like Debian's archive of luv, it refers to `stderr` in a way that a shared library cannot: see lua.cmake.
   set(LLHTTP_ARCHIVE ${PROJECT_BINARY_DIR}/deps/libllhttp.a)

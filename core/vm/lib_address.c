@@ -1,5 +1,6 @@
 #include "vm/lib_address.h"
 
+#include <lj_tab.h>
 #include <string.h>
 
 #include "base/err.h"
@@ -11,9 +12,8 @@
 
 bool address_is(lua_State *L, int idx)
 {
-    size_t len;
-    const char *s = lua_type(L, idx) == LUA_TSTRING ? lua_tolstring(L, idx, &len) : NULL;
-    return s && len > 2 && s[0] == '<' && s[1] == '@';
+    const GCstr *s = stack_string(L, idx);
+    return s && s->len > 2 && strdata(s)[0] == '<' && strdata(s)[1] == '@';
 }
 
 static bool find_shared(lua_State *L, struct vm *vm, int idx, struct address_target *target)
@@ -28,22 +28,22 @@ bool address_route(lua_State *L, struct vm *vm, int idx, enum msg_kind kind, str
     const struct slot *router = table_find(&vm->shared->rt->table, vm->router);
     if (!router || !vm->routes || table_messages(router) > 0)
         return false;
-    lua_rawgeti(L, LUA_REGISTRYINDEX, vm->routes);
-    lua_pushvalue(L, idx);
-    lua_rawget(L, -2);
-    int top = lua_gettop(L);
-    if (lua_isnil(L, top)) {
+    const GCstr *address = stack_string(L, idx);
+    const TValue *route = lj_tab_getstr((GCtab *)(uintptr_t)vm->route_table, (GCstr *)(uintptr_t)address);
+    if (!route || route->u64 == TVALUE_NIL) {
         struct address_target target;
-        lua_pop(L, 2);
-        if (kind != MSG_CALL || !find_shared(L, vm, idx, &target))
+        if (kind != MSG_CALL ||
+            !addresses_find(&vm->shared->rt->addresses, strdata(address), address->len, &target))
             return false;
         *pid = target.pid;
         return true;
     }
+    stack_push(L, route->u64);
+    int top = lua_gettop(L);
     bool found = ident_known(vm, L, top, pid);
     if (!found && (found = vm_to_pid(L, top, pid)))
         ident_learn(vm, L, top, *pid);
-    lua_pop(L, 2);
+    lua_pop(L, 1);
     return found;
 }
 
@@ -126,6 +126,7 @@ static int routes(lua_State *L)
 {
     lua_newtable(L);
     lua_pushvalue(L, -1);
+    vm_state(L)->route_table = lua_topointer(L, -1);
     vm_state(L)->routes = luaL_ref(L, LUA_REGISTRYINDEX);
     return 1;
 }

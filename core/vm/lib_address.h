@@ -12,7 +12,7 @@
 
 #include "vm/state.h"
 
-/* True if the value at idx is an address. */
+/* True if the value at idx (a positive index) is an address. */
 bool address_is(lua_State *L, int idx);
 /* Resolves the address at idx to a pid. Returns false if the message must go through the router. The function
  * also returns false while the router has unread messages, because one of those messages may be an earlier

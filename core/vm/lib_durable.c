@@ -32,9 +32,10 @@ static int pack(lua_State *L)
 static int pack_state(lua_State *L)
 {
     struct buf *b = encode_scratch(vm_state(L));
-    size_t len;
-    const char *head = luaL_checklstring(L, 2, &len);
-    if (buf_append(b, head, len))
+    const GCstr *head = stack_string(L, 2);
+    if (!head)
+        return luaL_typerror(L, 2, "string");
+    if (buf_append(b, strdata(head), head->len))
         return vm_raise(L, ERR_NOMEM, "out of memory");
     struct encode_losses losses = encode_state(L, 1, b);
     lua_pushlstring(L, (const char *)b->data, b->len);

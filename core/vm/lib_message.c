@@ -346,10 +346,10 @@ static int call(lua_State *L)
         vm_check_wait(L, "call");
     }
     uint64_t timeout = CALL_TIMEOUT_NS;
-    int given = lua_type(L, 3);
-    if (given == LUA_TTABLE)
+    uint32_t given = tvalue_type(stack_get(L, 3));
+    if (given == T_TABLE)
         return wait_not_begun(L);
-    if (given > LUA_TNIL)
+    if (given != T_NIL)
         timeout = vm_check_time(L, 3, "timeout_ms", CALL_TIMEOUT_NS);
     if (ident_known(vm, L, 1, &to))
         return send_call(L, vm, to, NULL, timeout, 0, 0);
@@ -360,7 +360,7 @@ static int call(lua_State *L)
     if (!address_route(L, vm, 1, MSG_CALL, &to))
         return wait_not_begun(L);
     vm->running->called_ns = vm->thread->now_ns;
-    return send_call(L, vm, to, NULL, given > LUA_TNIL ? timeout : ADDRESS_TIMEOUT_NS, MSG_ADDRESSED, 0);
+    return send_call(L, vm, to, NULL, given != T_NIL ? timeout : ADDRESS_TIMEOUT_NS, MSG_ADDRESSED, 0);
 }
 
 /* call_with(dest, message, timeout_ms, identified, addressed, whole_timeout_ms) -> the same results as

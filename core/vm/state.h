@@ -296,6 +296,7 @@ struct vm {
     int reason;           /* the function that converts an error to an exit reason */
     int error_meta;       /* the metatable of error tables */
     int routes;           /* see lib_address.h; 0: none */
+    const GCtab *route_table; /* the table to which `routes` refers, if it is not 0 */
     struct pid router;
     struct list watched; /* the coroutines with a recent call, which may be stalled (activity.h) */
     struct timer sweep;

@@ -48,6 +48,14 @@ static inline uint64_t word(const char *p)
     return v;
 }
 
+static inline uint64_t short_word(const char *p, size_t len)
+{
+    uint64_t v = 0;
+    for (size_t i = 0; i < len; i++)
+        v = v << 8 | (uint8_t)p[i];
+    return v;
+}
+
 /* The kernel gives each program 16 random bytes, so a seed needs neither a system call nor a global. */
 void smap_choose_seed(uint64_t seed[2])
 {
@@ -65,10 +73,10 @@ uint32_t smap_hash_key(const uint64_t seed[2], const char *key, size_t len)
     size_t left = len;
     for (; left > 16; left -= 16, key += 16)
         h = mix(word(key) ^ seed[0], word(key + 8) ^ h);
-    char rest[16] = {0};
-    if (left > 0)
-        memcpy(rest, key, left);
-    h = mix(word(rest) ^ seed[0], word(rest + 8) ^ h);
+    if (left >= 8)
+        h = mix(word(key) ^ seed[0], word(key + left - 8) ^ h); /* the two words may overlap */
+    else
+        h = mix(short_word(key, left) ^ seed[0], h);
     return fold(mix(h ^ len, SALT_A));
 }
 

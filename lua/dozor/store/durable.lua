@@ -209,8 +209,19 @@ end
 ---@field names? string[] the durable fields, or nil if the whole state is durable
 ---@field is_durable? table<string, true> `names` as a set
 ---@field picked? table reused to collect the durable fields; also keeps the fields that only newer code knows
+---@field pick? fun(state: table, picked: table) copies the durable fields
 ---@field shape? dozor.store.Shape the metatables that `init` has given the saved part of the state
 ---@field watch dozor.store.Watch
+
+--- Every turn runs the returned function. A loop would split the turn's machine code into several traces.
+local function compile_pick(names)
+  local copies = {}
+  for i, name in ipairs(names) do
+    copies[i] = ("picked[%q] = state[%q]"):format(name, name)
+  end
+  local source = ("return function(state, picked) %s end"):format(table.concat(copies, " "))
+  return assert(loadstring(source, "=[dozor]/store/durable.lua"))()
+end
 
 --- Returns the behaviour's layout. If the behaviour lists its durable fields, its processes can share the
 --- layout.
@@ -221,20 +232,18 @@ function M.layout(name, behavior)
   local layout = { head = head, names = names, watch = state_mistakes.new(name, behavior) }
   layout.is_durable = names and util.set_of(names)
   layout.picked = names and {}
+  layout.pick = names and compile_pick(names)
   return layout
 end
 
 --- Returns the state itself, or a table of its durable fields that the next call overwrites.
 local function saved_part(layout, state)
-  local names, picked = layout.names, layout.picked
-  if not names then return state end
+  if not layout.names then return state end
   if type(state) ~= "table" then
     error(("a state with durable fields must be a table, but init returned a %s"):format(type(state)), 0)
   end
-  for i = 1, #names do
-    picked[names[i]] = state[names[i]]
-  end
-  return picked
+  layout.pick(state, layout.picked)
+  return layout.picked
 end
 
 --- Returns the record's value for a state, and reports what a restore would not bring back.
@@ -342,7 +351,7 @@ local function restore_fields(name, behavior, layout, state, saved)
   end
   if #known == #layout.names then return state, layout, is_complete end
   local head = head_of(name, behavior.version or 1, known)
-  return state, { head = head, names = layout.names, picked = picked, watch = layout.watch }, is_complete
+  return state, util.merge(util.merge({}, layout), { head = head, picked = picked }), is_complete
 end
 
 --- Merges a record into the state that `init` has returned.

@@ -9,6 +9,7 @@
 #include "vm/exit.h"
 #include "vm/ident.h"
 #include "vm/lib.h"
+#include "vm/lib_trace.h"
 #include "vm/unsent.h"
 #include "vm/wait.h"
 
@@ -87,13 +88,12 @@ static int mark_backlog(lua_State *L)
     return 0;
 }
 
-/* seal_outgoing() -> the number and the total size of the turn's held messages. Adds them and the turn's
- * timers to the output of the unsaved turns, and stops holding messages back. */
+/* seal_outgoing() -> the number and the total size of the turn's held messages, and the time. Ends the running
+ * operation, adds the messages and timers to the output of the unsaved turns, and stops holding them back. */
 static int seal_outgoing(lua_State *L)
 {
     struct vm *vm = vm_state(L);
     struct co *co = vm->running;
-    struct output *sealed = sealed_of(L, vm, co->proc);
     lua_Number count = 0;
     lua_Number bytes = 0;
     for (const struct unsent *u = co->output.first; u; u = u->next) {
@@ -101,21 +101,28 @@ static int seal_outgoing(lua_State *L)
         bytes += u->msg->len;
     }
     if (co->output.first)
-        output_append(sealed, co->output.first, co->output.last);
+        output_append(sealed_of(L, vm, co->proc), co->output.first, co->output.last);
     co->output.first = NULL;
-    list_splice_back(&sealed->timers, &co->output.timers);
+    if (!list_empty(&co->output.timers))
+        list_splice_back(&sealed_of(L, vm, co->proc)->timers, &co->output.timers);
     co->holds_outgoing = false;
     co->must_flush = false;
-    lua_pushnumber(L, count);
-    lua_pushnumber(L, bytes);
-    return 2;
+    stack_push(L, tvalue_of_number(count));
+    stack_push(L, tvalue_of_number(bytes));
+    stack_push(L, tvalue_of_number(operation_end(vm)));
+    return 3;
 }
 
-/* flush_sealed() -> the same as flush_outgoing(), for the output of the turns that have just been saved */
+/* flush_sealed() -> true once the output of the turns that have just been saved has been sent. If a link is
+ * full, waits and then returns nothing. */
 static int flush_sealed(lua_State *L)
 {
     struct vm *vm = vm_state(L);
-    return output_flush(L, vm, sealed_of(L, vm, vm->running->proc));
+    struct output *sealed = vm_at_end_find(vm, vm->running->proc, delete_sealed);
+    if (sealed && !output_flush(vm, sealed))
+        return wait_park(L);
+    lua_pushboolean(L, true);
+    return 1;
 }
 
 /* set_unsaved(on): while this is on, the process cannot wait. */

@@ -46,15 +46,19 @@ static int retain_outgoing(lua_State *L)
     return 1;
 }
 
-/* flush_outgoing() -> true once all held messages have been sent. If a link is full, waits and then returns
- * nothing, and the caller must call it again. */
+/* flush_outgoing() -> the time, once all held messages have been sent. Ends the running operation. If a link
+ * is full, waits and then returns nothing, and the caller must call it again. */
 static int flush_outgoing(lua_State *L)
 {
     struct vm *vm = vm_state(L);
     struct co *co = vm->running;
     co->holds_outgoing = false;
     co->must_flush = false;
-    return output_flush(L, vm, &co->output);
+    lua_Number now_ms = operation_end(vm);
+    if (!output_flush(vm, &co->output))
+        return wait_park(L);
+    stack_push(L, tvalue_of_number(now_ms));
+    return 1;
 }
 
 /* --- send and cast --- */

@@ -107,14 +107,14 @@ static void begin_span(struct vm *vm, struct measurement *m, enum span_kind kind
         span_add_string(m->span, "dozor.child", child_of(co, m));
 }
 
-static void end(struct vm *vm, struct co *co, const char *error_type)
+static void end(struct vm *vm, struct co *co, const char *error_type, uint64_t now_ns)
 {
     struct measurement *m = co->measurement;
     co->measurement = m->outer;
     if (m->series) {
         struct timed_work work = {.wait_ns = m->wait_ns, .has_failed = error_type, .trace = co->trace};
-        work.now_ns = env_now_ns(vm->shared->rt->env);
-        work.duration_ns = work.now_ns - m->began_ns;
+        work.now_ns = now_ns;
+        work.duration_ns = now_ns - m->began_ns;
         work.child = child_of(co, m);
         timings_record(vm->shared->metrics, m->series, vm->thread->index, &work);
     }
@@ -147,7 +147,22 @@ static const char *error_type_of(const struct rt *rt, const struct proc *p)
 void measurements_abandon(struct vm *vm, struct co *co)
 {
     while (co->measurement)
-        end(vm, co, error_type_of(vm->shared->rt, co->proc));
+        end(vm, co, error_type_of(vm->shared->rt, co->proc), env_now_ns(vm->shared->rt->env));
+}
+
+lua_Number operation_end(struct vm *vm)
+{
+    struct co *co = vm->running;
+    uint64_t now_ns = env_now_ns(vm->shared->rt->env);
+    const struct measurement *operation = co->measurement;
+    while (operation && !operation->is_operation)
+        operation = operation->outer;
+    if (operation) {
+        while (co->measurement != operation) /* an error that the handler has caught has skipped its end */
+            end(vm, co, "error", now_ns);
+        end(vm, co, NULL, now_ns);
+    }
+    return (lua_Number)(now_ns / 1000000u);
 }
 
 static size_t append_label(char *key, size_t at, const char *label, size_t len)
@@ -232,13 +247,14 @@ static void describe_operation(struct span *span, const char *path, const GCstr 
 static int begin_operation(lua_State *L)
 {
     struct vm *vm = vm_state(L);
-    luaL_checktype(L, 2, LUA_TSTRING);
     const GCstr *name = stack_string(L, 2);
-    if (lua_toboolean(L, 3))
+    if (!name)
+        return luaL_typerror(L, 2, "string");
+    if (tvalue_type(stack_get(L, 3)) == T_TRUE)
         held_begin(vm->running);
     struct measurement *m = begin(vm, operation_series(L, vm, name));
     m->is_operation = true;
-    bool is_saved_work = lua_isnumber(L, 4);
+    bool is_saved_work = stack_get(L, 4) != TVALUE_NIL;
     if (is_saved_work)
         m->wait_ns = (int64_t)(lua_tonumber(L, 4) * 1e6);
     else
@@ -251,15 +267,10 @@ static int begin_operation(lua_State *L)
     return 0;
 }
 
-/* end_operation(...) -> its arguments, which are the handler's results */
 static int end_operation(lua_State *L)
 {
-    struct vm *vm = vm_state(L);
-    struct co *co = vm->running;
-    while (!co->measurement->is_operation) /* an error that the handler has caught has skipped its end */
-        end(vm, co, "error");
-    end(vm, co, NULL);
-    return lua_gettop(L);
+    (void)operation_end(vm_state(L));
+    return 0;
 }
 
 /* begin_measurement(kind, metric, key, child, begins_trace) -> true if the measurement has a span. `kind` is an enum
@@ -312,7 +323,7 @@ static int end_measurement(lua_State *L)
 {
     struct vm *vm = vm_state(L);
     if (innermost(vm) && !innermost(vm)->is_operation)
-        end(vm, vm->running, lua_tostring(L, 1));
+        end(vm, vm->running, lua_tostring(L, 1), env_now_ns(vm->shared->rt->env));
     return 0;
 }
 

@@ -41,5 +41,7 @@ static inline struct trace *trace_current(const struct vm *vm)
 
 /* Ends the coroutine's measurements as failures, because its turn will never finish. */
 void measurements_abandon(struct vm *vm, struct co *co);
+/* Ends the measurement of the running operation, if there is one. Returns the time, as core.now does. */
+lua_Number operation_end(struct vm *vm);
 
 #endif

@@ -243,7 +243,7 @@ static bool send_held(struct vm *vm, struct co *co, struct unsent *u)
     return err != ERR_OVERLOADED || !remote;
 }
 
-int output_flush(lua_State *L, struct vm *vm, struct output *output)
+bool output_flush(struct vm *vm, struct output *output)
 {
     struct co *co = vm->running;
     struct unsent *u;
@@ -252,14 +252,14 @@ int output_flush(lua_State *L, struct vm *vm, struct output *output)
         if (!send_held(vm, co, u)) {
             co->unsent = u;
             unsent_wait(vm);
-            return wait_park(L);
+            return false;
         }
         msg_free(u->msg);
         mem_free(u);
     }
-    timers_start_held(vm, output);
-    lua_pushboolean(L, true);
-    return 1;
+    if (!list_empty(&output->timers))
+        timers_start_held(vm, output);
+    return true;
 }
 
 void held_flush_before_wait(lua_State *L, struct vm *vm)

@@ -53,9 +53,9 @@ void held_retain(struct co *co, bool on);
 
 /* Appends the messages from `first` to `last`, which are linked by their `next`. */
 void output_append(struct output *output, struct unsent *first, struct unsent *last);
-/* Sends the messages in order, starts the timers, and pushes true. If a link is full, suspends the running
- * process and pushes nothing; call it again then. The calling C function must return the result to Lua. */
-int output_flush(lua_State *L, struct vm *vm, struct output *output);
+/* Sends the messages in order, and starts the timers. If a link is full, begins a wait and returns false. The
+ * caller must then return wait_park to Lua, and be called again. */
+bool output_flush(struct vm *vm, struct output *output);
 /* Discards the messages and the timers. */
 void output_free(struct vm *vm, struct output *output);
 

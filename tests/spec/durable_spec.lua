@@ -3,6 +3,7 @@
 local dozor = require "dozor"
 local frame = require "dozor.store.frame"
 local store = require "held_store"
+local timings = require "dozor.operate.timings"
 
 local S, release = dozor.supervisor, store.release
 
@@ -48,6 +49,40 @@ it("an acknowledged change survives a crash", function()
     equal(child.ask(2), 7)
     child.crash()
     equal(child.ask(0), 7)
+  end)
+end)
+
+it("a durable field may have any name", function()
+  local names = { "end", '"] = error "x" --', "two\nlines\r\0", "\\\255" }
+  with(counter { durable = names, handle_call = function(value, s)
+    for _, name in ipairs(value and names or {}) do s[name] = value .. name end
+    return s
+  end }, function(child)
+    local state = child.ask "saved "
+    child.crash()
+    equal(child.ask(false), state)
+    equal(state[names[3]], "saved " .. names[3])
+  end)
+end)
+
+local function count_casts(child)
+  for _, timing in ipairs(timings.merge(timings.of_node(child.name))) do
+    if timing.name == "handle_cast" then return { count = timing.count, crashes = timing.failures } end
+  end
+end
+
+it("an operation is counted before its commit, and counts as a crash if its state cannot be saved", function()
+  with(counter { handle_cast = function(n, s) s.n = n == "unsavable" and print or n end }, function(child)
+    child.ask(1)
+    store.holds = "save"
+    dozor.cast(child.pid(), 2)
+    wait_until(function() return store.held[1] end)
+    equal(count_casts(child), { count = 1, crashes = 0 })
+    release()
+    local pid = child.pid()
+    dozor.cast(pid, "unsavable")
+    wait_until(function() return child.pid() ~= pid end)
+    equal(count_casts(child), { count = 2, crashes = 1 })
   end)
 end)
 

@@ -239,8 +239,9 @@ function core.hold_outgoing() end
 function core.retain_outgoing(is_on) end
 
 ---Sends the held messages, starts the held timers, and stops holding them back. If the link to a node is
----full, it waits for room and returns nothing; call it again then.
----@return true? is_done
+---full, it waits for room and returns nothing; call it again then. It also does what `end_operation` and
+---`now` do, because each call into the core costs a short turn about 5 %.
+---@return number? now
 function core.flush_outgoing() end
 
 -- ------------------------------------------------------------------------------ group commit: lib_group.c --
@@ -267,12 +268,14 @@ function core.describe_turn(code, bytes) end
 function core.mark_backlog() end
 
 ---Ends `hold_outgoing` without sending anything. The held messages and timers are kept, after those of
----earlier turns, until `flush_sealed` or the end of the process.
+---earlier turns, until `flush_sealed` or the end of the process. It also ends the running operation.
 ---@return integer messages the number of messages that this turn has held back
 ---@return integer bytes their total size
+---@return number now
 function core.seal_outgoing() end
 
----Like `flush_outgoing`, for what `seal_outgoing` has kept. The running turn's messages stay held back.
+---Like `flush_outgoing`, for what `seal_outgoing` has kept. The running turn's messages stay held back, and
+---its operation continues.
 ---@return true? is_done
 function core.flush_sealed() end
 
@@ -1320,9 +1323,8 @@ function core.is_recording() end
 ---@param wait_ms? number for an alarm or a durable message, which begins a trace if there is none
 function core.begin_operation(metric, name, is_durable, wait_ms) end
 
----Ends the measurement of `begin_operation`, and returns its arguments.
----@return any ...
-function core.end_operation(...) end
+---Ends the measurement of `begin_operation`, unless it has ended.
+function core.end_operation() end
 
 ---Begins to measure other work, whose span becomes the current context. Measurements nest. If the process
 ---exits before `end_measurement`, the core ends the measurement.

@@ -33,7 +33,7 @@ local M = {}
 
 local retain_outgoing, flush_outgoing, has_backlog =
   core.retain_outgoing, core.flush_outgoing, core.has_backlog
-local now, value_of = core.now, durable.value
+local value_of = durable.value
 
 local ALARM_BYTES = 16
 local MAX_GROUP_COUNT = 1000 -- of turns, and of messages
@@ -314,14 +314,16 @@ end
 local function commit_alone(owner, must_save, sent, requests)
   if sent then take_size(sent) end
   if owner.key and must_save then
+    core.end_operation()
     retain_outgoing(true)
     local trace = recorded_trace()
     if not save(owner, requests, sent, nil, trace and { trace }) then core.exit_as "superseded" end
   end
-  if owner.idle_ms then owner.used_at = now() end
-  if not owner.class.layout then return end
+  local time
   repeat
-  until flush_outgoing() -- it returns nothing after it has waited for a full link to another node
+    time = flush_outgoing() -- it returns nothing after it has waited for a full link to another node
+  until time
+  if owner.idle_ms then owner.used_at = time end
 end
 
 -- ------------------------------------------------------------------------------------------------- groups --
@@ -346,8 +348,7 @@ end
 
 --- Adds the turn that has just ended to the group. Returns true if the group has reached a limit.
 local function join_group(owner, sent, requests)
-  local messages, bytes = core.seal_outgoing()
-  local time = now()
+  local messages, bytes, time = core.seal_outgoing()
   if not owner.group then
     owner.group = { state = "open", began = time, turns = 0, messages = 0, bytes = 0 }
     core.set_unsaved(true)
@@ -518,12 +519,15 @@ end
 --- `commit_turn`. Returns the value that `handle_call` must return to the core, which is NOREPLY if the group
 --- has the reply.
 ---@param owner dozor.failover.Owner
----@param reply? any the reply or NOREPLY, if the turn has handled a call
+---@param reply? any the reply to the call, or NOREPLY
 ---@param value? string the result of `encode`, if the caller has it
 ---@param request? any[] the call's request id, as in dozor.store.Save; see request_ids.lua
 function M.end_turn(owner, reply, value, request)
   if owner.group then finish_interrupted_save(owner) end
-  if request and #request[2] > MAX_GROUP_BYTES then M.commit_finished_turns(owner) end
+  if request and #request[2] > MAX_GROUP_BYTES then
+    core.end_operation()
+    M.commit_finished_turns(owner)
+  end
   if owner.group and has_reply(reply) then
     -- This may raise, and must do so before the group's save includes this turn's changes.
     core.reply(core.handled_from(), reply)

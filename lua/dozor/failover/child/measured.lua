@@ -1,6 +1,7 @@
 --- measured.lua - runs the handlers of an owner (owner.lua) as measured *operations*; see
 --- runtime/timings.lua. Only names from the behaviour's own code become labels, whatever a client sends.
---- The handlers of a durable behaviour also hold back their output, until commit.lua releases it.
+--- The handlers of a durable behaviour also hold back their output. commit.lua ends the measurement when it
+--- has encoded the state, and releases the output.
 
 local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
@@ -8,7 +9,7 @@ local timings = require "dozor.runtime.timings"
 
 local M = {}
 
-local begin_operation, end_operation = core.begin_operation, core.end_operation
+local begin_operation = core.begin_operation
 local type, next = type, next
 
 --- `wait_ms` is given for an alarm or a durable message, whose trace context must already be the current one.
@@ -27,7 +28,7 @@ local function of_entity(handler, metric, is_durable, entity)
     if type(message) == "table" then name = next(message) end
     if not operations[name] then name = name_of_internal and name_of_internal(message) or "other" end
     begin_operation(metric, name, is_durable, wait_ms)
-    return end_operation(handler(message, state, context))
+    return handler(message, state, context)
   end
 end
 
@@ -35,7 +36,7 @@ local function of_one_kind(handler, metric, is_durable, name)
   if not handler then return nil end
   return function(message, state, context, wait_ms)
     begin_operation(metric, name, is_durable, wait_ms)
-    return end_operation(handler(message, state, context))
+    return handler(message, state, context)
   end
 end
 
@@ -50,7 +51,7 @@ local function of_info(handler, metric, is_durable, operations)
       if not (operations and operations[name]) then name = "alarm" end
     end
     begin_operation(metric, name, is_durable, wait_ms)
-    return end_operation(handler(message, state))
+    return handler(message, state)
   end
 end
 

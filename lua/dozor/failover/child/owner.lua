@@ -34,6 +34,7 @@ local take_results = commit.take_results
 local select = select
 
 local C = core.constants()
+local NOREPLY = core.NOREPLY
 local PEEK_MS = 500
 
 ---@class dozor.failover.Class the data that all owners of one behaviour share
@@ -298,7 +299,7 @@ local function before_move(self, from)
   if self.class.layout then core.hold_outgoing() end
   if self.class.history then history_rows.begin(self, "before_move") end
   local result = self.class.behavior.before_move(self.state, from)
-  return end_turn(self, result == core.NOREPLY and result or true)
+  return end_turn(self, result == NOREPLY and result or true)
 end
 
 --- Saves a state that `upgrade` has changed, and returns its version.
@@ -348,7 +349,7 @@ local function wrap_one_way(handler, callback)
     if not self.is_loaded then load(self) end
     take_results(self, callback, handler(message, self.state))
     if self.turn and self.turn.refusal then return (refusals.drop(self)) end
-    end_turn(self)
+    end_turn(self, NOREPLY)
   end
 end
 

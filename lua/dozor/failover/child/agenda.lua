@@ -17,6 +17,8 @@ local process = require "dozor.process"
 local timer = require "dozor.failover.child.timer"
 local turn = require "dozor.failover.child.turn"
 
+local table_new = require "table.new"
+
 local M = {}
 
 local RESUME = core.constants().OWNER_RESUME
@@ -100,9 +102,10 @@ end
 --- Runs a slice, and arranges for the next one. That begins after the messages that are now in the mailbox,
 --- or earlier if they take longer than this slice did.
 local function work(owner)
-  local agenda = owner.agenda or {}
+  local agenda = owner.agenda or table_new(0, 1)
   owner.agenda = agenda
-  if (agenda.paused_until or 0) > now() then return timer.wake_within(owner, agenda.paused_until - now()) end
+  local pause_ms = agenda.paused_until and agenda.paused_until - now()
+  if pause_ms and pause_ms > 0 then return timer.wake_within(owner, pause_ms) end
   core.set_owner_timer(RESUME, nil)
   if owner.has_new_alarms then commit.commit_turn(owner) end -- a luv callback has changed them
   local took_ms = run_slice(owner, agenda)

@@ -29,6 +29,8 @@ local timings = require "dozor.runtime.timings"
 local turn = require "dozor.failover.child.turn"
 local util = require "dozor.runtime.util"
 
+local table_clear, table_new = require "table.clear", require "table.new"
+
 local M = {}
 
 local retain_outgoing, flush_outgoing, has_backlog =
@@ -244,15 +246,30 @@ end
 
 --- Every save on this worker reuses this table, because allocating one would add 20% to the cost of a turn.
 ---@type dozor.store.Save
-local operation = { "save", key = "", lease = 0, token = 0, version = 0 }
+local operation = table_new(1, 16)
 
-local function new_operation(change)
-  local fields = { "save", handled = change.handled, parked = change.parked }
-  fields.retries_now = change.retries_now
-  fields.resumes = change.resumes
-  fields.discards = change.discards
-  fields.unmarks = change.unmarks
-  return fields
+--- Begins `operation` with the owner's record. An absent field is never assigned, because even nil would take
+--- a slot, and make the table be rebuilt again and again.
+local function describe_record(owner)
+  table_clear(operation)
+  operation[1] = "save"
+  operation.key = owner.key
+  operation.lease = owner.lease
+  operation.token = owner.token
+  operation.version = owner.version + 1
+  if owner.saved_value then operation.value = owner.saved_value end
+  if owner.saved_alarms then operation.alarms = owner.saved_alarms end
+  if owner.alarm_at then operation.alarm_at = owner.alarm_at end
+  if owner.failing_alarms then operation.failing_alarms = owner.failing_alarms end
+end
+
+local function describe_change(change)
+  if change.handled then operation.handled = change.handled end
+  if change.parked then operation.parked = change.parked end
+  if change.retries_now then operation.retries_now = true end
+  if change.resumes then operation.resumes = true end
+  if change.discards then operation.discards = true end
+  if change.unmarks then operation.unmarks = true end
 end
 
 --- Returns the running turn's context if its spans are exported.
@@ -275,25 +292,17 @@ end
 ---@param change? dozor.failover.Change|dozor.failover.Group
 ---@param traces? string[]
 local function save(owner, requests, sent, change, traces)
-  local version = owner.version + 1
-  local fields = change and new_operation(change) or operation
-  fields.key = owner.key
-  fields.lease = owner.lease
-  fields.token = owner.token
-  fields.version = version
-  fields.value = owner.saved_value
-  fields.alarms = owner.saved_alarms
-  fields.alarm_at = owner.alarm_at
-  fields.failing_alarms = owner.failing_alarms
-  fields.requests = requests
-  fields.sent = sent
-  local rows = owner.history and owner.history.unsaved
-  fields.history = rows
-  fields.at = (requests or sent or rows) and core.wall_ms()
+  local version, rows = owner.version + 1, owner.history and owner.history.unsaved
+  describe_record(owner)
+  if change then describe_change(change) end
+  if requests then operation.requests = requests end
+  if sent then operation.sent = sent end
+  if rows then operation.history = rows end
+  if requests or sent or rows then operation.at = core.wall_ms() end
   if requests and owner.known_ids then known_ids.note_save(owner.known_ids, requests) end
   if sent then outgoing.before_save() end
   local run = traces and run_with_spans or client.run
-  if not run(fields, traces) then
+  if not run(operation, traces) then
     log.warn("a save was rejected: another node or program has changed the record", { record = owner.key })
     return false
   end
@@ -372,11 +381,6 @@ local function join_group(owner, sent, requests)
   return group.bytes + (rows and rows.bytes or 0) >= MAX_GROUP_BYTES or time - group.began >= MAX_GROUP_MS
 end
 
-local function write_group(owner, group)
-  local has_change = group.handled or group.unmarks
-  return save(owner, group.requests, group.sent, has_change and group or nil, group.traces)
-end
-
 --- Saves the group and sends its output. Returns false if the save was rejected. The running turn, if there
 --- is one, keeps its changes and its held messages.
 local function commit_group(owner)
@@ -384,7 +388,7 @@ local function commit_group(owner)
   group.state = "saving"
   core.set_unsaved(false)
   local was_retaining = retain_outgoing(true)
-  local ok, result = pcall(write_group, owner, group)
+  local ok, result = pcall(save, owner, group.requests, group.sent, group, group.traces)
   retain_outgoing(was_retaining)
   if not ok then -- for example, a coroutine was resumed where Lua cannot wait
     core.set_unsaved(true)
@@ -489,14 +493,14 @@ function M.end_delivery(owner, message, successor)
   local _, sent, requests = finish_turn(owner)
   local is_full = join_group(owner, sent, requests)
   local group = assert(owner.group)
-  local handled = group.handled or {}
+  local handled = group.handled or table_new(2, 0)
   handled[#handled + 1] = message.seq
   handled[#handled + 1] = message.id
   group.handled = handled
   local parked = group.parked
   if parked and parked[#parked].seq == message.seq then table.remove(parked) end -- it was the last successor
   if successor then parked = util.append(parked or {}, { successor }) end
-  group.parked = parked and parked[1] and parked
+  if parked then group.parked = parked[1] and parked end
   if is_full or turn.is_forgetting(owner) then commit_now(owner) end
 end
 

@@ -14,6 +14,8 @@ local process = require "dozor.process"
 local router = require "dozor.failover.caller.router"
 local turn = require "dozor.failover.child.turn"
 
+local table_new = require "table.new"
+
 local M = {}
 
 local MAX_BYTES, MAX_TURN_BYTES = 1024 * 1024, 16 * 1024 * 1024
@@ -73,8 +75,8 @@ function M.add(owner, address, message, options)
   if not owner.is_unit then check_store() end
   local key, body = encode(address, message)
   local running = turn.of(owner)
-  local sent = running.sent or { bytes = 0 }
-  local bytes = sent.bytes + #key + #body + OVERHEAD_BYTES
+  local sent = running.sent or table_new(3, 1)
+  local bytes = (sent.bytes or 0) + #key + #body + OVERHEAD_BYTES
   if bytes > MAX_TURN_BYTES then
     local text = ("the %d messages of this turn are more than 16 MiB together"):format(#sent / 3 + 1)
     errors.raise("too_large", text, { bytes = bytes })

@@ -37,7 +37,7 @@ local now = core.now
 ---@field has_work boolean other alarms or messages are due
 ---@field is_forgetting? boolean
 
-local function has_due_alarm(owner) return (owner.alarm_at or NEVER) <= core.wall_ms() end
+local function has_due_alarm(owner) return owner.alarm_at and owner.alarm_at <= core.wall_ms() or false end
 
 local function has_work(owner) return inbox.has_work(owner) or has_due_alarm(owner) end
 
@@ -89,14 +89,15 @@ end
 --- is enough unless every page consists of messages that must be parked.
 local function run_slice(owner, agenda)
   local began, reads = now(), 0
-  repeat
+  while true do
     local result = step(owner, agenda)
+    local time = now()
     if result == "read" then
       reads = reads + 1
-      if reads == 1 then began = now() end
+      if reads == 1 then began = time end
     end
-  until result == "end" or reads == 2 or now() > began + SLICE_MS
-  return now() - began
+    if result == "end" or reads == 2 or time > began + SLICE_MS then return time - began end
+  end
 end
 
 --- Runs a slice, and arranges for the next one. That begins after the messages that are now in the mailbox,

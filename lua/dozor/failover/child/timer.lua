@@ -13,9 +13,10 @@ local now = core.now
 ---@param delay_ms number
 function M.wake_within(owner, delay_ms)
   delay_ms = math.max(delay_ms, 0)
-  if owner.timer_at and owner.timer_at <= now() + delay_ms then return end
+  local at = now() + delay_ms
+  if owner.timer_at and owner.timer_at <= at then return end
   core.set_owner_timer(TIMER, delay_ms)
-  owner.timer_at = now() + delay_ms
+  owner.timer_at = at
 end
 
 local function delay_until(at) return math.min(at - core.wall_ms(), LONGEST_MS) end

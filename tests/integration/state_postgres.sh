@@ -314,18 +314,54 @@ LUA
   wait_until 20 readyz ready || fail "a does not become ready again"
 }
 
-a_url_may_list_a_standby_first() {
+# start_copy NAME PORT [OPTION...] - starts a copy of the server; the options are those of pg_basebackup.
+start_copy() {
   local bin as=()
   bin="$(dirname "$(readlink "/proc/$(head -n 1 "$socket/data/postmaster.pid")/exe")")"
   [ "$(id -u)" -ne 0 ] || as=(setpriv --reuid nobody --regid nogroup --clear-groups)
   cd /
-  "${as[@]}" "$bin/pg_basebackup" -d "$POSTGRES" -D "$socket/standby" -c fast --no-sync -R || fail "there is no standby"
-  start standby "${as[@]}" "$bin/postgres" -D "$socket/standby" -k "$socket" -p 5433 -c listen_addresses=
-  wait_until 20 says standby "ready to accept read-only connections" || fail "the standby does not start"
+  "${as[@]}" "$bin/pg_basebackup" -d "$POSTGRES" -D "$socket/$1" -c fast --no-sync "${@:3}" || fail "there is no $1"
+  start "$1" "${as[@]}" "$bin/postgres" -D "$socket/$1" -k "$socket" -p "$2" -c listen_addresses=
+  wait_until 20 says "$1" "ready to accept" || fail "the $1 does not start"
+}
+
+a_url_may_list_a_standby_first() {
+  start_copy standby 5433 -R
   run 0 "$dozor" run --store "$POSTGRES,$socket&port=5433,5432" --store-prefix listed "$work/count.lua" 1
   kill -QUIT "$started"
   wait "$started"
   expect out "count 1"
+}
+
+# The old primary accepts connections, but never replies, so an agent that tried it first would wait for a minute.
+after_a_failover_the_next_agent_does_not_wait_for_the_old_primary() {
+  write follow.lua <<'LUA'
+local dozor = require "dozor"
+local store = require "dozor.store.client"
+store.call("look_up", "a")
+print "connected"
+while not io.open(arg[1]) do dozor.sleep(10) end
+store.require_timeline(2)
+while require("dozor.runtime.settings").get "records_timeline1" ~= 2 do store.call("look_up", "a") end
+print "followed"
+dozor.shutdown()
+LUA
+  ask "$("$dozor" state schema --store-prefix followed)" >/dev/null
+  start_copy primary 5434
+  local primary="$started"
+  start_copy successor 5435 -R
+  local successor="$started" has_followed=true
+  start follower "$dozor" run --store "$POSTGRES,$socket&port=5434,5435&connect_timeout=60" --store-prefix followed \
+    --store-connections 1 "$work/follow.lua" "$work/promoted"
+  wait_until 20 says follower connected || fail "it does not connect"
+  psql -q "$POSTGRES&port=5435" -c "SELECT pg_promote()" >/dev/null
+  kill -STOP "$primary"
+  touch "$work/promoted"
+  wait_until 20 says follower followed || has_followed=false
+  kill -CONT "$primary"
+  kill -QUIT "$primary" "$successor"
+  wait "$primary" "$successor"
+  "$has_followed" || fail "it waits for the old primary"
 }
 
 tables_that_disappear_are_not_created_again() {
@@ -594,6 +630,7 @@ run_tests \
   refusal_of_an_earlier_timeline_warns_of_lost_commits \
   a_node_that_cannot_scan_is_not_ready_and_its_peer_takes_its_share \
   a_url_may_list_a_standby_first \
+  after_a_failover_the_next_agent_does_not_wait_for_the_old_primary \
   tables_that_disappear_are_not_created_again \
   an_unknown_format_is_refused \
   a_database_whose_encoding_cannot_hold_json_is_refused \

@@ -779,9 +779,20 @@ local function repair_function(self)
   io.stderr:write(text:format(self.prefix, outcome.message))
 end
 
+--- The server that an agent has left after a failover may be unreachable, and libpq would wait for it again.
+--- The first attempt of the next agent therefore begins with the servers that follow it in the URL.
+local function open_session(self)
+  local servers = self.first_servers or NOTHING
+  self.first_servers = nil
+  for _, server in ipairs(servers) do
+    if pcall(self.session.connect, self.session, server) then return end
+  end
+  self.session:connect()
+end
+
 --- Connects and checks the store. Missing tables are created only if this host has not used the store before.
 local function connect(self)
-  self.session:connect()
+  open_session(self)
   if not self.id then check_encoding(self) end
   local read_store = { { expand(sql.STORE, self.prefix) } }
   local outcome = self.session:run(read_store)
@@ -818,6 +829,7 @@ function M.open(settings)
     flush = settings.flush,
     id = settings.id,
     min_timeline = settings.timeline or 0,
+    first_servers = settings.first_servers,
     settings = compile_all(sql.SETTINGS, expand, prefix),
     raise_token = expand(sql.RAISE_TOKEN, prefix),
     saves = {},
@@ -830,6 +842,13 @@ function M.open(settings)
 end
 
 function M:close() self.session:close() end
+
+--- Returns the timeline of the connected server, and the servers that the URL lists after that one.
+---@return { timeline: integer, later_servers: table[] }
+function M:describe_server()
+  local servers = self.session:later_servers()
+  return { timeline = self.timeline, later_servers = servers }
+end
 
 --- Runs a batch. After any failure the engine reconnects, because the server may have become a standby. The
 --- first failure is not reported, because the loss of an idle connection is not an outage.

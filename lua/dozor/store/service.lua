@@ -72,10 +72,17 @@ local function on_frame(state, value)
   state.cause = nil
 end
 
+local function is_outdated(timeline)
+  return timeline and timeline < (runtime_settings.get "store_timeline" or 0)
+end
+
 local function start_agent(state)
   local uv = require "dozor.uv"
   local settings = location.settings()
   settings.is_replacement = client.is_open()
+  if is_outdated(runtime_settings.get("records_timeline" .. state.number)) then
+    settings.first_servers = runtime_settings.get("later_servers" .. state.number)
+  end
   state.pipe, state.kill = location.start_agent(settings)
   local timer, silent_ms, has_hung = uv.new_timer(), 0, false
   timer:start(connection.SILENT_MS, connection.SILENT_MS, function()
@@ -166,16 +173,15 @@ local function on_silence(state, failure)
   probe(state)
 end
 
---- Replaces the agent if its server is on an earlier timeline than the cluster. `timeline` is the one that
---- the agent has reported, or false if the cluster's timeline has changed.
-local function compare_timelines(state, timeline)
-  if timeline then
-    state.timeline = timeline
-    runtime_settings.set("records_timeline" .. state.number, timeline)
+--- Replaces the agent if its server is on an earlier timeline than the cluster. `server` is the agent's
+--- report, or { timeline = false } if the cluster's timeline has changed.
+local function compare_timelines(state, server)
+  if server.timeline then
+    state.timeline = server.timeline
+    runtime_settings.set("records_timeline" .. state.number, server.timeline)
+    runtime_settings.set("later_servers" .. state.number, server.later_servers)
   end
-  if state.timeline and state.timeline < (runtime_settings.get "store_timeline" or 0) then
-    replace_agent(state, "the database has failed over")
-  end
+  if is_outdated(state.timeline) then replace_agent(state, "the database has failed over") end
 end
 
 --- A string is the cause of an outage, and is published as an event. A table requests a probe or a new agent,
@@ -184,7 +190,7 @@ function M.handle_cast(cause, state)
   if type(cause) == "table" then
     if cause.probe then return probe(state) end
     if cause.replace then return replace_agent(state, cause.replace) end
-    if cause.timeline ~= nil then return compare_timelines(state, cause.timeline) end
+    if cause.timeline ~= nil then return compare_timelines(state, cause) end
     return on_silence(state, cause)
   end
   local event = { type = "store_unavailable", node_id = core.node(), cause = cause }

@@ -273,7 +273,7 @@ local function serve_singly(engine, lease)
   local socket = sockets[1]
   while true do
     for bytes in frame.next, socket.input do
-      local operation = buffer.decode(bytes)
+      local operation = frame.decode(bytes)
       if operation[1] == "enter" then lease = operation[2] end
       local began_ms = posix.now_ms()
       local ok, results = pcall(engine.commit, engine, { operation })
@@ -314,7 +314,7 @@ function M.main()
     if not read_some(sockets[1]) then return end
     settings = frame.next(sockets[1].input)
   until settings
-  settings = buffer.decode(settings)
+  settings = frame.decode(settings)
   host_pid, host_fd = settings.host_pid, posix.watch_parent(settings.host_pid)
   watch()
   local ok, engine = pcall(settings.backup and back_up or open, settings) ---@type boolean, any

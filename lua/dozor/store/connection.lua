@@ -200,7 +200,7 @@ function M.behavior.init(service)
     end
     input:put(part)
     for bytes in frame.next, input do
-      self:on_frame(buffer.decode(bytes))
+      self:on_frame(frame.decode(bytes))
     end
   end)
   return self

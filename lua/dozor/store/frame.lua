@@ -9,6 +9,22 @@ local M = {}
 
 local length = ffi.new "uint32_t[1]"
 
+--- The common field names of saves, records and messages (operations.lua). Each is encoded as its index in
+--- this list, so that the receiver need not look the string up.
+local FIELDS = {}
+for name in
+  ([[key lease token version value alarms alarm_at failing_alarms requests sent handled at mark args
+  has_messages has_postponed ready retries seq id sender body is_json enqueued_at attempts cause retry_at
+  is_behind]]):gmatch "%S+"
+do
+  FIELDS[#FIELDS + 1] = name
+end
+local OPTIONS = { dict = FIELDS } ---@type any the type checker knows `buffer.new` only with a size
+
+--- Returns a buffer in which to encode the values of a frame.
+---@return string.buffer
+function M.new_buffer() return buffer.new(OPTIONS) end
+
 ---@param bytes string
 ---@return string
 function M.wrap(bytes)
@@ -18,7 +34,12 @@ end
 
 --- Returns a frame that contains one value.
 ---@return string
-function M.encode(value) return M.wrap(buffer.encode(value)) end
+function M.encode(value) return M.wrap(M.new_buffer():encode(value):get()) end
+
+--- Decodes the bytes of a frame that contains one value.
+---@param bytes string
+---@return any
+function M.decode(bytes) return M.new_buffer():set(bytes):decode() end
 
 --- Removes the next frame from the input and returns its bytes, or nil if the frame is incomplete.
 ---@param input string.buffer
@@ -30,15 +51,6 @@ function M.next(input)
   if #input < 4 + bytes then return nil end
   return input:skip(4):get(bytes)
 end
-
---- The common field names of dozor.store.Save. Each is encoded as its index in this list.
-local SAVE_FIELDS =
-  { "key", "lease", "token", "version", "value", "alarms", "alarm_at", "requests", "sent", "handled", "at" }
-local OPTIONS = { dict = SAVE_FIELDS } ---@type any the type checker knows `buffer.new` only with a size
-
---- Returns a buffer in which to encode operations for `values`.
----@return string.buffer
-function M.new_buffer() return buffer.new(OPTIONS) end
 
 --- Decodes all values in a frame's bytes.
 ---@param bytes string

@@ -107,7 +107,7 @@ local function start_agent(state)
       end
       input:put(part)
       for bytes in frame.next, input do
-        local value = buffer.decode(bytes)
+        local value = frame.decode(bytes)
         if phase == "open" then
           on_frame(state, value)
         else
@@ -250,7 +250,7 @@ function M.backup(file)
   end)
   local bytes = frame.next(input)
   local killed = "the backup process was killed; delete any leftover %s.partial-* files"
-  local reply = bytes and buffer.decode(bytes) or { message = killed:format(file) }
+  local reply = bytes and frame.decode(bytes) or { message = killed:format(file) }
   if reply ~= true then return ("cannot back up to %s: %s"):format(file, reply.message) end
 end
 

@@ -123,7 +123,7 @@ function start_agent(state, slot)
     end
     input:put(part)
     for bytes in frame.next, input do
-      if slot.agent == agent then on_frame(state, slot, buffer.decode(bytes)) end
+      if slot.agent == agent then on_frame(state, slot, frame.decode(bytes)) end
     end
   end)
 end

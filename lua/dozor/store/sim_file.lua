@@ -20,7 +20,7 @@ function M:catch_up()
   local input, last = buffer.new():put(core.sim_read(self.name, self.at)), nil
   for bytes in frame.next, input do
     self.at = self.at + 4 + #bytes
-    last = self.apply(buffer.decode(bytes))
+    last = self.apply(frame.decode(bytes))
   end
   return last
 end

@@ -59,13 +59,12 @@ local function expand(text, prefix, own)
 end
 
 --- Returns the columns of a keyed statement, and its $ARGUMENTS, whose parameters follow the first `offset`.
---- The subqueries hide the arrays' lengths from the planner, which would scan the table for long ones.
 local function compile_arguments(description, offset)
   local names, columns, arrays = {}, {}, {}
   for source, name, kind in description:gmatch "(%.?)([%w_]+):(%S+)" do
     local n = #names + 1
     names[n] = name
-    arrays[n] = ("(SELECT $%d::%s[])"):format(offset + n, TYPES[kind])
+    arrays[n] = ("$%d::%s[]"):format(offset + n, TYPES[kind])
     columns[n] = { kind = kind, field = source == "" and n + 1 or name }
   end
   local text = "unnest(%s) WITH ORDINALITY AS n (%s, position)"
@@ -264,9 +263,9 @@ local function keyed_transaction(self, name, page)
   local statement = compiled and add_arrays({ compiled.sql }, compiled.columns, page)
     or save_statement(self, page)
   if common.READS[name] and name ~= "find_request" then -- that one writes if it finds a reply; see $CONFIRM
-    return { { self.settings.scan }, statement, is_frequent = true }
+    return { { self.settings.keyed_read }, statement, is_frequent = true }
   end
-  local settings = { self.settings.write, commit_mode(self, name), lock_timeout(name, page) }
+  local settings = { self.settings.keyed_write, commit_mode(self, name), lock_timeout(name, page) }
   return { settings, statement, is_frequent = true }
 end
 

@@ -177,11 +177,10 @@ M.INDEX_STATE =
 
 --- Transaction-local settings, which are sent before a statement.
 M.SETTINGS = {
-  --- $1: "flush" if the commit must reach the disk, whatever the server's default is; "lazy" if it need not.
-  --- $2: the lock timeout.
-  write = [[SELECT set_config('lock_timeout', $2::text, true), $INDEXES_ONLY, $SEND_WARNINGS, CASE $1::text
-    WHEN 'flush' THEN $FLUSH WHEN 'lazy' THEN set_config('synchronous_commit', 'off', true) END]],
+  write = "SELECT $FOR_WRITE",
   scan = "SELECT $INDEXES_ONLY",
+  keyed_write = "SELECT $FOR_WRITE, $ONE_PLAN",
+  keyed_read = "SELECT $INDEXES_ONLY, $ONE_PLAN",
   query = "SELECT set_config('statement_timeout', $1::text, true), set_config('jit', 'off', true)",
   --- The host stops waiting after 2 s, so abandoned statements must time out instead of piling up.
   lease = "SELECT set_config('statement_timeout', '1500', true), $FLUSH",
@@ -194,6 +193,13 @@ M.FRAGMENTS = {
   INDEXES_ONLY = [[set_config('enable_seqscan', 'off', true), set_config('enable_hashjoin', 'off', true),
     set_config('enable_mergejoin', 'off', true), set_config('enable_bitmapscan', 'off', true),
     set_config('enable_sort', 'off', true), set_config('jit', 'off', true)]],
+  --- Hides the arguments of a keyed statement from the planner, which would scan the table for long arrays. A
+  --- prepared statement then also keeps its plan.
+  ONE_PLAN = "set_config('plan_cache_mode', 'force_generic_plan', true)",
+  --- $1: "flush" if the commit must reach the disk, whatever the server's default is; "lazy" if it need not.
+  --- $2: the lock timeout.
+  FOR_WRITE = [[set_config('lock_timeout', $2::text, true), $INDEXES_ONLY, $SEND_WARNINGS, CASE $1::text
+    WHEN 'flush' THEN $FLUSH WHEN 'lazy' THEN set_config('synchronous_commit', 'off', true) END]],
   FLUSH = [[CASE WHEN current_setting('synchronous_commit') = 'off'
     THEN set_config('synchronous_commit', 'on', true) END]],
   --- postgres_session.lua needs the warning about a commit that has not waited for the standby.

@@ -13,6 +13,8 @@ local session = require "dozor.store.postgres_session"
 local sql = require "dozor.store.postgres_sql"
 local util = require "dozor.runtime.util"
 
+local table_new = require "table.new"
+
 local M = {}
 M.__index = M
 
@@ -156,7 +158,7 @@ local function add_part_rows(rows, part, save)
   local items, columns = save[part.field], part.columns
   if items == true then return table.insert(rows, save) end
   for i = 1, #items, part.width or 1 do
-    local row = part.width and {} or items[i]
+    local row = part.width and table_new(0, 4) or items[i]
     row.key = save.key
     for column = 1, part.width or 0 do
       row[columns[column + 1].field] = items[i + column - 1]
@@ -279,7 +281,7 @@ end
 
 local function take_messages(self, page, rows, results)
   for _, operation in ipairs(page) do
-    results[operation.place] = { ready = {}, retries = {} }
+    results[operation.place] = { ready = table_new(1, 0), retries = {} }
   end
   for _, row in ipairs(rows) do
     local result = results[page[row.position].place]
@@ -587,9 +589,8 @@ local function new_records(claims)
   local rows = {}
   for _, claim in ipairs(claims) do
     if claim[4] == 0 or claim[5] then
-      local row = { key = claim.key }
-      row.supervisor, row.id = common.names_of(claim.key)
-      rows[#rows + 1] = row
+      local supervisor, id = common.names_of(claim.key)
+      rows[#rows + 1] = { key = claim.key, supervisor = supervisor, id = id }
     end
   end
   return rows

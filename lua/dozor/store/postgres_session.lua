@@ -102,7 +102,7 @@ local function rows_of(result)
   local count, columns = lib.PQntuples(result), lib.PQnfields(result)
   local rows = new_table(count, 0)
   for row = 1, count do
-    rows[row] = new_table(0, columns)
+    rows[row] = new_table(0, columns + 1) -- with room for a field of the caller
   end
   for column = 0, columns - 1 do
     local name, kind = ffi.string(lib.PQfname(result, column)), lib.PQftype(result, column)

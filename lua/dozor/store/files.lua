@@ -24,6 +24,7 @@ local OWNER_ONLY = 384 -- rw-------
 local LOCK_MS = 2000 -- how long the agent of a host that was killed may keep the lock
 local CHECK_MS = 20 -- the minimum interval between the file checks around commits
 local NO_STAMP = 0
+local TRUNCATED_LOG = "%s-wal: the file was truncated while in use"
 local SQLITE_SUFFIXES = { "-wal", "-shm", "-leases", "-leases-wal", "-leases-shm" }
 local LOG_MAGIC = "\x37\x7f\x06" -- how a log begins in either byte order (SQLite's file format, section 4.1)
 
@@ -158,16 +159,23 @@ local function check_records_file(store)
 end
 
 --- SQLite never truncates a log that is in use. If another program does, SQLite writes beyond the end and
---- leaves a hole, so this check runs before and after every commit. A commit in progress can restore the size
---- of an emptied log, but not its header.
-local function check_log(store)
+--- leaves a hole, so this check runs before and after every commit.
+local function check_log_size(store)
   if not store.log then return end
   local size = tonumber(C.lseek(store.log, 0, SEEK_END))
-  local has_header = uv.fs_read(store.log, #LOG_MAGIC, 0) == LOG_MAGIC
-  if size < store.log_size or (store.log_has_header and not has_header) then
-    fail(true, "%s-wal: the file was truncated while in use", store.path)
-  end
+  if size < store.log_size then fail(true, TRUNCATED_LOG, store.path) end
   store.log_size = size
+end
+
+local magic = ffi.new("char[?]", #LOG_MAGIC)
+
+--- A commit in progress can restore the size of an emptied log, but not its header.
+local function check_log(store)
+  if not store.log then return end
+  check_log_size(store)
+  local has_header = C.pread(store.log, magic, #LOG_MAGIC, 0) == #LOG_MAGIC
+    and ffi.string(magic, #LOG_MAGIC) == LOG_MAGIC
+  if store.log_has_header and not has_header then fail(true, TRUNCATED_LOG, store.path) end
   store.log_has_header = has_header
 end
 
@@ -299,7 +307,7 @@ function M.open(settings)
 
   function engine.commit(_, batch)
     if store.log then check_if_due() end -- after a pause, another node may be using other files
-    check_log(store)
+    check_log_size(store)
     local needs_turn = turn and not operations.only_reads(batch)
     local ok, results = pcall(in_turn, needs_turn and turn, path, db.commit, db, batch)
     if not ok then

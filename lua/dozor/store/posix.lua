@@ -16,6 +16,7 @@ int shutdown(int, int);
 int close(int);
 int poll(struct pollfd *, unsigned long, int);
 intptr_t read(int, void *, size_t);
+intptr_t pread(int, void *, size_t, int64_t);
 intptr_t write(int, const void *, size_t);
 int flock(int, int);
 int64_t lseek(int, int64_t, int);

@@ -19,6 +19,7 @@ local lease_driver = require "dozor.failover.coordinator.lease_driver"
 local operations = require "dozor.store.operations"
 local path = require "dozor.runtime.path"
 local peers = require "dozor.failover.coordinator.peers"
+local process = require "dozor.process"
 local scan_outage = require "dozor.failover.coordinator.scan_outage"
 local tasks = require "dozor.failover.coordinator.tasks"
 local util = require "dozor.runtime.util"
@@ -30,6 +31,7 @@ local M = {}
 local EVERY_MS = 1000
 local HORIZON_MS = 600000 -- a node with an exclusive lease looks this far ahead for alarms
 local FIRST_PAUSE_MS, LONGEST_PAUSE_MS = 1000, 60000
+local ROWS_PER_TURN = 100 -- or a start for a call would queue behind the tasks of a whole page
 local EXPECT_MS = 5000 -- see `expect_work`
 local REST_FACTOR, BACKLOG_REST_FACTOR, LONGEST_REST_MS = 10, 5, 10000 -- see `rest`
 local RETRY_REST_FACTOR = 3 -- see `has_room`
@@ -283,9 +285,10 @@ end
 local function each_own_row(source, last, visit)
   each_page(source, last, function(rows)
     local directories = {}
-    for _, row in ipairs(rows) do
+    for i, row in ipairs(rows) do
       local is_responsible, request = is_mine(source, row, directories)
       if is_responsible then visit(row, request) end
+      if i % ROWS_PER_TURN == 0 then process.sleep(0) end
     end
     return not is_ready(me)
   end)

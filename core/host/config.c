@@ -40,6 +40,7 @@ static bool looks_like_address(const char *s, size_t len)
 {
     const char *equals = memchr(s, '=', len);
     return memmem(s, len, "://", 3) || starts_with(s, len, "postgres:") ||
+           starts_with(s, len, "postgres//") || starts_with(s, len, "postgresql//") ||
            starts_with(s, len, "postgresql:") || (equals && !memchr(s, '/', (size_t)(equals - s)));
 }
 

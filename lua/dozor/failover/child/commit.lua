@@ -456,7 +456,9 @@ end
 --- Repeats a save that an error has interrupted. No turn may join its group, because the first attempt may
 --- still be committed, and must then have the same contents.
 local function finish_interrupted_save(owner)
-  if owner.group.state == "saving" then M.commit_finished_turns(owner) end
+  if owner.group.state ~= "saving" then return end
+  core.end_operation()
+  M.commit_finished_turns(owner)
 end
 
 --- Commits the group at the end of a turn. A process that has forgotten its state then goes to sleep.

@@ -1,7 +1,7 @@
 --- measured.lua - runs the handlers of an owner (owner.lua) as measured *operations*; see
 --- runtime/timings.lua. Only names from the behaviour's own code become labels, whatever a client sends.
---- The handlers of a durable behaviour also hold back their output. commit.lua ends the measurement when it
---- has encoded the state, and releases the output.
+--- The handlers of a durable behaviour also hold back their output. commit.lua ends the measurement before
+--- it saves the turn, and releases the output afterwards.
 
 local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"

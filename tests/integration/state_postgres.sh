@@ -333,7 +333,8 @@ a_url_may_list_a_standby_first() {
   expect out "count 1"
 }
 
-# The old primary accepts connections, but never replies, so an agent that tried it first would wait for a minute.
+# The old primary accepts connections, but never replies, so an agent that tried it would wait for a minute. The next server
+# has the required timeline 2, but the last one has timeline 3.
 after_a_failover_the_next_agent_does_not_wait_for_the_old_primary() {
   write follow.lua <<'LUA'
 local dozor = require "dozor"
@@ -342,8 +343,9 @@ store.call("look_up", "a")
 print "connected"
 while not io.open(arg[1]) do dozor.sleep(10) end
 store.require_timeline(2)
-while require("dozor.runtime.settings").get "records_timeline1" ~= 2 do store.call("look_up", "a") end
-print "followed"
+local settings = require "dozor.runtime.settings"
+while settings.get "records_timeline1" == 1 do store.call("look_up", "a") end
+print("followed to " .. settings.get "records_timeline1")
 dozor.shutdown()
 LUA
   ask "$("$dozor" state schema --store-prefix followed)" >/dev/null
@@ -351,17 +353,21 @@ LUA
   local primary="$started"
   start_copy successor 5435 -R
   local successor="$started" has_followed=true
-  start follower "$dozor" run --store "$POSTGRES,$socket&port=5434,5435&connect_timeout=60" --store-prefix followed \
+  start follower "$dozor" run --store "$POSTGRES,$socket,$socket&port=5434,5435,5436&connect_timeout=60" --store-prefix followed \
     --store-connections 1 "$work/follow.lua" "$work/promoted"
   wait_until 20 says follower connected || fail "it does not connect"
   psql -q "$POSTGRES&port=5435" -c "SELECT pg_promote()" >/dev/null
+  POSTGRES="$POSTGRES&port=5435" start_copy latest 5436 -R
+  local latest="$started"
+  psql -q "$POSTGRES&port=5436" -c "SELECT pg_promote()" >/dev/null
   kill -STOP "$primary"
   touch "$work/promoted"
   wait_until 20 says follower followed || has_followed=false
   kill -CONT "$primary"
-  kill -QUIT "$primary" "$successor"
-  wait "$primary" "$successor"
+  kill -QUIT "$primary" "$successor" "$latest"
+  wait "$primary" "$successor" "$latest"
   "$has_followed" || fail "it waits for the old primary"
+  expect follower "followed to 3"
 }
 
 tables_that_disappear_are_not_created_again() {

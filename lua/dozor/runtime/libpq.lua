@@ -7,7 +7,6 @@ ffi.cdef [[
 typedef struct pg_conn PGconn;
 typedef struct pg_result PGresult;
 PGconn *PQconnectdbParams(const char *const *, const char *const *, int);
-void *PQconninfoParse(const char *, char **);
 void PQconninfoFree(void *);
 void PQfinish(PGconn *);
 int PQstatus(const PGconn *);
@@ -42,6 +41,7 @@ char *PQcmdTuples(PGresult *);
 void PQfreemem(void *);
 typedef struct { char *keyword, *envvar, *compiled, *val, *label, *dispchar; int dispsize; } PQconninfoOption;
 PQconninfoOption *PQconninfo(PGconn *);
+PQconninfoOption *PQconninfoParse(const char *, char **);
 char *PQhost(const PGconn *);
 char *PQport(const PGconn *);
 PGconn *PQconnectStartParams(const char *const *, const char *const *, int);

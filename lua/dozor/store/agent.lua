@@ -8,7 +8,7 @@
 --- resends the unacknowledged batches to the next agent.
 ---
 --- The agent also starts if it cannot connect to PostgreSQL, so the frame after `true` reports whether the
---- store is available. A frame { timeline =, later_servers = } on the first socket reports each connection.
+--- store is available. A frame { timeline =, server = } on the first socket reports each connection.
 ---
 --- With the setting `backup`, the agent copies the store, replies and exits. With a `role` (side.lua), it
 --- makes one attempt at each operation. The agent for leases also ends the host's lease when the host dies.
@@ -323,7 +323,7 @@ function M.main()
   if settings.role then
     serve_singly(engine, settings.lease)
   else
-    function engine.on_connect() write_to(sockets[1], frame.encode(engine:describe_server())) end
+    function engine.on_connect() write_to(sockets[1], frame.encode(engine:describe_connection())) end
     if engine.is_ready and engine.timeline then engine.on_connect() end
     if engine.open_failure then
       write(engine.open_failure)

@@ -18,7 +18,7 @@ local M = {}
 ---@field is_replacement? boolean this agent replaces another one, so the store must exist
 ---@field id? string the id that the store must have
 ---@field timeline? integer the PostgreSQL server must be on this timeline or a later one
----@field first_servers? table<string, string>[] the servers of the URL that the first connection prefers
+---@field old_primary? dozor.store.Server the last agent's server, which is on an earlier timeline
 ---@field backup? string the agent only copies the store to this file
 ---@field role? dozor.store.Role the agent serves single operations of this kind, and no batches
 ---@field read_only? boolean open an SQLite file for reading: a backup, or the store of another host

@@ -779,14 +779,12 @@ local function repair_function(self)
   io.stderr:write(text:format(self.prefix, outcome.message))
 end
 
---- The server that an agent has left after a failover may be unreachable, and libpq would wait for it again.
---- The first attempt of the next agent therefore begins with the servers that follow it in the URL.
+--- The old primary that the last agent has left may be unreachable, and libpq would wait for it again. The
+--- first attempt therefore omits that server, unless no other accepts writes.
 local function open_session(self)
-  local servers = self.first_servers or NOTHING
-  self.first_servers = nil
-  for _, server in ipairs(servers) do
-    if pcall(self.session.connect, self.session, server) then return end
-  end
+  local others = self.old_primary and self.session:servers_except(self.old_primary)
+  self.old_primary = nil
+  if others and pcall(self.session.connect, self.session, others) then return end
   self.session:connect()
 end
 
@@ -829,7 +827,7 @@ function M.open(settings)
     flush = settings.flush,
     id = settings.id,
     min_timeline = settings.timeline or 0,
-    first_servers = settings.first_servers,
+    old_primary = settings.old_primary,
     settings = compile_all(sql.SETTINGS, expand, prefix),
     raise_token = expand(sql.RAISE_TOKEN, prefix),
     saves = {},
@@ -843,12 +841,8 @@ end
 
 function M:close() self.session:close() end
 
---- Returns the timeline of the connected server, and the servers that the URL lists after that one.
----@return { timeline: integer, later_servers: table[] }
-function M:describe_server()
-  local servers = self.session:later_servers()
-  return { timeline = self.timeline, later_servers = servers }
-end
+---@return { timeline: integer, server: dozor.store.Server }
+function M:describe_connection() return { timeline = self.timeline, server = self.session:server() } end
 
 --- Runs a batch. After any failure the engine reconnects, because the server may have become a standby. The
 --- first failure is not reported, because the loss of an idle connection is not an outage.

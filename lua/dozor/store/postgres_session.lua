@@ -183,10 +183,12 @@ end
 
 local SERVER_OPTIONS = { host = true, hostaddr = true, port = true }
 
---- Returns the connection's options `host`, `hostaddr` and `port`, each as a list, and the length of the
---- longest list.
-local function server_lists(self)
-  local options, lists, count = lib.PQconninfo(self.connection), {}, 0
+--- libpq would ignore an empty option.
+local function explicit_port(port) return port == "" and "5432" or port end
+
+--- Returns the servers in libpq's options, as tables of `host`, `hostaddr` and `port`. Frees the options.
+local function take_servers(options)
+  local lists, count = {}, 0
   for i = 0, math.huge do
     if options == nil or options[i].keyword == nil then break end
     local name = ffi.string(options[i].keyword)
@@ -199,29 +201,59 @@ local function server_lists(self)
     end
   end
   lib.PQconninfoFree(options)
-  return lists, count
-end
-
---- Returns the servers that the URL lists after the connected one, which libpq has not tried. Each is a table
---- of connection options.
----@return table<string, string>[]
-function M:later_servers()
-  local lists, count = server_lists(self)
-  local host, port = ffi.string(lib.PQhost(self.connection)), ffi.string(lib.PQport(self.connection))
   local servers = {}
-  for i = count, 1, -1 do
-    local server = { connect_timeout = "2" }
+  for i = 1, count do
+    local server = {}
     for name, list in pairs(lists) do
       server[name] = list[i] or list[1] -- one port may stand for all hosts
     end
-    if (server.host or server.hostaddr) == host and (server.port or port) == port then break end
-    if server.port == "" then server.port = "5432" end -- libpq would ignore an empty option
-    if i > 1 then table.insert(servers, 1, server) end
+    server.port = explicit_port(server.port)
+    servers[i] = server
   end
   return servers
 end
 
----@param server? table<string, string> from `later_servers`; default: the first that accepts writes
+---@alias dozor.store.Server { host: string, port: string }
+
+--- Returns the connected server.
+---@return dozor.store.Server
+function M:server()
+  local port = ffi.string(lib.PQport(self.connection))
+  return { host = ffi.string(lib.PQhost(self.connection)), port = explicit_port(port) }
+end
+
+local function is_same_server(listed, server)
+  local has_same_port = listed.port == nil or listed.port == server.port
+  return has_same_port and (listed.host or listed.hostaddr) == server.host
+end
+
+--- Returns the servers that are listed after the connected one, which libpq has not tried. Each is a table of
+--- connection options.
+---@return table<string, string>[]
+function M:later_servers()
+  local listed, connected, servers = take_servers(lib.PQconninfo(self.connection)), self:server(), {}
+  for i = #listed, 2, -1 do
+    if is_same_server(listed[i], connected) then break end
+    table.insert(servers, 1, util.merge({ connect_timeout = "2" }, listed[i]))
+  end
+  return servers
+end
+
+--- Returns the connection options that list all other servers of the URL, or nil if there are none.
+---@param excluded dozor.store.Server
+---@return table<string, string>?
+function M:servers_except(excluded)
+  local options = {}
+  for _, server in ipairs(take_servers(lib.PQconninfoParse(self.url, nil))) do
+    for name, value in pairs(is_same_server(server, excluded) and {} or server) do
+      options[name] = options[name] and options[name] .. "," .. value or value
+    end
+  end
+  return next(options) and options
+end
+
+---@param server? table<string, string> options that replace the URL's servers. The session connects to the
+---   first that accepts writes
 function M:connect(server)
   self:close()
   local names, values = {}, {}

@@ -81,7 +81,7 @@ local function start_agent(state)
   local settings = location.settings()
   settings.is_replacement = client.is_open()
   if is_outdated(runtime_settings.get("records_timeline" .. state.number)) then
-    settings.first_servers = runtime_settings.get("later_servers" .. state.number)
+    settings.old_primary = runtime_settings.get("records_server" .. state.number)
   end
   state.pipe, state.kill = location.start_agent(settings)
   local timer, silent_ms, has_hung = uv.new_timer(), 0, false
@@ -173,13 +173,13 @@ local function on_silence(state, failure)
   probe(state)
 end
 
---- Replaces the agent if its server is on an earlier timeline than the cluster. `server` is the agent's
---- report, or { timeline = false } if the cluster's timeline has changed.
-local function compare_timelines(state, server)
-  if server.timeline then
-    state.timeline = server.timeline
-    runtime_settings.set("records_timeline" .. state.number, server.timeline)
-    runtime_settings.set("later_servers" .. state.number, server.later_servers)
+--- Replaces the agent if its server is on an earlier timeline than the cluster. `report` describes the
+--- agent's connection, or is { timeline = false } if the cluster's timeline has changed.
+local function compare_timelines(state, report)
+  if report.timeline then
+    state.timeline = report.timeline
+    runtime_settings.set("records_timeline" .. state.number, report.timeline)
+    runtime_settings.set("records_server" .. state.number, report.server)
   end
   if is_outdated(state.timeline) then replace_agent(state, "the database has failed over") end
 end

@@ -132,7 +132,8 @@ function M.check()
     if is_missing and kind == "queued" and not is_waiting[id] then verdict.fail("a refused message is lost", "%s in vaults/%s", name, id) end
   end
   for _, row in ipairs(store.call("list", "vaults/unused", "vaults/unusee")) do
-    if store.call("read", row.key).version > 0 then verdict.fail("a read has left a record", "%s", row.key) end
+    local record = store.call("read", row.key) -- an empty record may have been deleted since it was listed
+    if record and record.version > 0 then verdict.fail("a read has left a record", "%s", row.key) end
   end
 end
 

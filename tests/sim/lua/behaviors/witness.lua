@@ -46,7 +46,11 @@ function M.restored(state)
   if state.options.alarm_in_restored and (is_storm() or state.alarms.restored) then set_start_alarm(state, "restored") end
 end
 
+--- A node is *stranded* if it stops while the second node is drained and the third is absent. Its children cannot move, so the
+--- stop may interrupt a cast that has begun (docs/failover.md). The casts that have not begun must still be handled.
 function M.terminate(reason, state)
+  local is_stranded = remembered()["stranded " .. dozor.node()]
+  if is_stranded and reason == "shutdown" and state.cast then remember("done " .. state.cast.stream, state.cast.number) end
   if reason == "idle" and state.helper and dozor.alive(state.helper) then
     verdict.fail("a child sleeps while its helper works", "%s", state.key)
   end
@@ -189,7 +193,9 @@ function M.handle_cast(message, state, delivery)
     verdict.fail("a cast is lost", "%s: %d after %d", stream, message.number, done)
   end
   remember("cast " .. stream, message.number)
+  state.cast = { stream = stream, number = message.number }
   if message.work_ms then work(state, message.work_ms) end
+  state.cast = nil
   if message.alarm then set_alarm(state, message.alarm, message.delay_ms) end
   remember("done " .. stream, message.number)
   if message.crash then error "a planned crash in a cast" end

@@ -22,8 +22,15 @@ local observer
 
 local node_name = dozor.node():match "^[^@]+"
 
+local function lacks_node_during_drain()
+  local notes = remembered()
+  return notes.draining and not (notes["serving n1"] and notes["serving n2"] and notes["serving n3"])
+end
+
+remember("stranded " .. dozor.node(), false) -- see behaviors/witness.lua
 dozor.on_shutdown(function() -- registered before the supervisors start, which may be slow
   is_stopping = true
+  if lacks_node_during_drain() then remember("stranded " .. dozor.node(), true) end
   remember("serving " .. node_name, false)
 end)
 
@@ -44,8 +51,7 @@ local function is_planned(err) return tostring(err):find "a planned crash" or to
 local function is_due_to_drain(err)
   local cause = err.code == "child_start_failed" and err.cause
   if type(cause) ~= "table" or cause.code ~= "no_available_node" then return false end
-  local notes = remembered()
-  return notes.draining and not (notes["serving n1"] and notes["serving n2"] and notes["serving n3"])
+  return lacks_node_during_drain()
 end
 
 --- Whether the run's faults, limits or planned crashes can make a call fail with this error.

@@ -9,7 +9,6 @@ local QUICK_SCALE = 0.02
 
 local function fail(message)
   io.stderr:write("compare: ", message, "\n")
-  trials.close()
   os.exit(2)
 end
 
@@ -76,9 +75,12 @@ local versions, missing = {}, {}
 
 local function is_available(name, options)
   if not versions[name] and not missing[name] then
-    local url = name == "PostgreSQL" and trials.postgres()
-    local version = url and output_of(("psql -XAtc 'SHOW server_version' '%s' | cut -d' ' -f1"):format(url))
-      or VERSIONS[name] and output_of(VERSIONS[name])
+    local version
+    if name == "PostgreSQL" then
+      version = trials.postgres_version()
+    else
+      version = output_of(VERSIONS[name])
+    end
     missing[name] = not version and "is not installed" or trials.obstacle(name, options.scale)
     versions[name] = not missing[name] and version or nil
     if missing[name] then print(("left out: %s %s"):format(name, missing[name])) end
@@ -105,7 +107,8 @@ end
 local function run_trial(name, options)
   local trial, samples = rows.trials[name], {}
   local contenders = contenders_of(name, options)
-  for run = 1, trial.is_slow and 1 or options.runs do
+  local runs_once = trial.is_slow and not options.against -- one pair cannot show a change of 10 %
+  for run = 1, runs_once and 1 or options.runs do
     for i = 1, #contenders do
       local contender = contenders[run % 2 == 1 and i or #contenders + 1 - i] -- nobody is always first
       local figures, lists = trial.run(contender, options.scale), samples[contender.name] or {}
@@ -153,7 +156,6 @@ local function main(options)
     if results.trials[row.trial] and not adds_nothing then print(report.line(row, results, options.against and "other build")) end
     shown[row.id .. row.name] = true
   end
-  trials.close()
   if options.publish then report.publish(results, options.only ~= nil) end
   return failures == 0 and 0 or 1
 end

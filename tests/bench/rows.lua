@@ -234,7 +234,8 @@ M.sections = {
   },
 }
 
---- `run` takes a contender and a scale. A trial with `is_slow` runs only once. An unlisted trial runs the program with its name.
+--- `run` takes a contender and a scale. A trial with `is_slow` runs only once, unless two
+--- builds are compared. An unlisted trial runs the program with its name.
 M.trials = {
   S = { run = trials.accounts, needs_postgres = true },
   S7 = { run = trials.transfers, needs_postgres = true },

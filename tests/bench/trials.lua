@@ -44,33 +44,20 @@ local function dozor_run(contender, ...) return { contender.dozor, "run", "--log
 
 -- PostgreSQL
 
-local postgres, databases = nil, 0
-
 local function sql(url, statement) return shell.run { "psql", "-XAtq", "-c", statement, url } end
 
---- Starts a server with the default settings. The server stops when this process closes the server's standard input.
----@return string|false url
-function M.postgres()
-  if postgres == nil then
-    local command = { here .. "/../support/with_postgres.sh", "sh", "-c", 'echo "URL $POSTGRES"; cat' }
-    local ok, program, url = pcall(shell.start, command, "URL (%S+)\n")
-    postgres = ok and { program = program, url = url }
-  end
-  return postgres and postgres.url
-end
-
-function M.close()
-  if postgres then shell.stop(postgres.program, true) end
-end
-
---- Calls fn(url) with an empty database. It is dropped afterwards, so that vacuuming it slows no later trial.
+--- Calls fn(url) with a new server that has the default settings. On a shared server, only the first run
+--- would pay for creating the log files, which stalls the commits for about 20 ms each time.
 local function with_database(fn)
-  databases = databases + 1
-  local name = "bench" .. databases
-  sql(M.postgres(), "CREATE DATABASE " .. name)
-  local figures = fn((M.postgres():gsub("/postgres%?", "/" .. name .. "?")))
-  sql(M.postgres(), ("DROP DATABASE %s WITH (FORCE)"):format(name))
-  return figures
+  local command = { here .. "/../support/with_postgres.sh", "sh", "-c", 'sync; echo "URL $POSTGRES"; cat' }
+  local options = { pattern = "URL (%S+)\n", is_gentle = true } -- closing its standard input stops it
+  return shell.with_server(command, function(_, url) return fn(url) end, options)
+end
+
+--- Returns nil if PostgreSQL is not installed.
+function M.postgres_version()
+  local ok, version = pcall(with_database, function(url) return sql(url, "SHOW server_version") end)
+  return ok and version:match "%S+" or nil
 end
 
 -- The accounts service

@@ -35,13 +35,22 @@ static bool is_postgres(const char *s, size_t len)
     return starts_with(s, len, "postgresql://") || starts_with(s, len, "postgres://");
 }
 
-/* True for a URL, even a misspelt one, and for libpq's "host=db password=..." form. */
+/* A URL can have a password before the host, as in "user:password@host", or in its query. */
+static bool may_have_password(const char *s, size_t len)
+{
+    const char *at = memrchr(s, '@', len);
+    return (at && memchr(s, ':', (size_t)(at - s))) || memmem(s, len, "password=", strlen("password="));
+}
+
+/* True for a URL, even a misspelt one, and for libpq's "host=db port=5432" form. */
 static bool looks_like_address(const char *s, size_t len)
 {
     const char *equals = memchr(s, '=', len);
-    return memmem(s, len, "://", 3) || starts_with(s, len, "postgres:") ||
-           starts_with(s, len, "postgres//") || starts_with(s, len, "postgresql//") ||
-           starts_with(s, len, "postgresql:") || (equals && !memchr(s, '/', (size_t)(equals - s)));
+    bool has_keyword = equals && !memchr(s, '/', (size_t)(equals - s));
+    bool has_scheme = memmem(s, len, "://", 3) || starts_with(s, len, "postgres:") ||
+                      starts_with(s, len, "postgresql:") || starts_with(s, len, "postgres//") ||
+                      starts_with(s, len, "postgresql//");
+    return has_scheme || has_keyword || may_have_password(s, len);
 }
 
 /* A malformed database address must not be mistaken for a directory. The error omits the value, which may

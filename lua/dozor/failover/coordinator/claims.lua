@@ -70,10 +70,17 @@ function M.each() return next, claims end
 ---@return any[]
 function M.list(accepts) return util.sorted_values(claims, "key", accepts) end
 
---- Returns how many units of a supervisor are in the table.
----@param name string
+--- Returns how many units are in the table.
+---@param name? string only the units of this supervisor
 ---@return integer
-function M.count_units(name) return unit_counts[name] or 0 end
+function M.count_units(name)
+  if name then return unit_counts[name] or 0 end
+  local total = 0
+  for _, count in pairs(unit_counts) do
+    total = total + count
+  end
+  return total
+end
 
 --- Returns a condition that is signalled by the entry's next change.
 ---@param claim dozor.failover.Claim

@@ -385,7 +385,8 @@ local function evacuate(deadline)
   me.is_stopping = true
   me.is_closed = true
   peers.announce()
-  local count, began = #units.list(), core.now()
+  local count = claims.count_units()
+  local began = core.now()
   local moves = mover.evacuate(deadline)
   if count > 0 then
     local fields = { ended = count, moved = #moves, ms = core.now() - began }

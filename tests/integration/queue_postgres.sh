@@ -282,6 +282,22 @@ repeat
   dozor.sleep(500)
 until read() == 0 and engine.floors:get() == 20000
 for _ = 1, 50 do read() end
+
+local run_all = engine.session.run_all
+local transactions = 0
+function engine.session:run_all(list)
+  transactions = transactions + #list
+  return run_all(self, list)
+end
+local function scan()
+  dozor.sleep(550) -- longer than the interval at which the floors are settled
+  transactions = 0
+  return #engine:commit({ { "due_messages", 0, -1, "" } })[1]
+end
+assert(scan() == 0 and transactions == 1, "an idle scan must take one transaction")
+admin:query "SELECT old_enqueue('s', 'a', '1')"
+assert(scan() == 1, "the scan has missed a new message")
+
 admin:query "TRUNCATE old_message RESTART IDENTITY; SELECT old_enqueue('s', 'a', '1')"
 while read() ~= 2 do dozor.sleep(20) end
 engine:close()

@@ -668,7 +668,12 @@ end
 --- Runs the jobs. Returns the error of a conflict that has left a job without results.
 local function attempt(self, jobs, results)
   for _, job in ipairs(jobs) do
-    if job.name == "read_messages" or job.name == "due_messages" then self.floors:settle() end
+    local reads_messages = job.name == "read_messages" or job.name == "due_messages"
+    local is_empty = reads_messages and self.floors:settle()
+    if is_empty and job.name == "due_messages" and #jobs == 1 then -- another job could add a message
+      results[job[1].place] = {}
+      return nil
+    end
   end
   local outcomes, conflict = self.session:run_all(transactions_of(self, jobs)), nil
   for _, job in ipairs(jobs) do

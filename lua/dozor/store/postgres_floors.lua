@@ -45,7 +45,8 @@ local FIRST_READY = [[SELECT (SELECT min(seq) FROM dozor_message WHERE NOT is_pa
   WHERE pg_relation_size('dozor_message') <= 134217728]]
 
 local function query(self, statement, is_frequent)
-  local outcome = self.session:run_all({ { { SETTINGS }, statement, is_frequent = is_frequent } })[1]
+  local transaction = { { SETTINGS }, statement, is_frequent = is_frequent, has_stable_plan = true }
+  local outcome = self.session:run_all({ transaction })[1]
   if outcome.sqlstate then error(outcome, 0) end
   return outcome[1]
 end
@@ -102,13 +103,18 @@ function M.new(session, expand)
 end
 
 --- Call before reads of ready messages, and not between a read and the `note_` of its result.
+---@return boolean is_empty this call has found that no receiver has a ready message
 function M:settle()
   local is_urgent = self.messages_read >= BUSY_MESSAGES or not self.session:is_direct()
-  if posix.now_ms() - self.checked_at < (is_urgent and BUSY_MS or IDLE_MS) then return end
+  if posix.now_ms() - self.checked_at < (is_urgent and BUSY_MS or IDLE_MS) then return false end
   local progress = query(self, { self.progress_sql, integer(self.witness) }, true)
   local has_gone_back = progress.drawn and progress.drawn < self.settled
-  if progress.era ~= self.era or has_gone_back then return start_over(self) end
+  if progress.era ~= self.era or has_gone_back then
+    start_over(self)
+    return false
+  end
   take_progress(self, progress)
+  return progress.drawn == self.common
 end
 
 --- Returns the floor of a receiver, or without a key that of all receivers.

@@ -395,7 +395,7 @@ local function prepare_all(self, transactions)
       if not self.prepared[statement[1]] then prepare(self, statement[1]) end
     end
   end
-  if not transactions[1].is_frequent then return end
+  if not transactions[1].is_frequent or transactions[1].has_stable_plan then return end
   self.plans_checked_at = self.plans_checked_at or posix.now_ms() -- a new connection has no plans
   if posix.now_ms() - self.plans_checked_at >= CHECK_PLANS_MS then check_plans(self) end
 end
@@ -404,7 +404,8 @@ end
 --- share one round trip, except behind a pooler, because pgbouncer 1.18 hangs otherwise.
 ---
 --- The statements of a transaction with `is_frequent` are prepared. Planning such a statement takes longer
---- than running it for a small batch, and its best plan does not depend on its parameters.
+--- than running it for a small batch, and its best plan does not depend on its parameters. With
+--- `has_stable_plan`, it does not depend on the sizes of the tables either.
 ---@param transactions table[]
 ---@return table[] outcomes
 function M:run_all(transactions)

@@ -22,15 +22,19 @@ local observer
 
 local node_name = dozor.node():match "^[^@]+"
 
-local function lacks_node_during_drain()
+--- Whether n2 is drained, and no other node can take this node's children.
+local function is_stranded()
   local notes = remembered()
-  return notes.draining and not (notes["serving n1"] and notes["serving n2"] and notes["serving n3"])
+  for _, name in ipairs { "n1", "n3" } do
+    if name ~= node_name and notes["serving " .. name] then return false end
+  end
+  return notes.draining
 end
 
 remember("stranded " .. dozor.node(), false) -- see behaviors/witness.lua
 dozor.on_shutdown(function() -- registered before the supervisors start, which may be slow
   is_stopping = true
-  if lacks_node_during_drain() then remember("stranded " .. dozor.node(), true) end
+  if is_stranded() then remember("stranded " .. dozor.node(), true) end
   remember("serving " .. node_name, false)
 end)
 
@@ -51,7 +55,8 @@ local function is_planned(err) return tostring(err):find "a planned crash" or to
 local function is_due_to_drain(err)
   local cause = err.code == "child_start_failed" and err.cause
   if type(cause) ~= "table" or cause.code ~= "no_available_node" then return false end
-  return lacks_node_during_drain()
+  local notes = remembered()
+  return notes.draining and not (notes["serving n1"] and notes["serving n2"] and notes["serving n3"])
 end
 
 --- Whether the run's faults, limits or planned crashes can make a call fail with this error.

@@ -232,7 +232,8 @@ M.FRAGMENTS = {
   ROW_ID = "(SELECT ctid FROM dozor_message m WHERE $OF_RECEIVER AND m.seq = n.seq AND m.id = n.id LIMIT 1)",
   SAME_LANE = "dozor_message l WHERE l.attempts IS NOT NULL AND l.receiver = n.key AND l.sender = m.sender",
   SUMMARY = "seq, id, sender, coalesce(attempts, 0) AS attempts, cause, retry_at",
-  ENQUEUED_AT = "floor(extract(epoch FROM created_at) * 1000)::bigint AS enqueued_at",
+  -- `extract` would compute a numeric, which is slow. Half a microsecond outweighs the rounding error.
+  ENQUEUED_AT = "floor(date_part('epoch', created_at) * 1000 + 0.0005)::bigint AS enqueued_at",
   DELIVERY = [[$SUMMARY, $ENQUEUED_AT, is_json,
     CASE WHEN length(body) <= $INLINE_BYTES THEN body END AS body]],
   AGE_MS = "(extract(epoch FROM now() - created_at) * 1000)::bigint AS age_ms",

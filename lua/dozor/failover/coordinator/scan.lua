@@ -74,7 +74,7 @@ local ALWAYS_ON = new_source("due_always_on", 4000)
 local RETRIES = new_source("due_retries", 500, true)
 local SOURCES = {
   ALWAYS_ON,
-  new_source("due_alarms", 500),
+  new_source("due_alarms", 250), -- its starts need no look-up, so more would only make each commit longer
   new_source("due_messages", 500, true),
   RETRIES,
 }

@@ -195,7 +195,7 @@ static const struct replacement {
     /* After a hint, a receiver does not skip the messages that it has already handled. */
     {"queue_no_skip", "dozor.failover.child.inbox", "owner.inbox.has_hint = true", "owner.inbox.next = 1"},
     /* No scan repeats a lost hint. */
-    {"queue_no_scan", "dozor.failover.coordinator.scan", "new_source(\"due_messages\", 500, true),", ""},
+    {"queue_no_scan", "dozor.failover.coordinator.scan", "new_source(\"due_messages\", 400, true),", ""},
     /* A message overtakes an earlier one of its sender that has failed. */
     {"queue_overtaking", "dozor.failover.child.inbox", "if message.is_behind then", "if false then"},
     /* A message that has failed is not tried again. */

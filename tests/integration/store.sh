@@ -213,7 +213,7 @@ no_password_is_printed() {
     "postgres://app:s3c/ret@127.0.0.1:1/shop" "postgres://127.0.0.1:1/shop?password=a&s3cret" \
     "mysql://app:s3cret@127.0.0.1/shop" "host=127.0.0.1 password=s3cret" "postgresql:/app:s3cret@127.0.0.1" \
     "postgresql//app:s3cret@127.0.0.1" "postgre//app:s3cret@127.0.0.1" "app:s3cret@127.0.0.1/shop" \
-    "127.0.0.1/shop?password=s3cret"; do
+    "127.0.0.1/shop?password=s3cret" "postgresql://app:s3cret127.0.0.1:1/shop"; do
     timeout 30 "$dozor" run --store "$store" "$work/count.lua" 1 >"$work/out.log" 2>&1 && fail "$store is accepted"
     expect out "store"
     says out s3c && fail "the password is printed"

@@ -150,37 +150,6 @@ end
 local function next_result(self) return (lib.PQgetResult(self.connection)) end
 jit.off(next_result)
 
---- Rejects a malformed URL before libpq can leak its password in an error message. libpq quotes the parts of
---- a URL that it cannot parse, and mistakes parts of a password with an @ or a / for the host, the port or
---- the database.
-local function check_url(url)
-  local options = lib.PQconninfoParse(url, nil)
-  lib.PQconninfoFree(options)
-  local before_query = url:match "://([^?]*)"
-  if options ~= nil and not before_query:find "[@/].*@" then return end
-  local text = "the URL in `store` is not valid and is not shown because it may contain a password. "
-    .. "Percent-encode any %, @, / or space in the user name and password, "
-    .. "or move the password to PGPASSWORD or ~/.pgpass. Also check the names of the URL's query parameters"
-  error(failure(text, true), 0)
-end
-
---- Creates a session that is not connected yet.
----@param url string
----@param sizes_sql? string see SIZES in postgres_sql.lua; required for transactions with `is_frequent`
-function M.new(url, sizes_sql)
-  local loaded, err = libpq.load()
-  if not loaded then error({ message = err, fatal = true }, 0) end
-  lib = loaded
-  notice_receiver = notice_receiver or ffi.cast("PQnoticeReceiver", on_notice)
-  check_url(url)
-  return setmetatable({ url = url, sizes_sql = sizes_sql }, M)
-end
-
-function M:close()
-  lib.PQfinish(self.connection)
-  self.connection = nil
-end
-
 local SERVER_OPTIONS = { host = true, hostaddr = true, port = true }
 
 --- libpq would ignore an empty option.
@@ -211,6 +180,45 @@ local function take_servers(options)
     servers[i] = server
   end
   return servers
+end
+
+local function has_numeric_ports(servers)
+  for _, server in ipairs(servers) do
+    if server.port and not server.port:find "^%s*%d+%s*$" then return false end
+  end
+  return true
+end
+
+--- Rejects a malformed URL before libpq can leak its password in an error message. libpq quotes the parts of
+--- a URL that it cannot parse, and mistakes parts of a password with an @ or a / for the host, the port or
+--- the database. If the @ is missing, it takes the password for the port.
+local function check_url(url)
+  local options = lib.PQconninfoParse(url, nil)
+  local is_valid = options ~= nil and has_numeric_ports(take_servers(options))
+  local before_query = url:match "://([^?]*)"
+  if is_valid and not before_query:find "[@/].*@" then return end
+  local text = "the URL in `store` is not valid and is not shown because it may contain a password. "
+    .. "Percent-encode any %, @, / or space in the user name and password, "
+    .. "or move the password to PGPASSWORD or ~/.pgpass. Also check that an @ precedes the host, "
+    .. "that each port is a number, and the names of the URL's query parameters"
+  error(failure(text, true), 0)
+end
+
+--- Creates a session that is not connected yet.
+---@param url string
+---@param sizes_sql? string see SIZES in postgres_sql.lua; required for transactions with `is_frequent`
+function M.new(url, sizes_sql)
+  local loaded, err = libpq.load()
+  if not loaded then error({ message = err, fatal = true }, 0) end
+  lib = loaded
+  notice_receiver = notice_receiver or ffi.cast("PQnoticeReceiver", on_notice)
+  check_url(url)
+  return setmetatable({ url = url, sizes_sql = sizes_sql }, M)
+end
+
+function M:close()
+  lib.PQfinish(self.connection)
+  self.connection = nil
 end
 
 ---@alias dozor.store.Server { host: string, port: string }

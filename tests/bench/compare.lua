@@ -22,7 +22,7 @@ local function read_options()
     if arg[i] == "--quick" then options.runs, options.scale = 1, QUICK_SCALE
     elseif arg[i] == "--runs" then options.runs = tonumber(value():match "^[1-9]%d*$") or fail "--runs takes a positive integer"
     elseif arg[i] == "--scale" then options.scale = tonumber(value()) or 0
-    elseif arg[i] == "--only" then options.only = value()
+    elseif arg[i] == "--only" then options.only = (options.only or "") .. "," .. value()
     elseif arg[i] == "--against" then options.against = value()
     elseif arg[i] == "--publish" then options.publish = true
     elseif arg[i] == "--render" then options.render = true
@@ -30,6 +30,9 @@ local function read_options()
     i = i + 1
   end
   if not (options.scale >= QUICK_SCALE and options.scale <= 1) then fail "--scale takes a number from 0.02 to 1" end
+  if options.against and not shell.try { options.against, "--version" } then
+    fail(("--against takes a dozor program, but %s cannot be run"):format(options.against))
+  end
   if options.publish and options.against then fail "--publish cannot be combined with --against" end
   return options
 end

@@ -50,7 +50,8 @@ static bool looks_like_address(const char *s, size_t len)
     bool has_scheme = memmem(s, len, "://", 3) || starts_with(s, len, "postgres:") ||
                       starts_with(s, len, "postgresql:") || starts_with(s, len, "postgres//") ||
                       starts_with(s, len, "postgresql//");
-    return has_scheme || has_keyword || may_have_password(s, len);
+    bool is_explicit_path = s[0] == '/' || s[0] == '.';
+    return has_scheme || has_keyword || (!is_explicit_path && may_have_password(s, len));
 }
 
 /* A malformed database address must not be mistaken for a directory. The error omits the value, which may

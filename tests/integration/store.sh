@@ -219,6 +219,8 @@ no_password_is_printed() {
     says out s3c && fail "the password is printed"
   done
   ! find . -name '*s3c*' | grep . || fail "a file is named after the password"
+  mkdir 12:30
+  run 0 "$dozor" run --store "$work/12:30/node@a" "$work/count.lua" 1
 }
 
 run_tests \

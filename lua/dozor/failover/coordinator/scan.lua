@@ -70,10 +70,10 @@ local function new_source(operation, limit, delivers)
   return { operation = operation, limit = limit, delivers = delivers, state = "idle", shares = {} }
 end
 
---- Higher limits hardly speed up a backlog, but lengthen the commits that the calls share with it. A start
---- for an alarm needs no look-up, so fewer of them fill a commit.
 local ALWAYS_ON = new_source("due_always_on", 4000)
 local RETRIES = new_source("due_retries", 500, true)
+--- Higher limits for alarms and messages hardly speed up a backlog, but lengthen the commits that calls share
+--- with it. A start for an alarm needs no look-up, so fewer of them fill a commit.
 local SOURCES = {
   ALWAYS_ON,
   new_source("due_alarms", 250),

@@ -290,7 +290,7 @@ function engine.session:run_all(list)
   return run_all(self, list)
 end
 local function scan()
-  dozor.sleep(550) -- longer than the interval at which the floors are settled
+  engine.floors.checked_at = -math.huge -- as after a pause
   transactions = 0
   return #engine:commit({ { "due_messages", 0, -1, "" } })[1]
 end

@@ -1,5 +1,9 @@
---- postgres_plans_spec.lua - when the agent's connection to PostgreSQL plans its statements again. store.sh runs it.
+--- postgres_plans_spec.lua - when the agent's connection to PostgreSQL checks its plans and floors. store.sh runs it.
 
+local agent = require "dozor.store.agent"
+local buffer = require "string.buffer"
+local frame = require "dozor.store.frame"
+local posix = require "dozor.store.posix"
 local postgres = require "dozor.store.postgres"
 
 local url = assert(os.getenv "POSTGRES")
@@ -12,11 +16,12 @@ describe("a cached plan", function()
 
   --- The planner evaluates an immutable function, so the result changes only with the plan.
   local function plan_id()
-    session.plans_checked_at = -math.huge -- as after a pause
+    session:check_plans(0)
     return assert(session:run_all({ { { "SELECT plan_id() AS id" }, is_frequent = true } })[1][1].id)
   end
 
   run "CREATE FUNCTION plan_id() RETURNS text IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RETURN gen_random_uuid(); END'"
+  plan_id() -- the checks begin once a statement is prepared
 
   it("is kept until a table has grown", function()
     local first = plan_id()
@@ -33,5 +38,61 @@ describe("a cached plan", function()
     run "LOCK plans_request"
     truthy(plan_id() ~= first)
     run "ROLLBACK"
+  end)
+end)
+
+describe("the checks of the plans and the floors", function()
+  local engine = postgres.open { url = url, prefix = "checks" }
+  local admin = postgres.open({ url = url, prefix = "checks" }).session
+  local real_now_ms = posix.now_ms
+  local now_ms = real_now_ms()
+
+  equal(admin:run({ { "SELECT checks_enqueue('s', 'a', '1')::text" } }).message, nil)
+
+  --- Lets the agent serve one read of messages after each pause. Returns its checks and replies, in order.
+  local function serve(pauses_ms)
+    local events = {}
+    local host = { now_ms = function() return 0 end }
+    local function note_checks()
+      if engine.floors.checked_at == now_ms then table.insert(events, "floors") end
+      if engine.session.plans_checked_at == now_ms then table.insert(events, "plans") end
+      now_ms = now_ms + 1
+    end
+    function host.wait_readable(timeout_ms) return timeout_ms > 0 end
+    function host.read(input)
+      note_checks()
+      if not pauses_ms[1] then return false end
+      now_ms = now_ms + table.remove(pauses_ms, 1)
+      input:put(frame.encode { "read_messages", "s/a", 0 })
+      return true
+    end
+    function host.write(results)
+      note_checks()
+      table.insert(events, results.message or #results[1].ready)
+      return true
+    end
+    posix.now_ms = function() return now_ms end
+    local ok, err = pcall(agent.serve, engine, host, buffer.new())
+    posix.now_ms = real_now_ms
+    assert(ok, err)
+    return events
+  end
+
+  serve { 1000 }
+
+  it("precede the first batch after a long pause", function() equal(serve { 1000 }, { "floors", "plans", 1 }) end)
+
+  it("follow a reply while batches keep arriving", function()
+    serve { 1000 }
+    equal(serve { 200, 200, 200, 200 }, { 1, 1, "floors", "plans", 1, 1, "floors", "plans" })
+  end)
+
+  it("do not report the loss of an idle connection", function()
+    local pid = engine.session:run({ { "SELECT pg_backend_pid()::bigint AS pid" } })[1].pid
+    equal(admin:run({ { ("SELECT pg_terminate_backend(%d, 10000)"):format(pid) } }).message, nil)
+    engine.session.plans_checked_at = -math.huge
+    engine:after_reply()
+    equal(engine.is_ready, false)
+    equal(#engine:commit({ { "read_messages", "s/a", 0 } })[1].ready, 1)
   end)
 end)

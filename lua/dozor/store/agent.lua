@@ -239,7 +239,8 @@ local function maintain(engine, host)
 end
 
 --- Serves until the host has gone, then commits its last batches.
----@param engine table has `commit`, and optionally `maintain`, which is called FLUSH_MS after a commit
+---@param engine table has `commit`. It may also have `after_reply`, which is called once the results of a
+---   commit have been sent, and `maintain`, which is called FLUSH_MS after a commit
 ---@param host table the table `host` below, or the simulator's replacement for it
 ---@param input string.buffer the bytes that have already been received
 function M.serve(engine, host, input)
@@ -257,6 +258,7 @@ function M.serve(engine, host, input)
     local all, sizes = take_batches(input)
     if #sizes > 0 then
       has_host = commit(engine, host, all, sizes) and has_host
+      if has_host and engine.after_reply then engine:after_reply() end
       maintain_at = maintain_at or host.now_ms() + FLUSH_MS
     end
   end

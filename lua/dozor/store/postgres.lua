@@ -22,6 +22,7 @@ local UNDEFINED_TABLE, NOT_ALLOWED, CANCELLED = "42P01", "42501", "57014"
 local WRONG_STATE = "55000"
 local CONFLICTS = { ["55P03"] = true, ["40P01"] = true, ["40001"] = true } -- lock timeout, deadlock, snapshot
 local LOCK_TIMEOUT = "250ms"
+local PLANS_VALID_MS = 500 -- a batch relies on plans that were checked at most this long ago
 local CONFLICTS_MS = 2000 -- conflicts that last longer are reported as a failure
 --- The classes of errors that one operation's data can cause: a bad value, a constraint, a limit, a trigger.
 local DATA_ERRORS = { ["22"] = true, ["23"] = true, ["54"] = true, P0 = true }
@@ -669,13 +670,16 @@ end
 local function attempt(self, jobs, results)
   for _, job in ipairs(jobs) do
     local reads_messages = job.name == "read_messages" or job.name == "due_messages"
-    local is_empty = reads_messages and self.floors:settle()
+    local is_empty = reads_messages and self.floors:validate()
     if is_empty and job.name == "due_messages" and #jobs == 1 then -- another job could add a message
       results[job[1].place] = {}
       return nil
     end
   end
-  local outcomes, conflict = self.session:run_all(transactions_of(self, jobs)), nil
+  local transactions = transactions_of(self, jobs)
+  if transactions[1].is_frequent then self.session:check_plans(PLANS_VALID_MS) end
+  local outcomes = self.session:run_all(transactions)
+  local conflict
   for _, job in ipairs(jobs) do
     local failure
     for i = job.first, job.last do
@@ -867,6 +871,17 @@ function M:commit(batch)
   connect(self)
   apply(self, batch, results)
   return results
+end
+
+local function check_early(self)
+  if self.floors then self.floors:refresh() end
+  self.session:check_plans(PLANS_VALID_MS / 2)
+end
+
+--- Repeats the checks of the floors and the plans before they expire, so that only the first batch after a
+--- pause has to wait for them. After a failure, the next commit reconnects.
+function M:after_reply()
+  if self.is_ready then self.is_ready = pcall(check_early, self) end
 end
 
 -- ---------------------------------------------------------------------------------------------- migration --

@@ -15,8 +15,12 @@ local integer = require("dozor.store.postgres_session").integer
 local M = {}
 M.__index = M
 
+--- A read relies on floors that were checked at most this long ago.
+local VALID_MS = 500
+local POOLED_VALID_MS = 50
 --- Settling costs a round trip. It is repeated after the shorter time if BUSY_MESSAGES have been read.
-local BUSY_MS, IDLE_MS = 50, 500
+local REFRESH_MS = VALID_MS / 2
+local BUSY_REFRESH_MS = 50
 local BUSY_MESSAGES = 32
 local GENERATION = 10000 -- the floors of between this many receivers and twice as many are kept
 --- Stands for every prepared transaction, whose id may have changed since it drew its seq.
@@ -45,8 +49,7 @@ local FIRST_READY = [[SELECT (SELECT min(seq) FROM dozor_message WHERE NOT is_pa
   WHERE pg_relation_size('dozor_message') <= 134217728]]
 
 local function query(self, statement, is_frequent)
-  local transaction = { { SETTINGS }, statement, is_frequent = is_frequent, has_stable_plan = true }
-  local outcome = self.session:run_all({ transaction })[1]
+  local outcome = self.session:run_all({ { { SETTINGS }, statement, is_frequent = is_frequent } })[1]
   if outcome.sqlstate then error(outcome, 0) end
   return outcome[1]
 end
@@ -102,11 +105,8 @@ function M.new(session, expand)
   return self
 end
 
---- Call before reads of ready messages, and not between a read and the `note_` of its result.
----@return boolean is_empty this call has found that no receiver has a ready message
-function M:settle()
-  local is_urgent = self.messages_read >= BUSY_MESSAGES or not self.session:is_direct()
-  if posix.now_ms() - self.checked_at < (is_urgent and BUSY_MS or IDLE_MS) then return false end
+local function settle(self, interval_ms)
+  if posix.now_ms() - self.checked_at < interval_ms then return false end
   local progress = query(self, { self.progress_sql, integer(self.witness) }, true)
   local has_gone_back = progress.drawn and progress.drawn < self.settled
   if progress.era ~= self.era or has_gone_back then
@@ -115,6 +115,16 @@ function M:settle()
   end
   take_progress(self, progress)
   return progress.drawn == self.common
+end
+
+--- Call before reads of ready messages, and not between a read and the `note_` of its result.
+---@return boolean is_empty this call has found that no receiver has a ready message
+function M:validate() return settle(self, self.session:is_direct() and VALID_MS or POOLED_VALID_MS) end
+
+--- Call between batches. While messages arrive, this lets the floors rise, and spares `validate` its query.
+function M:refresh()
+  if self.messages_read == 0 then return end
+  settle(self, self.messages_read >= BUSY_MESSAGES and BUSY_REFRESH_MS or REFRESH_MS)
 end
 
 --- Returns the floor of a receiver, or without a key that of all receivers.

@@ -17,8 +17,6 @@ local lib
 
 local BOOL, BYTEA, INT8, TEXT = 16, 17, 20, 25 -- type ids
 local BINARY = 1
---- How often `check_plans` looks at the sizes of the tables.
-local CHECK_PLANS_MS = 250
 
 --- The default connection options; the URL's own options take precedence. Without the timeouts, TCP waits up
 --- to two hours for a machine that is gone. `tcp_user_timeout` also limits the wait for each address of the
@@ -378,6 +376,7 @@ end
 --- A statement that the server refuses to prepare is sent as text, and then fails with the same error.
 --- Preparing locks the statement's tables, so it must time out as a write does.
 local function prepare(self, text)
+  self.plans_checked_at = self.plans_checked_at or posix.now_ms() -- there are no plans yet
   self.prepared_count = self.prepared_count + 1
   local name = "dozor_" .. self.prepared_count
   send(self, { "SELECT set_config('lock_timeout', '250', true)" })
@@ -389,7 +388,9 @@ end
 --- Discards the cached plans if a table or an index has changed its size class. The plan for an empty table
 --- is slow for a full one, and a table can fill long before it is analysed. If a table is locked, the sizes
 --- are unknown.
-local function check_plans(self)
+---@param interval_ms number does nothing if the last check is more recent, or if no statement is prepared
+function M:check_plans(interval_ms)
+  if not self.plans_checked_at or posix.now_ms() - self.plans_checked_at < interval_ms then return end
   self.plans_checked_at = posix.now_ms()
   if not self.prepared[self.sizes_sql] then prepare(self, self.sizes_sql) end
   local row = self:run({ { "SELECT set_config('lock_timeout', '1', true)" }, { self.sizes_sql } })[1]
@@ -403,22 +404,19 @@ local function prepare_all(self, transactions)
       if not self.prepared[statement[1]] then prepare(self, statement[1]) end
     end
   end
-  if not transactions[1].is_frequent or transactions[1].has_stable_plan then return end
-  self.plans_checked_at = self.plans_checked_at or posix.now_ms() -- a new connection has no plans
-  if posix.now_ms() - self.plans_checked_at >= CHECK_PLANS_MS then check_plans(self) end
 end
 
 --- Runs transactions in order, each independently of the others' failures, and returns their outcomes. They
 --- share one round trip, except behind a pooler, because pgbouncer 1.18 hangs otherwise.
 ---
 --- The statements of a transaction with `is_frequent` are prepared. Planning such a statement takes longer
---- than running it for a small batch, and its best plan does not depend on its parameters. With
---- `has_stable_plan`, it does not depend on the sizes of the tables either.
+--- than running it for a small batch, and its best plan does not depend on its parameters. It may
+--- depend on the sizes of the tables; see `check_plans`.
 ---@param transactions table[]
 ---@return table[] outcomes
 function M:run_all(transactions)
   local outcomes, is_direct = {}, self:is_direct()
-  if is_direct and transactions[1] then prepare_all(self, transactions) end
+  if is_direct then prepare_all(self, transactions) end
   for i, transaction in ipairs(transactions) do
     send_transaction(self, transaction)
     if not is_direct then outcomes[i] = receive_transaction(self, #transaction) end

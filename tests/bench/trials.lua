@@ -54,10 +54,10 @@ local function with_database(fn)
   return shell.with_server(command, function(_, url) return fn(url) end, options)
 end
 
---- Returns nil if PostgreSQL is not installed.
+--- Returns nil if PostgreSQL is not installed, and raises if its server does not start.
 function M.postgres_version()
-  local ok, version = pcall(with_database, function(url) return sql(url, "SHOW server_version") end)
-  return ok and version:match "%S+" or nil
+  local script = [["$0" sh -c 'psql -XAtq -c "SHOW server_version" "$POSTGRES"' || test $? = 77]]
+  return shell.run({ "sh", "-c", script, here .. "/../support/with_postgres.sh" }):match "^%d%S*"
 end
 
 -- The accounts service

@@ -46,7 +46,7 @@ function M.restored(state)
   if state.options.alarm_in_restored and (is_storm() or state.alarms.restored) then set_start_alarm(state, "restored") end
 end
 
---- A node is *stranded* if it stops while the second node is drained and the third is absent. Its children cannot move, so the
+--- A node is *stranded* if it stops while another node is drained and the third is absent. Its children cannot move, so the
 --- stop may interrupt a cast that has begun (docs/failover.md). The casts that have not begun must still be handled.
 function M.terminate(reason, state)
   local is_stranded = remembered()["stranded " .. dozor.node()]

@@ -22,13 +22,13 @@ local observer
 
 local node_name = dozor.node():match "^[^@]+"
 
---- Whether n2 is drained, and no other node can take this node's children.
+--- Whether another node is drained, and the third cannot take this node's children either.
 local function is_stranded()
   local notes = remembered()
-  for _, name in ipairs { "n1", "n3" } do
-    if name ~= node_name and notes["serving " .. name] then return false end
+  for _, name in ipairs { "n1", "n2", "n3" } do
+    if name ~= node_name and name ~= notes.draining and notes["serving " .. name] then return false end
   end
-  return notes.draining
+  return notes.draining and notes.draining ~= node_name
 end
 
 remember("stranded " .. dozor.node(), false) -- see behaviors/witness.lua
@@ -354,7 +354,7 @@ local operations = {}
 function operations.drain()
   -- If no node is left to take a child, its calls may fail.
   if mix.is_graceful and (remembered().draining or #dozor.cluster.nodes() < 3) then return end
-  remember("draining", true)
+  remember("draining", node_name)
   request.call(core.system(), request.DRAIN, true)
   coordinator.call("drain", true)
   dozor.sleep(random(2000))
@@ -410,6 +410,7 @@ end
 
 function M.start()
   local life = ("%s.%d"):format(node_name, random(1e6))
+  if remembered().draining == node_name then remember("draining", false) end -- a restart ends a drain
   remember("serving " .. node_name, not is_stopping)
   if mix.monitor_before_raise or mix.group_before_raise then observer = spawn(observe) end
   for i = 1, 2 do spawn(be_client, life .. "." .. i) end

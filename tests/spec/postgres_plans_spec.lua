@@ -47,10 +47,16 @@ describe("the checks of the plans and the floors", function()
   local real_now_ms = posix.now_ms
   local now_ms = real_now_ms()
 
-  equal(admin:run({ { "SELECT checks_enqueue('s', 'a', '1')::text" } }).message, nil)
+  local function run(text) equal(admin:run({ { text } }).message, nil) end
 
-  --- Lets the agent serve one read of messages after each pause. Returns its checks and replies, in order.
-  local function serve(pauses_ms)
+  local function backend() return engine.session:run({ { "SELECT pg_backend_pid()::bigint AS pid" } })[1].pid end
+
+  run "SELECT checks_enqueue('s', 'a', '1')::text"
+
+  --- Lets the agent serve one batch after each pause. Returns its successful checks and its replies, in order.
+  ---@param operation? table default: a read of the one message
+  ---@param on_reply? function
+  local function serve(pauses_ms, operation, on_reply)
     local events = {}
     local host = { now_ms = function() return 0 end }
     local function note_checks()
@@ -63,13 +69,14 @@ describe("the checks of the plans and the floors", function()
       note_checks()
       if not pauses_ms[1] then return false end
       now_ms = now_ms + table.remove(pauses_ms, 1)
-      input:put(frame.encode { "read_messages", "s/a", 0 })
+      input:put(frame.encode(operation or { "read_messages", "s/a", 0 }))
       return true
     end
     function host.write(results)
       note_checks()
-      table.insert(events, results.message or #results[1].ready)
-      return true
+      table.insert(events, results.message or "reply")
+      if on_reply then on_reply() end
+      return not results.message
     end
     posix.now_ms = function() return now_ms end
     local ok, err = pcall(agent.serve, engine, host, buffer.new())
@@ -78,21 +85,40 @@ describe("the checks of the plans and the floors", function()
     return events
   end
 
+  local LOOK_UP = { "look_up", "s/a" }
+
   serve { 1000 }
 
-  it("precede the first batch after a long pause", function() equal(serve { 1000 }, { "floors", "plans", 1 }) end)
+  it("precede the first batch after a long pause", function()
+    equal(serve { 1000 }, { "floors", "plans", "reply" })
+  end)
 
   it("follow a reply while batches keep arriving", function()
     serve { 1000 }
-    equal(serve { 200, 200, 200, 200 }, { 1, 1, "floors", "plans", 1, 1, "floors", "plans" })
+    equal(serve { 150, 150, 150 }, { "reply", "reply", "floors", "plans", "reply" })
+  end)
+
+  it("leave the floors alone while no messages are read", function()
+    serve { 1000, 300 }
+    equal(serve({ 300 }, LOOK_UP), { "reply", "plans" })
+  end)
+
+  it("keep the connection, and try the floors only once, while the queue is locked", function()
+    serve { 1000 }
+    local pid = backend()
+    run "BEGIN"
+    run "TRUNCATE checks_message RESTART IDENTITY"
+    local events = serve({ 300, 50 }, LOOK_UP)
+    run "ROLLBACK"
+    equal(events, { "reply", "reply", "plans" }) -- a second failure would have prevented the check of the plans
+    equal(backend(), pid)
   end)
 
   it("do not report the loss of an idle connection", function()
-    local pid = engine.session:run({ { "SELECT pg_backend_pid()::bigint AS pid" } })[1].pid
-    equal(admin:run({ { ("SELECT pg_terminate_backend(%d, 10000)"):format(pid) } }).message, nil)
-    engine.session.plans_checked_at = -math.huge
-    engine:after_reply()
-    equal(engine.is_ready, false)
-    equal(#engine:commit({ { "read_messages", "s/a", 0 } })[1].ready, 1)
+    serve { 1000 }
+    local pid = backend()
+    local function disconnect() run(("SELECT pg_terminate_backend(%d, 10000)"):format(pid)) end
+    equal(serve({ 300 }, nil, disconnect), { "reply" })
+    equal(serve { 0 }, { "floors", "plans", "reply" })
   end)
 end)

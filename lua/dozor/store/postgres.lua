@@ -874,14 +874,15 @@ function M:commit(batch)
 end
 
 local function check_early(self)
-  if self.floors then self.floors:refresh() end
+  self.floors:refresh()
   self.session:check_plans(PLANS_VALID_MS / 2)
 end
 
 --- Repeats the checks of the floors and the plans before they expire, so that only the first batch after a
---- pause has to wait for them. After a failure, the next commit reconnects.
+--- pause has to wait for them. A failure is not reported, because a batch that needs the check repeats it.
 function M:after_reply()
-  if self.is_ready then self.is_ready = pcall(check_early, self) end
+  local ok, err = pcall(check_early, self) ---@type boolean, any
+  if not ok and not err.sqlstate then self.is_ready = false end -- the session must reconnect
 end
 
 -- ---------------------------------------------------------------------------------------------- migration --

@@ -15,12 +15,10 @@ local integer = require("dozor.store.postgres_session").integer
 local M = {}
 M.__index = M
 
---- A read relies on floors that were checked at most this long ago.
+--- A read relies on floors that were checked at most this long ago. A check costs a round trip, so the
+--- shorter time applies only behind a pooler, or if BUSY_MESSAGES have been read.
 local VALID_MS = 500
-local POOLED_VALID_MS = 50
---- Settling costs a round trip. It is repeated after the shorter time if BUSY_MESSAGES have been read.
-local REFRESH_MS = VALID_MS / 2
-local BUSY_REFRESH_MS = 50
+local URGENT_VALID_MS = 50
 local BUSY_MESSAGES = 32
 local GENERATION = 10000 -- the floors of between this many receivers and twice as many are kept
 --- Stands for every prepared transaction, whose id may have changed since it drew its seq.
@@ -105,8 +103,7 @@ function M.new(session, expand)
   return self
 end
 
-local function settle(self, interval_ms)
-  if posix.now_ms() - self.checked_at < interval_ms then return false end
+local function settle(self)
   local progress = query(self, { self.progress_sql, integer(self.witness) }, true)
   local has_gone_back = progress.drawn and progress.drawn < self.settled
   if progress.era ~= self.era or has_gone_back then
@@ -119,12 +116,17 @@ end
 
 --- Call before reads of ready messages, and not between a read and the `note_` of its result.
 ---@return boolean is_empty this call has found that no receiver has a ready message
-function M:validate() return settle(self, self.session:is_direct() and VALID_MS or POOLED_VALID_MS) end
+function M:validate()
+  local is_urgent = self.messages_read >= BUSY_MESSAGES or not self.session:is_direct()
+  if posix.now_ms() - self.checked_at < (is_urgent and URGENT_VALID_MS or VALID_MS) then return false end
+  return settle(self)
+end
 
---- Call between batches. While messages arrive, this lets the floors rise, and spares `validate` its query.
+--- Call between batches. While messages keep arriving, this spares `validate` its query.
 function M:refresh()
-  if self.messages_read == 0 then return end
-  settle(self, self.messages_read >= BUSY_MESSAGES and BUSY_REFRESH_MS or REFRESH_MS)
+  if self.messages_read == 0 or posix.now_ms() - self.checked_at < VALID_MS / 2 then return end
+  self.messages_read = 0 -- so that a failed attempt is not repeated after every batch
+  settle(self)
 end
 
 --- Returns the floor of a receiver, or without a key that of all receivers.

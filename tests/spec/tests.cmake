@@ -6,7 +6,7 @@ foreach(spec cron lease lifecycle losses values process links corners behaviors 
 endforeach()
 
 # What core/vm provides to Lua code. The tests that need C are in tests/unit/vm.
-foreach(spec json schema crypto errors exit spawn calls waits uv primitives)
+foreach(spec frame json schema crypto errors exit spawn calls waits uv primitives)
   add_test(NAME spec/${spec}
     COMMAND dozor-bin run --log-level off ${CMAKE_CURRENT_LIST_DIR}/run.lua ${CMAKE_CURRENT_LIST_DIR}/${spec}_spec.lua)
   set_tests_properties(spec/${spec} PROPERTIES TIMEOUT 120 LABELS spec)

@@ -25,6 +25,11 @@ local OPTIONS = { dict = FIELDS } ---@type any the type checker knows `buffer.ne
 ---@return string.buffer
 function M.new_buffer() return buffer.new(OPTIONS) end
 
+--- Reusing these buffers makes garbage collections rarer and shorter, because one step visits all userdata.
+local reader = M.new_buffer()
+local writer = M.new_buffer()
+local KEPT_BYTES = 65536 -- a writer that has grown larger is replaced
+
 ---@param bytes string
 ---@return string
 function M.wrap(bytes)
@@ -34,12 +39,20 @@ end
 
 --- Returns a frame that contains one value.
 ---@return string
-function M.encode(value) return M.wrap(M.new_buffer():encode(value):get()) end
+function M.encode(value)
+  local bytes = writer:reset():encode(value):get()
+  if #bytes > KEPT_BYTES then writer = M.new_buffer() end
+  return M.wrap(bytes)
+end
 
 --- Decodes the bytes of a frame that contains one value.
 ---@param bytes string
 ---@return any
-function M.decode(bytes) return M.new_buffer():set(bytes):decode() end
+function M.decode(bytes)
+  local value = reader:set(bytes):decode()
+  reader:reset() -- releases the bytes
+  return value
+end
 
 --- Removes the next frame from the input and returns its bytes, or nil if the frame is incomplete.
 ---@param input string.buffer
@@ -56,11 +69,13 @@ end
 ---@param bytes string
 ---@return any[]
 function M.values(bytes)
-  local input, list, n = M.new_buffer():set(bytes), {}, 0
-  while #input > 0 do
+  local list, n = {}, 0
+  reader:set(bytes)
+  while #reader > 0 do
     n = n + 1
-    list[n] = input:decode()
+    list[n] = reader:decode()
   end
+  reader:reset()
   return list
 end
 

@@ -76,13 +76,13 @@ end
 --- treats like a killed agent.
 local function write_to(socket, bytes)
   local at, left = ffi.cast("const char *", bytes), #bytes
-  local writable = ffi.new("struct pollfd[1]", { { socket.fd, POLLOUT, 0 } })
   while left > 0 do
     local n = tonumber(C.write(socket.fd, at, left))
     if n > 0 then
       at = at + n
       left = left - n
     elseif ffi.errno() == EWOULDBLOCK then
+      local writable = ffi.new("struct pollfd[1]", { { socket.fd, POLLOUT, 0 } })
       if C.poll(writable, 1, STUCK_MS) == 0 then return C.shutdown(socket.fd, 2) end
     elseif ffi.errno() ~= EINTR then
       return

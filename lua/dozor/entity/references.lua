@@ -90,7 +90,8 @@ local Ref = new_kind "ref"
 ---@param supervisor string
 ---@param id string
 ---@param options? dozor.Time|dozor.CallOptions
-function M.ref(supervisor, id, options)
+function M.ref(supervisor, id, options, extra)
+  if extra ~= nil then check.fail("argument #4", "absent in dozor.ref(supervisor, id, options)", extra) end
   local address = process.address(supervisor, id)
   if type(options) == "table" then
     local is_checked_by_call = options.retry or options.id
@@ -125,7 +126,8 @@ local Queue = new_kind "queue"
 ---@param supervisor string
 ---@param id string
 ---@param options? dozor.EnqueueOptions
-function M.queue(supervisor, id, options)
+function M.queue(supervisor, id, options, extra)
+  if extra ~= nil then check.fail("argument #4", "absent in dozor.queue(supervisor, id, options)", extra) end
   return setmetatable({ process.address(supervisor, id), options or false, print }, Queue)
 end
 

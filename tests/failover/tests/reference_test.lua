@@ -61,6 +61,8 @@ test("a wrong use of a reference says what to write", function()
   end
   test.raises("did you mean 'timeout_ms'?", dozor.ref, "wallets", "a", { timeout = 5 })
   test.raises("id must be a string", dozor.ref, "wallets", 7)
+  test.raises("argument #4 must be absent in dozor.ref(", dozor.ref, "wallets", "a", 5000, { id = "key" })
+  test.raises("argument #4 must be absent in dozor.queue(", dozor.queue, "wallets", "a", nil, { id = "key" })
   test.equal(wallet:get().balance, 0)
 end)
 

@@ -12,6 +12,7 @@
 #include "sched/alarm.h"
 #include "sched/sched.h"
 #include "vm/coverage.h"
+#include "vm/lib.h"
 #include "vm/memory.h"
 #include "vm/profile.h"
 #include "vm/report.h"
@@ -19,6 +20,8 @@
 #include "vm/traceback.h"
 
 #define COUNTED 20000000 /* instructions between calls of the simulator's hook: a few hundred milliseconds */
+
+#define ATOMIC_DEPTH 4 /* the number of stack frames in which the hook looks for an atomic function */
 
 static struct worker *worker_of(const struct vm *vm)
 {
@@ -153,16 +156,48 @@ static void handle_requests(lua_State *L, struct vm *vm)
         end_turn(L, vm, p);
 }
 
-/* The hook stays set until the process's stack is fully unwound, because a loop around pcall could catch a
- * single error and continue. */
+/* make_atomic(fn): the hook does not end a process while it runs `fn`. */
+static int make_atomic(lua_State *L)
+{
+    luaL_checktype(L, 1, LUA_TFUNCTION);
+    lua_rawgeti(L, LUA_REGISTRYINDEX, vm_state(L)->atomic);
+    lua_pushvalue(L, 1);
+    lua_pushboolean(L, true);
+    lua_rawset(L, -3);
+    return 0;
+}
+
+const luaL_Reg lib_interrupt[] = {{"make_atomic", make_atomic}, {NULL, NULL}};
+
+static bool is_in_atomic(lua_State *L, const struct vm *vm)
+{
+    lua_Debug frame;
+    bool is_atomic = false;
+    lua_rawgeti(L, LUA_REGISTRYINDEX, vm->atomic);
+    for (int level = 0; !is_atomic && level < ATOMIC_DEPTH && lua_getstack(L, level, &frame); level++) {
+        lua_getinfo(L, "f", &frame);
+        lua_rawget(L, -2);
+        is_atomic = lua_toboolean(L, -1);
+        lua_pop(L, 1);
+    }
+    lua_pop(L, 1);
+    return is_atomic;
+}
+
+/* The hook stays set while an atomic function runs. It also stays set until the process's stack is fully
+ * unwound, because a loop around pcall could catch a single error and continue. */
 static void hook(lua_State *L, lua_Debug *ar)
 {
     struct vm *vm = vm_state(L);
     (void)ar;
     INSIDE(&worker_of(vm)->section);
     vm->interrupt.hooking = true;
-    handle_requests(L, vm);
+    bool must_wait = is_in_atomic(L, vm);
+    if (!must_wait)
+        handle_requests(L, vm);
     vm->interrupt.hooking = false;
+    if (must_wait)
+        return;
     if (vm->current && is_over(vm->current))
         interrupt_raise(L);
     interrupt_disarm(vm);

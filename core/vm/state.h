@@ -288,6 +288,7 @@ struct vm {
      * number to its function or table. */
     int functions;
     int numbers;          /* weak table: function or table -> reference number */
+    int atomic;           /* weak set of the functions that are not interrupted (interrupt.c) */
     int spawning;         /* table: slot -> function or table that a pending spawn will run */
     int pinned;           /* list of the strings in `dests` and `known_texts` */
     int named;            /* list of the values that the last encoded message refers to */

@@ -250,6 +250,7 @@ static int setup(lua_State *L)
     reserve_references(L);
     vm->functions = new_weak_table(L, "v");
     vm->numbers = new_weak_table(L, "k");
+    vm->atomic = new_weak_table(L, "k");
     vm->spawning = new_table(L);
     vm->named = new_table(L);
     vm->pinned = new_table(L);

@@ -46,6 +46,25 @@ describe("the soft limit", function()
     end)
   end
 
+  it("does not shift the store's results when it ends a process that is queueing an operation", function()
+    local client = require "dozor.store.client"
+    local id = client.store_id()
+    local has_reached_the_call = false
+    local _, ref = dozor.spawn(function()
+      local key = ("x"):rep(3 * MB)
+      local ballast = {}
+      collectgarbage()
+      while collectgarbage "count" * 1024 < 62 * MB do
+        ballast[#ballast + 1] = require "table.new"(10000, 0)
+      end
+      has_reached_the_call = true
+      client.call("look_up", key) -- encoding the key exceeds the limit
+    end, {}, { monitor = true })
+    equal(down_reason(ref), "out_of_memory")
+    truthy(has_reached_the_call)
+    equal(client.store_id(), id)
+  end)
+
   it("spares a process that creates much garbage but retains little", function()
     local sup, busy = two_together()
     truthy(dozor.call(busy.pid, { garbage = 300000 }, 20000) > 300 * MB / 1.1, "300 MB of garbage")

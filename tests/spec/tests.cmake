@@ -119,7 +119,7 @@ endif()
 if(NOT DOZOR_SANITIZE MATCHES "thread")
   add_test(NAME spec/runaway COMMAND dozor-bin run --workers 3 --max-turn-ms 300
     ${CMAKE_CURRENT_LIST_DIR}/run.lua ${CMAKE_CURRENT_LIST_DIR}/runaway_spec.lua)
-  add_test(NAME spec/memory COMMAND dozor-bin run --workers 2 --worker-memory-mb 64 --max-turn-ms 60000
+  add_test(NAME spec/memory COMMAND dozor-bin run --store memory --workers 2 --worker-memory-mb 64 --max-turn-ms 60000
     ${CMAKE_CURRENT_LIST_DIR}/run.lua ${CMAKE_CURRENT_LIST_DIR}/memory_spec.lua)
   set_tests_properties(spec/runaway spec/memory PROPERTIES TIMEOUT 120 LABELS spec ENVIRONMENT ASAN_OPTIONS=detect_leaks=0)
 endif()

@@ -1175,6 +1175,14 @@ function core.collections() end
 ---@return lightuserdata
 function core.cdata_flag() end
 
+-- ------------------------------------------------------------------------------ interruption: interrupt.c --
+
+---A kill, the turn limit and the memory limit can end a process between any two instructions. They wait until
+---this function has returned, so it can change data that the worker's other processes share. It must be
+---brief, must not wait or make a tail call, and its calls must not be nested more than three deep.
+---@param fn function
+function core.make_atomic(fn) end
+
 -- ------------------------------------------------------------------------ simulation and tests: lib_sim.c --
 
 -- Outside a simulation, the sim_* functions do nothing and return nothing.

@@ -427,6 +427,7 @@ function enqueue(queue, operation, pid, token)
   if place == BATCH_COUNT or #queue.bytes >= BATCH_BYTES then close_batch(queue) end
   return batch, place
 end
+core.make_atomic(enqueue) -- an encoded operation that is not counted would shift the results of the others
 
 --- Queues the operation and waits. Returns its batch, which then has results or an error, and its index in
 --- the batch.

@@ -320,7 +320,7 @@ static inline void begin_turn(struct vm *vm, struct co *co, struct msg *m)
     co->began_ns = vm->thread->now_ns;
     /* The watchdog times each message separately, even if the coroutine does not yield between messages. */
     sched_turn_begin(worker_of_thread(vm->thread), co->proc);
-    memory_note_turn(&vm->memory, co->proc->pid);
+    memory_note_turn(&vm->memory, memory_account(co->proc));
 }
 
 static void detach(struct co *co)
@@ -517,7 +517,7 @@ static void resume(struct vm *vm, struct co *co, int values)
     int status = gate_resume(vm, co->L, values);
     if (status == LUA_YIELD && co->proc && !co->proc->wait && !co->ended && !yield_wait(vm, co))
         status = LUA_ERRRUN;
-    memory_note_turn(&vm->memory, vm->current ? vm->current->pid : PID_NONE);
+    memory_note_turn(&vm->memory, memory_account(vm->current));
     vm->running = NULL;
     vm->current = NULL;
     /* If a memory check is still pending, leave the hook set so that the check runs in the next turn. */
@@ -633,7 +633,7 @@ static struct co *begin_nested(struct vm *vm, struct proc *p)
     caller->given = false;
     caller->request_idx = 0;
     process_end_turn(vm->thread, caller->proc);
-    memory_note_turn(&vm->memory, caller->proc->pid);
+    memory_note_turn(&vm->memory, memory_account(caller->proc));
     process_begin(p);
     vm->caller = caller;
     vm->nested++;

@@ -65,6 +65,27 @@ describe("the soft limit", function()
     equal(client.store_id(), id)
   end)
 
+  it("spares a hidden process, such as a sender of the store, that has allocated more over many turns", function()
+    local me = dozor.self()
+    local function hoard(megabytes)
+      local kept = {}
+      for i = 1, megabytes do
+        kept[i] = require "table.new"(MB / 8, 0)
+        dozor.sleep(1)
+      end
+      dozor.send(me, "full")
+      dozor.receive "infinity"
+      return kept
+    end
+    collectgarbage()
+    local hidden = require("dozor.runtime.spawn").hidden(function() hoard(40) end)
+    expect_message(function(message) return message == "full" end, 20000)
+    local _, ref = dozor.spawn(hoard, { 30 }, { monitor = true })
+    equal(down_reason(ref), "out_of_memory")
+    truthy(dozor.alive(hidden))
+    dozor.kill(hidden)
+  end)
+
   it("spares a process that creates much garbage but retains little", function()
     local sup, busy = two_together()
     truthy(dozor.call(busy.pid, { garbage = 300000 }, 20000) > 300 * MB / 1.1, "300 MB of garbage")

@@ -31,7 +31,9 @@ local M = {}
 local EVERY_MS = 1000
 local HORIZON_MS = 600000 -- a node with an exclusive lease looks this far ahead for alarms
 local FIRST_PAUSE_MS, LONGEST_PAUSE_MS = 1000, 60000
-local ROWS_PER_TURN = 100 -- or a start for a call would queue behind the tasks of a whole page
+--- A scan yields after this many rows, or a start for a call would queue behind the tasks of a whole page.
+--- The claims of one turn are divided among the connections, and small batches are expensive.
+local ROWS_PER_TURN = 100 * math.min(core.store_connections, 4)
 local EXPECT_MS = 5000 -- see `expect_work`
 local REST_FACTOR, BACKLOG_REST_FACTOR, LONGEST_REST_MS = 10, 5, 10000 -- see `rest`
 local RETRY_REST_FACTOR = 3 -- see `has_room`

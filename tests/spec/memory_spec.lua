@@ -29,23 +29,7 @@ local function worker_memory(pid)
 end
 
 describe("the soft limit", function()
-  for _, kind in ipairs { "hoard", "hoard_strings" } do
-    it("ends the process whose turn ate the memory: " .. kind, function()
-      local sup, eater, neighbour = two_together()
-      local ref = dozor.monitor(eater.pid)
-      dozor.call(eater.pid, "info")
-      dozor.cast(eater.pid, kind)
-      equal(down_reason(ref), "out_of_memory")
-      equal(dozor.call(neighbour.pid, "info").status, "running")
-      equal(dozor.supervisor.child(sup, neighbour.id).pid, neighbour.pid)
-      wait_until(function()
-        local child = dozor.supervisor.child(sup, eater.id)
-        return child.status == "running" and child.pid ~= eater.pid
-      end)
-      dozor.supervisor.stop(sup)
-    end)
-  end
-
+  -- This test comes first, because a worker that has reached its limit checks it again only some megabytes later.
   it("does not shift the store's results when it ends a process that is queueing an operation", function()
     local client = require "dozor.store.client"
     local id = client.store_id()
@@ -65,6 +49,23 @@ describe("the soft limit", function()
     equal(client.store_id(), id)
   end)
 
+  for _, kind in ipairs { "hoard", "hoard_strings" } do
+    it("ends the process whose turn ate the memory: " .. kind, function()
+      local sup, eater, neighbour = two_together()
+      local ref = dozor.monitor(eater.pid)
+      dozor.call(eater.pid, "info")
+      dozor.cast(eater.pid, kind)
+      equal(down_reason(ref), "out_of_memory")
+      equal(dozor.call(neighbour.pid, "info").status, "running")
+      equal(dozor.supervisor.child(sup, neighbour.id).pid, neighbour.pid)
+      wait_until(function()
+        local child = dozor.supervisor.child(sup, eater.id)
+        return child.status == "running" and child.pid ~= eater.pid
+      end)
+      dozor.supervisor.stop(sup)
+    end)
+  end
+
   it("spares a hidden process, such as a sender of the store, that has allocated more over many turns", function()
     local me = dozor.self()
     local function hoard(megabytes)
@@ -78,9 +79,9 @@ describe("the soft limit", function()
       return kept
     end
     collectgarbage()
-    local hidden = require("dozor.runtime.spawn").hidden(function() hoard(40) end)
+    local hidden = require("dozor.runtime.spawn").hidden(function() hoard(55) end)
     expect_message(function(message) return message == "full" end, 20000)
-    local _, ref = dozor.spawn(hoard, { 30 }, { monitor = true })
+    local _, ref = dozor.spawn(hoard, { math.huge }, { monitor = true })
     equal(down_reason(ref), "out_of_memory")
     truthy(dozor.alive(hidden))
     dozor.kill(hidden)

@@ -71,11 +71,12 @@ Connection.__index = Connection
 
 --- Closes the connection, which rolls back any open transaction. The next query reopens the connection.
 function Connection:close()
-  if self.result then lib.PQclear(self.result) end
-  if self.handle then lib.PQfinish(self.handle) end
-  self.handle = nil
+  local result, handle = self.result, self.handle
+  self.handle = nil -- before freeing, because this function runs again if the process is killed meanwhile
   self.result = nil
   self.is_demoted = nil
+  if result then lib.PQclear(result) end
+  if handle then lib.PQfinish(handle) end
 end
 
 local function last_error(self) return one_line(ffi.string(lib.PQerrorMessage(self.handle))) end
@@ -218,8 +219,8 @@ local function read_results(self, outcome, take, deadline)
     if result == nil then return end
     self.result = result
     take(outcome, result, self.types)
+    self.result = nil -- first, or a kill between these lines would make `close` free it again
     lib.PQclear(result)
-    self.result = nil
   end
   fail_lost(self, outcome.error and outcome.error.message:gsub("^PostgreSQL: ", ""))
 end

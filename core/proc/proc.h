@@ -146,7 +146,8 @@ struct proc {
     void *kind_data;
     void *kind_state;
     uint32_t kind_index;
-    uint8_t exit_how;         /* enum exit_how */
+    uint8_t exit_how : 7;     /* enum exit_how */
+    bool is_essential : 1;    /* the memory limit does not end the process */
     uint8_t lease_generation; /* with ROLE_GUARDED: the only lease under which the process may run */
     uint16_t attempt : 15;    /* the attempt number from struct spawn, capped at PROC_MAX_ATTEMPT */
     bool has_hint : 1;        /* OWNER_DELIVER is in the mailbox */

@@ -12,6 +12,7 @@
 #include "sched/alarm.h"
 #include "sched/sched.h"
 #include "vm/coverage.h"
+#include "vm/error.h"
 #include "vm/lib.h"
 #include "vm/memory.h"
 #include "vm/profile.h"
@@ -167,7 +168,15 @@ static int make_atomic(lua_State *L)
     return 0;
 }
 
-const luaL_Reg lib_interrupt[] = {{"make_atomic", make_atomic}, {NULL, NULL}};
+/* make_essential(): the memory limit does not end the calling process. */
+static int make_essential(lua_State *L)
+{
+    vm_self(L)->is_essential = true;
+    return 0;
+}
+
+const luaL_Reg lib_interrupt[] = {
+    {"make_atomic", make_atomic}, {"make_essential", make_essential}, {NULL, NULL}};
 
 static bool is_in_atomic(lua_State *L, const struct vm *vm)
 {

@@ -52,17 +52,17 @@ static size_t allocated_by(const struct memory *h, struct pid pid)
 }
 
 struct pid memory_choose_victim(const struct memory *h, struct pid current,
-                                bool (*may_end)(void *ctx, struct pid pid), void *ctx)
+                                bool (*alive)(void *ctx, struct pid pid), void *ctx)
 {
     size_t excess = h->used > h->soft ? h->used - h->soft : 0;
     size_t present = h->used > h->turn_start ? h->used - h->turn_start : 0;
     if (!pid_is_none(current) && present >= h->soft / 4 && present >= excess)
         return current;
-    struct pid worst = !pid_is_none(current) && may_end(ctx, current) ? current : PID_NONE;
-    size_t most = pid_is_none(worst) ? 0 : present + allocated_by(h, current);
+    struct pid worst = current;
+    size_t most = pid_is_none(current) ? 0 : present + allocated_by(h, current);
     for (uint32_t i = 0; i < MEMORY_EATERS; i++) {
         const struct eater *e = &h->eaters[i];
-        if (e->bytes <= most || !may_end(ctx, e->pid))
+        if (e->bytes <= most || !alive(ctx, e->pid))
             continue;
         most = e->bytes;
         worst = e->pid;
@@ -164,16 +164,15 @@ void memory_note_collected(struct memory *h)
         h->alarm = h->soft;
 }
 
-static bool can_be_victim(void *ctx, struct pid pid)
+static bool is_alive(void *ctx, struct pid pid)
 {
     struct proc *p = vm_process(ctx, pid);
-    return p && !(p->flags & (PROC_NO_TERMINATE | PROC_HIDDEN));
+    return p && !(p->flags & PROC_NO_TERMINATE);
 }
 
 static void end_victim(lua_State *L, struct vm *vm)
 {
-    struct proc *current = vm->current;
-    struct pid pid = memory_choose_victim(&vm->memory, current ? current->pid : PID_NONE, can_be_victim, vm);
+    struct pid pid = memory_choose_victim(&vm->memory, memory_account(vm->current), is_alive, vm);
     struct proc *p = vm_process(vm, pid);
     if (!p || (p->flags & PROC_NO_TERMINATE))
         return;

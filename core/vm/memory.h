@@ -35,11 +35,11 @@ static inline void memory_note_turn(struct memory *h, struct pid pid)
         memory_remember_turn(h, pid);
     h->turn_start = h->used;
 }
-/* Returns the pid under which a turn of `p` is recorded; `p` may be NULL. Hidden processes, such as the
- * store's senders, allocate on behalf of others, and the worker cannot do without them. */
+/* Returns the pid under which a turn of `p` is recorded; `p` may be NULL. An essential process has
+ * none, so it is never chosen as a victim. */
 static inline struct pid memory_account(const struct proc *p)
 {
-    return p && !(p->flags & PROC_HIDDEN) ? p->pid : PID_NONE;
+    return p && !p->is_essential ? p->pid : PID_NONE;
 }
 /* Called from the Lua hook. Collects garbage and, if that frees too little, ends the process that allocated
  * the most. */
@@ -60,9 +60,9 @@ struct weighing {
 size_t memory_of_state(struct vm *vm, const struct proc *p, struct weighing *w);
 
 /* Chooses the process to end when a collection has not freed enough. `current` is the running process, or
- * PID_NONE. A process for which `may_end` is false is chosen only if its present turn has caused the excess.
- * Returns PID_NONE if there is no candidate. Has no side effects. */
+ * PID_NONE. `alive` is called for each recorded process. Returns PID_NONE if there is no candidate. Has no
+ * side effects. */
 struct pid memory_choose_victim(const struct memory *h, struct pid current,
-                                bool (*may_end)(void *ctx, struct pid pid), void *ctx);
+                                bool (*alive)(void *ctx, struct pid pid), void *ctx);
 
 #endif

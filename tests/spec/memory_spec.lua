@@ -66,7 +66,7 @@ describe("the soft limit", function()
     end)
   end
 
-  it("spares a hidden process, such as a sender of the store, that has allocated more over many turns", function()
+  it("spares an essential process, such as a sender of the store, that has allocated more over many turns", function()
     local me = dozor.self()
     local function hoard(megabytes)
       local kept = {}
@@ -79,12 +79,15 @@ describe("the soft limit", function()
       return kept
     end
     collectgarbage()
-    local hidden = require("dozor.runtime.spawn").hidden(function() hoard(55) end)
+    local essential = dozor.spawn(function()
+      require("dozor.core").make_essential()
+      hoard(55)
+    end)
     expect_message(function(message) return message == "full" end, 20000)
     local _, ref = dozor.spawn(hoard, { math.huge }, { monitor = true })
     equal(down_reason(ref), "out_of_memory")
-    truthy(dozor.alive(hidden))
-    dozor.kill(hidden)
+    truthy(dozor.alive(essential))
+    dozor.kill(essential)
   end)
 
   it("spares a process that creates much garbage but retains little", function()

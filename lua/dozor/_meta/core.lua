@@ -1183,6 +1183,10 @@ function core.cdata_flag() end
 ---@param fn function
 function core.make_atomic(fn) end
 
+---Exempts the calling process from the memory limit. Only for a process that allocates on behalf of others,
+---runs no user code, and is not restarted.
+function core.make_essential() end
+
 -- ------------------------------------------------------------------------ simulation and tests: lib_sim.c --
 
 -- Outside a simulation, the sim_* functions do nothing and return nothing.

@@ -352,6 +352,7 @@ end
 --- The body of a process that wakes the processes waiting for a late batch, or for a batch queued after it,
 --- so that they can make themselves interruptible.
 local function watch_batches()
+  core.make_essential()
   while true do
     if in_flight == 0 then
       watcher = { pid = self(), token = await_token() }
@@ -392,6 +393,7 @@ local function deliver(queue, batch)
 end
 
 local function run_sender(queue)
+  core.make_essential()
   local me = { pid = self() }
   while true do
     while queue.waiting[1] do

@@ -1,7 +1,7 @@
 # The target `lua`: LuaJIT as deps/luajit/build has made it, with luv and lua-cjson, all linked statically. Nothing is fetched here.
 set(DOZOR_LUAJIT_SOURCE "" CACHE PATH "A checkout of LuaJIT to build, instead of the one that scripts/setup has made ready")
 set(DOZOR_LUV_SOURCE "" CACHE PATH "A release of luv to build, instead of using the system's static library")
-set(DOZOR_CJSON_SOURCE "" CACHE PATH "A release of lua-cjson to build, instead of using the system's static library")
+set(DOZOR_CJSON_SOURCE "" CACHE PATH "The source of lua-cjson 2.1.0, instead of the one that scripts/setup has fetched")
 
 if(DOZOR_LUAJIT_SOURCE)
   set(arguments --source ${DOZOR_LUAJIT_SOURCE})
@@ -32,29 +32,36 @@ if(DOZOR_LUV_SOURCE)
   set(LUV_LICENSE ${DOZOR_LUV_SOURCE}/LICENSE.txt)
 endif()
 
-if(DOZOR_CJSON_SOURCE)
-  # Version 2.1.0 defines a function that LuaJIT has since added.
-  file(READ ${DOZOR_CJSON_SOURCE}/lua_cjson.c text)
-  string(REPLACE "static void luaL_setfuncs" "static inline void unused_setfuncs" text "${text}")
-  file(CONFIGURE OUTPUT deps/lua_cjson.c CONTENT "@text@" @ONLY)
-  dz_lua_module(cjson ${PROJECT_BINARY_DIR}/deps/lua_cjson.c ${DOZOR_CJSON_SOURCE}/strbuf.c ${DOZOR_CJSON_SOURCE}/fpconv.c)
-  target_include_directories(cjson PRIVATE ${DOZOR_CJSON_SOURCE})
-  set(CJSON_LICENSE ${DOZOR_CJSON_SOURCE}/LICENSE)
+set(cjson_source ${DOZOR_CJSON_SOURCE})
+if(NOT cjson_source)
+  execute_process(COMMAND ${CMAKE_CURRENT_LIST_DIR}/fetch --where lua-cjson
+    OUTPUT_VARIABLE cjson_source OUTPUT_STRIP_TRAILING_WHITESPACE COMMAND_ERROR_IS_FATAL ANY)
 endif()
-
-# Debian's archives of luv and lua-cjson are made for programs. One thing keeps them out of a shared library: they take
-# `stderr` directly from the C library. It gets another name, which lua_stderr.c defines.
-add_library(lua INTERFACE)
-foreach(name luv cjson)
-  find_library(LUA_${name} liblua5.1-${name}.a REQUIRED DOC "The static library of ${name}, built for Lua 5.1")
-  add_custom_command(OUTPUT ${PROJECT_BINARY_DIR}/deps/lib${name}.a
-    COMMAND ${CMAKE_OBJCOPY} --redefine-sym stderr=dozor_stderr ${LUA_${name}} ${PROJECT_BINARY_DIR}/deps/lib${name}.a
-    DEPENDS ${LUA_${name}} VERBATIM)
-  list(APPEND lua_archives ${PROJECT_BINARY_DIR}/deps/lib${name}.a)
-endforeach()
+if(NOT EXISTS ${cjson_source}/lua_cjson.c)
+  message(FATAL_ERROR "lua-cjson is not ready: run ./scripts/setup, or give -DDOZOR_CJSON_SOURCE=DIR")
+endif()
 file(MAKE_DIRECTORY ${PROJECT_BINARY_DIR}/deps)
+set(cjson_patches ${CMAKE_CURRENT_LIST_DIR}/lua-cjson/setfuncs.patch ${CMAKE_CURRENT_LIST_DIR}/lua-cjson/buffer-limit.patch)
+add_custom_command(OUTPUT ${PROJECT_BINARY_DIR}/deps/lua_cjson.c
+  COMMAND ${CMAKE_COMMAND} -E copy ${cjson_source}/lua_cjson.c deps/lua_cjson.c
+  COMMAND cat ${cjson_patches} | patch --quiet deps/lua_cjson.c
+  DEPENDS ${cjson_source}/lua_cjson.c ${cjson_patches} VERBATIM)
+dz_lua_module(cjson ${PROJECT_BINARY_DIR}/deps/lua_cjson.c ${cjson_source}/strbuf.c ${cjson_source}/fpconv.c)
+target_include_directories(cjson PRIVATE ${cjson_source})
+target_compile_options(cjson PRIVATE -fgnu89-inline) # its meaning of `extern inline`
+set(CJSON_LICENSE ${cjson_source}/LICENSE)
+
+# Debian's archive of luv is made for programs. One thing keeps it out of a shared library: it takes `stderr` directly from the
+# C library. That gets another name, which lua_stderr.c defines.
+add_library(lua INTERFACE)
+find_library(LUA_luv liblua5.1-luv.a REQUIRED DOC "The static library of luv, built for Lua 5.1")
+add_custom_command(OUTPUT ${PROJECT_BINARY_DIR}/deps/libluv.a
+  COMMAND ${CMAKE_OBJCOPY} --redefine-sym stderr=dozor_stderr ${LUA_luv} ${PROJECT_BINARY_DIR}/deps/libluv.a
+  DEPENDS ${LUA_luv} VERBATIM)
+set(lua_archives ${PROJECT_BINARY_DIR}/deps/libluv.a ${LUA_cjson})
 add_custom_target(lua_archives DEPENDS ${lua_archives})
 add_library(lua_stderr STATIC ${CMAKE_CURRENT_LIST_DIR}/lua_stderr.c)
+add_dependencies(lua_archives cjson)
 add_dependencies(lua lua_archives)
 
 # The headers of LuaJIT come first: beside those of luv may lie the ones of plain Lua.

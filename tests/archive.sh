@@ -82,7 +82,7 @@ rejects "the limit is 15000000" dd if=/dev/urandom of=padding bs=1M count=15 sta
 
 step "the bare root"
 make_root
-source "$source_dir/packaging/archive/versions.sh"
+source "$source_dir/deps/versions.sh"
 prints "release version $glibc" inside /lib64/libc.so.6
 
 step "LD_LIBRARY_PATH does not replace the bundled libraries"
@@ -152,7 +152,7 @@ rock() {
   rm "$root$2/rock.so"
 }
 rock "$unpacked/include/dozor" /work/lua_modules/lib/lua/5.1
-rock "$source_dir/build/archive/sources/luajit/src" "/usr/lib/$processor-linux-gnu/lua/5.1"
+rock "$source_dir/build/archive/$arch/sources/luajit/src" "/usr/lib/$processor-linux-gnu/lua/5.1"
 
 step "a plug-in"
 quietly "$cc" -shared -fPIC -I"$unpacked/include" "$source_dir/examples/plugin/words.c" -o "$root/work/words.so"

@@ -137,19 +137,35 @@ static int printable(lua_State *L)
     return 1;
 }
 
-/* Declared here, because only Debian's package of lua-cjson has a header. */
+/* lua-cjson has no header. */
 int luaopen_cjson(lua_State *L);
+int luaopen_cjson_safe(lua_State *L);
 
-/* Each instance of cjson has its own userdata, which release.c must ignore. cjson.new is therefore replaced
- * with this function. */
-static int open_cjson(lua_State *L)
+/* Each instance of cjson has its own userdata, which release.c must ignore. Its function `new` is therefore
+ * replaced with `again`. */
+static int new_cjson(lua_State *L, lua_CFunction open, lua_CFunction again)
 {
-    luaopen_cjson(L);
+    open(L);
     release_know_newest(L);
-    lua_pushcfunction(L, open_cjson);
+    lua_pushcfunction(L, again);
     lua_setfield(L, -2, "new");
     return 1;
 }
 
-const luaL_Reg lib_log[] = {{"log", log_line},        {"redact", redact},         {"is_secret", is_secret},
-                            {"printable", printable}, {"open_cjson", open_cjson}, {NULL, NULL}};
+static int open_cjson(lua_State *L)
+{
+    return new_cjson(L, luaopen_cjson, open_cjson);
+}
+
+static int open_cjson_safe(lua_State *L)
+{
+    return new_cjson(L, luaopen_cjson_safe, open_cjson_safe);
+}
+
+const luaL_Reg lib_log[] = {{"log", log_line},
+                            {"redact", redact},
+                            {"is_secret", is_secret},
+                            {"printable", printable},
+                            {"open_cjson", open_cjson},
+                            {"open_cjson_safe", open_cjson_safe},
+                            {NULL, NULL}};

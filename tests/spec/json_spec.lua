@@ -153,8 +153,37 @@ describe("an error", function()
   end)
 end)
 
+--- Loads a module again, as on a system whose only other modules are in the folder.
+local function require_with(folder, name)
+  local path, cpath = package.path, package.cpath
+  package.path, package.cpath, package.loaded[name] = folder .. "/?.lua", "", nil
+  local ok, module = pcall(require, name)
+  package.path, package.cpath = path, cpath
+  assert(ok, module)
+  return module
+end
+
+it("an installed lua-cjson takes precedence over the built-in one", function()
+  local folder = assert(dozor.uv.fs_mkdtemp(dozor.uv.os_tmpdir() .. "/cjson-XXXXXX"))
+  local file = assert(io.open(folder .. "/cjson.lua", "w"))
+  file:write "return 'installed'"
+  file:close()
+  local module = require_with(folder, "cjson")
+  os.remove(folder .. "/cjson.lua")
+  os.remove(folder)
+  equal(module, "installed")
+end)
+
+it("cjson.safe returns errors, including that of a value or a key that could overflow its buffer", function()
+  local safe, long = require_with("/nonexistent", "cjson.safe").new(), ("x"):rep(1e6):rep(180)
+  contains(select(2, safe.decode "{"), "Expected object key")
+  contains(select(2, safe.encode { long }), "too large")
+  contains(select(2, safe.encode { [long] = 1 }), "too large")
+  equal(safe.encode { "x" }, '["x"]')
+end)
+
 it("lua-cjson is built in", function()
-  local cjson = require "cjson"
+  local cjson = require_with("/nonexistent", "cjson")
   equal(cjson.decode('{"a":[1,true,null]}').a[2], true)
   equal(cjson.encode { 1, 2 }, "[1,2]")
   truthy(require "cjson" == cjson)

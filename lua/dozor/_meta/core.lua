@@ -941,6 +941,10 @@ function core.is_secret(name, within) end
 ---@return table
 function core.open_cjson() end
 
+---Creates a new instance of the module `cjson.safe`.
+---@return table
+function core.open_cjson_safe() end
+
 -- ------------------------------------------------------------------- the HTTP server in tests: lib_http.c --
 
 ---Parses a whole request as `http_server` does, and puts the running code into the request's trace.

@@ -189,7 +189,9 @@ end
 
 local loaded = package.loaded
 local settings = require "dozor.runtime.settings"
-package.preload.cjson = core.open_cjson
+-- The built-in lua-cjson is searched last, so that a project can install a newer one.
+local CJSON = { cjson = core.open_cjson, ["cjson.safe"] = core.open_cjson_safe }
+table.insert(package.loaders, function(name) return CJSON[name] end)
 -- A separate copy of luv would have an event loop that never runs.
 package.preload.luv = function() return require "dozor.uv" end
 table.insert(package.loaders, 2, core.find_module) -- modules registered from C take precedence over files

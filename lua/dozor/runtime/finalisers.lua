@@ -22,9 +22,8 @@ local function report(err)
   next_ms, left_out = now + REPORT_INTERVAL_MS, 0
 end
 
-debug.getregistry()._ERRFIN = report -- called by deps/luajit/finaliser-errors.patch
 ---@diagnostic disable-next-line: undefined-field
-jit.attach(function(err) pcall(report, err) end, "errfin") -- for newer LuaJIT, which needs no patch
+jit.attach(function(err) pcall(report, err) end, "errfin")
 
 local has_finalisers = ffi.cast("uint8_t *", core.cdata_flag())
 local gc, metatype = ffi.gc, ffi.metatype

@@ -79,9 +79,4 @@ function M.values(bytes)
   return list
 end
 
--- LuaJIT can crash if a compiled method of a reused buffer raises an error.
-jit.off(M.encode)
-jit.off(M.decode)
-jit.off(M.values)
-
 return M

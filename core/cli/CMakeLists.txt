@@ -15,4 +15,9 @@ dz_layer(cli
     startup.c
     test.c
     up.c
+    ${CMAKE_CURRENT_BINARY_DIR}/version.c
   USES dz_api dz_sim)
+
+add_custom_target(cli_version BYPRODUCTS version.c VERBATIM
+  COMMAND ${CMAKE_COMMAND} -DROOT=${PROJECT_SOURCE_DIR} -DOUTPUT=${CMAKE_CURRENT_BINARY_DIR}/version.c
+    -P ${CMAKE_CURRENT_SOURCE_DIR}/version.cmake)

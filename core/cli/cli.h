@@ -83,4 +83,7 @@ int cli_read_config(const char *path, const char *hint, struct up_settings *up, 
  * `b` has written to `argument`. Returns the module's exit code. */
 int cli_run_lua(const char *module, const struct build *b, const struct buf *argument);
 
+/* The line that `dozor --version` prints, with the commit and the version of LuaJIT (version.cmake). */
+extern const char cli_version[];
+
 #endif

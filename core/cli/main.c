@@ -70,7 +70,7 @@ static int run(int argc, char **argv)
         return argc < 2 ? EXIT_USAGE : code;
     }
     if (strcmp(word, "--version") == 0) {
-        printf("dozor %s\n", dz_version());
+        puts(cli_version);
         return 0;
     }
     for (size_t i = 0; i < COMMANDS; i++)

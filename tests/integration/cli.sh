@@ -115,7 +115,7 @@ usage_error_exits_with_2_and_suggests_the_closest_word() {
 
 help_and_version_end_with_0() {
   run 0 "$dozor" --version
-  expect out "dozor 0."
+  grep -qxE 'dozor [0-9]\S+ \(commit ([0-9a-f]{7,}(-dirty)?|unknown), LuaJIT 2\.1\.[0-9]{10}\)' "$work/out.log" || fail "the version"
   run 0 "$dozor" --help
   expect out "dozor up"
   run 0 "$dozor" run --help

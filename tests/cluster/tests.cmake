@@ -1,6 +1,4 @@
-add_test(NAME cluster/history COMMAND dozor-bin test ${CMAKE_CURRENT_LIST_DIR}/history_test.lua)
-set_tests_properties(cluster/history PROPERTIES TIMEOUT 60 LABELS integration)
+dz_test(cluster/history TIMEOUT 60 COMMAND ${dozor} test ${CMAKE_CURRENT_LIST_DIR}/history_test.lua)
 if(NOT DOZOR_SANITIZE AND NOT DOZOR_COVERAGE)
-  add_test(NAME cluster/short COMMAND ${CMAKE_CURRENT_LIST_DIR}/run --program $<TARGET_FILE:dozor-bin> --short)
-  set_tests_properties(cluster/short PROPERTIES TIMEOUT 300 LABELS integration SKIP_RETURN_CODE 77)
+  dz_test(cluster/short TIMEOUT 300 COST 200 PROCESSORS 2 COMMAND ${CMAKE_CURRENT_LIST_DIR}/run --program ${dozor} --short)
 endif()

@@ -1,73 +1,65 @@
 # The program and the libraries as a user meets them.
-foreach(name cli up names environment output control operate operate_shared operate_queue operate_workflows
-    reproduce profile coverage debugger state project services loading upgrade variables watch)
-  add_test(NAME integration/${name} COMMAND bash ${PROJECT_SOURCE_DIR}/tests/integration/${name}.sh $<TARGET_FILE:dozor-bin>)
-  set_tests_properties(integration/${name} PROPERTIES TIMEOUT 180 LABELS integration)
+set(here ${CMAKE_CURRENT_LIST_DIR})
+
+# dz_shell_test(NAME [PROPERTY VALUE...]...): NAME.sh becomes the test integration/NAME. Its argument is the program.
+function(dz_shell_test name)
+  dz_test(integration/${name} ${ARGN} COMMAND bash ${here}/${name}.sh ${dozor})
+endfunction()
+
+foreach(name cli up reproduce profile coverage debugger loading variables watch openapi)
+  dz_shell_test(${name})
 endforeach()
-set_tests_properties(integration/names PROPERTIES SKIP_REGULAR_EXPRESSION "skipped:")
+foreach(name environment output operate_queue operate_workflows project migrate)
+  dz_shell_test(${name} LABELS release_only)
+endforeach()
+dz_shell_test(control COST 50)
+dz_shell_test(store COST 50)
+dz_shell_test(names LABELS release_only COST 50 SKIP_REGULAR_EXPRESSION "skipped:")
+dz_shell_test(services LABELS release_only COST 50)
+dz_shell_test(upgrade LABELS release_only COST 50)
+dz_shell_test(operate LABELS release_only COST 100)
+dz_shell_test(operate_shared LABELS release_only COST 100)
+dz_shell_test(state LABELS release_only COST 100)
+dz_shell_test(typescript LABELS release_only TIMEOUT 300 ENVIRONMENT no_proxy=*)
 
-# Longer: see CONTRIBUTING.
-add_test(NAME integration/storm COMMAND bash ${PROJECT_SOURCE_DIR}/tests/integration/storm.sh $<TARGET_FILE:dozor-bin> 4 200)
-add_test(NAME integration/storm_postgres COMMAND bash ${PROJECT_SOURCE_DIR}/tests/support/with_postgres.sh
-  bash ${PROJECT_SOURCE_DIR}/tests/integration/storm.sh $<TARGET_FILE:dozor-bin> 4 200)
-add_test(NAME integration/store COMMAND bash ${PROJECT_SOURCE_DIR}/tests/integration/store.sh $<TARGET_FILE:dozor-bin>)
-set_tests_properties(integration/store PROPERTIES TIMEOUT 180 LABELS integration)
-add_test(NAME integration/state_postgres COMMAND bash ${PROJECT_SOURCE_DIR}/tests/support/with_postgres.sh
-  bash ${PROJECT_SOURCE_DIR}/tests/integration/state_postgres.sh $<TARGET_FILE:dozor-bin>)
-set_tests_properties(integration/storm integration/storm_postgres integration/state_postgres PROPERTIES TIMEOUT 180 LABELS integration)
-set_tests_properties(integration/storm_postgres integration/state_postgres PROPERTIES SKIP_RETURN_CODE 77)
+# CONTRIBUTING.md has the command for a longer run.
+set(storm bash ${here}/storm.sh ${dozor} 4 200)
+dz_test(integration/storm LABELS release_only COST 200 PROCESSORS 2 COMMAND ${storm})
+dz_test(integration/storm_postgres LABELS release_only COST 200 PROCESSORS 2 COMMAND ${with_postgres} ${storm})
 
-add_test(NAME integration/openapi COMMAND bash ${PROJECT_SOURCE_DIR}/tests/integration/openapi.sh $<TARGET_FILE:dozor-bin>)
-set_tests_properties(integration/openapi PROPERTIES TIMEOUT 120 LABELS integration)
-add_test(NAME integration/migrate COMMAND bash ${PROJECT_SOURCE_DIR}/tests/integration/migrate.sh $<TARGET_FILE:dozor-bin>)
-add_test(NAME integration/migrate_postgres COMMAND bash ${PROJECT_SOURCE_DIR}/tests/support/with_postgres.sh
-  bash ${PROJECT_SOURCE_DIR}/tests/integration/migrate.sh $<TARGET_FILE:dozor-bin>)
-set_tests_properties(integration/migrate integration/migrate_postgres PROPERTIES TIMEOUT 180 LABELS integration SKIP_RETURN_CODE 77)
+dz_test(integration/state_postgres LABELS release_only COST 100 COMMAND ${with_postgres} bash ${here}/state_postgres.sh ${dozor})
+dz_test(integration/migrate_postgres LABELS release_only COST 50 COMMAND ${with_postgres} bash ${here}/migrate.sh ${dozor})
+dz_test(integration/queue_postgres LABELS release_only COST 50 COMMAND ${with_postgres} bash ${here}/queue_postgres.sh ${dozor})
+dz_test(integration/ensure LABELS release_only COST 100 COMMAND ${with_postgres} bash ${here}/ensure.sh ${dozor})
 
-add_test(NAME integration/queue_postgres COMMAND bash ${PROJECT_SOURCE_DIR}/tests/support/with_postgres.sh
-  bash ${PROJECT_SOURCE_DIR}/tests/integration/queue_postgres.sh $<TARGET_FILE:dozor-bin>)
-set_tests_properties(integration/queue_postgres PROPERTIES TIMEOUT 180 LABELS integration SKIP_RETURN_CODE 77)
-
-add_test(NAME integration/ensure COMMAND bash ${PROJECT_SOURCE_DIR}/tests/support/with_postgres.sh
-  bash ${PROJECT_SOURCE_DIR}/tests/integration/ensure.sh $<TARGET_FILE:dozor-bin>)
-set_tests_properties(integration/ensure PROPERTIES TIMEOUT 180 LABELS integration SKIP_RETURN_CODE 77)
-
-set(embed_flags "")
+set(embed_flags $<0:>) # an empty argument; CMake would drop "" from the command
 if(DOZOR_SANITIZE)
   set(embed_flags "-fsanitize=${DOZOR_SANITIZE}")
 endif()
 if(DOZOR_COVERAGE)
   set(embed_flags "--coverage")
 endif()
-add_test(NAME integration/embed COMMAND bash ${PROJECT_SOURCE_DIR}/tests/integration/embed.sh ${PROJECT_BINARY_DIR} ${PROJECT_SOURCE_DIR}
-  ${CMAKE_C_COMPILER} ${CMAKE_COMMAND} "${embed_flags}")
-add_test(NAME integration/docs COMMAND bash ${PROJECT_SOURCE_DIR}/tests/integration/docs.sh $<TARGET_FILE:dozor-bin> ${PROJECT_BINARY_DIR}
-  "${embed_flags}")
-set_tests_properties(integration/embed integration/docs PROPERTIES TIMEOUT 180 LABELS integration)
-add_test(NAME integration/tutorial COMMAND bash ${PROJECT_SOURCE_DIR}/tests/support/with_postgres.sh
-  bash ${PROJECT_SOURCE_DIR}/tests/integration/docs.sh $<TARGET_FILE:dozor-bin> ${PROJECT_BINARY_DIR} "${embed_flags}"
-  ${PROJECT_SOURCE_DIR}/docs/tutorial.md)
-set_tests_properties(integration/tutorial PROPERTIES TIMEOUT 180 LABELS integration SKIP_RETURN_CODE 77)
+# These share a lock, because `cmake --install` writes to the build directory.
+set(docs bash ${here}/docs.sh ${dozor} ${PROJECT_BINARY_DIR} ${embed_flags})
+dz_test(integration/embed COST 50 RESOURCE_LOCK install
+  COMMAND bash ${here}/embed.sh ${PROJECT_BINARY_DIR} ${PROJECT_SOURCE_DIR} ${CMAKE_C_COMPILER} ${CMAKE_COMMAND} ${embed_flags})
+dz_test(integration/docs LABELS release_only COST 50 RESOURCE_LOCK install COMMAND ${docs})
+dz_test(integration/tutorial LABELS release_only RESOURCE_LOCK install
+  COMMAND ${with_postgres} ${docs} ${PROJECT_SOURCE_DIR}/docs/tutorial.md)
 
 # A thread interrupted under TSan is not where it seems to be.
 if(NOT DOZOR_SANITIZE MATCHES "thread")
   add_library(stuck_plugin MODULE ${CMAKE_CURRENT_LIST_DIR}/stuck_plugin.c)
   target_include_directories(stuck_plugin PRIVATE ${PROJECT_SOURCE_DIR}/core/include)
-  add_test(NAME integration/runaway COMMAND bash ${PROJECT_SOURCE_DIR}/tests/integration/runaway.sh $<TARGET_FILE:dozor-bin>
-    $<TARGET_FILE:stuck_plugin>)
-  set_tests_properties(integration/runaway PROPERTIES TIMEOUT 180 LABELS integration)
+  dz_test(integration/runaway LABELS release_only COST 100 COMMAND bash ${here}/runaway.sh ${dozor} $<TARGET_FILE:stuck_plugin>)
 endif()
 
 add_library(accounts_plugin MODULE ${PROJECT_SOURCE_DIR}/examples/plugin/accounts.c)
 target_include_directories(accounts_plugin PRIVATE ${PROJECT_SOURCE_DIR}/core/include)
-add_test(NAME integration/plugin COMMAND bash ${PROJECT_SOURCE_DIR}/tests/integration/plugin.sh $<TARGET_FILE:dozor-bin>
-  $<TARGET_FILE:accounts_plugin>)
-set_tests_properties(integration/plugin PROPERTIES TIMEOUT 180 LABELS integration)
+dz_test(integration/plugin COMMAND bash ${here}/plugin.sh ${dozor} $<TARGET_FILE:accounts_plugin>)
 
 foreach(plugin sensor server)
   add_library(gateway_${plugin} MODULE ${PROJECT_SOURCE_DIR}/examples/gateway/${plugin}.c)
   target_include_directories(gateway_${plugin} PRIVATE ${PROJECT_SOURCE_DIR}/core/include)
 endforeach()
-add_test(NAME integration/gateway COMMAND bash ${PROJECT_SOURCE_DIR}/tests/integration/gateway.sh $<TARGET_FILE:dozor-bin>
-  $<TARGET_FILE:gateway_sensor> $<TARGET_FILE:gateway_server>)
-set_tests_properties(integration/gateway PROPERTIES TIMEOUT 180 LABELS integration)
+dz_test(integration/gateway COMMAND bash ${here}/gateway.sh ${dozor} $<TARGET_FILE:gateway_sensor> $<TARGET_FILE:gateway_server>)

@@ -6,6 +6,6 @@ foreach(name three_hosts fifty_hosts)
   add_executable(test_${name} ${CMAKE_CURRENT_LIST_DIR}/${name}.c)
   target_link_libraries(test_${name} PRIVATE dozor_core PkgConfig::CMOCKA lua PkgConfig::LIBUV PkgConfig::OPENSSL
     Threads::Threads ${CMAKE_DL_LIBS} m)
-  add_test(NAME integration/${name} COMMAND test_${name})
-  set_tests_properties(integration/${name} PROPERTIES TIMEOUT 180 LABELS integration)
 endforeach()
+dz_test(integration/three_hosts LABELS tsan COMMAND test_three_hosts)
+dz_test(integration/fifty_hosts LABELS release_only COMMAND test_fifty_hosts)

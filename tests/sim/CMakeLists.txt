@@ -8,21 +8,28 @@ add_executable(dozor-sim $<TARGET_OBJECTS:dozor-sim-objects>)
 target_link_libraries(dozor-sim PRIVATE dz_cluster dz_sched dz_supervisor dz_sim)
 set_target_properties(dozor-sim PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR})
 
-add_test(NAME sim/replay COMMAND dozor-sim --seed 7 --time-ms 20000 --replay)
-add_test(NAME sim/regressions COMMAND dozor-sim --regressions ${CMAKE_CURRENT_SOURCE_DIR}/regressions.txt)
+# dz_sim_test(NAME [PROPERTY VALUE...]... COMMAND TARGET ARGUMENT...) defines the test sim/NAME. It runs at a lower priority,
+# so that it does not delay the tests that run in real time.
+function(dz_sim_test name)
+  cmake_parse_arguments(SIM "" "" COMMAND ${ARGN})
+  list(POP_FRONT SIM_COMMAND target)
+  dz_test(sim/${name} TIMEOUT 900 ${SIM_UNPARSED_ARGUMENTS} COMMAND nice -n 5 $<TARGET_FILE:${target}> ${SIM_COMMAND})
+endfunction()
+
+dz_sim_test(replay COMMAND dozor-sim --seed 7 --time-ms 20000 --replay)
+dz_sim_test(regressions LABELS release_only PROCESSORS 2
+  COMMAND dozor-sim --regressions ${CMAKE_CURRENT_SOURCE_DIR}/regressions.txt)
 set(seeds 200) # scripts/nightly runs 100,000
 if(DOZOR_SANITIZE OR DOZOR_COVERAGE)
   set(seeds 20) # several times slower there
 endif()
-add_test(NAME sim/seeds COMMAND dozor-sim --runs ${seeds} --time-ms 8000)
+dz_sim_test(seeds PROCESSORS 2 COMMAND dozor-sim --runs ${seeds} --time-ms 8000)
 # Memory is missing all the time, now here, now there.
 set(scarce 120)
 if(DOZOR_SANITIZE OR DOZOR_COVERAGE)
   set(scarce 10)
 endif()
-add_test(NAME sim/scarce COMMAND dozor-sim --runs ${scarce} --time-ms 8000 --scarce 3)
-set_tests_properties(sim/replay sim/regressions sim/seeds sim/scarce PROPERTIES LABELS sim TIMEOUT 900)
-set_tests_properties(sim/regressions sim/seeds sim/scarce PROPERTIES PROCESSORS 2)
+dz_sim_test(scarce PROCESSORS 2 COMMAND dozor-sim --runs ${scarce} --time-ms 8000 --scarce 3)
 
 # Lua states in the simulator: `dozor sim`.
 if(TARGET dozor-bin)
@@ -33,18 +40,20 @@ if(TARGET dozor-bin)
     set(runs 6)
   endif()
   math(EXPR few "${runs} / 3") # of those with a store
-  add_test(NAME sim/lua_refused COMMAND dozor-bin sim --seed 1 --faults none --nodes 1 ${lua}/refused.lua)
-  add_test(NAME sim/lua_servers COMMAND dozor-bin sim --runs 2 --faults stop --nodes 2 ${lua}/servers.lua)
-  add_test(NAME sim/lua_tree COMMAND dozor-bin sim --runs ${runs} ${lua}/tree.lua)
-  add_test(NAME sim/lua_replay COMMAND dozor-bin sim --seed 11 --replay ${bank}/bank_careful.lua)
-  add_test(NAME sim/lua_watch COMMAND dozor-bin sim --runs ${runs} --nodes 3 ${lua}/watch.lua)
-  add_test(NAME sim/lua_bank_careful COMMAND dozor-bin sim --runs ${few} ${bank}/bank_careful.lua)
-  add_test(NAME sim/lua_bank COMMAND dozor-bin sim --stop --runs 40 ${bank}/bank.lua)
-  add_test(NAME sim/lua_ledgers COMMAND dozor-bin sim --runs ${few} ${lua}/ledgers.lua)
-  add_test(NAME sim/lua_rooms COMMAND dozor-bin sim --runs ${few} --nodes 2 ${lua}/rooms.lua)
-  add_test(NAME sim/lua_transfers COMMAND dozor-bin sim --runs ${few} --nodes 3 --time-ms 15000 --calm-ms 45000 ${lua}/transfers.lua)
+  dz_sim_test(lua_refused COMMAND dozor-bin sim --seed 1 --faults none --nodes 1 ${lua}/refused.lua)
+  dz_sim_test(lua_servers COMMAND dozor-bin sim --runs 2 --faults stop --nodes 2 ${lua}/servers.lua)
+  dz_sim_test(lua_tree COMMAND dozor-bin sim --runs ${runs} ${lua}/tree.lua)
+  dz_sim_test(lua_replay COMMAND dozor-bin sim --seed 11 --replay ${bank}/bank_careful.lua)
+  dz_sim_test(lua_watch LABELS release_only COMMAND dozor-bin sim --runs ${runs} --nodes 3 ${lua}/watch.lua)
+  dz_sim_test(lua_bank_careful LABELS release_only COMMAND dozor-bin sim --runs ${few} ${bank}/bank_careful.lua)
+  dz_sim_test(lua_bank LABELS release_only PASS_REGULAR_EXPRESSION "no money is made and none is lost: [0-9]+ in 3 accounts"
+    COMMAND dozor-bin sim --stop --runs 40 ${bank}/bank.lua)
+  dz_sim_test(lua_ledgers LABELS release_only COMMAND dozor-bin sim --runs ${few} ${lua}/ledgers.lua)
+  dz_sim_test(lua_rooms COMMAND dozor-bin sim --runs ${few} --nodes 2 ${lua}/rooms.lua)
+  dz_sim_test(lua_transfers LABELS release_only
+    COMMAND dozor-bin sim --runs ${few} --nodes 3 --time-ms 15000 --calm-ms 45000 ${lua}/transfers.lua)
   set(progress --nodes 3 --time-ms 10000 --calm-ms 110000 ${lua}/progress.lua)
-  add_test(NAME sim/lua_progress COMMAND dozor-bin sim --swarm --runs ${few} ${progress})
+  dz_sim_test(lua_progress LABELS release_only COMMAND dozor-bin sim --swarm --runs ${few} ${progress})
   set(swarm --time-ms 20000 --calm-ms 40000 ${lua}/swarm.lua)
   set(swarm_seeds 30)
   set(swarm_share 10) # of each of the two tests below
@@ -53,32 +62,26 @@ if(TARGET dozor-bin)
     set(swarm_share ${runs})
   endif()
   foreach(first 1 11) # scripts/nightly runs thousands
-    add_test(NAME sim/lua_swarm_${first}
+    dz_sim_test(lua_swarm_${first} LABELS release_only
       COMMAND dozor-bin sim --swarm --first ${first} --runs ${swarm_share} --jobs 1 --nodes 3 ${swarm})
-    set_tests_properties(sim/lua_swarm_${first} PROPERTIES LABELS sim TIMEOUT 900)
   endforeach()
   # scripts/nightly runs thousands of each. A script for --upgrade has the same relative path in both folders.
   set(workflows --nodes 3 --time-ms 15000 --calm-ms 25000 workflows.lua)
   set(upgrade --upgrade workflows/old --no-rollback)
-  add_test(NAME sim/lua_workflows COMMAND dozor-bin sim --swarm --runs ${runs} --jobs 1 ${workflows} WORKING_DIRECTORY ${lua})
-  add_test(NAME sim/lua_workflows_upgrade COMMAND dozor-bin sim --runs ${few} --jobs 1 ${upgrade} ${workflows} WORKING_DIRECTORY ${lua})
-  set_tests_properties(sim/lua_workflows sim/lua_workflows_upgrade PROPERTIES LABELS sim TIMEOUT 300)
+  dz_sim_test(lua_workflows WORKING_DIRECTORY ${lua} COMMAND dozor-bin sim --swarm --runs ${runs} --jobs 1 ${workflows})
+  dz_sim_test(lua_workflows_upgrade LABELS release_only WORKING_DIRECTORY ${lua}
+    COMMAND dozor-bin sim --runs ${few} --jobs 1 ${upgrade} ${workflows})
   # Trees that span nodes, under one-way partitions, in which a start may succeed although its reply never arrives.
-  add_test(NAME sim/lua_swarm_guests COMMAND dozor-bin sim --first 261 --runs ${swarm_seeds} --jobs 1 --faults tangle --nodes 3
+  dz_sim_test(lua_swarm_guests LABELS release_only ENVIRONMENT SWARM=spread_tree
+    COMMAND dozor-bin sim --first 261 --runs ${swarm_seeds} --jobs 1 --faults tangle --nodes 3
     --time-ms 12000 --calm-ms 40000 ${lua}/swarm.lua)
-  set_tests_properties(sim/lua_swarm_guests PROPERTIES LABELS sim TIMEOUT 900 ENVIRONMENT SWARM=spread_tree)
-  add_test(NAME sim/lua_swarm_replay COMMAND dozor-bin sim --seed 100 --replay --nodes 4 ${swarm})
-  add_test(NAME sim/lua_lapses COMMAND dozor-bin sim --seed 1 --time-ms ${few}0000 --nodes 2 ${lua}/lapses.lua)
-  add_test(NAME sim/lua_broken COMMAND dozor-bin sim --seed 1 --faults none --nodes 2 ${lua}/broken.lua)
-  add_test(NAME sim/lua_stuck COMMAND dozor-bin sim --seed 1 --faults none --nodes 1 ${lua}/stuck.lua)
-  set(tests sim/lua_refused sim/lua_servers sim/lua_tree sim/lua_replay sim/lua_watch sim/lua_bank_careful sim/lua_bank sim/lua_ledgers sim/lua_rooms
-    sim/lua_transfers sim/lua_progress sim/lua_swarm_replay sim/lua_lapses sim/lua_broken sim/lua_stuck)
-  set_tests_properties(${tests} PROPERTIES LABELS sim TIMEOUT 300)
-  # The planted mistakes: what is said of them, and that the run can be played again.
-  set_tests_properties(sim/lua_bank PROPERTIES PASS_REGULAR_EXPRESSION "no money is made and none is lost: [0-9]+ in 3 accounts")
-  set_tests_properties(sim/lua_broken PROPERTIES
-    PASS_REGULAR_EXPRESSION "n2@127.0.0.1:4002: the node is not n2: planted failure.*replay: dozor sim --seed 1 --trace --faults none")
-  set_tests_properties(sim/lua_stuck PROPERTIES PASS_REGULAR_EXPRESSION "a check that hangs: the check function did not return within 20 s")
+  dz_sim_test(lua_swarm_replay COMMAND dozor-bin sim --seed 100 --replay --nodes 4 ${swarm})
+  dz_sim_test(lua_lapses COMMAND dozor-bin sim --seed 1 --time-ms ${few}0000 --nodes 2 ${lua}/lapses.lua)
+  dz_sim_test(lua_broken
+    PASS_REGULAR_EXPRESSION "n2@127.0.0.1:4002: the node is not n2: planted failure.*replay: dozor sim --seed 1 --trace --faults none"
+    COMMAND dozor-bin sim --seed 1 --faults none --nodes 2 ${lua}/broken.lua)
+  dz_sim_test(lua_stuck LABELS release_only PASS_REGULAR_EXPRESSION "a check that hangs: the check function did not return within 20 s"
+    COMMAND dozor-bin sim --seed 1 --faults none --nodes 1 ${lua}/stuck.lua)
 endif()
 
 if(DOZOR_SANITIZE OR DOZOR_COVERAGE)
@@ -97,8 +100,7 @@ foreach(function IN LISTS mutants)
   target_compile_definitions(${target} PRIVATE MUTANT=${number})
   target_link_options(${target} PRIVATE -Wl,--wrap=${function})
   target_link_libraries(${target} PRIVATE dz_cluster dz_sched dz_supervisor dz_sim)
-  add_test(NAME sim/mutant_${number} COMMAND ${target} --runs 2000 --time-ms 20000 --caught)
-  set_tests_properties(sim/mutant_${number} PROPERTIES LABELS sim TIMEOUT 900)
+  dz_sim_test(mutant_${number} COMMAND ${target} --runs 2000 --time-ms 20000 --caught)
 endforeach()
 
 # Some of them in the whole program, Lua states included: found by what scripts say must be true.
@@ -119,9 +121,7 @@ function(dz_lua_mutant_program number function)
 endfunction()
 function(dz_lua_mutant number function said)
   dz_lua_mutant_program(${number} ${function})
-  add_test(NAME sim/lua_mutant_${number} COMMAND dozor-mutant-${number} sim --stop --runs 60 ${ARGN})
-  set_tests_properties(sim/lua_mutant_${number} PROPERTIES LABELS sim TIMEOUT 300
-    PASS_REGULAR_EXPRESSION "${said}")
+  dz_sim_test(lua_mutant_${number} PASS_REGULAR_EXPRESSION "${said}" COMMAND dozor-mutant-${number} sim --stop --runs 60 ${ARGN})
 endfunction()
 dz_lua_mutant(2 process_demonitor "no message arrives after a cancellation: [1-9]" --nodes 3 ${lua}/watch.lua)
 dz_lua_mutant(9 process_bounce_with "every started operation has finished: [1-9]" --nodes 3 ${lua}/watch.lua)
@@ -132,9 +132,8 @@ dz_lua_mutant(15 links_break_all "every started operation has finished: [1-9]" -
 dz_lua_mutant_program(17 luaL_loadbuffer)
 # Each is caught within the first few seeds. The limit leaves room for changes that shift the schedules.
 function(dz_failover_mutant mistake broken faults)
-  add_test(NAME sim/failover_mutant_${mistake} COMMAND dozor-mutant-17 sim --stop --runs 60 --faults ${faults} ${ARGN})
-  set_tests_properties(sim/failover_mutant_${mistake} PROPERTIES LABELS sim TIMEOUT 300 ENVIRONMENT "MISTAKE=${mistake};SWARM=none"
-    PASS_REGULAR_EXPRESSION "${broken}")
+  dz_sim_test(failover_mutant_${mistake} ENVIRONMENT MISTAKE=${mistake} SWARM=none PASS_REGULAR_EXPRESSION "${broken}"
+    COMMAND dozor-mutant-17 sim --stop --runs 60 --faults ${faults} ${ARGN})
 endfunction()
 set(busy --nodes 3 ${swarm})
 set(long --time-ms 600000 --nodes 2 ${lua}/lapses.lua)
@@ -215,7 +214,7 @@ dz_workflow_mutant(new_id "a step has not had its effect once" crash,store)
 dz_workflow_mutant(code_version "history_mismatch|a step has not had its effect once" none ${upgrade})
 
 # A lease stops a unit before its save can be rejected, so this mistake needs the store that the spec controls.
-add_test(NAME sim/failover_mutant_group_rejected_output COMMAND dozor-mutant-17 run --store memory --log-level off
+dz_sim_test(failover_mutant_group_rejected_output ENVIRONMENT MISTAKE=group_rejected_output
+  PASS_REGULAR_EXPRESSION "FAIL random histories.*seed [0-9]+"
+  COMMAND dozor-mutant-17 run --store memory --log-level off
   ${PROJECT_SOURCE_DIR}/tests/spec/run.lua ${PROJECT_SOURCE_DIR}/tests/spec/group_commit_spec.lua)
-set_tests_properties(sim/failover_mutant_group_rejected_output PROPERTIES LABELS sim TIMEOUT 120
-  ENVIRONMENT MISTAKE=group_rejected_output PASS_REGULAR_EXPRESSION "FAIL random histories.*seed [0-9]+")

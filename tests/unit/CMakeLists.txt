@@ -1,14 +1,14 @@
-# dz_unit_test(LAYER FILE...): tests/unit/LAYER/test_FILE.c becomes the test LAYER/FILE.
+# dz_unit_test(LAYER FILE... [LABELS LABEL...]): tests/unit/LAYER/test_FILE.c becomes the test unit/LAYER/FILE.
 function(dz_unit_test layer)
-  foreach(file ${ARGN})
+  cmake_parse_arguments(UNIT "" "" LABELS ${ARGN})
+  foreach(file ${UNIT_UNPARSED_ARGUMENTS})
     add_executable(test_${layer}_${file} ${layer}/test_${file}.c)
     # The optimiser would triple the time to compile a test, which spends its run in the core anyway. UBSan would nearly
     # double it, and only the core needs its checks.
     set_source_files_properties(${layer}/test_${file}.c PROPERTIES COMPILE_OPTIONS "-O0;-fno-sanitize=undefined")
     target_include_directories(test_${layer}_${file} PRIVATE ${CMAKE_CURRENT_SOURCE_DIR}/../support)
     target_link_libraries(test_${layer}_${file} PRIVATE dz_${layer} PkgConfig::CMOCKA)
-    add_test(NAME unit/${layer}/${file} COMMAND test_${layer}_${file})
-    set_tests_properties(unit/${layer}/${file} PROPERTIES TIMEOUT 60 LABELS unit)
+    dz_test(unit/${layer}/${file} LABELS ${UNIT_LABELS} TIMEOUT 60 COMMAND test_${layer}_${file})
   endforeach()
 endfunction()
 

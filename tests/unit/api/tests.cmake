@@ -1,5 +1,5 @@
 set(tests answer api arguments request behavior context control conversion events gateway host metric module owner plugin queue selector supervisor values watch)
-dz_unit_test(api ${tests})
+dz_unit_test(api ${tests} LABELS tsan)
 dz_fault_test(api answer host)
 
 # Plug-ins that find the C API in the test's program. SAMPLE: the name of the function; SAMPLE_RESULT: what it returns.

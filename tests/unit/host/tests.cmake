@@ -1,5 +1,5 @@
 set(tests config requests events history ended_roots ranking network cluster drain shutdown service host ports script)
-dz_unit_test(host ${tests})
+dz_unit_test(host ${tests} LABELS tsan)
 dz_fault_test(host host)
 # Hosts of the C API.
 foreach(test ${tests})

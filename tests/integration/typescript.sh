@@ -8,7 +8,7 @@ command -v node >/dev/null || { echo "skipped: there is no node"; exit 77; }
 for package in typescript openapi-typescript openapi-fetch; do
   [ -d "$modules/$package" ] || { echo "skipped: there is no $modules/$package"; exit 77; }
 done
-source "$(dirname "${BASH_SOURCE[0]}")/../integration/lib.sh"
+source "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
 cd "$work" || exit 1
 ln -s "$modules" node_modules
 

@@ -18,6 +18,16 @@ if(NOT CMAKE_SYSTEM_NAME STREQUAL "Linux" OR NOT CMAKE_SIZEOF_VOID_P EQUAL 8)
   message(FATAL_ERROR "dozor needs a 64-bit Linux: x86-64 or ARM64")
 endif()
 
+# Hardening, and a build id. These options precede deps/*.cmake, so that they also apply to the libraries built there.
+include(CheckPIESupported)
+check_pie_supported() # without this call, CMake does not pass -pie to the linker
+add_compile_options(-fstack-protector-strong -fstack-clash-protection -Wformat -Werror=format-security)
+add_link_options(LINKER:-z,relro,-z,now,-z,noexecstack,--build-id=sha1)
+# _FORTIFY_SOURCE needs the optimiser, and hides calls from the sanitizers. A level in CFLAGS takes precedence.
+if(CMAKE_BUILD_TYPE MATCHES "Rel" AND NOT DOZOR_SANITIZE AND NOT DOZOR_COVERAGE AND NOT CMAKE_C_FLAGS MATCHES "_FORTIFY_SOURCE")
+  add_compile_options(-U_FORTIFY_SOURCE -D_FORTIFY_SOURCE=2)
+endif()
+
 include(GNUInstallDirs)
 find_package(PkgConfig REQUIRED)
 find_package(Threads REQUIRED)

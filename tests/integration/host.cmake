@@ -63,3 +63,5 @@ foreach(plugin sensor server)
   target_include_directories(gateway_${plugin} PRIVATE ${PROJECT_SOURCE_DIR}/core/include)
 endforeach()
 dz_test(integration/gateway COMMAND bash ${here}/gateway.sh ${dozor} $<TARGET_FILE:gateway_sensor> $<TARGET_FILE:gateway_server>)
+
+dz_test(integration/hardening COMMAND bash ${here}/hardening.sh ${PROJECT_BINARY_DIR} $<CONFIG>)

@@ -5,7 +5,7 @@ function(dz_unit_test layer)
     add_executable(test_${layer}_${file} ${layer}/test_${file}.c)
     # The optimiser would triple the time to compile a test, which spends its run in the core anyway. UBSan would nearly
     # double it, and only the core needs its checks.
-    set_source_files_properties(${layer}/test_${file}.c PROPERTIES COMPILE_OPTIONS "-O0;-fno-sanitize=undefined")
+    set_source_files_properties(${layer}/test_${file}.c PROPERTIES COMPILE_OPTIONS "-O0;-U_FORTIFY_SOURCE;-fno-sanitize=undefined")
     target_include_directories(test_${layer}_${file} PRIVATE ${CMAKE_CURRENT_SOURCE_DIR}/../support)
     target_link_libraries(test_${layer}_${file} PRIVATE dz_${layer} PkgConfig::CMOCKA)
     dz_test(unit/${layer}/${file} LABELS ${UNIT_LABELS} TIMEOUT 60 COMMAND test_${layer}_${file})

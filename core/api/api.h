@@ -54,7 +54,8 @@ static inline bool api_is_name(const char *name)
  * by their first `size` bytes. Registering an equal entry again succeeds, but registering a different entry
  * under the same name returns ERR_EXIST. */
 int api_register(struct dz_host *host, struct smap *map, const char *name, void *entry, size_t size);
-/* Starts a thread that blocks all signals, so that they are delivered to the program's own threads. */
+/* Starts a thread that blocks all signals, so that they are delivered to the program's own threads. `run`
+ * begins with SIGNAL_STACK, which unblocks those of faults. */
 int api_start_thread(pthread_t *thread, void *(*run)(void *arg), void *arg);
 
 #endif

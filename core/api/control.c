@@ -13,6 +13,7 @@
 #include "api/api.h"
 #include "base/alloc.h"
 #include "base/err.h"
+#include "base/signal_stack.h"
 #include "term/build.h"
 
 #define BACKLOG 4096 /* large, because connections queue up here while the node is suspended */
@@ -187,6 +188,7 @@ static void on_stop(uv_async_t *stop)
 
 static void *serve(void *loop)
 {
+    SIGNAL_STACK(NULL);
     uv_run(loop, UV_RUN_DEFAULT);
     return NULL;
 }

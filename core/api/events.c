@@ -12,6 +12,7 @@
 #include "api/values.h"
 #include "base/alloc.h"
 #include "base/err.h"
+#include "base/signal_stack.h"
 #include "host/events.h"
 #include "proc/system_process.h"
 #include "proc/request.h"
@@ -114,6 +115,7 @@ static struct msg *next_event(struct dz_subscription *s)
 
 static void *run(void *arg)
 {
+    SIGNAL_STACK(NULL);
     struct dz_subscription *s = arg;
     struct msg *m;
     pthread_mutex_lock(&s->lock);

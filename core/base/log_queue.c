@@ -11,6 +11,7 @@
 #include "base/alloc.h"
 #include "base/buf.h"
 #include "base/output.h"
+#include "base/signal_stack.h"
 
 #define NOTE_BYTES    512u /* room for the line that reports the number of dropped lines */
 #define LOOK_EVERY_MS 100  /* how often a blocked writer checks whether the queue was abandoned */
@@ -88,6 +89,7 @@ static void write_out(struct log_queue *q)
 
 static void *run(void *arg)
 {
+    SIGNAL_STACK(NULL);
     struct log_queue *q = arg;
     pthread_mutex_lock(&q->lock);
     for (;;) {
@@ -113,7 +115,7 @@ static void *run(void *arg)
     return NULL;
 }
 
-/* The log thread blocks all signals. */
+/* The log thread blocks all signals except those of faults (signal_stack.h). */
 static void start_thread(struct log_queue *q)
 {
     sigset_t all, old;

@@ -5,6 +5,7 @@ dz_layer(cli
     check.c
     cli.c
     config_up.c
+    fatal.c
     launcher.c
     notify.c
     openapi.c

@@ -9,6 +9,7 @@
 
 #include "api/control.h"
 #include "cli/cli.h"
+#include "cli/fatal.h"
 #include "cli/startup.h"
 #include "vm/eval.h"
 
@@ -86,6 +87,7 @@ static int run(int argc, char **argv)
 int main(int argc, char **argv)
 {
     startup();
+    fatal_install();
     long files = sysconf(_SC_OPEN_MAX);
     if (files >= 0 && files < MIN_OPEN_FILES)
         return cli_fail(EXIT_FAILED, "the limit on open files (%ld) is too low; raise it with ulimit -n 1024",

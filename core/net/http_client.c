@@ -21,6 +21,7 @@
 #include "base/ascii.h"
 #include "base/err.h"
 #include "base/list.h"
+#include "base/signal_stack.h"
 
 #define LIBRARY        "libcurl.so.4"
 #define TOO_LARGE      100          /* libcurl 8.6 and later: the error code for oversized headers */
@@ -781,6 +782,7 @@ static void serve_sockets(struct http_client *c, bool may_wait)
 
 static void *run(void *arg)
 {
+    SIGNAL_STACK(NULL);
     struct http_client *c = arg;
     (void)pthread_setname_np(pthread_self(), "dozor http");
     load(c);

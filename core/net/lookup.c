@@ -9,6 +9,7 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/err.h"
+#include "base/signal_stack.h"
 
 struct lookup {
     pthread_mutex_t lock;
@@ -42,6 +43,7 @@ static void find_name(struct lookup *l, const struct addrinfo *first)
 
 static void *resolve(void *arg)
 {
+    SIGNAL_STACK(NULL);
     struct lookup *l = arg;
     struct addrinfo hints = {.ai_family = AF_UNSPEC, .ai_socktype = SOCK_STREAM};
     struct addrinfo *list = NULL;

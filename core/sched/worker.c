@@ -6,6 +6,7 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/err.h"
+#include "base/signal_stack.h"
 #include "proc/delay.h"
 #include "sched/standin.h"
 
@@ -211,6 +212,7 @@ static void end_watched(struct worker *w)
 
 static void thread_main(void *arg)
 {
+    SIGNAL_STACK(arg);
     struct worker *w = arg;
     struct sched_hooks *hooks = &w->sched->hooks;
     name_thread(w->thread.index);

@@ -293,6 +293,43 @@ io.stderr:write "ready\n"'
   expect err "there is no behaviour 'words' on b"
 }
 
+embedded_host_installs_no_handler_for_fatal_signals() {
+  write handlers.c <<'C'
+#include <dozor.h>
+#include <signal.h>
+#include <stdio.h>
+static const int numbers[] = {SIGSEGV, SIGBUS, SIGILL, SIGFPE, SIGABRT};
+static int count_handlers(void *data, dz_reader *args, dz_builder *result)
+{
+    int count = 0;
+    for (int i = 0; i < 5; i++)
+        count += signal(numbers[i], SIG_DFL) != SIG_DFL;
+    printf("handlers: %d\n", count);
+    return 0;
+}
+int main(int argc, char **argv)
+{
+    dz_host *host;
+    dz_host_options options;
+#if defined __SANITIZE_ADDRESS__ || defined __SANITIZE_THREAD__
+    for (int i = 0; i < 5; i++)
+        signal(numbers[i], SIG_DFL);
+#endif
+    dz_host_options_init(&options);
+    if (dz_host_new(&host, &options) || dz_host_register_function(host, "count_handlers", count_handlers, NULL) ||
+        dz_host_run_script(host, argv[1], 0, NULL))
+        return 99;
+    int code = dz_host_run(host);
+    dz_host_free(host);
+    return code;
+}
+C
+  write handlers.lua <<<'require "count_handlers"() require("dozor").shutdown()'
+  link handlers
+  run 0 "$work/handlers" "$work/handlers.lua"
+  expect out "handlers: 0"
+}
+
 # A program with a SIGCHLD handler, that runs two hosts with one store and forks a helper while the first runs.
 write parent.c <<'C'
 #include <dozor.h>
@@ -410,6 +447,7 @@ run_tests \
   the_watchdogs_signal_is_harmless_after_dlclose \
   embedded_host_accepts_commands_and_finds_behaviors_beside_its_script \
   the_agent_leaves_sigchld_alone_and_ends_with_its_host_despite_a_forked_child \
+  embedded_host_installs_no_handler_for_fatal_signals \
   header_compiles_as_cplusplus \
   hanging_c_selector_has_its_thread_abandoned \
   the_plugin_example_is_built_with_the_header_alone \

@@ -6,7 +6,7 @@ function(dz_shell_test name)
   dz_test(integration/${name} ${ARGN} COMMAND bash ${here}/${name}.sh ${dozor})
 endfunction()
 
-foreach(name cli up reproduce profile coverage debugger loading variables watch openapi)
+foreach(name cli up reproduce profile coverage debugger loading variables watch openapi fatal)
   dz_shell_test(${name})
 endforeach()
 foreach(name environment output operate_queue operate_workflows project migrate)

@@ -1,0 +1,25 @@
+/* signal_stack.h - an alternate stack, on which a signal handler can run after a thread's stack overflows.
+ * This module installs no handler.
+ * Owns:    the stack's memory.
+ * Threads: any; each function acts on the calling thread.
+ * Fails:   without memory, the thread continues without an alternate stack. */
+#ifndef BASE_SIGNAL_STACK_H
+#define BASE_SIGNAL_STACK_H
+
+struct signal_stack;
+
+/* Gives the thread an alternate stack, and unblocks SIGSEGV, SIGBUS, SIGILL and SIGFPE, because the kernel
+ * bypasses the handler of a fault whose signal is blocked. `worker` is the thread's struct worker, or NULL.
+ * Returns NULL on failure, or if the thread already has such a stack, for example from a sanitizer. */
+struct signal_stack *signal_stack_new(void *worker);
+/* Removes and frees the stack. *take may be NULL. */
+void signal_stack_delete(struct signal_stack **take);
+/* Returns the `worker` that this thread gave to signal_stack_new, or NULL. Safe in a signal handler. */
+void *signal_stack_worker(void);
+
+/* Provides the stack until the enclosing function returns. Every thread of dozor begins with this. */
+#define SIGNAL_STACK(worker)                                                                                 \
+    struct signal_stack *signal_stack_ __attribute__((cleanup(signal_stack_delete), unused)) =               \
+        signal_stack_new(worker)
+
+#endif

@@ -60,11 +60,16 @@ end
 step "wakes and sleeps are counted, and the supervisor has a rate"
 see(".how", "live")
 for cents = 1, 30 do dozor.ref("accounts", "ann"):deposit(cents) end
-see(".routine", "sleep")
+page:wait_until [[/[1-9]\d* sleep/.test(document.querySelector('.routine')?.innerText)]]
 page:wait_until(("parseFloat(%s?.cells[1].innerText) > 0"):format(element(".work tr", "accounts")))
 assert(page:run "return !document.querySelector('.side').innerText.includes('accounts/ann')")
 
 step "a search by id opens the entity, whose history has pages"
+local deadline = dozor.now() + 60000
+while #dozor.supervisor.children "accounts" > 0 do
+  assert(dozor.now() < deadline, "the idle account goes to sleep")
+  dozor.sleep(10)
+end
 search "ann"
 see(".saved", "balance = 465")
 see(".history li", "deposit 30")

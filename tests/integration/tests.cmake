@@ -19,3 +19,4 @@ dz_case(network LABELS release_only SKIP_REGULAR_EXPRESSION "skipped:" ENVIRONME
 dz_case(workers LABELS release_only ENVIRONMENT ASAN_OPTIONS=detect_leaks=0)
 
 dz_test(integration/alert_rules LABELS release_only COMMAND bash ${CMAKE_CURRENT_LIST_DIR}/alert_rules.sh)
+dz_test(integration/fetch LABELS release_only COMMAND bash ${CMAKE_CURRENT_LIST_DIR}/fetch.sh)

@@ -1,0 +1,77 @@
+#!/usr/bin/env bash
+# fetch.sh - deps/fetch and deps/luajit/build, with a mirror and an upstream that are local folders.
+source "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
+cp -r "$(dirname "${BASH_SOURCE[0]}")/../../deps" "$work/deps"
+rm "$work"/deps/luajit/{,2025/}*.patch
+touch "$work"/deps/luajit/{,2025/}empty.patch
+export DOZOR_CACHE="$work/cache" DEBIAN_MIRROR="file://$work/mirror"
+pool="$work/mirror/pool/main/l"
+
+# make_source NAME VERSION: a miniature of LuaJIT's source, whose library contains its name.
+make_source() {
+  mkdir -p "$work/$1"/{src,dynasm}
+  touch "$work/$1"/{COPYRIGHT,src/lua.h,src/vm.dasc}
+  echo "$2" >"$work/$1/.relver"
+  printf 'clean:\nlibluajit.a:\n\techo %s >$@\n' "$1" >"$work/$1/src/Makefile"
+  tar -czf "$work/$1.tar.gz" -C "$work" "$1"
+}
+make_source pinned 1787558776
+make_source fallback 1737090214
+make_source forged 1787558776
+make_source ancient 1674086400
+
+hash() { sha256sum "$@" | cut -c 1-64; }
+contents="$(cd "$work/pinned" && sha256sum .relver COPYRIGHT src/Makefile src/lua.h src/vm.dasc | hash)"
+write deps/versions.sh <<END
+debian_files="
+luajit $(hash "$work/pinned.tar.gz") l/pinned.tar.gz
+luajit-fallback $(hash "$work/fallback.tar.gz") l/fallback.tar.gz"
+upstream_files="luajit $contents file://$work/upstream.tar.gz COPYRIGHT .relver dynasm src"
+END
+
+# offer IN_POOL UPSTREAM: empties the cache, and puts these sources, or none, in the places of the pinned one.
+offer() {
+  rm -rf "$DOZOR_CACHE" "$pool" "$work/upstream.tar.gz"
+  mkdir -p "$pool"
+  cp "$work/fallback.tar.gz" "$pool/"
+  [ "$1" = none ] || cp "$work/$1.tar.gz" "$pool/pinned.tar.gz"
+  [ "$2" = none ] || cp "$work/$2.tar.gz" "$work/upstream.tar.gz"
+}
+
+builds() {
+  run 0 "$work/deps/luajit/build"
+  [ "$(cat "$("$work/deps/luajit/build" --where)/lib/libluajit.a")" = "$1" ] || fail "the $1 source was not built"
+}
+
+the_pinned_source_comes_from_the_mirror_or_else_from_upstream() {
+  offer pinned none
+  builds pinned
+  offer none pinned
+  builds pinned
+}
+
+the_fallback_is_announced_and_lasts_only_while_the_pinned_source_is_missing() {
+  offer none none
+  builds fallback
+  expect err "using Debian 13's older LuaJIT"
+  cp "$work/pinned.tar.gz" "$pool/"
+  builds pinned
+}
+
+a_file_with_another_hash_is_not_used() {
+  offer forged forged
+  builds fallback
+  expect err "did NOT match"
+  expect err "does not have the pinned contents"
+}
+
+an_older_checkout_is_refused() {
+  run 1 "$work/deps/luajit/build" --source "$work/ancient"
+  expect err "January 2025 or later"
+}
+
+run_tests \
+  the_pinned_source_comes_from_the_mirror_or_else_from_upstream \
+  the_fallback_is_announced_and_lasts_only_while_the_pinned_source_is_missing \
+  a_file_with_another_hash_is_not_used \
+  an_older_checkout_is_refused

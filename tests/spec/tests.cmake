@@ -42,6 +42,7 @@ dz_spec(dashboard OPTIONS --store memory --log-level off)
 foreach(spec durable group_commit address alerts)
   dz_spec(${spec} OPTIONS --store memory --workers 2 --log-level off)
 endforeach()
+dz_spec(compiled LABELS slow ENVIRONMENT no_proxy=* OPTIONS --store memory --workers 2 --log-level off)
 dz_spec(ensure LABELS release_only COST 50 OPTIONS --store memory --workers 2 --log-level off)
 
 dz_test(spec/store LABELS release_only TIMEOUT 240 COST 100 COMMAND bash ${specs}/store.sh ${dozor})

@@ -173,11 +173,15 @@ function M.init()
   return state
 end
 
+local function refuse(err)
+  return dozor.reject(type(err) == "table" and err or { code = "bad_argument", message = tostring(err) })
+end
+
 function M.handle_call(msg, state, from)
   local op = type(msg) == "table" and ops[msg.op]
   if not op then return end
   local ok, result = pcall(op, state, msg, from)
-  if not ok then return dozor.reject(result) end
+  if not ok then return refuse(result) end
   return result
 end
 
@@ -185,7 +189,7 @@ function M.handle_cast(msg, state)
   local op = type(msg) == "table" and casts[msg.op]
   if not op then return end
   local ok, err = pcall(op, state, msg)
-  if not ok then return dozor.reject(err) end
+  if not ok then return refuse(err) end
 end
 
 function M.handle_info(msg, state)

@@ -90,7 +90,7 @@ static int hand_over(struct control *c, int fd)
     build_array(&b, 1);
     build_int(&b, fd);
     int err = build_done(&b);
-    err = err ? err : host_spawn_apart(&c->host->core, &c->worker, "@control", &args, NULL);
+    err = err ? err : host_spawn_apart(&c->host->core, &c->worker, "@control", RANK_HELPER, &args, NULL);
     buf_fini(&args);
     return err;
 }

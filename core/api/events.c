@@ -254,7 +254,7 @@ static int start(struct dz_subscription *s, struct msg **take)
         s->refs -= 2;
         return err;
     }
-    err = system_process_new(&t, &subscription_ops, s, true, NULL, &s->pid, NULL, NULL);
+    err = system_process_new(&t, &subscription_ops, s, RANK_HELPER, NULL, &s->pid, NULL, NULL);
     if (err) {
         close_subscription(s);
         s->refs--;

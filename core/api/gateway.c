@@ -138,7 +138,8 @@ static int find_or_start(struct dz_host *host, struct pid *pid)
     if (pid_is_none(host->gateway) || !table_find(&host->core.rt.table, host->gateway)) {
         if (host->core.vm_shared.simulation) /* the simulator cannot add workers */
             host->gateway_worker = 1;
-        err = host_spawn_apart(&host->core, &host->gateway_worker, "@gateway", &no_args, &host->gateway);
+        err = host_spawn_apart(&host->core, &host->gateway_worker, "@gateway", RANK_SERVICE, &no_args,
+                               &host->gateway);
     }
     *pid = host->gateway;
     pthread_mutex_unlock(&host->gateway_lock);

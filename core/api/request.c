@@ -279,7 +279,7 @@ dz_process dz_host_find_process(dz_host *host, const char *name)
 static int choose_thread(struct host *host, struct thread *t, const struct spawn *s)
 {
     if (s->flags & SPAWN_OWN_WORKER)
-        return sched_add_worker(&host->sched, false);
+        return sched_add_worker(&host->sched, RANK_USER);
     uint32_t owner = s->name.s ? behaviors_thread(&host->behaviors, s->name.s, s->name.len) : 0;
     return (int)(owner ? owner : host->rt.ports.choose_thread(host->rt.ports.ctx, t));
 }

@@ -25,7 +25,7 @@
 /* Adds the worker that runs all C selectors. It stays reserved, so no process gets it as its `own_worker`. */
 static int make_worker(struct dz_host *host)
 {
-    int worker = host->core.driven ? (int)THREAD_WORKER : sched_add_worker(&host->core.sched, true);
+    int worker = host->core.driven ? (int)THREAD_WORKER : sched_add_worker(&host->core.sched, RANK_HELPER);
     if (worker < 0)
         return worker;
     host->selector_worker = (uint32_t)worker;

@@ -7,7 +7,7 @@
 #include <stddef.h>
 #include <stdint.h>
 #include "cluster/detector.h"
-#include "proc/pid.h"
+#include "proc/table.h"
 
 #define CLUSTER_HEARTBEAT_MS      500u
 #define CLUSTER_SUSPECT_MS        1500u
@@ -33,7 +33,7 @@ struct cluster_callbacks {
      * error. `own_thread` is then called with the pid of the process, or with PID_NONE if the thread is not
      * needed. Any thread. If this callback is NULL, a start that needs a dedicated thread fails with
      * ERR_SIMULATION. */
-    int (*add_thread)(void *ctx, const char *name, size_t len, bool hidden);
+    int (*add_thread)(void *ctx, const char *name, size_t len, enum rank rank);
     void (*own_thread)(void *ctx, uint32_t thread, struct pid pid);
     /* node_up is called when a node starts accepting processes, and node_down when a node is lost. `node` is
      * the node's number (proc/pid.h). Both callbacks run after all processes have been notified. Either

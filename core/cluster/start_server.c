@@ -185,7 +185,7 @@ static int thread_for(const struct start_server *s, struct thread *t, const stru
         return (int)s->rt->ports.choose_thread(s->rt->ports.ctx, t);
     if (!host->add_thread)
         return ERR_SIMULATION;
-    return host->add_thread(host->ctx, spawn->name.s, spawn->name.len, spawn->flags & SPAWN_HIDDEN);
+    return host->add_thread(host->ctx, spawn->name.s, spawn->name.len, spawn_rank(spawn->flags));
 }
 
 /* Like thread_for, for a start that this host requested. A function or a behaviour table must run on the
@@ -210,7 +210,7 @@ static int reserve(struct start_server *s, int thread, const struct spawn *spawn
     uint32_t node = atomic_load_explicit(&rt->nodes.self, memory_order_acquire);
     if (thread < 0)
         return thread;
-    int err = table_reserve(&rt->table, (uint32_t)thread, spawn->flags & SPAWN_HIDDEN, node, &slot, reserved);
+    int err = table_reserve(&rt->table, (uint32_t)thread, spawn_rank(spawn->flags), node, &slot, reserved);
     if (spawn->flags & SPAWN_OWN_WORKER)
         s->host->own_thread(s->host->ctx, (uint32_t)thread, err ? PID_NONE : *reserved);
     return err;

@@ -439,7 +439,7 @@ int events_start(struct thread *t)
     map_init(&h->by_ref);
     history_init(&h->history);
     ended_roots_init(&h->ended_roots);
-    int err = system_process_new(t, &hub_ops, h, true, NULL, &t->rt->events, NULL, NULL);
+    int err = system_process_new(t, &hub_ops, h, RANK_ESSENTIAL, NULL, &t->rt->events, NULL, NULL);
     if (err) {
         mem_free(h);
         return err;

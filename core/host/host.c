@@ -25,7 +25,7 @@
 #include "vm/lib_timer.h"
 #include "vm/start.h"
 
-#define EXIT_WORKERS_LOST 70
+#define RESTART_MS        1000u /* the pause before a failed resident process starts again */
 #define EXIT_INTERRUPTED  130
 #define LOG_END_MS        200u        /* how long an exiting host waits for its log to be written */
 #define OVERFLOW_EVERY_NS 1000000000u /* minimum interval between mailbox_overflow events */
@@ -192,11 +192,48 @@ static void child_path(void *ctx, struct pid pid, struct buf *out)
         cluster_placed_path(host->cluster.cluster, pid, out);
 }
 
-/* Saves the script's exit reason, because the script may exit before its monitor is installed. */
+static bool has_code(const struct blob *reason, const char *code)
+{
+    struct read r;
+    return read_find(reason->data, reason->len, "code", &r) && reason_is(r.at, (size_t)(r.end - r.at), code);
+}
+
+/* False if one of dozor's own processes has ended in the usual course of things: its work is done, another
+ * has taken its name first, or it belongs to a lost worker, whose replacement starts its own. */
+static bool has_failed(struct thread *t, const struct proc *p, const struct blob *reason)
+{
+    if (p->exit_how == EXIT_WORKER_LOST || p->exit_how == EXIT_WORKER_STUCK)
+        return worker_of_thread(t)->is_protected;
+    if (!(p->flags & PROC_STARTED) && has_code(reason, "name_taken"))
+        return false;
+    return !reason_is(reason->data, reason->len, "normal") &&
+           !reason_is(reason->data, reason->len, "shutdown");
+}
+
+static void on_service_failed(struct host *host, struct thread *t, const struct proc *p,
+                              const struct blob *reason)
+{
+    char name[NAME_BYTES_MAX + PID_TEXT_MAX], cause[512], text[sizeof name + sizeof cause + 64];
+    if (!names_find_by_pid(&host->rt.names, p->pid, name))
+        name[pid_format(&host->rt.nodes, p->pid, name)] = '\0';
+    term_error_text(reason->data, reason->len, cause, sizeof cause);
+    if (process_rank(p) == RANK_ESSENTIAL) {
+        snprintf(text, sizeof text, "stopping, because the essential process %s has failed: %s", name, cause);
+        if (host_shutdown_abort(&host->shutdown, t))
+            host_log_failure(host, text, "");
+    } else if (!atomic_load(&host->rt.is_stopping) &&
+               !has_code(reason, "store_unavailable")) { /* the store logs that itself */
+        log_error(host->rt.log, "an internal process has failed and will be restarted", "process", name,
+                  "reason", cause, NULL);
+    }
+}
+
+/* Handles the failure of a service. Also saves the script's exit reason, because the script may exit before its monitor is installed. */
 static void process_ended(void *ctx, struct thread *t, struct proc *proc, struct blob *reason)
 {
     struct host *host = ctx;
-    (void)t;
+    if (process_rank(proc) >= RANK_SERVICE && has_failed(t, proc, reason))
+        on_service_failed(host, t, proc, reason);
     pthread_mutex_lock(&host->lock);
     if (pid_eq(host->main, proc->pid) && !host->main_exit)
         host->main_exit = blob_ref(reason);
@@ -241,12 +278,12 @@ static uint32_t thread_count(void *ctx)
 }
 
 /* A behaviour that is a Lua table must run on the worker that registered it, not on a dedicated thread. */
-static int add_thread(void *ctx, const char *name, size_t len, bool hidden)
+static int add_thread(void *ctx, const char *name, size_t len, enum rank rank)
 {
     struct host *host = ctx;
     if (!name || behaviors_thread(&host->behaviors, name, len))
         return ERR_ARGUMENT;
-    return sched_add_worker(&host->sched, hidden);
+    return sched_add_worker(&host->sched, rank);
 }
 
 static void own_thread(void *ctx, uint32_t thread, struct pid pid)
@@ -411,7 +448,7 @@ static void on_watchdog_failed(void *ctx, struct thread *t, const char *why)
 {
     struct host *host = ctx;
     log_error(t->rt->log, "shutting down after a fatal error", "why", why, NULL);
-    host_shutdown_begin(&host->shutdown, t, EXIT_WORKERS_LOST);
+    host_shutdown_begin(&host->shutdown, t, EXIT_HOST_FAILED);
 }
 
 static int init_sched(struct host *host)
@@ -634,7 +671,7 @@ static int send_script(struct host *host, struct msg **take)
     struct msg *m = *take;
     struct pid pid;
     uint32_t node = atomic_load_explicit(&host->rt.nodes.self, memory_order_acquire);
-    int err = table_reserve(&host->rt.table, host->script_worker, false, node, &slot, &pid);
+    int err = table_reserve(&host->rt.table, host->script_worker, RANK_USER, node, &slot, &pid);
     if (err)
         return err;
     m->to = pid;
@@ -709,7 +746,7 @@ static struct msg *own_message(const struct nodes *nodes, const char *name, cons
     return spawn_pack(nodes, &s);
 }
 
-int host_spawn_apart(struct host *host, int *worker, const char *name, const struct buf *args,
+int host_spawn_apart(struct host *host, int *worker, const char *name, enum rank rank, const struct buf *args,
                      struct pid *out)
 {
     struct thread t;
@@ -723,7 +760,7 @@ int host_spawn_apart(struct host *host, int *worker, const char *name, const str
     if (!m)
         return ERR_NOMEM;
     uint32_t node = atomic_load_explicit(&host->rt.nodes.self, memory_order_acquire);
-    int err = table_reserve(&host->rt.table, (uint32_t)*worker, true, node, &slot, &pid);
+    int err = table_reserve(&host->rt.table, (uint32_t)*worker, rank, node, &slot, &pid);
     if (err) {
         msg_free(m);
         return err;
@@ -737,14 +774,11 @@ int host_spawn_apart(struct host *host, int *worker, const char *name, const str
 }
 
 /* Starts the process that serves the metrics and the dashboard (lua/dozor/operate/dashboard/server.lua). */
-static int serve_pages(struct host *host)
+static int serve_pages(struct host *host, int *worker, struct pid *pid)
 {
     struct buf args;
     struct build b;
-    int worker = 0;
     const struct host_settings *s = &host->settings;
-    if (!*s->metrics && !*s->dashboard)
-        return OK;
     buf_init(&args);
     build_init(&b, &args);
     build_array(&b, 4);
@@ -753,27 +787,65 @@ static int serve_pages(struct host *host)
     build_cstring(&b, host->dashboard_key ? host->dashboard_key : "");
     build_cstring(&b, host->dashboard_read_key ? host->dashboard_read_key : "");
     int err = build_done(&b);
-    err = err ? err : host_spawn_apart(host, &worker, "@pages", &args, NULL);
+    err = err ? err : host_spawn_apart(host, worker, "@pages", RANK_SERVICE, &args, pid);
     buf_fini(&args);
     return err;
 }
 
 /* Starts the process that exports spans (lua/dozor/operate/exporter.lua). It is a shutdown hook from the start,
  * so that even the shortest script has its spans exported. */
-static int start_exporter(struct host *host)
+static int start_exporter(struct host *host, int *worker, struct pid *pid)
 {
     struct buf args;
-    struct pid pid;
-    int worker = 0;
-    if (!host->rt.tracer)
-        return OK;
     buf_init(&args);
-    int err = host_spawn_apart(host, &worker, "@exporter", &args, &pid);
+    int err = host_spawn_apart(host, worker, "@exporter", RANK_SERVICE, &args, pid);
     if (err)
         return err;
-    tracer_set_exporter(host->rt.tracer, pid);
-    err = host_shutdown_add_hook(&host->shutdown, pid, SHUTDOWN_LAST);
+    tracer_set_exporter(host->rt.tracer, *pid);
+    err = host_shutdown_add_hook(&host->shutdown, *pid, SHUTDOWN_LAST);
     return err == ERR_SHUTDOWN ? OK : err;
+}
+
+static int start_resident(struct resident *r, struct thread *t);
+
+static void check_restart(struct thread *t, int err)
+{
+    if (err && !atomic_load(&t->rt->is_stopping))
+        log_error(t->rt->log, "cannot restart an internal process", "cause", err_text(err), NULL);
+}
+
+static void restart_resident(void *ctx, struct thread *t, int err, const uint8_t *data, size_t len)
+{
+    (void)err, (void)data, (void)len;
+    if (!atomic_load(&t->rt->is_stopping))
+        check_restart(t, start_resident(ctx, t));
+}
+
+static void on_resident_ended(void *ctx, struct thread *t, struct pid pid, const uint8_t *reason, size_t len)
+{
+    struct resident *r = ctx;
+    uint64_t timer;
+    (void)pid, (void)reason, (void)len;
+    check_restart(t, requests_open(&r->host->requests, t, RESTART_MS, restart_resident, r, &timer));
+}
+
+static int start_resident(struct resident *r, struct thread *t)
+{
+    struct pid pid;
+    int err = r->start(r->host, &r->worker, &pid);
+    return err ? err : requests_monitor(&r->host->requests, t, pid, on_resident_ended, NULL, r, NULL);
+}
+
+static int start_residents(struct host *host)
+{
+    struct thread t;
+    host_thread(host, &t);
+    host->exporter = (struct resident){.host = host, .start = start_exporter};
+    host->pages = (struct resident){.host = host, .start = serve_pages};
+    int err = host->rt.tracer ? start_resident(&host->exporter, &t) : OK;
+    if (!err && (*host->settings.metrics || *host->settings.dashboard))
+        err = start_resident(&host->pages, &t);
+    return err;
 }
 
 /* --- running --- */
@@ -826,8 +898,7 @@ int host_start(struct host *host)
     /* Handle an interrupt that arrived before the start. seq_cst: see host_interrupt. */
     if (atomic_load_explicit(&host->interrupts, memory_order_seq_cst))
         host_stop(host, 0);
-    err = start_exporter(host);
-    err = err ? err : serve_pages(host);
+    err = start_residents(host);
     return err ? err : send_pending_script(host);
 }
 

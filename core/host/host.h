@@ -65,6 +65,13 @@ struct host_setup {
     const struct host_extension *extension;
 };
 
+/* A service that the host keeps running. The other services are started by the next call that needs them. */
+struct resident {
+    struct host *host;
+    int (*start)(struct host *host, int *worker, struct pid *pid);
+    int worker; /* see host_spawn_apart */
+};
+
 struct host {
     struct env env;
     struct host_settings settings;
@@ -85,6 +92,7 @@ struct host {
     struct metrics metrics;
     struct listeners listeners;
     struct host_shutdown shutdown;
+    struct resident exporter, pages;
     bool driven; /* a simulator drives this host */
     uint64_t started_ns;
     _Atomic uint64_t overflow_ns; /* when mailbox_overflow was last reported */
@@ -140,7 +148,7 @@ int host_run_script(struct host *host, struct msg *spawn, char *dir);
  * responsive while the other workers are busy. *worker must be 0 on the first call. That call stores the new
  * worker's index in *worker, and later calls reuse the same worker. `out` receives the pid, and may be
  * NULL. */
-int host_spawn_apart(struct host *host, int *worker, const char *name, const struct buf *args,
+int host_spawn_apart(struct host *host, int *worker, const char *name, enum rank rank, const struct buf *args,
                      struct pid *out);
 /* Sets the directory that is searched first for modules, for a host without a script. Must be called before
  * the host starts. */

@@ -8,7 +8,7 @@
 #include "sched/round.h"
 #include "term/build.h"
 #include "term/read.h"
-#include "vm/memory.h"
+#include "vm/weigh.h"
 
 enum key { BY_MAILBOX, BY_MEMORY, BY_HANDLED, BY_BEHAVIOR };
 
@@ -52,7 +52,7 @@ static void ranking_delete(struct ranking *r)
     while (smap_next(&r->sums, &it, &name, &sum))
         mem_free(sum);
     smap_fini(&r->sums);
-    map_fini(&r->weighing.seen);
+    weighing_fini(&r->weighing);
     mem_free(r->list);
     buf_fini(&r->marks);
     buf_fini(&r->before);
@@ -81,7 +81,7 @@ static uint64_t score_of(struct ranking *r, struct thread *t, struct proc *p)
         return table_messages(p->slot);
     case BY_MEMORY:
         p->kind->describe(t, p, &behavior, &memory);
-        return memory + table_bytes(p->slot) + memory_of_state(t->vm, p, &r->weighing);
+        return memory + table_bytes(p->slot) + weigh_process(&r->weighing, t->vm, p);
     case BY_HANDLED:
     case BY_BEHAVIOR:
         break;
@@ -114,7 +114,7 @@ static void visit(void *ctx, struct thread *t, struct proc *p)
 {
     struct ranking *r = ctx;
     const struct mark mark = {p->pid.slot, p->pid.gen, p->handled};
-    if (atomic_load_explicit(&p->slot->hidden, memory_order_relaxed))
+    if (process_rank(p) != RANK_USER)
         return;
     r->count++;
     if (r->by == BY_BEHAVIOR) {
@@ -264,7 +264,7 @@ void ranking_running(struct sched *s, struct build *b)
     for (uint32_t i = 1; i < threads; i++) {
         struct pid pid = worker_running(sched_worker(s, i));
         const struct slot *slot = pid_is_none(pid) ? NULL : table_slot(&s->rt->table, pid.slot);
-        if (slot && !atomic_load_explicit(&slot->hidden, memory_order_relaxed))
+        if (slot && table_rank(slot) == RANK_USER)
             running[count++] = pid;
     }
     build_array(b, count);

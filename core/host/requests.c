@@ -396,7 +396,7 @@ static const struct system_process_ops requests_ops = {.name = "$requests", .han
 
 int requests_start(struct requests *r, struct thread *t)
 {
-    int err = system_process_new(t, &requests_ops, r, true, NULL, &r->pid, NULL, NULL);
+    int err = system_process_new(t, &requests_ops, r, RANK_ESSENTIAL, NULL, &r->pid, NULL, NULL);
     if (err)
         return err;
     pthread_mutex_lock(&r->lock);

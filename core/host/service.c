@@ -435,7 +435,7 @@ static void on_message(struct service *s, struct thread *t, struct msg *m)
         on_request(&s->parts, t, m);
         return;
     }
-    if (m->kind == MSG_CALL || (m->kind == MSG_STOP && m->ref))
+    if (m->kind == MSG_CALL)
         proc_send_error(t, m->to, m->from, m->ref, ERR_UNHANDLED, NULL);
     msg_free(m);
 }
@@ -477,13 +477,13 @@ int service_start(const struct service_parts *parts, struct thread *t)
     if (!s)
         return ERR_NOMEM;
     s->parts = *parts;
-    int err = table_reserve(&t->rt->table, t->index, true, 0, &slot, &pid);
+    int err = table_reserve(&t->rt->table, t->index, RANK_ESSENTIAL, 0, &slot, &pid);
     if (err) {
         mem_free(s);
         return err;
     }
     process_init(t, &s->proc, &service_kind, slot, pid, NULL);
-    s->proc.flags |= PROC_TRAPS | PROC_HIDDEN;
+    s->proc.flags |= PROC_TRAPS;
     process_started(t, &s->proc);
     t->rt->system = pid;
     return OK;

@@ -65,6 +65,14 @@ bool host_shutdown_begun(struct host_shutdown *s)
     return begun;
 }
 
+static int exit_code_of(struct host_shutdown *s)
+{
+    pthread_mutex_lock(&s->lock);
+    int exit_code = s->exit_code;
+    pthread_mutex_unlock(&s->lock);
+    return exit_code;
+}
+
 /* --- waiting --- */
 
 static void advance(struct host_shutdown *s, struct thread *t);
@@ -171,8 +179,8 @@ static void run_user_hook(struct host_shutdown *s, struct thread *t)
 
 static void kill_user_hook(struct host_shutdown *s, struct thread *t)
 {
-    requests_cancel(s->requests, s->hook_limit);
-    kill_process(t, s->hook);
+    if (requests_cancel(s->requests, s->hook_limit))
+        kill_process(t, s->hook);
 }
 
 static void run_internal_hooks(struct host_shutdown *s, struct thread *t)
@@ -246,11 +254,10 @@ static void leave_cluster(struct host_shutdown *s, struct thread *t)
 {
     if (s->rounds > 0 || s->cluster->state == CLUSTER_OFF)
         return;
-    uint64_t left_ms = time_left_ms(s, t);
+    uint64_t left_ms = s->is_aborted ? 0 : time_left_ms(s, t);
     if (left_ms < s->cluster->drain_ms)
         s->cluster->drain_ms = left_ms;
-    /* No lock is needed, because the code is not written after the shutdown has begun. */
-    if (s->exit_code != 0)
+    if (exit_code_of(s) != 0)
         cluster_announce_failure(s->cluster->cluster);
     s->waiting++;
     host_cluster_leave(s->cluster, t, count_done, &s->tokens[s->step]);
@@ -347,9 +354,18 @@ static void begin_waiting(struct host_shutdown *s, struct thread *t)
         log_error(t->rt->log, "out of memory: cannot set a time limit for this shutdown step", NULL);
 }
 
+static bool is_skipped(const struct host_shutdown *s)
+{
+    return s->is_aborted && s->step < SHUTDOWN_KILL && steps[s->step].abandon;
+}
+
 static void advance(struct host_shutdown *s, struct thread *t)
 {
     for (; s->step < SHUTDOWN_DONE; end_step(s)) {
+        if (is_skipped(s)) {
+            steps[s->step].abandon(s, t);
+            continue;
+        }
         steps[s->step].run(s, t);
         if (s->waiting == 0)
             continue;
@@ -357,7 +373,7 @@ static void advance(struct host_shutdown *s, struct thread *t)
             begin_waiting(s, t);
         return;
     }
-    s->finished(s->ctx, s->exit_code);
+    s->finished(s->ctx, exit_code_of(s));
 }
 
 static void run_steps(struct thread *t, void *arg)
@@ -372,7 +388,7 @@ bool host_shutdown_begin(struct host_shutdown *s, struct thread *t, int exit_cod
     pthread_mutex_lock(&s->lock);
     bool first = !s->begun;
     s->begun = true;
-    if (first)
+    if (first && s->exit_code == 0)
         s->exit_code = exit_code;
     pthread_mutex_unlock(&s->lock);
     if (!first)
@@ -382,6 +398,26 @@ bool host_shutdown_begin(struct host_shutdown *s, struct thread *t, int exit_cod
     cluster_set_draining(s->cluster->cluster, t, true);
     thread_post_must(t, THREAD_SYSTEM, run_steps, s);
     return true;
+}
+
+static void abort_steps(struct thread *t, void *arg)
+{
+    struct host_shutdown *s = arg;
+    s->is_aborted = true;
+    if (!host_shutdown_begin(s, t, EXIT_HOST_FAILED) && s->waiting > 0 && is_skipped(s))
+        advance(s, t);
+}
+
+bool host_shutdown_abort(struct host_shutdown *s, struct thread *t)
+{
+    pthread_mutex_lock(&s->lock);
+    bool is_over = s->step == SHUTDOWN_DONE;
+    if (!is_over && s->exit_code == 0)
+        s->exit_code = EXIT_HOST_FAILED;
+    pthread_mutex_unlock(&s->lock);
+    if (!is_over)
+        thread_post_must(t, THREAD_SYSTEM, abort_steps, s);
+    return !is_over;
 }
 
 /* --- automatic shutdown --- */

@@ -1,7 +1,7 @@
 /* shutdown.h - the graceful shutdown of a host, in the steps of enum shutdown_step. Also decides when a host
  * whose script has returned stops by itself.
  * Owns:    the list of hooks and the list of processes being stopped.
- * Threads: host_shutdown_begin, _begun, _add_hook and _look on any thread; the steps run on the system
+ * Threads: host_shutdown_begin, _abort, _begun, _add_hook and _look on any thread; the steps run on the system
  *          thread.
  * Fails:   never. A step that exceeds its share of `timeout_ms` is logged and abandoned. */
 #ifndef HOST_SHUTDOWN_H
@@ -13,6 +13,8 @@
 #include <stddef.h>
 #include <stdint.h>
 #include "proc/rt.h"
+
+#define EXIT_HOST_FAILED 70 /* an internal error, as in sysexits(3) */
 
 #define SHUTDOWN_HOOK_MS    5000u
 #define SHUTDOWN_PROCESS_MS 5000u
@@ -77,6 +79,7 @@ struct host_shutdown {
     enum shutdown_step step;     /* writes are guarded by `lock` */
     /* Only the system thread uses the remaining fields. */
     bool by_signal; /* if true, the steps are logged at info level instead of debug */
+    bool is_aborted; /* see host_shutdown_abort */
     uint64_t begun_ns;
     struct shutdown_token tokens[SHUTDOWN_DONE];
     uint64_t step_limit; /* the timer request for the current step's deadline */
@@ -94,6 +97,10 @@ void host_shutdown_init(struct host_shutdown *s);
 void host_shutdown_fini(struct host_shutdown *s);
 /* Begins the shutdown. The first call sets the exit code; later calls do nothing and return false. */
 bool host_shutdown_begin(struct host_shutdown *s, struct thread *t, int exit_code);
+/* Stops the host at once, even if a shutdown has begun: runs no hooks, hands nothing over, and kills the
+ * processes. The exit code becomes EXIT_HOST_FAILED, unless it already reports a failure. Returns false if the
+ * shutdown is already over. */
+bool host_shutdown_abort(struct host_shutdown *s, struct thread *t);
 bool host_shutdown_begun(struct host_shutdown *s);
 /* Registers a hook process for `step`, which is SHUTDOWN_HOOKS, _UNITS or _LAST. In that step the process
  * receives { type = "shutdown" }, and the shutdown waits for the process to exit. Fails with ERR_NOMEM or

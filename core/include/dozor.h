@@ -256,7 +256,7 @@ DZ_API void dz_host_shutdown(dz_host *host, int exit_code);
 DZ_API int dz_host_wait(dz_host *host);
 
 /* Calls dz_host_start unless the host is already running, and then calls dz_host_wait. Returns the exit code,
- * or 70 if the host failed to start. */
+ * which is 70 if the host failed to start, or has stopped because one of its essential processes failed. */
 DZ_API int dz_host_run(dz_host *host);
 
 /* Frees the host and its open subscriptions. If the host is still running, this function first stops the host

@@ -112,6 +112,7 @@ enum owner_code {
      * no handover. */
     OWNER_REPEATABLE,
     OWNER_RESUME, /* CAST: continue with the alarms and durable messages; it goes to the front of the mailbox */
+    OWNER_SLEEP, /* CAST: go to sleep if possible, because the worker is short of memory */
 };
 
 #define MSG_SMALL_ROOM 48u

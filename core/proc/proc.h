@@ -44,7 +44,6 @@ enum proc_flag {
     PROC_PLAIN = 32,
     PROC_SYSTEM = 64,
     PROC_GLOBAL = 128, /* has cluster-wide names */
-    PROC_HIDDEN = 256,
     PROC_INTERRUPTIBLE =
         512, /* a STOP interrupts the process's current wait, which might otherwise never end */
     PROC_STOP_MAILED = 1024, /* a STOP is queued in the mailbox */
@@ -146,13 +145,19 @@ struct proc {
     void *kind_data;
     void *kind_state;
     uint32_t kind_index;
-    uint8_t exit_how : 7;     /* enum exit_how */
-    bool is_essential : 1;    /* the memory limit does not end the process */
+    uint8_t exit_how : 6;     /* enum exit_how */
+    bool may_sleep : 1;       /* the process has saved its state, and a message would start it again */
+    bool is_in_reserve : 1;   /* its Lua stack has grown into the reserve (vm/interrupt.c) */
     uint8_t lease_generation; /* with ROLE_GUARDED: the only lease under which the process may run */
     uint16_t attempt : 15;    /* the attempt number from struct spawn, capped at PROC_MAX_ATTEMPT */
     bool has_hint : 1;        /* OWNER_DELIVER is in the mailbox */
     struct handover *handover;
 };
+
+static inline enum rank process_rank(const struct proc *p)
+{
+    return table_rank(p->slot);
+}
 
 /* True if the running process must exit instead of starting to wait, because a STOP is in its mailbox. */
 static inline bool process_must_heed_stop(const struct proc *p)
@@ -164,6 +169,14 @@ static inline void process_enqueue(struct thread *t, struct proc *p)
 {
     p->state = PROC_READY;
     list_push_back(&t->runq, &p->run);
+}
+/* Moves the process to the front of the run queue, if it is in that queue. */
+static inline void process_run_next(struct thread *t, struct proc *p)
+{
+    if (p->state != PROC_READY || (p->role & ROLE_PAUSED))
+        return;
+    list_remove(&p->run);
+    list_push_front(&t->runq, &p->run);
 }
 
 /* Dequeues the next message and releases its reserved room. Returns NULL if the mailbox is empty. The caller

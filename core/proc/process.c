@@ -21,8 +21,6 @@ void process_init(struct thread *t, struct proc *p, const struct proc_kind *kind
     p->slot = slot;
     p->pid = pid;
     p->started_ms = env_wall_ms(t->rt->env);
-    if (atomic_load_explicit(&slot->hidden, memory_order_relaxed))
-        p->flags |= PROC_HIDDEN;
     mailbox_init(&p->mail);
     list_init(&p->run);
     slot->proc = p;
@@ -137,10 +135,8 @@ static void mail_reply(struct thread *t, struct proc *p, struct msg *m)
 {
     bool is_large = m->len > LARGE_REPLY_BYTES;
     process_mail(t, p, m);
-    if (is_large && p->state == PROC_READY) {
-        list_remove(&p->run);
-        list_push_front(&t->runq, &p->run);
-    }
+    if (is_large)
+        process_run_next(t, p);
 }
 
 static void exit_by(struct thread *t, struct proc *p, struct msg *m, unsigned how)
@@ -162,7 +158,7 @@ static void on_linked_exit(struct thread *t, struct proc *p, struct msg *m)
         process_mail(t, p, m);
         return;
     }
-    if (!reason_is(m->data, m->len, "normal"))
+    if (!reason_is(m->data, m->len, "normal") && process_rank(p) != RANK_ESSENTIAL)
         exit_by(t, p, m, 0);
     msg_free(m);
 }
@@ -322,7 +318,8 @@ static void on_call_ended(struct thread *t, struct proc *p, struct msg *m)
     if (request && request->kind == MSG_SPAWN) {
         /* Put the request back, so that the spawner gets its error only after this process has exited. */
         calls_add(&p->calls, request);
-        process_begin_exit(t, p, t->rt->reasons[REASON_KILLED], PROC_NO_TERMINATE);
+        if (process_rank(p) < RANK_SERVICE) /* others may already depend on a service */
+            process_begin_exit(t, p, t->rt->reasons[REASON_KILLED], PROC_NO_TERMINATE);
     } else {
         msg_free(request);
     }

@@ -44,6 +44,28 @@ static int refuse(struct thread *t, struct slot *slot, const struct msg *m)
     return ERR_OVERLOADED;
 }
 
+/* True for a signal that would end an essential process. The host itself, which has no pid, ends those of the
+ * system thread in that way. */
+static bool is_forbidden(const struct slot *slot, uint32_t thread, const struct msg *m)
+{
+    bool ends = m->kind == MSG_KILL || m->kind == MSG_STOP || m->kind == MSG_PARENT_EXIT;
+    return ends && table_rank(slot) == RANK_ESSENTIAL && !(thread == THREAD_SYSTEM && pid_is_none(m->from));
+}
+
+static __attribute__((noinline)) int drop_forbidden(struct thread *t, struct msg **take)
+{
+    struct msg *m = *take;
+    char pid[PID_TEXT_MAX];
+    pid[pid_format(&t->rt->nodes, m->to, pid)] = '\0';
+    if (m->kind == MSG_STOP && m->ref)
+        proc_send_error(t, m->to, m->from, m->ref, ERR_ARGUMENT, "an essential process cannot be stopped");
+    else if (!pid_is_none(m->from))
+        log_warn(t->rt->log, "ignored an attempt to end an essential process", "process", pid, NULL);
+    msg_free(m);
+    *take = NULL;
+    return 0;
+}
+
 int proc_send_to_slot(struct thread *t, struct slot *slot, struct msg **take)
 {
     struct msg *m = *take;
@@ -56,6 +78,8 @@ int proc_send_to_slot(struct thread *t, struct slot *slot, struct msg **take)
             m->flags |= here ? MSG_RESERVED_LOCAL : MSG_RESERVED;
         else if (!is_for_owner(m))
             return refuse(t, slot, m);
+    } else if (is_forbidden(slot, thread, m)) {
+        return drop_forbidden(t, take);
     } else if (m->kind == MSG_KILL) {
         table_set_ending(slot);
     }
@@ -250,4 +274,16 @@ void proc_send_failure(struct thread *t, struct pid by, struct pid to, uint64_t 
     }
     m->flags |= MSG_FAILED;
     proc_send_must(t, m);
+}
+
+void proc_send_to_owner(struct thread *t, struct pid to, enum owner_code code)
+{
+    static const uint8_t nil[] = {0xc0};
+    struct msg *m = msg_new_must(MSG_CAST, NULL, sizeof nil);
+    memcpy(m->bytes, nil, sizeof nil);
+    m->to = to;
+    m->code = code;
+    m->flags |= code == OWNER_TIMER || code == OWNER_DELIVER || code == OWNER_RESUME ? MSG_ADDRESSED : 0;
+    (void)proc_send(t, &m);
+    msg_free(m);
 }

@@ -197,7 +197,7 @@ int spawn_send(struct thread *t, uint32_t thread, struct msg **take, struct pid 
     ASSERT(m->kind == MSG_SPAWN);
     if (is_supervisor(&rt->nodes, m))
         thread = THREAD_SYSTEM;
-    int err = table_reserve(&rt->table, thread, m->code & SPAWN_HIDDEN, node, &slot, &m->to);
+    int err = table_reserve(&rt->table, thread, spawn_rank(m->code), node, &slot, &m->to);
     if (err)
         return err;
     if (pid)

@@ -21,7 +21,7 @@ enum spawn_what {
 enum spawn_flag {
     SPAWN_LINK = 1,    /* linked to `from` before init runs */
     SPAWN_MONITOR = 2, /* monitored by `from` under monitor_ref before init runs */
-    SPAWN_HIDDEN = 4,
+    SPAWN_HIDDEN = 4,  /* RANK_HELPER, unless one of the last two flags is also set */
     SPAWN_OWN_WORKER = 16,
     SPAWN_FRESH = 32, /* reload the behaviour's file if it has changed */
     /* The process is a unit (a child of a shared supervisor, or that supervisor's whole tree). Units are
@@ -37,7 +37,16 @@ enum spawn_flag {
      * loss of that supervisor. */
     SPAWN_DYNAMIC = 2048,
     SPAWN_GUEST = 4096, /* used with SPAWN_GUARDED: sets ROLE_GUEST */
+    SPAWN_SERVICE = 8192,
+    SPAWN_ESSENTIAL = 16384,
 };
+
+static inline enum rank spawn_rank(uint32_t flags)
+{
+    if (!(flags & SPAWN_HIDDEN))
+        return RANK_USER;
+    return flags & SPAWN_ESSENTIAL ? RANK_ESSENTIAL : flags & SPAWN_SERVICE ? RANK_SERVICE : RANK_HELPER;
+}
 
 struct str {
     const char *s; /* NULL: absent */

@@ -98,7 +98,7 @@ static const struct proc_kind system_process_kind = {
 
 /* --- creation --- */
 
-int system_process_new(struct thread *t, const struct system_process_ops *ops, void *data, bool hidden,
+int system_process_new(struct thread *t, const struct system_process_ops *ops, void *data, enum rank rank,
                        struct slot *slot, struct pid *pid, struct msg **spawn, struct system_process **out)
 {
     struct rt *rt = t->rt;
@@ -106,7 +106,7 @@ int system_process_new(struct thread *t, const struct system_process_ops *ops, v
     uint32_t node = atomic_load_explicit(&rt->nodes.self, memory_order_acquire);
     int err = n ? OK : ERR_NOMEM;
     if (!err && !slot)
-        err = table_reserve(&rt->table, THREAD_SYSTEM, hidden, node, &slot, pid);
+        err = table_reserve(&rt->table, THREAD_SYSTEM, rank, node, &slot, pid);
     if (err) {
         mem_free(n);
         return err;

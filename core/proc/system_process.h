@@ -33,7 +33,7 @@ struct system_process {
  * `spawn` is the SPAWN message that process_started replies to, or NULL. On success, the process takes
  * ownership of the message. `data` belongs to the ops, which free it in `end`. *pid receives the pid. Only
  * callers on the system thread may pass `out`; others pass NULL. */
-int system_process_new(struct thread *t, const struct system_process_ops *ops, void *data, bool hidden,
+int system_process_new(struct thread *t, const struct system_process_ops *ops, void *data, enum rank rank,
                        struct slot *slot, struct pid *pid, struct msg **spawn, struct system_process **out);
 /* Ends the process. Call it from `handle`; the current message is the last one handled. */
 void system_process_finish(struct thread *t, struct system_process *n, struct blob *reason);

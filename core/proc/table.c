@@ -57,7 +57,7 @@ static int grow(struct table *t)
     return 0;
 }
 
-int table_reserve(struct table *t, uint32_t thread, bool hidden, uint32_t node, struct slot **slot,
+int table_reserve(struct table *t, uint32_t thread, enum rank rank, uint32_t node, struct slot **slot,
                   struct pid *pid)
 {
     pthread_mutex_lock(&t->lock);
@@ -80,7 +80,7 @@ int table_reserve(struct table *t, uint32_t thread, bool hidden, uint32_t node, 
     atomic_store_explicit(&s->load_local, 0, memory_order_relaxed);
     atomic_store_explicit(&s->dropped, 0, memory_order_relaxed);
     atomic_store_explicit(&s->named, 0, memory_order_relaxed);
-    atomic_store_explicit(&s->hidden, hidden, memory_order_relaxed);
+    atomic_store_explicit(&s->rank, rank, memory_order_relaxed);
     atomic_store_explicit(&s->killed, 0, memory_order_relaxed);
     atomic_store_explicit(&s->ending, 0, memory_order_relaxed);
     atomic_store_explicit(&s->parent, 0, memory_order_relaxed);
@@ -89,7 +89,7 @@ int table_reserve(struct table *t, uint32_t thread, bool hidden, uint32_t node, 
     atomic_store_explicit(&s->thread, thread, memory_order_release);
     /* release: a thread that finds the generation (table_find) sees `thread`, too. */
     atomic_store_explicit(&s->gen, gen + 1, memory_order_release);
-    if (!hidden)
+    if (rank == RANK_USER)
         atomic_fetch_add_explicit(&t->count, 1, memory_order_relaxed);
     *slot = s;
     *pid = (struct pid){node, s->index, gen + 1};
@@ -102,7 +102,7 @@ void table_release(struct table *t, struct slot *s)
     ASSERT(gen % 2 == 1);
     s->proc = NULL;
     atomic_store_explicit(&s->gen, gen + 1, memory_order_release);
-    if (!atomic_load_explicit(&s->hidden, memory_order_relaxed))
+    if (table_rank(s) == RANK_USER)
         atomic_fetch_sub_explicit(&t->count, 1, memory_order_relaxed);
     pthread_mutex_lock(&t->lock);
     append_free(t, s);
@@ -183,7 +183,7 @@ bool table_next(const struct table *t, uint32_t *index, struct pid *pid)
     struct slot *s;
     while (++*index, (s = table_slot(t, *index)) != NULL) {
         uint32_t gen = atomic_load_explicit(&s->gen, memory_order_acquire);
-        if (gen % 2 == 0 || atomic_load_explicit(&s->hidden, memory_order_relaxed))
+        if (gen % 2 == 0 || table_rank(s) != RANK_USER)
             continue;
         *pid = (struct pid){s->node, *index, gen};
         return true;

@@ -18,6 +18,15 @@
 
 struct proc;
 
+/* How the host treats a process. Each rank has the properties of those before it. */
+enum rank {
+    RANK_USER,
+    RANK_HELPER, /* is hidden: not counted or listed, and does not keep the host running */
+    /* Runs no user code, and is exempt from the user's limits. Its failure is logged, and it is restarted. */
+    RANK_SERVICE,
+    RANK_ESSENTIAL, /* ignores kills, stops and links. If it fails, the host stops instead of restarting it */
+};
+
 struct slot {
     _Atomic uint32_t gen;    /* generation; odd while the slot is in use or reserved */
     _Atomic uint32_t thread; /* index of the thread that runs the process (rt.h) */
@@ -33,7 +42,7 @@ struct slot {
     uint32_t node;            /* the node number in the process's pid */
     _Atomic uint32_t dropped; /* casts and sends dropped because the mailbox was full */
     _Atomic uint8_t named;    /* the process has registered names (names.h) */
-    _Atomic uint8_t hidden;   /* an internal helper process, which is not counted or listed */
+    _Atomic uint8_t rank;     /* enum rank */
     _Atomic uint8_t killed;   /* a KILL has been posted to the process's thread */
     _Atomic uint8_t ending;   /* the process is certain to exit, or has been sent a KILL */
     /* The supervisor's slot << 32 | gen; PARENT_REMOTE: the supervisor is on another node; 0: none. */
@@ -61,8 +70,13 @@ void table_fini(struct table *t);
 
 /* Reserves a slot with the default limits for a process on `thread`. The pid contains the node number `node`
  * and is valid immediately. Messages sent to the pid wait in that thread's inbox. */
-int table_reserve(struct table *t, uint32_t thread, bool hidden, uint32_t node, struct slot **slot,
+int table_reserve(struct table *t, uint32_t thread, enum rank rank, uint32_t node, struct slot **slot,
                   struct pid *pid);
+static inline enum rank table_rank(const struct slot *slot)
+{
+    /* relaxed: the rank is set before table_reserve publishes the slot. */
+    return atomic_load_explicit(&slot->rank, memory_order_relaxed);
+}
 /* Frees the slot. When this returns, every thread sees the pid as dead. The caller must hold the names lock
  * (names.h). */
 void table_release(struct table *t, struct slot *slot);

@@ -151,6 +151,7 @@ static int put_fresh(struct sched *s, struct worker *old)
                           memory_order_relaxed);
     atomic_store_explicit(&w->may_block, atomic_load_explicit(&old->may_block, memory_order_relaxed),
                           memory_order_relaxed);
+    w->is_protected = old->is_protected;
     w->owner = old->owner;
     w->reserved = old->reserved;
     /* seq_cst: pairs with sched_worker, so the new worker sees all messages posted to the old one. */

@@ -35,15 +35,20 @@ void sched_each_process(struct worker *w, void (*visit)(void *ctx, struct thread
                         void *ctx);
 
 /* Mark the start and end of a turn (one run of a process) that was not started by the scheduler. An event
- * loop callback is an example. sched_next calls sched_turn_begin itself. */
-static inline void sched_turn_begin(struct worker *w, const struct proc *p)
+ * loop callback is an example. sched_next calls sched_turn_begin itself. `pid` is PID_NONE for other work
+ * that may run user code. */
+static inline void sched_turn_begin_for(struct worker *w, struct pid pid)
 {
     w->thread.in_turn = true;
     /* relaxed, release: these stores pair with the watchdog, which loads `turn` first (acquire) and the other
      * fields afterwards. */
-    atomic_store_explicit(&w->turn_of, (uint64_t)p->pid.slot << 32 | p->pid.gen, memory_order_relaxed);
+    atomic_store_explicit(&w->turn_of, (uint64_t)pid.slot << 32 | pid.gen, memory_order_relaxed);
     atomic_store_explicit(&w->turn_started_ns, w->thread.now_ns, memory_order_relaxed);
     atomic_store_explicit(&w->turn, ++w->turns, memory_order_release);
+}
+static inline void sched_turn_begin(struct worker *w, const struct proc *p)
+{
+    sched_turn_begin_for(w, p->pid);
 }
 void sched_turn_end(struct worker *w);
 

@@ -104,7 +104,7 @@ static uint32_t choose_thread(void *ctx, struct thread *from)
 /* --- creation --- */
 
 /* The caller holds the lock, unless no other thread can see the scheduler yet. */
-static int add(struct sched *s, bool exclusive, struct worker **out)
+static int add(struct sched *s, bool exclusive, bool is_protected, struct worker **out)
 {
     uint32_t index = atomic_load_explicit(&s->count, memory_order_relaxed);
     if (index == THREADS_MAX)
@@ -113,6 +113,7 @@ static int add(struct sched *s, bool exclusive, struct worker **out)
     if (err)
         return err;
     atomic_store_explicit(&(*out)->exclusive, exclusive, memory_order_relaxed);
+    (*out)->is_protected = is_protected;
     atomic_store_explicit(&s->workers[index], *out, memory_order_relaxed);
     /* release: pairs with the acquire in sched_worker and thread_count. */
     atomic_store_explicit(&s->count, index + 1, memory_order_release);
@@ -149,7 +150,7 @@ int sched_init(struct sched *s, struct rt *rt, const struct sched_options *optio
     pthread_mutex_init(&s->lock, NULL);
     for (uint32_t i = 0; i <= s->options.workers; i++) {
         struct worker *w;
-        int err = add(s, false, &w);
+        int err = add(s, false, false, &w);
         if (err) {
             delete_all(s);
             return err;
@@ -219,11 +220,12 @@ void sched_stop(struct sched *s)
 
 /* Finds an exclusive worker whose owner has exited, among the first `count` threads. The caller holds the
  * lock. */
-static struct worker *vacant(struct sched *s, uint32_t count)
+static struct worker *vacant(struct sched *s, uint32_t count, bool is_protected)
 {
     for (uint32_t i = THREAD_WORKER; i < count; i++) {
         struct worker *w = sched_worker(s, i);
-        if (!takes_processes(w) && !w->reserved && !table_find(&s->rt->table, w->owner))
+        bool is_suitable = !takes_processes(w) && w->is_protected == is_protected;
+        if (is_suitable && !w->reserved && !table_find(&s->rt->table, w->owner))
             return w;
     }
     return NULL;
@@ -240,9 +242,9 @@ static int start(struct worker *w)
 
 /* Adds a worker that is allowed to block, and starts it if the scheduler is running. The caller holds the
  * lock. */
-static int grow(struct sched *s, bool exclusive, struct worker **out)
+static int grow(struct sched *s, bool exclusive, bool is_protected, struct worker **out)
 {
-    int err = s->stopped ? ERR_SHUTDOWN : add(s, exclusive, out);
+    int err = s->stopped ? ERR_SHUTDOWN : add(s, exclusive, is_protected, out);
     if (!err)
         atomic_store_explicit(&(*out)->may_block, true, memory_order_relaxed);
     return err || !s->started ? err : start(*out);
@@ -252,20 +254,21 @@ int sched_add_home(struct sched *s)
 {
     struct worker *w;
     pthread_mutex_lock(&s->lock);
-    int err = grow(s, false, &w);
+    int err = grow(s, false, false, &w);
     pthread_mutex_unlock(&s->lock);
     return err ? err : (int)w->thread.index;
 }
 
-int sched_add_worker(struct sched *s, bool internal)
+int sched_add_worker(struct sched *s, enum rank rank)
 {
     pthread_mutex_lock(&s->lock);
     uint32_t count = atomic_load_explicit(&s->count, memory_order_relaxed);
-    bool is_full = !internal && count >= THREADS_USER;
-    struct worker *w = s->stopped ? NULL : vacant(s, is_full ? THREADS_USER : count);
+    bool is_protected = rank >= RANK_SERVICE;
+    bool is_full = rank == RANK_USER && count >= THREADS_USER;
+    struct worker *w = s->stopped ? NULL : vacant(s, is_full ? THREADS_USER : count, is_protected);
     int err = 0;
     if (!w)
-        err = is_full ? ERR_TOOLARGE : grow(s, true, &w);
+        err = is_full ? ERR_TOOLARGE : grow(s, true, is_protected, &w);
     else if (s->started && !w->running && !w->hooked)
         err = start(w);
     if (!err)

@@ -30,9 +30,9 @@ void sched_fini(struct sched *s);
 int sched_add_home(struct sched *s);
 /* Reserves a worker for `own_worker`: either a new worker, or one whose owner has exited. Returns the
  * worker's index, or an error. Then call sched_own with the owner's pid, or with PID_NONE to release the
- * worker. choose_thread never picks this worker. Only the host's `internal` workers may exceed
- * THREADS_USER. */
-int sched_add_worker(struct sched *s, bool internal);
+ * worker. choose_thread never picks this worker. `rank` is the owner's. Only a user's workers are limited
+ * to THREADS_USER, and a service gets a protected worker. */
+int sched_add_worker(struct sched *s, enum rank rank);
 void sched_own(struct sched *s, uint32_t thread, struct pid owner);
 
 #endif

@@ -64,6 +64,7 @@ struct watchdog_driver {
     bool enabled;
     struct watchdog_hooks hooks;
     struct watchdog_limits limits;
+    struct watchdog_limits protected_limits; /* for protected workers */
     struct timer timer;
     _Atomic bool called; /* another thread has requested an immediate check */
     uint64_t next_ns;    /* how long until the next check */
@@ -132,6 +133,7 @@ struct worker {
     _Atomic bool stopping;
     _Atomic bool exclusive; /* choose_thread skips this worker */
     _Atomic bool may_block; /* the watchdog limits only the CPU time of its processes, not the elapsed time */
+    bool is_protected;      /* constant: the worker never runs user code, so the user's limits do not apply */
     struct section section; /* scheduler code counts as being inside the core */
     char pad1[64];
     /* Used only by the worker's thread: */

@@ -9,6 +9,8 @@
 
 /* A thread that stays inside the core this long is stuck in user code that the core has called. */
 #define WATCHDOG_SECTION_MS 10000u
+/* The turn limit of a protected worker. Only a bug in dozor can exceed it. */
+#define PROTECTED_TURN_MS 30000u
 
 #define NS_PER_MS  1000000u
 #define SOON_NS    (10 * NS_PER_MS) /* check interval while a turn is being interrupted */
@@ -104,7 +106,8 @@ static void judge(struct worker *system, struct worker *w, uint64_t now)
     struct watchdog *watch = &w->watched.watch;
     struct watchdog_sight seen = see(w, now);
     bool requested = watch->last == WATCHDOG_REPORT;
-    enum watchdog_verdict verdict = watchdog_look(watch, &g->limits, &seen);
+    enum watchdog_verdict verdict =
+        watchdog_look(watch, w->is_protected ? &g->protected_limits : &g->limits, &seen);
     if (seen.killed || watch->last == WATCHDOG_END)
         look_again_in(g, SOON_NS);
     if (verdict == WATCHDOG_REPORT)
@@ -158,6 +161,7 @@ void watchdog_driver_enable(struct sched *s, uint64_t max_turn_ms, const struct 
     s->watchdog.enabled = s->options.threads;
     s->watchdog.hooks = *hooks;
     watchdog_set_limits(&s->watchdog.limits, max_turn_ms);
+    watchdog_set_limits(&s->watchdog.protected_limits, PROTECTED_TURN_MS);
     timer_init(&s->watchdog.timer, on_timer);
     section_prepare();
 }

@@ -88,7 +88,7 @@ static void hand_over(struct listener *l, int fd, const struct sockaddr_storage 
         .listener = l->proc.pid, .fd = fd, .options = l->options, .draining = l->draining};
     connection_format_address(peer, start.peer);
     uint32_t node = atomic_load_explicit(&rt->nodes.self, memory_order_acquire);
-    if (table_reserve(&rt->table, thread, true, node, &slot, &start.pid)) {
+    if (table_reserve(&rt->table, thread, RANK_HELPER, node, &slot, &start.pid)) {
         close(fd);
         return;
     }

@@ -273,7 +273,7 @@ static void create_process(struct driver *d, struct thread *t, struct slot *slot
 {
     struct supervisor *s = supervisor_new(d, spawn, m, spec);
     struct pid pid = m->to;
-    if (!s || system_process_new(t, &supervisor_ops, s, false, slot, &pid, &m, &s->process)) {
+    if (!s || system_process_new(t, &supervisor_ops, s, RANK_USER, slot, &pid, &m, &s->process)) {
         if (s)
             supervisor_delete(s);
         process_refuse_with(t, slot, m, ERR_NOMEM, NULL);

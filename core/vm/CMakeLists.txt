@@ -19,7 +19,7 @@ dz_layer(vm
     lib_process.c lib_message.c lib_metrics.c wait.c lib_link.c lib_name.c lib_timer.c lib_behavior.c
     lib_error.c lib_supervisor.c lib_events.c lib_cluster.c lib_log.c lib_output.c lib_sim.c lib_uv.c lib_program.c
     activity.c lib_address.c lib_durable.c lib_group.c lib_http.c lib_io.c lib_record.c lib_crypto.c lib_trace.c
-    coverage.c profile.c
+    coverage.c profile.c frames.c weigh.c
     ${CMAKE_CURRENT_BINARY_DIR}/embedded.c
   USES dz_sched dz_serve dz_net dz_supervisor lua PkgConfig::OPENSSL rt) # before glibc 2.34, the timers are in librt
 # Lua's errors unwind through these files, and must run the cleanup that leaves the core's section.

@@ -119,6 +119,8 @@ static int load(const char *path, struct behavior **out)
 static int load_embedded(const char *name, struct behavior **out)
 {
     char key[NAME_MAX_LEN + 16];
+    if (strncmp(name, "dozor/", 6) == 0) /* a built-in behaviour, even if the user has one of that name */
+        name += 6;
     bool module = strncmp(name, "dozor.", 6) == 0; /* one of dozor's own modules, run as a behaviour */
     snprintf(key, sizeof key, "%s%s", module ? "" : "behaviors/", name);
     const struct embedded *found = embedded_find(embedded_sources, key);

@@ -1,5 +1,7 @@
 #include "vm/coroutine.h"
 
+#include <lj_ctype.h>
+
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/err.h"
@@ -103,8 +105,17 @@ void co_empty_pool(struct vm *vm)
     }
 }
 
+/* The FFI keeps the coroutine that has used it last alive, and with it all the locals of an ended process. */
+static void release_from_ffi(struct vm *vm)
+{
+    CTState *ffi = ctype_ctsG(G(vm->L));
+    if (ffi)
+        ffi->L = vm->L;
+}
+
 void co_drop(struct vm *vm, struct co *co)
 {
+    release_from_ffi(vm);
     output_free(vm, &co->output);
     measurements_abandon(vm, co);
     trace_unref(co->trace);

@@ -86,7 +86,8 @@ static int build_reason(lua_State *L)
     lua_xmove(c->from, L, 1);
     push_traceback(L, c);
     lua_pushboolean(L, c->brief);
-    lua_call(L, 3, 1);
+    if (gate_pcall(vm_state(L), L, 3, 1, 0)) /* the error's __tostring is user code */
+        return lua_error(L);
     c->reason = encode_blob(L, -1, "reason", ENCODE_LOSSY);
     return 0;
 }
@@ -101,6 +102,8 @@ struct blob *vm_exit_reason(struct vm *vm, lua_State *L1, bool traced)
         if (lua_cpcall(vm->L, build_reason, &c))
             lua_pop(vm->L, 1);
     }
+    if (vm->interrupt.hooked)
+        interrupt_disarm(vm);
     return c.reason ? c.reason : blob_ref(vm->shared->rt->reasons[REASON_OUT_OF_MEMORY]);
 }
 

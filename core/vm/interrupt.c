@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <lauxlib.h>
 #include <lj_obj.h>
+#include <lj_state.h>
 #include <signal.h>
 #include <string.h>
 #include <sys/syscall.h>
@@ -13,6 +14,7 @@
 #include "sched/sched.h"
 #include "vm/coverage.h"
 #include "vm/error.h"
+#include "vm/frames.h"
 #include "vm/lib.h"
 #include "vm/memory.h"
 #include "vm/profile.h"
@@ -22,7 +24,15 @@
 
 #define COUNTED 20000000 /* instructions between calls of the simulator's hook: a few hundred milliseconds */
 
-#define ATOMIC_DEPTH 4 /* the number of stack frames in which the hook looks for an atomic function */
+/* An interruption waits for this many instructions of dozor's own code. Those may call slow C functions, so
+ * it also waits only until the watchdog's fifth request, which comes well before the loss of the worker. */
+#define WAIT_INSTRUCTIONS 100000u
+#define WAIT_REQUESTS     5u
+_Static_assert(WAIT_REQUESTS *WATCHDOG_AGAIN_MS <= WATCHDOG_GRACE_MS / 2, "the wait must end in time");
+
+#define RENEWALS_MAX 8u /* interrupted finalisers in one turn whose time does not count against its process */
+
+#define USERS_HOOK "dozor.hook" /* the registry's key of the function given to debug.sethook */
 
 static struct worker *worker_of(const struct vm *vm)
 {
@@ -98,17 +108,31 @@ const struct proc *interrupt_c_process(const struct vm *vm)
 
 /* --- the hook --- */
 
-/* Returns the error value that unwinds the stack of an exiting process. Users never see this value. */
-static void *raised(void)
+/* Raises the error that unwinds the stack of an exiting process. Users never see its value. */
+static int raise_exit(lua_State *L)
 {
     static const char key = 'i';
-    return (void *)(uintptr_t)&key;
+    lua_pushlightuserdata(L, (void *)(uintptr_t)&key);
+    return lua_error(L);
 }
 
-int interrupt_raise(lua_State *L)
+int interrupt_unwind(lua_State *L)
 {
-    lua_pushlightuserdata(L, raised());
-    return lua_error(L);
+    struct vm *vm = vm_state(L);
+    if (vm->running) {
+        interrupt_arm(vm);
+        vm->interrupt.progress.stage = INTERRUPTION_UNWINDING;
+    }
+    return raise_exit(L);
+}
+
+/* Raises an ordinary error at the line that the hook has interrupted. */
+static void raise_here(lua_State *L, const char *message)
+{
+    luaL_where(L, 0);
+    lua_pushstring(L, message);
+    lua_concat(L, 2);
+    lua_error(L);
 }
 
 /* True if the process's code must stop running. Only a kill stops a process that is running `terminate`. */
@@ -135,81 +159,148 @@ static void end_turn(lua_State *L, struct vm *vm, struct proc *p)
         process_begin_exit(vm->thread, p, rt->reasons[REASON_KILLED], PROC_NO_TERMINATE);
         return;
     }
+    /* The user's limit does not end a service. If its turn never ends, the watchdog replaces the worker. */
+    if (process_rank(p) >= RANK_SERVICE && !worker_of(vm)->is_protected && !vm->shared->simulation)
+        return;
     process_begin_exit(vm->thread, p, rt->reasons[REASON_RUNAWAY], PROC_NO_TERMINATE);
     report_killed(L, vm, p, REASON_RUNAWAY);
 }
 
-static void handle_requests(lua_State *L, struct vm *vm)
+/* Takes the watchdog's requests for this turn, and answers one for a report. Returns true if the turn must
+ * end. */
+static bool take_requests(lua_State *L, struct vm *vm)
 {
     struct worker *w = worker_of(vm);
-    struct proc *p = vm->current;
     /* acq_rel: pairs with request_interrupt in watchdog_driver.c. */
     uint32_t requests = atomic_exchange_explicit(&w->watched.requests, 0, memory_order_acq_rel);
     uint64_t turn = atomic_load_explicit(&w->turn, memory_order_relaxed);
-    if (!p || atomic_load_explicit(&w->watched.requested_turn, memory_order_relaxed) != turn)
-        requests = 0;
-    luaL_checkstack(L, 4, "interrupt");
+    if (atomic_load_explicit(&w->watched.requested_turn, memory_order_relaxed) != turn)
+        return false;
     if (requests & INTERRUPT_REPORT)
-        report(L, vm, p->pid);
-    if (vm->memory.hook_pending)
-        memory_relieve(L, vm);
+        report(L, vm, worker_running(w));
     if (requests & INTERRUPT_END)
-        end_turn(L, vm, p);
+        vm->interrupt.progress.requests++;
+    return requests & INTERRUPT_END;
 }
 
-/* make_atomic(fn): the hook does not end a process while it runs `fn`. */
-static int make_atomic(lua_State *L)
+/* True if an interruption must wait, because dozor's own code may be changing data that processes share. */
+static bool must_wait(lua_State *L, struct interruption *progress)
 {
-    luaL_checktype(L, 1, LUA_TFUNCTION);
-    lua_rawgeti(L, LUA_REGISTRYINDEX, vm_state(L)->atomic);
-    lua_pushvalue(L, 1);
-    lua_pushboolean(L, true);
-    lua_rawset(L, -3);
-    return 0;
+    bool is_within_bounds =
+        progress->instructions++ < WAIT_INSTRUCTIONS && progress->requests < WAIT_REQUESTS;
+    return is_within_bounds && frames_running_code(L) == CODE_DOZOR;
 }
 
-/* make_essential(): the memory limit does not end the calling process. */
-static int make_essential(lua_State *L)
+/* True while a finaliser runs, or the function that logs its error. */
+static bool is_finalising(const struct vm *vm)
 {
-    vm_self(L)->is_essential = true;
-    return 0;
+    return G(vm->L)->hookmask & (HOOK_GC | HOOK_VMEVENT);
 }
 
-const luaL_Reg lib_interrupt[] = {
-    {"make_atomic", make_atomic}, {"make_essential", make_essential}, {NULL, NULL}};
-
-static bool is_in_atomic(lua_State *L, const struct vm *vm)
+/* Restarts the watchdog's clock, because the process has not spent that time itself. */
+static void renew_turn(struct vm *vm)
 {
-    lua_Debug frame;
-    bool is_atomic = false;
-    lua_rawgeti(L, LUA_REGISTRYINDEX, vm->atomic);
-    for (int level = 0; !is_atomic && level < ATOMIC_DEPTH && lua_getstack(L, level, &frame); level++) {
-        lua_getinfo(L, "f", &frame);
-        lua_rawget(L, -2);
-        is_atomic = lua_toboolean(L, -1);
-        lua_pop(L, 1);
+    struct interrupt *x = &vm->interrupt;
+    struct worker *w = worker_of(vm);
+    x->renewals = x->renewed_turn == w->turns ? x->renewals + 1 : 1;
+    if (x->renewals <= RENEWALS_MAX)
+        sched_turn_begin_for(w, worker_running(w));
+    x->renewed_turn = w->turns;
+}
+
+/* The hook for code that belongs to no process: a finaliser, or the __tostring of a crashed process's error.
+ * At the turn limit it raises an error in that code, until the code has returned. */
+static void hook_without_process(lua_State *L, struct vm *vm)
+{
+    struct interruption *progress = &vm->interrupt.progress;
+    if (take_requests(L, vm)) {
+        *progress = (struct interruption){.stage = INTERRUPTION_ABORTING};
+        renew_turn(vm);
     }
-    lua_pop(L, 1);
-    return is_atomic;
+    if (progress->stage == INTERRUPTION_ABORTING && !must_wait(L, progress)) {
+        hook_leave(G(L)); /* a pcall inside a finaliser would keep all hooks blocked */
+        raise_here(L, "interrupted after running for too long");
+    }
 }
 
-/* The hook stays set while an atomic function runs. It also stays set until the process's stack is fully
- * unwound, because a loop around pcall could catch a single error and continue. */
+/* Runs a finaliser as if no process were running (deps/luajit/wrap-finalisers.patch). The collector calls it
+ * during any allocation, so it must not act for the interrupted process, or reuse the buffer of its message. */
+static void run_finaliser(lua_State *L, void (*finalise)(lua_State *L))
+{
+    struct vm *vm = G(L)->allocd;
+    struct interrupt *x = &vm->interrupt;
+    struct worker *w = worker_of(vm);
+    struct proc *current = vm->current;
+    struct co *running = vm->running;
+    struct buf scratch = vm->scratch;
+    struct interruption progress = x->progress;
+    bool was_in_turn = vm->thread->in_turn;
+    vm->current = NULL;
+    vm->running = NULL;
+    buf_init(&vm->scratch);
+    if (!was_in_turn)
+        sched_turn_begin_for(w, PID_NONE);
+
+    finalise(L);
+
+    if (!was_in_turn)
+        sched_turn_end(w);
+    if (x->progress.stage == INTERRUPTION_ABORTING && x->renewals > RENEWALS_MAX) /* the process ends too */
+        atomic_fetch_or_explicit(&w->watched.requests, INTERRUPT_END, memory_order_relaxed);
+    x->progress = progress;
+    buf_fini(&vm->scratch);
+    vm->scratch = scratch;
+    vm->running = running;
+    vm->current = current;
+}
+
+/* Raises a stack overflow in user code that runs in the stack's reserve (deps/luajit/stack-reserve.patch).
+ * Returns true if the process has left the reserve. */
+static bool leave_reserve(lua_State *L, struct proc *p, int event)
+{
+    if (frames_running_code(L) == CODE_DOZOR) /* which may be passing a wait on from a nested coroutine */
+        return false;
+    p->is_in_reserve = !lj_state_leavereserve(L);
+    if (p->is_in_reserve && event == LUA_HOOKCOUNT)
+        raise_here(L, "stack overflow");
+    return !p->is_in_reserve;
+}
+
+static void on_stack_reserve(lua_State *L)
+{
+    struct vm *vm = G(L)->allocd;
+    if (!vm->current)
+        return;
+    vm->current->is_in_reserve = true;
+    interrupt_arm(vm);
+}
+
+/* The hook stays set while it waits for dozor's own code. It also stays set until the process's stack is
+ * fully unwound, because a loop around pcall could catch a single error and continue. */
 static void hook(lua_State *L, lua_Debug *ar)
 {
     struct vm *vm = vm_state(L);
-    (void)ar;
+    struct interrupt *x = &vm->interrupt;
+    struct proc *p = vm->current;
     INSIDE(&worker_of(vm)->section);
-    vm->interrupt.hooking = true;
-    bool must_wait = is_in_atomic(L, vm);
-    if (!must_wait)
-        handle_requests(L, vm);
-    vm->interrupt.hooking = false;
-    if (must_wait)
+    luaL_checkstack(L, 4, "interrupt");
+    if (!p) {
+        hook_without_process(L, vm);
         return;
-    if (vm->current && is_over(vm->current))
-        interrupt_raise(L);
-    interrupt_disarm(vm);
+    }
+    x->hooking = true;
+    if (vm->memory.hook_pending)
+        memory_relieve(L, vm);
+    if (take_requests(L, vm))
+        end_turn(L, vm, p);
+    x->hooking = false;
+    if (!is_over(p)) {
+        if (!p->is_in_reserve || leave_reserve(L, p, ar->event))
+            interrupt_disarm(vm);
+    } else if (x->progress.stage == INTERRUPTION_UNWINDING || !must_wait(L, &x->progress)) {
+        x->progress.stage = INTERRUPTION_UNWINDING;
+        raise_exit(L);
+    }
 }
 
 void interrupt_arm(struct vm *vm)
@@ -233,7 +324,7 @@ static void count(lua_State *L, lua_Debug *ar)
     struct vm *vm = vm_state(L);
     struct worker *w = worker_of(vm);
     uint64_t turn = atomic_load_explicit(&w->turn, memory_order_relaxed);
-    if (!vm->current || vm->interrupt.counted_turn != turn) {
+    if (turn == 0 || vm->interrupt.counted_turn != turn) {
         vm->interrupt.counted_turn = turn;
         return;
     }
@@ -269,7 +360,11 @@ static void keep_counting_lines(struct vm *vm)
 void interrupt_disarm(struct vm *vm)
 {
     struct interrupt *x = &vm->interrupt;
-    x->hooked = x->hooking = false;
+    x->progress = (struct interruption){0};
+    x->hooking = false;
+    if (vm->memory.hook_pending) /* the check of the memory runs in the next turn */
+        return;
+    x->hooked = false;
     if (vm->shared->simulation)
         lua_sethook(vm->L, count, LUA_MASKCOUNT, COUNTED);
     else if (lua_gethook(vm->L) == hook) /* do not overwrite a hook that the user has set since */
@@ -285,18 +380,56 @@ static void call_original(lua_State *L)
 {
     lua_pushvalue(L, lua_upvalueindex(1));
     lua_insert(L, 1);
-    lua_call(L, lua_gettop(L) - 1, 0);
+    lua_call(L, lua_gettop(L) - 1, LUA_MULTRET);
 }
 
-/* debug.sethook in a test, where it must not remove dozor's own hooks for good. */
+/* Calls the function of debug.sethook, but only in the user's code, because it may raise an error. */
+static void call_users_hook(lua_State *L, lua_Debug *ar)
+{
+    static const char *const events[] = {"call", "return", "line", "count", "tail return"};
+    if (frames_running_code(L) != CODE_USER)
+        return;
+    lua_getfield(L, LUA_REGISTRYINDEX, USERS_HOOK);
+    lua_pushstring(L, events[ar->event]);
+    if (ar->currentline >= 0)
+        lua_pushinteger(L, ar->currentline);
+    else
+        lua_pushnil(L);
+    lua_call(L, 2, 0);
+}
+
+/* debug.sethook([coroutine,] hook, events [, count]). Unlike LuaJIT's, it leaves dozor's own hooks set. */
 static int set_hook(lua_State *L)
 {
     struct vm *vm = vm_state(L);
-    call_original(L);
-    if (vm->shared->simulation && !lua_gethook(L))
+    int at = lua_isthread(L, 1) ? 2 : 1, mask = 0, every = 0; /* all coroutines have the same hook */
+    if (!lua_isnoneornil(L, at)) {
+        luaL_checktype(L, at, LUA_TFUNCTION);
+        const char *events = luaL_checkstring(L, at + 1);
+        every = luaL_optint(L, at + 2, 0);
+        mask = (strchr(events, 'c') ? LUA_MASKCALL : 0) | (strchr(events, 'r') ? LUA_MASKRET : 0) |
+               (strchr(events, 'l') ? LUA_MASKLINE : 0) | (every > 0 ? LUA_MASKCOUNT : 0);
+    }
+    lua_settop(L, at);
+    lua_setfield(L, LUA_REGISTRYINDEX, USERS_HOOK);
+    lua_sethook(L, call_users_hook, mask, every);
+    if (vm->shared->simulation && !mask)
         lua_sethook(L, count, LUA_MASKCOUNT, COUNTED);
     keep_counting_lines(vm);
+    if (vm->interrupt.hooked)
+        interrupt_arm(vm);
     return 0;
+}
+
+/* debug.gethook */
+static int get_hook(lua_State *L)
+{
+    call_original(L);
+    if (lua_gethook(L) == call_users_hook) {
+        lua_getfield(L, LUA_REGISTRYINDEX, USERS_HOOK);
+        lua_replace(L, 1);
+    }
+    return lua_gettop(L);
 }
 
 static void leave_prompt(struct vm **vm)
@@ -325,8 +458,8 @@ static void wrap_debug_function(lua_State *L, const char *name, lua_CFunction wr
 void interrupt_wrap_debug(lua_State *L)
 {
     wrap_debug_function(L, "debug", prompt);
-    if (vm_shared_of(L)->crashes)
-        wrap_debug_function(L, "sethook", set_hook);
+    wrap_debug_function(L, "gethook", get_hook);
+    wrap_debug_function(L, "sethook", set_hook);
 }
 
 /* Debuggers that are written in Lua show their prompt inside a hook. */
@@ -346,7 +479,7 @@ bool interrupt_is_in_debugger(struct vm *vm)
 static void allow_hook(struct vm *vm)
 {
     global_State *g = G(vm->L);
-    if (hook_active(g) && !(g->hookmask & HOOK_GC))
+    if (hook_active(g) && !is_finalising(vm))
         vm->interrupt.users_hook = NULL;
     hook_leave(g);
 }
@@ -357,7 +490,7 @@ static void on_watchdog_signal(struct vm *vm)
     atomic_store_explicit(&w->watched.received, true, memory_order_relaxed);
     if (atomic_load_explicit(&w->watched.requested_turn, memory_order_relaxed) ==
         atomic_load_explicit(&w->turn, memory_order_relaxed)) {
-        if (vm->interrupt.hooked && !vm->interrupt.hooking)
+        if (vm->interrupt.hooked && (!vm->interrupt.hooking || is_finalising(vm)))
             allow_hook(vm);
         interrupt_arm(vm);
     }
@@ -385,6 +518,8 @@ static int take_signal(void)
     ours.sa_sigaction = on_signal;
     ours.sa_flags = SA_SIGINFO | SA_RESTART;
     sigfillset(&ours.sa_mask);
+    sigdelset(&ours.sa_mask, SIGSEGV); /* a blocked fault would end the program without a report */
+    sigdelset(&ours.sa_mask, SIGBUS);
     for (int signal = SIGRTMAX - 2; signal >= SIGRTMIN; signal--) {
         if (sigaction(signal, NULL, &old))
             continue;
@@ -407,6 +542,8 @@ static void mask(int how, int signal)
 void interrupt_open(struct vm *vm)
 {
     struct interrupt *x = &vm->interrupt;
+    G(vm->L)->reservef = on_stack_reserve;
+    G(vm->L)->finalizef = run_finaliser;
     if (vm->shared->simulation) {
         interrupt_disarm(vm);
         return;
@@ -425,6 +562,7 @@ void interrupt_close(struct vm *vm)
     if (vm->interrupt.signal)
         mask(SIG_BLOCK, vm->interrupt.signal); /* a pending signal must not reach the freed vm */
     profile_close(vm);
+    lua_sethook(vm->L, NULL, 0, 0);
 }
 
 /* The signal is addressed by kernel thread id, so sending it is harmless if the thread has already exited. */

@@ -11,6 +11,10 @@
  * what the watchdog has requested (watched.requests). Setting a hook from another thread would corrupt the
  * Lua state.
  *
+ * The hook marks a process as exiting at once, but unwinds its stack only in the user's code (frames.h). A
+ * process that reaches a wait before that is never resumed. Stack overflows and the errors of the user's debug
+ * hook are kept out of dozor's own code in the same way.
+ *
  * Core functions called from Lua run inside the core's section (sched/section.h) and leave the section on
  * every exit path. The gate_* functions leave the section to run Lua or foreign code. At that point all core
  * structures must be consistent, and no lock may be held. */
@@ -35,12 +39,12 @@ void interrupt_wrap_debug(lua_State *L);
 /* True if the thread is in debug.debug or in a debug hook. */
 bool interrupt_is_in_debugger(struct vm *vm);
 
-/* Sets the Lua hook, which will either unwind the running process (if it is exiting) or check memory use. */
+/* Sets the Lua hook, which checks the memory and the stack, and unwinds the running process if it is exiting. */
 void interrupt_arm(struct vm *vm);
 /* Restores the user's own debug hook when the process stops running. */
 void interrupt_disarm(struct vm *vm);
-/* Raises the error that unwinds an exiting process. */
-int interrupt_raise(lua_State *L);
+/* Unwinds the stack of the running process, which must be exiting. */
+int interrupt_unwind(lua_State *L);
 
 /* Wraps every function in the table on top of the stack so that each function runs inside the core's
  * section. */

@@ -59,11 +59,11 @@ int address_post(struct vm *vm, struct pid to, struct msg **take)
 }
 
 /* Spawns the internal process `name` (such as "@router") on this worker, without waiting for it to start. */
-static struct pid launch_named(lua_State *L, struct vm *vm, const char *name)
+static struct pid launch_named(lua_State *L, struct vm *vm, const char *name, bool is_essential)
 {
     struct pid pid = PID_NONE;
     struct spawn spawn = {.what = SPAWN_BEHAVIOR,
-                          .flags = SPAWN_HIDDEN,
+                          .flags = SPAWN_HIDDEN | (is_essential ? SPAWN_ESSENTIAL : 0),
                           .name = {name, strlen(name)},
                           .timeout_ms = TIME_FOREVER};
     struct msg *m = spawn_hold(&spawn);
@@ -78,12 +78,9 @@ static struct pid launch_named(lua_State *L, struct vm *vm, const char *name)
  * start, because a luv callback may send to an address and cannot wait. */
 static struct pid router_of(lua_State *L, struct vm *vm)
 {
-    if (table_find(&vm->shared->rt->table, vm->router))
-        return vm->router;
-    if (vm->routes)
-        luaL_unref(L, LUA_REGISTRYINDEX, vm->routes);
-    vm->routes = 0;
-    return vm->router = launch_named(L, vm, "@router");
+    if (pid_is_none(vm->router))
+        vm->router = launch_named(L, vm, "@router", true);
+    return vm->router;
 }
 
 struct msg *address_forward(lua_State *L, struct vm *vm, int idx, enum msg_kind kind)
@@ -107,10 +104,10 @@ struct msg *address_forward(lua_State *L, struct vm *vm, int idx, enum msg_kind 
 
 /* --- Lua functions for the router and the coordinator --- */
 
-/* launch(name): spawns the internal process `name` without waiting for it to start. */
+/* launch(name, is_essential): spawns the internal process `name` without waiting for it to start. */
 static int launch(lua_State *L)
 {
-    (void)launch_named(L, vm_state(L), luaL_checkstring(L, 1));
+    (void)launch_named(L, vm_state(L), luaL_checkstring(L, 1), lua_toboolean(L, 2));
     return 0;
 }
 

@@ -98,7 +98,11 @@ static int behavior_replace(lua_State *L)
     size_t len, source_len;
     const char *name = check_text(L, 1, "name", &len);
     const char *source = luaL_checklstring(L, 2, &source_len);
+    const char *setting = lua_pushfstring(L, "behavior:%s", name); /* see runtime/settings.lua */
+    struct blob *value = encode_blob(L, 1, "name", 0);
     int err = behaviors_replace(behaviors(L), name, len, source, source_len);
+    err = err ? err : behaviors_set(behaviors(L), setting, strlen(setting), value);
+    blob_unref(value);
     return err ? vm_raise(L, err, "%s", err_text(err)) : 0;
 }
 
@@ -128,13 +132,13 @@ static int set_everywhere(lua_State *L)
     return err ? vm_raise(L, err, "%s", err_text(err)) : 0;
 }
 
-/* next_setting(last) -> the number, name and value of the first setting after number `last`, or nothing. Also
- * records that this state has applied the settings up to `last`. */
+/* next_setting(after, applied) -> the number, name and value of the first setting after that number, or nothing.
+ * Also records that this state has applied all settings up to `applied`. */
 static int next_setting(lua_State *L)
 {
     const char *name;
     uint32_t number = (uint32_t)lua_tonumber(L, 1);
-    vm_state(L)->last_setting = number;
+    vm_state(L)->last_setting = (uint32_t)lua_tonumber(L, 2);
     struct blob *value = behaviors_next_setting(behaviors(L), &number, &name);
     if (!value)
         return 0;

@@ -1,6 +1,7 @@
 /* lib_events.c - Lua functions for the system processes, event types and hidden processes. */
 #include "proc/request.h"
 #include "vm/function.h"
+#include "vm/error.h"
 #include "vm/ident.h"
 #include "vm/lib.h"
 #include "vm/lib_wait.h"
@@ -46,7 +47,15 @@ static int spawn_hidden(lua_State *L)
     return start_on_this_worker(L, spawn_hold(&s));
 }
 
+/* rank() -> "service" or "essential", or nothing if the running process may run user code */
+static int rank(lua_State *L)
+{
+    enum rank own = process_rank(vm_self(L));
+    lua_pushstring(L, own == RANK_ESSENTIAL ? "essential" : "service");
+    return own >= RANK_SERVICE;
+}
+
 const luaL_Reg lib_events[] = {
     {"system", system_pid},         {"events", events_pid}, {"event_types", event_types},
-    {"spawn_hidden", spawn_hidden}, {NULL, NULL},
+    {"spawn_hidden", spawn_hidden}, {"rank", rank},         {NULL, NULL},
 };

@@ -55,6 +55,16 @@ static int series_add(lua_State *L)
     return 0;
 }
 
+/* series_observe(series, cell, value): adds the value to a histogram's sum, and counts it in that cell. */
+static int series_observe(lua_State *L)
+{
+    struct series *series = check_pointer(L, 1);
+    uint32_t thread = vm_state(L)->thread->index, cell = (uint32_t)luaL_checkinteger(L, 2);
+    metrics_add(series, thread, 0, luaL_checknumber(L, 3));
+    metrics_add(series, thread, cell, 1);
+    return 0;
+}
+
 static int series_set(lua_State *L)
 {
     metrics_set(check_pointer(L, 1), 0, luaL_checknumber(L, 2));
@@ -131,7 +141,9 @@ static int caller_of(lua_State *L)
 }
 
 const luaL_Reg lib_metrics[] = {
-    {"metric_define", metric_define}, {"metric_series", metric_series}, {"series_add", series_add},
-    {"series_set", series_set},       {"metrics_read", metrics_read},   {"name_route", name_route},
-    {"caller_of", caller_of},         {"lease_left_ms", lease_left_ms}, {NULL, NULL},
+    {"metric_define", metric_define}, {"metric_series", metric_series},
+    {"series_add", series_add},       {"series_observe", series_observe},
+    {"series_set", series_set},       {"metrics_read", metrics_read},
+    {"name_route", name_route},       {"caller_of", caller_of},
+    {"lease_left_ms", lease_left_ms}, {NULL, NULL},
 };

@@ -63,7 +63,7 @@ static uint32_t choose(lua_State *L, struct vm *vm, const struct spawn *s)
     uint32_t home = h && !h->local ? 0 : behaviors_thread(vm->shared->behaviors, s->name.s, s->name.len);
     if (s->flags & SPAWN_OWN_WORKER) {
         int added = home                ? ERR_ARGUMENT
-                    : vm->shared->sched ? sched_add_worker(vm->shared->sched, s->flags & SPAWN_HIDDEN)
+                    : vm->shared->sched ? sched_add_worker(vm->shared->sched, spawn_rank(s->flags))
                                         : ERR_SIMULATION;
         if (added == ERR_TOOLARGE)
             vm_raise(L, added, "own_worker: all %d worker threads on this host are in use",

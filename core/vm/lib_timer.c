@@ -11,6 +11,8 @@
 #include "vm/lib_address.h"
 #include "vm/state.h"
 
+#define SWEEP_BYTES (64u << 10) /* the least size of the new timers between two sweeps */
+
 struct send_timer {
     struct timer timer;
     struct list held; /* entry in output.timers while the timer is held back */
@@ -108,11 +110,38 @@ void timers_forget(struct vm *vm, struct output *output)
         delete (vm->thread, list_entry(output->timers.next, struct send_timer, held));
 }
 
+/* True if the destination is the pid of a local process that has ended. */
+static bool is_void(const struct send_timer *timer, struct rt *rt)
+{
+    return timer->to.name_len == 0 && is_here(timer, rt) && !table_find(&rt->table, timer->msg->to);
+}
+
+/* Frees the timers of ended processes whenever the size of all timers may have doubled. An exit cannot free
+ * them itself, because they may belong to any worker. */
+static void sweep(struct vm *vm, const struct send_timer *added)
+{
+    uint32_t it = 0;
+    uint64_t num;
+    void *value;
+    vm->timer_credit -= (int64_t)(sizeof *added + added->msg->len);
+    if (vm->timer_credit > 0)
+        return;
+    vm->timer_credit = SWEEP_BYTES;
+    while (map_next(&vm->timers, &it, &num, &value)) {
+        struct send_timer *timer = value;
+        if (is_void(timer, vm->shared->rt))
+            delete (vm->thread, timer);
+        else
+            vm->timer_credit += (int64_t)(sizeof *timer + timer->msg->len);
+    }
+}
+
 /* Starts the timer, or holds it back until the state change is saved. Pushes the timer's ref. */
 static int begin(lua_State *L, struct send_timer *timer, uint64_t delay, bool holds_outgoing)
 {
     struct vm *vm = vm_state(L);
     struct rt *rt = vm->shared->rt;
+    sweep(vm, timer);
     timer->owner = &vm->timers;
     timer->num = rt_next_ref(rt);
     timer_init(&timer->timer, fire);
@@ -149,7 +178,7 @@ static int check_delay(lua_State *L)
     return 0;
 }
 
-/* cancel_timer(timer) -> true if the timer had not fired yet */
+/* cancel_timer(timer) -> true if the timer had not fired yet, and had not ended with its destination */
 static int cancel_timer(lua_State *L)
 {
     struct vm *vm = vm_state(L);
@@ -157,9 +186,9 @@ static int cancel_timer(lua_State *L)
     if (!vm_to_ref(L, 1, &ref))
         return vm_raise_argument(L, "timer", "a timer returned by send_after", 1);
     struct send_timer *timer = map_get(&vm->timers, ref.num);
+    lua_pushboolean(L, timer && !is_void(timer, vm->shared->rt));
     if (timer)
         delete (vm->thread, timer);
-    lua_pushboolean(L, timer != NULL);
     return 1;
 }
 
@@ -178,25 +207,18 @@ static int wall_ms(lua_State *L)
 
 /* --- casts to owners --- */
 
-/* Sends a cast with this enum owner_code. Those that run alarms and durable messages are flagged
- * MSG_ADDRESSED, so that an error in their handlers does not count as a crash of the child. */
-static void notify(struct thread *t, struct pid to, uint16_t code)
+/* allow_sleep(is_allowed): sets whether the memory limit may send OWNER_SLEEP to the running process. */
+static int allow_sleep(lua_State *L)
 {
-    static const uint8_t nil[] = {0xc0};
-    struct msg *m = msg_new_must(MSG_CAST, NULL, sizeof nil);
-    memcpy(m->bytes, nil, sizeof nil);
-    m->to = to;
-    m->code = code;
-    m->flags |= code == OWNER_TIMER || code == OWNER_DELIVER || code == OWNER_RESUME ? MSG_ADDRESSED : 0;
-    (void)proc_send(t, &m);
-    msg_free(m);
+    vm_self(L)->may_sleep = lua_toboolean(L, 1);
+    return 0;
 }
 
 /* notify_owner(pid, code) */
 static int notify_owner(lua_State *L)
 {
     (void)vm_self(L);
-    notify(vm_thread(L), vm_check_pid(L, 1), (uint16_t)luaL_checkint(L, 2));
+    proc_send_to_owner(vm_thread(L), vm_check_pid(L, 1), (uint16_t)luaL_checkint(L, 2));
     return 0;
 }
 
@@ -223,7 +245,7 @@ static void delete_owner_timer(struct thread *t, struct owner_timer *timer)
 static void fire_owner_timer(struct thread *t, struct timer *base)
 {
     struct owner_timer *timer = container_of(base, struct owner_timer, timer);
-    notify(t, timer->pid, timer->code);
+    proc_send_to_owner(t, timer->pid, timer->code);
     delete_owner_timer(t, timer);
 }
 
@@ -321,7 +343,12 @@ void vm_free_inherited_timers(struct vm_shared *shared, struct thread *system)
     free_all(system, &shared->inherited_timers);
 }
 
-const luaL_Reg lib_timer[] = {{"send_after", send_after},     {"check_delay", check_delay},
-                              {"notify_owner", notify_owner}, {"set_owner_timer", set_owner_timer},
-                              {"cancel_timer", cancel_timer}, {"now", now},
-                              {"wall_ms", wall_ms},           {NULL, NULL}};
+const luaL_Reg lib_timer[] = {{"send_after", send_after},
+                              {"check_delay", check_delay},
+                              {"notify_owner", notify_owner},
+                              {"set_owner_timer", set_owner_timer},
+                              {"cancel_timer", cancel_timer},
+                              {"now", now},
+                              {"wall_ms", wall_ms},
+                              {"allow_sleep", allow_sleep},
+                              {NULL, NULL}};

@@ -78,6 +78,8 @@ void vm_leave(struct vm *vm, struct vm_frame *frame, lua_State *L, bool failed)
     struct proc *p = frame->proc;
     ASSERT(vm->current == p);
     vm->current = frame->previous;
+    if (!vm->current && vm->interrupt.hooked)
+        interrupt_disarm(vm);
     if (failed) {
         struct blob *reason = vm_exit_reason(vm, L, true);
         if (runs(p))

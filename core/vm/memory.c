@@ -1,9 +1,12 @@
 #include "vm/memory.h"
 
+#include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "sched/sched.h"
 #include "vm/report.h"
+#include "vm/weigh.h"
 
 void memory_init(struct memory *h, void (*arm)(struct vm *vm))
 {
@@ -26,8 +29,6 @@ void memory_set_limit(struct memory *h, uint64_t soft_mb)
 
 void memory_remember_turn(struct memory *h, struct pid pid)
 {
-    if (pid_is_none(pid))
-        return;
     size_t bytes = h->used - h->turn_start;
     struct eater *least = &h->eaters[0];
     for (uint32_t i = 0; i < MEMORY_EATERS; i++) {
@@ -70,62 +71,49 @@ struct pid memory_choose_victim(const struct memory *h, struct pid current,
     return worst;
 }
 
-/* --- the size of a state --- */
+/* --- idle children --- */
 
-#define SHORT_STRING 64u      /* shorter strings are not deduplicated: each occurrence is counted */
-#define SLOTS_ALWAYS 64u      /* table slots that may be visited in every state */
-#define SLOTS_SHARED 1000000u /* extra slots for all states; each state may use a quarter of the remainder */
-#define SEEN_MAX     65536u   /* `seen` is cleared between states once it has more entries than this */
+struct sleepers {
+    struct buf idle;  /* an array of struct proc * */
+    bool has_pending; /* a child has yet to handle an earlier request */
+};
 
-/* Returns the size of a string or table, or 0 if it has already been counted. A new table is added to
- * w->seen, so that its contents are visited later. */
-static size_t weigh(struct weighing *w, tvalue v)
+static void list_sleeper(void *ctx, struct thread *t, struct proc *p)
 {
-    uint32_t type = tvalue_type(v);
-    if (type != T_STRING && type != T_TABLE)
-        return 0;
-    const GCstr *s = tvalue_address(v);
-    const GCtab *t = tvalue_address(v);
-    if (type == T_STRING && s->len < SHORT_STRING)
-        return sizeof *s + s->len;
-    if (map_get(&w->seen, v) || map_put(&w->seen, v, w))
-        return 0;
-    if (type == T_STRING)
-        return sizeof *s + s->len;
-    return sizeof *t + t->asize * sizeof(TValue) + (t->hmask ? t->hmask + 1 : 0) * sizeof(Node);
+    struct sleepers *s = ctx;
+    const struct msg *next = mailbox_peek(&p->mail);
+    (void)t;
+    s->has_pending |= next && next->kind == MSG_CAST && next->code == OWNER_SLEEP;
+    if (p->may_sleep && p->state == PROC_IDLE && p->calls.count == 0)
+        (void)buf_append(&s->idle, &p, sizeof(struct proc *)); /* out of memory: this one stays awake */
 }
 
-static size_t weigh_slots(struct weighing *w, const GCtab *t, uint32_t *slots)
+static int by_start(const void *a, const void *b)
 {
-    size_t bytes = 0;
-    for (uint32_t i = 0; i<t->asize && * slots> 0; i++, --*slots)
-        bytes += weigh(w, tab_array(t)[i].u64);
-    for (uint32_t i = 0; i <= t->hmask && *slots > 0; i++, --*slots) {
-        const Node *n = &tab_nodes(t)[i];
-        if (tvalue_type(n->val.u64) != T_NIL)
-            bytes += weigh(w, n->key.u64) + weigh(w, n->val.u64);
+    const struct proc *p = *(struct proc *const *)a, *q = *(struct proc *const *)b;
+    return (p->started_ms > q->started_ms) - (p->started_ms < q->started_ms);
+}
+
+/* Asks idle children to go to sleep, the longest awake first, until their states add up to `wanted` bytes.
+ * They run before any other process can allocate more. Returns true if some child is about to sleep. */
+static bool request_sleep(struct vm *vm, size_t wanted)
+{
+    struct weighing weighing = {.scope = WEIGH_DATA};
+    struct sleepers found = {0};
+    buf_init(&found.idle);
+    sched_each_process(worker_of_thread(vm->thread), list_sleeper, &found);
+    struct proc **sleepers = (struct proc **)(void *)found.idle.data;
+    size_t count = found.idle.len / sizeof(struct proc *), bytes = 0;
+    if (count > 0)
+        qsort(sleepers, count, sizeof(struct proc *), by_start);
+    for (size_t i = 0; i < count && bytes < wanted; i++) {
+        bytes += weigh_process(&weighing, vm, sleepers[i]);
+        proc_send_to_owner(vm->thread, sleepers[i]->pid, OWNER_SLEEP);
+        process_run_next(vm->thread, sleepers[i]);
     }
-    return bytes;
-}
-
-/* The traversal is breadth-first. `seen` preserves insertion order, so it also serves as the queue. */
-size_t memory_of_state(struct vm *vm, const struct proc *p, struct weighing *w)
-{
-    if (p->kind != &vm_kind || !p->kind_index)
-        return 0;
-    if (w->seen.count > SEEN_MAX)
-        map_fini(&w->seen);
-    uint32_t extra = (SLOTS_SHARED - w->slots_used) / 4, slots = SLOTS_ALWAYS + extra, next = w->seen.count;
-    pages_push(vm->L, &vm->states, p->kind_index);
-    size_t bytes = weigh(w, stack_get(vm->L, lua_gettop(vm->L)));
-    lua_pop(vm->L, 1);
-    tvalue v;
-    void *unused;
-    while (slots > 0 && map_next(&w->seen, &next, &v, &unused))
-        if (tvalue_type(v) == T_TABLE)
-            bytes += weigh_slots(w, tvalue_address(v), &slots);
-    w->slots_used += slots < extra ? extra - slots : 0;
-    return bytes;
+    weighing_fini(&weighing);
+    buf_fini(&found.idle);
+    return count > 0 || found.has_pending;
 }
 
 /* --- the limits --- */
@@ -141,9 +129,21 @@ static void alert(struct vm *vm, size_t used)
     }
     h->hook_pending = true;
     h->alarm = h->hard;
+    h->recovered = 0;
     lua_gc(vm->L, LUA_GCSETSTEPMUL, MEMORY_GC_HURRY);
     lua_gc(vm->L, LUA_GCRESTART, 0);
     h->arm(vm);
+}
+
+/* Sets the alarm to the soft limit, but some way beyond the memory in use. Otherwise a state near its limit
+ * would spend all its time collecting garbage. Above the limit, the distance gives the victim time to exit. */
+static void set_alarm(struct memory *h)
+{
+    size_t step = (h->hard - h->soft) / 4;
+    size_t small_step = step < h->soft / 8 ? step : h->soft / 8;
+    size_t alarm = h->used + (h->used > h->soft ? step : small_step);
+    h->alarm = alarm < h->soft ? h->soft : alarm > h->hard ? h->hard : alarm;
+    h->recovered = alarm <= h->soft ? 0 : h->used > h->soft ? h->soft : h->soft - small_step;
 }
 
 void *vm_alloc(void *ctx, void *p, size_t old_size, size_t new_size)
@@ -155,49 +155,67 @@ void *vm_alloc(void *ctx, void *p, size_t old_size, size_t new_size)
     void *q = pack_alloc(&vm->pack, p, old_size, new_size);
     if (q || new_size == 0)
         h->used += new_size - old_size;
+    if (h->used < h->recovered)
+        set_alarm(h);
     return q;
 }
 
-void memory_note_collected(struct memory *h)
-{
-    if (!h->hook_pending && h->used < h->soft)
-        h->alarm = h->soft;
-}
-
-static bool is_alive(void *ctx, struct pid pid)
+static bool may_end(void *ctx, struct pid pid)
 {
     struct proc *p = vm_process(ctx, pid);
-    return p && !(p->flags & PROC_NO_TERMINATE);
+    return p && !(p->flags & PROC_NO_TERMINATE) && process_rank(p) < RANK_SERVICE;
 }
 
-static void end_victim(lua_State *L, struct vm *vm)
+static void log_action(struct vm *vm, enum log_level level, const char *action)
 {
-    struct pid pid = memory_choose_victim(&vm->memory, memory_account(vm->current), is_alive, vm);
-    struct proc *p = vm_process(vm, pid);
-    if (!p || (p->flags & PROC_NO_TERMINATE))
+    char used[24];
+    snprintf(used, sizeof used, "%zu", vm->memory.used >> 20);
+    log_fields(vm->shared->rt->log, level, "a worker has reached worker_memory_mb", "used_mb", used, "action",
+               action, NULL);
+}
+
+static void end_victim(lua_State *L, struct vm *vm, struct pid pid, const char *action)
+{
+    if (!may_end(vm, pid))
         return;
+    struct proc *p = vm_process(vm, pid);
+    log_action(vm, LOG_WARN, action);
     process_begin_exit(vm->thread, p, vm->shared->rt->reasons[REASON_OUT_OF_MEMORY], PROC_NO_TERMINATE);
+    process_run_next(vm->thread, p);
     for (uint32_t i = 0; i < MEMORY_EATERS; i++)
         if (pid_eq(vm->memory.eaters[i].pid, pid))
             vm->memory.eaters[i].bytes = 0;
     report_killed(L, vm, p, REASON_OUT_OF_MEMORY);
 }
 
+/* Children may refuse to sleep, so from halfway to the hard limit a process ends in any case. */
+static void make_room(lua_State *L, struct vm *vm)
+{
+    const struct memory *h = &vm->memory;
+    bool is_urgent = h->used > h->soft + (h->hard - h->soft) / 2;
+    const struct proc *keeper = h->used > h->soft ? weigh_find_keeper(vm, h->soft / 2) : NULL;
+    if (keeper && (may_end(vm, keeper->pid) || !is_urgent)) {
+        end_victim(L, vm, keeper->pid, "ending the process that keeps more than half of it");
+        return;
+    }
+    bool expects_room = request_sleep(vm, h->used - h->soft / 2);
+    struct pid current = process_rank(vm->current) < RANK_SERVICE ? vm->current->pid : PID_NONE;
+    if ((h->used > h->soft && !expects_room) || is_urgent)
+        end_victim(L, vm, memory_choose_victim(h, current, may_end, vm),
+                   "ending the process that has allocated the most");
+    else if (expects_room)
+        log_action(vm, LOG_INFO, "putting idle children to sleep");
+}
+
 void memory_relieve(lua_State *L, struct vm *vm)
 {
     struct memory *h = &vm->memory;
-    size_t step = (h->hard - h->soft) / 4;
     lua_gc(L, LUA_GCCOLLECT, 0);
     lua_gc(L, LUA_GCSETSTEPMUL, MEMORY_GC_STEPMUL);
     if (h->turn_start > h->used) /* freed memory must not count as this turn's allocation */
         h->turn_start = h->used;
     h->hook_pending = false;
-    if (h->used > h->soft)
-        end_victim(L, vm);
-    size_t from = h->used > h->soft ? h->used : h->soft;
-    /* Set the next alarm at least `step` bytes away. Otherwise a state just below its limit would spend all
-     * its time collecting garbage. */
-    h->alarm = h->used + step < h->soft ? h->soft : from + step;
-    if (h->alarm > h->hard)
-        h->alarm = h->hard;
+    if (h->used > h->soft / 4 * 3)
+        make_room(L, vm);
+    set_alarm(h);
 }

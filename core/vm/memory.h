@@ -3,8 +3,8 @@
  * Threads: the owning worker only.
  * Fails:   the allocator returns NULL only when the system is out of memory. It never returns NULL because of
  *          a limit, since a failed allocation may crash compiled code.
- * Above the soft limit, the next interpreted instruction triggers a garbage collection and ends the process
- * that is using too much memory. At the hard limit the worker is abandoned (sched/watchdog_driver.h). */
+ * Above the soft limit, the next interpreted instruction triggers a garbage collection and then memory_relieve
+ * makes room. At the hard limit the worker is abandoned (sched/watchdog_driver.h). */
 #ifndef VM_MEMORY_H
 #define VM_MEMORY_H
 
@@ -29,35 +29,16 @@ void *vm_alloc(void *ctx, void *p, size_t old_size, size_t new_size);
 /* Records how much memory the process allocated during its turn. Called when a turn ends or a new turn
  * begins. */
 void memory_remember_turn(struct memory *h, struct pid pid);
-static inline void memory_note_turn(struct memory *h, struct pid pid)
+static inline void memory_note_turn(struct memory *h, const struct proc *p)
 {
-    if (h->used > h->turn_start + MEMORY_NOTED)
-        memory_remember_turn(h, pid);
+    if (h->used > h->turn_start + MEMORY_NOTED && p && process_rank(p) < RANK_SERVICE)
+        memory_remember_turn(h, p->pid);
     h->turn_start = h->used;
 }
-/* Returns the pid under which a turn of `p` is recorded; `p` may be NULL. An essential process has
- * none, so it is never chosen as a victim. */
-static inline struct pid memory_account(const struct proc *p)
-{
-    return p && !p->is_essential ? p->pid : PID_NONE;
-}
-/* Called from the Lua hook. Collects garbage and, if that frees too little, ends the process that allocated
- * the most. */
+/* Called from the Lua hook while a process is running. Collects garbage. Near the limit, it then puts idle
+ * children to sleep. Above the limit, it ends the process that keeps more than half of it. If there is none,
+ * and no child is idle, it ends the process that has allocated the most. */
 void memory_relieve(lua_State *L, struct vm *vm);
-/* Call after a collection that ran while the worker was idle. */
-void memory_note_collected(struct memory *h);
-
-/* The context for measuring the behaviour states on one worker. Zero the struct before use, and call map_fini
- * on `seen` afterwards. */
-struct weighing {
-    struct map seen;
-    uint32_t slots_used;
-};
-
-/* Returns the size in bytes of the tables and strings in a behaviour's state; 0 for other processes. An
- * object shared by several states counts towards the first state that is measured. The work per pass is
- * limited, so huge states are only partly counted. Call this function only while no process is running. */
-size_t memory_of_state(struct vm *vm, const struct proc *p, struct weighing *w);
 
 /* Chooses the process to end when a collection has not freed enough. `current` is the running process, or
  * PID_NONE. `alive` is called for each recorded process. Returns PID_NONE if there is no candidate. Has no

@@ -208,13 +208,28 @@ struct memory {
     size_t used;
     size_t soft, hard;          /* the limits in bytes; SIZE_MAX: no limit */
     size_t alarm;               /* the value of `used` that triggers the next action */
+    size_t recovered;           /* below this, the alarm is lowered; 0: it is at the soft limit */
     void (*arm)(struct vm *vm); /* sets the Lua hook */
     bool hook_pending;          /* the hook was set and has not run yet */
     size_t turn_start;          /* the value of `used` when the current process started running */
     struct eater eaters[MEMORY_EATERS];
 };
 
+/* The progress of one interruption, since dozor's hook was set. */
+struct interruption {
+    enum {
+        INTERRUPTION_WAITING,   /* no error has been raised yet */
+        INTERRUPTION_UNWINDING, /* the running process is exiting, and every instruction raises */
+        INTERRUPTION_ABORTING,  /* code that belongs to no process has exceeded the turn limit */
+    } stage;
+    uint32_t instructions; /* for which the interruption has waited */
+    uint32_t requests;     /* of the watchdog, to end the turn */
+};
+
 struct interrupt {
+    struct interruption progress;
+    uint64_t renewed_turn; /* the turn whose clock was last restarted, `renewals` times in a row */
+    uint32_t renewals;
     int thread_id; /* kernel thread id; 0: cannot be interrupted */
     int signal;
     bool hooked;         /* dozor's hook is set */
@@ -273,6 +288,7 @@ struct vm {
     uint32_t unused_count;
     struct list forgotten;   /* replaced behaviours that still have processes */
     struct map timers;       /* number -> struct timer of lib_timer.c */
+    int64_t timer_credit;    /* the bytes of new timers until the next sweep (lib_timer.c) */
     struct map owner_timers; /* slot and code -> struct owner_timer of lib_timer.c */
     struct map at_end;       /* slot -> hooks to run when that process exits (exit.c) */
     /* The placeholder behaviour of plain processes; used only to rate-limit their crash reports. */
@@ -288,7 +304,6 @@ struct vm {
      * number to its function or table. */
     int functions;
     int numbers;          /* weak table: function or table -> reference number */
-    int atomic;           /* weak set of the functions that are not interrupted (interrupt.c) */
     int spawning;         /* table: slot -> function or table that a pending spawn will run */
     int pinned;           /* list of the strings in `dests` and `known_texts` */
     int named;            /* list of the values that the last encoded message refers to */

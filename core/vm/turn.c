@@ -320,7 +320,7 @@ static inline void begin_turn(struct vm *vm, struct co *co, struct msg *m)
     co->began_ns = vm->thread->now_ns;
     /* The watchdog times each message separately, even if the coroutine does not yield between messages. */
     sched_turn_begin(worker_of_thread(vm->thread), co->proc);
-    memory_note_turn(&vm->memory, memory_account(co->proc));
+    memory_note_turn(&vm->memory, co->proc);
 }
 
 static void detach(struct co *co)
@@ -392,7 +392,7 @@ static bool take_next_process(struct vm *vm, struct co *co)
     co->proc = p;
     co->turns_left = SLICE_TURNS;
     p->kind_data = co;
-    memory_note_turn(&vm->memory, PID_NONE);
+    memory_note_turn(&vm->memory, NULL);
     vm->current = p;
     return true;
 }
@@ -510,18 +510,24 @@ static void parked(struct vm *vm, struct co *co)
         process_end_turn(vm->thread, p);
 }
 
-static void resume(struct vm *vm, struct co *co, int values)
+static inline void set_running(struct vm *vm, struct co *co)
 {
     vm->running = co;
     vm->current = co->proc;
+    if (co->proc->is_in_reserve)
+        interrupt_arm(vm);
+}
+
+static void resume(struct vm *vm, struct co *co, int values)
+{
+    set_running(vm, co);
     int status = gate_resume(vm, co->L, values);
     if (status == LUA_YIELD && co->proc && !co->proc->wait && !co->ended && !yield_wait(vm, co))
         status = LUA_ERRRUN;
-    memory_note_turn(&vm->memory, memory_account(vm->current));
+    memory_note_turn(&vm->memory, vm->current);
     vm->running = NULL;
     vm->current = NULL;
-    /* If a memory check is still pending, leave the hook set so that the check runs in the next turn. */
-    if (vm->interrupt.hooked && !vm->memory.hook_pending)
+    if (vm->interrupt.hooked)
         interrupt_disarm(vm);
     /* relaxed: other threads read this value only for statistics. */
     atomic_store_explicit(&vm->thread->lua_bytes, vm->memory.used, memory_order_relaxed);
@@ -633,7 +639,7 @@ static struct co *begin_nested(struct vm *vm, struct proc *p)
     caller->given = false;
     caller->request_idx = 0;
     process_end_turn(vm->thread, caller->proc);
-    memory_note_turn(&vm->memory, memory_account(caller->proc));
+    memory_note_turn(&vm->memory, caller->proc);
     process_begin(p);
     vm->caller = caller;
     vm->nested++;
@@ -645,8 +651,7 @@ static bool end_nested(struct vm *vm, struct co *caller, struct co *around)
 {
     vm->nested--;
     vm->caller = around;
-    vm->running = caller;
-    vm->current = caller->proc;
+    set_running(vm, caller);
     if (vm->pending) /* the nested process is exiting, and finishes its exit in a separate turn */
         process_end_turn(vm->thread, vm->pending);
     vm->pending = NULL;

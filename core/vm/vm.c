@@ -51,30 +51,40 @@ uint64_t vm_idle(struct vm *vm, uint64_t idle_since_ns)
     if (!vm->idle_finished)
         return 0;
     vm->idle_memory = vm->memory.used;
-    memory_note_collected(&vm->memory);
     atomic_store_explicit(&vm->thread->lua_bytes, vm->memory.used, memory_order_relaxed);
     return TIME_FOREVER;
 }
 
 /* --- creating a state --- */
 
-/* A loader for package.loaders. Returns the embedded module as a function, or a "not found" string. */
+/* A loader for package.loaders. Returns the embedded module as a function, whose environment is upvalue 1, or
+ * a "not found" string. */
 static int search_embedded(lua_State *L)
 {
     const char *name = luaL_checkstring(L, 1);
     const struct embedded *code = embedded_find(embedded_code, name);
-    if (code && luaL_loadbuffer(L, (const char *)code->data, code->len, code->path) == 0)
-        return 1;
-    lua_settop(L, 1); /* there is no bytecode, or it is for another LuaJIT version: use the source */
-    const struct embedded *e = strncmp(name, "behaviors/", 10) ? embedded_find(embedded_sources, name) : NULL;
-    if (!e) {
+    if (!code) {
         lua_pushfstring(L, "\n\tno module '%s' built into dozor", name);
         return 1;
     }
-    lua_pushfstring(L, "=%s", e->path);
-    if (luaL_loadbuffer(L, (const char *)e->data, e->len, lua_tostring(L, -1)))
+    lua_pushfstring(L, "=%s", code->path);
+    if (luaL_loadbuffer(L, (const char *)code->data, code->len, lua_tostring(L, -1)))
         return lua_error(L);
+    lua_pushvalue(L, lua_upvalueindex(1));
+    lua_setfenv(L, -2);
     return 1;
+}
+
+/* Pushes a table that reads and writes _G, until runtime/globals.lua fills it. */
+static void push_own_globals(lua_State *L)
+{
+    lua_newtable(L);
+    lua_createtable(L, 0, 2);
+    lua_pushvalue(L, LUA_GLOBALSINDEX);
+    lua_setfield(L, -2, "__index");
+    lua_pushvalue(L, LUA_GLOBALSINDEX);
+    lua_setfield(L, -2, "__newindex");
+    lua_setmetatable(L, -2);
 }
 
 void vm_add_searcher(lua_State *L)
@@ -85,7 +95,8 @@ void vm_add_searcher(lua_State *L)
         lua_rawgeti(L, -1, i);
         lua_rawseti(L, -2, i + 1);
     }
-    lua_pushcfunction(L, search_embedded);
+    push_own_globals(L);
+    lua_pushcclosure(L, search_embedded, 1);
     lua_rawseti(L, -2, 1);
     lua_pop(L, 2);
 }
@@ -126,6 +137,10 @@ static void boot(lua_State *L, struct vm *vm)
     lua_setfield(L, -2, "next");
     lua_pushboolean(L, vm->shared->simulation != NULL);
     lua_setfield(L, -2, "simulated");
+    lua_pushboolean(L, worker_of_thread(vm->thread)->is_protected);
+    lua_setfield(L, -2, "is_protected_worker");
+    lua_pushnumber(L, (lua_Number)vm->shared->memory_mb);
+    lua_setfield(L, -2, "worker_memory_mb");
     lua_pushstring(L, vm->shared->script_dir);
     lua_setfield(L, -2, "script_dir");
     lua_pushstring(L, vm->shared->store);
@@ -250,7 +265,6 @@ static int setup(lua_State *L)
     reserve_references(L);
     vm->functions = new_weak_table(L, "v");
     vm->numbers = new_weak_table(L, "k");
-    vm->atomic = new_weak_table(L, "k");
     vm->spawning = new_table(L);
     vm->named = new_table(L);
     vm->pinned = new_table(L);
@@ -314,7 +328,8 @@ struct vm *vm_new(struct thread *t, struct vm_shared *shared)
         return NULL;
     }
     vm->idle_memory = vm->memory.used;
-    memory_set_limit(&vm->memory, shared->simulation ? 0 : shared->memory_mb);
+    if (!shared->simulation && !worker_of_thread(t)->is_protected)
+        memory_set_limit(&vm->memory, shared->memory_mb);
     atomic_store_explicit(&t->lua_bytes, vm->memory.used, memory_order_relaxed);
     interrupt_open(vm);
     return vm;

@@ -50,9 +50,7 @@ int wait_interrupt(lua_State *L)
 {
     struct vm *vm = vm_state(L);
     ASSERT(vm->current && (vm->current->flags & PROC_EXITING));
-    if (vm->running)
-        interrupt_arm(vm);
-    return interrupt_raise(L);
+    return interrupt_unwind(L);
 }
 
 /* A coroutine that the script created yields the wait token, so that its resumer can pass the wait outwards.

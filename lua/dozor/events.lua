@@ -46,6 +46,7 @@ local function run(sub, handler, filter)
   while sub.active do
     local event = process.receive("infinity")
     if not sub.active then break end
+    if type(event) ~= "table" then event = {} end
     if event.type == "down" and event.ref == watch then
       if not (sub.is_main and event.reason == "normal") then break end
     elseif event.seq then
@@ -75,7 +76,8 @@ function M.on_event(handler, opts)
   local me = process.self()
   local sub = { active = true, subscriber = me, is_main = process.whereis("main") == me }
   local filter = { types = opts.types, cluster = opts.cluster == true }
-  local pid = assert(spawn.hidden(function() run(sub, handler, filter) end))
+  local like_subscriber = { rank = core.rank(), timeout_ms = "infinity" }
+  local pid = assert(spawn.hidden(function() run(sub, handler, filter) end, nil, like_subscriber))
   process.call(pid, "ready", "infinity")
   return function()
     if not sub.active then return end

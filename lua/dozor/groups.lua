@@ -15,8 +15,10 @@ local M = {}
 
 local NAME = "dozor.groups"
 
+--- The process is essential, because a restart would silently empty every group.
 local function start_service(node)
-  local ok, result = pcall(spawn.hidden, "groups", {}, { name = NAME, node = node })
+  local opts = { name = NAME, node = node, rank = "essential", own_worker = not core.simulated }
+  local ok, result = pcall(spawn.hidden, "dozor/groups", {}, opts)
   if ok then return end
   local err = result --[[@as dozor.Error]]
   if err.code ~= "name_taken" then error(err, 0) end

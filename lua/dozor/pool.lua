@@ -69,7 +69,7 @@ local function end_all_waits(state)
 end
 
 local function start_measuring(state)
-  if not waits then define_metrics() end
+  if not refusals then define_metrics() end -- `refusals` is defined last
   state.labels = { pool = pool_names.of(process.self(), process.info(process.self())) }
   queue_length:inc(0, state.labels)
   refusals:inc(0, state.labels)

@@ -426,7 +426,7 @@ void sim_client_new(struct sim_life *l, struct thread *t)
     struct pid pid;
     uint32_t node = atomic_load_explicit(&t->rt->nodes.self, memory_order_acquire);
     struct sim_client *c = zalloc_must(1, sizeof *c);
-    int err = table_reserve(&t->rt->table, t->index, false, node, &slot, &pid);
+    int err = table_reserve(&t->rt->table, t->index, RANK_USER, node, &slot, &pid);
     ASSERT(!err);
     c->life = l;
     c->uid = ++l->sim->check.uid;

@@ -73,10 +73,10 @@ static void start_service(struct sim_life *l, struct thread *t)
     struct pid pid;
     struct service *s = zalloc_must(1, sizeof *s);
     s->life = l;
-    int err = table_reserve(&t->rt->table, t->index, true, 0, &slot, &pid);
+    int err = table_reserve(&t->rt->table, t->index, RANK_HELPER, 0, &slot, &pid);
     ASSERT(!err);
     process_init(t, &s->proc, &service_kind, slot, pid, NULL);
-    s->proc.flags |= PROC_TRAPS | PROC_HIDDEN;
+    s->proc.flags |= PROC_TRAPS;
     process_started(t, &s->proc);
     t->rt->system = pid;
 }
@@ -120,7 +120,7 @@ static const struct system_process_ops event_ops = {
 
 void sim_services_start(struct sim_life *l, struct thread *t)
 {
-    int err = system_process_new(t, &event_ops, l, true, NULL, &l->rt.events, NULL, NULL);
+    int err = system_process_new(t, &event_ops, l, RANK_HELPER, NULL, &l->rt.events, NULL, NULL);
     ASSERT(!err);
     atomic_store(&l->rt.event_listeners, 1);
     start_service(l, t);

@@ -1,6 +1,7 @@
 -- durable_spec.lua - durable children of supervisor.start, on a store that the test controls. Run with `--store memory`.
 
 local dozor = require "dozor"
+dozor.groups.members "warm up" -- starts the groups' process now, so that no test counts it as a leak
 local frame = require "dozor.store.frame"
 local store = require "held_store"
 local timings = require "dozor.operate.timings"
@@ -454,7 +455,6 @@ it("links, monitors, kills, queries and groups do not release the held-back mess
     end)
     dozor.kill(other)
   end
-  dozor.stop "dozor.groups"
 end)
 
 it("a reply waits for the commit even if the handler waits after it", function()

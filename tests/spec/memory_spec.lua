@@ -1,5 +1,6 @@
 --- The memory limits of a worker. Run with --worker-memory-mb 64 (the hard limit is then 128) and two workers. The tests themselves
 --- run on the script's worker.
+--- Covers: core/vm/weigh.c
 
 local dozor = require "dozor"
 
@@ -29,7 +30,6 @@ local function worker_memory(pid)
 end
 
 describe("the soft limit", function()
-  -- This test comes first, because a worker that has reached its limit checks it again only some megabytes later.
   it("does not shift the store's results when it ends a process that is queueing an operation", function()
     local client = require "dozor.store.client"
     local id = client.store_id()
@@ -66,28 +66,100 @@ describe("the soft limit", function()
     end)
   end
 
-  it("spares an essential process, such as a sender of the store, that has allocated more over many turns", function()
+  it("spares a service, such as a sender of the store, that has allocated more over many turns", function()
     local me = dozor.self()
     local function hoard(megabytes)
       local kept = {}
       for i = 1, megabytes do
         kept[i] = require "table.new"(MB / 8, 0)
-        dozor.sleep(1)
+        dozor.sleep(0)
       end
       dozor.send(me, "full")
       dozor.receive "infinity"
       return kept
     end
     collectgarbage()
-    local essential = dozor.spawn(function()
-      require("dozor.core").make_essential()
-      hoard(55)
-    end)
+    local service = require("dozor.runtime.spawn").hidden(hoard, { 55 }, { rank = "service" })
     expect_message(function(message) return message == "full" end, 20000)
     local _, ref = dozor.spawn(hoard, { math.huge }, { monitor = true })
     equal(down_reason(ref), "out_of_memory")
-    truthy(dozor.alive(essential))
-    dozor.kill(essential)
+    truthy(dozor.alive(service))
+    dozor.kill(service)
+  end)
+
+  --- Each function returns a value that keeps about 100 KB, which is too little to be noted as the allocation of a turn.
+  for kind, make in pairs {
+    strings = function(n) return ("%010d"):format(n):rep(1e4) end,
+    ["small tables"] = function()
+      local list
+      for _ = 1, 1000 do list = { list } end
+      return list
+    end,
+    closures = function()
+      local numbers = require "table.new"(12500, 0)
+      return function() return numbers end
+    end,
+    ["weak keys"] = function(n) return setmetatable({ [print] = ("%010d"):format(n):rep(1e4) }, { __mode = "k" }) end,
+    code = function(n) return loadstring("return '" .. ("%010d"):format(n):rep(1e4) .. "'", "=template") end,
+    buffers = function() return require("string.buffer").new(1e5) end,
+    cdata = function() return require("ffi").new("char[?]", 1e5) end,
+  } do
+    it("ends a process that slowly keeps most of it, and not a neighbour that allocates more: " .. kind, function()
+      local keeper, ref = dozor.spawn(function()
+        local kept = {}
+        for n = 1, math.huge do
+          kept[n] = make(n)
+          dozor.reply(dozor.receive().from, #kept)
+        end
+      end, {}, { monitor = true })
+      local garbage
+      while pcall(dozor.call, keeper, "more", 20000) do garbage = require "table.new"(50000, 0) end
+      truthy(garbage)
+      equal(down_reason(ref), "out_of_memory")
+      collectgarbage()
+      collectgarbage()
+      truthy(collectgarbage "count" * 1024 < 20 * MB, "freed memory")
+    end)
+  end
+
+  it("does not blame a process for the memory of a module", function()
+    wait_for_exit(dozor.spawn(function() package.loaded.catalogue = require "table.new"(36 * MB / 8, 0) end))
+    local reader = dozor.spawn(server { init = function() return { catalogue = require "catalogue" } end })
+    local _, ref = dozor.spawn(function()
+      local kept = {}
+      for i = 1, math.huge do kept[i] = require "table.new"(MB / 8, #kept % 2) end
+    end, {}, { monitor = true })
+    equal(down_reason(ref), "out_of_memory")
+    truthy(dozor.alive(reader))
+    package.loaded.catalogue = nil
+    dozor.stop(reader)
+  end)
+
+  it("puts idle entities to sleep, and ends no process", function()
+    local crashes, unsubscribe = collect_events { "child_restarted", "worker_stuck" }
+    dozor.supervisor.ensure { name = "carts", child_template = { behavior = "hoarding_cart" } }
+    for i = 1, 1500 do dozor.ref("carts", "c" .. i, 20000):fill() end
+    truthy(dozor.supervisor.count_children("carts").active < 1000, "sleeping entities")
+    equal(dozor.ref("carts", "c1"):size(), 1e5)
+    equal(crashes(), {})
+    unsubscribe()
+    dozor.supervisor.stop "carts"
+  end, 100000)
+
+  it("applies again at the same size after its victim's memory has been freed", function()
+    for _ = 1, 5 do
+      local megabytes = 0
+      collectgarbage()
+      local _, ref = dozor.spawn(function()
+        local kept = {}
+        while true do
+          kept[#kept + 1] = require "table.new"(MB / 8, 0)
+          megabytes = #kept
+        end
+      end, {}, { monitor = true })
+      equal(down_reason(ref), "out_of_memory")
+      truthy(megabytes <= 64, "an end at the limit, not at " .. megabytes .. " MB")
+    end
   end)
 
   it("spares a process that creates much garbage but retains little", function()
@@ -142,4 +214,16 @@ describe("the memory statistics", function()
     truthy(after >= before + 4 * MB, ("more than %d bytes, not %d"):format(before + 4 * MB, after))
     dozor.supervisor.stop(sup)
   end)
+end)
+
+it("a timer ends with the process that it is for, on any worker", function()
+  local payload = ("x"):rep(MB)
+  local before = dozor.uv.resident_set_memory()
+  for i = 1, 1000 do
+    local pid = dozor.spawn("victim", {}, { own_worker = i % 2 == 0 })
+    local timer = dozor.send_after(3600000, pid, payload)
+    dozor.stop(pid)
+    if i <= 2 then equal(dozor.cancel_timer(timer), false) end
+  end
+  truthy(dozor.uv.resident_set_memory() - before < 400 * MB, "freed messages") -- ASan holds back 256 MB
 end)

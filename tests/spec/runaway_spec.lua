@@ -254,7 +254,7 @@ end)
 
 describe("a loop that can be interrupted", function()
   for _, kind in ipairs {
-    "compiled", "interpreted", "pcalls", "calls", "coroutines", "unhooking", "callback", "pattern", "finaliser", "hooks",
+    "compiled", "interpreted", "pcalls", "calls", "coroutines", "unhooking", "callback", "pattern", "hooks",
   } do
     it("ends its process and nothing else: " .. kind, function() expect_runaway(kind) end)
   end

@@ -63,6 +63,7 @@ endif()
 # Workers that are lost leave their memory behind on purpose. A thread interrupted under TSan is not where it seems to be.
 if(NOT DOZOR_SANITIZE MATCHES "thread")
   dz_spec(runaway LABELS release_only slow COST 100 ENVIRONMENT ASAN_OPTIONS=detect_leaks=0 OPTIONS --workers 3 --max-turn-ms 300)
+  dz_spec(isolation LABELS slow ENVIRONMENT ASAN_OPTIONS=detect_leaks=0 OPTIONS --store memory --workers 1 --max-turn-ms 300)
   dz_spec(memory ENVIRONMENT ASAN_OPTIONS=detect_leaks=0
     OPTIONS --store memory --workers 2 --worker-memory-mb 64 --max-turn-ms 60000)
 endif()

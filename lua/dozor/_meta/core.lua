@@ -15,6 +15,8 @@
 ---@field NOREPLY lightuserdata `dozor.NOREPLY` (open.c)
 ---@field json_null lightuserdata `dozor.json.null` (open.c)
 ---@field json_list table the metatable that marks a table as a JSON list (vm.c, like the remaining fields)
+---@field is_protected_worker boolean this worker never runs user code
+---@field worker_memory_mb integer 0 if there is no limit
 ---@field simulated boolean true under `dozor sim`, and under `dozor test` without `--real-time`
 ---@field script_dir? string the directory of the script
 ---@field store? string the host option `store`
@@ -499,6 +501,10 @@ function core.cancel_timer(timer) end
 ---@param code integer an `enum owner_code` of core/proc/message.h
 function core.notify_owner(pid, code) end
 
+---Sets whether the memory limit may ask the running process to go to sleep.
+---@param is_allowed boolean
+function core.allow_sleep(is_allowed) end
+
 ---Sends this process such a cast later. Replaces the process's earlier timer for the same code.
 ---@param code integer
 ---@param delay_ms? dozor.Time nil only cancels the earlier timer
@@ -556,7 +562,7 @@ function core.behavior_forget(name) end
 ---@return string path
 function core.behavior_changed(name) end
 
----Replaces the source that `behavior_find` returns, on all workers.
+---Replaces the source that `behavior_find` returns, and has every worker drop its compiled copy.
 ---@param name string
 ---@param source string
 function core.behavior_replace(name, source) end
@@ -575,12 +581,13 @@ function core.load_native(path) end
 ---@param value any plain data
 function core.set_everywhere(name, value) end
 
----Records that this Lua state has applied the settings up to `last`, and returns the next setting, if any.
----@param last integer 0 at first
+---Records that this Lua state has applied the settings up to `applied`, and returns the next setting, if any.
+---@param after integer the number of the previous setting; 0 at first
+---@param applied integer
 ---@return integer? number
 ---@return string name
 ---@return any value
-function core.next_setting(last) end
+function core.next_setting(after, applied) end
 
 -- -------------------------------------------------------------------------- supervisors: lib_supervisor.c --
 
@@ -630,6 +637,10 @@ function core.event_types() end
 ---@param what function|table
 function core.spawn_hidden(what) end
 
+---The rank of the running process, or nothing if it may run user code.
+---@return dozor.runtime.Rank?
+function core.rank() end
+
 -- --------------------------------------------------------------------------------- cluster: lib_cluster.c --
 
 ---The id of this node.
@@ -660,7 +671,8 @@ function core.mark_global(pid) end
 
 ---Starts the entry point "@name" as a hidden process on this worker, and does not wait for it.
 ---@param name string including the "@"
-function core.launch(name) end
+---@param is_essential? boolean see `enum rank` in core/proc/table.h
+function core.launch(name, is_essential) end
 
 ---This worker's router, which is launched if it is not running.
 ---@return dozor.Pid
@@ -1054,6 +1066,12 @@ function core.metric_series(metric, key) end
 ---@param is_settable? boolean must be true if `series_set` is used on the series too
 function core.series_add(series, cell, amount, is_settable) end
 
+---Adds a value to the sum of a histogram's series, and counts it in a cell.
+---@param series lightuserdata
+---@param cell integer counted from 0
+---@param value number
+function core.series_observe(series, cell, value) end
+
 ---Sets the first cell of a series.
 ---@param series lightuserdata
 ---@param value number
@@ -1178,18 +1196,6 @@ function core.collections() end
 ---The address of a byte that Lua code sets to 1 when it creates cdata with a finaliser.
 ---@return lightuserdata
 function core.cdata_flag() end
-
--- ------------------------------------------------------------------------------ interruption: interrupt.c --
-
----A kill, the turn limit and the memory limit can end a process between any two instructions. They wait until
----this function has returned, so it can change data that the worker's other processes share. It must be
----brief, must not wait or make a tail call, and its calls must not be nested more than three deep.
----@param fn function
-function core.make_atomic(fn) end
-
----Exempts the calling process from the memory limit. Only for a process that allocates on behalf of others,
----runs no user code, and is not restarted.
-function core.make_essential() end
 
 -- ------------------------------------------------------------------------ simulation and tests: lib_sim.c --
 

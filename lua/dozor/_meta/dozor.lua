@@ -397,7 +397,8 @@ function dozor.exit(reason) end
 ---@param timeout_ms? dozor.Time default 5000
 function dozor.stop(dest, reason, timeout_ms) end
 
----Kills a process immediately, without running `terminate`. The exit reason is `"killed"`.
+---Kills a process immediately, without running `terminate`. The exit reason is `"killed"`. An essential
+---process of dozor itself ignores the kill, and a warning is logged.
 ---@param dest dozor.Dest
 function dozor.kill(dest) end
 
@@ -433,6 +434,8 @@ function dozor.sleep(ms) end
 ---Sends `msg` after `ms` milliseconds. The timer fires even if the calling process has ended or its worker
 ---has been lost. The timer is lost if its node goes down. For a timer that survives the loss of a node, use
 ---`set_alarm`. Raises `bad_argument` if `ms` can only be a time since 1970.
+---
+---As in OTP, a timer for the pid of a local process ends when that process does.
 ---@param ms number
 ---@param dest dozor.Dest|dozor.Address
 ---@param msg any
@@ -515,7 +518,7 @@ function dozor.shutdown(code) end
 ---Runs a function, or loads a module, once on every worker, including workers that start later. Use
 ---`every_worker` to set up globals and settings that the whole program needs. The code runs on this worker
 ---immediately. Each of the other workers runs the code before starting its next process or loading its next
----module.
+---module. Workers that run only dozor's own processes leave it out.
 ---
 ---The function is copied to the other workers, so its upvalues must be modules or plain values. Any other
 ---upvalue raises `bad_argument`. The script's changes to `package.path`, `package.cpath` and

@@ -178,22 +178,24 @@ end
 function M.run()
   local is_valid, request = pcall(read_request)
   if not is_valid then
-    return log.error(
-      "spans will not be exported",
-      { cause = type(request) == "table" and request.message or request }
-    )
+    local cause = type(request) == "table" and request.message or request
+    log.error("spans will not be exported", { cause = cause })
+    repeat -- waits for the shutdown, because the host would restart this process
+    until type(process.receive()) == "table"
+    return
   end
   local self = { request = request, resource = read_resource(), warned_at = -math.huge }
   self.exported =
     metrics.define("counter", "dozor_spans_exported", { help = "Spans that the collector took." })
   self.dropped = metrics.define("counter", "dozor_spans_dropped", { help = "Spans that were not exported." })
-  local sender = assert(spawn.hidden(function() run_sender(self) end))
+  local sender = assert(spawn.hidden(function() run_sender(self) end, nil, { link = true }))
   local message = process.receive()
   while type(message) ~= "table" do
     process.send(sender, "a batch is full")
     message = process.receive()
   end
   self.is_stopping = true
+  process.unlink(sender)
   process.monitor(sender)
   process.send(sender, "stop")
   local limit_ms = math.min(SHUTDOWN_MS, message.time_left_ms)

@@ -49,12 +49,13 @@ end
 ---@param first dozor.Pid
 function M.run(first)
   local ring, servers = {}, { [first] = process.monitor(first) }
-  local prober = assert(spawn.hidden(function()
+  local function keep_probing()
     while true do
       probe(ring)
       process.sleep(EVERY_MS)
     end
-  end))
+  end
+  local prober = assert(spawn.hidden(keep_probing, nil, { link = true }))
   while next(servers) do
     local msg = process.receive "infinity"
     if msg.type == "call" then
@@ -64,6 +65,7 @@ function M.run(first)
       servers[msg.pid] = nil
     end
   end
+  process.unlink(prober)
   process.kill(prober)
 end
 
@@ -73,7 +75,7 @@ end
 function M.keep(server)
   if not process.whereis(NAME) then
     -- A remote query runs on a temporary worker, which is released soon, so "@pulse" needs its own.
-    local options = { name = NAME, own_worker = process.node_of(server) ~= core.node() }
+    local options = { name = NAME, rank = "service", own_worker = process.node_of(server) ~= core.node() }
     local ok, err = pcall(spawn.hidden, "@pulse", { server }, options) ---@type boolean, any
     if not ok and err.code ~= "name_taken" then error(err, 0) end
   end

@@ -624,10 +624,7 @@ M.settle_behavior = settings.settle
 
 --- Undoes load_behavior, so that children use the previous code when they next restart.
 ---@param args { name: string, source: string }
-function M.restore_behavior(args)
-  core.behavior_replace(args.name, args.source)
-  settings.renew(args.name, args.source)
-end
+function M.restore_behavior(args) settings.renew(args.name, args.source, args.source) end
 
 M.supervisors = supervisor.list
 

@@ -77,7 +77,7 @@ end
 
 local function add_to_list(entry)
   if not core.whereis_dest(M.LIST) then -- another process may be faster
-    pcall(spawn.hidden, "dozor.pg.slow", {}, { name = M.LIST })
+    pcall(spawn.hidden, "dozor.pg.slow", {}, { name = M.LIST, rank = "service" })
   end
   process.cast(M.LIST, entry)
 end
@@ -133,7 +133,7 @@ end
 ---@param sql string
 ---@return dozor.pg.Statement
 function M.begin(source, sql)
-  if not durations then define_metrics() end
+  if not slow then define_metrics() end -- `slow` is defined last
   if not source.labels then
     local pool = source.pool
     source.labels = { pool = pool and pool_names.of(pool, process.info(pool)) or pool_names.NONE }

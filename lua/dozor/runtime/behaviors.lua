@@ -7,6 +7,7 @@ local core = require "dozor.core"
 local backoff = require "dozor.runtime.backoff"
 local check = require "dozor.check"
 local errors = require "dozor.runtime.errors"
+local globals = require "dozor.runtime.globals"
 local loading = require "dozor.runtime.loading"
 local ports = require "dozor.runtime.ports"
 local settings = require "dozor.runtime.settings"
@@ -151,12 +152,15 @@ local function check_definition(name, value)
   check_behavior(("behaviour '%s'"):format(name), value)
 end
 
---- The environment of a behaviour's file, which forbids new globals. A variable whose `local` was forgotten
---- would be shared by all processes of the worker.
-local function environment(overrides)
+--- The environment of a behaviour's file, which forbids new globals and changes to the standard ones. A
+--- variable whose `local` was forgotten would be shared by all processes of the worker.
+local function environment(overrides, is_built_in)
   return setmetatable(overrides or {}, {
-    __index = _G,
+    __index = is_built_in and globals.own or _G,
     __newindex = function(_, key, value)
+      if rawget(globals.own, key) ~= nil then
+        error(("assignment to the standard global '%s' in a behaviour (missing 'local'?)"):format(key), 2)
+      end
       if rawget(_G, key) == nil then
         local text = "assignment to undeclared global '%s' in a behaviour (missing 'local'?)"
         error(text:format(tostring(key)), 2)
@@ -186,9 +190,10 @@ local function load_failed(name, path, err, location)
 end
 
 local function compile(name, source, path, overrides)
-  local chunk, err = loadstring(source, path:sub(1, 1) == "=" and path or "@" .. path)
+  local is_built_in = path:sub(1, 1) == "="
+  local chunk, err = loadstring(source, is_built_in and path or "@" .. path)
   if not chunk then return load_failed(name, path, err) end
-  setfenv(chunk, environment(overrides))
+  setfenv(chunk, environment(overrides, is_built_in))
   local location
   local function locate(raised)
     if type(raised) == "table" then
@@ -290,8 +295,7 @@ function M.reload(name)
   if not source then return false end
   M.compile(name, source, assert(path))
   local _, earlier = core.behavior_find(name)
-  core.behavior_replace(name, source)
-  settings.renew(name, earlier)
+  settings.renew(name, source, earlier)
   return true
 end
 

@@ -25,7 +25,7 @@ local WAIT = core.WAIT
 local next_turn, prepare = core.next, core.prepare
 core.next = nil -- private to this file
 core.prepare = nil
-local resume, yield, create = coroutine.resume, coroutine.yield, coroutine.create
+local resume, yield, create, status = coroutine.resume, coroutine.yield, coroutine.create, coroutine.status
 ---@diagnostic disable-next-line: deprecated (LuaJIT has isyieldable)
 local isyieldable, running = coroutine.isyieldable, coroutine.running
 
@@ -101,18 +101,14 @@ end
 -- ----------------------------------------------------------------------------- a process's own coroutines --
 
 local MAX_DEPTH = 1000 -- limits nested resumes, each of which uses some of the C stack
-local depth = 0
-
-local function leave(...)
-  depth = depth - 1
-  return ...
-end
+local depths = setmetatable({}, { __mode = "k" }) -- by coroutine, because an exit would skip a decrement
 
 local raw_resume = resume
 function resume(co, ...)
+  local depth = depths[running()] or 0
   if depth >= MAX_DEPTH then return false, "stack overflow (too many nested coroutines)" end
-  depth = depth + 1
-  return leave(raw_resume(co, ...))
+  if status(co) == "suspended" then depths[co] = depth + 1 end
+  return raw_resume(co, ...)
 end
 
 local PROCESS, WAITS = 1, 2
@@ -271,5 +267,6 @@ if core.simulated then
 end
 
 require("dozor.runtime.entry_points")(M.internals)
+require("dozor.runtime.globals").capture()
 
 return M

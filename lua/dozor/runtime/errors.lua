@@ -44,6 +44,19 @@ local function reason_text(reason)
 end
 M.reason_text = reason_text
 
+--- Calls `handler(message)` in an essential process, which must outlive an error about one message. Logs such
+--- an error, and counts it against a test.
+---@param handler fun(message: any)
+function M.contain(handler, message)
+  local ok, err = pcall(handler, message)
+  if ok then return end
+  core.log("error", "an internal process could not handle a message", { "cause" }, { reason_text(err) })
+  core.count_crash(err, reason_text(err))
+  if type(message) == "table" and message.type == "call" then
+    pcall(core.reply_error, message.from, M.as_table(err))
+  end
+end
+
 local function dest_text(dest)
   if type(dest) ~= "table" then return tostring(dest) end
   return ("%s on %s"):format(tostring(dest.name), tostring(dest.node))
@@ -70,7 +83,6 @@ function M.text(err)
   return table.concat(parts, ": ")
 end
 
-local type, next, tostring, pcall = type, next, tostring, pcall -- captured, because a script may replace them
 local metatable_of = debug.getmetatable
 local BRIEF_BYTES = 4096
 

@@ -9,7 +9,7 @@ local util = require "dozor.runtime.util"
 
 local M = {}
 
-local series_add, series_set = core.series_add, core.series_set
+local series_add, series_observe, series_set = core.series_add, core.series_observe, core.series_set
 
 local DEFAULT_SERIES, MAX_SERIES = 1000, 10000
 local MAX_LABELS, MAX_BUCKETS, LABEL_BYTES = 16, 64, 256
@@ -113,8 +113,7 @@ function Histogram:observe(value, labels)
   while buckets[cell] and value > buckets[cell] do
     cell = cell + 1
   end
-  series_add(series, 0, value)
-  series_add(series, cell, 1)
+  series_observe(series, cell, value)
 end
 
 -- ----------------------------------------------------------------------------------------------- defining --

@@ -8,7 +8,8 @@ local ports = require "dozor.runtime.ports"
 
 local M = {}
 
-local last_applied = 0 -- the number of the last setting that this Lua state has applied
+local last_applied = 0 -- this Lua state has applied all settings up to this number
+local last_data = 0 -- likewise, for the settings that run no user code
 local is_set_here = {} -- the names of the settings that this Lua state has published
 local base = {} -- the last values of package.path and package.cpath that were applied here
 
@@ -155,12 +156,13 @@ end
 ---@param name string
 function M.settle(name) core.set_everywhere("outdated:" .. name, false) end
 
---- Makes every worker reload the named behaviour.
+--- Gives the named behaviour a new source, on every worker.
 ---@param name string
+---@param source string
 ---@param earlier string the previous source, for a rollback
-function M.renew(name, earlier)
-  core.set_everywhere("behavior:" .. name, true)
+function M.renew(name, source, earlier)
   core.set_everywhere("outdated:" .. name, earlier)
+  core.behavior_replace(name, source)
   M.catch_up()
 end
 
@@ -218,12 +220,26 @@ local function new_stubs()
   return bytes ~= "" and bytes
 end
 
+local RUNS_USER_CODE = { run = true, stub = true }
+
+--- Applies the new settings that run no user code. Does not wait.
+local function apply_data()
+  while true do
+    local number, name, value = core.next_setting(last_data, last_applied)
+    if not number then return end
+    local kind, rest = name:match "^(%a+):?(.*)$"
+    if not RUNS_USER_CODE[kind] and not is_set_here[name] then apply[kind](rest, value) end
+    last_data = number
+  end
+end
+
 local function apply_all()
   while true do
-    local number, name, value = core.next_setting(last_applied)
+    local number, name, value = core.next_setting(last_applied, last_applied)
     if not number then break end
+    apply_data()
     local kind, rest = name:match "^(%a+):?(.*)$"
-    if not is_set_here[name] then apply[kind](rest, value) end
+    if RUNS_USER_CODE[kind] and not is_set_here[name] then apply[kind](rest, value) end
     last_applied = number
   end
   local bytes = new_stubs()
@@ -233,11 +249,12 @@ local function apply_all()
 end
 
 --- Applies the new settings, in order. A setting may load modules and wait, so nothing is applied unless a
---- process is running.
+--- process is running. A service leaves the user's code to the next other process.
 function M.catch_up()
   local me = core.current()
   if not me or applier == me then return end
-  if not core.next_setting(last_applied) and not new_stubs() then return end
+  if not core.next_setting(last_applied, last_applied) and not new_stubs() then return end
+  if core.is_protected_worker or core.rank() then return apply_data() end
   wait "settings"
   applier = me
   local ok, err = pcall(load, "settings", apply_all)
@@ -258,8 +275,8 @@ end
 function M.fixed(name, make)
   M.catch_up()
   if fixed[name] == nil and make then
-    fixed[name] = make()
-    set_everywhere("fixed:" .. name, fixed[name])
+    core.set_everywhere("fixed:" .. name, make())
+    apply_data()
   end
   return fixed[name]
 end

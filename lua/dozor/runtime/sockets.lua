@@ -455,14 +455,15 @@ end
 local function adapt_classes(names, adapt)
   for _, name in ipairs(names) do
     local meta = debug.getregistry()[name]
-    if meta and not originals[meta] then
-      local methods = meta.__index
-      local own = util.merge({}, methods)
+    if meta and meta.__index.settimeout ~= settimeout then
+      local own = util.merge({}, meta.__index)
+      local methods = util.merge({}, own)
       originals[meta] = own
       methods.settimeout = settimeout
       methods.gettimeout = own.gettimeout and gettimeout
       methods.close = closing(own.close)
       adapt(methods, own, meta)
+      meta.__index = methods
     end
   end
 end

@@ -7,10 +7,14 @@ local M = {}
 
 local C = core.constants()
 local LINK, MONITOR, HIDDEN, OWN_WORKER = C.SPAWN_LINK, C.SPAWN_MONITOR, C.SPAWN_HIDDEN, C.SPAWN_OWN_WORKER
+local RANKS = { service = C.SPAWN_SERVICE, essential = C.SPAWN_ESSENTIAL }
 local core_spawn, type = core.spawn, type
 local NO_OPTIONS = {}
 
+---@alias dozor.runtime.Rank "service"|"essential" see `enum rank` in core/proc/table.h
+
 ---@class dozor.runtime.SpawnOptions : dozor.SpawnOptions
+---@field rank? dozor.runtime.Rank of a hidden process; by default it is only a helper
 ---@field worker? integer the number of the local worker that should run the process, as in `dozor.info`
 
 --- Starts a process and waits until its `init` has returned. Raises what `dozor.spawn` raises, except
@@ -24,7 +28,8 @@ local NO_OPTIONS = {}
 ---@return dozor.Monitor|dozor.Pid|nil ref the monitor; after a timeout, the pid of the cancelled process, if
 ---   known
 function M.start(what, args, opts, timeout_ms, is_hidden)
-  local flags = is_hidden and HIDDEN or 0
+  local flags = 0
+  if is_hidden then flags = HIDDEN + (RANKS[opts.rank] or 0) end
   if opts.link then flags = flags + LINK end
   if opts.monitor then flags = flags + MONITOR end
   if opts.own_worker then flags = flags + OWN_WORKER end

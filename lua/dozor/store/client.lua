@@ -7,6 +7,7 @@
 local core = require "dozor.core"
 local buffer = require "string.buffer"
 local connection = require "dozor.store.connection"
+local ffi = require "ffi"
 local frame = require "dozor.store.frame"
 local location = require "dozor.store.location"
 local log = require "dozor.log"
@@ -60,7 +61,7 @@ local queues = {} -- of all channels
 --- at any moment. Separate *sender* processes send the batches. `try` has its own queue, because the senders
 --- of the other queue block while the store is unavailable.
 local function new_queue(channel, fails_fast)
-  local queue = { waiting = {}, sent = {}, idle = {}, bytes = frame.new_buffer(), late = 0 }
+  local queue = { waiting = {}, sent = {}, idle = {}, bytes = frame.new_buffer(), late = 0, open = false }
   queue.channel = channel
   queue.fails_fast = fails_fast
   queues[#queues + 1] = queue
@@ -96,8 +97,8 @@ local function send_and_wait(dest, message, timeout_ms)
 end
 
 --- Returns the process with this name, and spawns it if necessary.
-local function find_or_spawn(behavior, name, own_worker, args)
-  local opts = { name = name, own_worker = own_worker, timeout_ms = "infinity" }
+local function find_or_spawn(behavior, name, rank, own_worker, args)
+  local opts = { name = name, rank = rank, own_worker = own_worker, timeout_ms = "infinity" }
   local ok, found = pcall(spawn.hidden, behavior, args, opts) ---@type boolean, any
   if ok then return found end
   if found.code == "name_taken" then return found.owner end
@@ -121,7 +122,11 @@ function opened.init() core.cast(self(), "identify") end
 
 function opened.handle_cast()
   if not has_agent then return end
-  if not location.expected_id() then location.expect_id(M.store_id()) end
+  if not location.expected_id() then
+    local ok, id = pcall(M.store_id)
+    if not ok then return end -- "$store" has logged why it cannot open the store
+    location.expect_id(id)
+  end
   enqueue_everywhere { "store_id" }
 end
 
@@ -134,11 +139,13 @@ function M.identify() core.cast("$store/opened", "identify") end
 --- "$store", which another process may have started and which may still be opening the file.
 local function start(channel)
   local service = channel.service
-  local found = find_or_spawn("dozor.store.service", service, not core.simulated, { channel.number })
+  local rank = core.store == "memory" and "essential" or "service" -- a restart would lose the records
+  local found = find_or_spawn("dozor.store.service", service, rank, not core.simulated, { channel.number })
   if has_agent then send_and_wait(found, M.GET_ERROR, "infinity") end
-  find_or_spawn(opened, "$store/opened")
+  find_or_spawn(opened, "$store/opened", "essential")
   if not has_agent then return found end
-  return find_or_spawn(connection.behavior, service .. "/" .. core.own_info().worker, false, { service })
+  local name = service .. "/" .. core.own_info().worker
+  return find_or_spawn(connection.behavior, name, "service", false, { service })
 end
 
 --- Opens the host's store, unless it is open; raises if it cannot. Tries again if the agent is killed
@@ -318,21 +325,25 @@ end
 --- The first batch launches the senders. Its caller does not wait for that, because a wait can be interrupted
 --- by a kill, and may itself need the senders to commit the caller's finished turns (runtime/gate.lua).
 local function open_batch(queue)
-  if not has_senders then core.launch "@store_senders" end
+  if not has_senders then core.launch("@store_senders", true) end
   has_senders = true
   local batch = { count = 0, pids = {}, tokens = {}, age = 0, bytes = false, results = false, err = false }
   batch.opened_ms = core.boot_ms()
   batch.latency_ms = 0
+  batch.ends = { [0] = 0, 0 } -- where each operation ends in `queue.bytes`
+  queue.bytes:reset()
+  local sender = queue.idle[#queue.idle]
+  if sender then await_wake(sender.pid, sender.token) end
+  queue.idle[#queue.idle] = nil
   queue.waiting[#queue.waiting + 1] = batch
   queue.open = batch
-  local sender = remove(queue.idle)
-  if sender then await_wake(sender.pid, sender.token) end
   return batch
 end
 
 local function close_batch(queue)
-  queue.open.bytes = queue.bytes:get()
-  queue.open = nil
+  local batch = queue.open
+  batch.bytes = ffi.string(queue.bytes:ref(), batch.ends[batch.count])
+  queue.open = false
 end
 
 local function age_batches(queue)
@@ -352,7 +363,6 @@ end
 --- The body of a process that wakes the processes waiting for a late batch, or for a batch queued after it,
 --- so that they can make themselves interruptible.
 local function watch_batches()
-  core.make_essential()
   while true do
     if in_flight == 0 then
       watcher = { pid = self(), token = await_token() }
@@ -370,6 +380,7 @@ end
 
 local function deliver(queue, batch)
   if batch == queue.open then close_batch(queue) end
+  if batch.count == 0 then return end
   local sent = queue.sent
   sent[#sent + 1] = batch
   in_flight = in_flight + 1
@@ -382,6 +393,7 @@ local function deliver(queue, batch)
   elseif reply.cause then
     batch.err = { code = "store_unavailable", message = reply.cause }
   else
+    assert(#reply == batch.count, "the store's results do not belong to the operations of their batch")
     batch.results = reply
     batch.latency_ms = core.boot_ms() - batch.opened_ms
     latency:observe(batch.latency_ms / 1000)
@@ -393,7 +405,6 @@ local function deliver(queue, batch)
 end
 
 local function run_sender(queue)
-  core.make_essential()
   local me = { pid = self() }
   while true do
     while queue.waiting[1] do
@@ -408,28 +419,36 @@ end
 
 --- The body of the process "@store_senders", which starts this worker's senders.
 function M.start_senders()
+  if latency then return end -- the first launch was repeated
   define_metrics()
-  spawn.hidden(watch_batches)
+  local opts = { rank = "essential", timeout_ms = "infinity" }
+  spawn.hidden(watch_batches, nil, opts)
   for _, queue in ipairs(queues) do
     for _ = 1, 2 do -- two batches in flight
-      spawn.hidden(function() run_sender(queue) end)
+      spawn.hidden(function() run_sender(queue) end, nil, opts)
     end
   end
 end
 
+--- False if the open batch is full, or is followed by the bytes of an operation that has not been counted.
+local function can_append(queue, batch)
+  local size = batch.ends[batch.count]
+  return batch.count < BATCH_COUNT and size < BATCH_BYTES and size == #queue.bytes
+end
+
 --- Adds an operation to the open batch, whose reply wakes `pid`. Returns the batch and the operation's index
---- in it.
+--- in it. Any step may fail, so the operation counts only with the assignment to `count`.
 function enqueue(queue, operation, pid, token)
-  queue.bytes:encode(operation)
-  local batch = queue.open or open_batch(queue)
+  local batch = queue.open
+  if batch and not can_append(queue, batch) then close_batch(queue) end
+  batch = queue.open or open_batch(queue)
   local place = batch.count + 1
-  batch.count = place
   batch.pids[place] = pid
   batch.tokens[place] = token
-  if place == BATCH_COUNT or #queue.bytes >= BATCH_BYTES then close_batch(queue) end
+  batch.ends[place] = #queue.bytes:encode(operation)
+  batch.count = place
   return batch, place
 end
-core.make_atomic(enqueue) -- an encoded operation that is not counted would shift the results of the others
 
 --- Queues the operation and waits. Returns its batch, which then has results or an error, and its index in
 --- the batch.
@@ -507,10 +526,18 @@ end
 function M.call(name, ...) return M.run { name, ... } end
 
 --- Like `run`, but may return LOCKED. It gives up at the deadline, and then returns nil. The operation may
---- still be committed.
+--- still be committed. During an outage it is not queued behind a full batch, because the operations of
+--- callers that keep giving up would fill the memory.
 local function run_until(operation, deadline)
+  local queue = channel_of(operation).blocking
+  while queue.late > 0 and queue.waiting[2] do
+    if core.now() >= deadline then return nil end
+    describe_wait "store"
+    core.sleep(math.max(math.min(WATCH_MS, deadline - core.now()), 0))
+    result()
+  end
   local token = await_token()
-  local batch, place = enqueue(channel_of(operation).blocking, operation, self(), token)
+  local batch, place = enqueue(queue, operation, self(), token)
   while not batch.results and not batch.err do
     describe_wait "store"
     await_park(token, math.max(deadline - core.now(), 0))
@@ -606,7 +633,8 @@ end
 local function run_aside(role, operation, timeout_ms, wait_ms)
   local name = "$store/" .. role
   local has_own_worker = role == "queries" or role == "listings" or role == "leases"
-  local dest = core.whereis_dest(name) or find_or_spawn("dozor.store.side", name, has_own_worker, { role })
+  local dest = core.whereis_dest(name)
+    or find_or_spawn("dozor.store.side", name, "service", has_own_worker, { role })
   operation.timeline = M.timeline()
   describe_wait "store"
   local reply = send_and_wait(dest, { operation = operation, timeout_ms = timeout_ms, pid = self() }, wait_ms)

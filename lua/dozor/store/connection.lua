@@ -106,12 +106,18 @@ local function flush(self)
   self.callers = {}
 end
 
---- Sends each caller of the oldest batch the results of its operations.
+--- Sends each caller of the oldest batch the results of its operations. If their number is wrong, none can be
+--- attributed, so each caller gets an empty list, and fails its assertion.
 local function on_results(self, results)
   local callers, at = self.in_flight[self.first], 0
   self.in_flight[self.first] = nil
   self.first = self.first + 1
   flush(self)
+  local expected = 0
+  for _, caller in ipairs(callers) do
+    expected = expected + caller.count
+  end
+  if #results ~= expected then results = {} end
   for _, caller in ipairs(callers) do
     local part = table.move(results, at + 1, at + caller.count, 1, {})
     at = at + caller.count

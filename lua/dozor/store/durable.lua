@@ -220,7 +220,7 @@ local function compile_pick(names)
     copies[i] = ("picked[%q] = state[%q]"):format(name, name)
   end
   local source = ("return function(state, picked) %s end"):format(table.concat(copies, " "))
-  return assert(loadstring(source, "=[dozor]/(durable fields)"))()
+  return setfenv(assert(loadstring(source, "=[dozor]/(durable fields)")), getfenv(1))()
 end
 
 --- Returns the behaviour's layout. If the behaviour lists its durable fields, its processes can share the

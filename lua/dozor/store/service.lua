@@ -12,6 +12,7 @@ local core = require "dozor.core"
 local buffer = require "string.buffer"
 local client = require "dozor.store.client"
 local connection = require "dozor.store.connection"
+local errors = require "dozor.runtime.errors"
 local frame = require "dozor.store.frame"
 local location = require "dozor.store.location"
 local log = require "dozor.log"
@@ -223,6 +224,19 @@ function M.handle_call(message, state, from)
   local batch = frame.values(connection.bytes_of(state.parts, message))
   connection.reply(from, message[4], state.memory:commit(batch))
   return process.NOREPLY
+end
+
+-- With the records in memory the process is essential, so an error fails only its call. It gets no casts.
+if core.store == "memory" then
+  local handle_call = M.handle_call
+  M.handle_cast = nil
+  M.handle_info = nil
+  ---@diagnostic disable-next-line: duplicate-set-field
+  function M.handle_call(message, state, from)
+    local ok, reply = pcall(handle_call, message, state, from)
+    if ok then return reply end
+    return process.reply_error(from, errors.as_table(reply))
+  end
 end
 
 -- ------------------------------------------------------------------------------------------------ backups --

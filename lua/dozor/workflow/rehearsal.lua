@@ -32,11 +32,11 @@ local function run_isolated(ms, fn, ...)
     end
   end
   replace(
-    os,
+    _G.os, -- the user's; see runtime/globals.lua
     "time",
     function(time, fields) return fields and time(fields) or time() + math.floor(ms / 1000) end
   )
-  replace(os, "date", function(date, format, seconds) return date(format, seconds or os.time()) end)
+  replace(_G.os, "date", function(date, format, seconds) return date(format, seconds or _G.os.time()) end)
   for _, name in ipairs { "wall_ms", "now" } do
     replace(api, name, function(clock) return clock() + ms end)
   end

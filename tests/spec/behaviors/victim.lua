@@ -41,11 +41,6 @@ function harm.stuck()
   dozor.uv.sleep(2 ^ 31 - 1)
 end
 
-function harm.finaliser()
-  getmetatable(newproxy(true)).__gc = function() while true do end end
-  collectgarbage()
-end
-
 function harm.hooks()
   debug.sethook(function() while true do end end, "l")
   local _ = 1

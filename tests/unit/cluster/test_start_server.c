@@ -2,9 +2,9 @@
 #include "cluster/state.h"
 #include "remote_spawns.h"
 
-static int spare_thread(void *ctx, const char *name, size_t len, bool hidden)
+static int spare_thread(void *ctx, const char *name, size_t len, enum rank rank)
 {
-    assert_false(hidden);
+    assert_int_equal(rank, RANK_USER);
     assert_int_equal(len, 5);
     assert_memory_equal(name, "thing", 5);
     stepped_note(&((struct host *)ctx)->runtime, "add");

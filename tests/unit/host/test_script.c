@@ -125,7 +125,8 @@ static void only_the_first_exit_reason_of_the_script_is_recorded(void **state)
     struct hosted *f = *state;
     struct host *host = &f->host->core;
     struct blob **reasons = host->rt.reasons;
-    struct proc main = {.pid = {0, 7, 1}}, other = {.pid = {0, 7, 2}};
+    struct slot slot = {.rank = RANK_USER};
+    struct proc main = {.pid = {0, 7, 1}, .slot = &slot}, other = {.pid = {0, 7, 2}, .slot = &slot};
     void (*ended)(void *, struct thread *, struct proc *, struct blob *) = host->rt.ports.crashed;
     host->main = main.pid;
     ended(host, &f->thread, &other, reasons[REASON_NORMAL]);

@@ -137,7 +137,7 @@ static void service_rejects_calls_and_stops_and_keeps_running(void **state)
     struct hosted *f = *state;
     dz_process system = process_of(f->host, f->host->core.rt.system);
     assert_int_equal(hosted_call(f, system, "1", NULL), ERR_UNHANDLED);
-    assert_int_equal(hosted_end(f, system, "\"normal\""), ERR_UNHANDLED);
+    assert_int_equal(hosted_end(f, system, "\"normal\""), ERR_ARGUMENT);
     assert_int_equal(dz_host_cast(f->host, system, hosted_value(f, "1")), 0);
     struct blob *reason = f->host->core.rt.reasons[REASON_SHUTDOWN];
     proc_send_signal(&f->thread, MSG_EXIT, PID_NONE, f->host->core.rt.system, 0, reason);

@@ -158,7 +158,7 @@ static inline struct actor *actor_new(struct thread *t, const struct actor_role 
     struct slot *slot;
     struct pid pid;
     uint32_t node = atomic_load_explicit(&t->rt->nodes.self, memory_order_acquire);
-    assert_int_equal(table_reserve(&t->rt->table, t->index, false, node, &slot, &pid), 0);
+    assert_int_equal(table_reserve(&t->rt->table, t->index, RANK_USER, node, &slot, &pid), 0);
     struct actor *a = actor_alloc(role, name, data);
     process_init(t, &a->proc, &actor_kind, slot, pid, NULL);
     return a;

@@ -33,7 +33,7 @@ static struct pid start(struct fixture *f)
 {
     struct slot *slot;
     struct pid pid;
-    assert_int_equal(table_reserve(&f->table, 1, false, 0, &slot, &pid), 0);
+    assert_int_equal(table_reserve(&f->table, 1, RANK_USER, 0, &slot, &pid), 0);
     return pid;
 }
 

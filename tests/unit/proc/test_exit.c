@@ -193,7 +193,7 @@ static void a_refused_start_frees_its_slot_and_answers(void **state)
     struct pid pid;
     stepped_init(&runtime);
     struct actor *a = stepped_actor(&runtime, 1, 'a');
-    assert_int_equal(table_reserve(&runtime.rt.table, 1, false, 0, &slot, &pid), 0);
+    assert_int_equal(table_reserve(&runtime.rt.table, 1, RANK_USER, 0, &slot, &pid), 0);
     assert_int_equal(names_register(&runtime.rt.names, &runtime.rt.table, "n", 1, pid, NULL), 0);
     await(&runtime, a, 5);
     struct msg *spawn = actor_msg(MSG_SPAWN, a->proc.pid, pid, 5, 1);

@@ -30,7 +30,7 @@ static void abandoned_start_frees_its_slot(void **state)
     struct slot *slot;
     struct pid pid;
     stepped_init(&runtime);
-    assert_int_equal(table_reserve(&runtime.rt.table, 1, false, 0, &slot, &pid), 0);
+    assert_int_equal(table_reserve(&runtime.rt.table, 1, RANK_USER, 0, &slot, &pid), 0);
     inbox_deliver(&runtime.threads[1],
                   actor_msg(MSG_CAST, PID_NONE, pid, 0, 1)); /* too early: the process does not exist yet */
     assert_non_null(table_find(&runtime.rt.table, pid));
@@ -46,7 +46,7 @@ static void message_before_the_start_does_not_leak_mailbox_capacity(void **state
     struct slot *slot;
     struct pid pid;
     stepped_init(&runtime);
-    assert_int_equal(table_reserve(&runtime.rt.table, 1, false, 0, &slot, &pid), 0);
+    assert_int_equal(table_reserve(&runtime.rt.table, 1, RANK_USER, 0, &slot, &pid), 0);
     assert_int_equal(actor_send(&runtime.threads[1], MSG_CAST, PID_NONE, pid, 0, 1), 0);
     assert_int_equal(actor_send(&runtime.threads[2], MSG_CAST, PID_NONE, pid, 0, 1), 0);
     assert_int_equal(table_messages(slot), 2); /* still in transit */

@@ -25,7 +25,7 @@ static void fini(struct fixture *f)
 static struct slot *born(struct fixture *f, struct pid *pid)
 {
     struct slot *s;
-    assert_int_equal(table_reserve(&f->t, 1, false, 0, &s, pid), 0);
+    assert_int_equal(table_reserve(&f->t, 1, RANK_USER, 0, &s, pid), 0);
     return s;
 }
 

@@ -367,7 +367,7 @@ static void a_helper_is_neither_counted_nor_listed(void **state)
     struct pid pid = start(&runtime, a, &s);
     stepped_leave(&runtime, 1, a);
     assert_int_equal(atomic_load(&runtime.rt.table.count), 1);
-    assert_true(table_find(&runtime.rt.table, pid)->proc->flags & PROC_HIDDEN);
+    assert_int_equal(table_rank(table_find(&runtime.rt.table, pid)), RANK_HELPER);
     stepped_signal(&runtime, MSG_KILL, PID_NONE, pid, 0);
     stepped_fini(&runtime);
 }

@@ -43,7 +43,7 @@ static void hire(struct stepped_runtime *runtime, struct clerk *c)
 {
     *c = (struct clerk){.runtime = runtime};
     assert_int_equal(
-        system_process_new(&runtime->threads[1], &clerk_ops, c, false, NULL, &c->pid, NULL, &c->n), 0);
+        system_process_new(&runtime->threads[1], &clerk_ops, c, RANK_USER, NULL, &c->pid, NULL, &c->n), 0);
 }
 
 static void system_process_handles_messages_in_order(void **state)
@@ -126,13 +126,13 @@ static void system_process_replies_to_the_spawn_after_starting(void **state)
     struct pid pid;
     stepped_init(&runtime);
     struct actor *a = stepped_actor(&runtime, 1, 'a');
-    assert_int_equal(table_reserve(&runtime.rt.table, THREAD_SYSTEM, false, 0, &slot, &pid), 0);
+    assert_int_equal(table_reserve(&runtime.rt.table, THREAD_SYSTEM, RANK_USER, 0, &slot, &pid), 0);
     stepped_enter(a);
     a->wait = (struct wait){.kind = WAIT_REPLY, .ref = 70};
     process_wait(&runtime.threads[1], &a->proc, &a->wait, TIME_FOREVER);
     struct msg *spawn = actor_msg(MSG_SPAWN, a->proc.pid, pid, 70, 0);
-    assert_int_equal(system_process_new(&runtime.threads[0], &clerk_ops, &c, false, slot, &pid, &spawn, &c.n),
-                     0);
+    assert_int_equal(
+        system_process_new(&runtime.threads[0], &clerk_ops, &c, RANK_USER, slot, &pid, &spawn, &c.n), 0);
     assert_null(spawn);
     stepped_leave(&runtime, 1, a);
     stepped_expect(&runtime, "");

@@ -8,7 +8,7 @@
 static struct slot *reserve(struct table *t, struct pid *pid)
 {
     struct slot *s;
-    assert_int_equal(table_reserve(t, 2, false, 0, &s, pid), 0);
+    assert_int_equal(table_reserve(t, 2, RANK_USER, 0, &s, pid), 0);
     return s;
 }
 
@@ -108,8 +108,8 @@ static void iteration_returns_live_visible_processes_in_slot_order(void **state)
     table_init(&t);
     reserve(&t, &a);
     struct slot *gone = reserve(&t, &b);
-    assert_int_equal(table_reserve(&t, 1, true, 0, &s, &hidden), 0);
-    assert_int_equal(table_reserve(&t, 1, false, 4, &s, &c), 0);
+    assert_int_equal(table_reserve(&t, 1, RANK_HELPER, 0, &s, &hidden), 0);
+    assert_int_equal(table_reserve(&t, 1, RANK_USER, 4, &s, &c), 0);
     table_release(&t, gone);
     assert_int_equal(atomic_load(&t.count), 2);
     assert_true(table_next(&t, &index, &pid));
@@ -208,7 +208,7 @@ static void *churn(void *arg)
     for (int i = 0; i < 5000; i++) {
         struct slot *s;
         struct pid pid;
-        if (table_reserve(t, 1, false, 0, &s, &pid) || table_find(t, pid) != s ||
+        if (table_reserve(t, 1, RANK_USER, 0, &s, &pid) || table_find(t, pid) != s ||
             !table_reserve_room(s, s->gen, 10))
             return arg;
         table_give_back(s, 10);

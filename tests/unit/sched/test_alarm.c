@@ -44,8 +44,8 @@ static void told_init(struct told *t)
     stepped_init(&t->runtime);
     t->log = (struct log){take_line, t, LOG_DEBUG};
     t->runtime.rt.log = &t->log;
-    assert_int_equal(system_process_new(&t->runtime.threads[0], &hub_ops, t, true, NULL, &t->hub, NULL, NULL),
-                     0);
+    assert_int_equal(
+        system_process_new(&t->runtime.threads[0], &hub_ops, t, RANK_HELPER, NULL, &t->hub, NULL, NULL), 0);
     t->runtime.rt.events = t->hub;
 }
 

@@ -27,7 +27,7 @@ static const struct actor_role relay_role = {.message = relay_message};
 static struct slot *reserve(struct world *world, uint32_t thread, struct pid *pid)
 {
     struct slot *slot;
-    assert_int_equal(table_reserve(&world->rt.table, thread, false, 0, &slot, pid), 0);
+    assert_int_equal(table_reserve(&world->rt.table, thread, RANK_USER, 0, &slot, pid), 0);
     return slot;
 }
 
@@ -204,14 +204,14 @@ static void worker_added_later_runs_and_is_excluded_from_placement(void **state)
     (void)state;
     struct world world = {0};
     world_start(&world, 2);
-    assert_int_equal(sched_add_worker(&world.sched, false), 3);
+    assert_int_equal(sched_add_worker(&world.sched, RANK_USER), 3);
     assert_int_equal(atomic_load(&world.started), 4);
     assert_int_equal(thread_post(&world.foreign, 3, announce_thread, &world), 0);
     assert_true(world_reaches(&world.done, 3));
     for (int i = 0; i < 20; i++)
         assert_in_range(world.rt.ports.choose_thread(NULL, &world.foreign), 1, 2);
     sched_stop(&world.sched);
-    assert_int_equal(sched_add_worker(&world.sched, false), ERR_SHUTDOWN);
+    assert_int_equal(sched_add_worker(&world.sched, RANK_USER), ERR_SHUTDOWN);
     assert_int_equal(atomic_load(&world.stopped), 4);
     world_fini(&world);
 }
@@ -300,8 +300,8 @@ static void failed_worker_start_is_retried_on_the_next_request(void **state)
     (void)state;
     struct world world = {.hooks.thread_start = fail_once};
     world_start(&world, 1);
-    assert_int_equal(sched_add_worker(&world.sched, false), ERR_NOMEM);
-    assert_int_equal(sched_add_worker(&world.sched, false), 2);
+    assert_int_equal(sched_add_worker(&world.sched, RANK_USER), ERR_NOMEM);
+    assert_int_equal(sched_add_worker(&world.sched, RANK_USER), 2);
     assert_int_equal(thread_post(&world.foreign, 2, say_done, &world), 0);
     assert_true(world_reaches(&world.done, 1));
     world_stop(&world);

@@ -37,7 +37,8 @@ static void probe_make(struct probe *probe, struct world *world)
 {
     *probe = (struct probe){.world = world};
     assert_int_equal(
-        system_process_new(&world->foreign, &probe_ops, probe, true, NULL, &probe->pid, NULL, NULL), 0);
+        system_process_new(&world->foreign, &probe_ops, probe, RANK_HELPER, NULL, &probe->pid, NULL, NULL),
+        0);
 }
 
 static void probe_stop(struct world *world, struct probe *probes, int count)

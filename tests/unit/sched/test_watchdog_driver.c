@@ -117,13 +117,13 @@ static void process_with_a_dedicated_worker_may_block(void **state)
 {
     (void)state;
     struct stuck_worker *s = stuck_worker_new(LIMIT_MS);
-    int index = sched_add_worker(&s->world.sched, false);
+    int index = sched_add_worker(&s->world.sched, RANK_USER);
     assert_int_equal(index, 3);
     sched_own(&s->world.sched, 3, PID_NONE);
-    assert_int_equal(sched_add_worker(&s->world.sched, false), 3); /* an unowned worker is reused */
-    assert_int_equal(sched_add_worker(&s->world.sched, false), 4);
+    assert_int_equal(sched_add_worker(&s->world.sched, RANK_USER), 3); /* an unowned worker is reused */
+    assert_int_equal(sched_add_worker(&s->world.sched, RANK_USER), 4);
     sched_own(&s->world.sched, 3, s->stuck); /* not reused while its owner is alive */
-    assert_int_equal(sched_add_worker(&s->world.sched, false), 5);
+    assert_int_equal(sched_add_worker(&s->world.sched, RANK_USER), 5);
     stuck_worker_delete(s);
 }
 

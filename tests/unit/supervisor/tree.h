@@ -290,7 +290,7 @@ static inline struct pid tree_make_child(struct tree *w, struct thread *t, const
     struct actor *child = tree_new_child(w, "made", 4, what, strlen(what));
     struct slot *slot;
     struct pid pid;
-    assert_int_equal(table_reserve(&w->runtime.rt.table, t->index, false, 0, &slot, &pid), 0);
+    assert_int_equal(table_reserve(&w->runtime.rt.table, t->index, RANK_USER, 0, &slot, &pid), 0);
     process_init(t, &child->proc, &actor_kind, slot, pid, NULL);
     tree_child_of(child)->pid = pid;
     return pid;
@@ -794,9 +794,9 @@ static inline void tree_init(struct tree *w)
                                 .place_waits = tree_place_waits,
                                 .behavior_hash = tree_behavior_hash};
     driver_init(&w->driver, &w->runtime.rt, &ports);
-    assert_int_equal(
-        system_process_new(&w->runtime.threads[0], &tree_client_ops, w, true, NULL, &w->client, NULL, NULL),
-        0);
+    assert_int_equal(system_process_new(&w->runtime.threads[0], &tree_client_ops, w, RANK_HELPER, NULL,
+                                        &w->client, NULL, NULL),
+                     0);
     w->runtime.rt.events = w->runtime.rt.system = w->client;
     atomic_store(&w->runtime.rt.event_listeners, 1); /* the `client` process is the subscriber */
 }

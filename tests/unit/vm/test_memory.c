@@ -22,9 +22,9 @@ static bool lives(void *ctx, struct pid pid)
 /* A turn of the process that leaves `bytes` more in use. */
 static void turn(struct memory *m, uint32_t slot, size_t bytes)
 {
-    memory_note_turn(m, PID_NONE);
+    memory_note_turn(m, NULL);
     m->used += bytes;
-    memory_note_turn(m, process(slot));
+    memory_note_turn(m, &(struct proc){.pid = process(slot), .slot = &(struct slot){.rank = RANK_USER}});
 }
 
 static void expect_blame(const struct memory *m, struct pid current, struct pid *dead, uint32_t slot)
@@ -54,7 +54,7 @@ static void turn_that_allocated_the_excess_is_blamed(void **state)
     memory_init(&m, NULL);
     memory_set_limit(&m, 100);
     turn(&m, 1, 70 * MB);
-    memory_note_turn(&m, PID_NONE);
+    memory_note_turn(&m, NULL);
     m.used += 40 * MB; /* the present turn's, of 2 */
     expect_blame(&m, process(2), NULL, 2);
 }
@@ -70,7 +70,7 @@ static void process_that_allocates_over_many_turns_is_found(void **state)
         turn(&m, 2, 1000);
     }
     turn(&m, 3, 5 * MB);
-    memory_note_turn(&m, PID_NONE);
+    memory_note_turn(&m, NULL);
     m.used += 2 * MB;
     expect_blame(&m, process(2), NULL, 1);
     struct pid dead = process(1);

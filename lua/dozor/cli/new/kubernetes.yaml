@@ -52,6 +52,7 @@ spec:
             - { name: DOZOR_SHUTDOWN_DELAY_MS, value: "5000" } # time for the Service to stop sending new connections
             - { name: DOZOR_SHUTDOWN_TIMEOUT_MS, value: "25000" }
             - { name: DOZOR_WORKERS, value: "2" } # without a CPU limit, the default is one for each core of the machine
+            - { name: DOZOR_WORKER_MEMORY_MB, value: "96" } # for each worker and the script; keep the sum well below limits.memory
             - { name: DOZOR_LOG_FORMAT, value: json }
             - { name: HTTP_HOST, value: "0.0.0.0" }
             - { name: XDG_RUNTIME_DIR, value: /tmp } # for the socket that `dozor status` connects to

@@ -25,6 +25,7 @@ function M.pid(node)
   local pid = (not node or node == core.node()) and core.whereis_dest(M.NAME)
   if pid then return pid end
   local options = { name = M.NAME, node = node, own_worker = not core.simulated, timeout_ms = "infinity" }
+  options.rank = "essential"
   local ok, result = pcall(spawn.hidden, "@coordinator", nil, options) ---@type boolean, any
   if ok then return result end
   if result.code == "name_taken" then return result.owner end

@@ -30,6 +30,10 @@ local table_new = require "table.new"
 local M = {}
 
 local MAX_HELD, MAX_HELD_BYTES, MAX_RESOLVING = 1000000, 256 * 1024 * 1024, 100000
+if core.worker_memory_mb > 0 then -- the queues must leave most of the memory to the worker's processes
+  MAX_HELD_BYTES = math.min(MAX_HELD_BYTES, core.worker_memory_mb * 1024 * 1024 / 4)
+  MAX_HELD = math.min(MAX_HELD, MAX_HELD_BYTES / 256)
+end
 local MAX_HINTED = 1000 -- while this many routes are being resolved, further hints are left to the scan
 local STALLED_MS, ROUND_MS = 20, 1000
 local REPORT_EVERY_MS = 5000
@@ -521,16 +525,15 @@ function M.hint(addresses)
   if unrouted then core.post(core.router(), false, core.pack { type = "hint", addresses = unrouted }) end
 end
 
---- The body of the router's process.
+local function on_message(message) return (handlers[message.type] or on_forward)(message) end
+
+--- The body of the router's process, which lives as long as its worker.
 function M.run()
   me, coordinator_pid = core.self(), coordinator.pid()
   process.cast(coordinator_pid, { "add_router", core.self() })
-  cache, routes, by_pid, by_monitor = core.routes(), {}, {}, {}
-  stalled, is_stall_timer_set, held_count, held_bytes, resolving = {}, false, 0, 0, 0
-  swept = {}
+  cache = core.routes()
   while true do
-    local message = process.receive();
-    (handlers[message.type] or on_forward)(message)
+    errors.contain(on_message, process.receive())
   end
 end
 

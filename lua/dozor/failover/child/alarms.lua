@@ -193,11 +193,17 @@ function M.sleep_if_unused(owner, unused_since, from)
   core.exit_as "idle" ---@diagnostic disable-line: missing-return (it never returns)
 end
 
+--- Ends the process, unless it is busy or always on.
+---@param owner dozor.failover.Owner
+function M.sleep_if_possible(owner)
+  if owner.idle_ms and can_sleep(owner) then core.exit_as "idle" end
+end
+
 --- Ends a process that has been idle for long enough.
 ---@param owner dozor.failover.Owner
 function M.sleep_if_idle(owner)
   if not owner.idle_ms or owner.used_at + owner.idle_ms > now() then return end
-  if can_sleep(owner) then core.exit_as "idle" end
+  M.sleep_if_possible(owner)
   owner.used_at = now()
 end
 

@@ -212,6 +212,7 @@ local function load(self)
   local would_lose_state = grant.idle_ms == math.huge and not self.layout
   if grant.idle_ms and not would_lose_state then
     self.idle_ms = grant.idle_ms
+    core.allow_sleep(self.layout ~= nil)
     self.used_at = core.now() + math.max(0, coordinator.FIRST_MESSAGE_MS - grant.idle_ms)
   end
   agenda.start(self, grant.pause_ms)
@@ -311,6 +312,7 @@ end
 --- Makes a running child always on, and saves the alarms that `delay_first_save` has held back.
 local function stay_on(self)
   self.idle_ms = nil
+  core.allow_sleep(false)
   if self.first_save == "due" and self.alarms and not self.saved_value then commit.commit_turn(self) end
 end
 
@@ -333,6 +335,7 @@ local function on_owner_message(message, self, from)
   if message == C.OWNER_DELIVER or message == C.OWNER_RESUME then agenda.on_hint(self) end
   if message == C.OWNER_TIMER then agenda.on_timer(self) end
   if message == C.OWNER_STAY then stay_on(self) end
+  if message == C.OWNER_SLEEP then alarms.sleep_if_possible(self) end
 end
 
 local function wrap_call(handler)

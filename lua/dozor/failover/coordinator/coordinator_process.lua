@@ -455,7 +455,8 @@ local function start()
   local node = cluster.node(core.node())
   if node and node.status == "draining" and not core.is_stopping() then me.is_draining = true end
   peers.announce()
-  events.on_event(on_event, { types = { "node_up", "node_down", "store_unavailable" } })
+  local types = { "node_up", "node_down", "store_unavailable" }
+  events.on_event(function(event) errors.contain(on_event, event) end, { types = types })
   at_shutdown(nil, announce_stopping)
   at_shutdown("units", evacuate)
   at_shutdown("last", end_lease)
@@ -466,24 +467,27 @@ local function start()
   end)
 end
 
+local function on_message(message)
+  local kind = message.type
+  if kind == "call" then
+    dispatch(message.message, message.from)
+  elseif kind == "unit" then
+    units.on_report(message)
+  elseif kind == "down" then
+    process_claims.on_down(message.ref, message.reason)
+    routes.on_down(message.ref, message.pid)
+    peers.on_down(message.ref)
+    registrations.on_down(message.ref)
+  else
+    dispatch(message)
+  end
+end
+
 --- The body of the coordinator's process.
 function M.run()
   start()
   while true do
-    local message = process.receive()
-    local kind = message.type
-    if kind == "call" then
-      dispatch(message.message, message.from)
-    elseif kind == "unit" then
-      units.on_report(message)
-    elseif kind == "down" then
-      process_claims.on_down(message.ref, message.reason)
-      routes.on_down(message.ref, message.pid)
-      peers.on_down(message.ref)
-      registrations.on_down(message.ref)
-    else
-      dispatch(message)
-    end
+    errors.contain(on_message, process.receive())
   end
 end
 

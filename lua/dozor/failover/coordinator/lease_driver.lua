@@ -7,6 +7,7 @@
 local core = require "dozor.core"
 local client = require "dozor.store.client"
 local cluster = require "dozor.cluster"
+local errors = require "dozor.runtime.errors"
 local lease = require "dozor.failover.coordinator.lease"
 local log = require "dozor.log"
 local operations = require "dozor.store.operations"
@@ -386,7 +387,7 @@ local function hold_renewed_lease()
     core.set_lease(0)
     me.store = client.store_id()
     me.store_since = core.wall_ms()
-    tasks.start(watch_for_isolation)
+    tasks.start_essential(watch_for_isolation)
   end
   local began = core.now()
   if not renew() then tasks.wait(due, pause_ms(began)) end
@@ -431,14 +432,11 @@ end
 function M.start()
   if phase ~= "unused" then return end
   choose_phase()
-  tasks.start(function()
+  tasks.start_essential(function()
     local ok, err = pcall(run)
-    if not ok and not core.is_stopping() then
-      log.error("this node cannot hold a lease", { cause = tostring(err) })
-      core.shutdown(1)
-    end
     phase = "retired"
     tasks.wake(retired)
+    if not ok then error("this node cannot hold a lease: " .. errors.reason_text(err), 0) end
   end)
 end
 

@@ -469,7 +469,7 @@ function M.wake()
   end
   tasks.wake(due)
   tasks.wake(claims.on_remove)
-  if not is_started then tasks.start(run) end
+  if not is_started then tasks.start_essential(run) end
   is_started = true
 end
 

@@ -23,10 +23,18 @@ function M.start(fn, a, b, c)
   queue[last + 4] = c
   last = last + 4
   local runner = idle[#idle]
-  if not runner then return core.launch "@task" end
+  if not runner then return core.launch("@task", true) end
   idle[#idle] = nil
   await_wake(runner.pid, runner.token)
 end
+
+local function run_essential(fn)
+  local ok, err = pcall(fn)
+  if not ok and not core.is_stopping() then core.exit(errors.as_table(err)) end
+end
+
+--- Like `start`, for a loop without which the node cannot work. An error stops the node.
+function M.start_essential(fn) M.start(run_essential, fn) end
 
 local function log_failure(err) log.error("a failover task failed", { cause = errors.reason_text(err) }) end
 

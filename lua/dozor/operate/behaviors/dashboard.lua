@@ -15,7 +15,7 @@ local dozor = require "dozor"
 local core = require "dozor.core"
 local dashboard = require "dozor.operate.dashboard.server"
 local json_line = require("dozor.operate.text").json
-local metrics = assert(dozor.behaviors.get "metrics")
+local metrics = assert(dozor.behaviors.get "dozor/metrics")
 
 local M = { version = 1 }
 

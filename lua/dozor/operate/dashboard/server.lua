@@ -279,7 +279,7 @@ function M.listen(address, behavior, args)
   local listener = require("dozor.listener").start({
     host = host,
     port = tonumber(port, 10),
-    behavior = behavior,
+    behavior = "dozor/" .. behavior,
     args = args,
     max_connections = 1000,
     idle_timeout_ms = IDLE_MS,

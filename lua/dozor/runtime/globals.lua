@@ -1,0 +1,27 @@
+--- globals.lua - gives dozor's modules their own copies of the standard functions, so that a user's
+--- assignment to `type` or `string.format` cannot break them.
+
+local M = {}
+
+--- The environment of every embedded module (core/vm/vm.c). Any name that it lacks is that of `_G`.
+M.own = getfenv(1)
+
+local LIBRARIES = { "bit", "coroutine", "debug", "io", "math", "os", "string", "table" }
+
+--- Copies the standard globals and libraries. Call it when dozor has replaced those that it adapts.
+function M.capture()
+  for name, value in pairs(_G) do
+    rawset(M.own, name, value)
+  end
+  for _, name in ipairs(LIBRARIES) do
+    local copy = {}
+    for key, value in pairs(_G[name]) do
+      copy[key] = value
+    end
+    M.own[name] = copy
+  end
+  -- A function that a user adds to `string` still becomes a method of strings.
+  getmetatable("").__index = setmetatable(M.own.string, { __index = _G.string, __newindex = _G.string })
+end
+
+return M

@@ -16,7 +16,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        job: [sim, swarm, workflows, sanitizers, bench, tsan, fuzz, tidy, cluster]
+        job: [sim, swarm, workflows, inject, sanitizers, bench, tsan, fuzz, tidy, cluster]
         include:
           - job: fuzz
             packages: clang libclang-rt-dev

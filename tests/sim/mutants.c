@@ -266,12 +266,25 @@ static const struct replacement {
     /* A replay sees the version of the code, instead of that of its run. */
     {"workflow_code_version", "dozor.workflow.replay", "replay.journal.start.version",
      "replay.definition.version"},
+    /* The remaining mistakes are for tests/inject. A batch includes bytes that no counted operation has written. */
+    {"torn_batch", "dozor.store.client", " and size == #queue.bytes", ""},
+    /* A histogram's sum and count change in two steps. */
+    {"torn_histogram", "dozor.runtime.metrics", "series_observe(series, cell, value)",
+     "series_add(series, 0, value) local _ = select(1, unpack({}, 1, 40)) series_add(series, cell, 1)"},
+    /* The first of several metrics shows that all are defined. */
+    {"torn_pool_metrics", "dozor.pool", "if not refusals then", "if not waits then"},
+    /* A module that is loaded again does not get its new methods adapted. */
+    {"torn_sockets", "dozor.runtime.sockets", "meta.__index.settimeout ~= settimeout", "not originals[meta]"},
+    /* One counter has the depth of all coroutines. */
+    {"shared_depth", "dozor.runtime.boot", "  return raw_resume(co, ...)",
+     "MAX_DEPTH, depths[co] = MAX_DEPTH - 1, 0"
+     " return (function(...) MAX_DEPTH = MAX_DEPTH + 1 return ... end)(raw_resume(co, ...))"},
 };
 
 static const struct replacement *chosen(void)
 {
     const char *name = getenv("MISTAKE");
-    for (size_t i = 0; name && i < sizeof replacements / sizeof replacements[0]; i++)
+    for (size_t i = 0; i < sizeof replacements / sizeof replacements[0]; i++)
         if (strcmp(replacements[i].mistake, name) == 0)
             return &replacements[i];
     abort();
@@ -279,6 +292,8 @@ static const struct replacement *chosen(void)
 
 MISTAKE(int, luaL_loadbuffer, lua_State *L, const char *data, size_t len, const char *name)
 {
+    if (!getenv("MISTAKE"))
+        return __real_luaL_loadbuffer(L, data, len, name);
     const struct replacement *r = chosen();
     const struct embedded *e = embedded_find(embedded_sources, r->module);
     if (strcmp(name + (*name == '='), e->path) != 0)

@@ -1,0 +1,1 @@
+return { init = function() return {} end, handle_call = function(message) return message end }

@@ -1,0 +1,1 @@
+return { init = function() return {} end, handle_call = function(request) return request.json end }

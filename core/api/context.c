@@ -381,9 +381,10 @@ int dz_context_call_address(dz_context *context, const char *address, const dz_b
     return through_gateway(context, &request, number);
 }
 
-int dz_context_ensure_supervisor(dz_context *context, const dz_builder *spec, uint64_t *number)
+int dz_context_start_shared_supervisor(dz_context *context, const dz_builder *spec, uint64_t *number)
 {
-    struct gateway_request request = {.operation = GATEWAY_ENSURE, .value = spec, .timeout_ms = TIME_FOREVER};
+    struct gateway_request request = {
+        .operation = GATEWAY_START_SHARED, .value = spec, .timeout_ms = TIME_FOREVER};
     return through_gateway(context, &request, number);
 }
 

@@ -168,7 +168,7 @@ static void write_request(struct dz_host *host, dz_builder *b, const struct gate
         [GATEWAY_CAST] = "cast",
         [GATEWAY_CALL] = "call",
         [GATEWAY_ENQUEUE] = "enqueue",
-        [GATEWAY_ENSURE] = "ensure",
+        [GATEWAY_START_SHARED] = "start_shared",
         [GATEWAY_STOP] = "stop",
         [GATEWAY_START_CHILD] = "start_child",
         [GATEWAY_TERMINATE_CHILD] = "terminate_child",
@@ -206,7 +206,7 @@ int gateway_message(struct dz_host *host, const struct gateway_request *request,
     *out = NULL;
     if (copy_options(&options, request->options) ||
         (request->operation <= GATEWAY_CALL && !is_address(request->to)) ||
-        (request->operation > GATEWAY_ENSURE && !api_is_name(request->to)))
+        (request->operation > GATEWAY_START_SHARED && !api_is_name(request->to)))
         return ERR_ARGUMENT;
     int err = host_is_running(&host->core) ? find_or_start(host, &pid) : ERR_CLOSED;
     if (err)

@@ -9,13 +9,13 @@
 
 #include "api/api.h"
 
-/* The first four operations take an address. The operations after GATEWAY_ENSURE take a supervisor's name. */
+/* The first four operations take an address. The operations after GATEWAY_START_SHARED take a supervisor's name. */
 enum gateway_operation {
     GATEWAY_SEND,
     GATEWAY_CAST,
     GATEWAY_CALL,
     GATEWAY_ENQUEUE,
-    GATEWAY_ENSURE,
+    GATEWAY_START_SHARED,
     GATEWAY_STOP,
     GATEWAY_START_CHILD,
     GATEWAY_TERMINATE_CHILD,

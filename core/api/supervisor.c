@@ -21,9 +21,10 @@ int dz_host_start_supervisor(dz_host *host, const dz_builder *spec, dz_done done
     return api_request_spawn(host, &s, NULL, done, ctx);
 }
 
-int dz_host_ensure_supervisor(dz_host *host, const dz_builder *spec, dz_done done, void *ctx)
+int dz_host_start_shared_supervisor(dz_host *host, const dz_builder *spec, dz_done done, void *ctx)
 {
-    struct gateway_request request = {.operation = GATEWAY_ENSURE, .value = spec, .timeout_ms = TIME_FOREVER};
+    struct gateway_request request = {
+        .operation = GATEWAY_START_SHARED, .value = spec, .timeout_ms = TIME_FOREVER};
     return spec ? api_request_gateway(host, &request, API_REPLY_PLAIN, done, ctx)
                 : api_request_refuse(done, ctx, ERR_NOMEM);
 }

@@ -5,6 +5,7 @@
 #include "base/assert.h"
 
 static const struct renamed entries[] = {
+    {"ensure", "shared_supervisors"},
     {"idle_timeout", "idle_timeout_ms"},
     {"initial_ms", "first_ms"},
     {"shutdown_timeout", "shutdown_timeout_ms"},
@@ -44,7 +45,8 @@ const char *renamed_pop_warning(uint32_t *set, char text[static RENAMED_TEXT_MAX
     ASSERT(*set != 0);
     const struct renamed *entry = &entries[__builtin_ctz(*set)];
     *set &= ~renamed_bit(entry);
-    snprintf(text, RENAMED_TEXT_MAX, "%s has been renamed to %s; the old name will stop working in dozor 1.0",
-             entry->old_name, entry->new_name);
+    snprintf(text, RENAMED_TEXT_MAX,
+             "%s has been renamed to %s; the old name will stop working in a later release", entry->old_name,
+             entry->new_name);
     return text;
 }

@@ -55,13 +55,13 @@ int boot_write(struct buf *out, const struct up_settings *up, size_t node)
     int err = write_cluster(&cluster, up, node);
     if (!err) {
         build_init(&b, out);
-        build_map(&b, 2 + starts + (up->ensure.data != NULL) + has_url);
+        build_map(&b, 2 + starts + (up->shared_supervisors.data != NULL) + has_url);
         build_kraw(&b, "cluster", cluster.data, cluster.len);
         write_nodes(&b, up);
         if (starts)
             build_kraw(&b, "supervisors", up->supervisors.data, up->supervisors.len);
-        if (up->ensure.data)
-            build_kraw(&b, "ensure", up->ensure.data, up->ensure.len);
+        if (up->shared_supervisors.data)
+            build_kraw(&b, "shared_supervisors", up->shared_supervisors.data, up->shared_supervisors.len);
         if (has_url)
             build_kstring(&b, "store", up->host.store);
         err = build_done(&b);
@@ -102,7 +102,7 @@ static int check(struct boot *boot)
     bool whole = find_field(boot, "cluster", &boot->cluster, &boot->cluster_len) &&
                  find_field(boot, "nodes", &boot->nodes, &boot->nodes_len);
     find_field(boot, "supervisors", &boot->supervisors, &boot->supervisors_len);
-    find_field(boot, "ensure", &boot->ensure, &boot->ensure_len);
+    find_field(boot, "shared_supervisors", &boot->shared_supervisors, &boot->shared_supervisors_len);
     if (read_find(boot->bytes.data, boot->bytes.len, "store", &store))
         whole = whole && read_string(&store, &boot->store, &boot->store_len) == OK;
     return whole ? OK : ERR_FORMAT;

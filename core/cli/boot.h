@@ -4,7 +4,7 @@
  * Threads: the main thread.
  * Fails:   ERR_FORMAT, ERR_IO, ERR_NOMEM.
  * Form: one map { cluster = config map, nodes = list of ids, supervisors = list of specs,
- *                 ensure = list of specs and names, store = URL of a database }.
+ *                 shared_supervisors = list of specs and names, store = URL of a database }.
  * The URL may contain a password. It is passed in this message because a command line is visible to all
  * users. */
 #ifndef CLI_BOOT_H
@@ -25,8 +25,8 @@ struct boot {
     size_t nodes_len;
     const uint8_t *supervisors;
     size_t supervisors_len;
-    const uint8_t *ensure;
-    size_t ensure_len;
+    const uint8_t *shared_supervisors;
+    size_t shared_supervisors_len;
     const char *store; /* NULL: the command line names the store */
     size_t store_len;
 };
@@ -41,8 +41,8 @@ int boot_write(struct buf *out, const struct up_settings *up, size_t node);
 /* Spawns a process that waits until all nodes are up and then starts the supervisors one after another. If a
  * supervisor fails to start, the host stops with exit code 1. */
 int boot_begin(const struct boot *boot, struct dz_host *host);
-/* For a node without a script: opens its store, and calls supervisor.ensure for each spec in the config's
- * `ensure` list. */
+/* For a node without a script: opens its store, and calls supervisor.start_shared for each spec in the config's
+ * `shared_supervisors` list. */
 int boot_open_store(struct dz_host *host);
 
 #endif

@@ -154,7 +154,7 @@ static bool node_has_spec(const char *path, const struct up_settings *up, const 
     return found;
 }
 
-static int check_ensured_name(struct place *p, const struct up_settings *up, const char *name, size_t len)
+static int check_shared_name(struct place *p, const struct up_settings *up, const char *name, size_t len)
 {
     for (size_t i = 0; i < up->node_count; i++)
         if (!node_has_spec(p->path, up, &up->nodes[i], name, len))
@@ -166,7 +166,7 @@ static int check_ensured_name(struct place *p, const struct up_settings *up, con
 
 /* With a shared store each child is a unit, unless the strategy or auto_shutdown ties the children
  * together. */
-static int check_ensured_spec(struct place *p, const struct up_settings *up, const uint8_t *data, size_t len)
+static int check_shared_spec(struct place *p, const struct up_settings *up, const uint8_t *data, size_t len)
 {
     struct sup_spec *spec = NULL;
     struct field_error error;
@@ -183,13 +183,13 @@ static int check_ensured_spec(struct place *p, const struct up_settings *up, con
     return EXIT_FAILED;
 }
 
-static int check_ensured(const char *path, const struct up_settings *up)
+static int check_shared(const char *path, const struct up_settings *up)
 {
     struct read r;
     uint32_t count = 0;
     int code = 0;
-    read_init(&r, up->ensure.data, up->ensure.len);
-    if (!up->ensure.data || read_array(&r, &count))
+    read_init(&r, up->shared_supervisors.data, up->shared_supervisors.len);
+    if (!up->shared_supervisors.data || read_array(&r, &count))
         return 0;
     for (uint32_t i = 0; i < count; i++) {
         struct read entry = r;
@@ -197,11 +197,11 @@ static int check_ensured(const char *path, const struct up_settings *up)
         const char *name;
         size_t len, name_len;
         struct place p = {.path = path};
-        snprintf(p.spec, sizeof p.spec, "ensure[%u]: ", i + 1);
+        snprintf(p.spec, sizeof p.spec, "shared_supervisors[%u]: ", i + 1);
         if (read_skip(&r, &data, &len) != OK)
             break;
-        code |= read_string(&entry, &name, &name_len) == OK ? check_ensured_name(&p, up, name, name_len)
-                                                            : check_ensured_spec(&p, up, data, len);
+        code |= read_string(&entry, &name, &name_len) == OK ? check_shared_name(&p, up, name, name_len)
+                                                            : check_shared_spec(&p, up, data, len);
     }
     return code;
 }
@@ -211,18 +211,19 @@ static int check_config(const char *path, const struct buf *value)
     struct up_settings up;
     int err = up_settings_check(&up, value->data, value->len, print_config_error, (void *)(uintptr_t)path);
     int code = (err ? EXIT_FAILED : 0) | check_specs(path, &up.supervisors) | check_files(path, &up);
-    code |= check_ensured(path, &up);
+    code |= check_shared(path, &up);
+    cli_warn_old_names(path, up.old_names);
     up_settings_fini(&up);
     return code ? code : good(path, "cluster config");
 }
 
-/* A standalone spec file may be intended for supervisor.ensure, which accepts additional fields. */
+/* A standalone spec file may be intended for supervisor.start_shared, which accepts additional fields. */
 static int check_spec_file(const char *path, const struct buf *value)
 {
-    bool can_be_ensured = accept_spec(path, ROLE_UNITS, value->data, value->len) ||
-                          accept_spec(path, ROLE_TREE, value->data, value->len);
+    bool can_be_shared = accept_spec(path, ROLE_UNITS, value->data, value->len) ||
+                         accept_spec(path, ROLE_TREE, value->data, value->len);
     int code =
-        can_be_ensured ? 0 : check_spec(&(struct place){.path = path}, ROLE_PLAIN, value->data, value->len);
+        can_be_shared ? 0 : check_spec(&(struct place){.path = path}, ROLE_PLAIN, value->data, value->len);
     return code ? code : good(path, "supervisor spec");
 }
 

@@ -376,6 +376,8 @@ int cli_read_config(const char *path, const char *hint, struct up_settings *up, 
                        kind == EVAL_SCRIPT && !*hint ? "; use `dozor run` to run a script" : hint);
     else if ((err = up_settings_read(up, value->data, value->len, &error)) != OK)
         cli_fail(0, "%s: %s: %s%s", path, err_name(err), error.message, hint);
+    else
+        cli_warn_old_names(path, up->old_names);
     buf_fini(&message);
     return err ? EXIT_FAILED : 0;
 }

@@ -106,7 +106,7 @@ static int check_supervisors(struct fields *x, const struct read *r, void *targe
     return read_array(&copy, &count) ? fields_wrong(x, r, "a list of supervisor specs") : OK;
 }
 
-static int check_ensure(struct fields *x, const struct read *r, void *target)
+static int check_shared_supervisors(struct fields *x, const struct read *r, void *target)
 {
     uint32_t count;
     struct read list = *r;
@@ -132,7 +132,7 @@ static const struct field up_fields[] = {
     {"behaviors", FIELD_STRINGS, .at = UP(behaviors)},
     {"nodes", FIELD_OWN, .read = read_nodes},
     {"supervisors", FIELD_TERM, .at = UP(supervisors), .check = check_supervisors},
-    {"ensure", FIELD_TERM, .at = UP(ensure), .check = check_ensure},
+    {"shared_supervisors", FIELD_TERM, .at = UP(shared_supervisors), .check = check_shared_supervisors},
     {"host", FIELD_OWN, .read = read_host},
 };
 #define UP_FIELDS (sizeof up_fields / sizeof up_fields[0])
@@ -161,6 +161,7 @@ static int read_up(struct fields *x, struct read *r, struct up_settings *s)
     if (read_peek(r, &whole) == OK && whole.type == TERM_NIL)
         return fields_fail(x, ERR_CONFIG,
                            "the file returns nothing; it must end with `return { nodes = { ... } }`");
+    x->old_names = &s->old_names;
     int err = fields_read(x, r, up_fields, UP_FIELDS, s, NULL);
     if (err)
         return err;

@@ -361,8 +361,8 @@ static int make_host(struct sim_node *n)
     n->host->core.on_finished_ctx = n;
     n->host->core.vm_shared.crashes = &n->run->crashes;
     n->host->core.vm_shared.coverage = n->run->options.coverage;
-    n->host->core.vm_shared.ensure = n->up->ensure.data;
-    n->host->core.vm_shared.ensure_len = n->up->ensure.len;
+    n->host->core.vm_shared.shared_supervisors = n->up->shared_supervisors.data;
+    n->host->core.vm_shared.shared_supervisors_len = n->up->shared_supervisors.len;
     if (n->run->phase == SIM_ALONE && n->index == 0)
         n->host->core.vm_shared.load_native = load_everywhere;
     err = add_dirs(n);

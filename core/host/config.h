@@ -104,7 +104,8 @@ struct up_settings {
     struct up_node *nodes;
     size_t node_count;
     struct term_copy supervisors; /* a list of specs, or empty */
-    struct term_copy ensure;      /* a list of specs and names of specs, or empty */
+    struct term_copy shared_supervisors; /* a list of specs and names of specs, or empty */
+    uint32_t old_names; /* the fields that were given by an old name, as a set of base/renamed.h */
 };
 
 void up_settings_fini(struct up_settings *s);

@@ -617,12 +617,12 @@ DZ_API int dz_host_count(dz_host *host, const char *supervisor, const dz_builder
  * supervisor with dz_host_stop_process. */
 DZ_API int dz_host_start_supervisor(dz_host *host, const dz_builder *spec, dz_done done, void *ctx);
 
-/* Runs a shared supervisor, as dozor.supervisor.ensure does. All nodes that make this request with the same
+/* Runs a shared supervisor, as dozor.supervisor.start_shared does. All nodes that make this request with the same
  * name share one supervisor. `spec` is a map with a `name`, or the name of a spec file. A second call with
  * the same name has no effect. The reply is the supervisor's name. The reply is sent when every child in the
  * spec either is running on some node or has failed once. After 10 s, the reply is sent regardless. The
  * request fails with invalid_spec or name_taken. */
-DZ_API int dz_host_ensure_supervisor(dz_host *host, const dz_builder *spec, dz_done done, void *ctx);
+DZ_API int dz_host_start_shared_supervisor(dz_host *host, const dz_builder *spec, dz_done done, void *ctx);
 
 /* Returns a handle that refers to a supervisor by name, for use with the functions below and with
  * dz_host_stop_process. A handle works for any named supervisor. A shared supervisor is not a single process,
@@ -944,11 +944,11 @@ DZ_API int dz_context_call(dz_context *context, dz_process to, const dz_builder 
  * functions hold messages back until a durable process commits. */
 DZ_API int dz_context_send_address(dz_context *context, const char *address, const dz_builder *message);
 DZ_API int dz_context_cast_address(dz_context *context, const char *address, const dz_builder *message);
-/* Like dz_host_call_address and dz_host_ensure_supervisor. The reply is delivered to `info`, as with
+/* Like dz_host_call_address and dz_host_start_shared_supervisor. The reply is delivered to `info`, as with
  * dz_context_call. */
 DZ_API int dz_context_call_address(dz_context *context, const char *address, const dz_builder *message,
                                    uint64_t timeout_ms, const dz_call_options *options, uint64_t *number);
-DZ_API int dz_context_ensure_supervisor(dz_context *context, const dz_builder *spec, uint64_t *number);
+DZ_API int dz_context_start_shared_supervisor(dz_context *context, const dz_builder *spec, uint64_t *number);
 /* Like dz_host_query and dz_host_count. The reply is delivered to `info`, as with dz_context_call. The query
  * of a durable process runs after the callback's changes have been committed. */
 DZ_API int dz_context_query(dz_context *context, const char *supervisor, const dz_builder *options,
@@ -1088,6 +1088,20 @@ DZ_RENAMED("dz_context_start_timer")
 static inline int dz_context_send_after(dz_context *context, uint64_t delay_ms, const dz_builder *message)
 {
     return dz_context_start_timer(context, delay_ms, message, NULL);
+}
+
+/* These names of version 0.3 keep their meaning, and will be removed in a later release. */
+
+DZ_RENAMED("dz_host_start_shared_supervisor")
+static inline int dz_host_ensure_supervisor(dz_host *host, const dz_builder *spec, dz_done done, void *ctx)
+{
+    return dz_host_start_shared_supervisor(host, spec, done, ctx);
+}
+
+DZ_RENAMED("dz_context_start_shared_supervisor")
+static inline int dz_context_ensure_supervisor(dz_context *context, const dz_builder *spec, uint64_t *number)
+{
+    return dz_context_start_shared_supervisor(context, spec, number);
 }
 
 #ifdef __cplusplus

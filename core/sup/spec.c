@@ -271,7 +271,7 @@ static int check_unit_selector(struct fields *x, const struct sup_spec *spec,
 {
     if (spec->role == ROLE_UNITS && selector->kind == SELECT_LOCAL)
         return fail_at(x, "node_selector",
-                       "\"local\" cannot be used with supervisor.ensure, which runs on every node; use "
+                       "\"local\" cannot be used with supervisor.start_shared, which runs on every node; use "
                        "\"local_first\", { node = id } or another selector");
     return OK;
 }
@@ -438,13 +438,13 @@ static int read_per_child(struct fields *x, struct read *r, void *target)
     return err;
 }
 
-/* The fields of supervisor.ensure are only checked here; lua/dozor/failover acts on them. */
-static int read_ensure_field(struct fields *x, struct read *r, const struct sup_spec *s,
+/* The fields of supervisor.start_shared are only checked here; lua/dozor/failover acts on them. */
+static int read_shared_field(struct fields *x, struct read *r, const struct sup_spec *s,
                              const struct field *f, void *value)
 {
     if (s->role == ROLE_PLAIN)
-        return fields_fail(x, ERR_SPEC,
-                           "this field is valid only in the outermost spec passed to supervisor.ensure");
+        return fields_fail(
+            x, ERR_SPEC, "this field is valid only in the outermost spec passed to supervisor.start_shared");
     return fields_value(x, r, f, value);
 }
 
@@ -452,7 +452,7 @@ static int read_idle_timeout(struct fields *x, struct read *r, void *target)
 {
     static const struct field time = {
         .type = FIELD_TIME, .least = 1, .expected = "milliseconds (a number > 0) or \"infinity\""};
-    return read_ensure_field(x, r, target, &time, &(uint64_t){0});
+    return read_shared_field(x, r, target, &time, &(uint64_t){0});
 }
 
 static int read_keep_ids(struct fields *x, struct read *r, void *target)
@@ -461,21 +461,21 @@ static int read_keep_ids(struct fields *x, struct read *r, void *target)
                                       .least = 1000,
                                       .most = 86400000,
                                       .expected = "milliseconds from 1000 to 86400000 (24 hours)"};
-    return read_ensure_field(x, r, target, &time, &(uint64_t){0});
+    return read_shared_field(x, r, target, &time, &(uint64_t){0});
 }
 
 static int read_max_children(struct fields *x, struct read *r, void *target)
 {
     static const struct field count = {
         .type = FIELD_COUNT, .least = 1, .most = 9007199254740992.0, .expected = "a positive integer"};
-    return read_ensure_field(x, r, target, &count, &(uint64_t){0});
+    return read_shared_field(x, r, target, &count, &(uint64_t){0});
 }
 
 static int read_rebalance(struct fields *x, struct read *r, void *target)
 {
     static const struct field flag = {.type = FIELD_BOOL};
     struct sup_spec *s = target;
-    return read_ensure_field(x, r, s, &flag, &s->rebalance);
+    return read_shared_field(x, r, s, &flag, &s->rebalance);
 }
 
 enum { GIVEN_STRATEGY = 1, GIVEN_DEFAULT_SELECTOR = 2, GIVEN_IDLE_TIMEOUT = 4, GIVEN_MAX_CHILDREN = 8 };
@@ -514,11 +514,12 @@ static const struct field supervisor_fields[] = {
 };
 #undef AT
 
-/* Checks a spec that was passed to supervisor.ensure, and fills in its defaults. */
-static int complete_ensured(struct fields *x, struct sup_spec *s, uint32_t given, bool has_template)
+/* Checks a spec that was passed to supervisor.start_shared, and fills in its defaults. */
+static int complete_shared(struct fields *x, struct sup_spec *s, uint32_t given, bool has_template)
 {
     if (s->name == NULL)
-        return fail_at(x, "name", "supervisor.ensure requires a name, which must be the same on every node");
+        return fail_at(x, "name",
+                       "supervisor.start_shared requires a name, which must be the same on every node");
     if (!has_template && (given & (GIVEN_IDLE_TIMEOUT | GIVEN_MAX_CHILDREN)))
         return fail_at(x, given & GIVEN_IDLE_TIMEOUT ? "idle_timeout_ms" : "max_children",
                        "this field requires a child_template");
@@ -527,12 +528,13 @@ static int complete_ensured(struct fields *x, struct sup_spec *s, uint32_t given
     if (s->role != ROLE_UNITS)
         return OK;
     if (strategy_scope_of(s->strategy) != SCOPE_SELF)
-        return fail_at(x, "strategy",
-                       "must be \"one_for_one\" or \"simple_one_for_one\" when supervisor.ensure runs the "
-                       "children independently");
+        return fail_at(
+            x, "strategy",
+            "must be \"one_for_one\" or \"simple_one_for_one\" when supervisor.start_shared runs the "
+            "children independently");
     if (s->auto_shutdown != AUTO_NEVER)
         return fail_at(x, "auto_shutdown",
-                       "must be \"never\" when supervisor.ensure runs the children independently");
+                       "must be \"never\" when supervisor.start_shared runs the children independently");
     if (!(given & GIVEN_DEFAULT_SELECTOR))
         s->selector.kind = SELECT_HASH;
     if (s->per_child == PER_CHILD_IF_DURABLE)
@@ -548,7 +550,7 @@ static int read_own_fields(struct fields *x, struct read *r, struct sup_spec *s)
     if (has_template && !(given & GIVEN_STRATEGY))
         s->strategy = SIMPLE_ONE_FOR_ONE;
     if (err == OK && s->role != ROLE_PLAIN)
-        err = complete_ensured(x, s, given, has_template);
+        err = complete_shared(x, s, given, has_template);
     if (err == OK && s->per_child != PER_CHILD_IF_DURABLE && strategy_scope_of(s->strategy) != SCOPE_SELF)
         err = fail_at(x, "restart_intensity.per_child",
                       "this field is valid only with strategy \"one_for_one\" or \"simple_one_for_one\"");

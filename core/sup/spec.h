@@ -30,7 +30,7 @@ enum sup_role {
     ROLE_PLAIN,     /* an ordinary supervisor, started by supervisor.start */
     ROLE_UNITS,     /* a local supervisor whose children fail over individually */
     ROLE_TREE_UNIT, /* a local supervisor whose only child is the tree that the spec describes */
-    ROLE_TREE,      /* the child of a ROLE_TREE_UNIT; like ROLE_PLAIN, but accepts supervisor.ensure fields */
+    ROLE_TREE, /* the child of a ROLE_TREE_UNIT; like ROLE_PLAIN, but accepts supervisor.start_shared fields */
 };
 
 /* The values of the spec field restart_intensity.per_child. */

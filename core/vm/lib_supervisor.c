@@ -40,7 +40,7 @@ static int spawn_local_supervisor(lua_State *L)
 {
     static const char *const modes[] = {"units", "tree", NULL};
     struct pid coordinator;
-    vm_check_wait(L, "supervisor.ensure");
+    vm_check_wait(L, "supervisor.start_shared");
     if (!vm_to_pid(L, 2, &coordinator))
         return vm_raise_argument(L, "coordinator", "a pid", 2);
     return spawn_with_spec(L, coordinator, luaL_checkoption(L, 3, NULL, modes) == 1 ? SPAWN_TREE_AS_UNIT : 0);

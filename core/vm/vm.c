@@ -155,9 +155,9 @@ static void boot(lua_State *L, struct vm *vm)
     lua_setfield(L, -2, "shutdown_timeout_ms");
     lua_pushstring(L, vm->shared->store_prefix);
     lua_setfield(L, -2, "store_prefix");
-    if (vm->shared->ensure) {
-        lua_pushlstring(L, (const char *)vm->shared->ensure, vm->shared->ensure_len);
-        lua_setfield(L, -2, "ensure");
+    if (vm->shared->shared_supervisors) {
+        lua_pushlstring(L, (const char *)vm->shared->shared_supervisors, vm->shared->shared_supervisors_len);
+        lua_setfield(L, -2, "shared_supervisors");
     }
     lua_pushstring(L, vm->shared->agent);
     lua_setfield(L, -2, "agent");

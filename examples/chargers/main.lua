@@ -5,11 +5,11 @@ local dozor = require "dozor"
 require("keys").check_secret()
 
 -- These entities are shared by all nodes. Each starts with its first message, and sleeps when it is idle.
-dozor.supervisor.ensure { name = "chargers", child_template = { behavior = "charger" } }
-dozor.supervisor.ensure { name = "sites", child_template = { behavior = "site" } }
-dozor.supervisor.ensure { name = "sessions", child_template = { behavior = "session" } }
-dozor.supervisor.ensure { name = "rollouts", child_template = { behavior = "rollout" } }
-dozor.supervisor.ensure { name = "updates", child_template = { behavior = "update" } }
+dozor.supervisor.start_shared { name = "chargers", child_template = { behavior = "charger" } }
+dozor.supervisor.start_shared { name = "sites", child_template = { behavior = "site" } }
+dozor.supervisor.start_shared { name = "sessions", child_template = { behavior = "session" } }
+dozor.supervisor.start_shared { name = "rollouts", child_template = { behavior = "rollout" } }
+dozor.supervisor.start_shared { name = "updates", child_template = { behavior = "update" } }
 
 local server = { port = tonumber(arg[1]) or 8080, behavior = "api", max_message_bytes = 256 * 1024 }
 dozor.supervisor.start {

@@ -1,7 +1,7 @@
 -- main.lua [PORT] - runs the gateway's two C behaviours. README.md shows how to build them.
 local dozor = require "dozor"
 
-dozor.supervisor.ensure { name = "sensors", child_template = { behavior = "sensor" }, idle_timeout_ms = 60000 }
+dozor.supervisor.start_shared { name = "sensors", child_template = { behavior = "sensor" }, idle_timeout_ms = 60000 }
 dozor.supervisor.start {
   name = "gateway",
   children = { { id = "server", behavior = "gateway_server", args = { tonumber(arg[1] or 7000) } } },

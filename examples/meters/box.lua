@@ -5,7 +5,7 @@ local boxes = require "boxes"
 
 local port = tonumber(arg[1])
 
-dozor.supervisor.ensure("meters", { boxes.meters })
+dozor.supervisor.start_shared("meters", { boxes.meters })
 
 if port then
   local server = { port = port, behavior = "totals", args = { boxes.meters } }

@@ -18,7 +18,7 @@ local census = {
 }
 
 dozor.spawn(census, {}, { name = "census" })
-dozor.supervisor.ensure("meters", { METERS })
+dozor.supervisor.start_shared("meters", { METERS })
 
 dozor.sim.check("each meter runs on exactly one box", function()
   local count, boxes = 0, {}

@@ -3,7 +3,7 @@
 
 local dozor = require "dozor"
 
-dozor.supervisor.ensure { name = "accounts", child_template = { behavior = "account" }, idle_timeout_ms = 60000 }
+dozor.supervisor.start_shared { name = "accounts", child_template = { behavior = "account" }, idle_timeout_ms = 60000 }
 
 local savings = dozor.address("accounts", "savings")
 print("deposited: " .. dozor.call(savings, 40, { id = "deposit-1" }))

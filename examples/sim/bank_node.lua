@@ -5,11 +5,11 @@ local kind = ...
 
 local ACCOUNTS, OPENING_BALANCE = { "ann", "bob", "eve" }, 1000
 
-dozor.supervisor.ensure { name = "accounts", child_template = { behavior = "account", args = { OPENING_BALANCE } } }
+dozor.supervisor.start_shared { name = "accounts", child_template = { behavior = "account", args = { OPENING_BALANCE } } }
 
 local tellers = {}
 for i, id in ipairs(ACCOUNTS) do tellers[i] = { id = id, behavior = "teller", args = { id, ACCOUNTS, kind } } end
-dozor.supervisor.ensure { name = "tellers", children = tellers }
+dozor.supervisor.start_shared { name = "tellers", children = tellers }
 
 --- Checks run when all faults have healed. The tellers have finished their transfers by then.
 dozor.sim.check("no money is made and none is lost", function()

@@ -52,14 +52,14 @@ function M.start()
   dozor.behaviors.register("fake_api", { init = entry.init, handle_call = routes })
   dozor.behaviors.register("fake_entry", entry)
   for _, name in ipairs { LEDGERS.charges, LEDGERS.mails } do
-    dozor.supervisor.ensure {
+    dozor.supervisor.start_shared {
       name = name,
       child_template = { behavior = "fake_entry" },
       idle_timeout_ms = 1000,
     }
   end
   local server = { port = tonumber(require("services").url:match ":(%d+)$"), behavior = "fake_api" }
-  dozor.supervisor.ensure {
+  dozor.supervisor.start_shared {
     name = "fakes",
     children = { { id = "api", behavior = "http_server", args = { server } } },
   }

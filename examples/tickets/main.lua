@@ -5,10 +5,10 @@ local dozor = require "dozor"
 require("token").check_secret()
 
 -- These entities are shared by all nodes. Each starts with its first message, and sleeps when it is idle.
-dozor.supervisor.ensure { name = "events", child_template = { behavior = "event" } }
-dozor.supervisor.ensure { name = "orders", child_template = { behavior = "order" } }
-dozor.supervisor.ensure { name = "customers", child_template = { behavior = "customer" } }
-dozor.supervisor.ensure { name = "jobs", children = { { id = "report", behavior = "report" } } }
+dozor.supervisor.start_shared { name = "events", child_template = { behavior = "event" } }
+dozor.supervisor.start_shared { name = "orders", child_template = { behavior = "order" } }
+dozor.supervisor.start_shared { name = "customers", child_template = { behavior = "customer" } }
+dozor.supervisor.start_shared { name = "jobs", children = { { id = "report", behavior = "report" } } }
 
 local server = { port = tonumber(arg[1]) or 8080, behavior = "api", max_message_bytes = 65536 }
 dozor.supervisor.start {

@@ -6,7 +6,7 @@ local check = require "dozor.check"
 local client = require "dozor.store.client"
 local crypto = require "dozor.crypto"
 local durable = require "dozor.store.durable"
-local ensured = require "dozor.failover.caller.ensured"
+local shared_specs = require "dozor.failover.caller.shared_specs"
 local errors = require "dozor.runtime.errors"
 local history_pages = require "dozor.store.history_pages"
 local json = require "dozor.json"
@@ -97,7 +97,8 @@ local function new_query(supervisor, conditions, timeout_ms)
   end
   if timeout_ms ~= nil then check.time("options.timeout_ms", timeout_ms) end
   if core.is_clustered() and not client.shared() then
-    local text = "in a cluster, a query requires a store that all nodes share, as supervisor.ensure does"
+    local text =
+      "in a cluster, a query requires a store that all nodes share, as supervisor.start_shared does"
     errors.raise("bad_argument", text, { call = "query" })
   end
   timeout_ms = timeout_ms == "infinity" and math.huge or timeout_ms or TIMEOUT_MS
@@ -133,7 +134,7 @@ end
 -- ---------------------------------------------------------------------------------------------- functions --
 
 local function is_known(name, query)
-  if ensured.get(name) or core.whereis_dest(name) then return true end
+  if shared_specs.get(name) or core.whereis_dest(name) then return true end
   if require("dozor.failover.caller.shared_supervisor").find(name) then return true end
   local any_record = { supervisor = query.supervisor, where = {}, limit = 1, timeout_ms = query.timeout_ms }
   local page = client.query("query", any_record)
@@ -143,7 +144,7 @@ end
 --- A name that no node knows, and that has no records, is probably misspelt.
 local function check_known(name, query)
   if is_known(name, query) then return end
-  local text = "no such supervisor: " .. name .. ensured.hint(name)
+  local text = "no such supervisor: " .. name .. shared_specs.hint(name)
   errors.raise("supervisor_not_found", text, { supervisor = name })
 end
 

@@ -55,7 +55,7 @@ end
 
 local function not_found(sup)
   local shown = type(sup) == "table" and tostring(sup.name) or sup
-  local hint = type(sup) == "string" and require("dozor.failover.caller.ensured").hint(sup) or ""
+  local hint = type(sup) == "string" and require("dozor.failover.caller.shared_specs").hint(sup) or ""
   errors.raise(
     "supervisor_not_found",
     "no such supervisor: " .. tostring(shown) .. hint,
@@ -132,7 +132,9 @@ function M.start(spec, args)
   spec = specs.prepare(spec, name)
   local global = spec.name or spec.global
   if type(global) == "string" and core.whereis_dest "$coordinator" and as_shared(global) then
-    local text = ("the name %s is already in use by a shared supervisor (supervisor.ensure)"):format(global)
+    local text = ("the name %s is already in use by a shared supervisor (supervisor.start_shared)"):format(
+      global
+    )
     errors.raise("name_taken", text, { name = global })
   end
   core.spawn_supervisor(spec)
@@ -141,11 +143,11 @@ function M.start(spec, args)
   return reply
 end
 
---- Shares a supervisor among all nodes that ensure its name. See `supervisor.ensure` in _meta/dozor.lua.
+--- Shares a supervisor among all nodes that start its name. See `supervisor.start_shared` in _meta/dozor.lua.
 ---@param spec dozor.SupervisorSpec|string the spec, or the name of a registered one
 ---@param args? any[] for a registered spec that is a function
 ---@return string name
-function M.ensure(spec, args)
+function M.start_shared(spec, args)
   local name
   if args ~= nil and type(args) ~= "table" then check.fail("args", "a list", args) end
   if type(spec) == "string" then
@@ -159,13 +161,27 @@ function M.ensure(spec, args)
     check.fail("spec", "a supervisor spec or the name of a registered one", spec)
   end
   local ok, result =
-    pcall(require("dozor.failover.caller.shared_supervisor").ensure, specs.prepare(spec, name))
+    pcall(require("dozor.failover.caller.shared_supervisor").start_shared, specs.prepare(spec, name))
   if not ok then raise(result) end
   return result
 end
 
+local has_warned = false
+
+--- The name of `start_shared` in version 0.3.
+function M.ensure(spec, args)
+  if not has_warned then
+    has_warned = true
+    require("dozor.log").warn(
+      "supervisor.ensure has been renamed to supervisor.start_shared; "
+        .. "the old name will stop working in a later release"
+    )
+  end
+  return M.start_shared(spec, args)
+end
+
 --- Stops a supervisor and its children. A shared supervisor stops on all nodes, and its always-on children
---- start again at the next `ensure`.
+--- start again at the next `start_shared`.
 ---@param sup dozor.Dest
 ---@param reason? any default "normal"
 function M.stop(sup, reason)

@@ -191,7 +191,7 @@ local function need_simulator()
 end
 
 --- Starts another node, and waits until it has joined the cluster. The new node has the same behaviours, and
---- ensures every supervisor that the test ensures, earlier or later. It is stopped when the test ends.
+--- starts every supervisor that the test starts, earlier or later. It is stopped when the test ends.
 ---@return string node_id
 function M.start_node()
   need_simulator()
@@ -201,7 +201,7 @@ function M.start_node()
       core.sim_power(number - 1, true)
       M.eventually(function() return record(number) and record(number).status == "up" end)
       local runner = package.loaded["dozor.testing.runner"]
-      if runner then runner.ensure_on(record(number).id) end
+      if runner then runner.start_shared_on(record(number).id) end
       return record(number).id
     end
   end

@@ -259,7 +259,7 @@ local function init()
   if not assert(owners.find_current()).key then
     errors.raise(
       "invalid_spec",
-      "a workflow needs a supervisor, such as supervisor.ensure { child_template = ... }"
+      "a workflow needs a supervisor, such as supervisor.start_shared { child_template = ... }"
     )
   end
   process.trap_exit(true)

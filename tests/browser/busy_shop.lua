@@ -13,7 +13,7 @@ dozor.behaviors.register("refund", dozor.workflow { run = function(flow, refund)
     if refund.bank == "closed" then error { code = "service_failed", message = "the bank responded with status 503" } end
   end, { max_attempts = 3, backoff = { first_ms = 100 } })
 end })
-dozor.supervisor.ensure { name = "refunds", child_template = { behavior = "refund" } }
+dozor.supervisor.start_shared { name = "refunds", child_template = { behavior = "refund" } }
 if arg[2] ~= "seed" then return end
 
 local function order(n)

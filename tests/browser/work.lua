@@ -29,8 +29,8 @@ dozor.behaviors.register("refund", dozor.workflow { signals = { approval = {} },
   flow.step("pay_back", function() assert(is_bank_open or refund.is_free, HOSTILE) end, { max_attempts = 2, backoff = { first_ms = 1 } })
 end })
 
-dozor.supervisor.ensure { name = "accounts", child_template = { behavior = "account" }, idle_timeout_ms = 100 }
-dozor.supervisor.ensure { name = "refunds", child_template = { behavior = "refund" } }
+dozor.supervisor.start_shared { name = "accounts", child_template = { behavior = "account" }, idle_timeout_ms = 100 }
+dozor.supervisor.start_shared { name = "refunds", child_template = { behavior = "refund" } }
 local server = dozor.spawn("http_server", { { port = 0, behavior = "dashboard", args = { { key = "k", read_key = "r" } } } })
 local url = ("http://127.0.0.1:%d/"):format(dozor.behaviors.get("http_server").port(server))
 local page = browser.open(url .. "?key=k", "window.errors = []; addEventListener('error', event => errors.push(event.message))")

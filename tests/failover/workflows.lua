@@ -29,33 +29,33 @@ dozor.behaviors.register("stock", {
 
 local behavior_count, specs = 0, {}
 
---- Ensures a supervisor whose children have this behaviour, and sleep after a second.
-function M.ensure(name, behavior, spec)
+--- Starts a supervisor whose children have this behaviour, and sleep after a second.
+function M.start_shared(name, behavior, spec)
   behavior_count = behavior_count + 1
   dozor.behaviors.register("scripted_" .. behavior_count, behavior)
   spec = spec or { idle_timeout_ms = 1000 }
   spec.name = name
   spec.child_template = { behavior = "scripted_" .. behavior_count }
   specs[name] = spec
-  dozor.supervisor.ensure(spec)
+  dozor.supervisor.start_shared(spec)
 end
 
-function M.ensure_again(name) dozor.supervisor.ensure(specs[name]) end
+function M.start_again(name) dozor.supervisor.start_shared(specs[name]) end
 
 --- Gives "orders" and its child another behaviour.
 function M.deploy(behavior)
   dozor.supervisor.stop "orders"
   coordinator.call("adopt", { key = "orders/1", behavior = "scripted_" .. behavior_count + 1 })
-  M.ensure("orders", behavior)
+  M.start_shared("orders", behavior)
 end
 
---- Ensures "orders" and "stock". To deploy new code, replace `M.run` and let the workflow sleep.
+--- Starts "orders" and "stock". To deploy new code, replace `M.run` and let the workflow sleep.
 function M.define(run, definition)
   M.run = run
   definition = definition or {}
   function definition.run(flow, state) return M.run(flow, state) end
-  M.ensure("orders", dozor.workflow(definition))
-  dozor.supervisor.ensure { name = "stock", child_template = { behavior = "stock" }, keep_ids_ms = 3600000 }
+  M.start_shared("orders", dozor.workflow(definition))
+  dozor.supervisor.start_shared { name = "stock", child_template = { behavior = "stock" }, keep_ids_ms = 3600000 }
 end
 
 function M.address(id) return dozor.address("orders", id or "1") end

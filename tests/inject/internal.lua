@@ -39,8 +39,8 @@ local function use_everything(round)
   require("dozor.operate.pulse").keep(dozor.self())
 end
 
-dozor.supervisor.ensure { name = "accounts", child_template = { behavior = "account" } }
-dozor.supervisor.ensure { name = "orders", child_template = { behavior = "order" } }
+dozor.supervisor.start_shared { name = "accounts", child_template = { behavior = "account" } }
+dozor.supervisor.start_shared { name = "orders", child_template = { behavior = "order" } }
 dozor.on_shutdown(function() print "the shutdown hook has run" end)
 use_everything(1)
 

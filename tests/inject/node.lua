@@ -13,11 +13,11 @@ local world = { directory = directory, trial = 0 }
 if operation == "http" then world.http_port = serve("http_server", "web") end
 if operation == "socket" then world.tcp_port = serve("tcp_server", "echo") end
 if HAS_STORE[operation] then
-  dozor.supervisor.ensure { name = "accounts", child_template = { behavior = "account" } }
-  dozor.supervisor.ensure { name = "orders", child_template = { behavior = "order" } }
+  dozor.supervisor.start_shared { name = "accounts", child_template = { behavior = "account" } }
+  dozor.supervisor.start_shared { name = "orders", child_template = { behavior = "order" } }
   -- A registered table runs on the script's worker, so the other worker has not used the store yet.
   dozor.behaviors.register("local_account", dofile(arg[0]:gsub("node.lua$", "behaviors/account.lua")))
-  dozor.supervisor.ensure { name = "fixed", child_template = { behavior = "local_account" } }
+  dozor.supervisor.start_shared { name = "fixed", child_template = { behavior = "local_account" } }
   dozor.ref("fixed", "ann"):add(1)
   dozor.ref("fixed", "bob"):add(2)
 end

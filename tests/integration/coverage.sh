@@ -21,7 +21,7 @@ local dozor, test = require "dozor", require "dozor.test"
 test("four calls, with a hook of the test's own", function()
   local lines = 0
   debug.sethook(function() lines = lines + 1 end, "l")
-  dozor.supervisor.ensure { name = "echoes", child_template = { behavior = "echo" } }
+  dozor.supervisor.start_shared { name = "echoes", child_template = { behavior = "echo" } }
   for i = 1, 4 do dozor.call(dozor.address("echoes", "e" .. i), i) end
   debug.sethook()
   assert(lines > 0)

@@ -106,7 +106,7 @@ a_misspelt_behaviour_gets_a_suggestion() {
   write names/behaviors/bike.lua <<<'return { init = print }'
   write names/main.lua <<'LUA'
 local dozor = require "dozor"
-dozor.supervisor.ensure { name = "bikes", child_template = { behavior = "bkie" } }
+dozor.supervisor.start_shared { name = "bikes", child_template = { behavior = "bkie" } }
 print(pcall(dozor.spawn, "bikes"))
 print(pcall(dozor.spawn, "car"))
 dozor.shutdown()

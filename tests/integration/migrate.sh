@@ -96,7 +96,7 @@ local dozor = require "dozor"
 local Account = { balance = 0 }
 function Account:add(order) self.balance = self.balance + order.cents end
 dozor.behaviors.register("audited", dozor.entity(Account, { history = {} }))
-dozor.supervisor.ensure { name = "audited", child_template = { behavior = "audited" }, idle_timeout_ms = 1 }
+dozor.supervisor.start_shared { name = "audited", child_template = { behavior = "audited" }, idle_timeout_ms = 1 }
 dozor.ref("audited", arg[1]):add { cents = 5, note = "\27[2J", password = "hunter2" }
 while dozor.whereis(dozor.address("audited", arg[1])) do dozor.sleep(10) end
 print "asleep"

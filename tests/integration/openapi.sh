@@ -12,7 +12,7 @@ write behaviors/banks.lua <<<'return { name = "banks", children = { { id = "a/b"
 write main.lua <<'END'
 local dozor = require "dozor"
 print "starting"
-dozor.supervisor.ensure { name = "accounts", child_template = { behavior = "account" } }
+dozor.supervisor.start_shared { name = "accounts", child_template = { behavior = "account" } }
 dozor.receive()
 END
 
@@ -65,7 +65,7 @@ a_misspelt_operation_is_refused_and_fails_a_test() {
   write web_test.lua <<'END'
 local test = require "dozor.test"
 test("get", function()
-  require("dozor").supervisor.ensure { name = "accounts", child_template = { behavior = "account" } }
+  require("dozor").supervisor.start_shared { name = "accounts", child_template = { behavior = "account" } }
   test.equal(test.request("web", "POST /api/accounts/a/get", { headers = { ["content-type"] = "application/json" } }).status, 200)
 end)
 END
@@ -76,7 +76,7 @@ END
 what_cannot_be_described_is_an_error() {
   write_routes 'acounts = { "get" }'
   run 1 "$dozor" openapi web
-  expect err "'acounts' is exposed, but main.lua does not ensure it"
+  expect err "'acounts' is exposed, but main.lua does not start it"
   run 1 "$dozor" openapi account
   expect err "not the result of dozor.http.routes"
   run 1 "$dozor" openapi nothing

@@ -460,7 +460,7 @@ status_and_the_log_name_an_overloaded_child() {
   write behaviors/slow.lua <<<'return { init = function() return {} end, handle_call = function() return require("dozor").sleep(20) end }'
   write crowd.lua <<'LUA'
 local dozor = require "dozor"
-dozor.supervisor.ensure { name = "gates", child_template = { behavior = "slow" } }
+dozor.supervisor.start_shared { name = "gates", child_template = { behavior = "slow" } }
 for _ = 1, 50 do
   dozor.spawn(function()
     while true do pcall(dozor.call, dozor.address("gates", "north"), "enter", 400) end

@@ -28,7 +28,7 @@ start_cluster() {
 return {
   host = { store = "store-$port", metrics = "127.0.0.1:$((port + 2))", log_level = "off" },
   nodes = { { id = "a@127.0.0.1:$port" }, { id = "b@127.0.0.1:$((port + 1))" } },
-  ensure = { { name = "boxes", child_template = { behavior = "box" } }, $1 },
+  shared_supervisors = { { name = "boxes", child_template = { behavior = "box" } }, $1 },
 }
 LUA
   start up "$dozor" up "$work/cluster.lua"
@@ -278,8 +278,8 @@ dozor.behaviors.register("report", {
   init = function() return {}, dozor.set_alarm("nightly", { cron = "0 3 * * *", zone = "Europe/Prague" }) end,
   handle_info = function() end,
 })
-dozor.supervisor.ensure { name = "orders", child_template = { behavior = "order" } }
-dozor.supervisor.ensure { name = "jobs", children = { { id = "report", behavior = "report" } } }
+dozor.supervisor.start_shared { name = "orders", child_template = { behavior = "order" } }
+dozor.supervisor.start_shared { name = "jobs", children = { { id = "report", behavior = "report" } } }
 dozor.call(dozor.address("orders", "17"), { start = { card = "4242-4242" } })
 dozor.sleep "infinity"
 LUA

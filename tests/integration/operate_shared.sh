@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# operate_shared.sh DOZOR - the operator's commands on shared supervisors, and the key `ensure` of a config.
+# operate_shared.sh DOZOR - the operator's commands on shared supervisors, and the key `shared_supervisors` of a config.
 dozor="$1"
 source "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
 export XDG_RUNTIME_DIR="$work"
@@ -33,7 +33,7 @@ return M
 LUA
 write behaviors/rooms.lua <<<'return { name = "rooms", child_template = { behavior = "room" }, idle_timeout_ms = 100 }'
 write behaviors/fragile.lua <<<'return { init = function() return 0 end, handle_cast = function() error "boom" end }'
-# The first node's script finds the supervisors ensured.
+# The first node's script finds the supervisors started.
 write main.lua <<'LUA'
 local dozor = require "dozor"
 assert(dozor.supervisor.is_running "rooms")
@@ -42,7 +42,7 @@ io.stderr:write "ready\n"
 dozor.sleep "infinity"
 LUA
 
-# start_cluster [SPECS]: three nodes with a new store, which ensure "rooms" and the specs.
+# start_cluster [SPECS]: three nodes with a new store, which start "rooms" and the specs.
 start_cluster() {
   rm -f "$work"/broken-* "$work/slow"
   port=$(free_port 6)
@@ -56,7 +56,7 @@ local b = "b@127.0.0.1:$((port + 1))"
 return {
   cluster = { down_after_ms = 60000 }, host = { store = "store-$port", metrics = "127.0.0.1:$((port + 3))" },
   nodes = { { id = "a@127.0.0.1:$port", script = "main.lua" }, { id = b }, { id = "c@127.0.0.1:$((port + 2))" } },
-  ensure = { ${1:-} "rooms" },
+  shared_supervisors = { ${1:-} "rooms" },
 }
 LUA
   start up "$dozor" up "$work/cluster.lua"
@@ -176,7 +176,7 @@ child_that_cannot_start_is_shown_as_missing_with_the_cause() {
   rm "$work/broken-j-2"
   run 0 "$dozor" start j-2
   sees "fine  3 of 3 nodes up, 3 of 3 children running" status
-  lua a 'dozor.supervisor.ensure { name = "lost", children = { { id = "x", behavior = "nowhere" } } }'
+  lua a 'dozor.supervisor.start_shared { name = "lost", children = { { id = "x", behavior = "nowhere" } } }'
   sees "lost  1 missing: a@127.0.0.1:$port has no behaviour 'nowhere'" status
   sees "has no behaviour 'nowhere'" why lost/x
 }
@@ -210,7 +210,7 @@ many_failed_starts_do_not_flood_the_log() {
   write lost.lua <<'LUA'
 local dozor, children = require "dozor", {}
 for i = 1, 200 do children[i] = { id = "x-" .. i, behavior = "nowhere" } end
-dozor.supervisor.ensure { name = "lost", children = children }
+dozor.supervisor.start_shared { name = "lost", children = children }
 dozor.shutdown(0)
 LUA
   timeout 30 "$dozor" run --store memory "$work/lost.lua" >"$work/lost.log" 2>&1 || fail "it does not run"
@@ -222,7 +222,7 @@ always_on_children_are_shown_as_missing_until_they_restart() {
   write many.lua <<'LUA'
 local dozor = require "dozor"
 local S, me, count = dozor.supervisor, dozor.self(), tonumber(arg[1])
-S.ensure "rooms"
+S.start_shared "rooms"
 for i = 1, count do dozor.spawn(function() dozor.send(me, (S.ensure_child("rooms", "r-" .. i))) end) end
 for _ = 1, count do dozor.receive "infinity" end
 print "ready"
@@ -256,7 +256,7 @@ why_names_the_frozen_node_that_owns_a_child() {
 }
 
 commands_answer_while_the_store_hangs() {
-  write one.lua <<<'local dozor = require "dozor" dozor.supervisor.ensure "rooms" dozor.call(dozor.address("rooms", "tea"), 1) print "ready"'
+  write one.lua <<<'local dozor = require "dozor" dozor.supervisor.start_shared "rooms" dozor.call(dozor.address("rooms", "tea"), 1) print "ready"'
   start one "$dozor" run --store "$work/hangs" "$work/one.lua"
   wait_until 20 says one ready || fail "it does not start"
   sees "1 sleeping" status --node "local-$started"
@@ -275,7 +275,7 @@ a_tree_that_is_one_unit_moves_and_stops_as_a_whole() {
   port=$(free_port 2)
   write whole.lua <<LUA
 return { nodes = { { id = "a@127.0.0.1:$port" }, { id = "b@127.0.0.1:$((port + 1))" } },
-  ensure = { { name = "shop", strategy = "one_for_all", children = { { id = "till", behavior = "fragile" } } } } }
+  shared_supervisors = { { name = "shop", strategy = "one_for_all", children = { { id = "till", behavior = "fragile" } } } } }
 LUA
   start up "$dozor" up "$work/whole.lua"
   sees "shared by a, b" tree
@@ -289,7 +289,7 @@ LUA
 
 a_node_that_waits_for_its_lease_is_not_ready() {
   port=$(free_port 3)
-  write lone.lua <<<'require("dozor").supervisor.ensure "rooms" print "ready"'
+  write lone.lua <<<'require("dozor").supervisor.start_shared "rooms" print "ready"'
   write secret-a <<<"one secret"
   write secret-b <<<"another secret"
   chmod 600 "$work"/secret-?
@@ -359,9 +359,9 @@ rebalance_moves_no_child_twice() {
   [ -z "$(uniq -d "$work/moves.log")" ] || fail "a child has moved twice"
 }
 
-a_config_with_ensure_is_checked_and_simulated() {
+a_config_with_shared_supervisors_is_checked_and_simulated() {
   check() {
-    write checked.lua <<<"return { nodes = { { id = 'a@127.0.0.1:1', script = 'uses.lua' }, { id = 'b@127.0.0.1:2' } }, ensure = $2 }"
+    write checked.lua <<<"return { nodes = { { id = 'a@127.0.0.1:1', script = 'uses.lua' }, { id = 'b@127.0.0.1:2' } }, shared_supervisors = $2 }"
     run "$1" "$dozor" check "$work/checked.lua"
   }
   write behaviors/tally.lua <<<'return { init = function() return 0 end, handle_call = function() return require("dozor").node() end }'
@@ -373,18 +373,30 @@ dozor.sim.check("the child on b answers", function()
 end)
 LUA
   check 1 '"rooms"'
-  expect err "ensure: expected a list"
+  expect err "shared_supervisors: expected a list"
   check 1 '{ "rooms", 7 }'
-  expect err "ensure[2]: expected a supervisor spec or a spec name"
+  expect err "shared_supervisors[2]: expected a supervisor spec or a spec name"
   check 1 '{ "room_s", { children = {} }, { name = "x", node_selector = "local", children = {} } }'
-  expect err "ensure[1]: cannot find room_s.lua"
-  expect err "ensure[2]: invalid_spec: name"
-  expect err "ensure[3]: invalid_spec: node_selector"
+  expect err "shared_supervisors[1]: cannot find room_s.lua"
+  expect err "shared_supervisors[2]: invalid_spec: name"
+  expect err "shared_supervisors[3]: invalid_spec: node_selector"
   check 0 '{ "rooms", { name = "one", children = { { id = "x", behavior = "tally", node_selector = { node = "b@127.0.0.1:2" } } } } }'
   run 0 "$dozor" sim --runs 2 --time-ms 5000 "$work/checked.lua"
-  write wrong.lua <<<"return { nodes = { { id = 'a@127.0.0.1:$(free_port)' } }, ensure = { 'room_s' } }"
+  write wrong.lua <<<"return { nodes = { { id = 'a@127.0.0.1:$(free_port)' } }, shared_supervisors = { 'room_s' } }"
   run 1 "$dozor" up "$work/wrong.lua"
-  expect err "ensure[1] of the cluster config"
+  expect err "shared_supervisors[1] of the cluster config"
+}
+
+the_names_of_0_3_work_with_a_warning() {
+  write old_main.lua <<'LUA'
+local dozor = require "dozor"
+dozor.supervisor.ensure { name = "second", children = {} }
+dozor.shutdown(dozor.supervisor.is_running "first" and dozor.supervisor.is_running "second" and 0 or 1)
+LUA
+  write old.lua <<<"return { nodes = { { id = 'a@127.0.0.1:$(free_port)', script = 'old_main.lua' } }, ensure = { { name = 'first', children = {} } } }"
+  run 0 "$dozor" up "$work/old.lua"
+  expect err "old.lua: warning: ensure has been renamed to shared_supervisors"
+  expect err "supervisor.ensure has been renamed to supervisor.start_shared"
 }
 
 a_node_whose_copy_of_a_behaviour_does_not_load_gets_no_children() {
@@ -419,4 +431,5 @@ run_tests \
   a_shared_tree_moves_stops_and_starts_again_after_it_gave_up \
   drain_leaves_only_pinned_children_and_rebalance_moves_the_rest_back \
   rebalance_moves_no_child_twice \
-  a_config_with_ensure_is_checked_and_simulated
+  the_names_of_0_3_work_with_a_warning \
+  a_config_with_shared_supervisors_is_checked_and_simulated

@@ -41,9 +41,9 @@ LUA
 write shop.lua <<'LUA'
 local dozor = require "dozor"
 for _, name in ipairs { "refund", "order", "rollout" } do
-  dozor.supervisor.ensure { name = name .. "s", child_template = { behavior = name } }
+  dozor.supervisor.start_shared { name = name .. "s", child_template = { behavior = name } }
 end
-dozor.supervisor.ensure { name = "boxes", child_template = { behavior = "box" } }
+dozor.supervisor.start_shared { name = "boxes", child_template = { behavior = "box" } }
 io.stderr:write "ready\n"
 dozor.sleep "infinity"
 LUA

@@ -19,7 +19,7 @@ local dozor = require "dozor"
 local name, port, seed = ...
 io.stdout:setvbuf "line"
 dozor.cluster.start { node_name = name, host = "127.0.0.1", port = tonumber(port), seeds = { "victim@127.0.0.1:" .. seed } }
-dozor.supervisor.ensure { name = "accounts", child_template = { behavior = "account" }, node_selector = "round_robin" }
+dozor.supervisor.start_shared { name = "accounts", child_template = { behavior = "account" }, node_selector = "round_robin" }
 print "ready"
 if name ~= "client" then return end
 
@@ -74,7 +74,7 @@ local dozor, test = require "dozor", require "dozor.test"
 test("an account moves to nodes that start before and after the plug-in is loaded", function()
   local earlier = test.start_node()
   dozor.load_native(os.getenv "PLUGIN")
-  dozor.supervisor.ensure { name = "accounts", children = { { id = "a", behavior = "account" } } }
+  dozor.supervisor.start_shared { name = "accounts", children = { { id = "a", behavior = "account" } } }
   local account = dozor.address("accounts", "a")
   for count, node in ipairs { earlier, test.start_node() } do
     dozor.supervisor.restart_child("accounts", "a", node)

@@ -35,7 +35,7 @@ return dozor.entity(Report)
 LUA
 write reports.lua <<'LUA'
 local dozor = require "dozor"
-dozor.supervisor.ensure { name = "reports", child_template = { behavior = "report" } }
+dozor.supervisor.start_shared { name = "reports", child_template = { behavior = "report" } }
 io.stderr:write "ready\n"
 while ... == "busy" do
   dozor.ref("reports", "small"):pad(1)

@@ -187,7 +187,7 @@ a_node_gets_its_lease_whenever_the_test_starts_it() {
 local dozor = require "dozor"
 local test = require "dozor.test"
 test("a child moves to the new node", function()
-  dozor.supervisor.ensure { name = "site", children = { { id = "a", behavior = "lamp" } } }
+  dozor.supervisor.start_shared { name = "site", children = { { id = "a", behavior = "lamp" } } }
   dozor.sleep($ms)
   local node = test.start_node()
   test.equal(dozor.node_of(dozor.supervisor.restart_child("site", "a", node)), node)
@@ -204,7 +204,7 @@ simulated_time_costs_nothing_after_the_other_node_has_left() {
 local dozor = require "dozor"
 local test = require "dozor.test"
 test("the lease needs no renewals", function()
-  dozor.supervisor.ensure { name = "site", children = { { id = "a", behavior = "lamp" } } }
+  dozor.supervisor.start_shared { name = "site", children = { { id = "a", behavior = "lamp" } } }
   pcall(dozor.spawn, "quit", {}, { node = test.start_node() })
   test.eventually(function() return #dozor.cluster.nodes() == 1 end)
   test.eventually(require("dozor.store.client").is_exclusive)
@@ -312,7 +312,7 @@ LUA
   write orders/pay.lua <<'LUA'
 local dozor = require "dozor"
 if os.getenv "EXPECTED" then require("dozor.test").expect_crash(os.getenv "EXPECTED") end
-dozor.supervisor.ensure { name = "orders", child_template = { behavior = "order" } }
+dozor.supervisor.start_shared { name = "orders", child_template = { behavior = "order" } }
 pcall(dozor.call, dozor.address("orders", os.getenv "ID" or "1"), "pay")
 LUA
 }
@@ -347,7 +347,7 @@ a_waiting_test_is_stopped_after_an_unexpected_crash() {
   write orders/loop_test.lua <<'LUA'
 local dozor, test = require "dozor", require "dozor.test"
 local function pay_and_wait(ms)
-  dozor.supervisor.ensure { name = "orders", child_template = { behavior = "order" } }
+  dozor.supervisor.start_shared { name = "orders", child_template = { behavior = "order" } }
   dozor.call(dozor.address("orders", "1"), "pay")
   dozor.sleep(ms)
   print("waited for " .. ms)
@@ -369,7 +369,7 @@ a_message_for_a_misspelt_supervisor_names_its_sender() {
 local dozor, test = require "dozor", require "dozor.test"
 dozor.behaviors.register("dock", dozor.entity { put = function() dozor.queue("dokcs", "2"):put() end })
 test("sends", function()
-  dozor.supervisor.ensure { name = "docks", child_template = { behavior = "dock" } }
+  dozor.supervisor.start_shared { name = "docks", child_template = { behavior = "dock" } }
   dozor.ref("docks", "1"):put()
 end)
 LUA
@@ -405,14 +405,14 @@ LUA
   write mail/post.lua <<'LUA'
 local dozor = require "dozor"
 if os.getenv "EXPECTED" then require("dozor.test").expect_crash(os.getenv "EXPECTED") end
-dozor.supervisor.ensure { name = "letters", child_template = { behavior = "letter" }, idle_timeout_ms = 100 }
+dozor.supervisor.start_shared { name = "letters", child_template = { behavior = "letter" }, idle_timeout_ms = 100 }
 dozor.ref("letters", "1"):start { fails_until = dozor.wall_ms() + tonumber(os.getenv "OUTAGE_MS") }
 if os.getenv "CHECK" then dozor.sim.check("the letter has arrived", function() return false, "no letter" end) end
 LUA
   write mail/tests/letter_test.lua <<'LUA'
 local dozor, test = require "dozor", require "dozor.test"
 dozor.behaviors.register("stamp", dozor.entity { is_used = false, use = function(self) self.is_used = true end })
-dozor.supervisor.ensure { name = "letters", child_template = { behavior = "letter" }, idle_timeout_ms = 100 }
+dozor.supervisor.start_shared { name = "letters", child_template = { behavior = "letter" }, idle_timeout_ms = 100 }
 local letter = dozor.ref("letters", "1")
 local function post(outage_ms)
   letter:start { fails_until = dozor.wall_ms() + outage_ms }
@@ -426,7 +426,7 @@ test("on another node", function()
   dozor.supervisor.restart_child("letters", "1", node)
 end)
 test("after many entities", function()
-  dozor.supervisor.ensure { name = "franks", child_template = { behavior = "stamp" } }
+  dozor.supervisor.start_shared { name = "franks", child_template = { behavior = "stamp" } }
   for i = 1, 1001 do dozor.ref("franks", tostring(i)):use() end
   post(60000)
 end)

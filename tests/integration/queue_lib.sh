@@ -23,7 +23,7 @@ return M
 LUA
 write boxes.lua <<'LUA'
 local dozor = require "dozor"
-dozor.supervisor.ensure { name = "boxes", child_template = { behavior = "box" } }
+dozor.supervisor.start_shared { name = "boxes", child_template = { behavior = "box" } }
 io.stderr:write "ready\n"
 dozor.sleep "infinity"
 LUA

@@ -197,7 +197,7 @@ dozor.behaviors.register("log", {
     if type(msg) == "string" then table.insert(log.got, msg) end
   end,
 })
-dozor.supervisor.ensure { name = "boxes", child_template = { behavior = "log" } }
+dozor.supervisor.start_shared { name = "boxes", child_template = { behavior = "log" } }
 LUA
   create_tables late
   local add="INSERT INTO late_message (receiver, sender, id, is_json, body) SELECT 'boxes/ann',"
@@ -236,7 +236,7 @@ the_sql_function_writes_to_the_store_in_its_own_schema() {
 locked_request_ids_delay_only_their_own_messages() {
   write held.lua <<'LUA'
 local dozor = require "dozor"
-dozor.supervisor.ensure { name = "boxes", child_template = { behavior = "box" } }
+dozor.supervisor.start_shared { name = "boxes", child_template = { behavior = "box" } }
 local me, ann = dozor.self(), dozor.address("boxes", "ann")
 dozor.call(ann, {})
 for n = 1, 101 do -- the last id is free, but shares its batch with the others
@@ -335,7 +335,7 @@ dozor.behaviors.register("order", {
     state.last[msg.from] = msg.n
   end,
 })
-dozor.supervisor.ensure { name = "boxes", child_template = { behavior = "order" } }
+dozor.supervisor.start_shared { name = "boxes", child_template = { behavior = "order" } }
 io.stderr:write "ready\n"
 for _ = 1, math.huge do -- SQL sends no hints
   require("dozor.failover.caller.router").hint { dozor.address("boxes", "ann") }

@@ -58,8 +58,8 @@ return {
 LUA
 write bank.lua <<'LUA'
 local dozor = require "dozor"
-dozor.supervisor.ensure { name = "accounts", child_template = { behavior = "account", args = { 7 } } }
-dozor.supervisor.ensure { name = "orders", child_template = { behavior = "order" } }
+dozor.supervisor.start_shared { name = "accounts", child_template = { behavior = "account", args = { 7 } } }
+dozor.supervisor.start_shared { name = "orders", child_template = { behavior = "order" } }
 dozor.supervisor.start { name = "root", children = { { id = "plain", behavior = "plain", args = { 3 } } } }
 io.stderr:write "ready\n"
 dozor.sleep "infinity"

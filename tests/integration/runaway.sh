@@ -204,7 +204,7 @@ LUA
 hanging_c_child_of_a_shared_supervisor_restarts_on_a_new_worker() {
   write unit.lua <<'LUA'
 local dozor = require "dozor"
-dozor.supervisor.ensure { name = "units", child_template = { behavior = "stuck" } }
+dozor.supervisor.start_shared { name = "units", child_template = { behavior = "stuck" } }
 local unit = dozor.address("units", "c")
 local _, err = pcall(dozor.call, unit, "core")
 print(err.code, err.reason, dozor.call(unit, "hello"))
@@ -254,7 +254,7 @@ a_runaway_in_a_durable_message_is_reported_with_that_message() {
 local dozor = require "dozor"
 local function spin(job) while job.campaign do end end
 dozor.behaviors.register("spinner", { durable = true, init = function() return {} end, handle_cast = spin })
-dozor.supervisor.ensure { name = "top", child_template = { behavior = "spinner" } }
+dozor.supervisor.start_shared { name = "top", child_template = { behavior = "spinner" } }
 dozor.enqueue(dozor.address("top", "a"), {})
 dozor.enqueue(dozor.address("top", "a"), { campaign = "winter", password = "s3cret" })
 dozor.sleep "infinity"

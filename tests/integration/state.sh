@@ -203,7 +203,7 @@ LUA
 write rooms.lua <<'LUA'
 local dozor = require "dozor"
 local S = dozor.supervisor
-S.ensure { name = "rooms", child_template = { behavior = "room", restart = "transient" } }
+S.start_shared { name = "rooms", child_template = { behavior = "room", restart = "transient" } }
 local function list()
   local ids = {}
   for _, child in ipairs(S.children "rooms") do ids[#ids + 1] = child.id .. "=" .. child.status end
@@ -240,7 +240,7 @@ end
 dozor.shutdown()
 LUA
 
-ensured_children_are_restored_after_a_restart() {
+always_on_children_are_restored_after_a_restart() {
   run 0 "$dozor" run --store "$work/e" "$work/rooms.lua" enter:b enter:a enter:a/1 enter:b
   expect out "b true 1"
   expect out "b false 2"
@@ -559,7 +559,7 @@ dozor.behaviors.register("counter", {
   handle_cast = function(message, state) state.n = state.n + (message == "add" and 10 or dozor.count "counters") end,
   handle_call = function(_, state) return state.n end,
 })
-dozor.supervisor.ensure { name = "counters", child_template = { behavior = "counter" } }
+dozor.supervisor.start_shared { name = "counters", child_template = { behavior = "counter" } }
 local counter = dozor.address("counters", "a")
 dozor.cast(counter, "add")
 dozor.cast(counter, "count")
@@ -646,7 +646,7 @@ run_tests \
   operator_can_view_move_and_delete_saved_state \
   child_is_pending_while_the_store_is_unavailable \
   fresh_start_archives_the_old_record \
-  ensured_children_are_restored_after_a_restart \
+  always_on_children_are_restored_after_a_restart \
   acknowledged_changes_survive_a_killed_host \
   killing_the_agent_loses_no_reply \
   killing_the_agent_before_it_opens_the_store_loses_no_reply \

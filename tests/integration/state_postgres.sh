@@ -130,7 +130,7 @@ a_query_waits_through_an_outage_but_not_after_a_permanent_error() {
 local dozor = require "dozor"
 local admin = require("dozor.pg").new(arg[1])
 local function allow(is_allowed) admin:query(("ALTER DATABASE paused ALLOW_CONNECTIONS %s"):format(is_allowed)) end
-dozor.supervisor.ensure { name = "counters", child_template = { behavior = "counter" } }
+dozor.supervisor.start_shared { name = "counters", child_template = { behavior = "counter" } }
 assert(dozor.count "counters" == 0)
 allow(false)
 admin:query "SELECT pg_terminate_backend(pid, 5000) FROM pg_stat_activity WHERE datname = 'paused'"
@@ -188,7 +188,7 @@ local function add(_, state)
   return state.n
 end
 dozor.behaviors.register("counter", { durable = true, init = function() return { n = 0 } end, handle_call = add })
-dozor.supervisor.ensure { name = "four", child_template = { behavior = "counter" } }
+dozor.supervisor.start_shared { name = "four", child_template = { behavior = "counter" } }
 local main = dozor.self()
 for i = 1, 16 do
   dozor.spawn(function()
@@ -290,7 +290,7 @@ dozor.behaviors.register("bell", {
   handle_call = function() dozor.set_alarm("ring", 1500) return true end,
   handle_info = function(_, bell) bell.rings = 1 end,
 })
-dozor.supervisor.ensure { name = "bells", child_template = { behavior = "bell" }, idle_timeout_ms = 1 }
+dozor.supervisor.start_shared { name = "bells", child_template = { behavior = "bell" }, idle_timeout_ms = 1 }
 LUA
   local port
   port="$(free_port 3)"

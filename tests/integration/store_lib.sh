@@ -78,7 +78,7 @@ function order.handle_call(fields, state)
   return true
 end
 dozor.behaviors.register("order", order)
-for _, name in ipairs { "orders", "eu/orders" } do dozor.supervisor.ensure { name = name, child_template = { behavior = "order" } } end
+for _, name in ipairs { "orders", "eu/orders" } do dozor.supervisor.start_shared { name = name, child_template = { behavior = "order" } } end
 dozor.call(dozor.address("orders", "17"), { cents = 1250, note = { "Zoë", true } })
 dozor.call(dozor.address("orders", "a/b%"), { note = "\0\255" })
 for _, id in ipairs { "x\255", "x\254" } do dozor.call(dozor.address("orders", id), { cents = 1 }) end

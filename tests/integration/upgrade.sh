@@ -25,7 +25,7 @@ LUA
 local dozor = require "dozor"
 local name, id, message, timeout_ms, pause_ms = "orders", nil, "add", nil, 500
 ${3:-}
-dozor.supervisor.ensure { name = name, child_template = { behavior = "order" }, idle_timeout_ms = 100, node_selector = "local_first" }
+dozor.supervisor.start_shared { name = name, child_template = { behavior = "order" }, idle_timeout_ms = 100, node_selector = "local_first" }
 while dozor.sim.phase() == "storm" do
   pcall(dozor.call, dozor.address(name, id or "o" .. dozor.unique_id()), message, timeout_ms)
   dozor.sleep(pause_ms)
@@ -75,7 +75,7 @@ an_alarm_that_the_old_code_cannot_handle_is_reported() {
 }
 
 a_child_that_only_the_new_spec_lists_is_reported_only_if_it_has_an_alarm() {
-  local jobs='dozor.supervisor.ensure { name = "jobs", children = { { id = "a", behavior = "order" }, NEW } }'
+  local jobs='dozor.supervisor.start_shared { name = "jobs", children = { { id = "a", behavior = "order" }, NEW } }'
   local new="${jobs/NEW/'{ id = "new", behavior = "order" }'} name, id = 'jobs', 'new'"
   version old "function M.handle_info() end" "${jobs/NEW/}"
   version new "function M.handle_info() end" "$new"
@@ -134,8 +134,8 @@ return { durable = true, init = function() return { checked = 0, held = 0, confi
 LUA
   write "$1/main.lua" <<'LUA'
 local dozor = require "dozor"
-dozor.supervisor.ensure { name = "orders", child_template = { behavior = "order" }, idle_timeout_ms = 100 }
-dozor.supervisor.ensure { name = "notes", child_template = { behavior = "notes" } }
+dozor.supervisor.start_shared { name = "orders", child_template = { behavior = "order" }, idle_timeout_ms = 100 }
+dozor.supervisor.start_shared { name = "notes", child_template = { behavior = "notes" } }
 dozor.sim.check("every workflow has taken the steps of its version once", function()
   local counts, all = dozor.query("notes")[1].state, dozor.count "orders"
   local old, new = dozor.count("orders", { { "version", "=", 1 } }), dozor.count("orders", { { "version", "=", 2 } })

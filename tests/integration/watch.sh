@@ -17,7 +17,7 @@ return {
 LUA
   write "$1/main.lua" <<'LUA'
 local dozor = require "dozor"
-dozor.supervisor.ensure { name = "counters", child_template = { behavior = "starts" } }
+dozor.supervisor.start_shared { name = "counters", child_template = { behavior = "starts" } }
 local count = dozor.call(dozor.address("counters", "starts"), "add")
 dozor.on_shutdown(function()
   print("stop " .. count)

@@ -9,7 +9,7 @@ local number = 0
 local function with(behavior, test, idle_timeout_ms)
   number = number + 1
   local limits = { max_restarts = 100000 }
-  local name = S.ensure {
+  local name = S.start_shared {
     name = "addressed_" .. number, child_template = { behavior = behavior }, restart_intensity = limits, idle_timeout_ms = idle_timeout_ms,
   }
   dozor.register "watcher"
@@ -197,7 +197,7 @@ it("a call with retry is sent again whenever its child is fenced, even after its
       return "done"
     end,
   })
-  local name = dozor.supervisor.ensure { name = "fences", child_template = { behavior = "fenced_again" } }
+  local name = dozor.supervisor.start_shared { name = "fences", child_template = { behavior = "fenced_again" } }
   local function outcome(options, reasons)
     local script = dozor.spawn { init = function() return {} end, handle_call = function() return table.remove(reasons, 1) or false end }
     local ok, reply = pcall(dozor.call, dozor.address(name, "a"), script, options)
@@ -231,7 +231,7 @@ end)
 
 it("an init that takes too long fails the call with child_start_failed, not with the caller's timeout", function()
   local slow = { behavior = server { init = function() dozor.sleep(60000) end }, start_timeout_ms = 20 }
-  local name = S.ensure { name = "slow_starts", child_template = slow }
+  local name = S.start_shared { name = "slow_starts", child_template = slow }
   local err = raises("child_start_failed", dozor.call, dozor.address(name, "a"), 1, 60000)
   contains(err.message, "start_timeout_ms")
   S.stop(name)

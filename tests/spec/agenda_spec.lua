@@ -43,8 +43,8 @@ local function await(condition)
 end
 
 local function with_diary(test)
-  S.ensure { name = "diaries", child_template = { behavior = "diary" } }
-  S.ensure { name = "writers", child_template = { behavior = "writer" } }
+  S.start_shared { name = "diaries", child_template = { behavior = "diary" } }
+  S.start_shared { name = "writers", child_template = { behavior = "writer" } }
   local id = dozor.unique_id()
   local diary = { id = id, key = "diaries/" .. id, address = dozor.address("diaries", id) }
   function diary.write(writer, entries) dozor.call(dozor.address("writers", writer), { to = diary.address, entries = entries }) end

@@ -21,8 +21,8 @@ local function busy_page()
   dozor.behaviors.register("spec_meter", dozor.entity(Meter))
   dozor.behaviors.register("spec_flow", dozor.workflow { run = function(flow) flow.fail { code = "refused" } end })
   dozor.behaviors.register("spec_site", server { handle_call = dozor.http.routes { ["GET /"] = function() return "ok" end } })
-  local meters = dozor.supervisor.ensure { name = "meters", child_template = { behavior = "spec_meter" } }
-  local flows = dozor.supervisor.ensure { name = "flows", child_template = { behavior = "spec_flow" } }
+  local meters = dozor.supervisor.start_shared { name = "meters", child_template = { behavior = "spec_meter" } }
+  local flows = dozor.supervisor.start_shared { name = "flows", child_template = { behavior = "spec_flow" } }
   local site = dozor.spawn("http_server", { { port = 0, behavior = "spec_site" } })
   local closed = peers.closed_port()
   local db = dozor.spawn("postgres", { { url = "postgresql://127.0.0.1:" .. closed } })

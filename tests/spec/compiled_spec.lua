@@ -139,8 +139,8 @@ end
 
 --- Runs the workload with the compiler of every worker in this mode. Returns its results, and the number of compiled traces.
 local function run_in_mode(mode)
-  dozor.supervisor.ensure { name = mode .. "_tills", child_template = { behavior = "jit_till" } }
-  dozor.supervisor.ensure { name = mode .. "_checkouts", child_template = { behavior = "jit_checkout" } }
+  dozor.supervisor.start_shared { name = mode .. "_tills", child_template = { behavior = "jit_till" } }
+  dozor.supervisor.start_shared { name = mode .. "_checkouts", child_template = { behavior = "jit_checkout" } }
   dozor.count(mode .. "_tills") -- starts the store's worker
   local switches, traces = {}, 0
   for i, worker in ipairs(request.call(core.system(), request.STATS_HOST).workers) do

@@ -169,7 +169,7 @@ local function with_supervisor(spec, test)
     return reply.text or table.concat(ids, " "), reply.after
   end
   is_bank_open = false
-  S.ensure(spec)
+  S.start_shared(spec)
   test(page)
   dozor.unlink(server)
   require("dozor.listener").stop(server)
@@ -201,7 +201,7 @@ end
 --- This is quicker than waiting until the entities are idle.
 local function put_to_sleep()
   S.stop "accounts"
-  S.ensure(ACCOUNTS)
+  S.start_shared(ACCOUNTS)
 end
 
 describe("the dashboard's first screen", function()

@@ -118,7 +118,7 @@ end)
 it("the callers of a unit share a save, also if its handler takes no `from`", function()
   dozor.behaviors.register("plain", { durable = true, init = function() return { n = 0 } end,
     handle_call = function(_, state) return turns[ADD](state) end })
-  S.ensure { name = "plain", child_template = { behavior = "plain" } }
+  S.start_shared { name = "plain", child_template = { behavior = "plain" } }
   local replies = {}
   store.saves = 0
   for _ = 1, 20 do

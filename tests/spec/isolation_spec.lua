@@ -211,7 +211,7 @@ describe("an essential process", function()
       local core = require "dozor.core"
       assert(not core.rank() and not core.is_protected_worker)
     end)
-    dozor.supervisor.ensure { name = "tills", child_template = { behavior = "jit_till" } }
+    dozor.supervisor.start_shared { name = "tills", child_template = { behavior = "jit_till" } }
     equal(dozor.ref("tills", "a"):sell({ sku = "a", cents = 1, count = 1, fee = 1, from = 1, to = 1 }).total, 2)
     dozor.supervisor.stop "tills"
   end)

@@ -137,7 +137,7 @@ describe("the soft limit", function()
 
   it("puts idle entities to sleep, and ends no process", function()
     local crashes, unsubscribe = collect_events { "child_restarted", "worker_stuck" }
-    dozor.supervisor.ensure { name = "carts", child_template = { behavior = "hoarding_cart" } }
+    dozor.supervisor.start_shared { name = "carts", child_template = { behavior = "hoarding_cart" } }
     for i = 1, 1500 do dozor.ref("carts", "c" .. i, 20000):fill() end
     truthy(dozor.supervisor.count_children("carts").active < 1000, "sleeping entities")
     equal(dozor.ref("carts", "c1"):size(), 1e5)

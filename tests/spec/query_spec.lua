@@ -26,7 +26,7 @@ dozor.behaviors.register("unindexed", behavior())
 dozor.behaviors.register("indexed", behavior(INDEXES))
 
 local function with(name, behavior_name, test)
-  S.ensure { name = name, child_template = { behavior = behavior_name }, idle_timeout_ms = 10 }
+  S.start_shared { name = name, child_template = { behavior = behavior_name }, idle_timeout_ms = 10 }
   local ok, err = pcall(test, function(id, fields) dozor.call(dozor.address(name, id), fields) end)
   S.stop(name)
   if not ok then error(err, 0) end

@@ -1,4 +1,4 @@
---- The local supervisors that run the units of supervisor.ensure. Each test acts as the coordinator.
+--- The local supervisors that run the units of supervisor.start_shared. Each test acts as the coordinator.
 local core = require "dozor.core"
 local dozor = require "dozor"
 local request = require "dozor.runtime.request"
@@ -258,7 +258,7 @@ describe("choosing a node for a unit", function()
   end)
 end)
 
-describe("the fields of supervisor.ensure", function()
+describe("the fields of supervisor.start_shared", function()
   it("are checked", function()
     for field, spec in pairs {
       idle_timeout_ms = rooms { idle_timeout_ms = 0 },
@@ -280,7 +280,7 @@ describe("the fields of supervisor.ensure", function()
 
   it("are refused by supervisor.start", function()
     for field, value in pairs { idle_timeout_ms = 5, max_children = 5, rebalance = true, keep_ids_ms = 1000 } do
-      contains(raises("invalid_spec", supervisor.start, { [field] = value }).message, "supervisor.ensure")
+      contains(raises("invalid_spec", supervisor.start, { [field] = value }).message, "supervisor.start_shared")
     end
     local spec = { strategy = "one_for_all", restart_intensity = { per_child = true } }
     equal(raises("invalid_spec", supervisor.start, spec).field, "restart_intensity.per_child")

@@ -43,7 +43,7 @@ foreach(spec durable group_commit address alerts)
   dz_spec(${spec} OPTIONS --store memory --workers 2 --log-level off)
 endforeach()
 dz_spec(compiled LABELS slow ENVIRONMENT no_proxy=* OPTIONS --store memory --workers 2 --log-level off)
-dz_spec(ensure LABELS release_only COST 50 OPTIONS --store memory --workers 2 --log-level off)
+dz_spec(start_shared LABELS release_only COST 50 OPTIONS --store memory --workers 2 --log-level off)
 
 dz_test(spec/store LABELS release_only TIMEOUT 240 COST 100 COMMAND bash ${specs}/store.sh ${dozor})
 dz_test(spec/store_postgres LABELS release_only TIMEOUT 240 COST 100 COMMAND ${with_postgres} bash ${specs}/store.sh ${dozor})

@@ -1,4 +1,4 @@
---- meters.lua - the supervisor spec of all meters. dozor.supervisor.ensure("meters", { 10000 }) runs c-1 to
+--- meters.lua - the supervisor spec of all meters. dozor.supervisor.start_shared("meters", { 10000 }) runs c-1 to
 --- c-10000, spread over the boxes that make the same call.
 
 return function(count)

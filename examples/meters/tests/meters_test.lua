@@ -14,7 +14,7 @@ test("a meter adds up the readings of its device", function()
 end)
 
 test("a bad telegram restarts one meter, which keeps its payments", function()
-  dozor.supervisor.ensure("meters", { 100 })
+  dozor.supervisor.start_shared("meters", { 100 })
   dozor.call(meter "c-17", { pay = 100 })
   test.expect_crash "attempt to perform arithmetic"
   dozor.cast(meter "c-17", { telegram = "#!?" })
@@ -23,14 +23,14 @@ test("a bad telegram restarts one meter, which keeps its payments", function()
 end)
 
 test("a payment that is sent twice counts once", function()
-  dozor.supervisor.ensure("meters", { 1 })
+  dozor.supervisor.start_shared("meters", { 1 })
   for _ = 1, 2 do test.equal(dozor.call(meter "c-1", { pay = 100 }, { id = "receipt 7" }), 100) end
 end)
 
 test("the meters of a lost box run on the others", function()
   local box = test.start_node()
   test.start_node()
-  dozor.supervisor.ensure("meters", { 60 })
+  dozor.supervisor.start_shared("meters", { 60 })
   test.eventually(function() return add_up(60).boxes["node-2"] end, 20000)
   for i = 1, 60 do dozor.call(meter("c-" .. i), { pay = 1 }) end
   test.crash_node(box)

@@ -107,8 +107,8 @@ function dozor.call(dest, msg, options) end
 ---Returns the address of a direct child of a named supervisor. Unlike a pid, an address stays valid when the
 ---child restarts, moves to another node or sleeps. An address can be passed to `call`, `call_all`, `cast`,
 ---`send`, `send_after` and `whereis`. Messages from one process to one address arrive in order. If the
----supervisor was started with `supervisor.ensure` and has a `child_template`, the first message starts the
----child with `init(id)`.
+---supervisor was started with `supervisor.start_shared` and has a `child_template`, the first message starts
+---the child with `init(id)`.
 ---
 ---This function only builds a string, and does not wait. The child need not exist. Raises `bad_argument`.
 ---@param name string the supervisor's name
@@ -122,9 +122,9 @@ function dozor.address(name, id) end
 ---@return string
 function dozor.unique_id() end
 
----Returns a durable behaviour for a class. Run it as the `child_template` of `supervisor.ensure`, and reach
----each *entity* by its id, with `dozor.ref` and `dozor.queue`. An entity sleeps after a minute without a
----message, unless its supervisor has an `idle_timeout_ms`.
+---Returns a durable behaviour for a class. Run it as the `child_template` of `supervisor.start_shared`, and
+---reach each *entity* by its id, with `dozor.ref` and `dozor.queue`. An entity sleeps after a minute without
+---a message, unless its supervisor has an `idle_timeout_ms`.
 ---
 ---The class's functions are the *operations*, and its other fields are the saved state, with their initial
 ---values. Each entity gets its own copy of them. Declare a field without a value as `dozor.none`. `self.id`
@@ -165,7 +165,7 @@ function dozor.entity(class, options) end
 function dozor.ref(supervisor, id, options) end
 
 ---Like `dozor.ref`, but `reference:name(argument)` sends a durable message, and returns nothing. It waits and
----raises errors like `dozor.enqueue`. If this node has ensured the supervisor, it also raises
+---raises errors like `dozor.enqueue`. If this node has started the supervisor, it also raises
 ---`unhandled_call` for an unknown operation, and `invalid_input` for an argument that the operation does not
 ---accept.
 ---@generic T
@@ -194,10 +194,10 @@ function dozor.queue(supervisor, id, options) end
 ---parameter, has the field `scheduled_at`: the schedule's last time that has passed, in ms since 1970.
 ---
 ---The process must have `handle_info`, and must either be durable or be a unit (an independently placed
----child) of `supervisor.ensure`. A child that is not a unit must be listed in its supervisor's spec, because
----nothing would start a child that was added at run time. Otherwise, and in `terminate`, this function raises
----`bad_argument`. It also does so for an `at` that can only be in seconds, and for a delay that can only be a
----time since 1970. Does not wait.
+---child) of `supervisor.start_shared`. A child that is not a unit must be listed in its supervisor's spec,
+---because nothing would start a child that was added at run time. Otherwise, and in `terminate`, this
+---function raises `bad_argument`. It also does so for an `at` that can only be in seconds, and for a delay
+---that can only be a time since 1970. Does not wait.
 ---@param name string 1 to 255 bytes
 ---@param when dozor.AlarmTime
 ---@param msg? any is saved with the alarm, and counts towards the record's limit of 1 MiB
@@ -252,8 +252,9 @@ function dozor.cast(dest, msg) end
 
 ---Sends a *durable message*, which changes its receiver's saved state exactly once, whatever fails. The
 ---receiver is an entity, which the message wakes. Any other durable behaviour that is a unit of
----`supervisor.ensure` can do what an entity can, and gets the message in `handle_cast(msg, state, delivery)`.
----If the receiver's turn fails, the message is tried again after the receiver's `backoff`, without end.
+---`supervisor.start_shared` can do what an entity can, and gets the message in `handle_cast(msg, state,
+---delivery)`. If the receiver's turn fails, the message is tried again after the receiver's `backoff`,
+---without end.
 ---
 ---In a handler of a durable process, `enqueue` does not wait. The message is saved by the commit of that
 ---turn, and is discarded if the handler raises. The messages from one durable child to another are handled in
@@ -288,7 +289,7 @@ function dozor.forget() end
 ---
 ---Raises `bad_argument`, `timeout` and `store_unavailable`. Raises `supervisor_not_found` if no connected
 ---node has the supervisor and the store has no record of it. Raises `bad_argument` for a field that is in no
----`durable` list of a supervisor that this node has ensured, unless a record has it. Waits.
+---`durable` list of a supervisor that this node has started, unless a record has it. Waits.
 ---@param supervisor string the supervisor's name
 ---@param options? dozor.QueryOptions
 ---@return dozor.Row[] rows
@@ -318,8 +319,8 @@ function dozor.count(supervisor, where, options) end
 function dozor.history(supervisor, id, options) end
 
 ---Returns an entity that executes `definition.run` to its end, whatever fails. Run it with
----`supervisor.ensure`. `run` is repeated from the top after a crash, a move or the entity's sleep, and a
----finished step then returns its saved result. `run` must therefore be deterministic: anything with an
+---`supervisor.start_shared`. `run` is repeated from the top after a crash, a move or the entity's sleep, and
+---a finished step then returns its saved result. `run` must therefore be deterministic: anything with an
 ---effect, and any use of the clock or of random numbers, belongs inside a step.
 ---
 ---`dozor.Workflow` lists the operations, and each name in `signals` is one more. The message
@@ -581,9 +582,9 @@ local supervisor = {}
 ---@return dozor.Pid
 function supervisor.start(spec, args) end
 
----Runs a shared supervisor. All nodes that call `ensure` with the same name share one supervisor. Each child
----is assigned to one node, which supervises the child. The assignments are recorded in the store. When a node
----is lost, its children are restarted on the remaining nodes. No other children are restarted.
+---Runs a shared supervisor. All nodes that call `start_shared` with the same name share one supervisor. Each
+---child is assigned to one node, which supervises the child. The assignments are recorded in the store. When
+---a node is lost, its children are restarted on the remaining nodes. No other children are restarted.
 ---
 ---Under `one_for_one` and `simple_one_for_one` without `auto_shutdown`, each child is a *unit*. A unit
 ---starts, restarts and moves independently of its siblings, in no particular order. With any other spec, the
@@ -598,6 +599,13 @@ function supervisor.start(spec, args) end
 ---@param spec dozor.SupervisorSpec|string a spec with a `name`, or the name of a registered one
 ---@param args? any[] the arguments to pass if the registered spec is a function
 ---@return string name pass this name to the other functions of `supervisor`, and to `dozor.address`
+function supervisor.start_shared(spec, args) end
+
+---The name of `start_shared` in version 0.3. It logs a warning.
+---@deprecated
+---@param spec dozor.SupervisorSpec|string
+---@param args? any[]
+---@return string name
 function supervisor.ensure(spec, args) end
 
 ---Stops a supervisor and its children, in reverse start order. When this function returns, none of the
@@ -623,9 +631,9 @@ function supervisor.start_child(sup, child) end
 ---Returns the child with this id, starting the child first if it is not running. Concurrent callers on all
 ---nodes get the same process.
 ---
----Under `supervisor.ensure` the child becomes *always on*. An always-on child never sleeps, and is restarted
----after its node is lost or the cluster restarts. The child's spec is saved in the store for this purpose, so
----the spec cannot contain functions. Under `supervisor.start` the child ends with its supervisor.
+---Under `supervisor.start_shared` the child becomes *always on*. An always-on child never sleeps, and is
+---restarted after its node is lost or the cluster restarts. The child's spec is saved in the store for this
+---purpose, so the spec cannot contain functions. Under `supervisor.start` the child ends with its supervisor.
 ---
 ---Raises the errors of `start_child`, and `child_start_failed` (with `cause`) for a child that is stopped or
 ---pending. Waits.
@@ -828,7 +836,7 @@ function http.routes(routes) end
 
 ---Returns a route that calls operations of entities and workflows, for clients that are trusted with every
 ---id. Its key must be POST and a path with the parameters `:supervisor`, `:id` and `:operation`. The JSON
----body is the argument, and the reply is sent as JSON. This node must have ensured the supervisors.
+---body is the argument, and the reply is sent as JSON. This node must have started the supervisors.
 ---
 ---The routes must have a `before` that authenticates the client, and sets `request.client` to its name.
 ---Without a name the response is 401. It is 415 unless the content type is application/json, and 404 for an

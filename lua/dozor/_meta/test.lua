@@ -34,7 +34,7 @@ function test.eventually(fn, timeout_ms) end
 function test.expect_crash(text) end
 
 ---Gives an entity the saved state that it would have in production, without running any of its code. Use it
----to repeat a failure, or to test `upgrade`. The test must have ensured the supervisor, and must not have
+---to repeat a failure, or to test `upgrade`. The test must have started the supervisor, and must not have
 ---used the entity yet. The test fails if it ends while one of this entity's alarms or messages is failing.
 ---
 ---Raises `bad_argument`, `exists` if the entity has a saved state, and `owned_elsewhere` if it is running.

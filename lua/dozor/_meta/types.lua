@@ -330,15 +330,15 @@ function Flow.queue(supervisor, id) end
 ---Runs when the process ends, unless the process is killed. While `terminate` is waiting, calls to the pid or
 ---name of this process fail immediately.
 ---@field terminate? fun(reason: any, state: any)
----Runs as a turn before a child of `supervisor.ensure` is moved or restarted by `restart_child`, and before
----its node shuts down. To delay the move, return `dozor.NOREPLY` and reply to `from` later; the child handles
----its messages meanwhile. The move waits as long as it would for a deferred reply, and may still be
+---Runs as a turn before a child of `supervisor.start_shared` is moved or restarted by `restart_child`, and
+---before its node shuts down. To delay the move, return `dozor.NOREPLY` and reply to `from` later; the child
+---handles its messages meanwhile. The move waits as long as it would for a deferred reply, and may still be
 ---cancelled.
 ---@field before_move? fun(state: any, from: dozor.From): any
 ---@field backoff? dozor.Backoff the delays before a failed durable message or alarm is tried again
 ---Makes `dozor.query` faster, and never changes its results. Each index is a list of 1 to 3 durable fields:
----first those that a query compares with "=", then the one that it orders by. `supervisor.ensure` builds the
----missing indexes in the background.
+---first those that a query compares with "=", then the one that it orders by. `supervisor.start_shared`
+---builds the missing indexes in the background.
 ---@field indexes? string[][]
 ---The fields of the state to save, or true for the whole state. A handler's reply and outgoing messages are
 ---sent only after its state changes have been saved. The process needs a named root supervisor and an
@@ -444,7 +444,7 @@ function Flow.queue(supervisor, id) end
 ---A child that exceeds the limit is paused before its next restart, and the supervisor never gives up. The
 ---pause starts at 1 s and grows to at most 1 min. Errors raised while handling a call are not counted. The
 ---default is true for durable children and for the independently placed children (units) of
----`supervisor.ensure`.
+---`supervisor.start_shared`.
 ---@field per_child? boolean
 
 ---@class dozor.SupervisorSpec
@@ -452,7 +452,7 @@ function Flow.queue(supervisor, id) end
 ---children (`one_for_all`), or that child and those after it (`rest_for_one`). `simple_one_for_one` is
 ---`one_for_one` for children that are created from `child_template`, and is the default if that field is set.
 ---@field strategy? "one_for_one"|"one_for_all"|"rest_for_one"|"simple_one_for_one"
----@field node_selector? dozor.Selector default "local_first", or "hash" for `supervisor.ensure`
+---@field node_selector? dozor.Selector default "local_first", or "hash" for `supervisor.start_shared`
 ---@field children? dozor.ChildSpec[] started in order, and stopped in reverse order
 ---The spec of every child under `simple_one_for_one`. The template's `args` come before the arguments passed
 ---to `start_child`.
@@ -465,18 +465,18 @@ function Flow.queue(supervisor, id) end
 ---@field global? string an alias for `name`
 ---Children on other nodes stop if the supervisor's node is lost. "stop" is the only policy.
 ---@field on_supervisor_loss? "stop"
----A child goes to sleep after this long without a message. Valid only for `supervisor.ensure` with a
+---A child goes to sleep after this long without a message. Valid only for `supervisor.start_shared` with a
 ---`child_template`. The default is "infinity".
 ---@field idle_timeout_ms? dozor.Time
 ---The maximum number of children that one node may run. At the limit, the child that has been idle longest
 ---goes to sleep to make room, if it is durable or `idle_timeout_ms` is set. Valid only for
----`supervisor.ensure` with a `child_template`. The default is 100000.
+---`supervisor.start_shared` with a `child_template`. The default is 100000.
 ---@field max_children? integer
 ---How long the children remember a request id, from 1000 ms to the default of 86400000 (24 hours). A call
----that is repeated later may be handled again. Valid only for `supervisor.ensure`.
+---that is repeated later may be handled again. Valid only for `supervisor.start_shared`.
 ---@field keep_ids_ms? integer
 ---Redistributes the children across the nodes 10 s after the set of nodes last changed. Valid only for
----`supervisor.ensure`.
+---`supervisor.start_shared`.
 ---@field rebalance? boolean
 
 ---The state of a child. The fields from `held` onwards are returned only by `supervisor.child`.
@@ -843,8 +843,8 @@ function Flow.queue(supervisor, id) end
 ---@field cluster? dozor.ClusterConfig
 ---@field host? table host options for all nodes, such as `{ log_level = "warn" }`
 ---@field behaviors? string[] more directories to search for behaviours, relative to this file
----Specs or spec names. Every node passes these to `supervisor.ensure` before running its script.
----@field ensure? (dozor.SupervisorSpec|string)[]
+---Specs or spec names. Every node passes these to `supervisor.start_shared` before running its script.
+---@field shared_supervisors? (dozor.SupervisorSpec|string)[]
 ---@field supervisors? dozor.SupervisorSpec[] specs that the first node passes to `supervisor.start`
 
 ---One node of a cluster config.

@@ -1,9 +1,9 @@
 --- openapi.lua - `dozor openapi`. core/cli/openapi.c runs it in a simulated host, in which the project's
---- script can ensure its supervisors without opening a port or a store.
+--- script can start its supervisors without opening a port or a store.
 
 local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
-local ensured = require "dozor.failover.caller.ensured"
+local shared_specs = require "dozor.failover.caller.shared_specs"
 local http_json = require "dozor.runtime.http_json"
 local openapi = require "dozor.http.openapi"
 local process = require "dozor.process"
@@ -28,7 +28,7 @@ local function run_script(path)
   if outcome and outcome.failure then fail("%s has failed: %s", path, outcome.failure) end
 end
 
---- The spec of a supervisor that a cluster config ensures by the name of its file.
+--- The spec of a supervisor that a cluster config starts by the name of its file.
 local function spec_in_file(name)
   local spec = behaviors.get(name)
   if not (spec and behaviors.is_spec(spec)) or spec.name ~= name then return nil end
@@ -51,8 +51,8 @@ local function describe(name, script)
     return look_up(key)
   end
   local function spec_of(supervisor)
-    local spec = find(function(key) return ensured.get(key) or spec_in_file(key) end, supervisor)
-    local text = "'%s' is exposed, but %s does not ensure it, and behaviors/%s.lua is not its spec"
+    local spec = find(function(key) return shared_specs.get(key) or spec_in_file(key) end, supervisor)
+    local text = "'%s' is exposed, but %s does not start it, and behaviors/%s.lua is not its spec"
     return spec or fail(text, supervisor, script, supervisor)
   end
   local behavior = find(behaviors.get, name)

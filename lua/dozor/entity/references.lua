@@ -4,7 +4,7 @@
 local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
 local check = require "dozor.check"
-local ensured = require "dozor.failover.caller.ensured"
+local shared_specs = require "dozor.failover.caller.shared_specs"
 local errors = require "dozor.runtime.errors"
 local operations = require "dozor.failover.child.operations"
 local path = require "dozor.runtime.path"
@@ -107,10 +107,10 @@ end
 --- Raises if this node's code of the receiver would never accept the message.
 local function check_message(address, message)
   local name, id = path.parse_address(address)
-  local supervisor = ensured.get(assert(name))
+  local supervisor = shared_specs.get(assert(name))
   local child = supervisor and (supervisor.children[id] or supervisor.template)
   if not child then return end
-  local behavior = ensured.behavior_of(child)
+  local behavior = shared_specs.behavior_of(child)
   local entity = behavior and behavior[behaviors.ENTITY]
   local err = entity and operations.error_of(entity, child.behavior, message)
   if err then errors.raise(err.code, err.message, { field = err.field, dest = address }) end

@@ -5,7 +5,7 @@ local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
 local check = require "dozor.check"
 local crypto = require "dozor.crypto"
-local ensured = require "dozor.failover.caller.ensured"
+local shared_specs = require "dozor.failover.caller.shared_specs"
 local entities = require "dozor.entity.class"
 local http_errors = require "dozor.http.errors"
 local mistakes = require "dozor.runtime.mistakes"
@@ -100,7 +100,7 @@ end
 
 --- Returns what clients can reach of a supervisor, and a text for each operation that no child can expose.
 ---@param supervisor string
----@param spec dozor.failover.Ensured
+---@param spec dozor.failover.SharedSpec
 ---@param names table<string, true> the exposed operations
 ---@return dozor.http.Target[] targets, string[] problems
 function M.survey(supervisor, spec, names)
@@ -113,7 +113,7 @@ function M.survey(supervisor, spec, names)
     local count = #targets
     local problem = "it has no children" ---@type string?
     for _, each in ipairs(children) do
-      local behavior = ensured.behavior_of(each.child)
+      local behavior = shared_specs.behavior_of(each.child)
       problem = problem_of(behavior, name)
       if not problem then targets[#targets + 1] = { id = each.id, operation = name, behavior = behavior } end
     end
@@ -220,9 +220,9 @@ function M.server(exposed, statuses)
 
   --- The first request for a supervisor reports a mistake in any of its exposed operations.
   local function behavior_at(supervisor, id)
-    local spec = ensured.get(supervisor)
+    local spec = shared_specs.get(supervisor)
     if not spec then
-      error(("dozor.http.expose lists '%s', which this node has not ensured"):format(supervisor), 0)
+      error(("dozor.http.expose lists '%s', which this node has not started"):format(supervisor), 0)
     end
     if not is_surveyed[spec] then
       is_surveyed[spec] = true
@@ -230,7 +230,7 @@ function M.server(exposed, statuses)
         mistakes.report(problem)
       end
     end
-    return ensured.behavior_of(spec.children[id] or spec.template or fail_not_found())
+    return shared_specs.behavior_of(spec.children[id] or spec.template or fail_not_found())
   end
 
   return function(request)

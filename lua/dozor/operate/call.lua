@@ -3,7 +3,7 @@
 local core = require "dozor.core"
 local buffer = require "string.buffer"
 local address = require "dozor.failover.caller.address"
-local ensured = require "dozor.failover.caller.ensured"
+local shared_specs = require "dozor.failover.caller.shared_specs"
 local find = require "dozor.operate.find"
 local nodes = require "dozor.operate.nodes"
 local paths = require "dozor.runtime.path"
@@ -119,9 +119,9 @@ local function failure_text(err)
 end
 
 local function keeps_history(unit)
-  local known = ensured.get(unit.name)
+  local known = shared_specs.get(unit.name)
   local child = known and known.children and (known.children[unit.id] or known.template)
-  local behavior = child and child.is_durable and ensured.behavior_of(child)
+  local behavior = child and child.is_durable and shared_specs.behavior_of(child)
   return behavior and type(behavior.history) == "table"
 end
 

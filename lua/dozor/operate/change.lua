@@ -215,7 +215,7 @@ end
 local function stop_everywhere(client, target)
   patiently(client, target.path, function() supervisor.stop(paths.last(target.path)) end)
   client.out("%s  stopped on all nodes\n", target.path)
-  client.out "  it will start again when a node calls supervisor.ensure, for example after a restart\n"
+  client.out "  it will start again when a node calls supervisor.start_shared, for example after a restart\n"
   print_messages(client, target)
   return 0
 end

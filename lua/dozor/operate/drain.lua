@@ -212,14 +212,14 @@ function M.move(client)
   return change.patiently(client, target.path, move) and 0 or 1
 end
 
---- Refuses a name that no node has ensured.
+--- Refuses a name that no node has started.
 local function must_be_shared(name)
   local names = {}
   for i, all in ipairs(shared_view.merge((nodes.query "shared"))) do
     if all.name == name then return end
     names[i] = all.name
   end
-  local hint = "start one with supervisor.ensure"
+  local hint = "start one with supervisor.start_shared"
   if #names > 0 then hint = "shared supervisors: " .. table.concat(names, ", ") end
   serve.refuse("there is no shared supervisor '%s'; %s", name, hint)
 end

@@ -3,7 +3,7 @@
 
 local child_path = require("dozor.runtime.path").join
 local cluster = require "dozor.cluster"
-local ensured = require "dozor.failover.caller.ensured"
+local shared_specs = require "dozor.failover.caller.shared_specs"
 local id_in = require("dozor.runtime.path").last
 local nodes = require "dozor.operate.nodes"
 local process = require "dozor.process"
@@ -227,7 +227,7 @@ end
 ---@return string
 function M.hint(word)
   local root, id = word:match "^([^/]+)/(.+)$"
-  if not id or not id:find "/" then return ensured.hint(root or word) end
+  if not id or not id:find "/" then return shared_specs.hint(root or word) end
   return ("; if '%s' is one id, write %s"):format(id, text.quoted(child_path(root, id)))
 end
 

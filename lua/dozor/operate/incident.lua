@@ -4,7 +4,7 @@
 local core = require "dozor.core"
 local client = require "dozor.store.client"
 local durable = require "dozor.store.durable"
-local ensured = require "dozor.failover.caller.ensured"
+local shared_specs = require "dozor.failover.caller.shared_specs"
 local journals = require "dozor.workflow.journal"
 local messages = require "dozor.operate.messages"
 local paths = require "dozor.runtime.path"
@@ -50,9 +50,9 @@ end
 local function list_specs(path)
   local specs, parent, id = {}, unpack(paths.split(path))
   for name in pairs(shared_view.registrations()) do
-    local spec = ensured.get(name)
+    local spec = shared_specs.get(name)
     if spec and spec.template and not (name == parent and spec.children[id]) then
-      specs[name] = { behavior = spec.template.behavior, args = ensured.template_args(name) }
+      specs[name] = { behavior = spec.template.behavior, args = shared_specs.template_args(name) }
     end
   end
   return specs

@@ -393,10 +393,11 @@ function M.text(node_id, plain)
 end
 
 --- True while the main script may still be starting the service. A script that never returns is assumed to be
---- ready STARTED_MS after its start, and soon after its last `supervisor.ensure`, which can wait for seconds.
+--- ready STARTED_MS after its start, and soon after its last `supervisor.start_shared`, which can wait for
+--- seconds.
 local function is_starting(host)
   if not host.script_runs then return false end
-  return host.uptime_ms < STARTED_MS or coordinator.runs() and coordinator.call "is_ensuring"
+  return host.uptime_ms < STARTED_MS or coordinator.runs() and coordinator.call "is_starting_shared"
 end
 
 --- Returns the reason why this node is not ready, or nil if it is ready.

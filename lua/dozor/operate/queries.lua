@@ -711,7 +711,7 @@ function M.replay_workflows(step) return require("dozor.operate.workflow_replaye
 ---@return { digest: integer, supervisors: string[] }?
 function M.workflow_reload(name)
   local behaviors = require "dozor.runtime.behaviors"
-  local running = require("dozor.failover.caller.ensured").behavior_of { behavior = name }
+  local running = require("dozor.failover.caller.shared_specs").behavior_of { behavior = name }
   if not (running and running[behaviors.WORKFLOW]) then return nil end
   local source = behaviors.changed_file(name)
     or settings.outdated(name) and select(2, core.behavior_find(name))

@@ -3,7 +3,7 @@
 
 local core = require "dozor.core"
 local durable = require "dozor.store.durable"
-local ensured = require "dozor.failover.caller.ensured"
+local shared_specs = require "dozor.failover.caller.shared_specs"
 local find = require "dozor.operate.find"
 local json = require "dozor.json"
 local message_body = require "dozor.store.message_body"
@@ -31,7 +31,7 @@ local test = require "dozor.test"
 test("%s", function()
   local crash = test.read_json "%s"
   for _, spec in ipairs(crash.supervisors) do
-    dozor.supervisor.ensure(spec)
+    dozor.supervisor.start_shared(spec)
   end
 
   -- If the code calls something else before it fails, provide that here. Other entities start empty.
@@ -297,7 +297,7 @@ end
 
 local function data_of(case, failure, target)
   local spec, supervisor, id = spec_of(case, failure, target)
-  local behavior = ensured.behavior_of(spec)
+  local behavior = shared_specs.behavior_of(spec)
   local mask, counts = new_mask(behavior)
   local data = { supervisor = supervisor, id = id, supervisors = {}, message = mask(failure.message) }
   data.saved = saved_of(case, failure, mask, counts)

@@ -248,7 +248,7 @@ end
 ---@field name string
 ---@field path string
 ---@field kind string
----@field nodes string[] the nodes that have ensured the supervisor
+---@field nodes string[] the nodes that have started the supervisor
 ---@field missing integer always-on units that have not started yet
 ---@field unlisted integer the missing units that no local supervisor lists
 ---@field first_missing? { path: string, cause: any }

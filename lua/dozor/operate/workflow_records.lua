@@ -6,7 +6,7 @@ local behaviors = require "dozor.runtime.behaviors"
 local client = require "dozor.store.client"
 local conversion = require "dozor.workflow.conversion"
 local durable = require "dozor.store.durable"
-local ensured = require "dozor.failover.caller.ensured"
+local shared_specs = require "dozor.failover.caller.shared_specs"
 local machine = require "dozor.workflow.machine"
 local metrics = require "dozor.runtime.metrics"
 local nodes = require "dozor.operate.nodes"
@@ -127,14 +127,14 @@ end
 
 --- This worker lacks the code of a behaviour that a script has registered as a table, so a record decides.
 local function has_workflows(name)
-  local spec, is_certain = ensured.get(name), true
+  local spec, is_certain = shared_specs.get(name), true
   if not spec or spec.kind ~= "units" then return false end
   local children = { spec.template }
   for _, child in pairs(spec.children) do
     table.insert(children, child)
   end
   for _, child in ipairs(children) do
-    local behavior = ensured.behavior_of(child)
+    local behavior = shared_specs.behavior_of(child)
     if behavior and behavior[behaviors.WORKFLOW] then return true end
     if not behavior and child.is_durable ~= false then is_certain = false end
   end
@@ -143,7 +143,7 @@ local function has_workflows(name)
   return page ~= nil and page[1] ~= nil
 end
 
---- Returns the paths of the supervisors that this node has ensured, and whose entities include workflows.
+--- Returns the paths of the supervisors that this node has started, and whose entities include workflows.
 ---@return string[]
 function M.supervisors()
   local list = {}
@@ -153,7 +153,7 @@ function M.supervisors()
   return list
 end
 
---- Returns the same for the whole cluster: for each path, a node that has ensured the supervisor.
+--- Returns the same for the whole cluster: for each path, a node that has started the supervisor.
 ---@return table<string, string> nodes
 ---@return { node: string, why: string }[] silent
 function M.supervisors_everywhere()

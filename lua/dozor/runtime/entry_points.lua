@@ -76,13 +76,13 @@ local function start_sim_checks()
   if core.sim_is_deploying() ~= nil then require("dozor.testing.upgrade_records").check() end
 end
 
---- Ensures the supervisors that the cluster config lists for every node. An invalid spec shuts down the host.
+--- Starts the supervisors that the cluster config lists for every node. An invalid spec shuts down the host.
 ---@return boolean ok
-local function ensure_configured()
-  for i, spec in ipairs(core.ensure and core.unpack(core.ensure) or {}) do
-    local ok, err = pcall(require("dozor.supervisor").ensure, spec)
+local function start_configured()
+  for i, spec in ipairs(core.shared_supervisors and core.unpack(core.shared_supervisors) or {}) do
+    local ok, err = pcall(require("dozor.supervisor").start_shared, spec)
     if not ok then
-      core.shutdown(1, ("ensure[%d] of the cluster config: %s"):format(i, tostring(err)))
+      core.shutdown(1, ("shared_supervisors[%d] of the cluster config: %s"):format(i, tostring(err)))
       return false
     end
   end
@@ -98,7 +98,7 @@ return function(internals)
     if not chunk then error(err, 0) end
     open_store()
     start_sim_checks()
-    if not ensure_configured() then return end
+    if not start_configured() then return end
     warn_if_only_a_definition(chunk(...))
     wait_for_handles()
   end
@@ -107,7 +107,7 @@ return function(internals)
   function internals.store()
     open_store()
     start_sim_checks()
-    ensure_configured()
+    start_configured()
   end
 
   --- Holds the node's lease and its records.
@@ -201,11 +201,11 @@ return function(internals)
   --- Applies a test's stubs on this worker, or on all workers of this node.
   function internals.stubs(all) require("dozor.testing.stubs").refresh(all) end
 
-  --- Ensures a supervisor on an extra node of a test. Replies with false, or with the error.
-  function internals.ensure_for_test()
+  --- Starts a supervisor on an extra node of a test. Replies with false, or with the error.
+  function internals.start_shared_for_test()
     local process = require "dozor.process"
     local call = process.receive()
-    local ok, err = pcall(require("dozor.supervisor").ensure, call.message.spec, call.message.args)
+    local ok, err = pcall(require("dozor.supervisor").start_shared, call.message.spec, call.message.args)
     process.reply(call.from, not ok and err)
   end
 

@@ -14,7 +14,7 @@ local spawn = require "dozor.runtime.spawn"
 local store = require "dozor.store.client"
 local stubs = require "dozor.testing.stubs"
 local supervisor = require "dozor.supervisor"
-local supervisor_hint = require("dozor.failover.caller.ensured").hint
+local supervisor_hint = require("dozor.failover.caller.shared_specs").hint
 local util = require "dozor.runtime.util"
 
 local CHECK_MS = 60000
@@ -35,41 +35,42 @@ local function cpu_ms() return tonumber(ffi.C.dozor_cpu_time()) / 1000 end
 
 -- ------------------------------------------------------------------------------------- shared supervisors --
 
-local ensure = supervisor.ensure
-local ensured = {} -- { name, spec, args } of each supervisor that the running test has ensured
+local start_shared = supervisor.start_shared
+local shared = {} -- { name, spec, args } of each supervisor that the running test has started
 local started = {} -- the ids of the nodes that the running test has started
 
-local function ensure_remotely(node, entry)
+local function start_remotely(node, entry)
   if not pcall(core.pack, entry) then
-    local text = "this spec contains functions or behaviour tables, so supervisor.ensure can use it only "
+    local text = "this spec contains functions or behaviour tables, so start_shared can use it only "
       .. "on the node that runs the test"
     return log.warn(text, { supervisor = entry.name })
   end
-  local pid = assert(spawn.hidden("@ensure_for_test", {}, { node = node }), "the node is not responding")
+  local pid =
+    assert(spawn.hidden("@start_shared_for_test", {}, { node = node }), "the node is not responding")
   local err = process.call(pid, entry, "infinity")
   if err then error(err, 0) end
 end
 
-local function is_shared(name) return coordinator.runs() and coordinator.call("is_ensured", name) end
+local function is_shared(name) return coordinator.runs() and coordinator.call("is_registered", name) end
 
---- Ensures the test's supervisors on a node that the test has started. Later ones are ensured there too.
+--- Starts the test's supervisors on a node that the test has started. Later ones are started there too.
 ---@param node string
-function M.ensure_on(node)
+function M.start_shared_on(node)
   started[node] = true
-  for _, entry in ipairs(ensured) do
-    if is_shared(entry.name) then ensure_remotely(node, entry) end
+  for _, entry in ipairs(shared) do
+    if is_shared(entry.name) then start_remotely(node, entry) end
   end
 end
 
---- Replaces `supervisor.ensure` in the Lua state of the tests.
-local function ensure_everywhere(spec, args)
-  local entry = { name = ensure(spec, args), spec = spec, args = args }
-  for i = #ensured, 1, -1 do
-    if ensured[i].name == entry.name then table.remove(ensured, i) end
+--- Replaces `supervisor.start_shared` in the Lua state of the tests.
+local function start_everywhere(spec, args)
+  local entry = { name = start_shared(spec, args), spec = spec, args = args }
+  for i = #shared, 1, -1 do
+    if shared[i].name == entry.name then table.remove(shared, i) end
   end
-  ensured[#ensured + 1] = entry
+  shared[#shared + 1] = entry
   for _, node in ipairs(cluster.nodes()) do
-    if started[node.id] then ensure_remotely(node.id, entry) end
+    if started[node.id] then start_remotely(node.id, entry) end
   end
   return entry.name
 end
@@ -79,7 +80,7 @@ local function stop_shared()
   for _, name in ipairs(util.sorted_keys(registrations)) do
     coordinator.call("stop", name)
   end
-  ensured, started = {}, {}
+  shared, started = {}, {}
 end
 
 -- -------------------------------------------------------------------------------------------------- files --
@@ -101,7 +102,7 @@ local loading_from
 local running_from
 local stubs_of = {} -- file -> the stubs that it created while loading
 local expected_by = {} -- file -> the crashes that it declared as expected while loading
-local ensured_by = {} -- file -> the supervisors that it ensured while loading
+local shared_by = {} -- file -> the supervisors that it started while loading
 
 --- Registers a test of the file that is being loaded.
 ---@param name string
@@ -162,7 +163,7 @@ local function load_tests(path)
   if ok then problem = crash end
   if problem then tests[#tests + 1] = { file = path, name = "the file can be loaded", problem = problem } end
   loading_from = nil
-  ensured_by[path] = ensured
+  shared_by[path] = shared
   stop_shared()
   if store.is_open() then store.call "clear" end
   saved.reset()
@@ -264,8 +265,8 @@ local function run(test)
   local pid, ref = process.spawn(function()
     tester, elsewhere = core.current(), nil
     local ok, err = xpcall(function()
-      for _, entry in ipairs(ensured_by[test.file]) do
-        ensure_everywhere(entry.spec, entry.args)
+      for _, entry in ipairs(shared_by[test.file]) do
+        start_everywhere(entry.spec, entry.args)
       end
       return test.fn()
     end, describe)
@@ -336,7 +337,7 @@ end
 ---@param filter string only tests whose names contain this string are run
 ---@param ... string the test files
 function M.run(filter, ...)
-  supervisor.ensure = ensure_everywhere
+  supervisor.start_shared = start_everywhere
   for _, path in ipairs { ... } do
     load_tests(path)
   end

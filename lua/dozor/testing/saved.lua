@@ -4,7 +4,7 @@ local core = require "dozor.core"
 local check = require "dozor.check"
 local coordinator = require "dozor.failover.caller.coordinator"
 local durable = require "dozor.store.durable"
-local ensured = require "dozor.failover.caller.ensured"
+local shared_specs = require "dozor.failover.caller.shared_specs"
 local errors = require "dozor.runtime.errors"
 local operations = require "dozor.store.operations"
 local paths = require "dozor.runtime.path"
@@ -52,12 +52,12 @@ local function behavior_of(address)
   if paths.is_address(address) then
     name, id = paths.parse_address(address)
   end
-  local supervisor = name and ensured.get(name)
+  local supervisor = name and shared_specs.get(name)
   local child = supervisor and supervisor.kind == "units" and (supervisor.children[id] or supervisor.template)
   if not (child and child.behavior) then
-    check.fail("address", "the address of an entity whose supervisor the test has ensured", address)
+    check.fail("address", "the address of an entity whose supervisor the test has started", address)
   end
-  return child.behavior, (ensured.behavior_of(child) or {}).version or 1
+  return child.behavior, (shared_specs.behavior_of(child) or {}).version or 1
 end
 
 local function value_of(saved, behavior, version)

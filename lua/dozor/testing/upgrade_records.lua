@@ -29,7 +29,7 @@ local function start(key)
   if pid then return pid end
   local supervisor = shared.find(ids[1])
   if supervisor then return (shared.ensure_child(supervisor, ids[2])) end
-  error(core.make_error("supervisor_not_found", "no node has ensured " .. ids[1]), 0)
+  error(core.make_error("supervisor_not_found", "no node has started " .. ids[1]), 0)
 end
 
 local function check_alarm(row, pid)

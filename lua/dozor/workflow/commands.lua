@@ -11,7 +11,7 @@ local behaviors = require "dozor.runtime.behaviors"
 local check = require "dozor.check"
 local conversion = require "dozor.workflow.conversion"
 local definitions = require "dozor.workflow.definition"
-local ensured = require "dozor.failover.caller.ensured"
+local shared_specs = require "dozor.failover.caller.shared_specs"
 local errors = require "dozor.runtime.errors"
 local mistakes = require "dozor.runtime.mistakes"
 local operations = require "dozor.failover.child.operations"
@@ -165,18 +165,18 @@ local function prepare_message(command) measure(command.message, "the message", 
 --- so only a name that is close to a known one is a mistake.
 ---@param id? string nil for the supervisor's template
 ---@return table? behavior
----@return dozor.failover.EnsuredChild? child
+---@return dozor.failover.SharedChild? child
 local function receiver_of(name, id)
-  local supervisor = ensured.get(name)
+  local supervisor = shared_specs.get(name)
   if not supervisor then
-    local hint = ensured.hint(name)
+    local hint = shared_specs.hint(name)
     if hint ~= "" then
       errors.raise("supervisor_not_found", ("there is no supervisor '%s'%s"):format(name, hint))
     end
     return nil
   end
   local child = id and supervisor.children[id] or supervisor.template
-  return ensured.behavior_of(child), child
+  return shared_specs.behavior_of(child), child
 end
 
 --- Returns the error with which the receiver would refuse the message before any of its code runs.
@@ -200,7 +200,7 @@ end
 local function prepare_children(command, replay)
   process.address(command.supervisor, "child")
   if not replay.can_receive then
-    fail "only a workflow that is an entity of supervisor.ensure can have children"
+    fail "only a workflow that is an entity of supervisor.start_shared can have children"
   end
   local largest = 1
   for i, input in ipairs(command.list) do
@@ -215,7 +215,7 @@ end
 local function check_new_children(command)
   local behavior, child = receiver_of(command.supervisor)
   local workflow = behavior and behavior[behaviors.WORKFLOW]
-  local is_unknown = not ensured.get(command.supervisor) or child and child.behavior and not behavior
+  local is_unknown = not shared_specs.get(command.supervisor) or child and child.behavior and not behavior
   if is_unknown then return end
   if not workflow then return fail("the child_template of '%s' is not a workflow", command.supervisor) end
   for i, input in ipairs(command.list) do

@@ -6,7 +6,7 @@ local Account = { balance = 0 }
 function Account:pay(cents) self.balance = self.balance + cents end
 
 dozor.behaviors.register("account", dozor.entity(Account, { history = arg[1] == "on" and {} or nil }))
-dozor.supervisor.ensure { name = "accounts", child_template = { behavior = "account" } }
+dozor.supervisor.start_shared { name = "accounts", child_template = { behavior = "account" } }
 
 local callers, turns = tonumber(arg[2]), tonumber(arg[3])
 local left = callers

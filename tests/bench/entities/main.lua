@@ -1,7 +1,7 @@
 --- main.lua - the accounts service in either form: main.lua handler|entity retry|no_retry|id|none
 local dozor = require "dozor"
 
-dozor.supervisor.ensure { name = "accounts", child_template = { behavior = "account_" .. arg[1] } }
+dozor.supervisor.start_shared { name = "accounts", child_template = { behavior = "account_" .. arg[1] } }
 
 local site = dozor.supervisor.start {
   children = { { id = "web", behavior = "http_server", args = { { port = 0, behavior = "web" } } } },

@@ -3,8 +3,8 @@
 local dozor = require "dozor"
 local bench = require "bench"
 local N = bench.scaled(tonumber((...)) or 1)(200000)
-dozor.supervisor.ensure { name = "echoes", child_template = { behavior = "echoer" } }
-dozor.supervisor.ensure { name = "callers", child_template = { behavior = "caller" } }
+dozor.supervisor.start_shared { name = "echoes", child_template = { behavior = "echoer" } }
+dozor.supervisor.start_shared { name = "callers", child_template = { behavior = "caller" } }
 local address = dozor.address("echoes", "one")
 dozor.call(address, 1)
 local pid, caller = dozor.whereis(address), dozor.supervisor.ensure_child("callers", "one")

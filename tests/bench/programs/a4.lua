@@ -9,7 +9,7 @@ local N = bench.scaled(tonumber(scale))(10000)
 
 local function join(name)
   database.join(name)
-  dozor.supervisor.ensure { name = "accounts", child_template = { behavior = "account" } }
+  dozor.supervisor.start_shared { name = "accounts", child_template = { behavior = "account" } }
 end
 
 if is_victim then

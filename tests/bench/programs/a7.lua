@@ -21,7 +21,7 @@ local function report(name, tickers)
   bench.result(name .. "_cpu_ms", cpu_ms)
 end
 
-dozor.supervisor.ensure {
+dozor.supervisor.start_shared {
   name = "accounts",
   child_template = { behavior = "account" },
   idle_timeout = 3600000,

@@ -6,7 +6,7 @@ local database = require "database"
 local scale = tonumber((...))
 local LOAD_MS, TIMEOUT_MS, FAST_MS = 20000 * scale, 1000 * math.max(scale, 0.2), 50
 
-dozor.supervisor.ensure { name = "counters", child_template = { behavior = "slow_counter" } }
+dozor.supervisor.start_shared { name = "counters", child_template = { behavior = "slow_counter" } }
 local child = dozor.address("counters", "busy")
 dozor.call(child, "add")
 local count = bench.scaled(scale)(300)

@@ -7,18 +7,18 @@ local ffi = require "ffi"
 local scale, _, name = ...
 local N, IDLE_MS = bench.scaled(tonumber(scale))(300000), 10000 * tonumber(scale)
 
-local function ensure(supervisor)
-  dozor.supervisor.ensure { name = supervisor, child_template = { behavior = "account" }, max_children = N }
+local function start_shared(supervisor)
+  dozor.supervisor.start_shared { name = supervisor, child_template = { behavior = "account" }, max_children = N }
 end
 
 database.join(name or "main")
-ensure "seed" -- takes a lease, so that the cold start includes no costs that are independent of N
+start_shared "seed" -- takes a lease, so that the cold start includes no costs that are independent of N
 if name then
   require("peers").end_with_input()
   print "ready"
   io.stdout:flush()
   bench.wait_until(function() return dozor.supervisor.is_running "accounts" end, "the cold start")
-  ensure "accounts"
+  start_shared "accounts"
   dozor.receive "infinity"
 end
 
@@ -64,7 +64,7 @@ terminated.read()
 killed.read()
 database.copy("seed/original", "accounts", N)
 vacuum()
-measure("cold", N, function() ensure "accounts" end)
+measure("cold", N, function() start_shared "accounts" end)
 
 vacuum() -- autovacuum would do this within a minute
 local before = database.cpu()

@@ -7,7 +7,7 @@ local scale, _, name = ...
 local NODES, EACH, MEASURE_MS = 8, 200, 5000 * tonumber(scale)
 
 database.join(name or "main")
-dozor.supervisor.ensure { name = "accounts", child_template = { behavior = "account" }, node_selector = "local_first" }
+dozor.supervisor.start_shared { name = "accounts", child_template = { behavior = "account" }, node_selector = "local_first" }
 if name then
   require("peers").end_with_input()
   print(dozor.node())

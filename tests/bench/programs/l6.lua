@@ -30,7 +30,7 @@ dozor.behaviors.register("document", {
     return state.version
   end,
 })
-dozor.supervisor.ensure { name = "documents", child_template = { behavior = "document" } }
+dozor.supervisor.start_shared { name = "documents", child_template = { behavior = "document" } }
 
 local saves, awake = 0, 0
 for i = 1, CHILDREN do

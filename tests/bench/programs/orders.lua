@@ -27,7 +27,7 @@ end
 return function(scale, add, settle)
   local each = bench.scaled(scale)(1000000 / CUSTOMERS)
   local count, deep = each * CUSTOMERS, math.max(math.floor(each / 10), 2 * PAGE) * CUSTOMERS
-  dozor.supervisor.ensure { name = "orders", child_template = { behavior = "indexed_order" } }
+  dozor.supervisor.start_shared { name = "orders", child_template = { behavior = "indexed_order" } }
   dozor.call(dozor.address("orders", "original"), { created = -1 })
   for first = 0, count - 1, CHUNK do
     add(first, math.min(first + CHUNK, count) - 1)

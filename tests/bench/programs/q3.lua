@@ -5,7 +5,7 @@ local database = require "database"
 local N, ROUNDS = bench.scaled(tonumber((...)))(10000), 5
 
 local function measure(name, behavior, indexes)
-  dozor.supervisor.ensure { name = name, child_template = { behavior = behavior } }
+  dozor.supervisor.start_shared { name = name, child_template = { behavior = behavior } }
   database.wait_for_indexes(indexes)
   local function change_all(round)
     database.for_each(N, function(id) dozor.call(dozor.address(name, id), { customer = "c" .. id % 100, created = round }) end)

@@ -3,8 +3,8 @@
 local dozor = require "dozor"
 local bench = require "bench"
 local scaled = bench.scaled(tonumber((...)))
-dozor.supervisor.ensure { name = "orders", child_template = { behavior = "order" } }
-dozor.supervisor.ensure { name = "readers", child_template = { behavior = "reader" } }
+dozor.supervisor.start_shared { name = "orders", child_template = { behavior = "order" } }
+dozor.supervisor.start_shared { name = "readers", child_template = { behavior = "reader" } }
 local reader = dozor.supervisor.ensure_child("readers", "one")
 
 local function measure(id, lines, count)

@@ -50,7 +50,7 @@ dozor.behaviors.register("job", dozor.workflow {
     end
   end,
 })
-dozor.supervisor.ensure { name = "jobs", child_template = { behavior = "job" } }
+dozor.supervisor.start_shared { name = "jobs", child_template = { behavior = "job" } }
 
 local function send_and_await(id, message, status)
   local address = dozor.address("jobs", id)

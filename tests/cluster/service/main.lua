@@ -1,10 +1,10 @@
 -- The service under test, the same on every node: accounts, orders and a rollout behind an HTTP server.
 local dozor = require "dozor"
 
-dozor.supervisor.ensure { name = "accounts", child_template = { behavior = "account" }, rebalance = true }
-dozor.supervisor.ensure { name = "orders", child_template = { behavior = "order" }, rebalance = true }
+dozor.supervisor.start_shared { name = "accounts", child_template = { behavior = "account" }, rebalance = true }
+dozor.supervisor.start_shared { name = "orders", child_template = { behavior = "order" }, rebalance = true }
 for _, name in ipairs { "rollout", "update", "fleet" } do
-  dozor.supervisor.ensure { name = name .. "s", child_template = { behavior = name }, idle_timeout_ms = 1000 }
+  dozor.supervisor.start_shared { name = name .. "s", child_template = { behavior = name }, idle_timeout_ms = 1000 }
 end
 dozor.supervisor.start {
   node_selector = "local",

@@ -19,7 +19,7 @@ local function start(backoff, fail)
   end
   defined = defined + 1
   dozor.behaviors.register("job" .. defined, dozor.entity(Job, { backoff = backoff }))
-  dozor.supervisor.ensure { name = "jobs", child_template = { behavior = "job" .. defined } }
+  dozor.supervisor.start_shared { name = "jobs", child_template = { behavior = "job" .. defined } }
   return attempts
 end
 

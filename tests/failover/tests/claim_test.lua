@@ -22,13 +22,13 @@ dozor.behaviors.register("napper", {
 local function napper(id) return dozor.address("nappers", id) end
 
 --- The first wake has a look-up, after which claims are blind.
-local function ensure(max_children, idle_timeout_ms)
-  S.ensure { name = "nappers", child_template = { behavior = "napper" }, max_children = max_children, idle_timeout_ms = idle_timeout_ms }
+local function start_shared(max_children, idle_timeout_ms)
+  S.start_shared { name = "nappers", child_template = { behavior = "napper" }, max_children = max_children, idle_timeout_ms = idle_timeout_ms }
   dozor.call(napper "first", {})
 end
 
 test("a record that a blind claim cannot take is claimed, although each operation takes over a second", function()
-  ensure()
+  start_shared()
   call("claim", "nappers/a", 77, 0) -- a lease that does not exist
   local blind_claims = 0
   function client.call(name, ...)
@@ -42,7 +42,7 @@ test("a record that a blind claim cannot take is claimed, although each operatio
 end)
 
 test("the look-up that follows a refused blind claim is not repeated", function()
-  ensure()
+  start_shared()
   call("claim", "nappers/a", 77, 0)
   local names = {}
   function client.call(name, key, ...)
@@ -55,7 +55,7 @@ test("the look-up that follows a refused blind claim is not repeated", function(
 end)
 
 test("after a look-up has found a lease that has ended, the next wake looks its record up first", function()
-  ensure()
+  start_shared()
   for _, id in ipairs { "a", "b" } do call("claim", "nappers/" .. id, 77, 0) end
   dozor.call(napper "a", {})
   local names = {}
@@ -69,7 +69,7 @@ test("after a look-up has found a lease that has ended, the next wake looks its 
 end)
 
 test("a call does not pause if the owner's lease has ended during the look-up", function()
-  S.ensure { name = "wallets", children = { { id = "a", behavior = "wallet" } } }
+  S.start_shared { name = "wallets", children = { { id = "a", behavior = "wallet" } } }
   local node = test.start_node()
   S.restart_child("wallets", "a", node)
   local replied_at
@@ -89,7 +89,7 @@ test("a call does not pause if the owner's lease has ended during the look-up", 
 end)
 
 test("an alarm fires although the reply to a blind claim was lost and the caller has given up", function()
-  ensure(nil, 100)
+  start_shared(nil, 100)
   dozor.call(napper "a", { alarm = 60000 })
   dozor.sleep(5000)
   function client.call(name, ...)
@@ -106,7 +106,7 @@ test("an alarm fires although the reply to a blind claim was lost and the caller
 end)
 
 test("a full node puts no child to sleep for one that it cannot start", function()
-  ensure(3, 3600000)
+  start_shared(3, 3600000)
   coordinator.call("unit", { "change", { name = "nappers", id = "first", change = "stop" } })
   for i = 1, 3 do dozor.call(napper("k" .. i), {}) end
   dozor.sleep(3000)

@@ -22,7 +22,7 @@ local function start(spec)
       return orders[question.event] or {}
     end,
   }, {}, { global = "observer" })
-  dozor.supervisor.ensure(spec or { name = "jobs", child_template = { behavior = "job" }, idle_timeout_ms = 1000 })
+  dozor.supervisor.start_shared(spec or { name = "jobs", child_template = { behavior = "job" }, idle_timeout_ms = 1000 })
   sleep_until(next_hour() + 10 * MINUTE)
   return orders, fired
 end

@@ -7,13 +7,13 @@ local function payer(id) return dozor.address("payers", id) end
 
 local function ask(id, message) return dozor.call(payer(id), message or {}, 60000) end
 
-local function ensure() dozor.supervisor.ensure { name = "payers", child_template = { behavior = "payer" } } end
+local function start_shared() dozor.supervisor.start_shared { name = "payers", child_template = { behavior = "payer" } } end
 
 --- Returns the id of a child on each of three nodes, this node's first.
 local function three_nodes()
   local nodes, ids, number = { false, test.start_node(), test.start_node() }, {}, 0
   nodes[1] = dozor.node()
-  ensure()
+  start_shared()
   for i, node in ipairs(nodes) do
     repeat
       number = number + 1
@@ -61,7 +61,7 @@ end
 
 for _, way in ipairs { "address", "id", "retry" } do
   test("one of two crossed calls fails, names the cycle, and is never handled: " .. way, function()
-    ensure()
+    start_shared()
     local err = expect_one_refusal(ring({ "ann", "bob" }, way))
     local first, second = err.cycle[1], err.cycle[1] == "payers/ann" and "payers/bob" or "payers/ann"
     local text = ("%s -> %s -> %s"):format(first, second, first)
@@ -73,13 +73,13 @@ for _, way in ipairs { "address", "id", "retry" } do
 end
 
 test("a call back to the caller fails, and the outer call goes on", function()
-  ensure()
+  start_shared()
   local err = expect_one_refusal { ann = { to = "bob", next = { to = "ann" } } }
   test.equal({ err.cycle, ask("ann").handled }, { { "payers/bob", "payers/ann", "payers/bob" }, 0 })
 end)
 
 test("a call to the child's own address fails at once", function()
-  ensure()
+  start_shared()
   for _, way in ipairs { "address", "address", "id" } do
     local err = expect_one_refusal({ ann = { to = "ann", way = way } }, 100)
     test.equal({ err.cycle, ask("ann").handled }, { { "payers/ann", "payers/ann" }, 0 })
@@ -118,7 +118,7 @@ test("a call to a pid or a name can close a cycle, long after its first call", f
 end)
 
 test("a cycle without an address times out", function()
-  ensure()
+  start_shared()
   local ann, bob = ask("ann").pid, ask("bob").pid
   local errors = at_once { ann = { sleep = 50, to = bob, way = "dest" }, bob = { sleep = 60, to = ann, way = "dest" } }
   test.equal(errors[1].code, "timeout")
@@ -143,7 +143,7 @@ test("a cycle through init is broken", function()
 end)
 
 test("a cycle through restored is broken", function()
-  ensure()
+  start_shared()
   dozor.kill(ask("restored>ann", { count = true }).pid)
   test.equal(#expect_one_refusal({ ann = { to = "restored>ann" } }).cycle, 3)
 end)
@@ -155,7 +155,7 @@ test("a long chain of slow calls is not a deadlock", function()
 end)
 
 test("a deferred reply is not a wait", function()
-  ensure()
+  start_shared()
   local errors = at_once { ann = { to = "bob", next = { defer = 3000, after = { to = "ann" } } } }
   test.equal({ errors, ask("bob").error or false, ask("ann").handled }, { {}, false, 1 })
 end)

@@ -20,7 +20,7 @@ local function start(class, options, spec)
   for _, child in ipairs(spec.children or {}) do
     child.behavior = "thing" .. defined
   end
-  S.ensure(spec)
+  S.start_shared(spec)
   return dozor.ref("things", "a")
 end
 
@@ -31,7 +31,7 @@ local function run_in(fields, fn, options)
   return start(fields, options)
 end
 
-local function wallets() S.ensure { name = "wallets", child_template = { behavior = "wallet" } } end
+local function wallets() S.start_shared { name = "wallets", child_template = { behavior = "wallet" } } end
 local function wallet(id) return dozor.ref("wallets", id) end
 local function thing(id) return dozor.address("things", id or "a") end
 local function parked() return store.call("list_messages", 0, true, "", 0, "\255") end

@@ -28,12 +28,12 @@ local function wait_for_lease(node)
   dozor.sleep(100) -- simulated time, in which the node's profile arrives
 end
 
---- Calls `ensure` for the supervisor on this node and on two new nodes, and returns the new nodes.
+--- Calls `start_shared` for the supervisor on this node and on two new nodes, and returns the new nodes.
 local function three_nodes(spec)
   local b, c = test.start_node(), test.start_node()
   spec = spec or {}
   spec.name, spec.child_template = "rooms", not spec.children and { behavior = "room" } or nil
-  S.ensure(spec)
+  S.start_shared(spec)
   wait_for_lease(b)
   wait_for_lease(c)
   return b, c
@@ -65,7 +65,7 @@ test("a small record comes with the start, once the node knows the behaviour", f
     end,
     before_move = function(state) table.insert(moves, state.id) end,
   })
-  S.ensure { name = "granted", child_template = { behavior = "granted" }, idle_timeout_ms = 1000 }
+  S.start_shared { name = "granted", child_template = { behavior = "granted" }, idle_timeout_ms = 1000 }
   function coordinator.call(operation, argument, ...)
     if operation == "grant_unit" then table.insert(asked, argument[1]) end
     return call(operation, argument, ...)
@@ -85,7 +85,7 @@ test("a small record comes with the start, once the node knows the behaviour", f
 end)
 
 test("a node's status counts the children that are starting only on request", function()
-  S.ensure { name = "rooms", child_template = { behavior = "room" } }
+  S.start_shared { name = "rooms", child_template = { behavior = "room" } }
   local units = require "dozor.failover.coordinator.units"
   local count_starting, counts = units.count_starting, 0
   function units.count_starting()
@@ -128,7 +128,7 @@ end)
 
 test("a pinned child waits for its node, and its calls fail with the cause", function()
   local b = test.start_node()
-  S.ensure { name = "rooms", children = { { id = "x", behavior = "room", node_selector = { node = b } } } }
+  S.start_shared { name = "rooms", children = { { id = "x", behavior = "room", node_selector = { node = b } } } }
   test.equal(dozor.call(room "x", { add = 1 }).node, b)
   test.crash_node(b)
   test.equal(test.raises("child_start_failed", dozor.call, room "x", {}, 8000).cause.code, "no_available_node")
@@ -338,9 +338,9 @@ end)
 for _, origin in ipairs { "its new node", "a node without the supervisor" } do
   test("a move that a drain has overtaken does not restart the child, if it comes from " .. origin, function()
     local b, c = test.start_node(), test.start_node()
-    S.ensure { name = "agents", child_template = { behavior = "agent" } }
+    S.start_shared { name = "agents", child_template = { behavior = "agent" } }
     for _, node in ipairs { b, c } do
-      on(node, "supervisor.ensure", { name = "halls", child_template = { behavior = "room" } })
+      on(node, "supervisor.start_shared", { name = "halls", child_template = { behavior = "room" } })
     end
     dozor.sleep(2000)
     local hall = dozor.address("halls", "a")
@@ -367,8 +367,8 @@ test("a move does not revive a child that finishes while its new node is being c
   local function spec(selector)
     return { name = "rooms", children = { { id = "job", behavior = "room", restart = "transient", node_selector = selector } } }
   end
-  S.ensure(spec(slowly))
-  on(b, "supervisor.ensure", spec())
+  S.start_shared(spec(slowly))
+  on(b, "supervisor.start_shared", spec())
   wait_for_lease(b)
   local pid = dozor.whereis(room "job")
   local drain = begin_call(coordinator.NAME, { "drain", true })
@@ -440,7 +440,7 @@ end)
 
 test("a retry that finds no room fails with call_failed, because the first attempt may have been handled", function()
   local b = test.start_node()
-  S.ensure { name = "rooms", child_template = { behavior = "room" }, max_children = 1 }
+  S.start_shared { name = "rooms", child_template = { behavior = "room" }, max_children = 1 }
   wait_for_lease(b)
   local id = id_on(b)
   S.ensure_child("rooms", "always on") -- takes the place of an idle child
@@ -461,7 +461,7 @@ end)
 local function tree_on(node, selector)
   local children = {}
   for i, id in ipairs { "first", "second" } do children[i] = { id = id, behavior = "room", node_selector = selector } end
-  S.ensure { name = "rooms", strategy = "one_for_all", children = children }
+  S.start_shared { name = "rooms", strategy = "one_for_all", children = children }
   wait_for_lease(node)
 end
 
@@ -527,7 +527,7 @@ end)
 test("a drain moves unpinned children and leaves a pinned child running", function()
   local b = test.start_node()
   local children = { { id = "pinned", behavior = "room", node_selector = { node = b } }, { id = "free", behavior = "room" } }
-  S.ensure { name = "rooms", children = children }
+  S.start_shared { name = "rooms", children = children }
   local pid = S.restart_child("rooms", "pinned")
   S.restart_child("rooms", "free", b)
   local moves = call_coordinator(b, "drain", true)
@@ -562,17 +562,17 @@ test("a tree starts again on another node, after its old children have ended", f
   for i = 1, 3 do test.equal({ dozor.call(room("r" .. i), {}, { retry = true }).n, dozor.alive(pids[i]) }, { i, false }) end
 end)
 
-test("ensuring the same name with an incompatible strategy is refused", function()
+test("starting the same name with an incompatible strategy is refused", function()
   local b = test.start_node()
-  on(b, "supervisor.ensure", { name = "mixed", children = {} })
-  test.raises("name_taken", S.ensure, { name = "mixed", strategy = "one_for_all", children = {} })
+  on(b, "supervisor.start_shared", { name = "mixed", children = {} })
+  test.raises("name_taken", S.start_shared, { name = "mixed", strategy = "one_for_all", children = {} })
 end)
 
-test("an incompatible strategy is refused although its node is lost in the middle of ensure", function()
+test("an incompatible strategy is refused although its node is lost in the middle of start_shared", function()
   local lease_driver = require "dozor.failover.coordinator.lease_driver"
   local peers = require "dozor.failover.coordinator.peers"
   local b, await_holders, greet = test.start_node(), lease_driver.await_holders, peers.greet
-  on(b, "supervisor.ensure", { name = "lost", strategy = "one_for_all", children = {} })
+  on(b, "supervisor.start_shared", { name = "lost", strategy = "one_for_all", children = {} })
   test.eventually(function() return peers.nodes_with("lost")[1] and dozor.global.whereis "lost" end)
   local function lose_rival() -- this node cannot tell a crash from a partition
     peers.greet = greet
@@ -583,7 +583,7 @@ test("an incompatible strategy is refused although its node is lost in the middl
     await_holders(...)
     peers.greet = lose_rival
   end
-  local ok, err = pcall(S.ensure, { name = "lost", children = {} })
+  local ok, err = pcall(S.start_shared, { name = "lost", children = {} })
   lease_driver.await_holders = await_holders
   peers.greet = greet
   test.equal({ ok, err.code }, { false, "name_taken" })
@@ -591,8 +591,8 @@ end)
 
 test("a child starts on the only node whose spec lists it, whichever node calls it", function()
   local b, c = test.start_node(), test.start_node()
-  on(b, "supervisor.ensure", { name = "jobs", children = { { id = "new", behavior = "room" } } })
-  on(c, "supervisor.ensure", { name = "jobs", children = {} })
+  on(b, "supervisor.start_shared", { name = "jobs", children = { { id = "new", behavior = "room" } } })
+  on(c, "supervisor.start_shared", { name = "jobs", children = {} })
   local new = dozor.address("jobs", "new")
   test.equal({ on(c, "call", new, {}).node, dozor.call(new, {}).node }, { b, b })
   test.raises("child_not_found", dozor.call, dozor.address("jobs", "none"), {})

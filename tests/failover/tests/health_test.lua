@@ -29,9 +29,9 @@ dozor.behaviors.register("clock", {
 
 local CLOCK = dozor.address("clocks", "a")
 
-local function ensure(handler, spec)
+local function start_shared(handler, spec)
   on_alarm = handler or function() end
-  S.ensure(spec or { name = "clocks", child_template = { behavior = "clock" }, idle_timeout_ms = 1000 })
+  S.start_shared(spec or { name = "clocks", child_template = { behavior = "clock" }, idle_timeout_ms = 1000 })
 end
 
 --- Returns the findings about alarms that degrade the cluster. Other files' tests may have left others.
@@ -51,7 +51,7 @@ local function failing_alarms() return metric 'dozor_failing{node="n",kind="alar
 test("a failing alarm is reported with its last cause, also when no process has run it", function()
   test.expect_crash "attempt"
   local attempts = 0
-  ensure(function()
+  start_shared(function()
     attempts = attempts + 1
     error("attempt " .. attempts, 0)
   end)
@@ -61,7 +61,7 @@ test("a failing alarm is reported with its last cause, also when no process has 
   test.equal({ verdict(), failing_alarms() }, { expected, 1 })
   S.stop "clocks"
   test.equal(verdict(), expected)
-  ensure()
+  start_shared()
   dozor.sleep(90000)
   test.equal({ verdict(), failing_alarms() }, { {}, 0 })
 end)
@@ -69,7 +69,7 @@ end)
 test("an alarm that has failed once is not reported during its second attempt", function()
   test.expect_crash "the first attempt"
   local attempts = 0
-  ensure(function()
+  start_shared(function()
     attempts = attempts + 1
     assert(attempts > 1, "the first attempt")
     dozor.sleep(20000)
@@ -81,7 +81,7 @@ end)
 
 test("an attempt that was killed counts as soon as the child has restarted", function()
   local attempts = 0
-  ensure(function()
+  start_shared(function()
     attempts = attempts + 1
     dozor.kill(dozor.self())
     dozor.sleep(100)
@@ -96,7 +96,7 @@ test("an attempt that was killed counts as soon as the child has restarted", fun
 end)
 
 test("the failures of a record survive the saves of other turns, and take bounded space", function()
-  ensure()
+  start_shared()
   local alarms = {}
   for i = 1, 500 do alarms["a" .. i] = { at = 2 ^ 42, failures = 2, cause = ("x"):rep(10000) } end
   dozor.call(CLOCK, { alarms = alarms })
@@ -107,7 +107,7 @@ test("the failures of a record survive the saves of other turns, and take bounde
 end)
 
 test("the alarms of a supervisor that no node runs are overdue after 10 s", function()
-  ensure()
+  start_shared()
   for _, id in ipairs { "a", "b" } do dozor.call(dozor.address("clocks", id), { alarms = { ring = 5000 } }) end
   S.stop "clocks"
   dozor.sleep(14000)
@@ -115,13 +115,13 @@ test("the alarms of a supervisor that no node runs are overdue after 10 s", func
   dozor.sleep(6100)
   local line = "clocks/a an alarm is 15 s overdue: no node runs its supervisor; 2 children have overdue alarms"
   test.equal({ verdict(), overdue_seconds() }, { { line }, 15 })
-  ensure()
+  start_shared()
   dozor.sleep(2000)
   test.equal({ verdict(), overdue_seconds() }, { {}, 0 })
 end)
 
 test("the alarm of an always-on child that is blocked is overdue after a minute", function()
-  ensure(nil, { name = "clocks", children = { { id = "a", behavior = "clock" } } })
+  start_shared(nil, { name = "clocks", children = { { id = "a", behavior = "clock" } } })
   dozor.call(CLOCK, { alarms = { ring = 1000 } })
   pcall(dozor.call, CLOCK, { block_ms = 100000 }, 100)
   dozor.sleep(31000)
@@ -132,7 +132,7 @@ test("the alarm of an always-on child that is blocked is overdue after a minute"
   test.equal(verdict(), {})
 end)
 
-for kind, start in pairs { shared = S.ensure, ordinary = S.start } do
+for kind, start in pairs { shared = S.start_shared, ordinary = S.start } do
   test(("the alarms of a stopped child (%s) are neither overdue nor failing"):format(kind), function()
     start { name = "clocks", children = { { id = "a", behavior = "clock", name = "clock" } } }
     dozor.call(kind == "shared" and CLOCK or "clock", { alarms = { ring = { at = dozor.wall_ms() + 5000, failures = 2 } } })
@@ -146,7 +146,7 @@ end
 
 test("stopped children with failing alarms do not hide the failing alarm of another", function()
   test.expect_crash "broken"
-  ensure(function() error("broken", 0) end)
+  start_shared(function() error("broken", 0) end)
   local children = {}
   for i = 1, 20 do children[i] = { id = "c" .. i, behavior = "clock" } end
   local plain = S.start { name = "a_plain", children = children }
@@ -158,7 +158,7 @@ test("stopped children with failing alarms do not hide the failing alarm of anot
 end)
 
 test("a cluster whose children are asleep is down only if a lock keeps it from saving", function()
-  ensure()
+  start_shared()
   local found = queries.summary()
   found.lost = {} -- by the tests of other files
   local function verdict_of(value)
@@ -173,7 +173,7 @@ end)
 
 test("a cluster whose children are asleep or stopped is degraded by a failing alarm, and not down", function()
   test.expect_crash "broken"
-  ensure(function() error("broken", 0) end)
+  start_shared(function() error("broken", 0) end)
   dozor.call(dozor.address("clocks", "b"), {})
   S.stop_child("clocks", "b")
   dozor.call(CLOCK, { alarms = { ring = 0 } })

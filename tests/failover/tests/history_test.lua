@@ -45,14 +45,14 @@ end
 
 local defined = 0
 
-local function ensure(behavior)
+local function start_shared(behavior)
   defined = defined + 1
   dozor.behaviors.register("account" .. defined, behavior)
-  S.ensure { name = "accounts", child_template = { behavior = "account" .. defined } }
+  S.start_shared { name = "accounts", child_template = { behavior = "account" .. defined } }
   return dozor.ref("accounts", "ann")
 end
 
-local function start(options) return ensure(dozor.entity(Account, { history = options or {} })) end
+local function start(options) return start_shared(dozor.entity(Account, { history = options or {} })) end
 
 local function address() return dozor.address("accounts", "ann") end
 
@@ -168,7 +168,7 @@ test("upgrade and restored get rows of their own, which are saved with their cha
       return true
     end,
   }
-  ensure(behavior)
+  start_shared(behavior)
   dozor.call(address(), { 1 })
   behavior.version = 2
   function behavior.upgrade(saved) saved.n = saved.n * 100 end
@@ -249,7 +249,7 @@ test("a turn may append, replace and expire rows itself, and a refusal after tha
     history.expire(owner.find_current(), 2, keep_ms)
   end
   function Log.refuse() return Log.append() and dozor.reject "no" end
-  local log = ensure(dozor.entity(Log))
+  local log = start_shared(dozor.entity(Log))
   for _, message in ipairs { { append = 1 }, { append = 2 }, { finish = HOUR }, { finish = false } } do
     dozor.cast(address(), message)
   end

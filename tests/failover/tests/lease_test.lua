@@ -31,7 +31,7 @@ end
 --- Starts a child on this node, whose lease is not exclusive, and returns a helper that is linked to the child.
 local function helper_of_child()
   local b = test.start_node()
-  S.ensure { name = "rooms", children = { { id = "x", behavior = "room", node_selector = "local_first" } } }
+  S.start_shared { name = "rooms", children = { { id = "x", behavior = "room", node_selector = "local_first" } } }
   wait_for_lease(b)
   local child = S.restart_child("rooms", "x", dozor.node())
   dozor.sleep(2 * lease.RENEW_MS)
@@ -77,7 +77,7 @@ end)
 
 test("the children of a dead node start at once, even if its lease ends before its connection does", function()
   local b = test.start_node()
-  S.ensure { name = "rooms", child_template = { behavior = "room" } }
+  S.start_shared { name = "rooms", child_template = { behavior = "room" } }
   wait_for_lease(b)
   dozor.sleep(100) -- simulated time, in which the node's profile arrives
   for i = 1, 20 do S.ensure_child("rooms", "r" .. i) end
@@ -94,7 +94,7 @@ end)
 test("a node without a lease waits for its new child, which the other nodes have not heard of", function()
   local b = test.start_node()
   local old = { id = "old", behavior = "room" }
-  S.ensure { name = "rooms", children = { old } }
+  S.start_shared { name = "rooms", children = { old } }
   wait_for_lease(b)
   dozor.sleep(100) -- simulated time, in which the node's profile arrives
   local registration = peers.me.registrations.rooms
@@ -117,7 +117,7 @@ local function move_tree(node) return coordinator.call("unit", { "restart", { na
 --- Starts a shared tree on a new node, and returns that node.
 local function tree_elsewhere()
   local b = test.start_node()
-  S.ensure { name = "rooms", strategy = "one_for_all", children = { { id = "x", behavior = "room" } } }
+  S.start_shared { name = "rooms", strategy = "one_for_all", children = { { id = "x", behavior = "room" } } }
   wait_for_lease(b)
   dozor.sleep(100) -- simulated time, in which the node's profile arrives
   move_tree(b)
@@ -160,7 +160,7 @@ test("a start that is passed on to another worker ends when the lease is lost, a
     end,
   })
   test.start_node()
-  S.ensure { name = "slow", child_template = { behavior = "slow_to_start", start_timeout_ms = "infinity" } }
+  S.start_shared { name = "slow", child_template = { behavior = "slow_to_start", start_timeout_ms = "infinity" } }
   wait_for_lease(dozor.node())
   dozor.spawn(function() pcall(S.ensure_child, "slow", "a") end)
   test.eventually(function() return starts == 1 end)
@@ -186,7 +186,7 @@ test("a call with retry is sent again if its child is fenced while it handles a 
     end,
   })
   test.start_node() -- so that the lease is renewed
-  S.ensure { name = "busy", child_template = { behavior = "busy" } }
+  S.start_shared { name = "busy", child_template = { behavior = "busy" } }
   local address = dozor.address("busy", "x")
   dozor.spawn(function()
     test.eventually(function() return calls == 1 end)

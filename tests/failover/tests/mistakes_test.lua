@@ -23,7 +23,7 @@ local function register(behavior)
   return "probe" .. count
 end
 
-local function start(behavior) S.ensure { name = "carts", child_template = { behavior = register(behavior) } } end
+local function start(behavior) S.start_shared { name = "carts", child_template = { behavior = register(behavior) } } end
 
 local function run(fn, id)
   turn = fn
@@ -125,7 +125,7 @@ test("a workflow saves no table twice", function()
       flow.step("fail", function() error "not yet" end, { max_attempts = 2 })
     end,
   })
-  S.ensure { name = "orders", child_template = { behavior = "nested" } }
+  S.start_shared { name = "orders", child_template = { behavior = "nested" } }
   dozor.call(dozor.address("orders", "a"), { start = { lines = { { 1 } } } })
   test.eventually(function() return dozor.call(dozor.address("orders", "a"), "get").workflow.status == "failed" end, 10000)
   test.equal(core.take_crashes(), 0)
@@ -153,7 +153,7 @@ test("an error about a misspelt supervisor suggests the right one", function()
   local function parked() return store.call("list_messages", 0, true, "", 0, "\255")[1] end
   test.eventually(parked, 10000)
   contains(parked().cause, hint)
-  S.ensure { name = "catrs", child_template = { behavior = register { durable = true, handle_cast = function() end } } }
+  S.start_shared { name = "catrs", child_template = { behavior = register { durable = true, handle_cast = function() end } } }
   test.eventually(function() return not parked() end, 10000)
 end)
 
@@ -174,7 +174,7 @@ end)
 test("a query may use the fields of any behaviour of its supervisor", function()
   local children = { { id = "plain", behavior = register {} } }
   for _, field in ipairs { "x", "y" } do table.insert(children, { id = field, behavior = register { durable = { field } } }) end
-  S.ensure { name = "carts", children = children }
+  S.start_shared { name = "carts", children = children }
   test.equal({ dozor.count("carts", where "x"), dozor.count("carts", where "y") }, { 0, 0 })
   refused("fields: x, y,", dozor.count, "carts", where "z")
 end)
@@ -229,7 +229,7 @@ test("a workflow cannot sleep or wait for a time since 1970", function()
   local now = dozor.wall_ms()
   test.expect_crash "not a time since 1970"
   dozor.behaviors.register("sleeper", dozor.workflow { run = function(flow) flow[flow.id]("nap", now) end })
-  S.ensure { name = "sleepers", child_template = { behavior = "sleeper" } }
+  S.start_shared { name = "sleepers", child_template = { behavior = "sleeper" } }
   for _, kind in ipairs { "sleep", "wait" } do
     local sleeper = dozor.ref("sleepers", kind)
     sleeper:start()

@@ -55,7 +55,7 @@ local function desks(spec, start)
   spec = spec or {}
   spec.name = "desks"
   spec.child_template = not spec.children and { behavior = "desk" } or nil
-  start = start or S.ensure
+  start = start or S.start_shared
   start(spec)
 end
 
@@ -151,7 +151,7 @@ end)
 
 test("a move does not bring back a child that forgets itself meanwhile", function()
   test.start_node()
-  S.ensure { name = "boxes", child_template = { behavior = "inbox", node_selector = "local_first" } }
+  S.start_shared { name = "boxes", child_template = { behavior = "inbox", node_selector = "local_first" } }
   test.eventually(function() return #require("dozor.failover.coordinator.peers").nodes_with "boxes" == 2 end)
   local box, coordinator = dozor.address("boxes", "a"), require "dozor.failover.caller.coordinator"
   dozor.call(box, { { "note", 1 } })
@@ -170,7 +170,7 @@ end)
 
 test("a supervisor at max_children delays no alarm of another supervisor", function()
   desks { max_children = 4, idle_timeout_ms = 100 }
-  S.ensure { name = "others", child_template = { behavior = "desk" }, idle_timeout_ms = 100 }
+  S.start_shared { name = "others", child_template = { behavior = "desk" }, idle_timeout_ms = 100 }
   local at = dozor.wall_ms() + 120000
   local function set_alarm(address, job, late_ms)
     job.delay_ms = at + late_ms - dozor.wall_ms()
@@ -209,7 +209,7 @@ dozor.behaviors.register("client", {
 local function clients(max_children)
   test.expect_crash "the other service is down"
   world = { starts = {}, fired_at = {} }
-  S.ensure { name = "clients", child_template = { behavior = "client" }, max_children = max_children, idle_timeout_ms = 100 }
+  S.start_shared { name = "clients", child_template = { behavior = "client" }, max_children = max_children, idle_timeout_ms = 100 }
 end
 
 for _, max_children in ipairs { 2, 8 } do
@@ -254,7 +254,7 @@ end)
 test("a drained node adds no retries to those of the node that runs the children", function()
   test.expect_crash "a planned failure"
   local other = test.start_node()
-  S.ensure { name = "rooms", child_template = { behavior = "flaky" }, max_children = 4, idle_timeout_ms = 100 }
+  S.start_shared { name = "rooms", child_template = { behavior = "flaky" }, max_children = 4, idle_timeout_ms = 100 }
   dozor.sleep(3000)
   dozor.call({ name = require("dozor.failover.caller.coordinator").NAME, node = other }, { "drain", true })
   for i = 1, 60 do dozor.enqueue(dozor.address("rooms", "bad " .. i), {}) end
@@ -356,7 +356,7 @@ test("`return nil, err` consumes neither a durable message nor an alarm", functi
     end,
     handle_info = function() return refuse_once "alarm" end,
   })
-  S.ensure { name = "tellers", child_template = { behavior = "teller" } }
+  S.start_shared { name = "tellers", child_template = { behavior = "teller" } }
   dozor.enqueue(dozor.address("tellers", "a"), "pay")
   dozor.sleep(60000)
   test.equal(attempts, { message = 2, alarm = 2 })
@@ -441,7 +441,7 @@ test("a running child gets its message from another program while its siblings w
     handle_cast = run,
   })
   desks()
-  S.ensure { name = "slow_desks", child_template = { behavior = "slow_desk" }, max_children = 4 }
+  S.start_shared { name = "slow_desks", child_template = { behavior = "slow_desk" }, max_children = 4 }
   S.ensure_child("slow_desks", "running")
   local function enqueue_without_hint(id, job)
     store.run { "enqueue", "slow_desks/" .. id, id, require("dozor.core").pack(job), id, math.floor(dozor.wall_ms()) }

@@ -19,7 +19,7 @@ local function boxes(spec)
   spec = spec or {}
   spec.name = spec.name or "boxes"
   spec.child_template = spec.child_template or not spec.children and { behavior = "inbox" } or nil
-  S.ensure(spec)
+  S.start_shared(spec)
 end
 
 --- Starts the observer, which calls `decide(name, delivery)` for each attempt. Returns the list of the attempts.
@@ -192,13 +192,13 @@ test("messages for an unknown receiver wait for its supervisor", function()
   boxes()
   run("a", { "send", "later", "x", { name = "early" } })
   test.eventually(function() return parked()[1] end)
-  test.equal(parked()[1].cause, "unknown receiver: no connected node has ensured the supervisor 'later'")
+  test.equal(parked()[1].cause, "unknown receiver: no connected node has started the supervisor 'later'")
   boxes { name = "later" }
   await_empty "later/x"
   test.equal(dozor.call(dozor.address("later", "x"), {}).log, { "early" })
 end)
 
-test("a node that is still ensuring its supervisors postpones no message", function()
+test("a node that is still starting its supervisors postpones no message", function()
   store.run { "enqueue", "later/x", "id", require("dozor.core").pack { name = "early" }, "id", math.floor(dozor.wall_ms()) - 60000 }
   boxes()
   dozor.sleep(1500)

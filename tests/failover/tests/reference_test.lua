@@ -10,7 +10,7 @@ local MINUTE = 60000
 local ADDRESS = dozor.address("wallets", "a")
 local wallet = dozor.ref("wallets", "a")
 
-local function wallets() S.ensure { name = "wallets", child_template = { behavior = "wallet" } } end
+local function wallets() S.start_shared { name = "wallets", child_template = { behavior = "wallet" } } end
 
 --- Starts another node, and moves the wallet there. Returns the node.
 local function wallet_elsewhere()
@@ -80,7 +80,7 @@ end)
 
 test("dozor.queue checks a message for a workflow too", function()
   dozor.behaviors.register("checked_job", dozor.workflow { run = function() end, input = dozor.object { n = { type = "integer" } } })
-  S.ensure { name = "jobs", child_template = { behavior = "checked_job" } }
+  S.start_shared { name = "jobs", child_template = { behavior = "checked_job" } }
   local queue = dozor.queue("jobs", "a")
   test.raises("did you mean 'forget'?", function() queue:froget() end)
   test.equal(test.raises("must be an integer", function() queue:start { n = "1" } end).code, "invalid_input")
@@ -116,7 +116,7 @@ test("a call whose process is killed between the commit and the reply changes th
       return self.count
     end,
   })
-  S.ensure { name = "counters", child_template = { behavior = "counter" } }
+  S.start_shared { name = "counters", child_template = { behavior = "counter" } }
   local run = store.run
   function store.run(operation)
     local result = run(operation)
@@ -161,7 +161,7 @@ end)
 
 test("a repeat checks its age after the look-up, during which its id may expire", function()
   dozor.behaviors.register("wallet_on_this_worker", require("dozor.runtime.util").merge({}, dozor.behaviors.get "wallet"))
-  S.ensure { name = "wallets", child_template = { behavior = "wallet_on_this_worker" } }
+  S.start_shared { name = "wallets", child_template = { behavior = "wallet_on_this_worker" } }
   wallet:get()
   local first_sent_at, call = dozor.wall_ms(), store.call
   attempt { new_id = "x", message = { deposit = 5 } }
@@ -216,7 +216,7 @@ test("a deferred call that causes a crash is repeated once, or ever more slowly"
       return dozor.NOREPLY
     end,
   })
-  S.ensure { name = "fragiles", child_template = { behavior = "fragile" } }
+  S.start_shared { name = "fragiles", child_template = { behavior = "fragile" } }
   test.raises("a planned crash", function() dozor.ref("fragiles", "a"):start "link" end)
   test.raises("timeout", function() dozor.ref("fragiles", "b", 5000):start "cast" end)
   test.equal({ runs.link, runs.cast < 15 }, { 2, true })
@@ -275,7 +275,7 @@ test("a durable handler that changes another entity without an id fails a test",
     read = function() return wallet:get().balance end,
     pay = function(_, options) dozor.ref("wallets", "a", options):deposit(1) end,
   })
-  S.ensure { name = "shops", child_template = { behavior = "shop" } }
+  S.start_shared { name = "shops", child_template = { behavior = "shop" } }
   local shop = dozor.ref("shops", "s")
   shop:pay { id = "p1" }
   shop:pay { retry = false }
@@ -294,7 +294,7 @@ test("so does a workflow's step, and a reference outside a step", function()
       flow.step("pay", function() return wallet:deposit(1) end)
     end,
   })
-  S.ensure { name = "payments", child_template = { behavior = "payment" } }
+  S.start_shared { name = "payments", child_template = { behavior = "payment" } }
   dozor.ref("payments", "p"):start {}
   test.equal(dozor.ref("payments", "p"):await().workflow.status, "done")
   test.equal(select(2, core.take_crashes()):match "the step 'pay' changes", "the step 'pay' changes")
@@ -306,7 +306,7 @@ end)
 
 test("a reference to a child that is not durable needs the option retry", function()
   dozor.behaviors.register("echo", { init = function() return {} end, handle_call = function(message) return message end })
-  S.ensure { name = "echoes", child_template = { behavior = "echo" } }
+  S.start_shared { name = "echoes", child_template = { behavior = "echo" } }
   test.raises("needs the option retry", function() dozor.ref("echoes", "e"):hello() end)
   test.equal(dozor.ref("echoes", "e", { retry = true }):hello(false), { hello = false })
 end)

@@ -8,7 +8,7 @@ function Account:get() return { cents = self.cents, limit = self.limit, note = s
 function Account:add(cents) self.cents = self.cents + cents end
 local function upgrade(saved) saved.cents = saved.euros * 100 end
 dozor.behaviors.register("restored_account", dozor.entity(Account, { version = 2, upgrade = upgrade }))
-dozor.supervisor.ensure { name = "accounts", child_template = { behavior = "restored_account" } }
+dozor.supervisor.start_shared { name = "accounts", child_template = { behavior = "restored_account" } }
 
 local address, ann = dozor.address("accounts", "ann"), dozor.ref("accounts", "ann")
 local LATER_MS = 2000000000000
@@ -38,7 +38,7 @@ test("the next test has its own clock again, and its alarms fire", function()
 end)
 
 test("restore refuses what it cannot do", function()
-  test.raises("whose supervisor the test has ensured", test.restore, dozor.address("nobody", "ann"), {})
+  test.raises("whose supervisor the test has started", test.restore, dozor.address("nobody", "ann"), {})
   test.raises("did you mean 'state'", test.restore, address, { stat = {} })
   test.raises("saved.alarms.a.at", test.restore, address, { alarms = { a = {} } })
   test.restore(address, { state = {} })

@@ -15,21 +15,21 @@ dozor.behaviors.register("collector", {
   end,
 })
 
-local function ensure() dozor.supervisor.ensure { name = "collectors", child_template = { behavior = "collector" }, idle_timeout_ms = 3600000 } end
+local function start_shared() dozor.supervisor.start_shared { name = "collectors", child_template = { behavior = "collector" }, idle_timeout_ms = 3600000 } end
 
 local function address(id) return dozor.address("collectors", tostring(id)) end
 
 local function count_routes() return dozor.call(core.router(), { check = true }) end
 
 test("a worker keeps no route for a call", function()
-  ensure()
+  start_shared()
   for id = 1, 20 do dozor.call(address(id), {}) end
   test.equal(count_routes(), 0)
   test.equal(core.find_route(address(20)), dozor.whereis(address(20)))
 end)
 
 test("the route of a cast is forgotten once it is unused, and later casts keep their order", function()
-  ensure()
+  start_shared()
   for n = 1, 3 do
     dozor.cast(address "a", { n = n })
     test.equal(count_routes(), 1)
@@ -40,7 +40,7 @@ test("the route of a cast is forgotten once it is unused, and later casts keep t
 end)
 
 test("a route is kept while its casts wait in the mailbox, so they are resent after an exit", function()
-  ensure()
+  start_shared()
   dozor.cast(address "a", { sleep = 12000, exit = "broken" })
   dozor.cast(address "a", { n = 1 })
   dozor.sleep(13000)
@@ -49,7 +49,7 @@ test("a route is kept while its casts wait in the mailbox, so they are resent af
 end)
 
 test("a hint that comes back wakes its child, although the worker has no route", function()
-  ensure()
+  start_shared()
   dozor.call(address "a", {})
   dozor.cast(dozor.whereis(address "a"), { sleep = 10, exit = "broken" })
   local first = dozor.whereis(address "a")

@@ -15,8 +15,8 @@ local function parent_of(id) return "00-" .. id .. "-00f067aa0ba902b7-01" end
 
 local function enter(id) core.set_trace(id and parent_of(id)) end
 
-local function ensure(name)
-  S.ensure { name = name or "traced", child_template = { behavior = "traced" }, idle_timeout_ms = 5000 }
+local function start_shared(name)
+  S.start_shared { name = name or "traced", child_template = { behavior = "traced" }, idle_timeout_ms = 5000 }
 end
 
 local function seen(id, name)
@@ -82,7 +82,7 @@ end)
 
 test("the trace reaches a sleeping entity on another node, by call, cast and durable message", function()
   local node = test.start_node()
-  ensure()
+  start_shared()
   local remote
   test.eventually(function()
     remote = dozor.unique_id()
@@ -105,7 +105,7 @@ end)
 
 test("each durable message keeps its trace through a retry; an alarm begins a new one", function()
   test.expect_crash "a planned crash"
-  ensure()
+  start_shared()
   enter(ID)
   dozor.queue("traced", "a"):fail_once "retried"
   dozor.ref("traced", "b"):note_later "alarm"
@@ -122,7 +122,7 @@ end)
 
 test("log lines and crash reports have the trace id", function()
   test.expect_crash "a planned crash"
-  ensure()
+  start_shared()
   enter(ID)
   local entity = dozor.ref("traced", "a")
   test.raises("call_failed", entity.crash, entity)
@@ -144,7 +144,7 @@ end)
 
 test("a workflow's steps and children stay in the trace of its start, through a signal and a crash", function()
   local function trace_id() return core.trace_id() end
-  W.ensure("parts", dozor.workflow { run = function(flow) return flow.step("inner", trace_id) end })
+  W.start_shared("parts", dozor.workflow { run = function(flow) return flow.step("inner", trace_id) end })
   W.define(function(flow)
     local before = flow.step("before", trace_id)
     flow.wait "go"
@@ -190,7 +190,7 @@ end
 
 test("operations are timed by supervisor and name, with their waits, crashes and slowest children", function()
   test.expect_crash "a planned crash"
-  ensure "timed"
+  start_shared "timed"
   for i = 1, 20 do
     dozor.ref("timed", "fast" .. i):sleep(3)
   end
@@ -219,7 +219,7 @@ end)
 
 test("an operation counts for its own supervisor, among others with similar names", function()
   local names = { "shop", "shops", "sho", "shop@home" }
-  for _, name in ipairs(names) do ensure(name) end
+  for _, name in ipairs(names) do start_shared(name) end
   for round = 1, #names do
     for i = round, #names do
       for id = 1, 16 do dozor.ref(names[i], tostring(id)):get() end -- every worker runs some of them
@@ -229,8 +229,8 @@ test("an operation counts for its own supervisor, among others with similar name
 end)
 
 test("waits that a supervisor's own handlers do not explain point to a slower operation elsewhere", function()
-  ensure "waiting"
-  ensure "busy"
+  start_shared "waiting"
+  start_shared "busy"
   local function neighbour() return timings.find_neighbour(timings.merge(timings.of_node()), "waiting") end
   dozor.sleep(120000)
   dozor.ref("busy", "b"):sleep(3000)
@@ -248,7 +248,7 @@ end)
 
 test("a step that times out is measured, and so is the request that it was waiting for", function()
   test.http(function() dozor.sleep(60000) end)
-  W.ensure("payments", dozor.workflow {
+  W.start_shared("payments", dozor.workflow {
     run = function(flow)
       flow.step("charge", function() dozor.http.request "https://user:secret@pay.test/charges" end, { timeout_ms = 2000, max_attempts = 1 })
     end,
@@ -264,7 +264,7 @@ end)
 
 test("the hosts that clients choose cannot create series without limit", function()
   test.http(function() return "ok" end)
-  ensure "fetching"
+  start_shared "fetching"
   local fetcher = dozor.ref("fetching", "a")
   fetcher:fetch { url = "http://chosen.test/", public_only = true }
   for i = 1, 1100 do

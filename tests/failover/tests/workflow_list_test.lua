@@ -34,7 +34,7 @@ end
 local function define_parts(run, definition)
   definition = definition or {}
   definition.run = run
-  W.ensure("parts", dozor.workflow(definition))
+  W.start_shared("parts", dozor.workflow(definition))
 end
 
 local function parts_with(status) return dozor.count("parts", { { "workflow.status", "=", status } }) end
@@ -186,7 +186,7 @@ test("the parent checks each input, and nobody else can send an outcome", functi
   W.ref("2"):start { list = { { n = 1 }, { m = 2 } } }
   test.equal({ await("2").workflow.error.code, dozor.count "parts" }, { "invalid_input", 1 })
   local forged = { [true] = "outcome", status = "done", result = "forged" }
-  W.ensure("forgers", dozor.entity { send = function() dozor.enqueue(order(), forged) end })
+  W.start_shared("forgers", dozor.entity { send = function() dozor.enqueue(order(), forged) end })
   dozor.call(dozor.address("forgers", dozor.query("parts")[1].id), "send")
   dozor.enqueue(order(), forged)
   test.raises("only a parent or a child", dozor.call, order(), forged)
@@ -279,7 +279,7 @@ test("a signal and a cancellation count in the order in which they were accepted
   dozor.enqueue(order "3", "cancel")
   dozor.sleep(10000)
   dozor.enqueue(order "4", "cancel")
-  W.ensure_again "orders"
+  W.start_again "orders"
   local ends = {}
   for id = 1, 4 do ends[id] = ended(tostring(id)).workflow.result or "cancelled" end
   test.equal(ends, { "paid", "cancelled", "cancelled", "expired" })
@@ -303,7 +303,7 @@ test("a list cancels its running children, waits for them, and raises with the r
     end
     return part.n
   end)
-  W.ensure("quick", dozor.workflow { run = function(flow) flow.wait "never" end })
+  W.start_shared("quick", dozor.workflow { run = function(flow) flow.wait "never" end })
   start(function(flow, state)
     local _, err = flow.try(flow.children, "all", state.supervisor, inputs(9), { max_concurrency = 2, max_failures = 1 })
     return { err.code, err.results, #err.failures }
@@ -396,13 +396,13 @@ test("a paused workflow accepts signals while its deadline keeps running, and ca
 end)
 
 test("an aborted workflow forgets the children whose starts are still in the queue", function()
-  W.ensure("parts", dozor.workflow { run = function(flow) flow.wait "never" end })
+  W.start_shared("parts", dozor.workflow { run = function(flow) flow.wait "never" end })
   W.define(function(flow) flow.children("all", "parts", { {}, {}, {} }) end)
   dozor.supervisor.stop "parts"
   W.ref():start()
   W.ref():forget()
   dozor.call(W.address(), { [require("dozor.workflow.definition").INTERNAL] = "abort" })
-  W.ensure_again "parts"
+  W.start_again "parts"
   dozor.sleep(60000)
   test.equal({ dozor.count "orders", dozor.count "parts" }, { 0, 0 })
 end)

@@ -81,7 +81,7 @@ test("a wrong definition is refused", function()
     test.raises(text, dozor.workflow, definition)
   end
   test.raises("definition.run must be", dozor.workflow, {})
-  test.raises("did you mean 'card'", W.ensure, "orders", dozor.workflow { run = print, state = { card = 1 }, indexes = { { "crad" } } })
+  test.raises("did you mean 'card'", W.start_shared, "orders", dozor.workflow { run = print, state = { card = 1 }, indexes = { { "crad" } } })
 end)
 
 test("names are checked only for new steps, so a deployment can remove a signal that has been taken", function()
@@ -146,7 +146,7 @@ for what, delay_ms in pairs { paid = 4000, expired = 6000 } do
     dozor.sleep(delay_ms)
     dozor.enqueue(order(), { signal = "payment" })
     dozor.sleep(60000)
-    W.ensure_again "orders"
+    W.start_again "orders"
     test.equal(W.ref():result(), what)
   end)
 end
@@ -173,7 +173,7 @@ test("signals beyond the limit wait in the queue, and none misses a wait", funct
       state.count = n
     end
   end)
-  W.ensure("senders", dozor.entity {
+  W.start_shared("senders", dozor.entity {
     send = function()
       for _ = 1, 1100 do dozor.enqueue(order(), { signal = "item" }) end
     end,
@@ -216,7 +216,7 @@ test("a step that signals a full workflow is retried until that has room", funct
     return (flow.wait "item")
   end, {}, { signals = { item = true, other = true } })
   fill_with_signals()
-  W.ensure("senders", dozor.workflow { run = function(flow) return flow.ref("orders", "1"):item "sent" end })
+  W.start_shared("senders", dozor.workflow { run = function(flow) return flow.ref("orders", "1"):item "sent" end })
   local sender = dozor.ref("senders", "a", "infinity")
   sender:start()
   dozor.sleep(30000)
@@ -308,7 +308,7 @@ end)
 
 --- Saves orders/1 as dozor 0.2 would have, and starts its supervisor with this `run`.
 local function restore(workflow, run, alarm_at)
-  W.ensure("orders", {
+  W.start_shared("orders", {
     durable = true,
     init = function() return {} end,
     handle_info = print,

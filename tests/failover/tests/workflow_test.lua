@@ -178,7 +178,7 @@ test("flow.call raises a saved reply_error, and retries other failures", functio
   end)
   local waiting = await().workflow
   test.equal({ waiting.status, waiting.step, waiting.error.code }, { "waiting", "early", "supervisor_not_found" })
-  S.ensure { name = "later", child_template = { behavior = "stock" } }
+  S.start_shared { name = "later", child_template = { behavior = "stock" } }
   local state = ended()
   test.equal({ state.refusal, state.taken, state.workflow.error.code }, { { "sold_out", 0 }, 1, "sold_out" })
 end)
@@ -213,7 +213,7 @@ test("flow.call continues after any time if no attempt can have had an effect", 
     self.booked = self.booked + 1
     return self.booked
   end
-  W.ensure("hotels", dozor.entity(Hotel), { keep_ids_ms = 2000 })
+  W.start_shared("hotels", dozor.entity(Hotel), { keep_ids_ms = 2000 })
   define(function(flow) return { flow.call("hold", STOCK, "take"), flow.ref("hotels", "inn"):book() } end)
   dozor.call(STOCK, "take")
   S.stop_child("stock", "main")
@@ -257,7 +257,7 @@ test("the refusal of a repeated call is saved, so a delayed first attempt cannot
     return flow.ref("gates", "main"):pass()
   end)
   test.eventually(function() return get().workflow.failures end)
-  W.ensure("gates", dozor.entity(Gate))
+  W.start_shared("gates", dozor.entity(Gate))
   test.equal(ended().workflow.error.code, "closed")
   is_open = true
   test.raises("closed", dozor.call, dozor.address("gates", "main"), "pass", { id = key })
@@ -467,7 +467,7 @@ for text, run in pairs {
 } do
   test("a wrong use of flow is a bug that pcall cannot catch: " .. text, function()
     test.expect_crash(text)
-    W.ensure("desks", dozor.entity(Desk, { accepts = { add = { type = "integer" } } }))
+    W.start_shared("desks", dozor.entity(Desk, { accepts = { add = { type = "integer" } } }))
     start(function(flow, state) pcall(run, flow, state) end)
     dozor.sleep(5000)
     test.equal({ await().workflow.status, reported().cause:find(text, 1, true) ~= nil }, { "waiting", true })
@@ -547,7 +547,7 @@ for text, run in pairs {
   ["final = true } in a step"] = function(flow) flow.step("a", function() return dozor.reject "declined" end, { max_attempts = 1 }) end,
 } do
   test("a mistake that could pass for an outcome fails a test: " .. text, function()
-    W.ensure("desks", dozor.entity(Desk, { accepts = { add = { type = "integer" } } }))
+    W.start_shared("desks", dozor.entity(Desk, { accepts = { add = { type = "integer" } } }))
     start(run)
     dozor.sleep(500)
     local count, first = require("dozor.core").take_crashes()
@@ -751,7 +751,7 @@ end)
 --- Starts the workflow `checkout` on another node, and waits until its first step runs.
 local function start_elsewhere(input)
   local other = test.start_node()
-  S.ensure { name = "orders", child_template = { behavior = "checkout" } }
+  S.start_shared { name = "orders", child_template = { behavior = "checkout" } }
   dozor.global.register("observer", dozor.self())
   S.ensure_child("orders", "1")
   test.eventually(function() return pcall(S.restart_child, "orders", "1", other) end)

@@ -19,7 +19,7 @@ local failing = {}
 for _, row in ipairs(store.call "list_failing") do failing[row.key] = row.count end
 equal(failing, { ["boxes/failing"] = 2, ["payouts/stuck"] = 1 })
 
-dozor.supervisor.ensure { name = "boxes", child_template = { behavior = "box" } }
+dozor.supervisor.start_shared { name = "boxes", child_template = { behavior = "box" } }
 for _, id in ipairs { "always", "due" } do -- these start without a call
   expect.wait_until(function() return dozor.whereis(address(id)) end, 20000)
 end
@@ -42,13 +42,13 @@ end
 expect.contains(expect.raises("child_start_failed", state, "damaged"), "damaged")
 
 local mailbox = dozor.address("mailboxes", "a")
-dozor.supervisor.ensure { name = "mailboxes", child_template = { behavior = "box" } }
+dozor.supervisor.start_shared { name = "mailboxes", child_template = { behavior = "box" } }
 dozor.enqueue(mailbox, { value = "a message" }, { id = "mail" }) -- a repeat
 dozor.enqueue(dozor.address("mailboxes", "b"), { value = 1 }, { id = "mail" })
 expect.wait_until(function() return store.call("count_messages", "mailboxes/a") == 0 end, 20000)
 equal(dozor.call(mailbox, "state"), { value = "a message", changes = 1, rings = 0 })
 
-dozor.supervisor.ensure { name = "payouts", child_template = { behavior = "payout" } }
+dozor.supervisor.start_shared { name = "payouts", child_template = { behavior = "payout" } }
 dozor.call(dozor.address("payouts", "waiting"), { signal = "approval" })
 for _, id in ipairs { "waiting", "stuck" } do
   expect.wait_until(function() return dozor.call(dozor.address("payouts", id), "get").workflow.result == "paid" end, 20000)

@@ -3,7 +3,7 @@ local dozor = require "dozor"
 
 local function call(id, ...) return dozor.call(dozor.address("boxes", id), ...) end
 
-dozor.supervisor.ensure { name = "boxes", child_template = { behavior = "box" } }
+dozor.supervisor.start_shared { name = "boxes", child_template = { behavior = "box" } }
 for id, value in pairs(require "values") do call(id, { value = value }) end
 call("damaged", { value = 1 })
 call("paid", { value = 1 }, { id = "payment\0\255" })
@@ -14,7 +14,7 @@ call("stopped", { value = 1 })
 dozor.supervisor.stop_child("boxes", "stopped")
 
 local payouts = {}
-dozor.supervisor.ensure { name = "payouts", child_template = { behavior = "payout" } }
+dozor.supervisor.start_shared { name = "payouts", child_template = { behavior = "payout" } }
 for _, id in ipairs { "waiting", "stuck" } do
   payouts[id] = dozor.address("payouts", id)
   dozor.call(payouts[id], { start = {} })

@@ -16,6 +16,6 @@ local function be_client(id)
   end
 end
 
-dozor.supervisor.ensure { name = "jobs", children = { { id = "a", behavior = "witness", args = { { supervisor = "jobs" }, "a" }, node_selector = "random" } } }
+dozor.supervisor.start_shared { name = "jobs", children = { { id = "a", behavior = "witness", args = { { supervisor = "jobs" }, "a" }, node_selector = "random" } } }
 dozor.spawn(be_client, { "a" })
 dozor.sim.check("the child is running", function() return dozor.call(dozor.address("jobs", "a"), {}) end)

@@ -42,7 +42,7 @@ dozor.behaviors.register("sufferer", {
   handle_info = function(alarm, state) run(state.jobs[alarm.name]) end,
 })
 
-dozor.supervisor.ensure {
+dozor.supervisor.start_shared {
   name = "sufferers",
   child_template = { behavior = "sufferer", restart = "transient" },
   restart_intensity = { max_restarts = 1000, within_ms = 1000 },

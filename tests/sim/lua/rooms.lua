@@ -7,7 +7,7 @@ local S = dozor.supervisor
 local ROOMS = 4
 local house = dozor.node():match "^[^@]+"
 
-S.ensure { name = "rooms", child_template = { behavior = "room" } }
+S.start_shared { name = "rooms", child_template = { behavior = "room" } }
 
 --- A room's note is the last count that it has acknowledged, "gone", "closed", or "?" while a change is under way.
 local function note(room, what) dozor.sim.remember(room, what) end

@@ -27,8 +27,8 @@ dozor.behaviors.register("transfer", dozor.workflow {
   end,
 })
 
-dozor.supervisor.ensure { name = "accounts", child_template = { behavior = "account" }, idle_timeout_ms = 300 }
-dozor.supervisor.ensure { name = "transfers", child_template = { behavior = "transfer" }, idle_timeout_ms = 300 }
+dozor.supervisor.start_shared { name = "accounts", child_template = { behavior = "account" }, idle_timeout_ms = 300 }
+dozor.supervisor.start_shared { name = "transfers", child_template = { behavior = "transfer" }, idle_timeout_ms = 300 }
 
 dozor.sim.check("the total is unchanged", function()
   if dozor.count "transfers" > 0 then return false, "a transfer has not finished, or has not been forgotten" end

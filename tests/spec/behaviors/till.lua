@@ -1,4 +1,4 @@
---- A durable child for ensure_spec.lua and address_spec.lua. It is a file, so that it runs on any worker.
+--- A durable child for start_shared_spec.lua and address_spec.lua. It is a file, so that it runs on any worker.
 local dozor = require "dozor"
 
 local M = { durable = { "n", "rings" } }

@@ -43,8 +43,8 @@ dozor.behaviors.register("web", {
   },
 })
 
-S.ensure { name = "accounts", child_template = { behavior = "account" } }
-S.ensure { name = "orders", child_template = { behavior = "order" } }
+S.start_shared { name = "accounts", child_template = { behavior = "account" } }
+S.start_shared { name = "orders", child_template = { behavior = "order" } }
 
 local function serve(is_trusting)
   local server = dozor.spawn("http_server", { { port = 0, behavior = "web", trust_trace_context = is_trusting } })

@@ -2,8 +2,8 @@
 
 local dozor = require "dozor"
 
-dozor.supervisor.ensure { name = "boxes", child_template = { behavior = "box" } }
-dozor.supervisor.ensure { name = "claims", child_template = { behavior = "claim" } }
+dozor.supervisor.start_shared { name = "boxes", child_template = { behavior = "box" } }
+dozor.supervisor.start_shared { name = "claims", child_template = { behavior = "claim" } }
 
 local function port_of(server, options)
   options.port = 0

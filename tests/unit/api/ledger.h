@@ -68,8 +68,8 @@ static inline int ledger_forward(dz_context *context, const dz_reader *op, const
     else if (dz_reader_is(op, "call_recorder"))
         err = dz_context_call(context, dz_host_find_process(dz_context_host(context), "recorder"), b,
                               DZ_FOREVER, NULL);
-    else if (dz_reader_is(op, "ensure"))
-        err = dz_context_ensure_supervisor(context, b, NULL);
+    else if (dz_reader_is(op, "start_shared"))
+        err = dz_context_start_shared_supervisor(context, b, NULL);
     else if (dz_reader_is(op, "query"))
         err = dz_context_query(context, "ledgers", b, NULL);
     else if (dz_reader_is(op, "count"))
@@ -217,10 +217,10 @@ static const dz_native_behavior ledger = {
     .load = ledger_load,
 };
 
-static inline int ensure(struct hosted *f, const char *spec, dz_reader *value)
+static inline int start_shared(struct hosted *f, const char *spec, dz_reader *value)
 {
     return hosted_wait(
-        f, dz_host_ensure_supervisor(f->host, hosted_value(f, spec), dz_answer_done, f->answer), value);
+        f, dz_host_start_shared_supervisor(f->host, hosted_value(f, spec), dz_answer_done, f->answer), value);
 }
 
 /* "tally" is the ledger behaviour, registered as a program built with an older dozor.h would register it. */
@@ -241,8 +241,8 @@ static inline int ledger_setup_with(void **state, unsigned workers)
     assert_int_equal(dz_host_register_behavior(f->host, "tally", &tally), 0);
     assert_int_equal(dz_host_start(f->host), 0);
     hosted_recorder(f);
-    assert_int_equal(ensure(f, "{ name = \"ledgers\", child_template = { behavior = \"ledger\" } }", NULL),
-                     0);
+    assert_int_equal(
+        start_shared(f, "{ name = \"ledgers\", child_template = { behavior = \"ledger\" } }", NULL), 0);
     return 0;
 }
 

@@ -23,16 +23,16 @@ static void address_string_matches_the_lua_format(void **state)
     assert_int_equal(dz_address(NULL, 0, "a", "b"), ERR_ARGUMENT);
 }
 
-static void ensure_replies_with_the_name_and_rejects_an_invalid_spec(void **state)
+static void start_shared_replies_with_the_name_and_rejects_an_invalid_spec(void **state)
 {
     struct hosted *f = *state;
     dz_reader value;
-    assert_int_equal(ensure(f, "{ name = \"ledgers\", child_template = { behavior = \"ledger\" } }", &value),
-                     0);
+    assert_int_equal(
+        start_shared(f, "{ name = \"ledgers\", child_template = { behavior = \"ledger\" } }", &value), 0);
     assert_true(dz_reader_is(&value, "ledgers"));
-    assert_string_equal(dz_error_name(ensure(f, "{ children = {} }", &value)), "invalid_spec");
+    assert_string_equal(dz_error_name(start_shared(f, "{ children = {} }", &value)), "invalid_spec");
     assert_string_equal(hosted_text(f, &value, "field"), "\"name\"");
-    assert_int_equal(ensure(f, "5", NULL), ERR_ARGUMENT);
+    assert_int_equal(start_shared(f, "5", NULL), ERR_ARGUMENT);
 }
 
 static void casts_arrive_in_order_across_restarts_and_a_call_follows_them(void **state)
@@ -64,7 +64,8 @@ static void call_fails_with_the_same_errors_as_in_lua(void **state)
     dz_reader error;
     dz_call_options empty_id = {.size = sizeof empty_id, .id = ""};
     assert_int_equal(
-        ensure(f, "{ name = \"fixed\", children = { { id = \"t\", behavior = \"tally\" } } }", NULL), 0);
+        start_shared(f, "{ name = \"fixed\", children = { { id = \"t\", behavior = \"tally\" } } }", NULL),
+        0);
     assert_int_equal(call_with(f, "<@fixed/nobody>", "{}", NULL, NULL), ERR_NOCHILD);
     assert_string_equal(dz_error_name(call_with(f, "<@ledgers/broken>", "{}", NULL, NULL)),
                         "child_start_failed");
@@ -134,7 +135,7 @@ static void supervisor_functions_take_the_name_of_a_shared_supervisor(void **sta
     assert_true(dz_process_equal(jobs, dz_host_supervisor(f->host, "jobs")));
     assert_int_equal(REQUEST(dz_host_stats, NULL, jobs), ERR_NOSUPERVISOR);
     assert_int_equal(
-        ensure(f, "{ name = \"jobs\", children = { { id = \"a\", behavior = \"tally\" } } }", NULL), 0);
+        start_shared(f, "{ name = \"jobs\", children = { { id = \"a\", behavior = \"tally\" } } }", NULL), 0);
     assert_int_equal(
         REQUEST(dz_host_start_child, &value, jobs, hosted_value(f, "{ id = \"b\", behavior = \"ledger\" }")),
         0);
@@ -154,13 +155,14 @@ static void supervisor_functions_take_the_name_of_a_shared_supervisor(void **sta
     assert_int_equal(ledgers_alive, 0);
 }
 
-static void a_plain_c_process_ensures_a_supervisor_and_uses_addresses(void **state)
+static void a_plain_c_process_starts_a_shared_supervisor_and_uses_addresses(void **state)
 {
     struct hosted *f = *state;
     dz_process plain;
     assert_int_equal(hosted_spawn(f, "tally", "{}", NULL, &plain), 0);
     assert_int_equal(
-        hosted_call(f, plain, "{ op = \"ensure\", body = { name = \"more\", children = {} } }", NULL), 0);
+        hosted_call(f, plain, "{ op = \"start_shared\", body = { name = \"more\", children = {} } }", NULL),
+        0);
     seen_await(&f->heard, 1);
     assert_string_equal(f->heard.last, "\"more\"");
     assert_int_equal(hosted_call(f, plain, "{ op = \"cast_other\", body = 1 }", NULL), 0);
@@ -220,7 +222,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         LEDGER_TEST(address_string_matches_the_lua_format),
-        LEDGER_TEST(ensure_replies_with_the_name_and_rejects_an_invalid_spec),
+        LEDGER_TEST(start_shared_replies_with_the_name_and_rejects_an_invalid_spec),
         LEDGER_TEST(casts_arrive_in_order_across_restarts_and_a_call_follows_them),
         LEDGER_TEST(send_to_an_address_reaches_the_info_callback),
         LEDGER_TEST(call_fails_with_the_same_errors_as_in_lua),
@@ -228,7 +230,7 @@ int main(void)
         LEDGER_TEST(a_call_whose_handler_failed_is_not_retried),
         LEDGER_TEST(a_call_with_retry_is_sent_again_when_its_child_is_stopped),
         LEDGER_TEST(supervisor_functions_take_the_name_of_a_shared_supervisor),
-        LEDGER_TEST(a_plain_c_process_ensures_a_supervisor_and_uses_addresses),
+        LEDGER_TEST(a_plain_c_process_starts_a_shared_supervisor_and_uses_addresses),
         LEDGER_TEST(a_program_queries_and_counts_saved_state),
         LEDGER_TEST(the_query_of_a_callback_sees_its_change),
     };

@@ -140,12 +140,13 @@ static void idle_units_sleep_unless_they_await_a_reply(void **state)
 {
     struct hosted *f = *state;
     assert_int_equal(
-        ensure(f, "{ name = \"naps\", child_template = { behavior = \"tally\" }, idle_timeout_ms = 20 }",
-               NULL),
+        start_shared(
+            f, "{ name = \"naps\", child_template = { behavior = \"tally\" }, idle_timeout_ms = 20 }", NULL),
         0);
     assert_int_equal(
-        ensure(f, "{ name = \"saved\", child_template = { behavior = \"ledger\" }, idle_timeout_ms = 20 }",
-               NULL),
+        start_shared(f,
+                     "{ name = \"saved\", child_template = { behavior = \"ledger\" }, idle_timeout_ms = 20 }",
+                     NULL),
         0);
     call_number(f, "<@naps/asking>", "{ op = \"call_other\", body = { op = \"wait\", tell = 1 }, n = 3 }");
     seen_await(&f->heard, 1);
@@ -163,7 +164,8 @@ static void a_unit_that_is_not_durable_rejects_request_ids(void **state)
 {
     struct hosted *f = *state;
     dz_call_options options = {.size = sizeof options, .id = "x"};
-    assert_int_equal(ensure(f, "{ name = \"plain\", child_template = { behavior = \"tally\" } }", NULL), 0);
+    assert_int_equal(start_shared(f, "{ name = \"plain\", child_template = { behavior = \"tally\" } }", NULL),
+                     0);
     assert_int_equal(call_with(f, "<@plain/a>", "{}", &options, NULL), ERR_ARGUMENT);
     call_number(f, "<@plain/a>", "{ op = \"timer\", ms = 1, body = \"tick\" }");
     seen_await(&f->heard, 1);
@@ -196,7 +198,8 @@ static void old_record_is_upgraded_and_newer_record_is_rejected(void **state)
                       "end\n"
                       "require('dozor').cast('recorder', 'written')");
     seen_await(&f->heard, 1);
-    assert_int_equal(ensure(f, "{ name = \"v\", child_template = { behavior = \"second\" } }", NULL), 0);
+    assert_int_equal(start_shared(f, "{ name = \"v\", child_template = { behavior = \"second\" } }", NULL),
+                     0);
     assert_int_equal(call_number(f, "<@v/old>", "{ n = 1 }"), 41);
     crash(f, "<@v/old>", "{ op = \"crash\" }", "asked to crash");
     assert_int_equal(call_number(f, "<@v/old>", "{}"), 41);

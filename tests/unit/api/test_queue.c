@@ -176,9 +176,10 @@ static int post_setup(void **state)
     assert_int_equal(dz_host_register_behavior(f->host, "patient", &post), 0);
     post.size = offsetof(dz_native_behavior, save);
     assert_int_equal(dz_host_register_behavior(f->host, "volatile", &post), 0);
-    assert_int_equal(ensure(f, "{ name = \"posts\", child_template = { behavior = \"post\" } }", NULL), 0);
-    assert_int_equal(ensure(f, "{ name = \"tallies\", child_template = { behavior = \"volatile\" } }", NULL),
+    assert_int_equal(start_shared(f, "{ name = \"posts\", child_template = { behavior = \"post\" } }", NULL),
                      0);
+    assert_int_equal(
+        start_shared(f, "{ name = \"tallies\", child_template = { behavior = \"volatile\" } }", NULL), 0);
     return 0;
 }
 
@@ -224,8 +225,8 @@ static void a_failed_delivery_is_repeated_with_the_same_id(void **state)
 static void backoff_sets_the_delay_before_a_retry(void **state)
 {
     struct hosted *f = *state;
-    assert_int_equal(ensure(f, "{ name = \"patients\", child_template = { behavior = \"patient\" } }", NULL),
-                     0);
+    assert_int_equal(
+        start_shared(f, "{ name = \"patients\", child_template = { behavior = \"patient\" } }", NULL), 0);
     assert_int_equal(enqueue(f, "<@patients/a>", "{ fail_once = 1 }", NULL), 0);
     hosted_run_script(f, "local dozor, store, m = require 'dozor', require 'dozor.store.client'\n"
                          "repeat dozor.sleep(5)\n"

@@ -102,7 +102,7 @@ static void a_unit_sleeps_only_without_a_watch(void **state)
     int fds[2];
     const char *spec =
         "{ name = \"naps\", child_template = { behavior = \"ledger\" }, idle_timeout_ms = 20 }";
-    assert_true(pipe(fds) == 0 && ensure(f, spec, NULL) == 0);
+    assert_true(pipe(fds) == 0 && start_shared(f, spec, NULL) == 0);
     assert_int_equal(watch(f, "<@naps/watching>", fds[0], DZ_READABLE), 0);
     call_number(f, "<@naps/idle>", "{}");
     hosted_until(f, two_are_alive); /* PLAIN and the unit that is watching */

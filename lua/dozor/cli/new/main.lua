@@ -7,7 +7,7 @@ local host = os.getenv "HTTP_HOST" or "127.0.0.1" -- use 0.0.0.0 to accept remot
 local port = tonumber(arg[1]) or 8080
 
 -- The pages are spread across all nodes. If a node is lost, its pages restart on the remaining nodes.
-dozor.supervisor.ensure "pages"
+dozor.supervisor.start_shared "pages"
 
 -- Each node runs its own web server.
 dozor.supervisor.start {

@@ -42,7 +42,7 @@ function operations.count(name, where, deadline)
   return query.count(name, where, { timeout_ms = time_left(name, deadline) })
 end
 
-function operations.ensure(_, spec) return supervisor.ensure(spec) end
+function operations.start_shared(_, spec) return supervisor.start_shared(spec) end
 
 function operations.start_child(name, child) return { supervisor.start_child(name, child) } end
 

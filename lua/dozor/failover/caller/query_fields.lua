@@ -5,7 +5,7 @@
 local behaviors = require "dozor.runtime.behaviors"
 local client = require "dozor.store.client"
 local durable = require "dozor.store.durable"
-local ensured = require "dozor.failover.caller.ensured"
+local shared_specs = require "dozor.failover.caller.shared_specs"
 local errors = require "dozor.runtime.errors"
 local log = require "dozor.log"
 local spelling = require "dozor.runtime.spelling"
@@ -37,7 +37,7 @@ local is_compared, compared_count = {}, 0
 --- Returns this node's code of the supervisor's durable children, or nil if it lacks some of it.
 ---@return table[]?
 local function durable_behaviors(name)
-  local supervisor = ensured.get(name)
+  local supervisor = shared_specs.get(name)
   if not supervisor then return nil end
   local children, list = { supervisor.template }, {}
   for _, child in pairs(supervisor.children) do
@@ -45,7 +45,7 @@ local function durable_behaviors(name)
   end
   for _, child in ipairs(children) do
     if child.is_durable ~= false then
-      local behavior = ensured.behavior_of(child)
+      local behavior = shared_specs.behavior_of(child)
       if not behavior then return nil end
       list[#list + 1] = behavior
     end

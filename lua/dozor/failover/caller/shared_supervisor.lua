@@ -1,6 +1,6 @@
 --- shared_supervisor.lua - implements `dozor.supervisor` for a supervisor that nodes share through
---- `supervisor.ensure`. The functions run in the calling process. Queries call every local supervisor and
---- merge the replies; changes go through the coordinator.
+--- `supervisor.start_shared`. The functions run in the calling process. Queries call every local supervisor
+--- and merge the replies; changes go through the coordinator.
 
 local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
@@ -8,7 +8,7 @@ local check = require "dozor.check"
 local client = require "dozor.store.client"
 local coordinator = require "dozor.failover.caller.coordinator"
 local core_request = require "dozor.runtime.request"
-local ensured = require "dozor.failover.caller.ensured"
+local shared_specs = require "dozor.failover.caller.shared_specs"
 local errors = require "dozor.runtime.errors"
 local path = require "dozor.runtime.path"
 local process = require "dozor.process"
@@ -16,7 +16,7 @@ local util = require "dozor.runtime.util"
 
 local M = {}
 
--- ------------------------------------------------------------------------------------------------- ensure --
+-- ------------------------------------------------------------------------------------------- start_shared --
 
 --- Returns the named behaviour's table, or nil if this worker cannot load it. The start of a child reports
 --- that failure, if the child starts on this node.
@@ -85,18 +85,18 @@ end
 
 local function invalid(field, text) errors.raise("invalid_spec", field .. ": " .. text, { field = field }) end
 
---- See `supervisor.ensure`.
+--- See `supervisor.start_shared`.
 ---@param spec table prepared by runtime/spec.lua
 ---@return string name
-function M.ensure(spec)
+function M.start_shared(spec)
   local name = spec.name or spec.global
   if name == nil then
-    invalid("name", "supervisor.ensure requires a name, which identifies the supervisor on all nodes")
+    invalid("name", "supervisor.start_shared requires a name, which identifies the supervisor on all nodes")
   end
   ---@cast name string
-  if coordinator.runs() and coordinator.call("is_ensured", name) then return name end
+  if coordinator.runs() and coordinator.call("is_registered", name) then return name end
   if core.is_clustered() and not client.shared() then
-    local text = "in a cluster, supervisor.ensure requires a store that all nodes share: PostgreSQL "
+    local text = "in a cluster, supervisor.start_shared requires a store that all nodes share: PostgreSQL "
       .. "(--store postgresql://...), or the SQLite file of dozor up. A directory under dozor run, and "
       .. "the memory store, are never shared. Without a shared store, use supervisor.start"
     invalid("store", text)
@@ -106,10 +106,10 @@ function M.ensure(spec)
   if kind ~= "units" then default_to_per_child(spec) end
   core.spawn_local_supervisor(spec, coordinator_pid, kind)
   local supervisor = core.result()
-  local ok, is_new = pcall(coordinator.call, "ensure", registration_of(spec, name, kind, supervisor))
+  local ok, is_new = pcall(coordinator.call, "start_shared", registration_of(spec, name, kind, supervisor))
   if not ok or not is_new then process.stop(supervisor, "normal", "infinity") end
   if not ok then error(is_new, 0) end
-  if is_new and spec.child_template then ensured.set_template_args(name, spec.child_template.args) end
+  if is_new and spec.child_template then shared_specs.set_template_args(name, spec.child_template.args) end
   return name
 end
 
@@ -121,7 +121,7 @@ end
 ---@field supervisors dozor.Pid[]
 ---@field has_template boolean
 
---- Returns the shared supervisor with that name, or nil if no connected node has ensured it.
+--- Returns the shared supervisor with that name, or nil if no connected node has started it.
 ---@param name any
 ---@return dozor.failover.Shared?
 function M.find(name)

@@ -332,7 +332,7 @@ local function check_can_fire(owner)
   if owner.is_forgettable then
     local text = "nothing would start %s for its alarm after a restart, because the child or a supervisor "
       .. "above it was added at run time. List it in its supervisor's children, or make it a child of "
-      .. "supervisor.ensure { child_template = ... }"
+      .. "supervisor.start_shared { child_template = ... }"
     refuse(text:format(owner.key))
   end
 end

@@ -5,7 +5,7 @@ local core = require "dozor.core"
 local check = require "dozor.check"
 local client = require "dozor.store.client"
 local coordinator = require "dozor.failover.caller.coordinator"
-local ensured = require "dozor.failover.caller.ensured"
+local shared_specs = require "dozor.failover.caller.shared_specs"
 local errors = require "dozor.runtime.errors"
 local message_body = require "dozor.store.message_body"
 local operations = require "dozor.store.operations"
@@ -24,12 +24,12 @@ local TIMEOUT_MS = 15000
 local OPTIONS = { "id", "timeout_ms" }
 local EXPECT_EVERY_MS = 1000
 
-M.UNFIT = "only an entity, or another durable unit of supervisor.ensure, can receive durable messages"
+M.UNFIT = "only an entity, or another durable unit of supervisor.start_shared, can receive durable messages"
 
 --- Whether this node knows that the child cannot receive durable messages. Another node may have a supervisor
 --- or a child that this node does not know of.
 local function is_unfit(name, id)
-  local known = ensured.get(name)
+  local known = shared_specs.get(name)
   if not known then return core.whereis_dest(name) ~= nil end
   if known.kind ~= "units" then return true end
   local child = known.children[id] or known.template
@@ -62,7 +62,8 @@ M.encode = encode
 
 local function check_store()
   if client.shared() or not core.is_clustered() then return end
-  local text = "in a cluster, dozor.enqueue requires a store that all nodes share, as supervisor.ensure does"
+  local text =
+    "in a cluster, dozor.enqueue requires a store that all nodes share, as supervisor.start_shared does"
   errors.raise("bad_argument", text, { call = "enqueue" })
 end
 

@@ -427,7 +427,8 @@ M.find_current = find_current
 local function current(function_name)
   local self = find_current()
   if self then return self end
-  local text = "dozor.%s can be called only from a durable behaviour or from a unit of supervisor.ensure"
+  local text =
+    "dozor.%s can be called only from a durable behaviour or from a unit of supervisor.start_shared"
   errors.raise("bad_argument", text:format(function_name), { call = function_name })
 end
 
@@ -474,7 +475,7 @@ function M.forget()
   local self = find_current()
   if not (self and self.class.layout and self.is_unit) then
     local text =
-      "dozor.forget can be called only from an entity, or another durable unit of supervisor.ensure"
+      "dozor.forget can be called only from an entity, or another durable unit of supervisor.start_shared"
     return errors.raise("bad_argument", text, { call = "forget" })
   end
   check_in_handler(self, "forget")

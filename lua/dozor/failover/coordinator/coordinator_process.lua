@@ -221,14 +221,14 @@ end
 
 -- -------------------------------------------------------------------------------------------- supervisors --
 
-function waiting.ensure(registration)
+function waiting.start_shared(registration)
   await_greeting()
-  return registrations.ensure(registration)
+  return registrations.start_shared(registration)
 end
 
-function immediate.is_ensured(name) return me.registrations[name] ~= nil end
+function immediate.is_registered(name) return me.registrations[name] ~= nil end
 
-immediate.is_ensuring = registrations.is_ensuring
+immediate.is_starting_shared = registrations.is_starting_shared
 
 function waiting.describe(name)
   await_greeting()

@@ -95,15 +95,15 @@ local function misdirected(cause) return { action = "postpone", cause = cause, i
 
 local has_warned = {} -- by hint, because there are only as many hints as supervisors
 
---- A supervisor may be ensured later, so only a name that is close to a known one deserves a warning. A node
---- that is starting may be about to ensure it, and postpones nothing.
+--- A supervisor may be started later, so only a name that is close to a known one deserves a warning. A node
+--- that is starting may be about to run it, and postpones nothing.
 local function without_supervisor(key)
-  if coordinator.call "is_ensuring" then return nil end
+  if coordinator.call "is_starting_shared" then return nil end
   local name = path.split(key)[1]
   local is_valid, pid = pcall(core.whereis_dest, name) -- another program may have enqueued for any name
   if peers.kinds[name] == "tree" or is_valid and pid then return misdirected(outgoing.UNFIT) end
   local hint = spelling.hint(name, util.sorted_keys(peers.kinds))
-  local cause = ("unknown receiver: no connected node has ensured the supervisor '%s'%s"):format(name, hint)
+  local cause = ("unknown receiver: no connected node has started the supervisor '%s'%s"):format(name, hint)
   if hint ~= "" and not has_warned[hint] then
     has_warned[hint] = true
     log.warn("durable messages were postponed", { cause = cause })

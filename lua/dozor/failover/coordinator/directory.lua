@@ -2,7 +2,7 @@
 ---
 --- The store records which node owns a unit, so a node with a valid lease looks the owner up itself. Any
 --- other node passes the request to the unit's *directory node*, which is chosen by rendezvous hash among the
---- nodes that have ensured the supervisor. A selector only proposes where a unit starts: if two nodes choose
+--- nodes that have started the supervisor. A selector only proposes where a unit starts: if two nodes choose
 --- differently, the claim decides. A node that the hash of the child's id would choose therefore claims the
 --- record at once, and looks it up only if that fails. After a restart or the loss of a node, most of those
 --- *blind* claims would fail, so they are made only while the last look-up has found a released record.

@@ -12,7 +12,7 @@ local M = {}
 
 local GREETING_MS = 1000
 
----@class dozor.failover.Registration a supervisor, as one node has ensured it
+---@class dozor.failover.Registration a supervisor, as one node has started it
 ---@field name string
 ---@field kind "units"|"tree" whether each child is a unit, or the whole tree is one unit
 ---@field supervisor dozor.Pid the supervisor that runs this node's units
@@ -24,8 +24,8 @@ local GREETING_MS = 1000
 ---@field keep_ids_ms? integer
 ---@field rebalance? boolean
 ---@field is_stopping? boolean the node is stopping its local supervisor
----@field has_shared_store boolean false for a host that ensured the supervisor before it joined a cluster
----@field since number when the node ensured the supervisor, in milliseconds since 1970
+---@field has_shared_store boolean false for a host that started the supervisor before it joined a cluster
+---@field since number when the node started the supervisor, in milliseconds since 1970
 
 ---@class dozor.failover.ChildInfo
 ---@field behavior? string
@@ -66,7 +66,7 @@ M.changed = {}
 --- How often `changed` has been signalled. A task that was waiting for something else can miss a signal.
 M.change_count = 0
 
---- The kind of every supervisor that some node has ensured, even if that node is currently down.
+--- The kind of every supervisor that some node has started, even if that node is currently down.
 ---@type table<string, string>
 M.kinds = {}
 
@@ -190,7 +190,7 @@ end
 
 local function accepts_all() return true end
 
---- Returns the sorted ids of the connected nodes, including this one, that have ensured the supervisor and
+--- Returns the sorted ids of the connected nodes, including this one, that have started the supervisor and
 --- for which `accepts` returns true.
 ---@param name string
 ---@param accepts? fun(profile: dozor.failover.Profile, registration: dozor.failover.Registration): any
@@ -210,7 +210,7 @@ end
 
 local function is_compatible(a, b) return a.kind == b.kind and a.has_shared_store and b.has_shared_store end
 
---- Returns a node, even a suspect one, that has ensured the same name but would use different records for the
+--- Returns a node, even a suspect one, that has started the same name but would use different records for the
 --- children: it has another kind of supervisor, or the two nodes do not share a store.
 ---@param registration dozor.failover.Registration
 ---@return dozor.failover.Profile?
@@ -225,7 +225,7 @@ function M.rival_of(registration)
 end
 
 --- Whether node `a` takes precedence over its rival `b`. A node with a shared store wins, and otherwise the
---- node that ensured the supervisor first. All nodes compute the same result.
+--- node that started the supervisor first. All nodes compute the same result.
 ---@return boolean
 function M.takes_precedence(a, b, name)
   local first, second = a.registrations[name], b.registrations[name]

@@ -1,11 +1,11 @@
---- registrations.lua - the supervisors that this node has ensured, from `supervisor.ensure` to
+--- registrations.lua - the shared supervisors of this node, from `supervisor.start_shared` to
 --- `supervisor.stop`.
 
 local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
 local claims = require "dozor.failover.coordinator.claims"
 local directory = require "dozor.failover.coordinator.directory"
-local ensured = require "dozor.failover.caller.ensured"
+local shared_specs = require "dozor.failover.caller.shared_specs"
 local failures = require "dozor.failover.coordinator.failures"
 local indexes = require "dozor.failover.coordinator.indexes"
 local lease_driver = require "dozor.failover.coordinator.lease_driver"
@@ -19,12 +19,12 @@ local units = require "dozor.failover.coordinator.units"
 
 local M = {}
 
-local ENSURE_MS = 10000
-local NEXT_ENSURE_MS = 2000
+local START_MS = 10000
+local NEXT_START_MS = 2000
 local me = peers.me
 
 local by_monitor = {}
-local ensuring, ensured_at = 0, -math.huge
+local starting, started_at = 0, -math.huge
 
 --- The errors of the supervisors that this node has stopped because of a conflict with another node, by name.
 M.refused = {}
@@ -33,7 +33,7 @@ M.refused = {}
 local function withdraw(registration)
   if me.registrations[registration.name] ~= registration then return end
   me.registrations[registration.name] = nil
-  ensured.withdraw(registration.name)
+  shared_specs.withdraw(registration.name)
   peers.kinds[registration.name] = nil
   for _, peer in ipairs(peers.list()) do
     local theirs = peer.registrations[registration.name]
@@ -121,7 +121,7 @@ local KINDS = { units = "with per-child failover", tree = "as a single tree" }
 local function greet_owner(name)
   local owner = core.whereis_dest(name)
   local node = owner and core.node_of(owner)
-  if node and node ~= core.node() then tasks.each({ node }, peers.greet, nil, ENSURE_MS) end
+  if node and node ~= core.node() then tasks.each({ node }, peers.greet, nil, START_MS) end
 end
 
 local function kind_conflict(registration, rival)
@@ -143,7 +143,7 @@ local function check_name(registration)
   local owner = core.whereis_dest(registration.name)
   local is_shared_tree = registration.kind ~= "units" and peers.nodes_with(registration.name)[1]
   if owner and core.is_connected(owner) and not is_shared_tree then
-    local text = "a process on %s registered it without using supervisor.ensure"
+    local text = "a process on %s registered it without using supervisor.start_shared"
     error(name_taken(registration.name, text:format(core.node_of(owner))), 0)
   end
 end
@@ -156,7 +156,7 @@ local function yield_to_rival(registration)
   withdraw(registration)
 end
 
---- Compares this node's supervisors with those of its peers. A node can ensure a supervisor before it has met
+--- Compares this node's supervisors with those of its peers. A node can start a supervisor before it has met
 --- the other nodes, so call this whenever a profile arrives. Does not wait.
 function M.compare_kinds()
   for name, registration in pairs(me.registrations) do
@@ -211,8 +211,8 @@ local function start_static(registration)
       count(start_once(registration, id, count))
     end)
   end
-  local deadline = core.now() + ENSURE_MS
-  if left > 0 then tasks.wait(done, ENSURE_MS) end
+  local deadline = core.now() + START_MS
+  if left > 0 then tasks.wait(done, START_MS) end
   while not me.is_ready and core.now() < deadline do
     tasks.wait(peers.changed, deadline - core.now())
   end
@@ -220,12 +220,12 @@ local function start_static(registration)
 end
 
 --- Adds a supervisor to this node's profile, and starts its static units. Returns false if the node has
---- ensured that name already. Raises `name_taken` and `invalid_spec`.
+--- started that name already. Raises `name_taken` and `invalid_spec`.
 ---@param registration dozor.failover.Registration
 ---@return boolean
-function M.ensure(registration)
+function M.start_shared(registration)
   if me.registrations[registration.name] then return false end
-  lease_driver.await_holders(ENSURE_MS) -- another node may have a conflicting registration
+  lease_driver.await_holders(START_MS) -- another node may have a conflicting registration
   if me.registrations[registration.name] then return false end
   check_rivals(registration) -- a rival that is cut off during the greeting is forgotten, but keeps running
   greet_owner(registration.name)
@@ -234,7 +234,7 @@ function M.ensure(registration)
   warn_of_missing_behaviors(registration)
   M.refused[registration.name] = nil
   me.registrations[registration.name] = registration
-  ensured.publish(registration)
+  shared_specs.publish(registration)
   peers.announce()
   process.cast(me.pid, { "watch_supervisor", registration.name })
   lease_driver.start()
@@ -243,22 +243,23 @@ function M.ensure(registration)
   if registration.rebalance and registration.kind == "units" then
     tasks.start(mover.keep_balanced, registration)
   end
-  ensuring = ensuring + 1
+  starting = starting + 1
   local spec_error = start_static(registration)
-  ensuring = ensuring - 1
-  ensured_at = core.now()
+  starting = starting - 1
+  started_at = core.now()
   if M.refused[registration.name] then error(M.refused[registration.name], 0) end
   if not spec_error then return true end
   M.stop(registration.name)
   error(spec_error, 0)
 end
 
---- Whether an `ensure` is in progress, or has finished so recently that the script may go on to another one.
+--- Whether a `start_shared` is in progress, or has finished so recently that the script may go on to another
+--- one.
 ---@return boolean
-function M.is_ensuring() return ensuring > 0 or core.now() - ensured_at < NEXT_ENSURE_MS end
+function M.is_starting_shared() return starting > 0 or core.now() - started_at < NEXT_START_MS end
 
 --- Returns the kind of a shared supervisor and its local supervisors on the connected nodes, or nil if no
---- connected node has ensured it.
+--- connected node has started it.
 ---@param name string
 ---@return { kind: string, supervisors: dozor.Pid[], has_template: boolean }?
 function M.describe(name)

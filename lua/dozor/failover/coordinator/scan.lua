@@ -91,7 +91,8 @@ local starting = {} -- keys whose start is under way
 local backoffs = {} -- key -> { pause_ms, retry_at, cause, source, has_failed }
 local loads = {} ---@type table<string, dozor.failover.Load>
 
---- The static units that `ensure` is still trying to start: key -> { cause }. They may have no record yet.
+--- The static units that `start_shared` is still trying to start: key -> { cause }. They may have no record
+--- yet.
 M.unstarted = {}
 
 local function is_ready(profile) return profile.is_ready and not profile.is_closed end

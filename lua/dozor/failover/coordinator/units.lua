@@ -131,7 +131,7 @@ function M.fail(request, code, message, cause)
   error({ code = code, message = text, supervisor_id = request.name, child_id = id, cause = cause }, 0)
 end
 
---- Whether the unit's supervisor is still registered on this node, and has not been ensured again.
+--- Whether the unit's supervisor is still registered on this node, and has not been started again.
 ---@param unit dozor.failover.Unit
 ---@return boolean
 function M.is_registered(unit) return me.registrations[unit.registration.name] == unit.registration end
@@ -402,7 +402,7 @@ function M.refusal(request)
   local name = request.name
   local registration = me.registrations[name]
   if not registration then
-    return refuse("supervisor_not_found", "has not called supervisor.ensure for %s", name)
+    return refuse("supervisor_not_found", "has not called supervisor.start_shared for %s", name)
   end
   if not me.is_ready then return refuse("no_available_node", "has no valid lease") end
   if peers.rival_of(registration) then

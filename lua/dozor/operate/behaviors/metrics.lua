@@ -7,7 +7,7 @@
 ---                 Accept header does not name OpenMetrics
 --- GET /healthz    200 while the node is responsive
 --- GET /readyz     200 if the main script has returned (or has run for 2 s since its start and its last
----                 supervisor.ensure), the node has joined the cluster and is not draining, and its
+---                 supervisor.start_shared), the node has joined the cluster and is not draining, and its
 ---                 supervisors are running; otherwise 503 with the reason
 
 local dozor = require "dozor"

@@ -31,9 +31,9 @@ local function ticker(supervisor, id)
   return { id = id, behavior = "ticker", args = { key, mix.ticking_helper and supervisor == "jobs" } }
 end
 
-local function ensure_witnesses()
+local function start_witnesses()
   local idle_timeouts = mix.max_children and { 20, 300 } or { 20, 300, 2000, "infinity" }
-  S.ensure {
+  S.start_shared {
     name = "rooms",
     child_template = witness "rooms",
     idle_timeout_ms = mix.choose("idle_timeout", idle_timeouts),
@@ -50,26 +50,26 @@ local function ensure_witnesses()
     table.insert(M.always_on, "jobs/new")
   end
   local selector = mix.choose("selector", { "hash", "least_loaded", "round_robin" })
-  S.ensure { name = "jobs", children = jobs, node_selector = selector, restart_intensity = TOLERANT }
+  S.start_shared { name = "jobs", children = jobs, node_selector = selector, restart_intensity = TOLERANT }
 
   local tree = { witness("tree", "a"), witness("tree", "b") }
   -- When a node with one of a tree's children stops, the siblings are stopped as in OTP, which may interrupt busy ones.
   local may_be_busy = mix.long_handler or mix.deferred_reply or mix.backlog
   selector = mix.spread_tree and not (mix.is_graceful and may_be_busy) and "random" or "local_first"
-  S.ensure { name = "tree", strategy = "one_for_all", children = tree, node_selector = selector, restart_intensity = TOLERANT }
+  S.start_shared { name = "tree", strategy = "one_for_all", children = tree, node_selector = selector, restart_intensity = TOLERANT }
 end
 
 --- Unlike a durable child, a ticker has no record of its own that would fence it.
-local function ensure_spread_tickers()
+local function start_spread_tickers()
   local children = { ticker("spread", "a"), ticker("spread", "b"), ticker("spread", "c") }
-  S.ensure { name = "spread", strategy = "rest_for_one", children = children, node_selector = "round_robin", restart_intensity = TOLERANT }
+  S.start_shared { name = "spread", strategy = "rest_for_one", children = children, node_selector = "round_robin", restart_intensity = TOLERANT }
 end
 
---- `ensure` may fail while another node runs the supervisor with the other strategy.
-local function ensure_changed_strategy()
+--- `start_shared` may fail while another node runs the supervisor with the other strategy.
+local function start_changed_strategy()
   local spec = { name = "changed", strategy = is_newest and "rest_for_one" or "one_for_one", children = { ticker("changed", "a") } }
   dozor.spawn(function()
-    while not pcall(S.ensure, spec) do dozor.sleep(2000) end
+    while not pcall(S.start_shared, spec) do dozor.sleep(2000) end
   end)
 end
 
@@ -84,25 +84,25 @@ local function compete()
 end
 
 function M.start()
-  ensure_witnesses()
-  S.ensure { name = "ghosts", child_template = { behavior = "witness", args = { { supervisor = "ghosts" } } }, idle_timeout_ms = 20 }
+  start_witnesses()
+  S.start_shared { name = "ghosts", child_template = { behavior = "witness", args = { { supervisor = "ghosts" } } }, idle_timeout_ms = 20 }
   if mix.start_timeout then
     local template = { behavior = "witness", args = { { supervisor = "sluggish", slow_init = true } }, start_timeout_ms = 300 }
-    S.ensure { name = "sluggish", child_template = template, idle_timeout_ms = 20 }
+    S.start_shared { name = "sluggish", child_template = template, idle_timeout_ms = 20 }
   end
-  if mix.old_code then S.ensure { name = "orders", child_template = { behavior = "order", args = { "orders" } }, idle_timeout_ms = 1000 } end
+  if mix.old_code then S.start_shared { name = "orders", child_template = { behavior = "order", args = { "orders" } }, idle_timeout_ms = 1000 } end
   if mix.alarm_in_nested_child then
     local orders = { strategy = "simple_one_for_one", child_template = { behavior = "order", args = { "shop/orders" } } }
-    S.ensure { name = "shop", children = { { id = "orders", supervisor = orders } }, restart_intensity = TOLERANT }
+    S.start_shared { name = "shop", children = { { id = "orders", supervisor = orders } }, restart_intensity = TOLERANT }
   end
-  if mix.forget then S.ensure { name = "memos", child_template = { behavior = "memo" } } end
-  if mix.workflow then S.ensure { name = "errands", child_template = { behavior = "errand" }, idle_timeout_ms = 100 } end
+  if mix.forget then S.start_shared { name = "memos", child_template = { behavior = "memo" } } end
+  if mix.workflow then S.start_shared { name = "errands", child_template = { behavior = "errand" }, idle_timeout_ms = 100 } end
   if mix.reference then
     local idle_timeout_ms = mix.choose("vault", { 50, 1000, 60000 })
-    S.ensure { name = "vaults", child_template = { behavior = "vault" }, idle_timeout_ms = idle_timeout_ms, restart_intensity = TOLERANT }
+    S.start_shared { name = "vaults", child_template = { behavior = "vault" }, idle_timeout_ms = idle_timeout_ms, restart_intensity = TOLERANT }
   end
-  if mix.spread_tree then ensure_spread_tickers() end
-  if mix.changed_strategy then ensure_changed_strategy() end
+  if mix.spread_tree then start_spread_tickers() end
+  if mix.changed_strategy then start_changed_strategy() end
   if mix.rival_supervisors and not mix.is_graceful then
     table.insert(M.witnesses, "plain/a")
     table.insert(M.witnesses, "plain/b")

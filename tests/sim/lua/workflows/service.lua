@@ -216,7 +216,7 @@ local function run_journey(flow, journey, code_version)
   return plan.id
 end
 
---- Ensures the supervisors, with this version of the workflows.
+--- Starts the supervisors, with this version of the workflows.
 return function(version)
   local signals = {}
   for _, name in ipairs(SIGNALS) do signals[name] = true end
@@ -225,6 +225,6 @@ return function(version)
   dozor.behaviors.register("leg", dozor.workflow { version = version, backoff = BACKOFF, run = run_leg })
   dozor.behaviors.register("journey", dozor.workflow { version = version, backoff = BACKOFF, signals = signals, run = run })
   for _, name in ipairs { "till", "leg", "journey" } do
-    dozor.supervisor.ensure { name = name .. "s", child_template = { behavior = name }, idle_timeout_ms = plans.idle_timeout_ms }
+    dozor.supervisor.start_shared { name = name .. "s", child_template = { behavior = name }, idle_timeout_ms = plans.idle_timeout_ms }
   end
 end

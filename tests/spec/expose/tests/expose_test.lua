@@ -4,9 +4,9 @@ local dozor = require "dozor"
 local test = require "dozor.test"
 local http = dozor.http
 
-dozor.supervisor.ensure { name = "accounts", child_template = { behavior = "account" } }
-dozor.supervisor.ensure { name = "jobs", child_template = { behavior = "job" } }
-dozor.supervisor.ensure { name = "batches", child_template = { behavior = "batch" } }
+dozor.supervisor.start_shared { name = "accounts", child_template = { behavior = "account" } }
+dozor.supervisor.start_shared { name = "jobs", child_template = { behavior = "job" } }
+dozor.supervisor.start_shared { name = "batches", child_template = { behavior = "batch" } }
 
 --- A header that is false is not sent.
 local function post(path, body, headers)
@@ -170,7 +170,7 @@ test("a workflow checks its input for any caller", function()
 end)
 
 test("an operation that cannot be checked is not called", function()
-  for _, text in ipairs { "did you mean 'wipe'?", "schema.properties.lines.items describes an object", "has not ensured" } do
+  for _, text in ipairs { "did you mean 'wipe'?", "schema.properties.lines.items describes an object", "has not started" } do
     test.expect_crash(text)
   end
   test.equal(post("/wrong/accounts/a/loose", '{"lines":[]}').status, 500)

@@ -11,7 +11,7 @@ local S = dozor.supervisor
 local DAY_MS = 24 * 3600 * 1000
 local TILLS = { name = "tills", child_template = { behavior = "till" }, idle_timeout_ms = 60000 }
 
-S.ensure { name = "office", children = { { id = "safe", behavior = "till" } } }
+S.start_shared { name = "office", children = { { id = "safe", behavior = "till" } } }
 
 local function till(id) return dozor.address("tills", id) end
 
@@ -27,20 +27,20 @@ end
 for _, round in ipairs { " (1)", " (2)" } do
   test("a test begins without the supervisors, state and marks of earlier ones" .. round, function()
     test.raises("supervisor_not_found", dozor.call, till "a", 1)
-    S.ensure(TILLS)
+    S.start_shared(TILLS)
     dozor.sleep(3000)
     test.equal(S.count_children("tills").active, 0)
     test.equal(dozor.call(till "a", 5, { id = "once" }), 5)
     S.ensure_child("tills", "always")
   end)
 
-  test("a supervisor that the file ensures is new in each test" .. round, function()
+  test("a supervisor that the file starts is new in each test" .. round, function()
     test.equal(dozor.call(dozor.address("office", "safe"), 5), 5)
     S.stop_child("office", "safe")
   end)
 
   test("a day without work takes less than a second, and an alarm wakes its child" .. round, function()
-    S.ensure(TILLS)
+    S.start_shared(TILLS)
     dozor.call(till "a", { alarm = DAY_MS / 2 })
     local began = cpu_ms()
     dozor.sleep(DAY_MS / 2 - 1000)
@@ -52,8 +52,8 @@ for _, round in ipairs { " (1)", " (2)" } do
     test.equal(dozor.call(till "a", 0), 1000)
   end)
 
-  test("a node ensures what the test has ensured before, and no child restarts" .. round, function()
-    S.ensure(TILLS)
+  test("a node starts what the test has started before, and no child restarts" .. round, function()
+    S.start_shared(TILLS)
     local pid = S.ensure_child("tills", "a")
     local node = test.start_node()
     local id = till_on(node)
@@ -63,16 +63,16 @@ for _, round in ipairs { " (1)", " (2)" } do
     test.equal(dozor.call(pid, 0), 0)
   end)
 
-  test("a node ensures what the test ensures later" .. round, function()
+  test("a node starts what the test starts later" .. round, function()
     local node = test.start_node()
-    S.ensure(TILLS)
+    S.start_shared(TILLS)
     test.equal(dozor.call(till(till_on(node)), 7), 7)
     test.equal(dozor.node_of(S.restart_child("office", "safe", node)), node)
   end)
 
   test("a test does not wait for the leases of earlier nodes" .. round, function()
     local began = dozor.now()
-    S.ensure(TILLS)
+    S.start_shared(TILLS)
     for i = 1, 10 do
       test.equal(dozor.call(till("t" .. i), 1), 1)
     end

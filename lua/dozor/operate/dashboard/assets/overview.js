@@ -233,7 +233,7 @@ export function overview(_, render) {
       hasWork && h('section', { key: 'work' }, h('h2', {}, 'Entities and workflows'), workTable(now)),
       h('section', { key: 'nodes' }, h('h2', {}, 'Nodes'), h('ul', { class: 'nodes' }, nodes.map(node => nodeCard(node, all)))),
       others.length > 0 && h('section', { key: 'trees' }, h('h2', {}, 'Supervision trees'), supervisors(others, render)),
-      !hasWork && others.length === 0 && empty('No supervisor is running. Start one with dozor.supervisor.ensure.'),
+      !hasWork && others.length === 0 && empty('No supervisor is running. Start one with dozor.supervisor.start_shared.'),
       now.queue?.count > 0 && queueSection(now.queue)),
     h('section', { class: 'side' }, h('h2', {}, 'Last 24 hours'), happenings()))
 }

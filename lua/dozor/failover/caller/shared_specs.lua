@@ -1,4 +1,4 @@
---- ensured.lua - what every worker knows about the supervisors that this node has ensured, without a call to
+--- shared_specs.lua - what every worker knows about the shared supervisors of this node, without a call to
 --- the coordinator. Another node may have supervisors, children or newer code that this node lacks.
 
 local core = require "dozor.core"
@@ -9,33 +9,33 @@ local spelling = require "dozor.runtime.spelling"
 
 local M = {}
 
----@class dozor.failover.EnsuredChild
+---@class dozor.failover.SharedChild
 ---@field behavior? string nil for a function, a supervisor or a behaviour without a name
 ---@field is_durable? boolean nil if this node cannot load the behaviour
 
----@class dozor.failover.Ensured
+---@class dozor.failover.SharedSpec
 ---@field kind string
----@field children table<string, dozor.failover.EnsuredChild> the static children, by id
----@field template? dozor.failover.EnsuredChild
+---@field children table<string, dozor.failover.SharedChild> the static children, by id
+---@field template? dozor.failover.SharedChild
 
 local function summary_of(child) return { behavior = child.behavior, is_durable = child.is_durable } end
 
 ---@param registration dozor.failover.Registration
 function M.publish(registration)
-  local ensured = { kind = registration.kind, children = {} }
+  local spec = { kind = registration.kind, children = {} }
   for id, child in pairs(registration.children) do
-    ensured.children[id] = summary_of(child)
+    spec.children[id] = summary_of(child)
   end
-  ensured.template = registration.template and summary_of(registration.template)
-  settings.set("ensured:" .. registration.name, ensured)
+  spec.template = registration.template and summary_of(registration.template)
+  settings.set("shared:" .. registration.name, spec)
 end
 
 ---@param name string
-function M.withdraw(name) settings.set("ensured:" .. name, false) end
+function M.withdraw(name) settings.set("shared:" .. name, false) end
 
 ---@param name string the supervisor
----@return dozor.failover.Ensured?
-function M.get(name) return settings.get("ensured:" .. name) or nil end
+---@return dozor.failover.SharedSpec?
+function M.get(name) return settings.get("shared:" .. name) or nil end
 
 --- Notes the arguments of a supervisor's template for `dozor why --test`, unless they contain functions.
 ---@param name string
@@ -54,10 +54,10 @@ function M.template_args(name) return settings.get("template_args:" .. name) or 
 --- Returns the end of an error about an unknown supervisor; see `spelling.hint`.
 ---@param name string
 ---@return string
-function M.hint(name) return spelling.hint(name, settings.names_after "ensured:") end
+function M.hint(name) return spelling.hint(name, settings.names_after "shared:") end
 
 --- Returns this node's code of a child's Lua behaviour, or nil if this worker cannot load it.
----@param child? dozor.failover.EnsuredChild
+---@param child? dozor.failover.SharedChild
 ---@return table?
 function M.behavior_of(child)
   local name = child and child.behavior

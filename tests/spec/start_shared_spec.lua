@@ -1,4 +1,4 @@
---- ensure_spec.lua - supervisor.ensure on one host, which is a cluster of one. Run with `--store memory`.
+--- start_shared_spec.lua - supervisor.start_shared on one host, which is a cluster of one. Run with `--store memory`.
 --- tests/failover has the tests with several nodes.
 
 local dozor = require "dozor"
@@ -8,11 +8,11 @@ local store = require "held_store"
 local S = dozor.supervisor
 local number = 0
 
---- Ensures the spec under a new name, runs the test, and stops the supervisor.
+--- Starts the spec under a new name, runs the test, and stops the supervisor.
 local function with(spec, test)
   number = number + 1
   spec.name = "shared_" .. number
-  equal(S.ensure(spec), spec.name)
+  equal(S.start_shared(spec), spec.name)
   test(spec.name, function(id) return dozor.address(spec.name, id) end)
   S.stop(spec.name)
 end
@@ -40,7 +40,7 @@ local function wait_asleep(name, id)
   equal(dozor.whereis(dozor.address(name, id)), nil)
 end
 
-describe("ensure", function()
+describe("start_shared", function()
   it("fails a call at once if no node can load the behaviour", function()
     with({ child_template = { behavior = "unloadable" } }, function(_, address)
       contains(raises("child_start_failed", dozor.call, address "a", 1), "no driver for this disk")
@@ -51,7 +51,7 @@ describe("ensure", function()
     with({ children = { till "b", till "a" } }, function(name)
       local pid = S.child(name, "a").pid
       equal(ids_of(name), { "a", "b" })
-      equal(S.ensure { name = name, children = {} }, name)
+      equal(S.start_shared { name = name, children = {} }, name)
       equal({ S.child(name, "a").pid, S.count_children(name).active, S.stats(name).id }, { pid, 2, name })
       equal({ S.is_running(name), mark_of(name .. "/a") }, { true, "always" })
     end)
@@ -59,7 +59,7 @@ describe("ensure", function()
 
   it("takes the name of a registered spec, with args", function()
     dozor.behaviors.register("shop_spec", function(id) return { name = "shop", children = { till(id) } } end)
-    equal(S.ensure("shop_spec", { "x" }), "shop")
+    equal(S.start_shared("shop_spec", { "x" }), "shop")
     equal(ids_of "shop", { "x" })
     S.stop "shop"
     equal(S.is_running "shop", false)
@@ -67,13 +67,13 @@ describe("ensure", function()
   end)
 
   it("names the invalid field of a spec", function()
-    local function field_of(spec) return raises("invalid_spec", S.ensure, spec).field end
+    local function field_of(spec) return raises("invalid_spec", S.start_shared, spec).field end
     equal(field_of { children = {} }, "name")
     equal(field_of(tills { name = "x", node_selector = "local" }), "node_selector")
     equal(field_of(tills { name = "x", idle_timeout_ms = -1 }), "idle_timeout_ms")
     equal(field_of(tills { name = "x", rebalance = true, node_selector = "random" }), "rebalance")
     equal(field_of { name = "x", children = {}, max_children = 5 }, "max_children")
-    equal(raises("bad_argument", S.ensure, 5).argument, "spec")
+    equal(raises("bad_argument", S.start_shared, 5).argument, "spec")
   end)
 
   it("refuses an id that no child can have, before it reaches the store", function()
@@ -89,7 +89,7 @@ describe("ensure", function()
 
   it("refuses a name that supervisor.start uses, and vice versa", function()
     local sup = S.start { name = "plain" }
-    raises("name_taken", S.ensure, tills { name = "plain" })
+    raises("name_taken", S.start_shared, tills { name = "plain" })
     S.stop(sup)
     with(tills(), function(name) raises("name_taken", S.start, { name = name }) end)
   end)
@@ -296,7 +296,7 @@ describe("marks", function()
       S.terminate_child(name, "terminated")
       add(address "on-demand", 1)
       S.stop(name)
-      S.ensure(spec)
+      S.start_shared(spec)
       wait_until(function() return S.count_children(name).active == 2 end)
       equal(ids_of(name), { "a", generated })
       equal(dozor.call(address "a", { "state" }).label, "blue")
@@ -311,7 +311,7 @@ describe("marks", function()
       equal(raises("invalid_spec", S.start_child, name, { id = "f", start = print }).field, "start")
       S.start_child(name, till("t", "temporary"))
       S.stop(name)
-      S.ensure(spec)
+      S.start_shared(spec)
       equal(add(address "d", 1), 1)
       raises("child_not_found", add, address "t", 1)
       S.terminate_child(name, "d")
@@ -328,7 +328,7 @@ describe("marks", function()
       S.terminate_child(name, "terminated")
       S.stop_child(name, "stopped")
       S.stop(name)
-      S.ensure(spec)
+      S.start_shared(spec)
       for _, child in ipairs(spec.children) do
         raises("noproc", add, address(child.id), 1)
         equal(S.restart_child(name, child.id), dozor.whereis(address(child.id)))
@@ -352,7 +352,7 @@ describe("marks", function()
       add(address "old", 3)
       dozor.call(address "old", { "alarm", { "later", 3600000 } })
       S.stop(name)
-      S.ensure { name = name, children = {} }
+      S.start_shared { name = name, children = {} }
       local cause = wait_until(function() return (coordinator.call("missing")[name] or { first = { {} } }).first[1].cause end)
       contains(cause.message, "no connected node has it in its spec")
       equal({ mark_of(key), store.run("read", key).alarm_at > 0 }, { "always", true })

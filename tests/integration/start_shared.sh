@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# ensure.sh DOZOR - supervisor.ensure on real nodes whose stores are shared, differ, or are their own. $POSTGRES is a database.
+# start_shared.sh DOZOR - supervisor.start_shared on real nodes whose stores are shared, differ, or are their own. $POSTGRES is a database.
 dozor="$1"
 source "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
 export XDG_RUNTIME_DIR="$work/run"
@@ -27,8 +27,8 @@ return M
 LUA
 write main.lua <<'LUA'
 local dozor = require "dozor"
-dozor.supervisor.ensure(assert(loadstring("return " .. arg[1]))())
-print "ensured"
+dozor.supervisor.start_shared(assert(loadstring("return " .. arg[1]))())
+print "shared"
 LUA
 meters='{ name = "site", child_template = { behavior = "meter" } }'
 
@@ -37,7 +37,7 @@ id_of() { echo "$1@127.0.0.1:$((port + 0x$1 - 0xa))"; }
 node() { # node NAME SPEC OPTION...: its process id is in $started
   start "$1" "$dozor" run --node "$(id_of "$1")" "${@:3}" "$work/main.lua" "$2"
 }
-ensured() { wait_until 20 says "$1" ensured || fail "$1 has not ensured its supervisor"; }
+has_shared() { wait_until 20 says "$1" shared || fail "$1 has not started its supervisor"; }
 
 yields() { # yields NODE EXPRESSION VALUE
   echo "'<' .. tostring($2) .. '>'" | timeout 30 "$dozor" shell --node "$1" >"$work/shell.log" 2>&1
@@ -49,14 +49,14 @@ seedless_first_node_finds_its_peers_and_their_state_after_a_restart() {
   port="$(free_port 2)"
   node a "$meters" --store "$POSTGRES" --store-prefix returns
   local a="$started"
-  ensured a
+  has_shared a
   answers a m 1 1 || fail "no first change"
   node b "$meters" --store "$POSTGRES" --store-prefix returns
-  ensured b
+  has_shared b
   kill -TERM "$a"
   wait "$a" || fail "exit code $?"
   node a "$meters" --store "$POSTGRES" --store-prefix returns
-  ensured a
+  has_shared a
   answers a m 100 101 && answers b m 0 101 || fail "the nodes do not share one meter"
 }
 
@@ -72,7 +72,7 @@ return {
 LUA
   write busy.lua <<'LUA'
 local dozor = require "dozor"
-dozor.supervisor.ensure { name = "site", child_template = { behavior = "meter" } }
+dozor.supervisor.start_shared { name = "site", child_template = { behavior = "meter" } }
 local meter = dozor.address("site", "m")
 dozor.call(meter, 1)
 local worker = dozor.info(dozor.whereis "$coordinator").worker
@@ -97,10 +97,10 @@ a_node_that_leaves_reports_every_child_that_it_has_moved() {
   port="$(free_port 2)"
   node a "$meters" --store "$POSTGRES" --store-prefix leaves
   local a="$started"
-  ensured a
+  has_shared a
   yields a "(function() for i = 1, 20 do dozor.supervisor.ensure_child('site', 'm' .. i) end return 20 end)()" 20 || fail "no meters"
   node b "$meters" --store "$POSTGRES" --store-prefix leaves
-  ensured b
+  has_shared b
   kill -TERM "$a"
   wait "$a" || fail "exit code $?"
   expect a "ended=20 moved=20"
@@ -114,12 +114,12 @@ joining_node_with_a_different_store_reports_it_and_releases_its_lease() {
     port="$(free_port 2)"
     node a "$meters" --store "$POSTGRES" --store-prefix "$1"
     a="$started"
-    ensured a
+    has_shared a
     answers a "m$3" 100 100 || fail "no first change"
     kill -STOP "$a"
     node b "$meters" --store "$POSTGRES" --store-prefix "$2" --seeds "$(id_of a)"
     b="$started"
-    ensured b
+    has_shared b
     kill -CONT "$a"
     wait_until 20 says b "cannot acquire a lease yet" || fail "b says nothing"
     expect b "this node and $(id_of a) use different stores"
@@ -140,7 +140,7 @@ a_node_with_another_strategy_gives_way_when_it_meets_the_cluster() {
   port="$(free_port 2)"
   local listed='children = { { id = "t", behavior = "ticker" } }'
   node a "{ name = 'site', $listed }" --store "$POSTGRES" --store-prefix kinds
-  ensured a
+  has_shared a
   rm -f "$work/ticks"
   node b "{ name = 'site', strategy = 'rest_for_one', $listed }" --store "$POSTGRES" --store-prefix kinds
   wait_until 20 says b "runs this supervisor with per-child failover" || fail "b does not name the conflict"
@@ -154,10 +154,10 @@ a_frozen_node_does_not_resume_a_child_that_its_tree_has_replaced() {
   local last='function(nodes) table.sort(nodes, function(x, y) return x.id < y.id end) return nodes[#nodes].id end'
   local tree="{ name = 'site', strategy = 'rest_for_one', children = { { id = 't', behavior = 'ticker', node_selector = $last } } }"
   node a "$tree" --store "$POSTGRES" --store-prefix guest
-  ensured a
+  has_shared a
   node b "$tree" --store "$POSTGRES" --store-prefix guest
   local b="$started"
-  ensured b
+  has_shared b
   moves_to_b() { "$dozor" restart --node a site/t >/dev/null 2>&1; ticks_on b; }
   wait_until 20 moves_to_b || fail "the child does not run on b"
   kill -STOP "$b"
@@ -172,10 +172,10 @@ a_node_that_loses_the_database_and_its_peer_ends_its_children_and_their_helpers(
   port="$(free_port 2)"
   local site='{ name = "site", children = { { id = "t", behavior = "ticker" } } }'
   node a "$site" --store "$POSTGRES" --store-prefix isolated
-  ensured a
+  has_shared a
   node b "$site" --store "$POSTGRES" --store-prefix isolated
   local b="$started"
-  ensured b
+  has_shared b
   wait_until 20 yields a "#dozor.cluster.nodes() == 2 and dozor.whereis 'helper' ~= nil" true || fail "no helper"
   have_seen_each_other() { [ "$(psql -qAt "$POSTGRES" -c "SELECT count(*) FROM isolated_lease WHERE beat > 3")" = 2 ]; }
   wait_until 20 have_seen_each_other || fail "the nodes do not renew their leases"
@@ -188,7 +188,7 @@ a_long_handler_does_not_delay_the_next_lease() {
   port="$(free_port 1)"
   local slow='{ id = "t", behavior = "ticker", shutdown_timeout_ms = 120000 }'
   node a "{ name = 'site', children = { { id = 'm', behavior = 'meter' }, $slow } }" --store "$POSTGRES" --store-prefix slow
-  ensured a
+  has_shared a
   answers a m 1 1 || fail "no first change"
   start caller "$dozor" call site/t 120000
   wait_until 20 says a sleeping || fail "the handler has not begun"
@@ -200,10 +200,10 @@ a_long_handler_does_not_delay_the_next_lease() {
 a_node_named_local_is_part_of_a_cluster_too() {
   start a "$dozor" run --node "local@127.0.0.1:$(free_port 1)" --store "$work/local" "$work/main.lua" \
     '{ name = "site", children = { { id = "m", behavior = "meter" } } }'
-  wait_until 20 says a "requires a store that all nodes share" || fail "ensure is accepted"
+  wait_until 20 says a "requires a store that all nodes share" || fail "start_shared is accepted"
 }
 
-a_cluster_without_a_shared_store_refuses_ensure_and_names_the_remedies() {
+a_cluster_without_a_shared_store_refuses_start_shared_and_names_the_remedies() {
   port="$(free_port 1)"
   node a '{ name = "site", children = { { id = "l", behavior = "lamp" } } }' --store "$work/own"
   wait "$started" && fail "it has started"
@@ -215,24 +215,24 @@ a_host_with_its_own_store_gives_up_its_supervisor_when_it_joins_another_that_run
   port="$(free_port 2)"
   write joins.lua <<'LUA'
 local dozor = require "dozor"
-dozor.supervisor.ensure { name = "site", children = { { id = "l", behavior = "lamp" } } }
+dozor.supervisor.start_shared { name = "site", children = { { id = "l", behavior = "lamp" } } }
 dozor.cluster.start { node_name = arg[1], host = "127.0.0.1", port = tonumber(arg[2]), seeds = { arg[3] } }
-print "ensured"
+print "shared"
 LUA
   start a "$dozor" run --store "$work/a" "$work/joins.lua" a "$port"
-  ensured a
+  has_shared a
   start b "$dozor" run --store "$work/b" "$work/joins.lua" b "$((port + 1))" "$(id_of a)"
   wait_until 20 says b "runs this supervisor, and the nodes share no store" || fail "both hosts run the supervisor"
   wait_until 20 yields b "#dozor.supervisor.list()" 0 || fail "b has not stopped its supervisor"
   answers b l 0 a || fail "the child does not run on a"
 }
 
-a_node_is_not_ready_before_its_script_has_started_the_server_after_a_slow_ensure() {
+a_node_is_not_ready_before_its_script_has_started_the_server_after_a_slow_start_shared() {
   port="$(free_port 2)"
   write slow.lua <<'LUA'
 local dozor = require "dozor"
 dozor.behaviors.register("slow", { init = function() dozor.sleep(2100) return {} end })
-dozor.supervisor.ensure { name = "site", children = { { id = "s", behavior = "slow" } } }
+dozor.supervisor.start_shared { name = "site", children = { { id = "s", behavior = "slow" } } }
 dozor.sleep(200)
 dozor.spawn("http_server", { { port = tonumber(arg[1]), behavior = "lamp" } })
 LUA
@@ -254,7 +254,7 @@ dozor.behaviors.register("cart", {
     return true
   end,
 })
-dozor.supervisor.ensure { name = "carts", child_template = { behavior = "cart" } }
+dozor.supervisor.start_shared { name = "carts", child_template = { behavior = "cart" } }
 for n = 1, 520 do dozor.call(dozor.address("carts", "a"), n) end
 dozor.shutdown(0)
 LUA
@@ -268,8 +268,8 @@ misspelt_durable_fields_and_behaviour_names_are_logged() {
   write typos.lua <<'LUA'
 local dozor = require "dozor"
 dozor.behaviors.register("account", { durable = { "piad", "note" }, init = function() return { paid = 0, id = 1 } end })
-dozor.supervisor.ensure { name = "accounts", children = { { id = "a", behavior = "account" } } }
-dozor.supervisor.ensure { name = "meters", child_template = { behavior = "metre" } }
+dozor.supervisor.start_shared { name = "accounts", children = { { id = "a", behavior = "account" } } }
+dozor.supervisor.start_shared { name = "meters", child_template = { behavior = "metre" } }
 dozor.shutdown(0)
 LUA
   timeout 30 "$dozor" run --store memory "$work/typos.lua" >"$work/typos.log" 2>&1 || fail "exit code $?"
@@ -287,7 +287,7 @@ dozor.behaviors.register("room", {
   init = function(id) return { id = id } end,
   terminate = function(_, room) if room.id:find "^a" then dozor.sleep(4000) end end,
 })
-dozor.supervisor.ensure { name = "rooms", child_template = { behavior = "room" } }
+dozor.supervisor.start_shared { name = "rooms", child_template = { behavior = "room" } }
 local me = dozor.self()
 for first = 1, 100 do
   dozor.spawn(function()
@@ -327,14 +327,14 @@ local S = dozor.supervisor
 local function await_count(name, count)
   while S.count_children(name).active ~= count do dozor.sleep(5) end
 end
-S.ensure { name = "shop", children = {} }
+S.start_shared { name = "shop", children = {} }
 if arg[1] == "restarted" then
   await_count("shop", 1)
   print("saved: " .. S.child("shop", "kept").spec.shutdown_timeout)
   return dozor.shutdown(0)
 end
 S.start_child("shop", { id = "kept", behavior = "napper", shutdown_timeout = 77 })
-S.ensure "naps"
+S.start_shared "naps"
 dozor.call(dozor.address("naps", "a"), "wake")
 await_count("naps", 0)
 local stuck = { id = "stuck", start = function() dozor.receive() end, start_timeout = 1 }
@@ -370,6 +370,6 @@ run_tests \
   a_long_handler_does_not_delay_the_next_lease \
   the_lease_outlasts_a_pause_of_the_coordinators_worker_but_not_a_hang \
   a_node_named_local_is_part_of_a_cluster_too \
-  a_cluster_without_a_shared_store_refuses_ensure_and_names_the_remedies \
+  a_cluster_without_a_shared_store_refuses_start_shared_and_names_the_remedies \
   a_host_with_its_own_store_gives_up_its_supervisor_when_it_joins_another_that_runs_it \
-  a_node_is_not_ready_before_its_script_has_started_the_server_after_a_slow_ensure
+  a_node_is_not_ready_before_its_script_has_started_the_server_after_a_slow_start_shared

@@ -4,6 +4,9 @@
 #include "base/alloc.h"
 #include "base/err.h"
 
+/* How long a choice of this host counts without a process. Those of a peer count until its next heartbeat. */
+#define PROMISE_MS 500u
+
 void view_init(struct view *v, struct rt *rt, const struct membership *m)
 {
     *v = (struct view){.rt = rt, .membership = m, .started_ms = env_now_ms(rt->env)};
@@ -63,14 +66,24 @@ static bool is_lost(const struct node *n)
     return !n->peer || n->lost_incarnation;
 }
 
+/* Returns how many of the recent choices of this host have not become processes yet. */
+static uint32_t own_pending(const struct view *v, uint32_t processes)
+{
+    if (v->promised <= processes || env_now_ms(v->rt->env) >= v->promised_until_ms)
+        return 0;
+    return v->promised - processes;
+}
+
 static struct candidate own_candidate(const struct view *v)
 {
+    uint32_t processes = own_processes(v);
     return (struct candidate){
         .id = nodes_self_id(&v->rt->nodes),
         .local = true,
         .connected = true,
         .draining = view_is_draining(v),
-        .process_count = own_processes(v),
+        .process_count = processes,
+        .placed_since = own_pending(v, processes),
     };
 }
 
@@ -100,8 +113,18 @@ size_t view_candidates(const struct view *v, struct candidate *out, size_t cap)
     return count;
 }
 
-void view_count_placed(const struct view *v, uint32_t node)
+static void count_own_choice(struct view *v)
 {
+    uint32_t processes = own_processes(v), pending = own_pending(v, processes);
+    if (pending == 0)
+        v->promised_until_ms = env_now_ms(v->rt->env) + PROMISE_MS;
+    v->promised = processes + pending + 1;
+}
+
+void view_count_placed(struct view *v, uint32_t node)
+{
+    if (node == 0)
+        count_own_choice(v);
     for (uint32_t i = 0; i < v->membership->count; i++)
         if (node && v->membership->nodes[i]->index == node)
             v->membership->nodes[i]->placed_since++;

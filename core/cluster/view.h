@@ -17,6 +17,9 @@ struct view {
     uint64_t incarnation; /* this host's incarnation, or 0 if it is not in a cluster */
     uint8_t *attributes;
     size_t attributes_len;
+    /* The number of processes that this host will have when the children that were placed here have started. */
+    uint32_t promised;
+    uint64_t promised_until_ms;
     atomic_bool draining;
     bool leaving; /* this host is about to leave the cluster; other nodes see it as draining */
 };
@@ -36,8 +39,8 @@ struct node_stats view_own_stats(const struct view *v);
  * and returns the total number. The id strings are valid only until the calling process returns control to
  * the scheduler. */
 size_t view_candidates(const struct view *v, struct candidate *out, size_t cap);
-/* Increments the count of processes placed on the node. */
-void view_count_placed(const struct view *v, uint32_t node);
+/* Counts a process that has been placed on the node, and that the node's own count does not include yet. */
+void view_count_placed(struct view *v, uint32_t node);
 
 /* Builds this host's record in the format of cluster.nodes(). `refused` is the number of connections that
  * this host has refused. */

@@ -135,7 +135,8 @@ static int send_start(struct thread *t, struct supervisor *s, const struct sup_s
         return ERR_NOMEM;
     m->from = supervisor_pid(s);
     m->ref = start->token;
-    ports->count_placed(ports->ctx, start->node);
+    if (!own) /* this host counts the process at once */
+        ports->count_placed(ports->ctx, start->node);
     int err = ERR_NOCONNECTION;
     if (local)
         err = spawn_send(t, worker_for(s, start), &m, starter);

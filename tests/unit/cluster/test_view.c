@@ -36,6 +36,27 @@ static void placements_since_the_last_load_report_are_counted(void **state)
     world_fini(&w);
 }
 
+static void choices_of_this_host_count_until_they_start_or_expire(void **state)
+{
+    struct world w;
+    struct candidate self;
+    (void)state;
+    world_init(&w, 2);
+    world_mesh(&w);
+    struct view *view = &w.hosts[0].cluster->view;
+    view_count_placed(view, 0);
+    view_count_placed(view, 0);
+    view_candidates(view, &self, 1);
+    assert_int_equal(self.placed_since, 2);
+    host_actor(&w, 0, 'A');
+    view_candidates(view, &self, 1);
+    assert_int_equal(self.placed_since, 1);
+    world_run(&w, 1000);
+    view_candidates(view, &self, 1);
+    assert_int_equal(self.placed_since, 0);
+    world_fini(&w);
+}
+
 static void candidates_include_node_attributes(void **state)
 {
     struct world w;
@@ -119,6 +140,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(view_contains_only_this_host_without_a_cluster),
         cmocka_unit_test(placements_since_the_last_load_report_are_counted),
+        cmocka_unit_test(choices_of_this_host_count_until_they_start_or_expire),
         cmocka_unit_test(candidates_include_node_attributes),
         cmocka_unit_test(down_node_is_listed_last_until_it_returns),
         cmocka_unit_test(down_node_stays_listed_while_a_new_session_is_opening),

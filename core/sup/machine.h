@@ -93,7 +93,7 @@ void sup_selected(struct sup *s, uint64_t now_ms, uint64_t token, const char *no
 /* Reports the result of a PROBE action. `failure` is NULL if the node can start the child. */
 void sup_probed(struct sup *s, uint64_t now_ms, uint64_t token, const struct sup_failure *failure);
 /* Pins the child to the node where it is starting or running. Call this when the child or one of its
- * descendants saves state on that node. From now on, no other node is eligible for the child. */
+ * descendants saves state or runs a server on that node. From now on, no other node is eligible for the child. */
 void sup_pin_child(struct sup *s, const char *id, size_t len);
 /* Reports that a starting child is itself a supervisor. The child's start timeout is cancelled, unless its
  * spec sets a timeout explicitly. */

@@ -92,7 +92,7 @@ static const char *why_not(const struct selector_query *q, size_t i)
         return "the node is draining";
     if (has_declined(q, c))
         return "the node cannot run this child";
-    return lacks_state(q, c) ? "the child's saved state is on another node" : stays_here;
+    return lacks_state(q, c) ? "the child has saved state or a server on another node" : stays_here;
 }
 
 static int verdict(size_t found, const char *cause_if_none, size_t *chosen, const char **cause)

@@ -317,6 +317,7 @@ static int check_child(struct fields *x, const struct child_spec *c, const struc
 static void fill_defaults(struct child_spec *c)
 {
     bool is_patient = c->kind != CHILD_BEHAVIOR;
+    c->is_server = c->what && (strcmp(c->what, "tcp_server") == 0 || strcmp(c->what, "http_server") == 0);
     if (c->significant && !(c->given & GIVEN_RESTART))
         c->restart = TEMPORARY;
     if (!(c->given & GIVEN_SHUTDOWN))

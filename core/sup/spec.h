@@ -82,6 +82,7 @@ struct child_spec {
     uint64_t mailbox_messages; /* 0 selects the default */
     uint64_t mailbox_bytes;    /* 0 selects the default */
     bool significant;
+    bool is_server;  /* the behaviour is tcp_server or http_server */
     bool own_worker; /* the child's process runs on a dedicated worker */
     /* The field path of the first function or behaviour table in the spec, including nested specs. A child
      * whose spec contains such a value can run only on the local host. NULL if any node may run the child. */
@@ -124,10 +125,18 @@ static inline bool sup_spec_is_local_supervisor(const struct sup_spec *spec)
 {
     return spec->role == ROLE_UNITS || spec->role == ROLE_TREE_UNIT;
 }
+/* True for a server for which no selector is given. It stays on its node, where its clients expect it. */
+static inline bool sup_spec_keeps_server(const struct sup_spec *spec, const struct child_spec *child)
+{
+    return child->is_server && !(child->given & GIVEN_SELECTOR) && spec->selector_at == 0;
+}
 /* Returns the selector that chooses this child's node. */
 static inline const struct dz_selector *sup_spec_selector(const struct sup_spec *spec,
                                                           const struct child_spec *child)
 {
+    static const struct dz_selector local = {.kind = SELECT_LOCAL};
+    if (sup_spec_keeps_server(spec, child))
+        return &local;
     return child->given & GIVEN_SELECTOR ? &child->selector : &spec->selector;
 }
 /* Reports every error in a spec through the `on_error` callback. Returns the code of the first error.

@@ -167,6 +167,7 @@ static void supervisor_delete(struct supervisor *s)
     buf_fini(&s->path);
     buf_fini(&s->epoch);
     mem_free(s->id);
+    mem_free(s->child_id);
     mem_free(s);
 }
 
@@ -241,6 +242,7 @@ static struct supervisor *supervisor_new(struct driver *d, const struct spawn *s
     buf_init(&s->epoch);
     mailbox_init(&s->early);
     s->id = make_id(d, name);
+    s->child_id = spawn->child_id.s ? strndup_must(spawn->child_id.s, spawn->child_id.len) : NULL;
     if (!s->id || set_path(s, spawn, name) || set_epoch(s, spawn)) {
         supervisor_delete(s);
         return NULL;

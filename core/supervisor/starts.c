@@ -218,9 +218,26 @@ static void fail_unsent(struct thread *t, struct supervisor *s, uint64_t token, 
     proc_send_error(t, supervisor_pid(s), supervisor_pid(s), token, err, why);
 }
 
+/* Pins the supervisors above a server to this node, up to the first one for which a selector is given. */
+static void pin_ancestors(const struct rt *rt, const struct supervisor *s)
+{
+    const struct system_process *parent;
+    while (s->child_id && (parent = system_process_find(rt, s->process->proc.parent)) != NULL &&
+           parent->ops == s->process->ops) {
+        const char *id = s->child_id;
+        s = parent->data;
+        const struct sup_child *c = children_find(s->sup, id, strlen(id));
+        if (!c || c->unit || (c->spec->given & GIVEN_SELECTOR) || s->sup->spec->selector_at > 0)
+            return;
+        sup_pin_child(s->sup, id, strlen(id));
+    }
+}
+
 void starts_start(struct thread *t, struct supervisor *s, const struct sup_start *start)
 {
     struct pid starter = PID_NONE;
+    if (sup_spec_keeps_server(s->sup->spec, start->spec))
+        pin_ancestors(t->rt, s);
     /* The args of a template's child are not part of any spec, so the selector could not take their functions
      * into account. */
     if (!nodes_is_self(&t->rt->nodes, start->node) && start->args_len > 0 &&

@@ -43,6 +43,7 @@ struct supervisor {
     uint64_t name_ref;   /* the ref of the request that registers the cluster-wide name */
     uint64_t leases_ref; /* the ref of the call to the coordinator that the starts are waiting for, or 0 */
     char *id;            /* the name, or sup_<n>@<node id> */
+    char *child_id;      /* the id under which the parent has started this supervisor, or NULL */
     struct buf path;
     struct buf epoch;
     struct mailbox early; /* exit messages that arrived before the process's start reply (starts.c) */

@@ -10,6 +10,7 @@
 #include "api/request.h"
 #include "term/build.h"
 #include "term/read.h"
+#include "vm/shared.h"
 
 /* --- the launcher's side --- */
 
@@ -143,23 +144,18 @@ int boot_open_store(struct dz_host *host)
 
 int boot_begin(const struct boot *boot, struct dz_host *host)
 {
-    struct buf args;
-    struct build b;
-    if (!boot->supervisors)
-        return OK;
-    buf_init(&args);
-    build_init(&b, &args);
-    build_array(&b, 2);
-    build_raw(&b, boot->nodes, boot->nodes_len);
-    build_raw(&b, boot->supervisors, boot->supervisors_len);
     struct spawn s = {.what = SPAWN_BEHAVIOR,
                       .flags = SPAWN_HIDDEN,
                       .name = {"@boot", 5},
-                      .args = args.data,
-                      .args_len = args.len,
+                      .args = boot->supervisors,
+                      .args_len = boot->supervisors_len,
                       .timeout_ms = TIME_FOREVER};
-    int err = build_done(&b);
-    err = err ? err : api_request_spawn(host, &s, NULL, NULL, NULL);
-    buf_fini(&args);
-    return err;
+    return boot->supervisors ? api_request_spawn(host, &s, NULL, NULL, NULL) : OK;
+}
+
+void boot_share(const struct boot *boot, struct vm_shared *shared)
+{
+    shared->configured_nodes = (struct str){(const char *)boot->nodes, boot->nodes_len};
+    shared->shared_supervisors =
+        (struct str){(const char *)boot->shared_supervisors, boot->shared_supervisors_len};
 }

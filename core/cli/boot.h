@@ -16,6 +16,7 @@
 #include "host/config.h"
 
 struct dz_host;
+struct vm_shared;
 
 struct boot {
     struct buf bytes;
@@ -38,8 +39,10 @@ int boot_take(struct boot *boot, struct buf *bytes);
 void boot_fini(struct boot *boot);
 /* Encodes the boot message for one node; called by the launcher. All nodes are listed as `seeds`. */
 int boot_write(struct buf *out, const struct up_settings *up, size_t node);
-/* Spawns a process that waits until all nodes are up and then starts the supervisors one after another. If a
- * supervisor fails to start, the host stops with exit code 1. */
+/* Makes the nodes and the shared supervisors known to a host that has not started. `boot` must outlive it. */
+void boot_share(const struct boot *boot, struct vm_shared *shared);
+/* Spawns a process that starts the supervisors one after another. If a supervisor fails to start, the host
+ * stops with exit code 1. */
 int boot_begin(const struct boot *boot, struct dz_host *host);
 /* For a node without a script: opens its store, and calls supervisor.start_shared for each spec in the config's
  * `shared_supervisors` list. */

@@ -263,8 +263,7 @@ static int make_host(struct run *run, const char *script)
     if (err)
         return cli_fail(EXIT_FAILED, "cannot create the host: %s", dz_error_text(err));
     run->host->core.shutdown.keep = run->keep;
-    run->host->core.vm_shared.shared_supervisors = run->boot.shared_supervisors;
-    run->host->core.vm_shared.shared_supervisors_len = run->boot.shared_supervisors_len;
+    boot_share(&run->boot, &run->host->core.vm_shared);
     script_dir(script, dir, sizeof dir);
     err = host_set_script_dir(&run->host->core, dir);
     if (!err && script)

@@ -361,8 +361,8 @@ static int make_host(struct sim_node *n)
     n->host->core.on_finished_ctx = n;
     n->host->core.vm_shared.crashes = &n->run->crashes;
     n->host->core.vm_shared.coverage = n->run->options.coverage;
-    n->host->core.vm_shared.shared_supervisors = n->up->shared_supervisors.data;
-    n->host->core.vm_shared.shared_supervisors_len = n->up->shared_supervisors.len;
+    if (n->run->phase != SIM_ALONE) /* a test starts its nodes when it needs them */
+        boot_share(&n->boot, &n->host->core.vm_shared);
     if (n->run->phase == SIM_ALONE && n->index == 0)
         n->host->core.vm_shared.load_native = load_everywhere;
     err = add_dirs(n);
@@ -393,14 +393,20 @@ static void joined(void *ctx, int err, const dz_reader *value)
         sim_run_fail(n->run, "%s: cannot start the supervisors: %s", n->config->id, err_text(err));
 }
 
-static int join(struct sim_node *n)
+static int make_boot(struct sim_node *n)
 {
     struct buf bytes;
     buf_init(&bytes);
     int err = boot_write(&bytes, n->up, (size_t)n->index);
     err = err ? err : boot_take(&n->boot, &bytes);
     buf_fini(&bytes);
-    dz_builder *config = err ? NULL : dz_builder_new();
+    return err;
+}
+
+static int join(struct sim_node *n)
+{
+    int err = ERR_NOMEM;
+    dz_builder *config = dz_builder_new();
     if (config) {
         dz_reader reader = {.at = n->boot.cluster, .end = n->boot.cluster + n->boot.cluster_len};
         dz_builder_copy(config, &reader);
@@ -441,7 +447,8 @@ struct sim_node *sim_node_new(struct sim_run *run, int index)
     set_up(n);
     sim_trace_note(&run->trace, "%s starting, clock drift %+lld ppm", n->config->id,
                    (long long)n->own.clock.ppm);
-    int err = make_host(n);
+    int err = make_boot(n);
+    err = err ? err : make_host(n);
     if (!err)
         err = run->phase == SIM_ALONE && index == 0 ? run_code(n) : join(n);
     if (err)

@@ -156,7 +156,7 @@ const struct field host_fields[HOST_FIELDS] = {
     {"dashboard", FIELD_OWN, .at = HOST(dashboard), .read = read_address, .value = "HOST:PORT",
      .help = "serve the dashboard on this address"},
     {"expect_nodes", FIELD_COUNT, .at = HOST(expect_nodes), .least = 1, .most = 4096, .value = "N",
-     .help = "the cluster is degraded while fewer nodes are up, whichever nodes have been lost"},
+     .help = "wait for N nodes at the start, for up to 10 s; the cluster is degraded with fewer"},
 };
 
 void host_settings_init(struct host_settings *s)

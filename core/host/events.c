@@ -359,7 +359,9 @@ static void on_request(struct thread *t, struct hub *h, const struct msg *m)
         if (s)
             drop_subscriber(t, h, s);
     } else if (m->code == REQ_EVENT) {
-        err = on_event(t, h, m, EVENT_PUBLISH_AND_STORE);
+        /* As in supervisor/info.c, the history leaves this event to those of the affected children. */
+        bool is_repeated = read_field_is(m->data, m->len, "type", "node_failure_detected");
+        err = on_event(t, h, m, is_repeated ? EVENT_PUBLISH : EVENT_PUBLISH_AND_STORE);
     } else if (m->code == REQ_HISTORY) {
         err = build_history(h, m, &b);
     } else if (m->code == REQ_ENDED_ROOTS) {

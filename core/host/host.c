@@ -532,6 +532,7 @@ static int init_services(struct host *host)
     host_shutdown_init(&host->shutdown);
     vm->rt = &host->rt;
     vm->sched = &host->sched;
+    vm->expect_nodes = host->settings.expect_nodes;
     vm->memory_mb = host->settings.worker_memory_mb;
     vm->store = *host->settings.store ? host->settings.store : NULL;
     vm->shutdown_timeout_ms = host->settings.shutdown_timeout_ms;

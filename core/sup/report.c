@@ -146,13 +146,20 @@ static void describe_unit(struct sup *s, struct child_unit *unit, struct sup_eve
     unit->from_node = unit->cause = NULL;
 }
 
+/* True if the child starts because its node has failed or shut down, and not because it was told to move. */
+static bool has_lost_node(const struct sup_child *c)
+{
+    const char *cause = c->unit ? c->unit->cause : NULL;
+    return c->lost || (cause && (strcmp(cause, "node_down") == 0 || strcmp(cause, "shutdown") == 0));
+}
+
 void report_child_started(struct sup *s, struct sup_child *c, const struct sup_started *started)
 {
     enum sup_event_type kind = kind_of_start(c);
     const char *reason = c->ever_started ? reason_text(s, &c->end) : NULL;
     if (c->ever_started)
         c->restart_count++;
-    if (kind == EVENT_CHILD_MIGRATED || c->lost) {
+    if (has_lost_node(c)) {
         s->node_failure_restarts++;
         s->total_restarts++;
     }

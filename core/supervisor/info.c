@@ -475,7 +475,7 @@ static void put_event(struct build *b, const struct supervisor *s, const struct 
         count++;
     build_map(b, 2 + count + (e->from_id != NULL));
     build_kstring(b, "type", events[e->type].name);
-    put_path(b, &s->path, e->child_id);
+    put_path(b, &s->path, s->sup->spec->role == ROLE_TREE_UNIT ? NULL : e->child_id);
     for (uint32_t i = 0; i < count; i++)
         put_shown(b, s, e, shown[i]);
     if (e->from_id)
@@ -513,7 +513,9 @@ void info_emit(struct thread *t, struct supervisor *s, const struct sup_event *e
     struct buf buf;
     struct build b;
     enum event_use use = use_of(event);
-    if (pid_is_none(t->rt->events) || s->sup->spec->role == ROLE_TREE_UNIT ||
+    /* A shared tree emits its own events, but only its local supervisor knows that it has moved. */
+    bool is_duplicate = s->sup->spec->role == ROLE_TREE_UNIT && event->type != EVENT_CHILD_MIGRATED;
+    if (pid_is_none(t->rt->events) || is_duplicate ||
         (use == EVENT_PUBLISH && atomic_load_explicit(&t->rt->event_listeners, memory_order_acquire) == 0))
         return;
     buf_init(&buf);

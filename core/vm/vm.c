@@ -124,6 +124,14 @@ static int new_weak_table(lua_State *L, const char *mode)
     return luaL_ref(L, LUA_REGISTRYINDEX);
 }
 
+static void set_term(lua_State *L, const char *field, struct str term)
+{
+    if (!term.s)
+        return;
+    lua_pushlstring(L, term.s, term.len);
+    lua_setfield(L, -2, field);
+}
+
 /* Runs boot.lua, which builds on dozor.core and returns the Lua functions that C calls. */
 static void boot(lua_State *L, struct vm *vm)
 {
@@ -155,10 +163,10 @@ static void boot(lua_State *L, struct vm *vm)
     lua_setfield(L, -2, "shutdown_timeout_ms");
     lua_pushstring(L, vm->shared->store_prefix);
     lua_setfield(L, -2, "store_prefix");
-    if (vm->shared->shared_supervisors) {
-        lua_pushlstring(L, (const char *)vm->shared->shared_supervisors, vm->shared->shared_supervisors_len);
-        lua_setfield(L, -2, "shared_supervisors");
-    }
+    set_term(L, "configured_nodes", vm->shared->configured_nodes);
+    set_term(L, "shared_supervisors", vm->shared->shared_supervisors);
+    lua_pushnumber(L, (lua_Number)vm->shared->expect_nodes);
+    lua_setfield(L, -2, "expect_nodes");
     lua_pushstring(L, vm->shared->agent);
     lua_setfield(L, -2, "agent");
     lua_getfield(L, LUA_REGISTRYINDEX, "_LOADED");

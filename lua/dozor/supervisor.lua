@@ -114,6 +114,14 @@ local function as_shared(sup)
   if found and found.kind == "units" then return module, found end
 end
 
+--- Like `as_shared`, but also finds a shared tree.
+local function as_any_shared(sup)
+  if type(sup) ~= "string" or not core.whereis_dest "$coordinator" then return as_shared(sup) end
+  local module = require "dozor.failover.caller.shared_supervisor"
+  local found = module.find(sup)
+  if found then return module, found end
+end
+
 --- Starts a supervisor that is not linked to the caller, and waits until all of its children have started.
 ---@param spec dozor.SupervisorSpec|string the spec, or the name of a registered one
 ---@param args? any[] for a registered spec that is a function
@@ -137,6 +145,7 @@ function M.start(spec, args)
     )
     errors.raise("name_taken", text, { name = global })
   end
+  if core.is_clustered() then require("dozor.expected_nodes").await(spec) end
   core.spawn_supervisor(spec)
   local ok, reply = pcall(core.result)
   if not ok then raise(reply) end
@@ -160,8 +169,7 @@ function M.start_shared(spec, args)
   if type(spec) ~= "table" then
     check.fail("spec", "a supervisor spec or the name of a registered one", spec)
   end
-  local ok, result =
-    pcall(require("dozor.failover.caller.shared_supervisor").start_shared, specs.prepare(spec, name))
+  local ok, result = pcall(require("dozor.failover.caller.shared_supervisor").start_shared, spec, name)
   if not ok then raise(result) end
   return result
 end
@@ -197,10 +205,12 @@ function M.stop(sup, reason)
   process.stop(sup, reason, "infinity")
 end
 
-local function check_child(child)
-  if child ~= nil and type(child) ~= "table" then
-    check.fail("child", "a child spec or a list of args", child)
-  end
+local function check_child(sup, child)
+  if child == nil then return end
+  if type(child) ~= "table" then check.fail("child", "a child spec or a list of args", child) end
+  if not is_child_spec(child) then return end
+  local shared, found = as_any_shared(sup)
+  if shared then shared.check_added_child(found, child) end
 end
 
 --- Adds a child after the existing ones, and starts it. The error `duplicate_child` contains the `pid` of the
@@ -210,7 +220,7 @@ end
 ---@return dozor.Pid pid
 ---@return string id generated under simple_one_for_one
 function M.start_child(sup, child)
-  check_child(child)
+  check_child(sup, child)
   local value, here = specs.flatten(child or {}), is_here(sup)
   if is_child_spec(value) then value = specs.prepare_child(value) end
   local shared, found = as_shared(sup)
@@ -314,7 +324,7 @@ function M.ensure_child(sup, id, child)
   if #id > 255 or id:find "%z" then
     check.fail("id", "a string of at most 255 bytes with no NUL bytes", id)
   end
-  check_child(child)
+  check_child(sup, child)
   local with = child and child_with_id(id, child)
   local shared, found = as_shared(sup)
   if shared then return shared.ensure_child(found, id, with) end
@@ -428,7 +438,7 @@ end
 ---@param sup dozor.Dest
 ---@return dozor.SupervisorStats
 function M.stats(sup)
-  local shared, found = as_shared(sup)
+  local shared, found = as_any_shared(sup)
   if shared then return shared.stats(found) or not_found(sup) end
   return call_supervisor(sup, request.STATS)
 end

@@ -30,6 +30,7 @@ dz_test(integration/storm_postgres LABELS release_only COST 200 PROCESSORS 2 COM
 dz_test(integration/state_postgres LABELS release_only COST 100 COMMAND ${with_postgres} bash ${here}/state_postgres.sh ${dozor})
 dz_test(integration/migrate_postgres LABELS release_only COST 50 COMMAND ${with_postgres} bash ${here}/migrate.sh ${dozor})
 dz_test(integration/queue_postgres LABELS release_only COST 50 COMMAND ${with_postgres} bash ${here}/queue_postgres.sh ${dozor})
+dz_test(integration/cold_start LABELS release_only COST 50 COMMAND bash ${here}/cold_start.sh ${dozor})
 dz_test(integration/start_shared LABELS release_only COST 100 COMMAND ${with_postgres} bash ${here}/start_shared.sh ${dozor})
 
 set(embed_flags $<0:>) # an empty argument; CMake would drop "" from the command

@@ -38,11 +38,6 @@ local function show(strategy, children, victim, restarted)
   dozor.supervisor.stop(sup)
 end
 
-wait_until("all three nodes are up", function()
-  local up = 0
-  for _, node in ipairs(dozor.cluster.nodes()) do up = up + (node.status == "up" and 1 or 0) end
-  return up == 3
-end)
 dozor.spawn("board", {}, { global = "board" })
 
 show("one_for_one", { child("worker-1", "Worker 1"), child("worker-2", "Worker 2"), child("worker-3", "Worker 3") },

@@ -46,23 +46,13 @@ local function os_pid_of(node_id)
   return os_pid
 end
 
--- 1. Wait for the cluster to form.
-
-wait_until("all three nodes are up", function()
-  local up = 0
-  for _, node in ipairs(dozor.cluster.nodes()) do up = up + (node.status == "up" and 1 or 0) end
-  return up == 3
-end)
-print("nodes:")
-for _, node in ipairs(dozor.cluster.nodes()) do print("  " .. node.id) end
-
--- 2. Print each event as it arrives.
+-- 1. Print each event as it arrives.
 
 dozor.on_event(function(event)
   print(("[%s] %s"):format(event.type, dozor.json.encode(event)))
 end)
 
--- 3. Start a supervisor that spreads its children over the nodes.
+-- 2. Start a supervisor that spreads its children over the nodes.
 
 local sup = dozor.supervisor.start {
   strategy = "one_for_one",
@@ -87,7 +77,7 @@ print("children:")
 for i = 1, 4 do print(("  worker-%d on %s"):format(i, before["worker-" .. i].node_id)) end
 check(distinct == 3, "worker-1, worker-2 and worker-3 are on three different nodes")
 
--- 4. Send n pieces of work to worker-n.
+-- 3. Send n pieces of work to worker-n.
 
 for i = 1, 4 do
   for _ = 1, i do dozor.cast(before["worker-" .. i].pid, "work") end
@@ -95,7 +85,7 @@ end
 print("counts: " .. counts(before))
 check(counts(before) == "worker-1=1 worker-2=2 worker-3=3 worker-4=4", "every worker counted its own work")
 
--- 5. Kill one node with SIGKILL.
+-- 4. Kill one node with SIGKILL.
 
 local victim = before["worker-2"].node_id
 check(victim ~= dozor.node(), "the victim is another node than this one")
@@ -113,7 +103,7 @@ local after = wait_until("the victim's children run elsewhere", function()
 end)
 local took = dozor.now() - killed_at
 
--- 6. Check the workers after the failover.
+-- 5. Check the workers after the failover.
 
 for i = 1, 4 do
   local id = "worker-" .. i
@@ -134,7 +124,7 @@ print("stats: " .. dozor.json.encode(stats))
 check(stats.child_count == 4, "no child is missing")
 check(stats.total_restarts == stats.node_failure_restarts, "only the node's loss restarted anything")
 
--- 7. Shut down gracefully.
+-- 6. Shut down gracefully.
 
 dozor.supervisor.stop(sup)
 dozor.cluster.stop()

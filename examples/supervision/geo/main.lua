@@ -25,11 +25,6 @@ local function where(sup, child_id)
   return dozor.call(dozor.supervisor.child(sup, child_id).pid, "where")
 end
 
-wait_until("all three nodes are up", function()
-  local up = 0
-  for _, node in ipairs(dozor.cluster.nodes()) do up = up + (node.status == "up" and 1 or 0) end
-  return up == 3
-end)
 dozor.spawn("board", {}, { global = "board" })
 
 local sup = dozor.supervisor.start {

@@ -4,13 +4,15 @@
 local dozor = require "dozor"
 local supervisor = dozor.supervisor
 
-while #dozor.cluster.nodes() < 3 do dozor.sleep(10) end
-local nodes = {}
-for _, node in ipairs(dozor.cluster.nodes()) do nodes[node.name] = node.id end
-
 local function where(pid) return (dozor.node_of(pid):match "^[^@]+") end
 
-local sup = supervisor.start { children = {}, restart_intensity = { max_restarts = 2, within_ms = 60000 } }
+local sup = supervisor.start {
+  children = { { id = "anywhere", behavior = "worker", node_selector = "random" } },
+  restart_intensity = { max_restarts = 2, within_ms = 60000 },
+}
+
+local nodes = {}
+for _, node in ipairs(dozor.cluster.nodes()) do nodes[node.name] = node.id end
 
 local function add(id, selector)
   return (supervisor.start_child(sup, { id = id, behavior = "worker", node_selector = selector }))
@@ -18,7 +20,6 @@ end
 
 print("near runs on " .. where(add("near", "local_first")))
 print("pinned runs on " .. where(add("pinned", { node = nodes.c })))
-add("anywhere", "random")
 print("anywhere is " .. supervisor.child(sup, "anywhere").status .. " on a random node")
 
 print("anywhere has moved to " .. where(supervisor.restart_child(sup, "anywhere", nodes.b)))

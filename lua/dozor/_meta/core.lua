@@ -25,6 +25,8 @@
 ---@field store_connections integer how many connections for records the host has; at least 1
 ---@field exports_spans boolean whether the host sends spans to a collector
 ---@field shutdown_timeout_ms integer the time limit of the host's shutdown
+---@field expect_nodes integer the host option `expect_nodes`, or 0
+---@field configured_nodes? string the node ids of the cluster config, serialized as by `pack`
 ---@field shared_supervisors? string that list of the cluster config, serialized as by `pack`
 ---@field agent? string the program that provides the `agent` command; if nil, `dozor` on the PATH
 local core = {}

@@ -577,6 +577,10 @@ local supervisor = {}
 ---`invalid_simple_one_for_one` or `name_taken`. A child that cannot start raises `behavior_not_found`,
 ---`no_available_node`, `timeout`, `noconnection` or `child_start_failed` (with `cause`). Each of these errors
 ---has the fields `supervisor_id` and `child_id`.
+---
+---If a listed child may run on another node, first waits for the *expected nodes*: those of the cluster
+---config, or any `expect_nodes` nodes. That wait ends 10 s after the host's start, and logs the missing
+---nodes.
 ---@param spec dozor.SupervisorSpec|string a spec, or the name of a registered one
 ---@param args? any[] the arguments to pass if the registered spec is a function
 ---@return dozor.Pid
@@ -591,11 +595,13 @@ function supervisor.start(spec, args) end
 ---whole tree is one unit.
 ---
 ---Waits until every child in the spec either is running on some node or has failed once. The wait is limited
----to 10 s. A second call with the same name has no effect. An invalid spec raises the same errors as in
----`supervisor.start`. Raises `name_taken` if a connected node uses that name with `supervisor.start`. The
----same error is raised if a connected node divides the supervisor into units differently, such as one unit
----per child instead of one for the whole tree. In a cluster whose nodes do not share a store, raises
----`invalid_spec` with the `field` "store".
+---to 10 s, after the wait for the expected nodes that `supervisor.start` describes. A second call with the
+---same name has no effect. An invalid spec raises the same errors as in `supervisor.start`. Raises
+---`name_taken` if a connected node uses that name with `supervisor.start`. The same error is raised if a
+---connected node divides the supervisor into units differently, such as one unit per child instead of one for
+---the whole tree. In a cluster whose nodes do not share a store, raises `invalid_spec` with the `field`
+---"store". It also raises `invalid_spec` for an entity or a workflow that would not be a unit, and for a
+---server without a `node_selector` of its own.
 ---@param spec dozor.SupervisorSpec|string a spec with a `name`, or the name of a registered one
 ---@param args? any[] the arguments to pass if the registered spec is a function
 ---@return string name pass this name to the other functions of `supervisor`, and to `dozor.address`

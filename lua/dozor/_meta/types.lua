@@ -452,7 +452,9 @@ function Flow.queue(supervisor, id) end
 ---children (`one_for_all`), or that child and those after it (`rest_for_one`). `simple_one_for_one` is
 ---`one_for_one` for children that are created from `child_template`, and is the default if that field is set.
 ---@field strategy? "one_for_one"|"one_for_all"|"rest_for_one"|"simple_one_for_one"
----@field node_selector? dozor.Selector default "local_first", or "hash" for `supervisor.start_shared`
+---The default is "local_first", or "hash" for the units of `supervisor.start_shared`. Without a selector, an
+---`http_server` or `tcp_server` stays on its node, and so do the supervisors above it.
+---@field node_selector? dozor.Selector
 ---@field children? dozor.ChildSpec[] started in order, and stopped in reverse order
 ---The spec of every child under `simple_one_for_one`. The template's `args` come before the arguments passed
 ---to `start_child`.
@@ -512,7 +514,9 @@ function Flow.queue(supervisor, id) end
 ---@field per_child? boolean true if these limits apply to each child separately
 ---@field is_local_supervisor? boolean true if this supervisor is one node's share of a shared supervisor
 ---@field restarts_left? integer how many more restarts the limit allows at this moment
----@field total_restarts integer the number of restarts and moves; siblings that restart together count once
+---The number of automatic restarts, including `node_failure_restarts`. Siblings that restart together count
+---once. For a shared supervisor, both counts include what this node last read from nodes that are now lost.
+---@field total_restarts integer
 ---@field node_failure_restarts integer the number of moves caused by the loss of a node
 ---@field started_at integer ms since 1970
 ---@field uptime_ms number
@@ -845,7 +849,9 @@ function Flow.queue(supervisor, id) end
 ---@field behaviors? string[] more directories to search for behaviours, relative to this file
 ---Specs or spec names. Every node passes these to `supervisor.start_shared` before running its script.
 ---@field shared_supervisors? (dozor.SupervisorSpec|string)[]
----@field supervisors? dozor.SupervisorSpec[] specs that the first node passes to `supervisor.start`
+---Specs that the first node passes to `supervisor.start`, in order. If a child is pinned to one of `nodes`,
+---its supervisor waits for that node without a time limit.
+---@field supervisors? dozor.SupervisorSpec[]
 
 ---One node of a cluster config.
 ---@class dozor.UpNode
@@ -865,13 +871,16 @@ function Flow.queue(supervisor, id) end
 ---| "child_stopped"
 ---A child has restarted. Fields: `supervisor_id`, `child_id`, `node_id`, `attempt`, `reason`, `ended`.
 ---| "child_restarted"
----A child has moved to another node. Fields: `supervisor_id`, `child_id`, `from_node`, `to_node`.
+---A child has moved to another node. Fields: `supervisor_id`, `child_id`, `from_node`, `to_node`. If a shared
+---tree has moved as a whole, `child_id` is its name.
 ---| "child_migrated"
 ---A child cannot start yet, for example because no node is available. Fields: `supervisor_id`, `child_id`,
 ---`cause`, `nodes`.
 ---| "child_pending"
 ---A supervisor has lost a node that was running some of its children. Fields: `supervisor_id`, `node_id`,
----`affected_children`.
+---`affected_children`. One node emits it for a shared supervisor. The list then omits temporary children that
+---were added at run time, and on-demand children, unless they have already been called again. So it can be
+---empty. If the root of a shared tree is lost, the list has all children of the spec.
 ---| "node_failure_detected"
 ---| "node_up" A node has joined, or is reachable again. Fields: `node_id`, `incarnation`, `reason`.
 ---A node has left or is lost. Fields: `node_id`, `incarnation`, `reason`. The reason is "goodbye" if the node

@@ -3,7 +3,6 @@
 
 local core = require "dozor.core"
 
-local POLL_MS, WARN_MS = 20, 10000 -- used by "@boot" while it waits for nodes
 local SETTLED_POLL_MS = 2000
 
 --- Keeps the script's process alive while it has an active, referenced luv handle, or a luv request is in
@@ -135,28 +134,10 @@ return function(internals)
     require("dozor.failover.caller.gateway").run(require "dozor.supervisor", require "dozor.query")
   end
 
-  --- Starts the supervisors of a cluster config once all of its nodes are up.
-  function internals.boot(nodes, supervisors)
-    local process = require "dozor.process"
-    local began, warned = core.now(), false
-    local function missing()
-      local up = {}
-      for _, node in ipairs(require("dozor.cluster").nodes()) do
-        up[node.id] = node.status == "up"
-      end
-      for _, id in ipairs(nodes) do
-        if not up[id] then return id end
-      end
-    end
-    for id in missing do
-      if not warned and core.now() - began >= WARN_MS then
-        local text = "waiting for a node to come up before starting the supervisors"
-        require("dozor.log").warn(text, { node = id })
-        warned = true
-      end
-      process.sleep(POLL_MS)
-    end
-    for _, spec in ipairs(supervisors) do
+  --- Starts the `supervisors` of a cluster config, one after another.
+  function internals.boot(...)
+    for _, spec in ipairs { ... } do
+      require("dozor.expected_nodes").await_pinned(spec)
       local ok, err = pcall(require("dozor.supervisor").start, spec)
       if not ok then return core.shutdown(1, "a supervisor failed to start: " .. tostring(err)) end
     end
@@ -201,12 +182,14 @@ return function(internals)
   --- Applies a test's stubs on this worker, or on all workers of this node.
   function internals.stubs(all) require("dozor.testing.stubs").refresh(all) end
 
-  --- Starts a supervisor on an extra node of a test. Replies with false, or with the error.
-  function internals.start_shared_for_test()
-    local process = require "dozor.process"
-    local call = process.receive()
-    local ok, err = pcall(require("dozor.supervisor").start_shared, call.message.spec, call.message.args)
-    process.reply(call.from, not ok and err)
+  --- Starts a shared supervisor on an extra node of a test. Then replies to one call with false, or with the
+  --- error.
+  function internals.start_shared_for_test(spec, args, nodes)
+    local expected_nodes, process = require "dozor.expected_nodes", require "dozor.process"
+    expected_nodes.set_for_test(nodes)
+    local ok, err = pcall(require("dozor.supervisor").start_shared, spec, args or nil)
+    expected_nodes.set_for_test(false)
+    process.reply(process.receive().from, not ok and err)
   end
 
   --- Registers a cluster-wide name for a local process, on behalf of another node. Replies with nil, or with

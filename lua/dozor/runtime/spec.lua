@@ -120,6 +120,54 @@ end
 --- evaluated, because a function may end the recursion. The general limit on nesting depth covers them.
 local function check_cycles(spec, name) walk(spec, "", nil, { name }, name and { [name] = true } or {}) end
 
+-- --------------------------------------------------------------------------------------------- inspecting --
+
+---@class dozor.runtime.SpecEntry a child spec, and its place in a tree
+---@field child dozor.ChildSpec
+---@field spec dozor.SupervisorSpec the spec that lists the child
+---@field field string such as "children[2].supervisor.children[1]"
+---@field parent? dozor.runtime.SpecEntry the entry of a nested supervisor that has the child
+---@field is_template? boolean the child is a `child_template`, or is nested in one
+---@field definition? table|function the child's behaviour or supervisor spec, if this worker can load it
+
+local function definition_of(child)
+  local named = child.supervisor or child.behavior
+  if type(named) == "table" then return named end
+  if type(named) ~= "string" then return nil end
+  local ok, found = pcall(behaviors.get, named)
+  return ok and found or nil
+end
+
+local function is_enclosing(spec, entry)
+  while entry and entry.definition ~= spec do
+    entry = entry.parent
+  end
+  return entry ~= nil
+end
+
+--- Calls `visit_child` for each child spec at any depth, and loads the behaviours and specs that they name.
+--- Spec functions are not evaluated, and malformed parts are left for the core to report.
+---@param spec table
+---@param visit_child fun(entry: dozor.runtime.SpecEntry)
+---@param parent? dozor.runtime.SpecEntry
+function M.each_child(spec, visit_child, parent)
+  local prefix = parent and parent.field .. ".supervisor." or ""
+  local function enter(child, field, is_template)
+    if type(child) ~= "table" then return end
+    local inner = definition_of(child)
+    local entry = { child = child, spec = spec, field = prefix .. field, parent = parent, definition = inner }
+    entry.is_template = is_template or parent and parent.is_template
+    visit_child(entry)
+    if behaviors.is_spec(inner) and not is_enclosing(inner, parent) then
+      M.each_child(inner --[[@as table]], visit_child, entry)
+    end
+  end
+  for i, child in ipairs(type(spec.children) == "table" and spec.children or {}) do
+    enter(child, ("children[%d]"):format(i), false)
+  end
+  enter(spec.child_template, "child_template", true)
+end
+
 -- ---------------------------------------------------------------------------------------------- preparing --
 
 local function child_to_send(child, level)

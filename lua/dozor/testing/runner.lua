@@ -6,6 +6,7 @@ local cluster = require "dozor.cluster"
 local coordinator = require "dozor.failover.caller.coordinator"
 local errors = require "dozor.runtime.errors"
 local failing_steps = require "dozor.testing.failing_steps"
+local expected_nodes = require "dozor.expected_nodes"
 local log = require "dozor.log"
 local paths = require "dozor.runtime.path"
 local process = require "dozor.process"
@@ -39,16 +40,21 @@ local start_shared = supervisor.start_shared
 local shared = {} -- { name, spec, args } of each supervisor that the running test has started
 local started = {} -- the ids of the nodes that the running test has started
 
-local function start_remotely(node, entry)
-  if not pcall(core.pack, entry) then
-    local text = "this spec contains functions or behaviour tables, so start_shared can use it only "
-      .. "on the node that runs the test"
-    return log.warn(text, { supervisor = entry.name })
-  end
+--- Begins to start a supervisor on another node, together with `nodes` if they are given. Returns a function
+--- that waits for the start, and returns false or the error.
+local function start_remotely(node, entry, nodes)
+  local args = { entry.spec, entry.args or false, nodes }
   local pid =
-    assert(spawn.hidden("@start_shared_for_test", {}, { node = node }), "the node is not responding")
-  local err = process.call(pid, entry, "infinity")
-  if err then error(err, 0) end
+    assert(spawn.hidden("@start_shared_for_test", args, { node = node }), "the node is not responding")
+  return function() return process.call(pid, true, "infinity") end
+end
+
+local function can_be_sent(entry)
+  if pcall(core.pack, entry) then return true end
+  local text = "this spec contains functions or behaviour tables, so start_shared can use it only "
+    .. "on the node that runs the test"
+  log.warn(text, { supervisor = entry.name or entry.spec.name })
+  return false
 end
 
 local function is_shared(name) return coordinator.runs() and coordinator.call("is_registered", name) end
@@ -58,20 +64,41 @@ local function is_shared(name) return coordinator.runs() and coordinator.call("i
 function M.start_shared_on(node)
   started[node] = true
   for _, entry in ipairs(shared) do
-    if is_shared(entry.name) then start_remotely(node, entry) end
+    local err = is_shared(entry.name) and can_be_sent(entry) and start_remotely(node, entry, false)()
+    if err then error(err, 0) end
   end
+end
+
+--- Starts a supervisor on the nodes at the same time, as when a cluster starts. This node is the first.
+local function start_together(entry, nodes)
+  local results = {}
+  for i = 2, #nodes do
+    results[i] = start_remotely(nodes[i], entry, nodes)
+  end
+  expected_nodes.set_for_test(nodes)
+  local ok, result = pcall(start_shared, entry.spec, entry.args)
+  expected_nodes.set_for_test(false)
+  for i = 2, #nodes do
+    local err = results[i]()
+    if ok and err then
+      ok, result = false, err
+    end
+  end
+  if not ok then error(result, 0) end
+  return result
 end
 
 --- Replaces `supervisor.start_shared` in the Lua state of the tests.
 local function start_everywhere(spec, args)
-  local entry = { name = start_shared(spec, args), spec = spec, args = args }
+  local entry, nodes = { spec = spec, args = args }, { core.node() }
+  for _, node in ipairs(cluster.nodes()) do
+    if started[node.id] then nodes[#nodes + 1] = node.id end
+  end
+  entry.name = nodes[2] and can_be_sent(entry) and start_together(entry, nodes) or start_shared(spec, args)
   for i = #shared, 1, -1 do
     if shared[i].name == entry.name then table.remove(shared, i) end
   end
   shared[#shared + 1] = entry
-  for _, node in ipairs(cluster.nodes()) do
-    if started[node.id] then start_remotely(node.id, entry) end
-  end
   return entry.name
 end
 

@@ -8,10 +8,12 @@ local check = require "dozor.check"
 local client = require "dozor.store.client"
 local coordinator = require "dozor.failover.caller.coordinator"
 local core_request = require "dozor.runtime.request"
-local shared_specs = require "dozor.failover.caller.shared_specs"
 local errors = require "dozor.runtime.errors"
+local expected_nodes = require "dozor.expected_nodes"
 local path = require "dozor.runtime.path"
 local process = require "dozor.process"
+local shared_specs = require "dozor.failover.caller.shared_specs"
+local specs = require "dozor.runtime.spec"
 local util = require "dozor.runtime.util"
 
 local M = {}
@@ -31,6 +33,7 @@ end
 local function child_info(spec, child, found)
   local selector = child.node_selector or spec.node_selector or "hash"
   local info = { is_hashed = selector == "hash", is_temporary = child.restart == "temporary" }
+  info.needs_nodes = expected_nodes.needed_by(selector)
   local name = child.behavior
   if type(name) ~= "string" then
     info.is_durable = false -- a function, a supervisor or a behaviour without a name
@@ -79,16 +82,84 @@ local function registration_of(spec, name, kind, supervisor)
   if not never_sleeps then registration.idle_timeout_ms = idle_ms end
   registration.max_children = spec.max_children
   registration.keep_ids_ms = spec.keep_ids_ms
+  registration.strategy = spec.strategy
+  registration.auto_shutdown = spec.auto_shutdown
   registration.rebalance = spec.rebalance
   return registration
 end
 
 local function invalid(field, text) errors.raise("invalid_spec", field .. ": " .. text, { field = field }) end
 
+local SERVERS = { http_server = true, tcp_server = true }
+
+---@param entry? dozor.runtime.SpecEntry
+local function has_own_selector(entry)
+  while entry and not entry.child.node_selector do
+    entry = entry.parent
+  end
+  return entry ~= nil
+end
+
+---@param entry dozor.runtime.SpecEntry
+local function check_server(entry)
+  if not SERVERS[entry.child.behavior] or has_own_selector(entry) then return end
+  local text = "under a shared supervisor, only one node would run this %s. To listen on every node, "
+    .. "start it with supervisor.start in each node's script. "
+    .. "To run one in the cluster, give it a node_selector"
+  invalid(entry.field .. ".node_selector", text:format(entry.child.behavior))
+end
+
+--- Returns the field which keeps a child from being a unit, and its effect.
+---@param entry dozor.runtime.SpecEntry
+local function grouping_of(entry)
+  if entry.parent then
+    return entry.parent.field .. ".supervisor", "a nested supervisor fails over as a whole"
+  end
+  if kind_of(entry.spec) == "units" then return nil end
+  local field = is_independent(entry.spec) and "auto_shutdown" or "strategy"
+  return field, ("with %q, the children fail over together"):format(tostring(entry.spec[field]))
+end
+
+---@param entry dozor.runtime.SpecEntry
+local function check_entity(entry)
+  local behavior = entry.definition
+  if type(behavior) ~= "table" or not (behavior[behaviors.WORKFLOW] or behavior[behaviors.ENTITY]) then
+    return
+  end
+  local field, effect = grouping_of(entry)
+  if not field then return end
+  local text = "%s, but %s is %s, which must fail over by itself. Make it a direct child of a shared "
+    .. 'supervisor that has the strategy "one_for_one" or a child_template, and no auto_shutdown'
+  invalid(
+    field,
+    text:format(effect, entry.field, behavior[behaviors.WORKFLOW] and "a workflow" or "an entity")
+  )
+end
+
+--- Raises `invalid_spec` for a child that would only half work under a shared supervisor.
+---@param entry dozor.runtime.SpecEntry
+local function check_child(entry)
+  check_server(entry)
+  check_entity(entry)
+end
+
+--- Checks a child that is added at run time, as `start_shared` checks the listed ones.
+---@param shared dozor.failover.Shared
+---@param child dozor.ChildSpec
+function M.check_added_child(shared, child)
+  local spec = { strategy = shared.strategy, auto_shutdown = shared.auto_shutdown, children = { child } }
+  specs.each_child(spec, function(entry)
+    if not entry.parent then entry.field = "child" end
+    check_child(entry)
+  end)
+end
+
 --- See `supervisor.start_shared`.
----@param spec table prepared by runtime/spec.lua
+---@param given table
+---@param spec_name? string the name under which the spec is registered
 ---@return string name
-function M.start_shared(spec)
+function M.start_shared(given, spec_name)
+  local spec = specs.prepare(given, spec_name)
   local name = spec.name or spec.global
   if name == nil then
     invalid("name", "supervisor.start_shared requires a name, which identifies the supervisor on all nodes")
@@ -101,6 +172,7 @@ function M.start_shared(spec)
       .. "the memory store, are never shared. Without a shared store, use supervisor.start"
     invalid("store", text)
   end
+  specs.each_child(given, check_child)
   local coordinator_pid = coordinator.pid()
   local kind = kind_of(spec)
   if kind ~= "units" then default_to_per_child(spec) end
@@ -120,6 +192,8 @@ end
 ---@field kind string
 ---@field supervisors dozor.Pid[]
 ---@field has_template boolean
+---@field strategy? string
+---@field auto_shutdown? string
 
 --- Returns the shared supervisor with that name, or nil if no connected node has started it.
 ---@param name any
@@ -127,9 +201,7 @@ end
 function M.find(name)
   if type(name) ~= "string" or core.is_pid(name) then return nil end
   if not coordinator.runs() and not core.is_clustered() then return nil end
-  local shared = coordinator.call("describe", name)
-  if shared then shared.name = name end
-  return shared
+  return coordinator.call("describe", name)
 end
 
 local GONE = { noproc = true, noconnection = true, call_failed = true }
@@ -192,7 +264,25 @@ function M.merge_stats(all)
   return total
 end
 
-function M.stats(shared) return M.merge_stats(call_each(shared, core_request.STATS)) end
+--- Returns the statistics of the whole cluster. The restarts of a tree include those of the tree as a whole,
+--- which its local supervisors count.
+---@param shared dozor.failover.Shared
+---@return dozor.SupervisorStats?
+function M.stats(shared)
+  local by_source = {}
+  local function read(supervisor)
+    local stats = core_request.call(supervisor, core_request.STATS)
+    by_source[core.node_of(supervisor) .. (stats.is_local_supervisor and "" or " tree")] = stats
+    return stats
+  end
+  local all = call_supervisors(shared, read)
+  if shared.kind == "tree" then
+    all = call_supervisors({ supervisors = { (core.whereis_dest(shared.name)) } }, read)
+  end
+  local sums = coordinator.call("count_restarts", { name = shared.name, by_source = by_source })
+  local total = M.merge_stats(all)
+  return total and util.merge(total, sums)
+end
 
 -- ------------------------------------------------------------------------------------------------ changes --
 

@@ -15,6 +15,7 @@ local failures = require "dozor.failover.coordinator.failures"
 local handover = require "dozor.failover.coordinator.handover"
 local lease_driver = require "dozor.failover.coordinator.lease_driver"
 local log = require "dozor.log"
+local losses = require "dozor.failover.coordinator.losses"
 local mover = require "dozor.failover.coordinator.mover"
 local path = require "dozor.runtime.path"
 local pauses = require "dozor.failover.coordinator.pauses"
@@ -23,6 +24,7 @@ local process = require "dozor.process"
 local process_claims = require "dozor.failover.coordinator.process_claims"
 local record_edits = require "dozor.failover.coordinator.record_edits"
 local registrations = require "dozor.failover.coordinator.registrations"
+local restart_counts = require "dozor.failover.coordinator.restart_counts"
 local routes = require "dozor.failover.coordinator.routes"
 local scan = require "dozor.failover.coordinator.scan"
 local tasks = require "dozor.failover.coordinator.tasks"
@@ -109,7 +111,7 @@ end
 function immediate.profile(profile)
   local before = peers.others[profile.node]
   peers.learn(profile)
-  if profile.lease then directory.note_holder(profile.lease, profile.node) end
+  losses.note_profile(profile)
   registrations.compare_kinds()
   lease_driver.on_peer_changed()
   local has_news = not before or before.is_ready ~= profile.is_ready or before.is_closed ~= profile.is_closed
@@ -126,6 +128,8 @@ function immediate.greet(profile)
 end
 
 immediate.lease_ended = lease_driver.on_ended
+immediate.found_abandoned = losses.found
+waiting.report_loss = losses.report
 
 function immediate.forget_registration(name)
   if not me.registrations[name] then peers.kinds[name] = nil end
@@ -133,6 +137,7 @@ end
 
 function waiting.refusal(request) return { cause = units.refusal_of_move(request) } end
 
+waiting.place_listed = directory.place_listed
 waiting.start = units.start
 waiting.change = units.change
 waiting.restart = mover.restart
@@ -235,6 +240,7 @@ function waiting.describe(name)
   return registrations.describe(name)
 end
 
+immediate.count_restarts = restart_counts.update
 waiting.stop = registrations.stop_everywhere
 
 --- Runs an operation on a unit for a function of `dozor.supervisor`. `job` is { operation, request }.
@@ -421,7 +427,7 @@ end
 function lease_driver.hooks.ended(lease, node)
   local peer = peers.others[node]
   if peer and peer.lease == lease then core.abandon_calls(peer.pid) end
-  directory.note_holder(lease, node)
+  losses.on_ended(lease, node)
   core.drop_routes_to(node)
   notify_routers { type = "lease_ended", lease = lease, holder = peer and peer.pid }
   scan.wake()

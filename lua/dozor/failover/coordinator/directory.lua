@@ -11,6 +11,8 @@ local core = require "dozor.core"
 local client = require "dozor.store.client"
 local core_request = require "dozor.runtime.request"
 local errors = require "dozor.runtime.errors"
+local first_placement = require "dozor.failover.coordinator.first_placement"
+local losses = require "dozor.failover.coordinator.losses"
 local peers = require "dozor.failover.coordinator.peers"
 local process = require "dozor.process"
 local spelling = require "dozor.runtime.spelling"
@@ -24,24 +26,11 @@ local M = {}
 M.ROUND_MS = 1000
 local RECHECK_MS = 250 -- no event reports that a node has stopped being suspect
 local SUPERVISOR_RECHECK_MS = 5
-local HOLDERS_KEPT = 256
 local NOBODY = {}
 local me = peers.me
 
 local expects_released = false
-local holders = {} -- lease -> node id
-local holder_order = {} -- those leases, oldest first
-
---- Remembers the node of a lease, for the event `child_migrated`. A record can show that its lease has ended
---- before a renewal does, so call this as soon as a node announces its lease.
----@param lease integer
----@param node string
-function M.note_holder(lease, node)
-  if holders[lease] then return end
-  holders[lease] = node
-  table.insert(holder_order, lease)
-  if #holder_order > HOLDERS_KEPT then holders[table.remove(holder_order, 1)] = nil end
-end
+local placing = {} -- key -> a condition that is signalled when `place_listed` has finished with the unit
 
 --- The operations that run on the node that owns a unit. mover.lua adds `restart`.
 ---@type table<string, fun(request: dozor.failover.Request): dozor.failover.Outcome>
@@ -120,6 +109,7 @@ end
 --- Whether the selector would choose this node. Other selectors than "hash" may have effects, so they run
 --- only for a record that is free.
 local function is_hashed_here(registration, request)
+  if registration.first_placement == "waiting" then return false end
   local child = request.id and (registration.children[request.id] or registration.template)
   return child and child.is_hashed and M.choose(request, NOBODY) == me.node
 end
@@ -154,6 +144,41 @@ local function place(request, own_refusal)
   if cause then return { kind = "unplaced", retry_in_ms = M.ROUND_MS, cause = cause } end
   cause = { code = "no_available_node", message = "no connected node can start the child" }
   return { kind = "retry_later", cause = cause }
+end
+
+--- Returns the node that runs the selector for the supervisor's listed children. Every node requests their
+--- start, but a selector such as "round_robin" spreads them only if it sees each child, and only once.
+local function placer_of(request)
+  local nodes = peers.nodes_with(request.name, function(profile, registration)
+    local can_place = profile.is_ready and not profile.is_closed and not profile.has_store_outage
+    return can_place and is_listed(registration, request)
+  end)
+  return nodes[1] and peers.get(nodes[1]) or me
+end
+
+local function place_if_still_free(key, request)
+  if client.call("look_up", key).token ~= request.token then return { kind = "retry_now" } end
+  return place(request)
+end
+
+--- Places a listed child whose record the requesting node has found free. Runs on the node of `placer_of`.
+---@param request dozor.failover.Request
+---@return dozor.failover.Outcome
+function M.place_listed(request)
+  local key, registration = units.key(request.name, request.id), me.registrations[request.name]
+  if not registration or not is_listed(registration, request) then return { kind = "retry_later" } end
+  local obstacle = first_placement.obstacle(registration, request.id)
+  if obstacle then return { kind = "retry_later", cause = obstacle } end
+  if placing[key] then
+    tasks.wait(placing[key], M.ROUND_MS)
+    return { kind = "retry_now" }
+  end
+  placing[key] = {}
+  local ok, outcome = pcall(place_if_still_free, key, request)
+  tasks.wake(placing[key])
+  placing[key] = nil
+  if not ok then error(outcome, 0) end
+  return outcome
 end
 
 -- -------------------------------------------------------------------------------------------------- units --
@@ -220,12 +245,17 @@ local function locate_free(registration, operation, request, seen)
   if seen.mark == "stopped" and not request.is_manual then units.fail(request, "noproc", "is stopped") end
   request.token = seen.token
   request.was_released = not seen.last_lease
-  local lost_node = seen.last_lease and holders[seen.last_lease]
+  local lost_node = seen.last_lease and losses.note_abandoned(seen.last_lease, request)
   if lost_node then
     request.from_node = lost_node
     request.cause = "node_down"
   end
-  return place(request)
+  if request.to or not is_listed(registration, request) then return place(request) end
+  local obstacle = first_placement.obstacle(registration, request.id)
+  if obstacle then return { kind = "retry_later", cause = obstacle } end
+  local child = request.id and registration.children[request.id]
+  if not child or child.is_hashed or child.needs_nodes ~= true then return place(request) end
+  return peers.call(placer_of(request), "place_listed", request) or { kind = "retry_later" }
 end
 
 --- Starts the unit on this node without a look-up. If the claim is refused, the outcome has `seen`.

@@ -22,6 +22,9 @@ local GREETING_MS = 1000
 ---@field idle_timeout_ms? number
 ---@field max_children? integer
 ---@field keep_ids_ms? integer
+---@field first_placement? "waiting"|"placing"|"over" see first_placement.lua
+---@field strategy? string
+---@field auto_shutdown? string
 ---@field rebalance? boolean
 ---@field is_stopping? boolean the node is stopping its local supervisor
 ---@field has_shared_store boolean false for a host that started the supervisor before it joined a cluster
@@ -32,6 +35,7 @@ local GREETING_MS = 1000
 ---@field is_durable? boolean nil if this node cannot load the behaviour
 ---@field indexes? string[][]
 ---@field is_hashed boolean the child's node selector is "hash"
+---@field needs_nodes boolean|string see `needed_by` in expected_nodes.lua
 ---@field is_temporary boolean
 
 ---@class dozor.failover.Profile what a node announces about itself

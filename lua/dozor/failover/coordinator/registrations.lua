@@ -5,15 +5,18 @@ local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
 local claims = require "dozor.failover.coordinator.claims"
 local directory = require "dozor.failover.coordinator.directory"
-local shared_specs = require "dozor.failover.caller.shared_specs"
+local expected_nodes = require "dozor.expected_nodes"
 local failures = require "dozor.failover.coordinator.failures"
+local first_placement = require "dozor.failover.coordinator.first_placement"
 local indexes = require "dozor.failover.coordinator.indexes"
 local lease_driver = require "dozor.failover.coordinator.lease_driver"
 local log = require "dozor.log"
 local mover = require "dozor.failover.coordinator.mover"
 local peers = require "dozor.failover.coordinator.peers"
 local process = require "dozor.process"
+local restart_counts = require "dozor.failover.coordinator.restart_counts"
 local scan = require "dozor.failover.coordinator.scan"
+local shared_specs = require "dozor.failover.caller.shared_specs"
 local tasks = require "dozor.failover.coordinator.tasks"
 local units = require "dozor.failover.coordinator.units"
 
@@ -62,6 +65,7 @@ function M.stop(name)
     stop_supervisor(registration)
   end
   M.refused[name] = nil
+  restart_counts.forget(name)
   peers.kinds[name] = me.registrations[name] and peers.kinds[name]
 end
 
@@ -96,7 +100,7 @@ end
 local function start_once(registration, id, on_pause)
   local key, failure = units.key(registration.name, id), nil
   while me.registrations[registration.name] == registration and not me.is_closed do
-    local request = { name = registration.name, id = id }
+    local request = { name = registration.name, id = id, origin = me.node }
     local ok, outcome = pcall(directory.locate, "start", request) ---@type boolean, table
     if not ok and outcome.code ~= "noproc" then failure = outcome end
     if not ok or outcome.kind == "running" then break end
@@ -195,6 +199,8 @@ end
 --- Starts the static units, and waits until each runs or has failed once. If a start has raised
 --- `invalid_spec`, returns that error.
 local function start_static(registration)
+  local wait_ms = registration.first_placement == "waiting" and expected_nodes.time_left() or 0
+  local deadline = core.now() + wait_ms + START_MS
   local ids = registration.kind == "units" and registration.order or { false } -- false is the whole tree
   local left, done, spec_error = #ids, {}, nil
   for _, id in ipairs(ids) do
@@ -211,8 +217,8 @@ local function start_static(registration)
       count(start_once(registration, id, count))
     end)
   end
-  local deadline = core.now() + START_MS
-  if left > 0 then tasks.wait(done, START_MS) end
+  if left > 0 then tasks.wait(done, deadline - core.now()) end
+  first_placement.finish(registration)
   while not me.is_ready and core.now() < deadline do
     tasks.wait(peers.changed, deadline - core.now())
   end
@@ -224,6 +230,7 @@ end
 ---@param registration dozor.failover.Registration
 ---@return boolean
 function M.start_shared(registration)
+  registration.first_placement = first_placement.initial_state(registration)
   if me.registrations[registration.name] then return false end
   lease_driver.await_holders(START_MS) -- another node may have a conflicting registration
   if me.registrations[registration.name] then return false end
@@ -243,6 +250,7 @@ function M.start_shared(registration)
   if registration.rebalance and registration.kind == "units" then
     tasks.start(mover.keep_balanced, registration)
   end
+  tasks.start(first_placement.watch, registration)
   starting = starting + 1
   local spec_error = start_static(registration)
   starting = starting - 1
@@ -261,16 +269,22 @@ function M.is_starting_shared() return starting > 0 or core.now() - started_at <
 --- Returns the kind of a shared supervisor and its local supervisors on the connected nodes, or nil if no
 --- connected node has started it.
 ---@param name string
----@return { kind: string, supervisors: dozor.Pid[], has_template: boolean }?
+---@return dozor.failover.Shared?
 function M.describe(name)
-  local supervisors, has_template = {}, false
+  local supervisors, registration = {}, nil
   for i, node in ipairs(peers.nodes_with(name)) do
-    local registration = peers.get(node).registrations[name]
+    registration = peers.get(node).registrations[name]
     supervisors[i] = registration.supervisor
-    has_template = registration.template ~= nil
   end
-  if #supervisors == 0 then return nil end
-  return { kind = peers.kinds[name], supervisors = supervisors, has_template = has_template }
+  if not registration then return nil end
+  return {
+    name = name,
+    kind = registration.kind,
+    supervisors = supervisors,
+    has_template = registration.template ~= nil,
+    strategy = registration.strategy,
+    auto_shutdown = registration.auto_shutdown,
+  }
 end
 
 return M

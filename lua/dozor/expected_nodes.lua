@@ -1,0 +1,134 @@
+--- expected_nodes.lua - the wait for the other nodes while a cluster starts. Without it, a selector would see
+--- only the node that has started first. The expected nodes are those of the cluster config, or any
+--- `expect_nodes` nodes.
+
+local core = require "dozor.core"
+local cluster = require "dozor.cluster"
+local log = require "dozor.log"
+local process = require "dozor.process"
+local settings = require "dozor.runtime.settings"
+local specs = require "dozor.runtime.spec"
+local util = require "dozor.runtime.util"
+
+local M = {}
+
+local WAIT_MS = 10000
+
+local configured = core.configured_nodes and core.unpack(core.configured_nodes) or {}
+local is_configured = util.set_of(configured)
+local deadline
+
+--- Makes this node expect the nodes that a test has started, from now on, or stops doing so.
+---@param nodes string[]|false
+function M.set_for_test(nodes)
+  settings.set("expected_nodes", nodes and { nodes = nodes, deadline = core.now() + WAIT_MS })
+end
+
+local function of_test() return core.simulated and settings.get "expected_nodes" end
+
+--- Returns how long a first placement may still wait, in milliseconds. The first call waits for the host.
+---@return number
+function M.time_left()
+  if of_test() then return math.max(of_test().deadline - core.now(), 0) end
+  if math.max(#configured, core.expect_nodes) < 2 or not core.is_clustered() then return 0 end
+  deadline = deadline or WAIT_MS - cluster.nodes()[1].uptime_ms + core.now()
+  return math.max(deadline - core.now(), 0)
+end
+
+--- Describes the expected nodes that are not among `nodes`, or returns nil if there are none.
+---@param nodes string[]
+---@return string?
+function M.missing(nodes)
+  local is_present, absent = util.set_of(nodes), {}
+  for _, node in ipairs(of_test() and of_test().nodes or configured) do
+    if not is_present[node] then absent[#absent + 1] = node end
+  end
+  if absent[1] then return table.concat(absent, ", ") end
+  if #nodes >= core.expect_nodes then return nil end
+  return ("%d of %d nodes"):format(core.expect_nodes - #nodes, core.expect_nodes)
+end
+
+--- Returns what a selector must wait for: true for all nodes, the id of one node, or false for nothing.
+---@param selector dozor.Selector
+---@return boolean|string
+function M.needed_by(selector)
+  if type(selector) == "table" and selector.node then return selector.node end
+  return selector ~= "local" and selector ~= "local_first"
+end
+
+---@param supervisor? string
+---@param missing string
+function M.log_timeout(supervisor, missing)
+  local text = "some expected nodes are missing; placing the children without them"
+  log.warn(text, { supervisor = supervisor, missing = missing })
+end
+
+-- --------------------------------------------------------------------------------------- supervisor.start --
+
+--- Returns the distinct results of `needed_by` for the listed children, at any depth.
+local function needs_of(spec)
+  local needs, is_known = {}, { [false] = true }
+  specs.each_child(spec, function(entry)
+    if entry.is_template then return end
+    local need = M.needed_by(entry.child.node_selector or entry.spec.node_selector or "local_first")
+    if type(entry.definition) == "function" then need = need or true end -- its children are not known yet
+    if not is_known[need] then needs[#needs + 1] = need end
+    is_known[need] = true
+  end)
+  return needs
+end
+
+local function nodes_up()
+  local nodes = {}
+  for _, node in ipairs(cluster.nodes()) do
+    if node.status ~= "suspect" then nodes[#nodes + 1] = node.id end
+  end
+  return nodes
+end
+
+local function missing_for(need)
+  local nodes = nodes_up()
+  if need ~= true and util.set_of(nodes)[need] then return nil end
+  return M.missing(nodes)
+end
+
+--- Waits until the need is met. After the timeout, describes the missing nodes.
+local function await(need, timeout_ms)
+  local unsubscribe
+  local ok, err = pcall(process.await, function(done)
+    local function check()
+      if not missing_for(need) then done() end
+    end
+    unsubscribe = cluster.on_node_up(check)
+    check()
+  end, timeout_ms)
+  if unsubscribe then unsubscribe() end
+  if not ok and err.code ~= "timeout" then error(err, 0) end
+  return missing_for(need)
+end
+
+--- Waits for the nodes that the spec's listed children need, while there is time left.
+---@param spec table
+function M.await(spec)
+  if M.time_left() == 0 or not missing_for(true) then return end
+  for _, need in ipairs(needs_of(spec)) do
+    local missing = await(need, M.time_left())
+    if missing then return M.log_timeout(spec.name, missing) end
+  end
+end
+
+--- Waits, without a time limit, for the config's nodes to which the spec's children are pinned.
+---@param spec table|string a spec, or its name
+function M.await_pinned(spec)
+  local name = type(spec) == "table" and spec.name or nil
+  for _, need in ipairs(needs_of { children = { { supervisor = spec } } }) do
+    local has_warned = false
+    while is_configured[need] and await(need, WAIT_MS) do
+      local text = "a child is pinned to a missing node; its supervisor will start when that node is up"
+      if not has_warned then log.warn(text, { supervisor = name, missing = need }) end
+      has_warned = true
+    end
+  end
+end
+
+return M

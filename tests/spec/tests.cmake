@@ -35,6 +35,7 @@ dz_test(spec/stubs COMMAND ${dozor} test ${specs}/stubs)
 dz_test(spec/stubs_real_time COMMAND ${dozor} test --real-time ${specs}/stubs/tests/stubs_test.lua)
 dz_test(spec/websocket_real_time COMMAND ${dozor} test --real-time ${specs}/stubs/tests/websocket_test.lua)
 dz_test(spec/stubs_sim COMMAND ${dozor} sim --runs 3 ${specs}/stubs/sim.lua)
+dz_test(spec/conformance LABELS release_only COMMAND ${dozor} test ${specs}/conformance)
 dz_test(spec/expose COMMAND ${dozor} test ${specs}/expose)
 dz_test(spec/shared_in_tests LABELS release_only COMMAND ${dozor} test ${specs}/shared)
 

@@ -284,8 +284,8 @@ void nodes_fini(struct nodes *n)
 
 static const char *check_name(const char *id, size_t len)
 {
-    if (len == 0 || !ascii_is_letter(id[0]))
-        return "the name must start with a letter";
+    if (len == 0 || (!ascii_is_letter(id[0]) && !ascii_is_digit(id[0])))
+        return "the name must start with a letter or a digit";
     if (len > 64)
         return "the name is longer than 64 characters";
     for (size_t i = 1; i < len; i++)

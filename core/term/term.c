@@ -128,7 +128,7 @@ static const char *skip_char(const char *p, const char *end, char c)
 
 static const char *skip_name(const char *p, const char *end)
 {
-    if (!p || p == end || !ascii_is_letter(*p))
+    if (!p || p == end || (!ascii_is_letter(*p) && !ascii_is_digit(*p)))
         return NULL;
     const char *from = p++;
     while (p < end && (ascii_is_letter(*p) || ascii_is_digit(*p) || *p == '_' || *p == '-'))

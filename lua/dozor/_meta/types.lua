@@ -549,7 +549,7 @@ function Flow.queue(supervisor, id) end
 ---The argument of `dozor.cluster.start`. To listen on an address other than loopback, a node needs `secret`,
 ---`tls` or `insecure`.
 ---@class dozor.ClusterConfig
----@field node_name string a letter, followed by letters, digits, `_` and `-`; at most 64 characters
+---@field node_name string a letter or digit, followed by letters, digits, `_` and `-`; at most 64 characters
 ---@field host? string the address at which other nodes reach this node; default 127.0.0.1
 ---@field port? integer default 4369; 0 picks a free port
 ---@field listen? string the "host:port" to listen on, if different from the address that other nodes use

@@ -109,7 +109,7 @@ local function misuse(w)
   local start = "return dozor.cluster.start(...)"
   local err = x:raises("address_in_use", start, { node_name = "x", host = "127.0.0.1", port = a.port })
   w:ok(err.message:find(tostring(a.port), 1, true), "the address is named")
-  x:raises("invalid_node_id", start, { node_name = "1x", host = "127.0.0.1", port = x.port })
+  x:raises("invalid_node_id", start, { node_name = "-x", host = "127.0.0.1", port = x.port })
   x:raises("invalid_node_id", start, { node_name = ("n"):rep(65), host = "127.0.0.1", port = x.port })
   x:raises("invalid_node_id", start, { node_name = "x", host = "127.0.0.1", port = x.port, seeds = { "nonsense" } })
   x:raises("invalid_config", start, { node_name = "x", host = "127.0.0.1", port = 70000 })

@@ -67,7 +67,7 @@ static void a_node_id_has_a_name_a_host_and_a_port(void **state)
     memcpy(longest + sizeof longest - 6, ":4000", 6);
     config.node_id = longest;
     refused(&config, ERR_NODEID, "the format is name@host:port");
-    config.node_id = "1@h:1";
+    config.node_id = "-@h:1";
     assert_int_equal(cluster_config_check(&config, NULL), ERR_NODEID);
     config.node_id = "a@h:65535";
     assert_int_equal(cluster_config_check(&config, NULL), 0);

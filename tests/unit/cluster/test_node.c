@@ -19,7 +19,7 @@ static void node_id_is_parsed_into_its_parts(void **state)
     assert_non_null(strstr(text, "name = \"a\", host = \"::1\", port = 4369,"));
     buf_fini(&buf);
     node_delete(n);
-    assert_int_equal(node_new(&n, "1@h:1", 5), ERR_NODEID);
+    assert_int_equal(node_new(&n, "-@h:1", 5), ERR_NODEID);
     node_delete(NULL);
 }
 

@@ -114,7 +114,7 @@ static void a_node_id_is_a_name_a_host_and_a_port(void **state)
 {
     (void)state;
     static const char *bad[] = {"",          "a",        "a@b",    "a@b:",      "@b:1",    "a@:1",
-                                "a@b:65536", "a@b:01",   "a@b:x",  "1@b:1",     "a b@c:1", "a@b c:1",
+                                "a@b:65536", "a@b:01",   "a@b:x",  "-@b:1",     "a b@c:1", "a@b c:1",
                                 "a@b@c:1",   "a@b/c:1",  "a@b:-1", "a@b>:1",    "a:1",     "a@b:1 ",
                                 "-a@b:1",    "a@b:1\n2", ":1@a",   "a@b:123456"};
     char host[256];

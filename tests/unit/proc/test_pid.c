@@ -144,7 +144,7 @@ static void non_canonical_strings_are_rejected(void **state)
         "<alpha@10.0.0.1:4000/1.1.1> ",
         "<alpha@10.0.0.1:70000/1.1.1>",
         "<alpha@10.0.0.1/1.1.1>",
-        "<1a@h:1/1.1.1>",
+        "<-a@h:1/1.1.1>",
         "<alpha@10.0.0.1:4000/1.4294967296.1>",
         "<alpha@10.0.0.1:4000/1.1.4294967296>",
         "<alpha@10.0.0.1:4000/18446744073709551616.1.1>",
@@ -329,12 +329,13 @@ static void invalid_node_ids_are_rejected_with_a_reason(void **state)
     size_t name_len, host_len;
     uint16_t port;
     const char *why;
+    assert_int_equal(node_id_parse("3f2a@3f2a:1", 11, NULL, NULL, NULL, NULL), 0);
     assert_int_equal(node_id_parse("n_1-x@host.example:65535", 24, &name_len, &host_len, &port, &why), 0);
     assert_int_equal(name_len, 5);
     assert_int_equal(host_len, 12);
     assert_int_equal(port, 65535);
     assert_null(why);
-    static const char *const bad[] = {"",        "x",      "@h:1",      "9x@h:1",  "x@:1",
+    static const char *const bad[] = {"",        "x",      "@h:1",      "-x@h:1",  "x@:1",
                                       "x@h",     "x@h:",   "x@h:65536", "x@h:01",  "x@h h:1",
                                       "x y@h:1", "x@h/:1", "x@h:1a",    "x@a@b:1", "x@h:-1"};
     for (size_t i = 0; i < sizeof bad / sizeof bad[0]; i++) {

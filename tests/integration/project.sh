@@ -12,6 +12,7 @@ a_new_project_is_valid_and_its_tests_pass() {
   run 0 "$dozor" test
   expect out "4 passed, 0 failed"
   grep -q '^ExecStart=dozor ' shop.service || fail "its service names a build, which ProtectHome may hide"
+  grep -qx 'LimitNOFILE=65536' shop.service || fail "its service has systemd's default limit of open files"
   grep -qx dozor-state/ .dockerignore || fail "its image would begin with what was saved here"
   grep -qx secret .gitignore && grep -qx secret .dockerignore || fail "the cluster's secret would be published"
 }

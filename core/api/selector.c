@@ -44,6 +44,8 @@ static int add(struct dz_host *host, const char *name, dz_selector fn, void *ctx
             &host->selectors[function.generation == C_GENERATION ? function.number : 0];
         return function.generation == C_GENERATION && s->fn == fn && s->ctx == ctx ? OK : ERR_EXIST;
     }
+    if (selector_is_builtin(name, strlen(name)))
+        return ERR_EXIST;
     if (host->selector_count == SELECTORS_MAX)
         return ERR_TOOLARGE;
     int err = host->selector_worker ? OK : make_worker(host);

@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "base/err.h"
+#include "base/near.h"
 #include "cli/cli.h"
 #include "sup/spec.h"
 #include "term/read.h"
@@ -38,6 +39,7 @@ static int check_behavior(const char *path, const struct buf *problems)
 struct place {
     const char *path;
     char spec[48];
+    const struct selector_names *selectors; /* the selectors that the spec may name */
 };
 
 static void print_spec_error(void *ctx, const struct field_error *error)
@@ -47,22 +49,22 @@ static void print_spec_error(void *ctx, const struct field_error *error)
 }
 
 /* Returns true if the spec is valid in this role, and then warns of the old field names in it. */
-static bool accept_spec(const char *path, enum sup_role role, const uint8_t *data, size_t len)
+static bool accept_spec(const struct place *p, enum sup_role role, const uint8_t *data, size_t len)
 {
     struct sup_spec *spec;
     struct field_error error;
-    if (sup_spec_read_as(&spec, role, data, len, &error) != OK)
+    if (sup_spec_read_as(&spec, role, p->selectors, data, len, &error) != OK)
         return false;
-    cli_warn_old_names(path, spec->old_names);
+    cli_warn_old_names(p->path, spec->old_names);
     sup_spec_delete(spec);
     return true;
 }
 
 static int check_spec(struct place *p, enum sup_role role, const uint8_t *data, size_t len)
 {
-    if (accept_spec(p->path, role, data, len))
+    if (accept_spec(p, role, data, len))
         return 0;
-    sup_spec_check_as(role, data, len, print_spec_error, p);
+    sup_spec_check_as(role, p->selectors, data, len, print_spec_error, p);
     return EXIT_FAILED;
 }
 
@@ -173,7 +175,7 @@ static int check_shared_spec(struct place *p, const struct up_settings *up, cons
     if (check_spec(p, ROLE_TREE, data, len))
         return EXIT_FAILED;
     if (strcmp(up->host.store, "memory") == 0 ||
-        sup_spec_read_as(&spec, ROLE_UNITS, data, len, &error) == OK) {
+        sup_spec_read_as(&spec, ROLE_UNITS, p->selectors, data, len, &error) == OK) {
         sup_spec_delete(spec);
         return 0;
     }
@@ -217,14 +219,27 @@ static int check_config(const char *path, const struct buf *value)
     return code ? code : good(path, "cluster config");
 }
 
+#define VERDICT_BYTES (FIELD_MAX_NAME + 80)
+
+/* Accepts any selector name but a misspelt built-in one, and notes the name in the verdict. A standalone spec
+ * file does not say which scripts and plug-ins will register selectors. */
+static bool may_be_registered(void *verdict, const char *name)
+{
+    snprintf(verdict, VERDICT_BYTES, "supervisor spec; a script or plug-in must register the selector \"%s\"",
+             name);
+    return !near_misspelt(name, strlen(name), selector_builtins, SELECTOR_BUILTINS);
+}
+
 /* A standalone spec file may be intended for supervisor.start_shared, which accepts additional fields. */
 static int check_spec_file(const char *path, const struct buf *value)
 {
-    bool can_be_shared = accept_spec(path, ROLE_UNITS, value->data, value->len) ||
-                         accept_spec(path, ROLE_TREE, value->data, value->len);
-    int code =
-        can_be_shared ? 0 : check_spec(&(struct place){.path = path}, ROLE_PLAIN, value->data, value->len);
-    return code ? code : good(path, "supervisor spec");
+    char verdict[VERDICT_BYTES] = "supervisor spec";
+    struct selector_names selectors = {.has = may_be_registered, .ctx = verdict};
+    struct place p = {.path = path, .selectors = &selectors};
+    bool can_be_shared = accept_spec(&p, ROLE_UNITS, value->data, value->len) ||
+                         accept_spec(&p, ROLE_TREE, value->data, value->len);
+    int code = can_be_shared ? 0 : check_spec(&p, ROLE_PLAIN, value->data, value->len);
+    return code ? code : good(path, verdict);
 }
 
 static int check_kind(const char *path, enum eval_kind kind, const struct buf *value)

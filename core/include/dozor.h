@@ -701,10 +701,10 @@ DZ_API void dz_host_unsubscribe(dz_host *host, dz_subscription *subscription);
  * max_turn_ms, its thread is abandoned and replaced, as with a C behaviour. */
 typedef int (*dz_selector)(void *ctx, const dz_reader *nodes, const char *child_id, char *out, size_t size);
 
-/* Registers a selector for specs with node_selector = { selector = NAME }. Register the selector at any time
- * before its first use. `ctx` is passed to the selector. Repeating an identical registration is not an error.
- * Errors: exists (another selector has the name), too_large (the host already has 64 selectors),
- * bad_argument, out_of_memory. */
+/* Registers a selector for specs with node_selector = "NAME". Register it on every node, before a supervisor
+ * with such a spec starts. `ctx` is passed to the selector. Repeating an identical registration is not an
+ * error. Errors: exists (a built-in or registered selector has the name), too_large (the host already has 64
+ * selectors), bad_argument, out_of_memory. */
 DZ_API int dz_host_register_selector(dz_host *host, const char *name, dz_selector selector, void *ctx);
 
 /* -------------------------------------------------------------------------------------------- metrics --- */

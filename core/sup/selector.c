@@ -129,6 +129,17 @@ static size_t any(const struct selector_query *q, uint64_t random)
     return n == 0 ? NOBODY : nth_fitting(q, random % n);
 }
 
+const char *const selector_builtins[SELECTOR_BUILTINS] = {"local_first",  "local",  "round_robin",
+                                                          "least_loaded", "random", "hash"};
+
+bool selector_is_builtin(const char *name, size_t len)
+{
+    for (size_t i = 0; i < SELECTOR_BUILTINS; i++)
+        if (strlen(selector_builtins[i]) == len && memcmp(selector_builtins[i], name, len) == 0)
+            return true;
+    return false;
+}
+
 uint64_t selector_hash(const char *id, size_t len)
 {
     uint64_t h = UINT64_C(0xcbf29ce484222325);

@@ -6,10 +6,10 @@
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
+#include "base/buf.h"
 #include "sup/types.h"
 
-/* The kinds that a spec selects by keyword come first. Their order must match `words` in read_selector
- * (spec.c). */
+/* The built-in selectors come first, in the order of selector_builtins. */
 enum selector_kind {
     SELECT_LOCAL_FIRST,
     SELECT_LOCAL,
@@ -20,6 +20,17 @@ enum selector_kind {
     SELECT_NODE,     /* `name` is the node id */
     SELECT_NAMED,    /* `name` identifies a registered selector function */
     SELECT_FUNCTION, /* `function` is the selector function */
+};
+
+#define SELECTOR_BUILTINS ((size_t)SELECT_NODE)
+extern const char *const selector_builtins[SELECTOR_BUILTINS];
+bool selector_is_builtin(const char *name, size_t len);
+
+/* The names of the registered selectors, against which a spec is validated. */
+struct selector_names {
+    bool (*has)(void *ctx, const char *name);
+    void (*print)(void *ctx, struct buf *out); /* appends `"name", ` for each one; may be NULL */
+    void *ctx;
 };
 
 struct dz_selector {

@@ -1,9 +1,11 @@
 #include "sup/spec.h"
 
+#include <stdio.h>
 #include <string.h>
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/err.h"
+#include "base/list.h"
 #include "base/map.h"
 #include "proc/pid.h"
 #include "sup/args.h"
@@ -12,11 +14,20 @@
 
 #define COUNT(list) (sizeof(list) / sizeof(list)[0])
 
-static void begin_reading(struct fields *x, struct field_error *error, uint32_t *old_names)
+struct spec_reader {
+    struct fields fields;
+    const struct selector_names *selectors;
+};
+
+static struct fields *begin_reading(struct spec_reader *reader, const struct selector_names *selectors,
+                                    struct field_error *error, uint32_t *old_names)
 {
+    struct fields *x = &reader->fields;
     fields_init(x, error, ERR_SPEC, "");
     x->old_names = old_names;
     x->whole = "spec";
+    reader->selectors = selectors;
+    return x;
 }
 
 /* --- helpers for reading values --- */
@@ -95,17 +106,34 @@ static int selector_named(struct fields *x, struct read *r, void *target)
 
 static const struct field selector_fields[] = {
     {"node", FIELD_OWN, .read = selector_node},
-    {"selector", FIELD_OWN, .read = selector_named},
+    {"selector", FIELD_OWN, .read = selector_named}, /* 0.3's form, which is looked up only when used */
 };
+
+static int wrong_selector(struct fields *x, const struct read *r, const struct selector_names *registered)
+{
+    struct buf names;
+    char expected[448];
+    buf_init(&names);
+    names.limit = 320; /* leaves room for the rest of the message */
+    for (size_t i = 0; i < SELECTOR_BUILTINS; i++)
+        buf_printf(&names, "\"%s\", ", selector_builtins[i]);
+    if (registered && registered->print)
+        registered->print(registered->ctx, &names);
+    snprintf(expected, sizeof expected,
+             "%.*sthe name of a selector that is already registered, { node = id } or a function",
+             (int)names.len, names.len ? (const char *)names.data : "");
+    buf_fini(&names);
+    return fields_wrong(x, r, expected);
+}
 
 static int read_selector(struct fields *x, struct read *r, void *target)
 {
-    static const char *const words[] = {"local_first",  "local",  "round_robin",
-                                        "least_loaded", "random", "hash"};
+    const struct selector_names *registered = container_of(x, struct spec_reader, fields)->selectors;
+    const struct read given = *r;
     struct dz_selector *s = target;
     struct value head;
-    for (size_t i = 0; i < COUNT(words); i++) {
-        if (fields_is(r, words[i])) {
+    for (size_t i = 0; i < SELECTOR_BUILTINS; i++) {
+        if (fields_is(r, selector_builtins[i])) {
             s->kind = (enum selector_kind)i;
             return OK;
         }
@@ -114,12 +142,16 @@ static int read_selector(struct fields *x, struct read *r, void *target)
         s->kind = SELECT_FUNCTION;
         return OK;
     }
-    if (read_peek(r, &head) != OK || head.type != TERM_MAP || head.as.count == 0)
-        return fields_wrong(
-            x, r,
-            "\"local_first\", \"local\", \"round_robin\", \"least_loaded\", \"random\", \"hash\", "
-            "{ node = id }, { selector = name } or a function");
-    return fields_read(x, r, selector_fields, COUNT(selector_fields), s, NULL);
+    if (read_peek(r, &head) != OK)
+        return wrong_selector(x, r, registered);
+    if (head.type == TERM_MAP && head.as.count > 0)
+        return fields_read(x, r, selector_fields, COUNT(selector_fields), s, NULL);
+    if (head.type == TERM_STRING && registered) {
+        int err = selector_named(x, r, s);
+        if (err || registered->has(registered->ctx, s->name))
+            return err;
+    }
+    return wrong_selector(x, &given, registered);
 }
 
 /* --- backoff --- */
@@ -366,18 +398,18 @@ static int read_child(struct fields *x, struct read *r, const struct sup_spec *p
 int child_spec_read(struct child_spec **out, const struct sup_spec *parent, const uint8_t *data, size_t len,
                     struct field_error *error)
 {
-    struct fields x;
+    struct spec_reader reader;
     struct read r;
     uint32_t old_names = 0;
     ASSERT(parent->strategy != SIMPLE_ONE_FOR_ONE);
-    begin_reading(&x, error, &old_names);
+    struct fields *x = begin_reading(&reader, parent->selectors, error, &old_names);
     struct child_spec *c = mem_alloc(sizeof *c + len);
     if (c == NULL)
-        return fields_no_memory(&x);
+        return fields_no_memory(x);
     if (len > 0)
         memcpy(c + 1, data, len);
     read_init(&r, (const uint8_t *)(c + 1), len);
-    int err = read_child(&x, &r, parent, false, c);
+    int err = read_child(x, &r, parent, false, c);
     c->old_names = old_names;
     if (err != OK)
         child_spec_delete(c);
@@ -746,44 +778,46 @@ static int wrap_tree(struct fields *x, struct sup_spec *tree, struct sup_spec **
     return OK;
 }
 
-int sup_spec_read_as(struct sup_spec **out, enum sup_role role, const uint8_t *data, size_t len,
-                     struct field_error *error)
+int sup_spec_read_as(struct sup_spec **out, enum sup_role role, const struct selector_names *selectors,
+                     const uint8_t *data, size_t len, struct field_error *error)
 {
-    struct fields x;
+    struct spec_reader reader;
     struct read r;
     struct sup_spec *spec = NULL;
     uint32_t old_names = 0;
-    begin_reading(&x, error, &old_names);
+    struct fields *x = begin_reading(&reader, selectors, error, &old_names);
     read_init(&r, data, len);
-    int err = read_supervisor(&x, &r, role == ROLE_TREE_UNIT ? ROLE_TREE : role, &spec);
+    int err = read_supervisor(x, &r, role == ROLE_TREE_UNIT ? ROLE_TREE : role, &spec);
     if (err == OK && role == ROLE_TREE_UNIT)
-        err = wrap_tree(&x, spec, &spec);
+        err = wrap_tree(x, spec, &spec);
     if (err != OK)
         return err;
     spec->old_names = old_names;
+    spec->selectors = selectors;
     *out = spec;
     return OK;
 }
 
 int sup_spec_read(struct sup_spec **out, const uint8_t *data, size_t len, struct field_error *error)
 {
-    return sup_spec_read_as(out, ROLE_PLAIN, data, len, error);
+    return sup_spec_read_as(out, ROLE_PLAIN, NULL, data, len, error);
 }
 
-int sup_spec_check_as(enum sup_role role, const uint8_t *data, size_t len, field_report on_error, void *ctx)
+int sup_spec_check_as(enum sup_role role, const struct selector_names *selectors, const uint8_t *data,
+                      size_t len, field_report on_error, void *ctx)
 {
     struct sup_spec *s = NULL;
     struct field_error error;
-    struct fields x;
+    struct spec_reader reader;
     struct read r, whole;
-    begin_reading(&x, &error, &(uint32_t){0});
-    x.on_error = on_error;
-    x.ctx = ctx;
+    struct fields *x = begin_reading(&reader, selectors, &error, &(uint32_t){0});
+    x->on_error = on_error;
+    x->ctx = ctx;
     read_init(&r, data, len);
     whole = r;
-    int err = read_supervisor(&x, &r, role, &s);
+    int err = read_supervisor(x, &r, role, &s);
     if (err != OK)
-        fields_go_on(&x, &r, &whole);
+        fields_go_on(x, &r, &whole);
     else
         sup_spec_delete(s);
     return err;

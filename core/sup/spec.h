@@ -115,12 +115,14 @@ struct sup_spec {
     /* The renamed fields (base/renamed.h) that have their old name in this spec, or in a spec within it. Set
      * only in the outermost spec. */
     uint32_t old_names;
+    /* The names that child_spec_read accepts. Borrowed, and set only in the outermost spec. */
+    const struct selector_names *selectors;
 };
 
 int sup_spec_read(struct sup_spec **out, const uint8_t *data, size_t len, struct field_error *error);
-/* Like sup_spec_read, for any role. */
-int sup_spec_read_as(struct sup_spec **out, enum sup_role role, const uint8_t *data, size_t len,
-                     struct field_error *error);
+/* Like sup_spec_read, for any role. `selectors` must outlive the spec; NULL means that none is registered. */
+int sup_spec_read_as(struct sup_spec **out, enum sup_role role, const struct selector_names *selectors,
+                     const uint8_t *data, size_t len, struct field_error *error);
 static inline bool sup_spec_is_local_supervisor(const struct sup_spec *spec)
 {
     return spec->role == ROLE_UNITS || spec->role == ROLE_TREE_UNIT;
@@ -141,7 +143,8 @@ static inline const struct dz_selector *sup_spec_selector(const struct sup_spec 
 }
 /* Reports every error in a spec through the `on_error` callback. Returns the code of the first error.
  * The role must not be ROLE_TREE_UNIT. */
-int sup_spec_check_as(enum sup_role role, const uint8_t *data, size_t len, field_report on_error, void *ctx);
+int sup_spec_check_as(enum sup_role role, const struct selector_names *selectors, const uint8_t *data,
+                      size_t len, field_report on_error, void *ctx);
 void sup_spec_delete(struct sup_spec *spec);
 
 /* Reads a child spec for start_child. The strategy of `parent` must not be simple_one_for_one. */

@@ -1,10 +1,29 @@
 #include "supervisor/selectors.h"
 
+#include <string.h>
 #include "base/alloc.h"
 #include "base/err.h"
 
+static bool has_name(void *ctx, const char *name)
+{
+    return selectors_find(ctx, name, strlen(name), &(struct sup_function){0});
+}
+
+static void print_names(void *ctx, struct buf *out)
+{
+    struct selectors *s = ctx;
+    uint32_t it = 0;
+    const char *name;
+    void *function;
+    pthread_mutex_lock(&s->lock);
+    while (smap_next(&s->by_name, &it, &name, &function))
+        buf_printf(out, "\"%s\", ", name);
+    pthread_mutex_unlock(&s->lock);
+}
+
 void selectors_init(struct selectors *s)
 {
+    s->names = (struct selector_names){has_name, print_names, s};
     pthread_mutex_init(&s->lock, NULL);
     smap_init(&s->by_name);
 }
@@ -40,6 +59,8 @@ static int insert(struct selectors *s, const char *name, size_t len, const struc
 
 int selectors_register(struct selectors *s, const char *name, size_t len, const struct sup_function *function)
 {
+    if (selector_is_builtin(name, len))
+        return ERR_EXIST;
     int err = 0;
     pthread_mutex_lock(&s->lock);
     struct sup_function *present = smap_get(&s->by_name, name, len);

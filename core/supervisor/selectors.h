@@ -1,7 +1,7 @@
 /* selectors.h - selector functions registered by name.
  * Owns:    the names. Each function belongs to the Lua state (or to the embedder) that registered it.
  * Threads: any; the table is protected by a lock.
- * Fails:   ERR_EXIST when the name is taken by another function, ERR_NOMEM. */
+ * Fails:   ERR_EXIST when the name is built in or taken by another function, ERR_NOMEM. */
 #ifndef SUP_SELECTORS_H
 #define SUP_SELECTORS_H
 
@@ -9,11 +9,12 @@
 #include <stdbool.h>
 #include <stddef.h>
 #include "base/map.h"
-#include "sup/types.h"
+#include "sup/selector.h"
 
 struct selectors {
     pthread_mutex_t lock;
     struct smap by_name;
+    struct selector_names names;
 };
 
 void selectors_init(struct selectors *s);

@@ -1,5 +1,5 @@
 --- selectors.lua - `dozor.selectors`: named functions that choose a node for a child. A spec refers to one as
---- `{ selector = "name" }`.
+--- `node_selector = "name"`.
 
 local core = require "dozor.core"
 local check = require "dozor.check"
@@ -13,7 +13,7 @@ function M.register(name, fn)
   check.text("name", name)
   check.func("selector", fn)
   if not core.register_selector(name, fn) then
-    check.fail("name", "different from the names of other selectors", name)
+    check.fail("name", "different from the names of built-in and registered selectors", name)
   end
 end
 

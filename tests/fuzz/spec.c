@@ -32,7 +32,7 @@ static void read_supervisor(const uint8_t *data, size_t len)
     struct field_error error;
     unsigned errors = 0;
     int err = sup_spec_read(&spec, data, len, &error);
-    FUZZ_CHECK((sup_spec_check_as(ROLE_PLAIN, data, len, count_error, &errors) == 0) == (err == 0));
+    FUZZ_CHECK((sup_spec_check_as(ROLE_PLAIN, NULL, data, len, count_error, &errors) == 0) == (err == 0));
     FUZZ_CHECK((errors == 0) == (err == 0));
     if (err) {
         look_at_error(&error);

@@ -86,7 +86,41 @@ LUA
   expect out "1 passed, 0 failed"
 }
 
+a_registered_selector_is_chosen_by_name_under_both_supervisors() {
+  write named.lua <<'LUA'
+local dozor = require "dozor"
+local S, placed = dozor.supervisor, {}
+local function mine(nodes, id)
+  placed[id] = true
+  return nodes[1].id
+end
+local function child(id, selector) return { id = id, behavior = "account", node_selector = selector } end
+local function refused(ok, err)
+  assert(not ok and err.code == "invalid_spec", tostring(err))
+  assert(err.message:find '"round_robin", .*"mine", .*got "round_robbin"', err.message)
+end
+dozor.selectors.register("mine", mine)
+assert(select(2, pcall(dozor.selectors.register, "round_robin", mine)).code == "bad_argument")
+for _, kind in ipairs { "start", "start_shared" } do
+  refused(pcall(S[kind], { name = kind, node_selector = "round_robbin", children = {} }))
+  local sup = S[kind] { name = kind, children = { child(kind, "mine") } }
+  refused(pcall(S.start_child, sup, child("misspelt", "round_robbin")))
+  S.start_child(sup, child(kind .. "-added", "mine"))
+  assert(placed[kind] and placed[kind .. "-added"], kind)
+end
+dozor.shutdown(0)
+LUA
+  run 0 "$dozor" run --store memory --plugin "$plugin" "$work/named.lua"
+  write spec.lua <<<'return { node_selector = "mine", children = {} }'
+  run 0 "$dozor" check "$work/spec.lua"
+  expect out 'must register the selector "mine"'
+  write spec.lua <<<'return { node_selector = "round_robbin", children = {} }'
+  run 1 "$dozor" check "$work/spec.lua"
+  expect err 'invalid_spec: node_selector: expected "local_first", "local", "round_robin"'
+}
+
 run_tests \
+  a_registered_selector_is_chosen_by_name_under_both_supervisors \
   nodes_of_a_test_have_its_plugins \
   example_prints_the_expected_output \
   a_durable_c_child_survives_kill_9_of_its_node

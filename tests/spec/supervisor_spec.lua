@@ -701,7 +701,7 @@ describe("selectors", function()
     dozor.selectors.register("spec_first", first)
     dozor.selectors.register("spec_first", first)
     raises("bad_argument", dozor.selectors.register, "spec_first", function() end)
-    local sup = supervisor.start { node_selector = { selector = "spec_first" }, children = { { id = "a", behavior = "worker" } } }
+    local sup = supervisor.start { node_selector = "spec_first", children = { { id = "a", behavior = "worker" } } }
     equal(supervisor.child(sup, "a").node_id, dozor.node())
     supervisor.stop(sup)
   end)

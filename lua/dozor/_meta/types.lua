@@ -392,7 +392,8 @@ function Flow.queue(supervisor, id) end
 ---node are affected.
 ---| "hash"
 ---| { node: string } the node with this id
----| { selector: string } the function registered under this name with `dozor.selectors.register`
+---| string the name of a selector from `dozor.selectors.register` or from a plug-in
+---| { selector: string } the form of such a name in 0.3; it is not checked until a child is placed
 ---| fun(nodes: dozor.NodeRecord[], child_id: string): string? returns a node's id; runs on this host only
 
 ---A delay before a restart, which grows with each consecutive failure.

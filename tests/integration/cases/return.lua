@@ -184,7 +184,7 @@ local function lost_on_the_way(w)
   a:run([[
     dozor.selectors.register("last", function(nodes) return nodes[#nodes].id end)
     S.sup = dozor.supervisor.start { name = "moving", restart_intensity = { max_restarts = 0 }, children = {
-      { id = "m", behavior = "probe", args = { "m", { init_ms = 400 } }, node_selector = { selector = "last" } } } } ]])
+      { id = "m", behavior = "probe", args = { "m", { init_ms = 400 } }, node_selector = "last" } } } ]])
   w:equal(w:settled({ "m" }).m.node, "c", "m begins on the last node")
   c:kill()
   w:wait_until(function()

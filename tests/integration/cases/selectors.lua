@@ -69,7 +69,7 @@ local function custom(w)
   end
   w:settled { "x" }
   a:run([[dozor.selectors.register("second", function(nodes) return nodes[2].id end)]])
-  a:run("dozor.supervisor.start_child(S.sup, ...)", { id = "z", behavior = "probe", args = { "z" }, node_selector = { selector = "second" } })
+  a:run("dozor.supervisor.start_child(S.sup, ...)", { id = "z", behavior = "probe", args = { "z" }, node_selector = "second" })
   w:equal(w:settled({ "x", "z" }).z.node, "b")
 end
 

@@ -56,7 +56,7 @@ static int setup(void **state)
     return dz_host_start(f->host);
 }
 
-static const char spec[] = "{ node_selector = { selector = \"mine\" }, children = { { id = \"the child\", "
+static const char spec[] = "{ node_selector = \"mine\", children = { { id = \"the child\", "
                            "behavior = \"recorder\" } } }";
 
 static void selector_is_called_once_per_start_with_the_nodes_and_the_child(void **state)
@@ -101,7 +101,7 @@ static void blocking_selector_delays_no_other_process(void **state)
     sem_init(&go_on, 0, 0);
     assert_int_equal(dz_host_register_selector(f->host, "blocks", block, &go_on), 0);
     assert_int_equal(hosted_supervise(f,
-                                      "{ node_selector = { selector = \"blocks\" }, children ="
+                                      "{ node_selector = \"blocks\", children ="
                                       "  { { id = \"c\", behavior = \"recorder\" } } }",
                                       &sup),
                      ERR_NONODE);
@@ -117,7 +117,7 @@ static void unregistered_selector_name_is_an_error(void **state)
     struct hosted *f = *state;
     dz_process sup;
     assert_int_not_equal(hosted_supervise(f,
-                                          "{ node_selector = { selector = \"other\" }, children ="
+                                          "{ node_selector = \"other\", children ="
                                           "  { { id = \"c\", behavior = \"recorder\" } } }",
                                           &sup),
                          0);
@@ -130,13 +130,14 @@ static void selector_can_be_registered_after_the_host_starts(void **state)
     dz_process sup;
     assert_int_equal(dz_host_register_selector(f->host, "late", choose, &asked), 0);
     assert_int_equal(hosted_supervise(f,
-                                      "{ node_selector = { selector = \"late\" }, children ="
+                                      "{ node_selector = \"late\", children ="
                                       "  { { id = \"c\", behavior = \"recorder\" } } }",
                                       &sup),
                      0);
     assert_int_equal(asked.times, 1);
     assert_int_equal(dz_host_register_selector(f->host, "", choose, NULL), ERR_ARGUMENT);
     assert_int_equal(dz_host_register_selector(f->host, "none", NULL, NULL), ERR_ARGUMENT);
+    assert_int_equal(dz_host_register_selector(f->host, "hash", choose, NULL), ERR_EXIST);
 }
 
 static void duplicate_names_and_more_than_64_selectors_are_rejected(void **state)

@@ -162,7 +162,7 @@ static void check_reports_each_problem_once(void **state)
         "{ id = \"a\", behavior = \"w\", restart = 1, args = 2 }, { id = \"b\" }, "
         "{ id = \"s\", supervisor = { children = { { id = \"i\" } } } }, "
         "{ id = \"c\", behavior = \"w\" }, { id = \"c\", behavior = \"w\" } } }");
-    assert_int_equal(sup_spec_check_as(ROLE_PLAIN, term.data, term.len, add_message, all), ERR_SPEC);
+    assert_int_equal(sup_spec_check_as(ROLE_PLAIN, NULL, term.data, term.len, add_message, all), ERR_SPEC);
     buf_fini(&term);
     const char *const parts[] = {
         "invalid_spec: strategy: expected",
@@ -182,7 +182,7 @@ static void check_reports_each_problem_once(void **state)
     for (size_t i = 0; i < sizeof parts / sizeof parts[0]; i++)
         if (strstr(all, parts[i]) == NULL)
             fail_msg("\"%s\" lacks \"%s\"", all, parts[i]);
-    assert_int_equal(sup_spec_check_as(ROLE_PLAIN, (const uint8_t *)"\x80", 1, add_message, all), OK);
+    assert_int_equal(sup_spec_check_as(ROLE_PLAIN, NULL, (const uint8_t *)"\x80", 1, add_message, all), OK);
 }
 
 static void structural_mistakes_have_specific_error_codes(void **state)

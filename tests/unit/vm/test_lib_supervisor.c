@@ -44,7 +44,8 @@ static void selector_name_can_be_registered_only_once(void **state)
     machine_run(
         m, "local function pick() return dozor.node() end\n"
            "dozor.selectors.register('pick', pick) dozor.selectors.register('pick', pick)\n"
-           "wrong('name', 'different from the names of other selectors', '\"pick\"', function() "
+           "wrong('name', 'different from the names of built-in and registered selectors', '\"pick\"', "
+           "function() "
            "dozor.selectors.register('pick', print) end)\n"
            "wrong('name', 'a non-empty string', '\"\"', function() dozor.selectors.register('', "
            "pick) end)\n"

@@ -1,21 +1,26 @@
 #include "api/plugin.h"
 
 #include <dlfcn.h>
+#include <limits.h>
 #include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "base/err.h"
 
-/* Prefixes a bare file name with "./", because dlopen would otherwise search the library path. */
+/* Opens the library by its absolute path. dlopen would search the library path for a bare name, and would
+ * confuse the libraries that have the same relative path in two working directories. */
 static void *open_library(const char *path)
 {
-    char here[4096];
-    if (!strchr(path, '/') && (size_t)snprintf(here, sizeof here, "./%s", path) < sizeof here)
-        path = here;
+    char dir[PATH_MAX], whole[2 * PATH_MAX];
+    if (*path != '/') {
+        snprintf(whole, sizeof whole, "%s/%s", getcwd(dir, sizeof dir) ? dir : ".", path);
+        path = whole;
+    }
     return dlopen(path, RTLD_NOW | RTLD_LOCAL | RTLD_NODELETE);
 }
 
-int plugin_load(void *host, const char *path, const char **why)
+int plugin_open(const char *path, dz_plugin *entry, const char **why)
 {
     *why = "the plug-in path is missing";
     if (!path)
@@ -31,15 +36,23 @@ int plugin_load(void *host, const char *path, const char **why)
         dlclose(library);
         return ERR_VERSION;
     }
-    dz_plugin entry;
     void *symbol = dlsym(library, DZ_PLUGIN_ENTRY);
     if (!symbol) {
         *why = "the library does not export the function dozor_plugin";
         dlclose(library);
         return ERR_ARGUMENT;
     }
-    memcpy(&entry, &symbol, sizeof entry); /* ISO C forbids casting void * to a function pointer */
-    int err = entry(api_host(host));
+    memcpy(entry, &symbol, sizeof *entry); /* ISO C forbids casting void * to a function pointer */
+    return OK;
+}
+
+int plugin_load(void *host, const char *path, const char **why)
+{
+    dz_plugin entry;
+    int err = plugin_open(path, &entry, why);
+    if (err)
+        return err;
+    err = entry(api_host(host));
     if (err) {
         *why = err_text(err);
         return err < 0 ? err : ERR_ARGUMENT;

@@ -11,5 +11,7 @@
 /* The load_native callback of struct vm_shared; `host` is a struct host. *why is either a static string or
  * the dynamic loader's error message. The loader's message is valid until the next call to the loader. */
 int plugin_load(void *host, const char *path, const char **why);
+/* Like plugin_load, but returns the entry point instead of calling it. */
+int plugin_open(const char *path, dz_plugin *entry, const char **why);
 
 #endif

@@ -7,6 +7,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "api/host.h"
+#include "api/plugin.h"
 #include "base/err.h"
 #include "base/near.h"
 #include "cli/cli.h"
@@ -68,7 +70,7 @@ static int check_spec(struct place *p, enum sup_role role, const uint8_t *data, 
     return EXIT_FAILED;
 }
 
-static int check_specs(const char *path, const struct term_copy *specs)
+static int check_specs(struct place p, const struct term_copy *specs)
 {
     struct read r;
     uint32_t count = 0;
@@ -79,7 +81,6 @@ static int check_specs(const char *path, const struct term_copy *specs)
     for (uint32_t i = 0; i < count; i++) {
         const uint8_t *data;
         size_t len;
-        struct place p = {.path = path};
         snprintf(p.spec, sizeof p.spec, "supervisors[%u]: ", i + 1);
         if (read_skip(&r, &data, &len) == OK)
             code |= check_spec(&p, ROLE_PLAIN, data, len);
@@ -92,13 +93,12 @@ static void print_config_error(void *ctx, const struct field_error *error)
     cli_fail(EXIT_FAILED, "%s: %s: %s", (const char *)ctx, err_name(error->code), error->message);
 }
 
-/* As in `dozor up`, a relative path in a config is resolved against the config's directory. */
-static int check_there(const char *path, const char *field, const char *name, bool is_dir)
+/* Checks that a file or directory of the config is readable. `at` is NULL if the field is not set. */
+static int check_there(const char *path, const char *field, const char *at, bool is_dir)
 {
-    const char *slash = strrchr(path, '/');
-    char at[4096];
     struct stat st;
-    snprintf(at, sizeof at, "%.*s%s", slash && *name != '/' ? (int)(slash - path + 1) : 0, path, name);
+    if (!at)
+        return 0;
     if (access(at, R_OK))
         return cli_fail(EXIT_FAILED, "%s: %s: %s: %s", path, field, at, strerror(errno));
     if (is_dir && (stat(at, &st) || !S_ISDIR(st.st_mode)))
@@ -121,16 +121,19 @@ static int check_files(const char *path, const struct up_settings *up)
 {
     char field[48];
     int code = check_dirs(path, "behaviors", &up->behaviors);
+    code |= check_there(path, "cluster.tls.cert", up->cluster.tls_cert, false);
+    code |= check_there(path, "cluster.tls.key", up->cluster.tls_key, false);
+    code |= check_there(path, "cluster.tls.ca", up->cluster.tls_ca, false);
     for (size_t i = 0; i < up->node_count; i++) {
         snprintf(field, sizeof field, "nodes[%zu].script", i + 1);
-        if (up->nodes[i].script)
-            code |= check_there(path, field, up->nodes[i].script, false);
+        code |= check_there(path, field, up->nodes[i].script, false);
         snprintf(field, sizeof field, "nodes[%zu].behaviors", i + 1);
         code |= check_dirs(path, field, &up->nodes[i].behaviors);
     }
     return code;
 }
 
+/* A relative `dir` is resolved against the directory of the file `path`. */
 static bool has_spec_file(const char *path, const char *dir, const char *name, size_t len)
 {
     const char *slash = strrchr(path, '/');
@@ -145,14 +148,11 @@ static bool node_has_spec(const char *path, const struct up_settings *up, const 
                           const char *name, size_t len)
 {
     const struct string_list *lists[] = {&up->behaviors, &node->behaviors};
-    const char *slash = node->script ? strrchr(node->script, '/') : NULL;
-    char beside_script[4096];
-    snprintf(beside_script, sizeof beside_script, "%.*sbehaviors",
-             slash ? (int)(slash - node->script + 1) : 0, slash ? node->script : "");
-    bool found = has_spec_file(path, "behaviors", name, len) || has_spec_file(path, beside_script, name, len);
+    bool found = has_spec_file(path, "behaviors", name, len) ||
+                 (node->script && has_spec_file(node->script, "behaviors", name, len));
     for (size_t k = 0; k < 2; k++)
         for (size_t i = 0; i < lists[k]->count; i++)
-            found = found || has_spec_file(path, lists[k]->items[i], name, len);
+            found = found || has_spec_file("", lists[k]->items[i], name, len);
     return found;
 }
 
@@ -185,7 +185,7 @@ static int check_shared_spec(struct place *p, const struct up_settings *up, cons
     return EXIT_FAILED;
 }
 
-static int check_shared(const char *path, const struct up_settings *up)
+static int check_shared(struct place p, const struct up_settings *up)
 {
     struct read r;
     uint32_t count = 0;
@@ -198,7 +198,6 @@ static int check_shared(const char *path, const struct up_settings *up)
         const uint8_t *data;
         const char *name;
         size_t len, name_len;
-        struct place p = {.path = path};
         snprintf(p.spec, sizeof p.spec, "shared_supervisors[%u]: ", i + 1);
         if (read_skip(&r, &data, &len) != OK)
             break;
@@ -208,12 +207,36 @@ static int check_shared(const char *path, const struct up_settings *up)
     return code;
 }
 
+/* Checks the plug-ins and the specs. The plug-ins register their selectors with a host that never starts. */
+static int check_with_plugins(const char *path, const struct up_settings *up)
+{
+    struct host_settings settings;
+    dz_host *host;
+    host_settings_init(&settings);
+    int code = 0, err = host_new_with(&host, &settings, NULL);
+    if (err)
+        return cli_fail(EXIT_FAILED, "cannot create the host: %s", err_text(err));
+    for (size_t i = 0; i < up->plugins.count; i++) {
+        const char *why;
+        if (plugin_load(host, up->plugins.items[i], &why))
+            code = cli_fail(EXIT_FAILED, "%s: plugins[%zu]: %s: %s", path, i + 1, up->plugins.items[i], why);
+    }
+    struct place p = {.path = path, .selectors = &host->core.driver.selectors.names};
+    code |= check_specs(p, &up->supervisors);
+    code |= check_shared(p, up);
+    dz_host_free(host);
+    return code;
+}
+
 static int check_config(const char *path, const struct buf *value)
 {
     struct up_settings up;
     int err = up_settings_check(&up, value->data, value->len, print_config_error, (void *)(uintptr_t)path);
-    int code = (err ? EXIT_FAILED : 0) | check_specs(path, &up.supervisors) | check_files(path, &up);
-    code |= check_shared(path, &up);
+    int code = err ? EXIT_FAILED : 0;
+    if ((err = up_settings_resolve(&up, path)) != OK)
+        code = cli_fail(EXIT_FAILED, "%s", err_text(err));
+    code |= check_with_plugins(path, &up);
+    code |= check_files(path, &up);
     cli_warn_old_names(path, up.old_names);
     up_settings_fini(&up);
     return code ? code : good(path, "cluster config");
@@ -294,7 +317,8 @@ const struct cli_command cli_check = {
     .usage = "check FILE.lua...",
     .summary = "check files for errors without running them",
     .help = "Validates a behaviour, a supervisor spec or a cluster config without starting it. A file that\n"
-            "returns any other value is loaded as a module. A script is compiled but not run.",
+            "returns any other value is loaded as a module. A script is compiled but not run.\n"
+            "The plug-ins of a config are loaded.",
     .options = check_options,
     .main = check_main,
 };

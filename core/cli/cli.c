@@ -11,6 +11,7 @@
 
 #include "base/alloc.h"
 #include "base/assert.h"
+#include "api/plugin.h"
 #include "base/err.h"
 #include "base/near.h"
 #include "base/renamed.h"
@@ -362,6 +363,17 @@ int cli_parse(const struct cli_command *command, int argc, char **argv, void *ct
     return 0;
 }
 
+/* Reports an unusable plug-in before any node starts. A node with `restart` would fail again and again. */
+static int check_plugins(const char *path, const struct string_list *plugins)
+{
+    for (size_t i = 0; i < plugins->count; i++) {
+        const char *why;
+        if (plugin_open(plugins->items[i], &(dz_plugin){NULL}, &why))
+            return cli_fail(EXIT_FAILED, "%s: plugins[%zu]: %s: %s", path, i + 1, plugins->items[i], why);
+    }
+    return 0;
+}
+
 int cli_read_config(const char *path, const char *hint, struct up_settings *up, struct buf *value)
 {
     struct buf message;
@@ -376,10 +388,12 @@ int cli_read_config(const char *path, const char *hint, struct up_settings *up, 
                        kind == EVAL_SCRIPT && !*hint ? "; use `dozor run` to run a script" : hint);
     else if ((err = up_settings_read(up, value->data, value->len, &error)) != OK)
         cli_fail(0, "%s: %s: %s%s", path, err_name(err), error.message, hint);
+    else if ((err = up_settings_resolve(up, path)) != OK)
+        cli_fail(0, "%s", err_text(err));
     else
         cli_warn_old_names(path, up->old_names);
     buf_fini(&message);
-    return err ? EXIT_FAILED : 0;
+    return err ? EXIT_FAILED : check_plugins(path, &up->plugins);
 }
 
 int cli_run_lua(const char *module, const struct build *b, const struct buf *argument)

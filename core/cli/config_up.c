@@ -130,6 +130,7 @@ static int check_shared_supervisors(struct fields *x, const struct read *r, void
 static const struct field up_fields[] = {
     {"cluster", FIELD_OWN, .read = read_cluster_part},
     {"behaviors", FIELD_STRINGS, .at = UP(behaviors)},
+    {"plugins", FIELD_STRINGS, .at = UP(plugins)},
     {"nodes", FIELD_OWN, .read = read_nodes},
     {"supervisors", FIELD_TERM, .at = UP(supervisors), .check = check_supervisors},
     {"shared_supervisors", FIELD_TERM, .at = UP(shared_supervisors), .check = check_shared_supervisors},
@@ -196,6 +197,44 @@ int up_settings_check(struct up_settings *s, const uint8_t *data, size_t len, fi
     int err = read_up(&x, &r, s);
     if (err)
         fields_go_on(&x, &r, &whole);
+    return err;
+}
+
+static int resolve(const char *config_path, char **path)
+{
+    const char *slash = strrchr(config_path, '/');
+    if (!slash || !*path || **path == '/')
+        return OK;
+    size_t dir_len = (size_t)(slash - config_path) + 1, size = strlen(*path) + 1;
+    char *whole = mem_alloc(dir_len + size);
+    if (!whole)
+        return ERR_NOMEM;
+    memcpy(whole, config_path, dir_len);
+    memcpy(whole + dir_len, *path, size);
+    mem_free(*path);
+    *path = whole;
+    return OK;
+}
+
+static int resolve_list(const char *config_path, struct string_list *paths)
+{
+    int err = OK;
+    for (size_t i = 0; i < paths->count && !err; i++)
+        err = resolve(config_path, &paths->items[i]);
+    return err;
+}
+
+int up_settings_resolve(struct up_settings *s, const char *config_path)
+{
+    int err = resolve_list(config_path, &s->behaviors);
+    err = err ? err : resolve_list(config_path, &s->plugins);
+    err = err ? err : resolve(config_path, &s->cluster.tls_cert);
+    err = err ? err : resolve(config_path, &s->cluster.tls_key);
+    err = err ? err : resolve(config_path, &s->cluster.tls_ca);
+    for (size_t i = 0; i < s->node_count && !err; i++) {
+        err = resolve(config_path, &s->nodes[i].script);
+        err = err ? err : resolve_list(config_path, &s->nodes[i].behaviors);
+    }
     return err;
 }
 

@@ -39,6 +39,7 @@ struct run {
     struct string_list behaviors;
     struct string_list plugins;
     struct cluster_settings cluster;
+    const char *config_path; /* the cluster config, if `dozor up` has started this node */
     bool joins;
     bool keep;
     bool watch;
@@ -192,6 +193,14 @@ static int parse_boot_fd(void *ctx, const char *value, struct buf *why)
     return OK;
 }
 
+static int parse_boot_config(void *ctx, const char *value, struct buf *why)
+{
+    struct run *run = ctx;
+    (void)why;
+    run->config_path = value;
+    return OK;
+}
+
 static int parse_watch(void *ctx, const char *value, struct buf *why)
 {
     struct run *run = ctx;
@@ -216,15 +225,16 @@ static const struct cli_option run_options[] = {
     {"--secret-file", "FILE",
      "read the cluster secret from this file (at least 32 bytes, except on loopback)", parse_secret_file},
     {"--behaviors", "DIR", "also search this directory for behaviours (may be repeated)", parse_behaviors},
-    {"--plugin", "FILE.so", "load a plug-in with behaviours written in C (may be repeated)", parse_plugin},
+    {"--plugin", "FILE.so", "load a plug-in with C behaviours and selectors (may be repeated)", parse_plugin},
     {"--keep", NULL, "keep running after the last supervisor gives up, instead of exiting with code 1",
      parse_keep},
     {"--watch", NULL, "restart when a .lua file under the script's directory changes", parse_watch},
     {"--shutdown-delay-ms", "N",
      "after a signal, fail /readyz but keep serving this long before the shutdown (default 0)",
      parse_shutdown_delay},
-    {"--boot-fd", "N", NULL, parse_boot_fd},       /* used by `dozor up`; see boot.h */
-    {"--watcher-fd", "N", NULL, parse_watcher_fd}, /* used by lua/dozor/cli/watch.lua */
+    {"--boot-fd", "N", NULL, parse_boot_fd},            /* used by `dozor up`; see boot.h */
+    {"--boot-config", "FILE", NULL, parse_boot_config}, /* used by `dozor up` */
+    {"--watcher-fd", "N", NULL, parse_watcher_fd},      /* used by lua/dozor/cli/watch.lua */
     {NULL, NULL, NULL, NULL},
 };
 
@@ -249,10 +259,27 @@ static void script_dir(const char *script, char *out, size_t size)
         snprintf(out, size, "%.*s", slash ? (int)(slash - script) : 1, slash ? script : ".");
 }
 
+/* Sets where modules and behaviours are found. A node without a script uses its config's directory. Under a
+ * config the working directory is searched last, so that it cannot hide one of the config's behaviours. */
+static int add_dirs(struct run *run, const char *script)
+{
+    char dir[4096];
+    script_dir(script ? script : run->config_path, dir, sizeof dir);
+    bool is_elsewhere = strcmp(dir, ".") != 0;
+    int err = host_set_script_dir(&run->host->core, dir);
+    err = err ? err : add_dir(run, dir, "behaviors");
+    if (!err && is_elsewhere && !run->config_path)
+        err = add_dir(run, "behaviors", "");
+    for (size_t i = 0; i < run->behaviors.count && !err; i++)
+        err = behaviors_add_dir(&run->host->core.behaviors, run->behaviors.items[i]);
+    if (!err && is_elsewhere && run->config_path)
+        err = add_dir(run, "behaviors", "");
+    return err;
+}
+
 static int make_host(struct run *run, const char *script)
 {
     struct host_settings *settings = &run->host_options.settings;
-    char dir[4096];
     /* This path refers to the running executable even after the file has been replaced on disk. */
     snprintf(settings->agent, sizeof settings->agent, "/proc/self/exe");
     /* A subprocess must not inherit the node's id, or a password in the store's URL. */
@@ -264,14 +291,7 @@ static int make_host(struct run *run, const char *script)
         return cli_fail(EXIT_FAILED, "cannot create the host: %s", dz_error_text(err));
     run->host->core.shutdown.keep = run->keep;
     boot_share(&run->boot, &run->host->core.vm_shared);
-    script_dir(script, dir, sizeof dir);
-    err = host_set_script_dir(&run->host->core, dir);
-    if (!err && script)
-        err = add_dir(run, dir, "behaviors");
-    if (!err && (!script || strcmp(dir, ".") != 0))
-        err = add_dir(run, "behaviors", "");
-    for (size_t i = 0; i < run->behaviors.count && !err; i++)
-        err = behaviors_add_dir(&run->host->core.behaviors, run->behaviors.items[i]);
+    err = add_dirs(run, script);
     if (err)
         return cli_fail(EXIT_FAILED, "%s", dz_error_text(err));
     for (size_t i = 0; i < run->plugins.count; i++) {

@@ -227,36 +227,6 @@ static int make_config(const char *path, uint64_t nodes, struct up_settings *up)
     return err ? cli_fail(EXIT_FAILED, "%s", error.message[0] ? error.message : err_text(err)) : 0;
 }
 
-/* Resolves a relative path in the config against the config's directory. */
-static int complete(const struct sim *sim, char **path)
-{
-    char whole[2 * PATH_BYTES];
-    if ((*path)[0] == '/' || strcmp(sim->dir, ".") == 0)
-        return OK;
-    int len = snprintf(whole, sizeof whole, "%s/%s", sim->dir, *path);
-    char *copy = mem_strndup(whole, (size_t)len);
-    if (!copy)
-        return ERR_NOMEM;
-    mem_free(*path);
-    *path = copy;
-    return OK;
-}
-
-static int complete_all(const struct sim *sim, struct up_settings *up)
-{
-    int err = OK;
-    for (size_t i = 0; i < up->behaviors.count && !err; i++)
-        err = complete(sim, &up->behaviors.items[i]);
-    for (size_t i = 0; i < up->node_count && !err; i++) {
-        struct up_node *n = &up->nodes[i];
-        if (n->script)
-            err = complete(sim, &n->script);
-        for (size_t k = 0; k < n->behaviors.count && !err; k++)
-            err = complete(sim, &n->behaviors.items[k]);
-    }
-    return err;
-}
-
 static int read_nodes(const struct sim *sim, const char *path, struct up_settings *up)
 {
     struct buf value;
@@ -268,7 +238,10 @@ static int read_nodes(const struct sim *sim, const char *path, struct up_setting
         return code;
     if (up->node_count > SIM_HOSTS_MAX)
         return cli_fail(EXIT_FAILED, "%s: cannot simulate more than %d nodes", path, SIM_HOSTS_MAX);
-    int err = sim->nodes ? OK : complete_all(sim, up);
+    /* The working directory is searched last, so that it cannot hide a behaviour of the config. */
+    int err = OK;
+    for (size_t i = 0; i < up->node_count && !err && strcmp(sim->dir, ".") != 0; i++)
+        err = string_list_push(&up->nodes[i].behaviors, "behaviors", strlen("behaviors"));
     return err ? cli_fail(EXIT_FAILED, "%s", err_text(err)) : 0;
 }
 
@@ -283,8 +256,6 @@ static int read_cluster(struct sim *sim, const char *path)
         return code;
     snprintf(beside, sizeof beside, "%s/behaviors", sim->dir);
     int err = string_list_push(&sim->behaviors, beside, strlen(beside));
-    if (!err && strcmp(sim->dir, ".") != 0)
-        err = string_list_push(&sim->behaviors, "behaviors", strlen("behaviors"));
     return err ? cli_fail(EXIT_FAILED, "%s", err_text(err)) : 0;
 }
 

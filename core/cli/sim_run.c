@@ -318,12 +318,15 @@ static int load_everywhere(void *host, const char *path, const char **why)
     return string_list_push(&run->plugins, path, strlen(path));
 }
 
-static int add_plugins(struct sim_node *n)
+static int add_plugins(struct sim_node *n, const struct string_list *plugins)
 {
-    const struct string_list *plugins = &n->run->plugins;
     int err = OK;
-    for (size_t i = 0; i < plugins->count && !err; i++)
-        err = dz_host_load_plugin(n->host, plugins->items[i], NULL);
+    for (size_t i = 0; i < plugins->count && !err; i++) {
+        const char *why;
+        err = plugin_load(n->host, plugins->items[i], &why);
+        if (err)
+            sim_run_fail(n->run, "%s: %s: %s", n->config->id, plugins->items[i], why);
+    }
     return err;
 }
 
@@ -366,7 +369,8 @@ static int make_host(struct sim_node *n)
     if (n->run->phase == SIM_ALONE && n->index == 0)
         n->host->core.vm_shared.load_native = load_everywhere;
     err = add_dirs(n);
-    err = err ? err : add_plugins(n);
+    err = err ? err : add_plugins(n, &n->up->plugins);
+    err = err ? err : add_plugins(n, &n->run->plugins);
     return err ? err : dz_host_start(n->host);
 }
 

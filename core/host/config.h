@@ -101,14 +101,17 @@ struct up_settings {
     struct host_settings host;
     struct cluster_settings cluster;
     struct string_list behaviors;
+    struct string_list plugins;
     struct up_node *nodes;
     size_t node_count;
-    struct term_copy supervisors; /* a list of specs, or empty */
+    struct term_copy supervisors;        /* a list of specs, or empty */
     struct term_copy shared_supervisors; /* a list of specs and names of specs, or empty */
     uint32_t old_names; /* the fields that were given by an old name, as a set of base/renamed.h */
 };
 
 void up_settings_fini(struct up_settings *s);
+/* Resolves the relative paths of scripts, behaviours, plug-ins and TLS files against the config's directory. */
+int up_settings_resolve(struct up_settings *s, const char *config_path);
 /* Reads the table that a cluster config file returns. `s` is zeroed or uninitialised memory. */
 int up_settings_read(struct up_settings *s, const uint8_t *data, size_t len, struct field_error *error);
 /* Reads the settings and reports every error through `on_error`. Returns the code of the first error. */

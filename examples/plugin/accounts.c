@@ -1,10 +1,10 @@
-/* accounts.c - a plug-in with a durable behaviour: an account whose balance survives crashes and lost nodes.
- *
- *     cc -shared -fPIC examples/plugin/accounts.c $(pkg-config --cflags dozor) -o accounts.so
- *     dozor run --store memory --plugin accounts.so examples/plugin/accounts.lua */
+/* accounts.c - a plug-in with a durable behaviour and a selector: an account whose balance survives crashes and
+ * lost nodes, and that stays in its region. README.md shows how to build and run it. */
 #include <dozor.h>
 
+#include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 struct account {
     int64_t balance;
@@ -49,6 +49,27 @@ static int account_load(dz_context *context, void *state, dz_reader *value)
     return 0;
 }
 
+/* Chooses the first node of the account's region: "eu-savings" needs a node whose attribute `region` is "eu". */
+static int by_region(void *ctx, const dz_reader *nodes, const char *child_id, char *out, size_t size)
+{
+    char region[32];
+    dz_reader node = *nodes, attributes, field;
+    uint32_t count = 0;
+    (void)ctx;
+    snprintf(region, sizeof region, "%.*s", (int)strcspn(child_id, "-"), child_id);
+    for (dz_reader_array(&node, &count); count > 0; count--, dz_reader_skip(&node)) {
+        const char *id;
+        size_t len;
+        bool is_in_region = dz_reader_find(&node, "attributes", &attributes) &&
+                            dz_reader_find(&attributes, "region", &field) && dz_reader_is(&field, region);
+        if (is_in_region && dz_reader_find(&node, "id", &field) && dz_reader_string(&field, &id, &len)) {
+            snprintf(out, size, "%.*s", (int)len, id);
+            return 0;
+        }
+    }
+    return DZ_ERROR_NO_AVAILABLE_NODE;
+}
+
 int dozor_plugin(dz_host *host)
 {
     static const dz_native_behavior account = {
@@ -59,5 +80,6 @@ int dozor_plugin(dz_host *host)
         .save = account_save,
         .load = account_load,
     };
-    return dz_host_register_behavior(host, "account", &account);
+    int err = dz_host_register_behavior(host, "account", &account);
+    return err ? err : dz_host_register_selector(host, "by_region", by_region, NULL);
 }

@@ -1,6 +1,6 @@
 /* words.c - a plug-in: a behaviour in C that counts words, started and supervised from Lua by its name.
  *
- *     cc -shared -fPIC examples/plugin/words.c $(pkg-config --cflags dozor) -o words.so
+ *     cc -shared -fPIC -Icore/include examples/plugin/words.c -o words.so
  *     dozor run --plugin words.so examples/plugin/main.lua */
 #include <dozor.h>
 

@@ -18,9 +18,10 @@ in_every_host() {
 }
 
 # greeter.lua needs a module of the C program that embeds it.
+# plugin.sh checks plugin/cluster.lua, which needs its compiled plug-in.
 every_example_passes_the_check_from_another_directory() {
   local files
-  mapfile -t files < <(find "$root/examples" "$root/behaviors" -name '*.lua' ! -path '*/embed/greeter.lua')
+  mapfile -t files < <(find "$root/examples" "$root/behaviors" -name '*.lua' ! -path '*/plugin/cluster.lua' ! -path '*/embed/greeter.lua')
   run 0 "$dozor" check "${files[@]}"
   expect out "webhooks/behaviors/customer.lua: ok (behaviour)"
 }

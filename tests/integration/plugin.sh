@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# plugin.sh DOZOR PLUGIN - a durable C behaviour on real nodes; the plug-in is examples/plugin/accounts.c.
+# plugin.sh DOZOR PLUGIN - plug-ins, named selectors and the paths of a config; the plug-in is examples/plugin/accounts.c.
 dozor="$1" plugin="$2"
 source "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
 examples="$(dirname "${BASH_SOURCE[0]}")/../../examples/plugin"
@@ -119,7 +119,100 @@ LUA
   expect err 'invalid_spec: node_selector: expected "local_first", "local", "round_robin"'
 }
 
+copy_example() {
+  local port
+  port="$(free_port 3)"
+  sed "s/:7001/:$port/; s/:7002/:$((port + 1))/; s/:7003/:$((port + 2))/" "$examples/cluster.lua" | write bank/cluster.lua
+  cp "$plugin" "$work/bank/accounts.so"
+}
+
+tree_shows() { "$dozor" tree >"$work/tree.log" 2>&1 && grep -qE "$1" "$work/tree.log"; }
+
+the_example_config_fails_over_within_a_region() {
+  local holder
+  copy_example
+  start up "$dozor" up --workers 1 "$work/bank/cluster.lua"
+  wait_until 20 tree_shows 'shared by a, b, c' || fail "the cluster does not form"
+  wait_until 20 tree_shows 'us-savings +running on a' || fail "the American account is not in its region"
+  wait_until 20 tree_shows 'eu-savings +running on [bc]' || fail "the European account is not in its region"
+  holder="$(sed -nE 's/.*eu-savings +running on (.).*/\1/p' "$work/tree.log")"
+  run 0 "$dozor" call accounts/eu-savings 40
+  kill -9 "$(echo 'dozor.uv.os_getpid()' | "$dozor" shell --node "$holder")" || fail "the node is not killed"
+  wait_until 30 tree_shows "eu-savings +running on $(tr bc cb <<<"$holder")" || fail "the account does not move"
+  run 0 "$dozor" call accounts/eu-savings 2
+  expect out 42
+  kill "$started"
+  wait_until 30 gone "$started" || fail "the cluster does not stop"
+}
+
+check_and_sim_know_the_selectors_of_a_configs_plugins() {
+  local command
+  copy_example
+  run 0 "$dozor" check "$work/bank/cluster.lua"
+  run 0 "$dozor" sim --seed 1 "$work/bank/cluster.lua"
+  sed -i s/by_region/round_robbin/ "$work/bank/cluster.lua"
+  for command in check up; do
+    run 1 "$dozor" "$command" "$work/bank/cluster.lua"
+    grep -q 'invalid_spec.*round_robin.*by_region.*round_robbin' "$work/err.log" || fail "$command does not list the selectors"
+  done
+}
+
+an_unusable_plugin_is_named_in_the_error() {
+  local name command restart
+  library() { run 0 cc -shared -fPIC -xc - -o "$work/$1.so" <<<"$2"; }
+  write text.so <<<'not a library'
+  library no_entry 'int other;'
+  library other_abi 'const unsigned dozor_plugin_abi = 1000000; int dozor_plugin(void *host) { return 0; }'
+  library refuses 'int dozor_plugin(void *host) { return -1; }'
+  for name in missing text no_entry other_abi refuses; do
+    restart=true
+    [ "$name" != refuses ] || restart=false # the entry point runs only in the nodes
+    write bad.lua <<<"return { plugins = { '$name.so' }, nodes = { { id = 'a@127.0.0.1:$(free_port)', restart = $restart } } }"
+    for command in up check sim; do
+      run 1 "$dozor" "$command" "$work/bad.lua"
+      says out "$work/$name.so: " || expect err "$work/$name.so: "
+    done
+  done
+}
+
+# The node names begin with a digit, like the host names of containers.
+a_configs_paths_do_not_depend_on_the_working_directory() {
+  local port
+  port="$(free_port 2)"
+  write app/cluster.lua <<LUA
+return {
+  cluster = { tls = { cert = "cert.pem", key = "key.pem", ca = "cert.pem" } },
+  host = { store = "data", workers = 1 },
+  behaviors = { "more" },
+  shared_supervisors = { { name = "origins", child_template = { behavior = "origin" } } },
+  nodes = { { id = "1a@127.0.0.1:$port", script = "main.lua" }, { id = "22@127.0.0.1:$((port + 1))" } },
+}
+LUA
+  write app/main.lua <<'LUA'
+local dozor = require "dozor"
+while #dozor.cluster.nodes() < 2 do dozor.sleep(10) end
+print(dozor.call(dozor.spawn("origin", {}, { node = dozor.cluster.nodes()[2].id }), "where"))
+dozor.shutdown(0)
+LUA
+  write app/place.lua <<<'return "beside the config"'
+  write app/more/origin.lua <<<'return { init = function() return {} end, handle_call = function() return (require "place") end }'
+  write behaviors/origin.lua <<<'error "from the working directory"'
+  cd "$work" || exit 1
+  run 1 "$dozor" check app/cluster.lua
+  expect err "cluster.tls.key: app/key.pem: "
+  run 0 openssl req -x509 -newkey ed25519 -nodes -subj /CN=nodes -addext subjectAltName=IP:127.0.0.1,DNS:1a,DNS:22 \
+    -keyout app/key.pem -out app/cert.pem
+  run 0 "$dozor" check app/cluster.lua
+  run 0 "$dozor" up app/cluster.lua
+  expect out "[1a] beside the config"
+  [ -d app/data ] || fail "the store is not beside the config"
+}
+
 run_tests \
+  the_example_config_fails_over_within_a_region \
+  check_and_sim_know_the_selectors_of_a_configs_plugins \
+  an_unusable_plugin_is_named_in_the_error \
+  a_configs_paths_do_not_depend_on_the_working_directory \
   a_registered_selector_is_chosen_by_name_under_both_supervisors \
   nodes_of_a_test_have_its_plugins \
   example_prints_the_expected_output \

@@ -841,13 +841,15 @@ function Flow.queue(supervisor, id) end
 ---The level at which the program's output is logged; default "info". Use false to discard the output.
 ---@field log_level? "debug"|"info"|"warn"|"error"|false
 
----A *cluster config*: the table that a file for `dozor up` or `dozor sim` returns.
+---A *cluster config*: the table that a file for `dozor up` or `dozor sim` returns. The paths of its
+---scripts, behaviours, plug-ins, store and TLS files are relative to that file.
 ---@class dozor.UpConfig
 ---@field nodes dozor.UpNode[]
 ---The cluster settings that all nodes share. Each node's name and address come from its `id`.
 ---@field cluster? dozor.ClusterConfig
 ---@field host? table host options for all nodes, such as `{ log_level = "warn" }`
----@field behaviors? string[] more directories to search for behaviours, relative to this file
+---@field behaviors? string[] more directories to search for behaviours
+---@field plugins? string[] shared libraries that every node loads before any supervisor or script starts
 ---Specs or spec names. Every node passes these to `supervisor.start_shared` before running its script.
 ---@field shared_supervisors? (dozor.SupervisorSpec|string)[]
 ---Specs that the first node passes to `supervisor.start`, in order. If a child is pinned to one of `nodes`,

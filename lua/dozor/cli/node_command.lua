@@ -45,7 +45,7 @@ local function host_options(plan, index)
   return options
 end
 
---- Returns a node's arguments: run --boot-fd 3 [host options] [--behaviors DIR]... [-- script arg...]
+--- Returns a node's arguments: run --boot-fd 3 [option...] [-- script arg...]
 ---@param plan dozor.cli.UpPlan
 ---@param index integer the node's position in the config
 ---@return string[]
@@ -55,6 +55,7 @@ function M.words(plan, index)
   for _, name in ipairs(sorted_keys(options)) do
     append(words, { name, options[name] })
   end
+  append(words, { "--boot-config", plan.path })
   local default = uv.fs_stat(beside(plan.path, "behaviors"))
   local folders = {}
   if default and default.type == "directory" then folders[1] = "behaviors" end
@@ -62,6 +63,9 @@ function M.words(plan, index)
   append(folders, node.behaviors or {})
   for _, folder in ipairs(folders) do
     append(words, { "--behaviors", beside(plan.path, folder) })
+  end
+  for _, plugin in ipairs(plan.config.plugins or {}) do
+    append(words, { "--plugin", beside(plan.path, plugin) })
   end
   if node.script then
     append(words, { "--", beside(plan.path, node.script) })

@@ -73,7 +73,7 @@ static void check_reports_each_problem_once(void **state)
     assert_int_equal(up_settings_check(&up, term.data, term.len, add_message, all), ERR_CONFIG);
     assert_string_equal(
         all,
-        "unknown key 'colour'; the valid keys are cluster, behaviors, nodes, supervisors, "
+        "unknown key 'colour'; the valid keys are cluster, behaviors, plugins, nodes, supervisors, "
         "shared_supervisors, host\n"
         "cluster.port: expected an integer from 0 to 65535, got \"x\"\n"
         "cluster.seeds[1]: 'nowhere' is not a valid node id (name@host:port): the format is name@host:port\n"

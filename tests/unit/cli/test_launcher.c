@@ -102,10 +102,11 @@ static void command_line_contains_options_directories_script_and_arguments(void 
                          "\"b\", \"/c\" } }",
                          "printf '%s|' \"$@\""),
                      0);
-    snprintf(expected, sizeof expected,
-             "[a] run|--boot-fd|3|--store|shared:%s/dozor-state/cluster|--workers|2|"
-             "--behaviors|%s/b|--behaviors|/c|--|%s/m.lua|x y|\n",
-             l->files.dir, l->files.dir, l->files.dir);
+    snprintf(
+        expected, sizeof expected,
+        "[a] run|--boot-fd|3|--store|shared:%s/dozor-state/cluster|--workers|2|--boot-config|%s/cluster.lua|"
+        "--behaviors|%s/b|--behaviors|/c|--|%s/m.lua|x y|\n",
+        l->files.dir, l->files.dir, l->files.dir, l->files.dir);
     assert_string_equal(l->captured.out, expected);
 }
 
@@ -118,7 +119,7 @@ static void command_line_overrides_the_config_and_each_node_gets_its_own_port(vo
     assert_int_equal(string_list_push(&l->host.given, "2", 1), 0);
     assert_int_equal(run(l, A "," B, "echo \"$@\"; touch $name; " AWAIT("b")), 0);
     expect_text(l->captured.out, "[a] run --boot-fd 3 --dashboard localhost:0 --max-turn-ms 86400000 "
-                                 "--metrics [::1]:9000 --store memory --workers 2 -- ");
+                                 "--metrics [::1]:9000 --store memory --workers 2 --boot-config ");
     expect_text(l->captured.out, "[b] run --boot-fd 3 --dashboard localhost:0 --max-turn-ms 86400000 "
                                  "--metrics [::1]:9001 ");
 }

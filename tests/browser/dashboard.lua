@@ -68,6 +68,14 @@ page:wait_until "[...document.querySelectorAll('.sup .child')].some(row => row.i
 page:wait_until [[document.querySelector('[aria-label^="fullest mailbox"] rect') && document.querySelector('[aria-label^="slowest probe"] rect')]]
 page:run "window.same = document.querySelector('.sups')"
 
+step "the page and `dozor tree` show a tree in its start order"
+local ORDER = "supply yard gate crane sorter depot shelf courier"
+page:wait_until(("[...document.querySelectorAll('.sups b')].map(name => name.innerText).join(' ').includes('%s')"):format(ORDER))
+local tree = assert(io.popen(("%s tree --node box-1@127.0.0.1:%d supply"):format(dozor.uv.exepath(), port + 2)))
+local printed = tree:read "*a"
+tree:close()
+assert(printed:gsub(" *(%S+)[^\n]*\n", "%1 ") == ORDER .. " ", printed)
+
 step "a crash appears without a reload, and a click shows why"
 call "clerk"
 page:wait_until "[...document.querySelectorAll('.events li')].some(row => row.innerText.includes('attempt to index') && row.innerText.includes('shop/clerk'))"

@@ -9,6 +9,13 @@ dozor.supervisor.start { name = "shop", restart_intensity = { max_restarts = 9 }
   { id = "slow", name = "slow", behavior = "clerk", backoff = { first_ms = 1e6, max_ms = 1e6 } },
 } }
 dozor.cast("clerk", 7)
+local function clerk(id) return { id = id, behavior = "clerk" } end
+dozor.supervisor.start { name = "supply", strategy = "rest_for_one", children = {
+  { id = "yard", supervisor = { children = { clerk "gate", clerk "crane" } } },
+  clerk "sorter",
+  { id = "depot", supervisor = { children = { clerk "shelf" } } },
+  clerk "courier",
+} }
 local meters = {}
 for i = 1, 10000 do meters[i] = { id = "c-" .. i, behavior = "counter" } end
 dozor.supervisor.start { name = "meters", node_selector = function(nodes) return nodes[#nodes].id end, children = meters }

@@ -109,7 +109,6 @@ function placeOf(tree) {
 }
 
 function supervisor(tree, below, render) {
-  const depth = tree.path.split('/').length - 1
   const few = list(tree.children)
   const isOpen = open.get(tree.path) ?? few.length > 0
   const unsure = list(state.now.nodes).reduce((sum, node) => sum + (node.status === 'silent' && tree.by_node[node.id] || 0), 0)
@@ -121,10 +120,16 @@ function supervisor(tree, below, render) {
     open.set(tree.path, !isOpen)
     render()
   }
+  // A nested supervisor takes the place of its row, so the children appear in start order. If the rows are folded or in a long
+  // list, the nested supervisors follow them.
+  const nested = below.get(tree.path)
+  const subtreeOf = child => nested.get(`${tree.path}/${escape(child.id)}`)
+  const listed = few.map(subtreeOf).filter(Boolean)
+  const following = [...(isOpen ? [] : listed), ...[...nested.values()].filter(subtree => !listed.includes(subtree))]
   const inside = few.length > 0
-    ? few.filter(child => !below.has(`${tree.path}/${escape(child.id)}`)).map(child => childRow(tree, child, child.id))
+    ? isOpen && few.map(child => subtreeOf(child) ? supervisor(subtreeOf(child), below, render) : childRow(tree, child, child.id))
     : tree.count > 0 && allChildren(tree, render)
-  return h('li', { key: tree.path, class: 'sup', style: { '--depth': depth } },
+  return h('div', { key: `/${tree.path}`, class: 'sup', role: 'listitem' },
     h('div', { class: 'head' },
       h('button', { class: 'fold', 'aria-expanded': String(isOpen), 'aria-label': `children of ${tree.path}`, disabled: tree.count === 0, onclick: toggle },
         h('svg', { viewBox: '0 0 16 16', 'aria-hidden': 'true' }, h('path', { d: 'M6 4l4 4-4 4' }))),
@@ -134,6 +139,7 @@ function supervisor(tree, below, render) {
       shareBar(tree.by_node, tree.count)),
     !isOpen && unhealthy.length > 0 && h('div', { class: 'children', role: 'list' }, unhealthy.map(child => unhealthyRow(tree, child))),
     isOpen && h('div', { class: 'children', role: few.length > 0 ? 'list' : undefined }, inside),
+    following.length > 0 && h('div', { key: 'nested', class: 'children', role: 'list' }, following.map(subtree => supervisor(subtree, below, render))),
     units && restingRows(tree))
 }
 
@@ -141,8 +147,10 @@ function supervisor(tree, below, render) {
 export function supervisors(some, render) {
   const paths = new Set(some.map(tree => rootOf(tree.path)))
   const trees = list(state.now.supervisors).filter(tree => paths.has(rootOf(tree.path)))
-  const below = new Set(trees.map(tree => tree.path))
-  return h('ul', { class: 'sups' }, trees.map(tree => supervisor(tree, below, render)))
+  const below = new Map(trees.map(tree => [tree.path, new Map()])) // path -> the supervisors directly below it, by path
+  const roots = new Map()
+  for (const tree of trees) (below.get(tree.path.split('/').slice(0, -1).join('/')) ?? roots).set(tree.path, tree)
+  return h('div', { class: 'sups', role: 'list' }, [...roots.values()].map(tree => supervisor(tree, below, render)))
 }
 
 // ----------------------------------------------------------------------------------------------------------------- events --

@@ -96,6 +96,7 @@ check_page() {
 }
 
 export XDG_RUNTIME_DIR="$work" # other nodes of this machine are none of its business
+export CHECKOUT="$docs/.." # as extending.md tells its reader to
 mkdir "$work/bin"
 ln -s "$(realpath "$dozor")" "$work/bin/dozor"
 PATH="$work/bin:$PATH"

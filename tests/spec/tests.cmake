@@ -88,6 +88,9 @@ foreach(name across_nodes geo placement)
 endforeach()
 dz_example(failover RESOURCE_LOCK failover_ports COMMAND ${dozor} up ${PROJECT_SOURCE_DIR}/scripts/failover.lua)
 
+dz_example(pipeline ENVIRONMENT PAUSE_MS=0
+  COMMAND bash ${specs}/compare_up.sh ${dozor} ${examples}/pipeline/cluster.lua ${specs}/expected/pipeline.txt)
+
 # It ends with an error unless every meter runs again after each loss.
 dz_example(meters ENVIRONMENT METERS=300 PAUSE_MS=0 COMMAND ${dozor} up ${examples}/meters/cluster.lua)
 dz_example(meters_tests COMMAND ${dozor} test ${examples}/meters)

@@ -80,6 +80,8 @@ take_line() {
 check_page() {
   local line kind="" file="" command="" expected=""
   mkdir "$work/$(basename "$1" .md)" && cd "$work/$(basename "$1" .md)" || exit 1
+  XDG_RUNTIME_DIR="$(mktemp -d "$work/XXX")" # hides other nodes, including those of the previous page that are still stopping
+  export XDG_RUNTIME_DIR
   ! grep -q '^```c$' "$1" || install_library
   while IFS= read -r line; do
     if [ "${line#\`\`\`}" = "$line" ]; then
@@ -95,8 +97,6 @@ check_page() {
   [ ! -d behaviors ] || dozor check behaviors/*.lua >"$work/check.log" 2>&1 || fail "a behaviour is not valid"
 }
 
-export XDG_RUNTIME_DIR="$work" # other nodes of this machine are none of its business
-export CHECKOUT="$docs/.." # as extending.md tells its reader to
 mkdir "$work/bin"
 ln -s "$(realpath "$dozor")" "$work/bin/dozor"
 PATH="$work/bin:$PATH"

@@ -130,14 +130,14 @@ local function section_table(section, results)
   return markdown({ "row", "measure", "dozor", is_mixed and "rival" or rival, rival and "ratio" }, body)
 end
 
---- Returns the rows that appear in the README and in the chart.
+--- Returns the rows that appear in the chart.
 local function highlights(results)
   local list = {}
   for _, row in ipairs(rows.all) do
     local ours, theirs, ratio = evaluate(row, results)
     if row.short and ratio then
       list[#list + 1] = {
-        name = row.short, rival = row.rival, ratio = ratio, label = times(ratio),
+        id = row.id, name = row.short, rival = row.rival, ratio = ratio, label = times(ratio),
         ours = amount(ours, row.unit), theirs = amount(theirs, row.unit),
       }
     end
@@ -184,6 +184,8 @@ local function fill(path, blocks)
   shell.write(ROOT .. path, text)
 end
 
+local README_ROWS = { S1 = true, S9 = true, P2 = true, P8 = true, P10 = true, P13 = true }
+
 --- Regenerates the tables and the chart from results.json.
 function M.render()
   local results = dozor.json.decode((assert(shell.read(RESULTS), RESULTS .. " does not exist")))
@@ -191,9 +193,11 @@ function M.render()
   for _, section in ipairs(rows.sections) do blocks[section.name] = section_table(section, results) end
   fill("docs/performance.md", blocks)
   local best, body = highlights(results), {}
-  for i, h in ipairs(best) do body[i] = { h.name, h.ours, h.rival .. ": " .. h.theirs, h.label } end
+  for _, h in ipairs(best) do
+    if README_ROWS[h.id] then body[#body + 1] = { h.name, h.ours, h.rival .. ": " .. h.theirs, h.label } end
+  end
   local short = markdown({ "", "dozor", "rival", "ratio" }, body)
-  local versions = setting(results, { "Node.js + pg", "DBOS", "OTP", "PostgreSQL" })
+  local versions = setting(results, { "Node.js + pg", "OTP", "PostgreSQL" })
   fill("README.md", { summary = short .. "\n\n" .. versions })
   shell.write(ROOT .. "docs/performance.svg", chart.draw(best))
 end

@@ -10,7 +10,7 @@ local trials = require "trials"
 ---@field rival? string
 ---@field theirs? string the rival's figure, if it has another name
 ---@field title? string its name in a table with several figures on each line
----@field short? string its name in the README and the chart, which show only rows that compare like with like
+---@field short? string its name in the chart and in the README's excerpt, which show only rows that compare like with like
 
 local NODE, PG, OTP = "Node.js", "Node.js + pg", "OTP"
 

@@ -145,7 +145,7 @@ function M.start(spec, args)
     )
     errors.raise("name_taken", text, { name = global })
   end
-  if core.is_clustered() then require("dozor.expected_nodes").await(spec) end
+  if core.is_clustered() then require("dozor.failover.caller.expected_nodes").await(spec) end
   core.spawn_supervisor(spec)
   local ok, reply = pcall(core.result)
   if not ok then raise(reply) end

@@ -11,7 +11,7 @@ local tokens_of = require "tokens"
 --- lua/dozor that is not listed belongs to "api".
 local LAYERS = {
   { name = "runtime", "runtime/", "check" },
-  { name = "process", "process", "cluster", "crypto", "events", "expected_nodes", "global", "groups", "json", "log", "uv" },
+  { name = "process", "process", "cluster", "crypto", "events", "global", "groups", "json", "log", "uv" },
   { name = "store", "store/" },
   { name = "failover/caller", "failover/caller/" },
   { name = "failover/child", "failover/child/" },

@@ -137,7 +137,7 @@ return function(internals)
   --- Starts the `supervisors` of a cluster config, one after another.
   function internals.boot(...)
     for _, spec in ipairs { ... } do
-      require("dozor.expected_nodes").await_pinned(spec)
+      require("dozor.failover.caller.expected_nodes").await_pinned(spec)
       local ok, err = pcall(require("dozor.supervisor").start, spec)
       if not ok then return core.shutdown(1, "a supervisor failed to start: " .. tostring(err)) end
     end
@@ -185,7 +185,7 @@ return function(internals)
   --- Starts a shared supervisor on an extra node of a test. Then replies to one call with false, or with the
   --- error.
   function internals.start_shared_for_test(spec, args, nodes)
-    local expected_nodes, process = require "dozor.expected_nodes", require "dozor.process"
+    local expected_nodes, process = require "dozor.failover.caller.expected_nodes", require "dozor.process"
     expected_nodes.set_for_test(nodes)
     local ok, err = pcall(require("dozor.supervisor").start_shared, spec, args or nil)
     expected_nodes.set_for_test(false)

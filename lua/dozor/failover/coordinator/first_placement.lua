@@ -2,7 +2,7 @@
 --- until the expected nodes (expected_nodes.lua) can take them. A node that joins a running
 --- supervisor does not wait, so a failover is never delayed.
 
-local expected_nodes = require "dozor.expected_nodes"
+local expected_nodes = require "dozor.failover.caller.expected_nodes"
 local peers = require "dozor.failover.coordinator.peers"
 local tasks = require "dozor.failover.coordinator.tasks"
 local util = require "dozor.runtime.util"

@@ -97,6 +97,7 @@ check_page() {
   [ ! -d behaviors ] || dozor check behaviors/*.lua >"$work/check.log" 2>&1 || fail "a behaviour is not valid"
 }
 
+export CHECKOUT="$docs/.." # as extending.md tells its reader to
 mkdir "$work/bin"
 ln -s "$(realpath "$dozor")" "$work/bin/dozor"
 PATH="$work/bin:$PATH"

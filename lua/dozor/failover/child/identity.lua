@@ -2,6 +2,7 @@
 --- path, so that path must be the same at every start, and every start must see the same store.
 
 local core = require "dozor.core"
+local behaviors = require "dozor.runtime.behaviors"
 local client = require "dozor.store.client"
 local errors = require "dozor.runtime.errors"
 local log = require "dozor.log"
@@ -39,11 +40,17 @@ end
 
 --- Raises `invalid_spec` unless the starting process, which is not a unit, can use its path as its key. A
 --- process without a path gets a warning instead, and saves nothing.
----@param name string the behaviour
+---@param name string
+---@param behavior table
 ---@param key string? the path
 ---@param has_generated_id boolean?
-function M.check_key(name, key, has_generated_id)
+function M.check_key(name, behavior, key, has_generated_id)
   if not key then return warn_of_missing_supervisor(name) end
+  if behavior[behaviors.ENTITY] or behavior[behaviors.WORKFLOW] then
+    local text = "an entity or a workflow must fail over by itself. Make it a direct child of "
+      .. 'supervisor.start_shared, with the strategy "one_for_one" or a child_template'
+    invalid(name, "behavior", text)
+  end
   if not path.is_named(key) then invalid(name, "name", "the root supervisor must have a name") end
   if has_generated_id then
     invalid(name, "id", "the child must have an explicit id; start it with supervisor.ensure_child")

@@ -237,7 +237,7 @@ end
 local function init(class, is_unit, ...)
   local me, behavior = core.self(), class.behavior
   local key, has_generated_id, is_dynamic = core.start_path()
-  if not is_unit then identity.check_key(class.name, key, has_generated_id) end
+  if not is_unit then identity.check_key(class.name, behavior, key, has_generated_id) end
   local self = setmetatable(table_new(0, 16), Owner)
   self.class = class
   self.key = key

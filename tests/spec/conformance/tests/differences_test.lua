@@ -124,3 +124,12 @@ test("start_shared refuses an entity or a workflow that would not fail over by i
   supervisor.start_shared { name = "sup", strategy = "one_for_all", children = {} }
   equal(test.raises("invalid_spec", supervisor.start_child, "sup", ledger).field, "strategy")
 end)
+
+H.both("an entity", function(start, is_shared)
+  local ok, err = pcall(start, { children = { { id = "main", behavior = "ledger" } } })
+  equal(ok or { err.code, err.field }, is_shared or { "invalid_spec", "behavior" })
+  if not ok then return end
+  dozor.queue("sup", "main"):add(1)
+  H.settle()
+  equal(dozor.ref("sup", "main"):add(1), 2)
+end)

@@ -529,7 +529,13 @@ void encode_args(lua_State *L, int idx, const char *what, unsigned flags, struct
         if (!lua_istable(L, idx))
             vm_raise_argument(L, what, "a list", idx);
         here.table = lua_topointer(L, idx);
-        count = tab_measure(here.table).largest;
+        struct tab_size size = tab_measure(here.table);
+        if (!size.only_indices)
+            vm_raise_argument(L, what,
+                              "a list without named fields (write spawn(what, { { key = value } }) to pass a "
+                              "table, and spawn(what, nil, { name = ... }) for options)",
+                              idx);
+        count = size.largest;
     }
     if (count > VM_ARGS_MAX)
         vm_raise(L, ERR_ARGUMENT, "%s: more than %d arguments", what, VM_ARGS_MAX);

@@ -1,6 +1,8 @@
 /* lib_message.c - Lua functions for send, cast, call, reply and request. dozor.send and dozor.cast are these
  * C functions themselves, without a Lua wrapper. */
 
+#include <string.h>
+
 #include "base/err.h"
 #include "proc/deadline.h"
 #include "proc/request.h"
@@ -22,6 +24,8 @@
 
 #define CALL_TIMEOUT_NS    5000000000ull
 #define ADDRESS_TIMEOUT_NS 15000000000ull
+#define PATH_WARNING_MS    10000u
+#define PATH_ADVICE        "to reach a supervisor's child, use dozor.address(supervisor, id)"
 
 /* --- the outgoing messages of a durable process --- */
 
@@ -141,6 +145,25 @@ static int one_way_to_address(lua_State *L, struct vm *vm, enum msg_kind kind)
     return wait_after_send(L, vm, vm->router);
 }
 
+/* True if the destination is a name that looks like a child's path, such as "rooms/1". */
+static bool is_path(lua_State *L, int idx)
+{
+    const char *name = lua_tostring(L, idx);
+    return name && name[0] != '<' && strchr(name, '/');
+}
+
+/* Logs a message that was dropped because its destination is a path, at most once in PATH_WARNING_MS. This is
+ * not an error, because a registered name may contain a slash too. */
+__attribute__((cold)) static void warn_if_path(lua_State *L, struct vm *vm, int idx)
+{
+    struct rt *rt = vm->shared->rt;
+    if (!is_path(L, idx) || env_now_ms(rt->env) < vm->next_path_warning_ms)
+        return;
+    vm->next_path_warning_ms = env_now_ms(rt->env) + PATH_WARNING_MS;
+    log_warn(rt->log, "a message to an unregistered name was dropped; " PATH_ADVICE, "name",
+             lua_tostring(L, idx), NULL);
+}
+
 static int one_way(lua_State *L, enum msg_kind kind)
 {
     struct vm *vm = vm_state(L);
@@ -156,6 +179,7 @@ static int one_way(lua_State *L, enum msg_kind kind)
     struct msg *m = encode_message(L, vm->thread, 2, "message", 0, kind);
     if (!known) {
         msg_free(m);
+        warn_if_path(L, vm, 1);
         return 0;
     }
     m->from = self->pid;
@@ -199,7 +223,8 @@ static int raise_noproc(lua_State *L, int idx)
     if (lua_istable(L, idx))
         vm_push_error(L, ERR_NOPROC, "no process is registered under the given name");
     else
-        vm_push_error(L, ERR_NOPROC, "no process is registered as %s", lua_tostring(L, idx));
+        vm_push_error(L, ERR_NOPROC, "no process is registered as %s%s", lua_tostring(L, idx),
+                      is_path(L, idx) ? "; " PATH_ADVICE : "");
     lua_insert(L, -2);
     lua_setfield(L, -2, "dest");
     return lua_error(L);

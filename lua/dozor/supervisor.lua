@@ -148,8 +148,11 @@ function M.start(spec, args)
   if core.is_clustered() then require("dozor.failover.caller.expected_nodes").await(spec) end
   core.spawn_supervisor(spec)
   local ok, reply = pcall(core.result)
-  if not ok then raise(reply) end
-  return reply
+  if ok then return reply end
+  if reply.code == "name_taken" and reply.name == global and core.node_of(reply.owner) ~= core.node() then
+    reply.message = reply.message .. "; to run one supervisor on several nodes, use supervisor.start_shared"
+  end
+  raise(reply)
 end
 
 --- Shares a supervisor among all nodes that start its name. See `supervisor.start_shared` in _meta/dozor.lua.

@@ -48,7 +48,7 @@ LUA
 }
 
 processes_that_keep_the_program_running_are_logged() {
-  write left.lua <<<'require("dozor").spawn("counter", {}, { name = "hits" })'
+  write left.lua <<<'require("dozor").spawn("cache", {}, { name = "hits" })'
   start left "$dozor" run "$work/left.lua"
   wait_until 10 says left "startup complete; running 1 process: hits" || fail "it is not told"
   kill "$started"
@@ -89,7 +89,26 @@ LUA
   [ ! -s "$work/err.log" ] || fail "it is told"
 }
 
+mistaken_destinations_and_arguments_get_advice() {
+  write mistakes.lua <<'LUA'
+local dozor = require "dozor"
+local rooms = dozor.supervisor.start { name = "rooms", child_template = { behavior = "cache" } }
+for _, name in ipairs { "nobody", "rooms/1", "rooms/2" } do dozor.cast(name, "hello") end
+print(pcall(dozor.call, "rooms/1", "hello"))
+print(pcall(dozor.call, dozor.address("rooms", "1"), "hello"))
+print(pcall(dozor.spawn, "cache", { name = "x" }))
+dozor.supervisor.stop(rooms)
+LUA
+  run 0 "$dozor" run --store memory "$work/mistakes.lua"
+  expect err "use dozor.address(supervisor, id) name=rooms/1"
+  [ "$(grep -c dropped "$work/err.log")" = 1 ] || fail "more than one warning"
+  expect out "registered as rooms/1; to reach a supervisor's child, use dozor.address"
+  expect out "only supervisor.start_shared with a child_template"
+  expect out "args must be a list without named fields"
+}
+
 run_tests \
+  mistaken_destinations_and_arguments_get_advice \
   lines_are_written_immediately_and_in_order \
   lines_from_different_workers_are_not_interleaved \
   program_exits_gracefully_when_its_output_is_closed \

@@ -12,9 +12,10 @@ describe("a start", function()
       return n
     end
     equal(
-      { count(nil), count {}, count { 1, nil, 3 }, count { [5] = 1 }, count { 1, x = 2 } },
-      { 0, 0, 3, 5, 1 }
+      { count(nil), count {}, count { 1, nil, 3 }, count { [5] = 1 } },
+      { 0, 0, 3, 5 }
     )
+    equal(raises("bad_argument", count, { 1, x = 2 }).argument, "args")
     local many = {}
     for i = 1, 9000 do
       many[i] = i

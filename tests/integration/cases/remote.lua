@@ -127,6 +127,8 @@ local function names(w)
   local other = spawn(a, "other", c)
   local err = c:raises("name_taken", "dozor.global.register('it', ...)", other)
   w:equal({ err.name, err.owner }, { "it", pid })
+  err = c:raises("name_taken", "dozor.supervisor.start { name = 'it', children = {} }")
+  w:ok(err.message:find("use supervisor.start_shared", 1, true), "a supervisor gets advice")
   c:run("dozor.stop('it')")
   for _, node in ipairs { a, b, c } do
     w:wait_until(function() return node:run("return dozor.global.whereis('it') == nil") end, "free at " .. node.name)

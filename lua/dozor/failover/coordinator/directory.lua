@@ -47,7 +47,11 @@ end
 local function not_found(request) return { kind = request.only_if_running and "absent" or "retry_later" } end
 
 local function fail_unknown(request)
-  units.fail(request, "child_not_found", "is not a child of its supervisor")
+  local text = "is not a child of its supervisor"
+  if not peers.nodes_with(request.name)[1] then
+    text = text .. "; only supervisor.start_shared with a child_template starts children on demand"
+  end
+  units.fail(request, "child_not_found", text)
 end
 
 -- ---------------------------------------------------------------------------------------- choosing a node --

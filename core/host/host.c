@@ -476,7 +476,9 @@ static int init_sched(struct host *host)
 static bool begin_shutdown(void *ctx, struct thread *t, int exit_code, const char *why)
 {
     struct host *host = ctx;
-    if (why && !host_shutdown_begun(&host->shutdown))
+    if (why && host_shutdown_begun(&host->shutdown))
+        return false;
+    if (why)
         host_log_failure(host, why, "");
     return host_shutdown_begin(&host->shutdown, t, exit_code);
 }

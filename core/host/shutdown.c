@@ -388,7 +388,7 @@ bool host_shutdown_begin(struct host_shutdown *s, struct thread *t, int exit_cod
     pthread_mutex_lock(&s->lock);
     bool first = !s->begun;
     s->begun = true;
-    if (first && s->exit_code == 0)
+    if (s->exit_code == 0)
         s->exit_code = exit_code;
     pthread_mutex_unlock(&s->lock);
     if (!first)
@@ -446,7 +446,7 @@ static void check_work(struct host_shutdown *s, struct thread *t)
     if (host_cluster_is_on(s->cluster))
         return;
     if (!table_next(&t->rt->table, &index, &pid))
-        host_shutdown_begin(s, t, 0);
+        host_shutdown_begin(s, t, driver_child_failed(s->driver) ? 1 : 0);
     else if (requests_monitor(s->requests, t, pid, process_gone, NULL, s, NULL))
         log_error(t->rt->log,
                   "out of memory: the host will not exit automatically after its last process exits", NULL);
@@ -570,5 +570,7 @@ void host_shutdown_script_done(struct host_shutdown *s, struct thread *t, const 
     bool raised = read_find_string(reason, len, "message", &message, &message_len);
     if (!host_shutdown_begun(s) || (raised && !term_is_by_shutdown(reason, len)))
         log_failure(s, reason, len);
-    host_shutdown_begin(s, t, 1);
+    /* A shutdown stops the processes that the script uses, so the script's error may be only its effect. */
+    if (!host_shutdown_begun(s))
+        host_shutdown_begin(s, t, 1);
 }

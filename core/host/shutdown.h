@@ -95,7 +95,8 @@ struct host_shutdown {
 /* The caller must first set the members that precede `lock`. */
 void host_shutdown_init(struct host_shutdown *s);
 void host_shutdown_fini(struct host_shutdown *s);
-/* Begins the shutdown. The first call sets the exit code; later calls do nothing and return false. */
+/* Begins the shutdown, or returns false if it has already begun. The host exits with the first code that is
+ * not 0, so an error during a shutdown replaces 0. */
 bool host_shutdown_begin(struct host_shutdown *s, struct thread *t, int exit_code);
 /* Stops the host at once, even if a shutdown has begun: runs no hooks, hands nothing over, and kills the
  * processes. The exit code becomes EXIT_HOST_FAILED, unless it already reports a failure. Returns false if the

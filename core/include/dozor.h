@@ -245,8 +245,8 @@ DZ_API int dz_host_run_code(dz_host *host, const char *name, const char *code, s
 /* Begins a graceful shutdown, as dozor.shutdown does. The host first runs its shutdown hooks and moves the
  * children of shared supervisors to other nodes. The remaining supervisors are then stopped in reverse start
  * order. Finally, the host leaves the cluster and stops its threads. Returns immediately; use dz_host_wait to
- * wait for the shutdown to finish. If this function is called more than once, the exit code from the first
- * call is used. Does nothing before the host has started. */
+ * wait for the shutdown to finish. If this function is called more than once, the first exit code that is
+ * not 0 is used. Does nothing before the host has started. */
 DZ_API void dz_host_shutdown(dz_host *host, int exit_code);
 
 /* Waits until the host has stopped and its threads have exited. Returns the exit code. A host is stopped by

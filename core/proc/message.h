@@ -141,6 +141,8 @@ enum exit_how {
     EXIT_BY_MESSAGE,
     EXIT_FENCED, /* its node has lost the lease that guarded it */
     EXIT_IDLE,   /* went to sleep */
+    /* a supervisor that shut down automatically after a significant child had failed */
+    EXIT_CHILD_FAILED,
 };
 /* Added to the `code` of a CHILD_EXIT if the process had PROC_DURABLE. */
 #define EXIT_DURABLE 256u

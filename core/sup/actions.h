@@ -47,6 +47,8 @@ enum sup_how {
     SUP_DURABLE = 4,    /* the child has a record in the store */
     SUP_FENCED = 8,     /* the child's node has lost its lease */
     SUP_IDLE = 16,      /* the child went to sleep */
+    /* the child is a supervisor that shut down automatically after a significant child had failed */
+    SUP_CHILD_FAILED = 32,
 };
 
 enum sup_status {
@@ -198,6 +200,7 @@ struct sup_logged_error {
 
 struct sup_exit {
     bool gave_up;
+    bool child_failed;     /* the exit is an auto-shutdown, and a significant child has failed */
     const uint8_t *reason; /* one term */
     size_t len;
     bool start_failed; /* the supervisor failed during startup; supervisor.start raises `error` */

@@ -115,7 +115,7 @@ static bool drop_temporary(struct sup *s, struct list *lost)
         children_forget_plans(s, c);
         report_child_stopped(s, c);
         children_remove(s, c);
-        shutdown_check_auto(s, c->spec);
+        shutdown_check_auto(s, c->spec, true);
         if (s->phase != PHASE_READY)
             return true;
     }

@@ -163,8 +163,9 @@ void restart_handle_exit(struct sup *s, struct sup_child *c, unsigned how)
     }
     if (!strategy_restarts(c->spec->restart, c->end.data, c->end.len) ||
         (c->unit && leaves_local_supervisor(c, how))) {
+        bool has_failed = (how & SUP_CHILD_FAILED) || !strategy_reason_is_normal(c->end.data, c->end.len);
         stay_ended(s, c);
-        shutdown_check_auto(s, c->spec);
+        shutdown_check_auto(s, c->spec, has_failed);
         return;
     }
     uint64_t delay_ms = 0;

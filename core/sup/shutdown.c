@@ -29,6 +29,7 @@ static void finish(struct sup *s)
     a->as.exit.reason = s->exit_reason.data;
     a->as.exit.len = s->exit_reason.len;
     a->as.exit.gave_up = s->gave_up;
+    a->as.exit.child_failed = s->is_auto_shutdown && s->significant_failed;
     a->as.exit.start_failed = !s->was_ready;
     a->as.exit.code = s->start_error_code;
     a->as.exit.error = s->start_error.data;
@@ -283,12 +284,14 @@ void shutdown_excess(struct sup *s, const struct sup_child *c, const struct sup_
     sup_blob_clear(&reason);
 }
 
-void shutdown_check_auto(struct sup *s, const struct child_spec *ended)
+void shutdown_check_auto(struct sup *s, const struct child_spec *ended, bool has_failed)
 {
     static const uint8_t shutdown[] = {0xa8, 's', 'h', 'u', 't', 'd', 'o', 'w', 'n'};
     enum auto_shutdown when = s->spec->auto_shutdown;
     if (when == AUTO_NEVER || !ended->significant)
         return;
-    if (when == AUTO_ANY_SIGNIFICANT || s->significant_active == 0)
+    s->significant_failed |= has_failed;
+    s->is_auto_shutdown = when == AUTO_ANY_SIGNIFICANT || s->significant_active == 0;
+    if (s->is_auto_shutdown)
         shutdown_begin(s, shutdown, sizeof shutdown);
 }

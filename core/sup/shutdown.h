@@ -15,6 +15,6 @@ void shutdown_boot_failed(struct sup *s, struct sup_child *c, const struct sup_f
 /* Shuts the supervisor down because a restart of this child exceeded the restart intensity. */
 void shutdown_excess(struct sup *s, const struct sup_child *c, const struct sup_blob *cause);
 /* Shuts the supervisor down if auto_shutdown requires it, after a child has exited on its own. */
-void shutdown_check_auto(struct sup *s, const struct child_spec *ended);
+void shutdown_check_auto(struct sup *s, const struct child_spec *ended, bool has_failed);
 
 #endif

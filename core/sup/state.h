@@ -290,6 +290,8 @@ struct sup {
     uint64_t node_failure_restarts;
 
     bool gave_up; /* the supervisor is exiting because of too many restarts */
+    bool is_auto_shutdown;   /* the supervisor is exiting because of auto_shutdown */
+    bool significant_failed; /* a significant child has failed, and was not restarted */
     struct sup_blob exit_reason;
     int start_error_code; /* the code of the error that supervisor.start raises if startup fails */
     struct sup_blob start_error;

@@ -37,6 +37,7 @@ void driver_init(struct driver *d, struct rt *rt, const struct place_ports *port
     selectors_init(&d->selectors);
     atomic_init(&d->next_id, 1);
     atomic_init(&d->gave_up, false);
+    d->child_failed = false;
 }
 
 void driver_fini(struct driver *d)
@@ -177,6 +178,8 @@ static void gone(struct thread *t, struct pid pid, void *data)
     supervisor_last_replies(t, s, pid);
     struct driver *d = s->driver;
     bool root = s->ready && s->root, gave_up = s->gave_up;
+    if (root)
+        d->child_failed = s->child_failed;
     info_log_end(s);
     supervisor_delete(s);
     if (root)
@@ -387,6 +390,11 @@ bool driver_child_path(struct driver *d, struct pid pid, struct buf *out)
     struct thread foreign = {.rt = d->rt, .index = THREAD_FOREIGN};
     system_process_each(&foreign, search_children, &search);
     return search.found;
+}
+
+bool driver_child_failed(const struct driver *d)
+{
+    return d->child_failed;
 }
 
 bool driver_gave_up(struct driver *d)

@@ -53,6 +53,7 @@ struct driver {
     uint32_t old_names;       /* the old field names that have been logged; system thread only */
     _Atomic uint64_t next_id; /* the counter for the ids of unnamed supervisors */
     _Atomic bool gave_up;     /* true if the last root supervisor to exit gave up, false if it was stopped */
+    bool child_failed;        /* see driver_child_failed */
 };
 
 #endif

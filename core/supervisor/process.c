@@ -176,6 +176,9 @@ static void begin_end(struct thread *t, struct supervisor *s, const struct sup_e
     struct blob *reason = blob_new(e->reason, e->len);
     s->phase = SUPERVISOR_ENDED;
     s->gave_up = e->gave_up;
+    s->child_failed = e->child_failed;
+    if (e->child_failed && s->process->proc.exit_how == EXIT_BY_ITSELF)
+        s->process->proc.exit_how = EXIT_CHILD_FAILED;
     if (e->start_failed && e->error)
         process_fail_start(&s->process->proc, e->error, e->error_len, OK);
     system_process_finish(t, s->process, reason ? reason : t->rt->reasons[REASON_KILLED]);
@@ -299,6 +302,8 @@ static unsigned how_of(enum exit_how code)
         return SUP_FENCED;
     case EXIT_IDLE:
         return SUP_IDLE;
+    case EXIT_CHILD_FAILED:
+        return SUP_CHILD_FAILED;
     default:
         return SUP_EXITED;
     }

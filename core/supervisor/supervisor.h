@@ -39,6 +39,7 @@ struct supervisor {
     bool is_dynamic; /* the supervisor was started with SPAWN_DYNAMIC */
     bool ready;
     bool gave_up;        /* the supervisor exceeded its restart intensity */
+    bool child_failed;   /* see struct sup_exit */
     bool root;           /* the supervisor had no parent supervisor when it exited */
     uint64_t name_ref;   /* the ref of the request that registers the cluster-wide name */
     uint64_t leases_ref; /* the ref of the call to the coordinator that the starts are waiting for, or 0 */

@@ -168,7 +168,8 @@ struct vm_shared {
      * fails. */
     int (*load_native)(void *ctx, const char *path, const char **why);
     /* Begins a graceful shutdown of the host; returns false if one has already begun. `why` (may be NULL)
-     * is logged as the reason. NULL if the host has no shutdown function. Any thread. */
+     * describes a failed start-up, and is logged. Such a call is ignored during a shutdown, which itself
+     * makes starts fail. NULL if the host has no shutdown function. Any thread. */
     bool (*shutdown)(void *ctx, struct thread *t, int exit_code, const char *why);
     struct printer printer;
     struct profiler profiler;

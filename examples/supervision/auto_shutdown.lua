@@ -49,3 +49,6 @@ while dozor.whereis("worker-1") do dozor.sleep(1) end
 print("worker-1 is done, the supervisor runs: " .. tostring(dozor.supervisor.is_running(all)))
 dozor.cast("worker-2", "crash")
 await_end(all, "all_significant")
+
+-- Without this call, the exit code would be 1, because a significant child has failed.
+dozor.shutdown(0)

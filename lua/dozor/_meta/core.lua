@@ -1036,7 +1036,7 @@ function core.ferror_address() end
 
 ---Begins a graceful shutdown of the host, and does not wait for it.
 ---@param exit_code integer
----@param reason? string
+---@param reason? string why the start-up has failed; such a call is ignored during a shutdown
 ---@return boolean has_begun false if the host was already stopping
 function core.shutdown(exit_code, reason) end
 

@@ -36,7 +36,8 @@ local dozor = {}
 ---  runs as a *plain process*, which has no callbacks and reads its messages with `receive`. A table or a
 ---  function runs on this worker, and keeps its upvalues
 ---@param args? any[] the arguments of `init` or of the function, up to the largest integer key. The arguments
----  are copied like a message. To share a table or a socket with a function, use a closure
+---  are copied like a message. To share a table or a socket with a function, use a closure. A table with
+---  named fields raises `bad_argument`
 ---@param opts? dozor.SpawnOptions
 ---@return dozor.Pid pid
 ---@return dozor.Monitor? ref the monitor's reference, if `opts.monitor` is set
@@ -512,7 +513,7 @@ function dozor.object(properties) end
 function dozor.on_shutdown(fn) end
 
 ---Starts a graceful shutdown of the host, as SIGTERM does, and returns immediately. The program then exits
----with this code.
+---with this code. During the shutdown, a fatal error or another call replaces a code of 0, but no other code.
 ---@param code? integer default 0
 function dozor.shutdown(code) end
 

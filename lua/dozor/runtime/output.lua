@@ -36,7 +36,7 @@ end
 
 --- Shuts down the host because the reader has closed stdout. Output during the shutdown is dropped.
 local function reader_gone()
-  if core.shutdown(SIGPIPE_EXIT) then core.exit "shutdown" end
+  if not core.is_stopping() and core.shutdown(SIGPIPE_EXIT) then core.exit "shutdown" end
   if isyieldable() then pause(PAUSE_MS) end
 end
 

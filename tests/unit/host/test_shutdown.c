@@ -207,10 +207,11 @@ static void a_process_that_does_not_end_in_time_is_killed(void **state)
     assert_int_equal(dz_host_process_count(f->host), 0);
 }
 
-static void first_exit_code_wins(void **state)
+static void first_nonzero_exit_code_wins(void **state)
 {
     struct hosted *f = *state;
     assert_int_equal(add_hook(f, start_witness(f, "deaf"), SHUTDOWN_HOOKS), 0);
+    dz_host_shutdown(f->host, 0);
     dz_host_shutdown(f->host, 5);
     dz_host_shutdown(f->host, 6);
     seen_await(&f->heard, 1);
@@ -281,7 +282,7 @@ int main(void)
         TEST(a_hook_that_does_not_end_in_time_is_killed),
         TEST(hook_that_cannot_be_monitored_leaves_no_stale_timeout),
         TEST(a_process_that_does_not_end_in_time_is_killed),
-        TEST(first_exit_code_wins),
+        TEST(first_nonzero_exit_code_wins),
         TEST(process_spawned_during_shutdown_is_also_stopped),
         TEST(cluster_keeps_the_host_running_and_is_left_at_shutdown),
         cmocka_unit_test(number_of_hooks_is_limited),

@@ -7,10 +7,7 @@
 ---           { port = 5432 }                   a port that accepts connections on 127.0.0.1 (or host =),
 ---           { http = "http://127.0.0.1:8080/healthz" }   or a URL that responds with a status below 400;
 ---                                             by default init does not wait
----   ready_timeout_ms = 30000,                 the child's start_timeout_ms (5000 by default) also applies
----   stop_signal = "sigterm",
----   stop_timeout_ms = 4000,                   after this time the whole process group is killed;
----                                             the child's shutdown_timeout_ms should be longer
+---   stop_signal = "sigterm",                  asks the program to stop
 ---   log_level = "info",                       each line of output is logged at this level; false drops it
 --- }
 ---
@@ -18,9 +15,19 @@
 --- code is 0, and otherwise { code = "program_ended", exit_code = 3 } or { ..., signal = 9 }. With restart =
 --- "transient", the program is therefore restarted only if it failed.
 ---
---- The program runs in its own process group. The group is killed when the dozor process ends, even if the
---- host itself is killed. A descendant that has left the group is not killed. If the dozor process is killed,
---- the program is killed immediately, without first receiving stop_signal.
+--- The child spec has the time limits: start_timeout_ms to become ready, and shutdown_timeout_ms to stop.
+--- Both are 5000 by default. Without a supervisor, the timeouts of dozor.spawn and dozor.stop apply.
+---
+--- stop_signal goes to the main process only, so that a server can let its workers finish. A subprocess gets
+--- the signal once its parent has exited. In a string with several commands, the main process is sh, which
+--- passes no signals on and does not exit on "sigint"; write "cd app && exec node app.js" to replace it.
+---
+--- The program runs in its own process group. The whole group is killed at once when the dozor process ends,
+--- for example at a time limit. If the host itself is killed, the group gets SIGTERM, and SIGKILL 4 s later.
+--- A descendant that has left the group is not killed.
+---
+--- The program does not inherit PGPASSWORD, OTEL_EXPORTER_OTLP_*HEADERS or DOZOR_*, which may contain the
+--- node's secrets; `env` can set them. A line of output is cut after 8192 bytes, and marked "[truncated]".
 ---
 ---     call "status"                              -> { pid = 4711, uptime_ms = 12000 }
 ---     call { op = "signal", signal = "sighup" }  -> true
@@ -37,8 +44,8 @@ ffi.cdef 'int dozor_getpgid(int) __asm__("getpgid");'
 
 local M = { version = 1 }
 
-local KNOWN =
-  { "command", "cwd", "env", "ready", "ready_timeout_ms", "stop_signal", "stop_timeout_ms", "log_level" }
+local KNOWN = { "command", "cwd", "env", "ready", "stop_signal", "log_level" }
+local MOVED_TO_SPEC = { ready_timeout_ms = "start_timeout_ms", stop_timeout_ms = "shutdown_timeout_ms" }
 local LEVELS = { debug = true, info = true, warn = true, error = true }
 local MAX_LINE_BYTES = 8192
 local READ_BYTES = 65536 -- the size of libuv's read buffer
@@ -48,10 +55,10 @@ local RETRY_MS = 50
 --- A shell script that starts a guard and then execs the program. This process holds the other end of the
 --- guard's descriptor 3, and the guard kills the process group when that end closes. The program does not
 --- inherit the descriptor. The outer parentheses keep the guard from being a child of the program, which
---- might wait for all of its children.
+--- might wait for all of its children. The group gets time to stop only if the program is still running.
 local GUARD = [[
 ( (trap '' TERM INT HUP QUIT USR1 USR2; read -r _ <&3
-   kill -TERM 0; command -p sleep "$0"; kill -KILL 0) </dev/null >/dev/null 2>&1 & )
+   kill -0 $$ && kill -TERM 0 && command -p sleep 4; kill -KILL 0) </dev/null >/dev/null 2>&1 & )
 exec 3<&-
 exec "$@"]]
 
@@ -65,10 +72,13 @@ local function check_signal(argument, name)
   if not is_signal(name) then check.fail(argument, 'the name of a signal, such as "sigterm"', name) end
 end
 
-local function check_limit(name, value)
-  if type(value) ~= "number" or not (value >= 0 and value < 2 ^ 31) then
-    check.fail(name, "milliseconds (a number >= 0)", value)
+local function check_names(options)
+  for name, field in pairs(MOVED_TO_SPEC) do
+    if type(options) == "table" and options[name] ~= nil then
+      check.fail(name, ("absent (set %s in the child spec instead)"):format(field), options[name])
+    end
   end
+  check.options("options", options, KNOWN)
 end
 
 local function check_ready(ready)
@@ -107,8 +117,6 @@ local function check_all(o)
     end
   end
   check_signal("stop_signal", o.stop_signal)
-  check_limit("stop_timeout_ms", o.stop_timeout_ms)
-  check.time("ready_timeout_ms", o.ready_timeout_ms)
   if o.log_level and not LEVELS[o.log_level] then
     check.fail("log_level", '"debug", "info", "warn", "error" or false', o.log_level)
   end
@@ -117,8 +125,8 @@ end
 
 local function is_executable(path) return dozor.uv.fs_access(path, "X") and not is_directory(path) end
 
---- Raises an error if the program does not exist. After the start, the only symptom would be an exit code.
-local function check_program(name, cwd, path)
+local function is_program(name, options)
+  local cwd, path = options.cwd, options.env and options.env.PATH
   local found
   if name:sub(1, 1) == "/" then
     found = is_executable(name)
@@ -129,7 +137,14 @@ local function check_program(name, cwd, path)
       found = found or is_executable(dir .. "/" .. name)
     end
   end
-  if not found then check.fail("command[1]", "an existing executable", name) end
+  return found
+end
+
+--- Makes a simple command replace its shell, so that the program gets the signals. bash does this by itself,
+--- but dash does not.
+local function script_of(command, options)
+  local name = not command:find "[;&|()\n]" and command:match "^%S+"
+  return name and is_program(name, options) and "exec " .. command or command
 end
 
 --- Like tostring, but does not round large integers.
@@ -150,11 +165,14 @@ end
 
 local function command_of(options)
   local command = options.command
-  if type(command) == "string" then return { "/bin/sh", "-c", command } end
+  if type(command) == "string" then return { "/bin/sh", "-c", script_of(command, options) } end
   if type(command) ~= "table" or type(command[1]) ~= "string" then
     check.fail("command", "a list that starts with the program name, or a shell command", command)
   end
-  check_program(command[1], options.cwd, options.env and options.env.PATH)
+  -- After the start, the only symptom of a missing program would be an exit code.
+  if not is_program(command[1], options) then
+    check.fail("command[1]", "an existing executable", command[1])
+  end
   local list = {}
   for i, word in ipairs(command) do
     list[i] = text_of(word)
@@ -162,8 +180,15 @@ local function command_of(options)
   return list
 end
 
+local function is_private(name)
+  return name == "PGPASSWORD" or name:find "^DOZOR_" or name:find "^OTEL_EXPORTER_OTLP_.*HEADERS$"
+end
+
 local function environment_of(changes)
   local all, list = dozor.uv.os_environ(), {}
+  for name in pairs(all) do
+    if is_private(name) then all[name] = nil end
+  end
   for name, value in pairs(changes or {}) do
     all[name] = value or nil
   end
@@ -178,27 +203,28 @@ end
 --- Logs each line of output and, during the start, checks it for readiness. Returns a function that reads the
 --- remaining output synchronously.
 local function read_lines(program, pipe, stream)
-  local rest = ""
+  local rest = "" ---@type string? the unfinished line; nil while the end of a truncated line is skipped
   local function take(line)
+    if #line > MAX_LINE_BYTES then line = line:sub(1, MAX_LINE_BYTES) .. " [truncated]" end
     program.last_line = line
     if program.on_line then program.on_line(line) end
     if program.log then program.log(line, { program = program.name, stream = stream }) end
   end
   local function read(_, data)
     if not data then
-      if rest ~= "" then take(rest) end
+      if rest and rest ~= "" then take(rest) end
       pipe:close()
       return
     end
     local from, stop = 1, data:find("\n", 1, true)
     while stop do
-      take((rest .. data:sub(from, stop - 1)):sub(1, MAX_LINE_BYTES))
+      if rest then take(rest .. data:sub(from, stop - 1)) end
       rest, from, stop = "", stop + 1, data:find("\n", stop + 1, true)
     end
-    rest = rest .. data:sub(from)
-    if #rest > MAX_LINE_BYTES then
-      take(rest:sub(1, MAX_LINE_BYTES))
-      rest = ""
+    rest = rest and rest .. data:sub(from)
+    if rest and #rest > MAX_LINE_BYTES then
+      take(rest)
+      rest = nil
     end
   end
   -- libuv reads up to 2 MiB at a time, which may be a million lines. Pause after each full buffer, so that
@@ -236,12 +262,12 @@ local function start(options)
   local uv = dozor.uv
   local command = command_of(options)
   local program =
-    { name = command[1]:gsub("^.*/", ""), started = dozor.now(), stop_timeout_ms = options.stop_timeout_ms }
+    { name = command[1]:gsub("^.*/", ""), started = dozor.now(), stop_signal = options.stop_signal }
   if options.log_level ~= false then program.log = dozor.log[options.log_level] end
   local out, child_out = output_pipe()
   local err, child_err = output_pipe()
   local guard = uv.new_pipe(false)
-  local args = { "-c", GUARD, tostring(math.ceil(options.stop_timeout_ms / 1000)) }
+  local args = { "-c", GUARD, "sh" }
   for _, words in ipairs { env_prefix(options.env), command } do
     table.move(words, 1, #words, #args + 1, args)
   end
@@ -255,7 +281,7 @@ local function start(options)
     for _, drain in ipairs(program.drains) do
       drain()
     end
-    program.ended = { exit_code = code, signal = signal ~= 0 and signal or nil }
+    program.ended = signal ~= 0 and { signal = signal } or { exit_code = code }
     if program.on_end then
       program.on_end()
     else
@@ -277,27 +303,32 @@ end
 --- Kills the rest of the program's process group.
 local function kill_group(program) dozor.uv.kill(-program.pid, "sigkill") end
 
-local function runs_in_group(pid, group)
+--- Returns the pid of a process's parent, if the process is alive and in the group.
+local function parent_of(pid, group)
   local file = ffi.C.dozor_getpgid(pid) == group and io.open("/proc/" .. pid .. "/stat")
-  if not file then return false end
-  local state = (file:read "*a" or ""):match "^.*%) (%a)"
+  if not file then return end
+  local state, parent = (file:read "*a" or ""):match "^.*%) (%a) (%d+)"
   file:close()
-  return state ~= nil and state ~= "Z"
+  if state ~= "Z" then return tonumber(parent) end
 end
 
---- True if the program's process group contains any live process besides the guard.
-local function has_descendants(program)
-  local count, entries = 0, dozor.uv.fs_scandir "/proc"
-  if not entries then return false end
+--- Lists the live processes of the program's group whose parents have exited. The guard is one of them.
+local function orphans_of(program)
+  local parents, orphans, entries = {}, {}, dozor.uv.fs_scandir "/proc"
+  if not entries then return orphans end
   for name in dozor.uv.fs_scandir_next, entries do
-    if tonumber(name) and runs_in_group(tonumber(name), program.pid) then count = count + 1 end
+    local pid = tonumber(name)
+    if pid then parents[pid] = parent_of(pid, program.pid) end
   end
-  return count > 1
+  for pid, parent in pairs(parents) do
+    if not parents[parent] then orphans[#orphans + 1] = pid end
+  end
+  return orphans
 end
 
 local function reason_of(program)
   local ended = program.ended
-  if ended.exit_code == 0 and not ended.signal then return "normal" end
+  if ended.exit_code == 0 then return "normal" end
   local how = ended.signal and "was terminated by signal " .. ended.signal
     or "exited with code " .. ended.exit_code
   return {
@@ -339,21 +370,14 @@ local function address_of(ready)
   return host, tonumber(port) or 80, request:format(path, host)
 end
 
---- Waits until the program is ready. Raises an error if the program exits first or the timeout expires.
-local function wait_until_ready(program, options)
-  local ready = options.ready
-  local deadline = math.huge
-  if options.ready_timeout_ms ~= "infinity" then deadline = dozor.now() + options.ready_timeout_ms end
+--- Waits until the program is ready. Raises an error if the program exits first.
+local function wait_until_ready(program, ready)
   local host, port, request
   if not ready.line then
     host, port, request = address_of(ready)
   end
   local is_ready = false
   while not is_ready and not program.ended do
-    local left = deadline - dozor.now()
-    if left <= 0 then
-      error(("%s was not ready within %d ms"):format(program.name, options.ready_timeout_ms), 0)
-    end
     local ok, found = pcall(dozor.await, function(done)
       program.on_end = function() done(false) end
       if ready.line then
@@ -363,7 +387,7 @@ local function wait_until_ready(program, options)
       else
         try_port(host, port, request, done)
       end
-    end, left)
+    end, "infinity")
     is_ready = ok and found
     if not is_ready and not ready.line and not program.ended then dozor.sleep(RETRY_MS) end
   end
@@ -378,16 +402,15 @@ end
 -- ---------------------------------------------------------------------------------------------- behaviour --
 
 function M.init(options)
-  check.options("options", options, KNOWN)
-  local o = { ready_timeout_ms = 30000, stop_signal = "sigterm", stop_timeout_ms = 4000, log_level = "info" }
+  check_names(options)
+  local o = { stop_signal = "sigterm", log_level = "info" }
   for name, value in pairs(options or {}) do
     o[name] = value
   end
   check_all(o)
   local program = start(o)
-  program.stop_signal = o.stop_signal
   if o.ready then
-    local ok, err = pcall(wait_until_ready, program, o)
+    local ok, err = pcall(wait_until_ready, program, o.ready)
     if not ok then
       kill_group(program)
       error(err, 0)
@@ -409,7 +432,7 @@ function M.handle_info(msg, program)
   kill_group(program)
   local reason = reason_of(program)
   if reason ~= "normal" then
-    dozor.log.error("program exited", {
+    dozor.log.error(reason.signal and "program was terminated by a signal" or "program exited", {
       program = program.name,
       exit_code = reason.exit_code,
       signal = reason.signal,
@@ -419,18 +442,28 @@ function M.handle_info(msg, program)
   dozor.exit(reason)
 end
 
---- Waits up to stop_timeout_ms for the whole process group, not only for the program. A shell exits
---- immediately, while the command that it runs may still be saving its data.
+--- Stops the processes that the program has left behind, and waits for them. A shell exits immediately,
+--- without passing the signal on to the command that it runs.
+local function stop_orphans(program)
+  local is_signalled, orphans = {}, orphans_of(program)
+  while #orphans > 1 do
+    for _, pid in ipairs(orphans) do
+      if not is_signalled[pid] then dozor.uv.kill(pid, program.stop_signal) end
+      is_signalled[pid] = true
+    end
+    dozor.sleep(RETRY_MS)
+    orphans = orphans_of(program)
+  end
+end
+
+--- Waits for the whole process group. Whoever stops this process enforces the time limit.
 function M.terminate(_, program)
   if not program.ended then
-    local deadline = dozor.now() + program.stop_timeout_ms
-    pcall(dozor.await, function(done)
+    dozor.await(function(done)
       program.on_end = done
-      dozor.uv.kill(-program.pid, program.stop_signal)
-    end, program.stop_timeout_ms)
-    while dozor.now() < deadline and has_descendants(program) do
-      dozor.sleep(RETRY_MS)
-    end
+      dozor.uv.kill(program.pid, program.stop_signal)
+    end, "infinity")
+    stop_orphans(program)
   end
   kill_group(program)
 end

@@ -379,13 +379,13 @@ static uint32_t open_detail(const struct sup_failure *f, struct read *r)
     return f->detail != NULL && read_map(r, &count) == OK ? count : 0;
 }
 
-/* Returns the detail's message, truncated to fit. If there is none, returns the code's default message. */
+/* Returns the detail's message, truncated to fit. If there is none, returns a default message. */
 static const char *detail_text(const struct sup_failure *f, char text[DETAIL_MAX])
 {
     const char *message;
     size_t len;
     if (f->detail == NULL || !read_find_string(f->detail, f->detail_len, "message", &message, &len))
-        return err_text(f->code);
+        return f->code == ERR_TIMEOUT ? "not started within start_timeout_ms" : err_text(f->code);
     snprintf(text, DETAIL_MAX, "%.*s", (int)len, message);
     return text;
 }

@@ -82,7 +82,7 @@ end
 ---@param prelude? string JavaScript that runs before the page's own scripts
 function M.open(url, prelude)
   local port = free_port()
-  local driver = dozor.spawn("program", { { command = { find "chromedriver", "--port=" .. port }, ready = { port = port }, ready_timeout_ms = LIMIT_MS,
+  local driver = dozor.spawn("program", { { command = { find "chromedriver", "--port=" .. port }, ready = { port = port },
     log_level = "debug" } }, { link = true, timeout_ms = LIMIT_MS })
   local flags = { unpack(FLAGS) }
   if dozor.uv.getuid() == 0 then flags[#flags + 1] = "--no-sandbox" end -- Chromium does not start as root otherwise

@@ -29,7 +29,7 @@ local function start_cluster()
   file:write(CONFIG:format(port, port + 2, here, port + 2, here, port + 3))
   file:close()
   local cluster = dozor.spawn("program", { { command = { dozor.uv.exepath(), "up", folder .. "/cluster.lua" }, ready = { line = "the shop is open" },
-    env = { DOZOR_DASHBOARD_KEY = "a+b" }, ready_timeout_ms = 120000, stop_timeout_ms = 20000 } }, { link = true, timeout_ms = 120000 })
+    env = { DOZOR_DASHBOARD_KEY = "a+b" } } }, { link = true, timeout_ms = 120000 })
   return port, function()
     dozor.stop(cluster, "normal", 30000)
     os.remove(folder .. "/cluster.lua")

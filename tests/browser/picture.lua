@@ -29,7 +29,7 @@ config:close()
 
 local cluster = dozor.spawn("program", { {
   command = { dozor.uv.exepath(), "up", "--dashboard", "127.0.0.1:" .. port, "--store", work .. "/state", work .. "/cluster.lua" },
-  env = { DOZOR_DASHBOARD_KEY = "picture", SERVICES_URL = "http://127.0.0.1:" .. port + 9 }, ready = { port = port }, stop_timeout_ms = 20000,
+  env = { DOZOR_DASHBOARD_KEY = "picture", SERVICES_URL = "http://127.0.0.1:" .. port + 9 }, ready = { port = port },
 } }, { link = true, timeout_ms = 60000 })
 local page = browser.open(("http://127.0.0.1:%d/?key=picture"):format(port))
 page:resize(1280, 800)

@@ -19,7 +19,7 @@ local folder = assert(dozor.uv.fs_mkdtemp((os.getenv "TMPDIR" or "/tmp") .. "/ti
 local cluster = dozor.spawn("program", { {
   command = { dozor.uv.exepath(), "up", "--workers", "1", "--store", folder, here .. "/../../examples/tickets/cluster.lua" },
   env = { DOZOR_PORT_BASE = tostring(port), SERVICES_URL = "http://127.0.0.1:" .. port + 6 },
-  ready = { line = "ADMIN=admin%." }, ready_timeout_ms = 120000, stop_timeout_ms = 20000,
+  ready = { line = "ADMIN=admin%." },
 } }, { link = true, timeout_ms = 120000 })
 local page = browser.open(("http://127.0.0.1:%d/"):format(port), "setInterval = () => {}") -- the periodic reload would hide a broken stream
 

@@ -39,6 +39,9 @@ describe("program", function()
     local reason = down(ref)
     equal({ reason.code, reason.exit_code, reason.message }, { "program_ended", 3, "sh exited with code 3: out of paper" })
     _, ref = start { command = "kill -9 $$" }
+    reason = down(ref)
+    equal({ reason.signal, reason.exit_code }, { 9 })
+    _, ref = start { command = "perl -e 'kill 9, $$'" } -- no shell stays behind to turn the signal into a code
     equal(down(ref).signal, 9)
   end)
 
@@ -53,7 +56,7 @@ describe("program", function()
   it("gets long numbers and any variable, and can open /dev/stdout", function()
     local _, ref = start { command = { "printenv", "a.b", "missing" }, env = { ["a.b"] = 123456789012345 } }
     equal(down(ref).message, "printenv exited with code 1: 123456789012345")
-    dozor.stop((start { command = "echo ready >/dev/stdout && exec sleep 100", ready = { line = "^ready$" }, ready_timeout_ms = "infinity" }))
+    dozor.stop((start { command = "echo ready >/dev/stdout && exec sleep 100", ready = { line = "^ready$" } }))
   end)
 
   it("is stopped together with its descendants, by signal or by force", function()
@@ -63,9 +66,9 @@ describe("program", function()
     dozor.stop(pid)
     for _, each in ipairs(pids) do wait_until(function() return not is_running(each) end) end
     local began = dozor.now()
-    pid = start { command = "trap '' TERM; echo ready; while :; do sleep 0.01; done", ready = { line = "ready" }, stop_timeout_ms = 100 }
+    pid = start { command = "trap '' TERM; echo ready; while :; do sleep 0.01; done", ready = { line = "ready" } }
     local stubborn = program.status(pid).pid
-    dozor.stop(pid)
+    dozor.stop(pid, "shutdown", 100)
     truthy(dozor.now() - began < 4000)
     wait_until(function() return not is_running(stubborn) end)
   end)
@@ -76,6 +79,40 @@ describe("program", function()
     dozor.stop((start { command = "sh -c '" .. inner .. "'; true", ready = { line = "ready" } }))
     equal(io.open(path):read "*l", "saved")
     os.remove(path)
+  end)
+
+  it("leaves it to a server to stop its workers, also under a shell", function()
+    local server = [[perl -e 'pipe R, W; if (!fork) { close W; <R>; open F, ">$ARGV[0]"; print F "finished"; exit }
+      $SIG{TERM} = sub { close W; wait; exit }; syswrite STDOUT, "ready\n"; sleep 1 while 1' ]]
+    for _, form in ipairs { "exec %s", "%s; true" } do
+      local path = os.tmpname()
+      dozor.stop((start { command = form:format(server .. path), ready = { line = "ready" } }))
+      equal(io.open(path):read "*a", "finished")
+      os.remove(path)
+    end
+  end)
+
+  it("kills a subprocess that outlives the program at the time limit", function()
+    local path = os.tmpname()
+    local command = ("trap '' TERM; sleep 1000 & trap - TERM; echo $! > %s; echo ready; wait"):format(path)
+    local pid = start { command = command, ready = { line = "ready" } }
+    local stubborn, began = io.open(path):read "*n", dozor.now()
+    os.remove(path)
+    dozor.stop(pid, "shutdown", 100)
+    wait_until(function() return not is_running(stubborn) end)
+    truthy(dozor.now() - began < 4000)
+  end)
+
+  it("marks a line that it has cut, and drops only the rest of that line", function()
+    local function last_line(text)
+      local _, ref = start { command = { "perl", "-e", "print " .. text .. "; exit 1" } }
+      return down(ref).message:match ": (.*)"
+    end
+    local longest = ("x"):rep(8192)
+    equal(last_line [["x" x 8192]], longest)
+    equal(last_line [["x" x 8193, "\n"]], longest .. " [truncated]")
+    equal(last_line [["x" x 10000, "y" x 200000, "\n"]], longest .. " [truncated]")
+    equal(last_line [["x" x 200000, "\nnext"]], "next")
   end)
 
   it("does not outlive a process that is killed", function()
@@ -112,14 +149,15 @@ describe("program", function()
     equal(wrong({}).argument, "command")
     equal(wrong({ comand = "true" }).argument, "options")
     for name, value in pairs {
-      cwd = "/no/such", env = "A=1", stop_signal = "sigfoo", stop_timeout_ms = "1s", ready_timeout_ms = -1, log_level = "loud", ready = {},
+      cwd = "/no/such", env = "A=1", stop_signal = "sigfoo", stop_timeout_ms = 1000, ready_timeout_ms = 1000, log_level = "loud", ready = {},
     } do
       equal(wrong({ command = "sleep 1000", [name] = value }).argument, name)
     end
     equal(wrong({ command = "sleep 1000", ready = { line = "(" } }).argument, "ready.line")
     equal(wrong({ command = "sleep 1000", ready = { port = "http" } }).argument, "ready.port")
     contains(wrong({ command = "echo no licence; exit 4", ready = { line = "^ready" } }).message, "did not become ready: sh exited with code 4: no licence")
-    contains(wrong({ command = "sleep 1000", ready = { line = "ready" }, ready_timeout_ms = 50 }).message, "not ready within 50 ms")
+    local never = { id = "p", behavior = "program", start_timeout_ms = 50, args = { { command = "sleep 1000", ready = { line = "ready" } } } }
+    contains(raises("timeout", dozor.supervisor.start, { children = { never } }).message, "start_timeout_ms")
   end)
 
   it("reads long output without newlines about as fast as other output", function()
@@ -138,7 +176,7 @@ describe("program", function()
   end)
 
   it("is killed with its process, and never runs alongside its replacement", function()
-    local pid = start { command = "trap '' TERM; echo ready; exec sleep 60", ready = { line = "ready" }, stop_timeout_ms = 60000 }
+    local pid = start { command = "trap '' TERM; echo ready; exec sleep 60", ready = { line = "ready" } }
     local stubborn = program.status(pid).pid
     dozor.kill(pid)
     wait_until(function() return not is_running(stubborn) end)

@@ -462,7 +462,9 @@ function Flow.queue(supervisor, id) end
 ---@field child_template? dozor.ChildSpec
 ---@field restart_intensity? dozor.RestartIntensity
 ---Stops the supervisor when any or all of its significant children have ended and will not restart. The
----default is "never".
+---default is "never". If the host then has nothing left to run, it exits: with code 1 if a significant child
+---has failed, also in a nested supervisor that is itself significant. A host that is in a cluster or has a
+---shared supervisor keeps running.
 ---@field auto_shutdown? "never"|"any_significant"|"all_significant"
 ---@field name? string the supervisor's cluster-wide name
 ---@field global? string an alias for `name`
@@ -830,14 +832,15 @@ function Flow.queue(supervisor, id) end
 ---@class dozor.ProgramOptions
 ---@field command string[]|string the program and its arguments; a string is run by sh
 ---@field cwd? string the working directory
----@field env? table<string, string|false> added to the host's environment; false removes a variable
+---Added to the host's environment; false removes a variable. `PGPASSWORD`, `OTEL_EXPORTER_OTLP_*HEADERS` and
+---`DOZOR_*` are not inherited.
+---@field env? table<string, string|false>
 ---The readiness condition that `init` waits for: a line of output that matches a pattern, an open port, or a
----URL that responds. By default, `init` does not wait.
+---URL that responds. By default, `init` does not wait. The child's `start_timeout_ms` limits the wait.
 ---@field ready? { line?: string, port?: integer, host?: string, http?: string }
----@field ready_timeout_ms? number default 30000
----@field stop_signal? string default "sigterm"
----How long to wait after `stop_signal` before killing the program's process group; default 4000.
----@field stop_timeout_ms? number
+---Sent to the main process; default "sigterm". After the child's `shutdown_timeout_ms`, the whole process
+---group is killed.
+---@field stop_signal? string
 ---The level at which the program's output is logged; default "info". Use false to discard the output.
 ---@field log_level? "debug"|"info"|"warn"|"error"|false
 

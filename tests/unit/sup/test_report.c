@@ -93,8 +93,8 @@ static void start_error_from_outside_the_child_keeps_its_code_and_fields(void **
         text, "{code = \"behavior_not_found\", message = \"looked everywhere (supervisor sup, child d)\", "
               "supervisor_id = \"sup\", child_id = \"d\", places = \"here\"}");
     start_error(ERR_TIMEOUT, NULL, text, sizeof text);
-    assert_string_equal(text, "{code = \"timeout\", message = \"timed out (supervisor sup, child d)\", "
-                              "supervisor_id = \"sup\", child_id = \"d\"}");
+    assert_string_equal(text, "{code = \"timeout\", message = \"not started within start_timeout_ms "
+                              "(supervisor sup, child d)\", supervisor_id = \"sup\", child_id = \"d\"}");
     start_error(ERR_NOCONNECTION, "\"no table\"", text, sizeof text);
     assert_non_null(strstr(text, "code = \"noconnection\""));
 }

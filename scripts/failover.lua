@@ -8,7 +8,7 @@ local function id(name, offset) return ("%s@127.0.0.1:%d"):format(name, base + o
 
 return {
   cluster = { seeds = { id("supervisor", 0) } },
-  behaviors = { "../behaviors", "../examples/supervision/failover/behaviors" },
+  behaviors = { "../examples/supervision/behaviors", "../examples/supervision/failover/behaviors" },
   nodes = {
     { id = id("supervisor", 0), script = "../examples/supervision/failover/main.lua" },
     { id = id("worker1", 1) },

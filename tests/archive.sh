@@ -28,7 +28,7 @@ make_root() {
   printf "hosts: files\npasswd: files\n" >"$root/etc/nsswitch.conf"
   cp -a "$unpacked" "$root$prefix"
   ln -s "$prefix/bin/dozor" "$root/bin/dozor"
-  cp -r "$source_dir/tests" "$root/work/"
+  cp -rL "$source_dir/tests" "$root/work/"
 }
 
 # inside [NAME=VALUE...] COMMAND...: runs a command in the root's /work. For arm64, a user namespace confines the registration of

@@ -6,6 +6,6 @@ dozor.supervisor.start {
   strategy = "rest_for_one",
   children = {
     { id = "clock", behavior = "program", args = { { command = "echo ready; sleep 1; echo broken; exit 3", ready = { line = "ready" } } } },
-    { id = "reader", behavior = "counter" },
+    { id = "reader", behavior = "cache" },
   },
 }

@@ -2,6 +2,7 @@
 # control.sh DOZOR - a running node, asked from outside.
 dozor="$1"
 source "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
+write behaviors/counter.lua <"$(dirname "${BASH_SOURCE[0]}")/../../examples/supervision/behaviors/counter.lua"
 export XDG_RUNTIME_DIR="$work"
 
 start_shop() {

@@ -45,7 +45,7 @@ int dozor_plugin(dz_host *host) { return dz_host_register_selector(host, "here",
   write selected.lua <<<'local dozor = require "dozor"
 dozor.load_native(arg[1])
 dozor.load_native(arg[1])
-local sup = dozor.supervisor.start { node_selector = "here", children = { { id = "c", behavior = "counter" } } }
+local sup = dozor.supervisor.start { node_selector = "here", children = { { id = "c", behavior = "cache" } } }
 print(dozor.supervisor.child(sup, "c").node_id)
 dozor.supervisor.stop(sup)'
   run 0 c++ -Wall -Wextra -Werror -shared -fPIC -I"$work/prefix/include" "$work/plugin.cc" -o "$work/plugin.so"
@@ -69,7 +69,7 @@ int dozor_plugin(dz_host *host)
 }'
   write hangs.lua <<<'local dozor = require "dozor"
 local function start(name)
-  return pcall(dozor.supervisor.start, { node_selector = name, children = { { id = "c", behavior = "counter" } } })
+  return pcall(dozor.supervisor.start, { node_selector = name, children = { { id = "c", behavior = "cache" } } })
 end
 assert(not start "hangs")
 assert(start "here" or start "here" or start "here" or start "here")

@@ -7,5 +7,6 @@ foreach(name three_hosts fifty_hosts)
   target_link_libraries(test_${name} PRIVATE dozor_core PkgConfig::CMOCKA lua PkgConfig::LIBUV PkgConfig::OPENSSL
     Threads::Threads ${CMAKE_DL_LIBS} m)
 endforeach()
+target_compile_definitions(test_three_hosts PRIVATE EXAMPLE_BEHAVIORS="${PROJECT_SOURCE_DIR}/examples/supervision/behaviors")
 dz_test(integration/three_hosts LABELS tsan COMMAND test_three_hosts)
 dz_test(integration/fifty_hosts LABELS release_only COMMAND test_fifty_hosts)

@@ -76,7 +76,7 @@ local function call_all(module)
   for name, value in pairs(module) do
     if type(value) == "table" and name ~= "uv" then call_all(value) end
     if type(value) == "function" then
-      for _, args in ipairs { {}, { "x" }, { "x", "y" }, { { port = 0, behavior = "worker" } }, { "http://127.0.0.1:1/" } } do
+      for _, args in ipairs { {}, { "x" }, { "x", "y" }, { { port = 0, behavior = "cache" } }, { "http://127.0.0.1:1/" } } do
         pcall(value, unpack(args))
       end
     end

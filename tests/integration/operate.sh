@@ -294,7 +294,7 @@ commands_and_the_store_work_when_all_threads_are_busy() {
   write full.lua <<'LUA'
 local dozor = require "dozor"
 local ok, err
-repeat ok, err = pcall(dozor.spawn, "counter", nil, { own_worker = true }) until not ok
+repeat ok, err = pcall(dozor.spawn, "cache", nil, { own_worker = true }) until not ok
 dozor.supervisor.start { name = "safe", children = { { id = "eve", behavior = "account" } } }
 print(err.message)
 LUA

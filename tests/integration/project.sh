@@ -165,7 +165,7 @@ local test = require "dozor.test"
 
 test("a child of a crashed node runs again on another", function()
   local node = test.start_node()
-  local sup = dozor.supervisor.start { node_selector = "round_robin", children = { { id = "a", behavior = "counter" }, { id = "b", behavior = "counter" } } }
+  local sup = dozor.supervisor.start { node_selector = "round_robin", children = { { id = "a", behavior = "cache" }, { id = "b", behavior = "cache" } } }
   test.equal(dozor.supervisor.child(sup, "b").node_id, node)
   test.crash_node(node)
   test.eventually(function() return dozor.supervisor.child(sup, "b").status == "running" end)

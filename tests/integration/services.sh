@@ -2,11 +2,12 @@
 # services.sh DOZOR - programs and connections whose host, or worker, is gone.
 dozor="$1"
 source "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
+write behaviors/counter.lua <"$(dirname "${BASH_SOURCE[0]}")/../../examples/supervision/behaviors/counter.lua"
 
 subprocess_and_its_descendants_exit_when_the_host_is_killed() {
   write keeper.lua <<'LUA'
 local command = "sleep 1000 & echo $! $$ > '" .. ... .. "'; echo ready; wait"
-require("dozor").spawn("program", { { command = command, ready = { line = "ready" }, stop_timeout_ms = 1000 } })
+require("dozor").spawn("program", { { command = command, ready = { line = "ready" } } })
 print "it runs"
 LUA
   start keeper "$dozor" run "$work/keeper.lua" "$work/pids"
@@ -16,6 +17,53 @@ LUA
   [ "${#pids[@]}" = 2 ] && kill -0 "${pids[@]}" || fail "it is not there: ${pids[*]}"
   kill -KILL "$started"
   wait_until 20 have_ended "${pids[@]}" || fail "it lives on"
+}
+
+host_exits_with_an_error_after_a_significant_child_has_failed() {
+  write job.lua <<'LUA'
+local depth, when = tonumber(arg[1]), arg[2]
+local spec = { auto_shutdown = when, children = {} }
+for i = 3, #arg do
+  spec.children[i - 2] = { id = "p" .. i, behavior = "program", significant = true, args = { { command = arg[i] } } }
+end
+for _ = 1, depth do
+  spec = { auto_shutdown = when, children = { { id = "in", supervisor = spec, significant = true, restart = "transient" } } }
+end
+require("dozor").supervisor.start(spec)
+LUA
+  local depth
+  for depth in 0 2; do
+    run 0 "$dozor" run "$work/job.lua" "$depth" any_significant "exec sleep 60" "exit 0"
+    run 1 "$dozor" run "$work/job.lua" "$depth" any_significant "exec sleep 60" "exit 3"
+    run 1 "$dozor" run "$work/job.lua" "$depth" all_significant "exit 3" "sleep 0.1"
+  done
+}
+
+error_during_a_shutdown_replaces_only_exit_code_0() {
+  write late.lua <<'LUA'
+local dozor = require "dozor"
+dozor.on_shutdown(function() dozor.shutdown(5) end)
+dozor.shutdown(tonumber(arg[1]))
+LUA
+  run 5 "$dozor" run "$work/late.lua" 0
+  run 3 "$dozor" run "$work/late.lua" 3
+}
+
+program_inherits_no_secrets_and_its_kills_are_logged() {
+  write secrets.lua <<'LUA'
+local dozor = require "dozor"
+dozor.spawn("program", { { command = "env; kill -9 $$", env = { DOZOR_GIVEN = "yes" } } })
+dozor.supervisor.stop(dozor.supervisor.start { children = { { id = "p", behavior = "program", shutdown_timeout_ms = 20,
+  args = { { command = "trap '' TERM; echo ready; exec sleep 60", ready = { line = "ready" } } } } } })
+LUA
+  run 0 env {PGPASSWORD,OTEL_EXPORTER_OTLP_{,TRACES_}HEADERS,DOZOR_DASHBOARD_KEY}=a=hunter2 PGUSER=app \
+    "$dozor" run "$work/secrets.lua"
+  expect err PGUSER=app
+  expect err DOZOR_GIVEN=yes
+  ! says err hunter2 || fail "a secret is inherited"
+  expect err "program was terminated by a signal"
+  ! says err exit_code || fail "a death by signal has an exit code"
+  expect err "did not exit within its shutdown_timeout_ms and was killed"
 }
 
 have_ended() {
@@ -122,7 +170,7 @@ a_flood_of_connections_leaves_descriptors_for_the_operator() {
   export XDG_RUNTIME_DIR="$work"
   local port fd fds=() begun=$SECONDS
   port="$(free_port)"
-  write flood.lua <<<"require('dozor').spawn('tcp_server', { { port = $port, behavior = 'worker' } }) print 'ready'"
+  write flood.lua <<<"require('dozor').spawn('tcp_server', { { port = $port, behavior = 'counter' } }) print 'ready'"
   start flood prlimit --nofile=200 "$dozor" run --workers 2 "$work/flood.lua"
   wait_until 20 says flood ready || fail "it does not start"
   for _ in {1..220}; do exec {fd}<>"/dev/tcp/127.0.0.1/$port" && fds+=("$fd"); done
@@ -244,6 +292,9 @@ LUA
 }
 
 run_tests \
+  host_exits_with_an_error_after_a_significant_child_has_failed \
+  error_during_a_shutdown_replaces_only_exit_code_0 \
+  program_inherits_no_secrets_and_its_kills_are_logged \
   exceeded_limits_and_an_unmarked_response_table_are_logged_once \
   sigterm_fails_readyz_and_answers_requests_before_the_supervisors_stop \
   shutdown_timeout_ms_cuts_off_a_request_and_the_log_reports_it \

@@ -130,7 +130,7 @@ a_query_waits_through_an_outage_but_not_after_a_permanent_error() {
 local dozor = require "dozor"
 local admin = require("dozor.pg").new(arg[1])
 local function allow(is_allowed) admin:query(("ALTER DATABASE paused ALLOW_CONNECTIONS %s"):format(is_allowed)) end
-dozor.supervisor.start_shared { name = "counters", child_template = { behavior = "counter" } }
+dozor.supervisor.start_shared { name = "counters", child_template = { behavior = "cache" } }
 assert(dozor.count "counters" == 0)
 allow(false)
 admin:query "SELECT pg_terminate_backend(pid, 5000) FROM pg_stat_activity WHERE datname = 'paused'"

@@ -99,6 +99,8 @@ static dz_host *new_host(void)
     dz_host_options options;
     dz_host *host = NULL;
     dz_host_options_init(&options);
+    options.behaviors = (const char *[]){EXAMPLE_BEHAVIORS};
+    options.behavior_count = 1;
     options.workers = 1;
     options.log_level = "error";
     assert_int_equal(dz_host_new(&host, &options), 0);

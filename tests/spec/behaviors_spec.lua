@@ -2,10 +2,11 @@ local dozor = require "dozor"
 
 describe("the registry of behaviours", function()
   it("finds the built-in ones by name", function()
-    for _, name in ipairs { "worker", "counter", "cache" } do
+    for _, name in ipairs { "pool", "program", "cache" } do
       truthy(dozor.behaviors.has(name), name)
       equal(type(dozor.behaviors.get(name)), "table")
     end
+    equal({ dozor.behaviors.has "dozor/worker", dozor.behaviors.has "dozor/counter" }, { false, false })
     equal(dozor.behaviors.has("no_such_thing"), false)
     equal(dozor.behaviors.get("no_such_thing"), nil)
   end)

@@ -8,5 +8,6 @@ local function id(name, offset) return ("%s@127.0.0.1:%d"):format(name, base + o
 return {
   cluster = { seeds = { id("a", 0) } },
   host = { log_level = "off" },
+  behaviors = { "../behaviors" },
   nodes = { { id = id("a", 0), script = "main.lua" }, { id = id("b", 1) }, { id = id("c", 2) } },
 }

@@ -59,7 +59,7 @@ static void files_and_directories_of_the_path_are_found_by_name(void **state)
            "eq(dozor.behaviors.has('one'), true) eq(dozor.behaviors.has('three'), false)\n"
            "eq(type(dozor.behaviors.get('one').init), 'function') eq(dozor.behaviors.get('three'), nil)\n"
            "local found = {} for _, n in ipairs(dozor.behaviors.names()) do found[n] = true end\n"
-           "assert(found.one and found.two and found.counter)\n"
+           "assert(found.one and found.two and found.cache)\n"
            "eq(dozor.info(dozor.spawn('one')).behavior, 'one')\n");
     machine_delete(m);
     place_fini(&p);
@@ -236,7 +236,7 @@ static void changed_file_is_reloaded_on_request(void **state)
     place_write(&p, "rules.lua", "return {");
     machine_run(m, "fails('init_failed', dozor.behaviors.reload, 'rules') "
                    "eq(dozor.call(dozor.spawn('rules'), 1), 'new')\n"
-                   "eq(dozor.behaviors.reload('worker'), false) fails('behavior_not_found', "
+                   "eq(dozor.behaviors.reload('cache'), false) fails('behavior_not_found', "
                    "dozor.behaviors.reload, 'nobody')");
     machine_delete(m);
     place_fini(&p);

@@ -6,9 +6,9 @@
 static void built_in_behavior_is_found_with_its_source(void **state)
 {
     (void)state;
-    machine_test("local kind, source, path = core.behavior_find('counter')\n"
-                 "eq(kind, 'file') eq(path, '=[builtin]/counter.lua') assert(source:find('handle_call'))\n"
-                 "eq(core.behavior_find('nothing'), nil) eq(core.behavior_find('../counter'), nil)\n"
+    machine_test("local kind, source, path = core.behavior_find('cache')\n"
+                 "eq(kind, 'file') eq(path, '=[builtin]/cache.lua') assert(source:find('handle_call'))\n"
+                 "eq(core.behavior_find('nothing'), nil) eq(core.behavior_find('../cache'), nil)\n"
                  "eq(core.behavior_directories(), {})\n");
 }
 
@@ -21,7 +21,7 @@ static void a_table_belongs_to_the_state_that_registered_it(void **state)
         "})\n"
         "eq({ core.behavior_register_file('mine', '/nowhere') }, { nil, 'behavior_not_found' })\n"
         "local found = {} for _, name in ipairs(core.behavior_names()) do found[name] = true end\n"
-        "assert(found.mine and found.counter)\n");
+        "assert(found.mine and found.cache)\n");
 }
 
 static void table_from_another_lua_state_is_not_recognized(void **state)

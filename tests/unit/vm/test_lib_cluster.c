@@ -46,6 +46,7 @@ static void a_process_is_marked_on_its_own_thread(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
+    assert_int_equal(behaviors_add_dir(&m->behaviors, EXAMPLE_BEHAVIORS), 0);
     machine_run(
         m, "local function wait() return { init = function() end } end\n"
            "dozor.spawn(wait(), nil, { name = 'here' }) dozor.spawn(wait(), nil, { name = 'unmarked' })\n"
@@ -68,6 +69,7 @@ static void a_process_of_another_worker_is_marked_there(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
+    assert_int_equal(behaviors_add_dir(&m->behaviors, EXAMPLE_BEHAVIORS), 0);
     uint8_t none = 0x90;
     struct spawn s = {.what = SPAWN_BEHAVIOR,
                       .name = {"counter", 7},

@@ -65,7 +65,7 @@ static void without_a_cluster_other_nodes_are_not_connected(void **state)
 {
     (void)state;
     machine_test("local there = { name = 'x', node = 'b@127.0.0.1:4000' }\n"
-                 "fails('noconnection', dozor.call, there, 1) fails('noconnection', dozor.spawn, 'counter', "
+                 "fails('noconnection', dozor.call, there, 1) fails('noconnection', dozor.spawn, 'cache', "
                  "nil, { node = there.node })\n"
                  "dozor.send(there, 1) dozor.cast(there, 1)\n"
                  "local far = '<b@127.0.0.1:4000/5.1.1>' eq(dozor.node_of(far), there.node)\n"

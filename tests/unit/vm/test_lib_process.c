@@ -23,8 +23,8 @@ static void own_worker_is_rejected_if_the_host_cannot_add_threads(void **state)
     (void)state;
     struct machine *m = machine_new();
     m->shared.sched = NULL;
-    machine_run(m, "fails('not_in_simulation', dozor.spawn, 'counter', nil, { own_worker = true })\n"
-                   "eq(dozor.alive(dozor.spawn('counter')), true)");
+    machine_run(m, "fails('not_in_simulation', dozor.spawn, 'cache', nil, { own_worker = true })\n"
+                   "eq(dozor.alive(dozor.spawn('cache')), true)");
     machine_delete(m);
 }
 
@@ -68,21 +68,20 @@ static void remote_spawn_returns_the_pid(void **state)
     struct elsewhere e = {.m = m};
     m->rt.ports.remote = &e;
     m->rt.ports.spawn_remote = spawn_remote;
-    machine_run(
-        m, "local pid = dozor.spawn('counter', { 1 }, { node = 'b@127.0.0.1:4000' })\n"
-           "eq(pid, '<b@127.0.0.1:4000/5.1.1>')\n"
-           "local _, ref = dozor.spawn('counter', { 1 }, { node = 'b@127.0.0.1:4000', monitor = true })\n"
-           "eq(dozor.receive(10), { type = 'down', pid = pid, ref = ref, reason = 'noconnection' })\n"
-           "\n");
+    machine_run(m,
+                "local pid = dozor.spawn('cache', { 1 }, { node = 'b@127.0.0.1:4000' })\n"
+                "eq(pid, '<b@127.0.0.1:4000/5.1.1>')\n"
+                "local _, ref = dozor.spawn('cache', { 1 }, { node = 'b@127.0.0.1:4000', monitor = true })\n"
+                "eq(dozor.receive(10), { type = 'down', pid = pid, ref = ref, reason = 'noconnection' })\n"
+                "\n");
     assert_string_equal(e.node, "b@127.0.0.1:4000");
     assert_int_equal(e.timeout_ms, 10000);
     assert_int_equal(e.flags & (SPAWN_LINK | SPAWN_MONITOR), 0);
     e.refuse = true;
-    machine_run(m, "fails('behavior_not_found', dozor.spawn, 'counter', nil, { node = 'b@127.0.0.1:4000' })");
+    machine_run(m, "fails('behavior_not_found', dozor.spawn, 'cache', nil, { node = 'b@127.0.0.1:4000' })");
     e.error = ERR_OVERLOADED;
-    machine_run(m,
-                "local e = fails('overloaded', dozor.spawn, 'counter', nil, { node = 'b@127.0.0.1:4000' })\n"
-                "assert(e.message:find('^cannot spawn on b@127.0.0.1:4000: '), e.message)");
+    machine_run(m, "local e = fails('overloaded', dozor.spawn, 'cache', nil, { node = 'b@127.0.0.1:4000' })\n"
+                   "assert(e.message:find('^cannot spawn on b@127.0.0.1:4000: '), e.message)");
     machine_delete(m);
 }
 

@@ -39,7 +39,7 @@ static void worker_without_a_lua_state_refuses_spawns(void **state)
     (void)state;
     struct machine *m = machine_new();
     struct thread *system = &m->sched.workers[0]->thread;
-    struct spawn s = {.what = SPAWN_BEHAVIOR, .name = {"counter", 7}};
+    struct spawn s = {.what = SPAWN_BEHAVIOR, .name = {"cache", 5}};
     struct msg *msg = spawn_pack(&m->rt.nodes, &s);
     assert_int_equal(spawn_send(system, THREAD_SYSTEM, &msg, NULL), 0);
     machine_settle(m);

@@ -32,7 +32,7 @@ static void process_description_names_its_behavior(void **state)
 {
     (void)state;
     struct machine *m = machine_new();
-    machine_run(m, "local pid = dozor.spawn('counter') eq(dozor.info(pid).behavior, 'counter')\n"
+    machine_run(m, "local pid = dozor.spawn('cache') eq(dozor.info(pid).behavior, 'cache')\n"
                    "eq(dozor.info(dozor.spawn { init = function() end }).behavior, '(table)')\n"
                    "local i = dozor.info(dozor.spawn(function() dozor.receive() end))\n"
                    "eq(i.behavior, nil) assert(i.memory_bytes > dozor.info(pid).memory_bytes)");

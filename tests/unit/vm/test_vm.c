@@ -51,7 +51,7 @@ static void closing_a_lua_state_ends_its_processes_without_terminate(void **stat
     machine_run(
         m,
         "dozor.spawn { init = function() end, terminate = function() dozor.log.error('terminate ran') end }\n"
-        "for i = 1, 20 do dozor.spawn(function() dozor.sleep('infinity') end) dozor.spawn('counter') end");
+        "for i = 1, 20 do dozor.spawn(function() dozor.sleep('infinity') end) dozor.spawn('cache') end");
     assert_true(atomic_load(&m->rt.table.count) >= 41);
     sched_stop(&m->sched);
     assert_int_equal(atomic_load(&m->rt.table.count), 0);

@@ -4,3 +4,4 @@ dz_unit_test(vm
   lib_supervisor lib_timer lib_uv lib_wait memory named_dest open pack pages release report restrictions stack
   start start_spawns turn unsent vm wait)
 dz_fault_test(vm fault pages)
+target_compile_definitions(test_vm_lib_cluster PRIVATE EXAMPLE_BEHAVIORS="${PROJECT_SOURCE_DIR}/examples/supervision/behaviors")

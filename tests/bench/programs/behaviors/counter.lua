@@ -1,0 +1,1 @@
+../../../../examples/supervision/behaviors/counter.lua

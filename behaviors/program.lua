@@ -210,9 +210,13 @@ local function read_lines(program, pipe, stream)
     if program.on_line then program.on_line(line) end
     if program.log then program.log(line, { program = program.name, stream = stream }) end
   end
+  local function flush()
+    if rest and rest ~= "" then take(rest) end
+    rest = rest and ""
+  end
   local function read(_, data)
     if not data then
-      if rest and rest ~= "" then take(rest) end
+      flush()
       pipe:close()
       return
     end
@@ -240,9 +244,10 @@ local function read_lines(program, pipe, stream)
   return function()
     for _ = 1, LAST_READS do
       local data = not pipe:is_closing() and dozor.uv.fs_read(pipe:fileno(), READ_BYTES, -1)
-      if not data then return end
+      if not data then break end
       read(nil, data ~= "" and data or nil)
     end
+    flush() -- a subprocess may still hold the pipe open
   end
 end
 
@@ -416,6 +421,7 @@ function M.init(options)
       error(err, 0)
     end
   end
+  dozor.trap_exit(true)
   return program
 end
 
@@ -428,6 +434,10 @@ function M.handle_call(msg, program)
 end
 
 function M.handle_info(msg, program)
+  -- A linked process's failure becomes a stop, because an exit signal puts no time limit on `terminate`.
+  if type(msg) == "table" and msg.type == "exit" and (msg.reason or "normal") ~= "normal" then
+    dozor.spawn(dozor.stop, { dozor.self(), msg.reason })
+  end
   if msg ~= "program_ended" or not program.ended then return end
   kill_group(program)
   local reason = reason_of(program)

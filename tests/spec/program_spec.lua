@@ -35,7 +35,7 @@ describe("program", function()
   it("ends with the program, with a reason that reflects the exit code", function()
     local _, ref = start { command = { "true" } }
     equal(down(ref), "normal")
-    _, ref = start { command = "echo out of paper >&2; exit 3" }
+    _, ref = start { command = "sleep 60 & printf 'out of paper' >&2; exit 3" }
     local reason = down(ref)
     equal({ reason.code, reason.exit_code, reason.message }, { "program_ended", 3, "sh exited with code 3: out of paper" })
     _, ref = start { command = "kill -9 $$" }
@@ -101,6 +101,15 @@ describe("program", function()
     dozor.stop(pid, "shutdown", 100)
     wait_until(function() return not is_running(stubborn) end)
     truthy(dozor.now() - began < 4000)
+  end)
+
+  it("ends with a linked process that fails, even if the program ignores its signal", function()
+    local pid, ref = start { command = "trap '' TERM; echo ready; exec sleep 60", ready = { line = "ready" } }
+    dozor.spawn(function()
+      dozor.link(pid)
+      dozor.exit "broken"
+    end)
+    down(ref)
   end)
 
   it("marks a line that it has cut, and drops only the rest of that line", function()

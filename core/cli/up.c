@@ -40,11 +40,11 @@ const struct cli_command cli_up = {
     .name = "up",
     .usage = "up [OPTION...] CONFIG.lua",
     .summary = "run a whole cluster on this machine",
-    .help =
-        "Runs a local cluster with one OS process per node, and prefixes each output line with the node "
-        "name.\n"
-        "Ctrl-C stops the nodes gracefully. The cluster also stops when the config's first node exits and is\n"
-        "not restarted, and the command then has that node's exit code.",
+    .help = "Runs a local cluster with one OS process per node, and prefixes each output line with the node "
+            "name.\n"
+            "Ctrl-C stops the nodes gracefully. The cluster also stops when the config's first node exits "
+            "and is\n"
+            "not restarted, and the command then has that node's exit code.",
     .options = up_options,
     .host_options = true,
     .main = up_main,

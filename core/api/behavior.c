@@ -164,18 +164,31 @@ static int add_behavior(struct dz_host *host, const char *name, const dz_native_
     return api_register(host, &host->behaviors, name, b, offsetof(struct c_behavior, indexes));
 }
 
+/* Copies the struct, which is shorter if the program was built with an older dozor.h. Returns what is wrong
+ * with it, or NULL. */
+static const char *copy_callbacks(dz_native_behavior *copy, const dz_native_behavior *given)
+{
+    if (given->size < offsetof(dz_native_behavior, call) || given->size > sizeof *given)
+        return "invalid behaviour: `size` must be sizeof(dz_native_behavior), from this or an older dozor.h";
+    memcpy(copy, given, given->size);
+    if (!copy->init)
+        return "invalid behaviour: `init` is required";
+    if (!copy->save != !copy->load)
+        return "invalid behaviour: `save` and `load` must be set together";
+    return copy->version > UINT32_MAX ? "invalid behaviour: `version` must be below 2^32" : NULL;
+}
+
 int dz_host_register_behavior(dz_host *host, const char *name, const dz_native_behavior *behavior)
 {
     dz_native_behavior callbacks = {.size = 0};
     struct buf lists;
-    /* A program built with an older dozor.h passes a shorter struct. */
-    bool known = behavior && behavior->size >= offsetof(dz_native_behavior, call) &&
-                 behavior->size <= sizeof *behavior;
-    if (!host || !api_is_name(name) || !known || !behavior->init)
+    if (!host || !api_is_name(name) || !behavior)
         return ERR_ARGUMENT;
-    memcpy(&callbacks, behavior, behavior->size);
-    if (!callbacks.save != !callbacks.load || callbacks.version > UINT32_MAX)
+    const char *mistake = copy_callbacks(&callbacks, behavior);
+    if (mistake) {
+        log_error(&host->core.log, mistake, "behavior", name, NULL);
         return ERR_ARGUMENT;
+    }
     buf_init(&lists);
     int err = check_backoff(host, name, &callbacks);
     err = err ? err : encode_indexes(host, name, &callbacks, &lists);

@@ -175,6 +175,13 @@ an_unusable_plugin_is_named_in_the_error() {
   done
 }
 
+an_invalid_behaviour_is_named_with_its_field() {
+  run 0 cc -shared -fPIC -I"$examples/../../core/include" -xc - -o "$work/sizeless.so" <<<'#include <dozor.h>
+int dozor_plugin(dz_host *host) { return dz_host_register_behavior(host, "tally", &(dz_native_behavior){0}); }'
+  run 1 "$dozor" run --plugin "$work/sizeless.so" "$examples/main.lua"
+  grep -q 'size. must be sizeof.*behavior=tally' "$work/err.log" || fail "the error does not name the field"
+}
+
 # The node names begin with a digit, like the host names of containers.
 a_configs_paths_do_not_depend_on_the_working_directory() {
   local port
@@ -212,6 +219,7 @@ run_tests \
   the_example_config_fails_over_within_a_region \
   check_and_sim_know_the_selectors_of_a_configs_plugins \
   an_unusable_plugin_is_named_in_the_error \
+  an_invalid_behaviour_is_named_with_its_field \
   a_configs_paths_do_not_depend_on_the_working_directory \
   a_registered_selector_is_chosen_by_name_under_both_supervisors \
   nodes_of_a_test_have_its_plugins \

@@ -604,3 +604,33 @@ test("stop ends the supervisor on all nodes", function()
   S.stop "rooms"
   test.equal({ dozor.alive(pid), on(b, "supervisor.is_running", "rooms") }, { false, false })
 end)
+
+test("neither a failover nor its event waits for a first node whose reads of the store hang", function()
+  local client, peers = require "dozor.store.client", require "dozor.failover.coordinator.peers"
+  local children, events = {}, {}
+  for i = 1, 6 do children[i] = { id = "r" .. i, behavior = "room", args = { "r" .. i } } end
+  local _, c = three_nodes { node_selector = "round_robin", children = children }
+  dozor.on_event(function(event) table.insert(events, #event.affected_children) end, { cluster = true, types = { "node_failure_detected" } })
+  local call, scan = client.call, client.scan
+  local function hanging(fn)
+    return function(name, ...)
+      if name == "look_up" or name == "due_always_on" then dozor.sleep(30000) end
+      return fn(name, ...)
+    end
+  end
+  local function set_outage(has_outage)
+    peers.me.has_store_outage = has_outage
+    peers.announce()
+  end
+  client.call, client.scan = hanging(call), hanging(scan)
+  test.crash_node(c)
+  dozor.sleep(8000)
+  local active = S.count_children("rooms").active
+  set_outage(true)
+  dozor.sleep(3000)
+  local reported = #events
+  client.call, client.scan = call, scan
+  set_outage(nil)
+  dozor.sleep(40000)
+  test.equal({ active, reported, events }, { 6, 1, { 2 } })
+end)

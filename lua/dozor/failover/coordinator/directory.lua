@@ -150,13 +150,13 @@ local function place(request, own_refusal)
   return { kind = "retry_later", cause = cause }
 end
 
---- Returns the node that runs the selector for the supervisor's listed children. Every node requests their
---- start, but a selector such as "round_robin" spreads them only if it sees each child, and only once.
+--- Returns the node that runs the selector in the first placement of the listed children. Every node requests
+--- their start, but a selector such as "round_robin" spreads them only if it sees each child, and only once.
 local function placer_of(request)
-  local nodes = peers.nodes_with(request.name, function(profile, registration)
-    local can_place = profile.is_ready and not profile.is_closed and not profile.has_store_outage
-    return can_place and is_listed(registration, request)
-  end)
+  local nodes = peers.nodes_with(
+    request.name,
+    function(profile, registration) return peers.can_serve(profile) and is_listed(registration, request) end
+  )
   return nodes[1] and peers.get(nodes[1]) or me
 end
 
@@ -254,12 +254,13 @@ local function locate_free(registration, operation, request, seen)
     request.from_node = lost_node
     request.cause = "node_down"
   end
-  if request.to or not is_listed(registration, request) then return place(request) end
+  local is_first = is_listed(registration, request) and not first_placement.is_over(request.name)
+  if request.to or not is_first then return place(request) end
   local obstacle = first_placement.obstacle(registration, request.id)
   if obstacle then return { kind = "retry_later", cause = obstacle } end
   local child = request.id and registration.children[request.id]
   if not child or child.is_hashed or child.needs_nodes ~= true then return place(request) end
-  return peers.call(placer_of(request), "place_listed", request) or { kind = "retry_later" }
+  return peers.call(placer_of(request), "place_listed", request, M.ROUND_MS) or { kind = "retry_later" }
 end
 
 --- Starts the unit on this node without a look-up. If the claim is refused, the outcome has `seen`.

@@ -9,16 +9,31 @@ local util = require "dozor.runtime.util"
 
 local M = {}
 
+---@alias dozor.failover.FirstPlacement
+---| "waiting"
+---| "placing" this node has seen all nodes, but they may not have seen each other yet
+---| "overdue" this node's time is up, which ends the wait on all nodes
+---| "over" every listed unit runs, or has failed once
+
 local me = peers.me
 
 local function is_ready(profile) return profile.is_ready end
 
 local function is_over(_, registration) return registration.first_placement == "over" end
 
+local function ends_wait(_, registration)
+  return registration.first_placement == "overdue" or registration.first_placement == "over"
+end
+
+--- Whether any connected node has finished the first placement.
+---@param name string
+---@return boolean
+function M.is_over(name) return peers.nodes_with(name, is_over)[1] ~= nil end
+
 --- Describes the nodes that the listed children are waiting for, or returns nil.
 local function missing(registration)
   if registration.first_placement ~= "waiting" then return nil end
-  if peers.nodes_with(registration.name, is_over)[1] then return nil end
+  if peers.nodes_with(registration.name, ends_wait)[1] then return nil end
   return expected_nodes.missing(peers.nodes_with(registration.name, is_ready))
 end
 
@@ -57,9 +72,10 @@ function M.watch(registration)
   local nodes = missing(registration)
   if nodes then
     expected_nodes.log_timeout(registration.name, nodes)
-    M.finish(registration)
+    registration.first_placement = "overdue"
+    peers.announce()
   elseif registration.first_placement == "waiting" then
-    registration.first_placement = "placing" -- the other nodes may not have heard of each other yet
+    registration.first_placement = "placing"
   end
 end
 

@@ -1,9 +1,9 @@
 --- losses.lua - remembers which node has held each lease, and emits `node_failure_detected` when a lease ends
 --- while its node has children.
 ---
---- Every surviving node asks the same *reporter* for the event, and asks the next node if that one is lost
---- too. The takeover does not wait for the reporter. The reporter therefore reads the records that still name
---- the lease, and then asks the other nodes which records they have found in the meantime.
+--- Every surviving node asks the same *reporter* for the event, and asks the next node if that one fails or
+--- loses the store. The takeover does not wait for the reporter. The reporter therefore reads the records
+--- that still name the lease, and then asks the other nodes which records they have found in the meantime.
 
 local core = require "dozor.core"
 local client = require "dozor.store.client"
@@ -17,6 +17,7 @@ local util = require "dozor.runtime.util"
 local M = {}
 
 local HOLDERS_KEPT = 256
+local ASK_MS = 1000 -- after this time, the reporter is chosen again
 local me = peers.me
 
 ---@class dozor.failover.Holder
@@ -47,9 +48,14 @@ end
 
 -- ------------------------------------------------------------------------------------------- the reporter --
 
---- Returns the set of the ids whose records this node has found abandoned.
+--- Returns the set of the ids whose records this node has found abandoned, or "done" if it knows that the
+--- event has been emitted.
 ---@param loss dozor.failover.Loss
-function M.found(loss) return holder_of(loss.lease, loss.node).found[loss.name] or {} end
+---@return table<string, true>|"done"
+function M.found(loss)
+  local holder = holder_of(loss.lease, loss.node)
+  return holder.reports[loss.name] == "done" and "done" or holder.found[loss.name] or {}
+end
 
 local function names_lease(key, lease) return client.call("look_up", key).last_lease == lease end
 
@@ -78,10 +84,14 @@ end
 
 local function emit(registration, loss)
   local ids = read_abandoned(registration, loss.lease)
-  util.merge(ids, M.found(loss))
-  tasks.each(peers.list(), function(peer)
-    if peer.node ~= loss.node then util.merge(ids, peers.call(peer, "found_abandoned", loss) or {}) end
+  local is_done = false
+  tasks.each(peers.list_with_me(), function(peer)
+    local is_lost = peer.node == loss.node and peer.lease == loss.lease
+    local found = not is_lost and peers.call(peer, "found_abandoned", loss, ASK_MS)
+    if type(found) == "table" then util.merge(ids, found) end
+    is_done = is_done or found == "done"
   end)
+  if is_done then return end
   local is_tree = registration.kind == "tree"
   local may_have_others = registration.template and not is_tree and not loss.is_graceful
   if not next(ids) and not may_have_others then return end
@@ -115,13 +125,13 @@ end
 -- ----------------------------------------------------------------------------------------- every survivor --
 
 local function request_report(holder, loss)
-  local is_asked = { [loss.node] = true }
-  local function is_left(profile) return not is_asked[profile.node] end
-  repeat
-    local node = peers.nodes_with(loss.name, is_left)[1]
-    if not node then break end
-    is_asked[node] = true
-  until peers.call(assert(peers.get(node)), "report_loss", loss)
+  local function can_report(profile) return profile.lease ~= loss.lease and peers.can_serve(profile) end
+  while peers.nodes_with(loss.name)[1] do
+    local node = peers.nodes_with(loss.name, can_report)[1]
+    if node and peers.call(assert(peers.get(node)), "report_loss", loss, ASK_MS) then break end
+    tasks.wait(peers.changed, ASK_MS)
+  end
+  holder.reports[loss.name] = "done"
   holder.found[loss.name] = nil
 end
 

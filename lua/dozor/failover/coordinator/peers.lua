@@ -22,7 +22,7 @@ local GREETING_MS = 1000
 ---@field idle_timeout_ms? number
 ---@field max_children? integer
 ---@field keep_ids_ms? integer
----@field first_placement? "waiting"|"placing"|"over" see first_placement.lua
+---@field first_placement? dozor.failover.FirstPlacement
 ---@field strategy? string
 ---@field auto_shutdown? string
 ---@field rebalance? boolean
@@ -177,6 +177,11 @@ function M.is_connected(profile) return profile == M.me or core.is_connected(pro
 ---@return boolean?
 function M.is_open(profile) return profile.is_ready and not (profile.is_draining or profile.is_stopping) end
 
+--- Whether the node can do work in the store on behalf of the others.
+---@param profile dozor.failover.Profile
+---@return boolean?
+function M.can_serve(profile) return profile.is_ready and not (profile.is_closed or profile.has_store_outage) end
+
 --- Returns the profile of this node or of a peer.
 ---@param node string
 ---@return dozor.failover.Profile?
@@ -238,7 +243,7 @@ function M.takes_precedence(a, b, name)
   return a.node < b.node
 end
 
-local LOST = { noconnection = true, noproc = true, call_failed = true }
+local LOST = { timeout = true, noconnection = true, noproc = true, call_failed = true }
 
 local function call(pid, message, timeout_ms, is_for_owner)
   local reply, has_reply = core.call_with(pid, message, timeout_ms, is_for_owner, true)
@@ -254,11 +259,12 @@ end
 function M.call_owner(pid, request, timeout_ms) return call(pid, request, timeout_ms, true) end
 
 --- Runs an operation in a peer's coordinator. Raises the operation's error. Returns nil if the peer is not
---- connected, or loses its session or its lease before it replies.
+--- connected, or loses its session or its lease before it replies, and after the timeout.
 ---@param peer dozor.failover.Profile
+---@param timeout_ms? number default infinity
 ---@return any
-function M.call(peer, operation, argument)
-  local ok, reply = pcall(call, peer.pid, { operation, argument }, "infinity", false)
+function M.call(peer, operation, argument, timeout_ms)
+  local ok, reply = pcall(call, peer.pid, { operation, argument }, timeout_ms or "infinity", false)
   if ok then return reply end
   if core.is_refusal(reply) or not LOST[reply.code] then error(reply, 0) end
 end

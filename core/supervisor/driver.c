@@ -51,6 +51,8 @@ void driver_fini(struct driver *d)
 static void start_machine(struct thread *t, struct supervisor *s)
 {
     s->phase = SUPERVISOR_RUNNING;
+    if (pid_is_none(s->process->proc.parent))
+        s->driver->child_failed = false;
     supervisor_begin(t, s);
 }
 
@@ -178,8 +180,8 @@ static void gone(struct thread *t, struct pid pid, void *data)
     supervisor_last_replies(t, s, pid);
     struct driver *d = s->driver;
     bool root = s->ready && s->root, gave_up = s->gave_up;
-    if (root)
-        d->child_failed = s->child_failed;
+    if (root && s->child_failed)
+        d->child_failed = true;
     info_log_end(s);
     supervisor_delete(s);
     if (root)

@@ -32,8 +32,8 @@ bool driver_is_local_supervisor(struct rt *rt, struct pid pid);
 /* True if no root supervisor remains and the last root to exit gave up. That root's children will not be
  * restarted. Any thread. */
 bool driver_gave_up(struct driver *d);
-/* True if the last root supervisor to exit shut down automatically after a significant child had failed.
- * System thread only. */
+/* True if a root supervisor has shut down automatically after a significant child had failed, and no root has
+ * been started since, as a script that retries the job would do. System thread only. */
 bool driver_child_failed(const struct driver *d);
 /* If `pid` is a child of one of this host's supervisors, appends the child's path to `out`. Otherwise returns
  * false. System thread only. */

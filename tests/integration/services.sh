@@ -39,6 +39,22 @@ LUA
   done
 }
 
+failed_job_decides_the_exit_code_unless_it_is_retried() {
+  write jobs.lua <<'LUA'
+local dozor = require "dozor"
+local function run_job(command)
+  local job = { id = "p", behavior = "program", significant = true, args = { { command = command } } }
+  dozor.monitor(dozor.supervisor.start { auto_shutdown = "any_significant", children = { job } })
+  dozor.receive()
+end
+local helpers = dozor.supervisor.start { children = {} }
+for _, command in ipairs(arg) do run_job(command) end
+dozor.supervisor.stop(helpers)
+LUA
+  run 1 "$dozor" run "$work/jobs.lua" "exit 3"
+  run 0 "$dozor" run "$work/jobs.lua" "exit 3" "exit 0"
+}
+
 error_during_a_shutdown_replaces_only_exit_code_0() {
   write late.lua <<'LUA'
 local dozor = require "dozor"
@@ -293,6 +309,7 @@ LUA
 
 run_tests \
   host_exits_with_an_error_after_a_significant_child_has_failed \
+  failed_job_decides_the_exit_code_unless_it_is_retried \
   error_during_a_shutdown_replaces_only_exit_code_0 \
   program_inherits_no_secrets_and_its_kills_are_logged \
   exceeded_limits_and_an_unmarked_response_table_are_logged_once \

@@ -61,7 +61,7 @@ function M.start()
   local server = { port = tonumber(require("services").url:match ":(%d+)$"), behavior = "fake_api" }
   dozor.supervisor.start_shared {
     name = "fakes",
-    children = { { id = "api", behavior = "http_server", args = { server } } },
+    children = { { id = "api", behavior = "http_server", args = { server }, node_selector = "hash" } },
   }
 end
 

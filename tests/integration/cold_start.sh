@@ -106,10 +106,11 @@ LUA
   wait_until 20 says up serving || fail "the servers have not started"
   timeout 30 "$dozor" drain a >"$work/drain.log" 2>&1
   run 0 "$dozor" tree site
-  for id in direct inner added; do
-    grep -Eq "$id .* a( |$)" "$work/out.log" || fail "$id has left its node"
+  for id in direct inner added; do # the tree names a child's node only if it is not its supervisor's
+    grep -Eq "$id +running$" "$work/out.log" || fail "$id has left its node"
   done
-  grep -Eq "movable .* [bc]( |$)" "$work/out.log" || fail "the movable server has not moved"
+  ! grep -Eq "(nested|front) .* on [bc]" "$work/out.log" || fail "a supervisor has taken its server away"
+  grep -Eq "movable +running on [bc]" "$work/out.log" || fail "the movable server has not moved"
 }
 
 run_tests round_robin_uses_every_node_of_a_config \

@@ -87,6 +87,15 @@ H.both("events", function(start, is_shared)
   equal(H.events("node_failure_detected", "affected_children"), { { { "added" } } })
 end)
 
+H.both("another node shuts down", function(start, is_shared)
+  local nodes = H.three_nodes()
+  start { node_selector = "round_robin", children = H.children "a b c" }
+  pcall(dozor.spawn, "leaver", {}, { node = nodes[2] })
+  H.settle()
+  equal(H.events("child_migrated", "from_node"), { { nodes[2] } })
+  equal({ #H.events "node_failure_detected", H.restarts() }, { is_shared and 0 or 1, { 1, 1 } })
+end)
+
 H.both("the counts of a lost node", function(start, is_shared)
   local nodes = H.three_nodes()
   start { children = H.children "a" }
@@ -126,6 +135,7 @@ test("start_shared refuses an entity or a workflow that would not fail over by i
 end)
 
 H.both("an entity", function(start, is_shared)
+  if not is_shared then test.expect_crash "must fail over by itself" end
   local ok, err = pcall(start, { children = { { id = "main", behavior = "ledger" } } })
   equal(ok or { err.code, err.field }, is_shared or { "invalid_spec", "behavior" })
   if not ok then return end

@@ -151,9 +151,11 @@ static void failed_supervisor_start_exits_with_code_one(void **state)
     boot_fini(&boot);
 }
 
+/* Moves the clock first, because the wait may not have begun yet. */
 static bool has_warned(struct hosted *f)
 {
-    return strstr(hosted_log(f), "waiting for a node to come up") != NULL;
+    hosted_skip(f, 10001);
+    return strstr(hosted_log(f), "pinned to a missing node") != NULL;
 }
 
 static void waiting_for_a_missing_node_is_logged_once(void **state)
@@ -162,17 +164,19 @@ static void waiting_for_a_missing_node_is_logged_once(void **state)
     struct boot boot;
     assert_int_equal(read_text(&boot,
                                "{ cluster = {}, nodes = { \"local@127.0.0.1:0\", \"late@127.0.0.1:1\" },"
-                               "  supervisors = { { children = {} } } }"),
+                               "  supervisors = { { children = { { id = \"c\", behavior = \"cache\","
+                               "    node_selector = { node = \"late@127.0.0.1:1\" } } } } } }"),
                      0);
+    boot_share(&boot, &f->host->core.vm_shared);
+    assert_int_equal(dz_host_start(f->host), 0);
     boot_begin(&boot, f->host);
     hosted_sync(f);
-    assert_false(has_warned(f));
-    hosted_skip(f, 10001);
+    assert_null(strstr(hosted_log(f), "pinned to a"));
     hosted_until(f, has_warned);
-    expect_text(f->logged, "node=late@127.0.0.1:1");
+    expect_text(f->logged, "missing=late@127.0.0.1:1");
     for (int i = 0; i < 5; i++)
         hosted_skip(f, 10001);
-    assert_null(strstr(strstr(hosted_log(f), "waiting for a node") + 1, "waiting for a node"));
+    assert_null(strstr(strstr(hosted_log(f), "pinned to a") + 1, "pinned to a"));
     assert_int_equal(dz_host_process_count(f->host), 0);
     dz_host_shutdown(f->host, 0);
     assert_int_equal(dz_host_wait(f->host), 0);
@@ -189,7 +193,8 @@ int main(void)
         HOSTED(the_supervisors_start_one_after_another),
         HOSTED(boot_without_supervisors_does_nothing),
         HOSTED(failed_supervisor_start_exits_with_code_one),
-        HOSTED(waiting_for_a_missing_node_is_logged_once),
+        cmocka_unit_test_setup_teardown(waiting_for_a_missing_node_is_logged_once, hosted_setup_new,
+                                        hosted_teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -48,7 +48,7 @@ static void a_cluster_runs_until_its_first_node_ends(void **state)
     unsigned a = command_free_port(), b = command_free_port();
     snprintf(config, sizeof config,
              "return { host = { workers = 1, log_level = 'off' }, supervisors = { { name = 'sup', children = "
-             "{} } },\n"
+             "{ { id = 'c', behavior = 'cache', node_selector = 'random' } } } },\n"
              "  nodes = { { id = 'a@127.0.0.1:%u', script = 'first.lua', args = { '6' } }, { id = "
              "'b@127.0.0.1:%u' } } }",
              a, b);

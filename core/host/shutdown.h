@@ -78,7 +78,7 @@ struct host_shutdown {
     bool script_done;            /* writes are guarded by `lock` */
     enum shutdown_step step;     /* writes are guarded by `lock` */
     /* Only the system thread uses the remaining fields. */
-    bool by_signal; /* if true, the steps are logged at info level instead of debug */
+    bool by_signal;  /* if true, the steps are logged at info level instead of debug */
     bool is_aborted; /* see host_shutdown_abort */
     uint64_t begun_ns;
     struct shutdown_token tokens[SHUTDOWN_DONE];

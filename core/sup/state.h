@@ -289,7 +289,7 @@ struct sup {
     uint64_t total_restarts;
     uint64_t node_failure_restarts;
 
-    bool gave_up; /* the supervisor is exiting because of too many restarts */
+    bool gave_up;            /* the supervisor is exiting because of too many restarts */
     bool is_auto_shutdown;   /* the supervisor is exiting because of auto_shutdown */
     bool significant_failed; /* a significant child has failed, and was not restarted */
     struct sup_blob exit_reason;

@@ -14,6 +14,7 @@
 #include "base/buf.h"
 #include "base/map.h"
 #include "proc/rt.h"
+#include "proc/spawn.h"
 #include "vm/behavior.h"
 
 struct coverage;
@@ -150,7 +151,7 @@ struct vm_shared {
     struct str configured_nodes;
     struct str shared_supervisors;
     uint64_t expect_nodes; /* the host's option; 0 if it is not set */
-    const char *agent; /* the program that provides the `agent` command; NULL: `dozor` on the PATH */
+    const char *agent;     /* the program that provides the `agent` command; NULL: `dozor` on the PATH */
     /* If not NULL: the JIT is off, the time is read from struct env, luv has no event loop, and runaway code
      * is detected by counting instructions. */
     const struct vm_simulation *simulation;

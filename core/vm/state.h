@@ -325,7 +325,7 @@ struct vm {
     uint32_t last_setting; /* the latest setting (behavior.h) that this state has applied */
     uint64_t next_token;
     uint64_t next_path_warning_ms; /* see warn_if_path in lib_message.c */
-    struct vm_io *io; /* lib_io.c; NULL until a process waits for the network */
+    struct vm_io *io;              /* lib_io.c; NULL until a process waits for the network */
     struct interrupt interrupt;
     struct slab_pool blank; /* memory for `procs` and `pack` */
     struct slab procs;      /* allocator for struct proc */

@@ -124,12 +124,12 @@ static int new_weak_table(lua_State *L, const char *mode)
     return luaL_ref(L, LUA_REGISTRYINDEX);
 }
 
-static void set_term(lua_State *L, const char *field, struct str term)
+static void push_term(lua_State *L, struct str term)
 {
-    if (!term.s)
-        return;
-    lua_pushlstring(L, term.s, term.len);
-    lua_setfield(L, -2, field);
+    if (term.s)
+        lua_pushlstring(L, term.s, term.len);
+    else
+        lua_pushnil(L);
 }
 
 /* Runs boot.lua, which builds on dozor.core and returns the Lua functions that C calls. */
@@ -163,8 +163,10 @@ static void boot(lua_State *L, struct vm *vm)
     lua_setfield(L, -2, "shutdown_timeout_ms");
     lua_pushstring(L, vm->shared->store_prefix);
     lua_setfield(L, -2, "store_prefix");
-    set_term(L, "configured_nodes", vm->shared->configured_nodes);
-    set_term(L, "shared_supervisors", vm->shared->shared_supervisors);
+    push_term(L, vm->shared->configured_nodes);
+    lua_setfield(L, -2, "configured_nodes");
+    push_term(L, vm->shared->shared_supervisors);
+    lua_setfield(L, -2, "shared_supervisors");
     lua_pushnumber(L, (lua_Number)vm->shared->expect_nodes);
     lua_setfield(L, -2, "expect_nodes");
     lua_pushstring(L, vm->shared->agent);

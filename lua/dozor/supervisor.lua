@@ -115,6 +115,7 @@ local function as_shared(sup)
 end
 
 --- Like `as_shared`, but also finds a shared tree.
+---@return any, any
 local function as_any_shared(sup)
   if type(sup) ~= "string" or not core.whereis_dest "$coordinator" then return as_shared(sup) end
   local module = require "dozor.failover.caller.shared_supervisor"
@@ -148,11 +149,12 @@ function M.start(spec, args)
   if core.is_clustered() then require("dozor.failover.caller.expected_nodes").await(spec) end
   core.spawn_supervisor(spec)
   local ok, reply = pcall(core.result)
-  if ok then return reply end
-  if reply.code == "name_taken" and reply.name == global and core.node_of(reply.owner) ~= core.node() then
+  local is_taken = not ok and reply.code == "name_taken" and reply.name == global
+  if is_taken and core.node_of(reply.owner) ~= core.node() then
     reply.message = reply.message .. "; to run one supervisor on several nodes, use supervisor.start_shared"
   end
-  raise(reply)
+  if not ok then raise(reply) end
+  return reply
 end
 
 --- Shares a supervisor among all nodes that start its name. See `supervisor.start_shared` in _meta/dozor.lua.

@@ -341,7 +341,7 @@ local function open_batch(queue)
 end
 
 local function close_batch(queue)
-  local batch = queue.open
+  local batch = queue.open --[[@as table]]
   batch.bytes = ffi.string(queue.bytes:ref(), batch.ends[batch.count])
   queue.open = false
 end

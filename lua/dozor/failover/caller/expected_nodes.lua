@@ -24,6 +24,7 @@ function M.set_for_test(nodes)
   settings.set("expected_nodes", nodes and { nodes = nodes, deadline = core.now() + WAIT_MS })
 end
 
+---@return any
 local function of_test() return core.simulated and settings.get "expected_nodes" end
 
 --- Returns how long a first placement may still wait, in milliseconds. The first call waits for the host.

@@ -28,6 +28,7 @@ install_library() {
   PKG_CONFIG_PATH="$(dirname "$(find "$prefix" -name dozor.pc)")"
   LD_LIBRARY_PATH="$(dirname "$PKG_CONFIG_PATH")"
   export PKG_CONFIG_PATH LD_LIBRARY_PATH
+  [ ! -e "$work/bin/cc" ] || return 0 # an earlier page has wrapped the compiler
   printf '#!/bin/sh\nexec %s "$@" %s\n' "$(command -v cc)" "$cflags" >"$work/bin/cc"
   chmod +x "$work/bin/cc"
 }

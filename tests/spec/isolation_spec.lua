@@ -108,15 +108,6 @@ it("an operation that cannot be encoded does not shift the results of the others
   equal(client.store_id(), id)
 end)
 
-it("a recursion through C functions is an ordinary stack overflow", function()
-  local function replace() return (("x"):gsub("x", replace)) end
-  local function compare() return table.sort({ 1, 2 }, compare) == nil end
-  local function resume() return (("x"):gsub("x", coroutine.wrap(resume))) end
-  for _, recurse in ipairs { replace, compare, resume } do
-    contains(exit_reason(recurse).message, "stack overflow")
-  end
-end)
-
 describe("code that belongs to no process is interrupted by itself", function()
   local function spin_in_pcall()
     while true do pcall(spin) end

@@ -7,7 +7,7 @@ local dozor = require "dozor"
 local MB = 2 ^ 20
 
 local function down_reason(ref)
-  return expect_message(function(m) return type(m) == "table" and m.ref == ref end, 20000).reason
+  return expect_message(function(m) return type(m) == "table" and m.ref == ref end, 60000).reason
 end
 
 --- Starts a supervisor, and finds two of its children that share a worker.
@@ -37,12 +37,13 @@ describe("the soft limit", function()
     local _, ref = dozor.spawn(function()
       local key = ("x"):rep(3 * MB)
       local ballast = {}
-      collectgarbage()
-      while collectgarbage "count" * 1024 < 62 * MB do
+      for _ = 1, 8 do collectgarbage() end -- each cycle frees only half of the buffer that `rep` has used
+      while collectgarbage "count" * 1024 < 63 * MB do
         ballast[#ballast + 1] = require "table.new"(10000, 0)
       end
       has_reached_the_call = true
       client.call("look_up", key) -- encoding the key exceeds the limit
+      return ballast
     end, {}, { monitor = true })
     equal(down_reason(ref), "out_of_memory")
     truthy(has_reached_the_call)
@@ -227,3 +228,14 @@ it("a timer ends with the process that it is for, on any worker", function()
   end
   truthy(dozor.uv.resident_set_memory() - before < 400 * MB, "freed messages") -- ASan holds back 256 MB
 end)
+
+-- LuaJIT takes about 2 s to unwind so many C frames, so this needs a longer max_turn_ms than isolation_spec.lua has.
+it("a recursion through C functions is an ordinary stack overflow", function()
+  local function replace() return (("x"):gsub("x", replace)) end
+  local function compare() return table.sort({ 1, 2 }, compare) == nil end
+  local function resume() return (("x"):gsub("x", coroutine.wrap(resume))) end
+  for _, recurse in ipairs { replace, compare, resume } do
+    local _, ref = dozor.spawn(recurse, {}, { monitor = true })
+    contains(down_reason(ref).message, "stack overflow")
+  end
+end, 100000)

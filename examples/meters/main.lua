@@ -48,7 +48,7 @@ end
 
 local function wait_for_all_boxes()
   wait_until("every box has its share", function()
-    if #dozor.cluster.nodes() == 4 then rebalance() end
+    rebalance()
     local by_node, running = census()
     return running == METERS and by_node[boxes[1].id] and by_node[boxes[2].id] and by_node[boxes[3].id]
   end)

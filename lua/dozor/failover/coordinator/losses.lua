@@ -128,10 +128,12 @@ local function request_report(holder, loss)
   local function can_report(profile) return profile.lease ~= loss.lease and peers.can_serve(profile) end
   while peers.nodes_with(loss.name)[1] do
     local node = peers.nodes_with(loss.name, can_report)[1]
-    if node and peers.call(assert(peers.get(node)), "report_loss", loss, ASK_MS) then break end
+    if node and peers.call(assert(peers.get(node)), "report_loss", loss, ASK_MS) then
+      holder.reports[loss.name] = "done"
+      break
+    end
     tasks.wait(peers.changed, ASK_MS)
   end
-  holder.reports[loss.name] = "done"
   holder.found[loss.name] = nil
 end
 

@@ -191,7 +191,7 @@ local function need_simulator()
 end
 
 --- Starts another node, and waits until it has joined the cluster. The new node has the same behaviours, and
---- starts every supervisor that the test starts, earlier or later. It is stopped when the test ends.
+--- runs every shared supervisor that the test starts, earlier or later. It is stopped when the test ends.
 ---@return string node_id
 function M.start_node()
   need_simulator()

@@ -192,7 +192,7 @@ test("messages for an unknown receiver wait for its supervisor", function()
   boxes()
   run("a", { "send", "later", "x", { name = "early" } })
   test.eventually(function() return parked()[1] end)
-  test.equal(parked()[1].cause, "unknown receiver: no connected node has started the supervisor 'later'")
+  test.equal(parked()[1].cause, "unknown receiver: no connected node has the shared supervisor 'later'")
   boxes { name = "later" }
   await_empty "later/x"
   test.equal(dozor.call(dozor.address("later", "x"), {}).log, { "early" })

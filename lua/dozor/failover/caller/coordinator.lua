@@ -12,7 +12,7 @@ local M = { NAME = "$coordinator" }
 --- A unit that was just woken waits at least this long for its first message before it may sleep.
 M.FIRST_MESSAGE_MS = 1000
 
---- Whether this node has a coordinator. It has none until it starts a supervisor, uses an address or starts
+--- Whether this node has a coordinator. It has none until it shares a supervisor, uses an address or starts
 --- a durable process.
 ---@return boolean
 function M.runs() return core.alive_local(M.NAME) == true end

@@ -103,7 +103,7 @@ local function without_supervisor(key)
   local is_valid, pid = pcall(core.whereis_dest, name) -- another program may have enqueued for any name
   if peers.kinds[name] == "tree" or is_valid and pid then return misdirected(outgoing.UNFIT) end
   local hint = spelling.hint(name, util.sorted_keys(peers.kinds))
-  local cause = ("unknown receiver: no connected node has started the supervisor '%s'%s"):format(name, hint)
+  local cause = ("unknown receiver: no connected node has the shared supervisor '%s'%s"):format(name, hint)
   if hint ~= "" and not has_warned[hint] then
     has_warned[hint] = true
     log.warn("durable messages were postponed", { cause = cause })

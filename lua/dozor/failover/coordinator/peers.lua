@@ -180,7 +180,10 @@ function M.is_open(profile) return profile.is_ready and not (profile.is_draining
 --- Whether the node can do work in the store on behalf of the others.
 ---@param profile dozor.failover.Profile
 ---@return boolean?
-function M.can_serve(profile) return profile.is_ready and not (profile.is_closed or profile.has_store_outage) end
+function M.can_serve(profile)
+  if profile.is_closed or profile.has_store_outage then return false end
+  return profile.is_ready
+end
 
 --- Returns the profile of this node or of a peer.
 ---@param node string

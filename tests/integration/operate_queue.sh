@@ -123,6 +123,7 @@ postpone() { sql "UPDATE dozor_message SET retry_at = 9e12 WHERE retry_at IS NOT
 write sql.lua <<'LUA'
 local sqlite = require "dozor.store.sqlite"
 local db, ffi = sqlite.open { path = arg[1] }, require "ffi"
+ffi.cdef "int sqlite3_exec(void *, const char *, void *, void *, char **);"
 local function print_row(_, count, values)
   print(ffi.string(ffi.cast("char **", values)[count - 1]))
   return 0

@@ -30,9 +30,8 @@ a_renewal_does_not_wait_for_the_saves_of_a_shared_file() {
   start renews "$dozor" run --store "shared:$work/busy" "$work/lease.lua" 1
   wait_until 10 says renews "renewed=true" || fail "it has no lease"
   write writer.lua <<'LUA'
-local ffi = require "ffi"
 local db = require("dozor.store.sqlite").open { path = arg[1] }
-assert(ffi.load("libsqlite3.so.0").sqlite3_exec(db.db, "PRAGMA busy_timeout = 9000; BEGIN IMMEDIATE", nil, nil, nil) == 0)
+db:each_row("BEGIN IMMEDIATE", error)
 print "writing"
 require("dozor").receive()
 LUA

@@ -47,6 +47,7 @@ LUA
 write sqlite.lua <<'LUA'
 local ffi = require "ffi"
 local db = require("dozor.store.sqlite").open { path = arg[1] }
+ffi.cdef "int sqlite3_exec(void *, const char *, void *, void *, char **); const char *sqlite3_errmsg(void *);"
 local lib = ffi.load "libsqlite3.so.0"
 local print_row = ffi.cast("int (*)(void *, int, char **)", function(_, count, values)
   local row = {}

@@ -146,26 +146,24 @@ static const struct replacement {
      "   send_results(host, sizes, early)"
      "   host = { write = function() return true end, pause = host.pause }"
      " end"},
-    {"old_record", "dozor.store.memory", "record.value = save.value or false",
-     "record.value, record.late = record.late or save.value, save.value"},
+    {"old_record", "dozor.store.sqlite", "save.key, save.value, save.alarms",
+     "save.key, self[save.key] or save.value, save.alarms self[key] = save.value"},
     /* A lease's validity is measured from the reply to its renewal, however late that reply is. */
     {"valid_from_reply", "dozor.failover.coordinator.lease", "sent.at + M.VALID_MS", "now + M.VALID_MS"},
     /* A lease is expired while its holder still considers it valid. */
     {"early_expiry", "dozor.failover.coordinator.lease", "or M.EXPIRE_MS", "or 1500"},
     /* A claim does not compare the token. */
-    {"blind_claim", "dozor.store.memory", "(record and record.token or 0) == token_seen", "true"},
+    {"blind_claim", "dozor.store.sqlite_sql", "key = ?1 AND token = ?4", "key = ?1"},
     /* A claim without a look-up takes a record that another node owns. */
-    {"claim_of_owned", "dozor.store.memory", "not record.lease and record.token <=", "record.token <="},
+    {"claim_of_owned", "dozor.store.sqlite_sql", "token <= ?4 AND lease IS NULL", "token <= ?4"},
     /* A save compares neither lease, token nor version. */
-    {"blind_save", "dozor.store.memory",
-     "if not record or version ~= record.version + 1 and version ~= record.version then",
-     "record = self.records[key] if record then record.version = version - 1 end if not record then"},
+    {"blind_save", "dozor.store.sqlite_sql", "$HELD AND version = ?4 - 1", "key = ?1"},
     /* Owners keep running after the lease has lapsed. */
     {"no_guard", "dozor.failover.coordinator.lease_driver", "\"infinity\" or state.valid_until)",
      "\"infinity\" or state.id and \"infinity\" or 0)"},
     /* Request ids do not outlive the process that saved them. */
-    {"lost_ids", "dozor.store.memory", "self.token = self.token + 1",
-     "self.token, self.requests[key] = self.token + 1, nil"},
+    {"lost_ids", "dozor.store.sqlite", "local token = new_token(self, key)",
+     "local token = new_token(self, key) change(self, 'erase_requests', key)"},
     /* A request id skips its look-up before the owner has read all earlier ids. */
     {"known_ids_incomplete", "dozor.failover.child.known_ids", "not filter or filter.after or",
      "not filter or"},
@@ -188,10 +186,10 @@ static const struct replacement {
     {"group_rejected_output", "dozor.failover.child.commit", "group.state = \"rejected\"",
      "group.state = \"rejected\" core.flush_sealed()"},
     /* A save that is repeated after a lost acknowledgement inserts its messages again. */
-    {"queue_repeated_save", "dozor.store.memory", "if version == record.version then return true end",
-     "if version == record.version then self.queue:send(save) return true end"},
+    {"queue_repeated_save", "dozor.store.sqlite", "== 0 then return is_repeat(self, save) end",
+     "== 0 and not is_repeat(self, save) then return false end"},
     /* The save of a turn does not delete the message that the turn has handled. */
-    {"queue_kept_message", "dozor.store.memory", "if save.handled or save.parked", "if save.parked"},
+    {"queue_kept_message", "dozor.store.sqlite", "change(self, \"delete_message\", key, handled[i])", ""},
     /* After a hint, a receiver does not skip the messages that it has already handled. */
     {"queue_no_skip", "dozor.failover.child.inbox", "owner.inbox.has_hint = true", "owner.inbox.next = 1"},
     /* No scan repeats a lost hint. */

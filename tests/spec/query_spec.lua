@@ -2,7 +2,6 @@
 --- model that shares no code with the engines, so all engines give the same answers, with and without indexes.
 
 local dozor = require "dozor"
-local ffi = require "ffi"
 local location = require "dozor.store.location"
 
 local S = dozor.supervisor
@@ -42,17 +41,13 @@ end
 
 local function count_sqlite_indexes(settings, pattern)
   local file = require("dozor.store.sqlite").open { path = settings.path, read_only = true }
-  local lib, statement = ffi.load "libsqlite3.so.0", ffi.new "sqlite3_stmt *[1]"
-  local sql = ("SELECT count(*) FROM sqlite_master WHERE name LIKE '%s'"):format(pattern)
-  equal(lib.sqlite3_prepare_v2(file.db, sql, -1, statement, nil), 0)
-  lib.sqlite3_step(statement[0])
-  local count = lib.sqlite3_column_double(statement[0], 0)
-  lib.sqlite3_finalize(statement[0])
+  local sql, count = ("SELECT count(*) AS count FROM sqlite_master WHERE name LIKE '%s'"):format(pattern), nil
+  file:each_row(sql, function(row) count = row.count end)
   file:close()
   return count
 end
 
---- Waits until the database's catalogue lists all of INDEXES as valid. The memory engine has no indexes.
+--- Waits until the database's catalogue lists all of INDEXES as valid. That of a store in memory is out of reach.
 local function wait_for_indexes()
   if require("dozor.core").store == "memory" then return end
   local settings = location.settings()

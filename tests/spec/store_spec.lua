@@ -473,8 +473,7 @@ describe("large records", function()
       tokens[i] = record.token
     end)
     local first = call("list", folder, after)
-    local is_in_memory = core.store == "memory"
-    equal({ #first, first.is_cut }, is_in_memory and { COUNT } or { 20, true })
+    equal({ #first, first.is_cut }, { 20, true })
     equal(#first + #call("list", first[#first].key, after), COUNT)
 
     local other, other_token = claimed(holder)
@@ -484,7 +483,7 @@ describe("large records", function()
       call("read", key_of(i))
       finished = finished + 1
     end)
-    truthy(is_in_memory or results[COUNT + 1] < COUNT / 2, "a save that does not wait for most of the earlier reads")
+    truthy(results[COUNT + 1] < COUNT / 2, "a save that does not wait for most of the earlier reads")
     at_once(COUNT, function(i) call("erase", key_of(i), holder, tokens[i]) end)
   end)
 end)
@@ -839,10 +838,8 @@ describe("a history", function()
     equal({ (numbers(forgetting.key)), (numbers(erased.key)) }, { {}, {} })
     equal(call("read", forgetting.key).history_id, nil)
     local has_more = store.scan("purge_histories", core.wall_ms(), 0)
-    if core.store ~= "memory" then
-      truthy(has_more)
-      equal(#stored_rows(forgetting.id) + #stored_rows(erased.id), 1100)
-    end
+    truthy(has_more)
+    equal(#stored_rows(forgetting.id) + #stored_rows(erased.id), 1100)
     purge_histories()
     equal({ stored_rows(forgetting.id), stored_rows(erased.id) }, { {}, {} })
   end)

@@ -10,10 +10,11 @@ local NAME = "every history has no gap and no duplicate"
 
 local function fail(text, ...) core.sim_failed(core.sim_check(NAME), text:format(...)) end
 
+--- Checks a save, and updates `last_seqs`.
 ---@param last_seqs table<string, integer> by history id
 ---@param save dozor.store.Save that has just been applied
----@param previous_id? string the record's history before the save
-local function check_save(last_seqs, save, previous_id)
+---@param previous_id string|false the record's history before the save
+function M.check_save(last_seqs, save, previous_id)
   local change = save.history
   if not save.value and (change or previous_id) and not (change and change.is_retired) then
     fail("%s has a history, but no state", save.key)
@@ -25,25 +26,6 @@ local function check_save(last_seqs, save, previous_id)
   if first < expected then fail("the history of %s has the row %d twice", save.key, first) end
   if first > expected then fail("the history of %s lacks the row %d", save.key, expected) end
   last_seqs[change.id] = change.last_seq
-end
-
---- Returns an engine that commits to `records`, and checks each save.
----@param records table the memory engine
----@return table
-function M.wrap(records)
-  local checked, last_seqs = setmetatable({}, { __index = records }), {}
-  function checked.commit(_, batch)
-    if not core.sim_phase() then return records:commit(batch) end -- under `dozor test`
-    local results = {}
-    for i, operation in ipairs(batch) do
-      local record = operation[1] == "save" and records.records[operation.key] or nil
-      local version, previous_id = record and record.version, record and record.history_id
-      results[i] = records:commit({ operation })[1]
-      if record and record.version ~= version then check_save(last_seqs, operation, previous_id) end
-    end
-    return results
-  end
-  return checked
 end
 
 return M

@@ -1,4 +1,4 @@
---- operations.lua - the operations that every engine implements: memory.lua, sqlite.lua and postgres.lua.
+--- operations.lua - the operations that both engines implement: sqlite.lua and postgres.lua.
 --- An operation is a list of its name and its arguments, except that a save has named fields. Absent
 --- arguments, and absent fields of a result, are `false`.
 ---
@@ -7,7 +7,7 @@
 --- the whole store, also when records are deleted. A record is *blank* if it has no value, alarms or mark,
 --- and *empty* if it has no request ids either. Leases, tokens, versions and times are integers below 2^53.
 --- `failing_alarms` is the number of the record's alarms that keep failing, or false if there are none.
---- The SQL engines store a value as JSON (core/vm/lib_record.c), so its maps may come back in another order.
+--- The engines store a value as JSON (core/vm/lib_record.c), so its maps may come back in another order.
 ---
 ---   store_id()                        the store's random id
 ---   look_up(key)                      { token, lease, mark, last_lease }: token 0 without a record; `lease`
@@ -47,8 +47,9 @@
 ---                                     more
 ---   query(query), count(query)        see dozor.store.Query
 ---   build_index(index)                see dozor.store.Index. True when the index exists
+---   clear()                           deletes everything but the leases. Only for SQLite, between tests
 ---
---- Saves wait for the reads in their batch, so an SQL engine reads only about READ_BYTES of large records at
+--- Saves wait for the reads in their batch, so an engine reads only about READ_BYTES of large records at
 --- a time. After that, `read` and `claim` may return { is_deferred = true }, with the `token` of a claim, and
 --- client.lua reads the record in a later batch. A record of at most INLINE_BYTES does not count.
 ---
@@ -97,7 +98,7 @@
 ---   due_retries                       receivers with a lane that is due; `at` is its `retry_at`
 ---
 --- PostgreSQL measures the age of request ids, messages and history rows with the server's clock, and ignores
---- the caller's. The other engines run on the caller's machine.
+--- the caller's. SQLite runs on the caller's machine.
 ---
 --- Every operation can be repeated safely; the repeat of a successful claim is refused, and its caller looks
 --- the record up again. The result of a repeat, and a reply from `find_request`, are as durable as a write.
@@ -157,7 +158,7 @@ local M = {}
 ---@field unmarks? boolean clear the mark and the arguments
 ---@field history? dozor.store.HistoryChange
 ---@field at? number the caller's time, with `requests`, `sent` or `history`
----@field header? string|false set by the SQL engines, like `state`: the value as JSON
+---@field header? string|false set by the engines, like `state`: the value as JSON
 ---@field state? string
 ---@field size? integer see core.stored_size
 
@@ -242,6 +243,9 @@ M.FORMAT = 3
 --- The format that `dozor state migrate` converts.
 M.PREVIOUS_FORMAT = 2
 
+--- The tables that contain a store's data, without the prefix.
+M.TABLES = { "record", "request", "message", "history_row", "history_expiry" }
+
 --- The maximum number of rows that one statement reads or changes.
 M.PAGE = 1000
 
@@ -262,7 +266,7 @@ M.PURGE_BYTES = 16 * 1024 * 1024 -- SQLite reads what it deletes, and the saves 
 M.LAST_SEQ = 10 ^ 13 -- greater than the seq of any history row
 M.FOREVER_MS = 10 ^ 14
 
---- Gives a history row the form of a record's value, so that the SQL engines convert it in the same way.
+--- Gives a history row the form of a record's value, so that the engines convert it in the same way.
 M.ROW_HEAD = "\148\0\0\0"
 
 --- The result of a write to a record that another database session has locked, and of an `enqueue` in a batch
@@ -282,7 +286,7 @@ M.READS = set_of_words [[store_id look_up read find_request list query count rea
   find_message count_messages list_messages queue_totals due_always_on due_alarms due_messages due_retries
   list_failing list_overdue read_history list_requests]]
 M.WRITES = set_of_words [[claim save mark release erase purge_requests purge_records enqueue build_index
-  purge_rows purge_histories]]
+  purge_rows purge_histories clear]]
 M.LEASES = set_of_words "enter renew expire leave"
 
 --- Returns the key under which the request ids of a receiver's `enqueue` operations are saved. No record has
@@ -396,7 +400,7 @@ function M.describe_old_timeline(timeline, latest)
   return text:format(timeline, latest)
 end
 
---- Formats a list of lease ids as the SQL engines store it: "12,34".
+--- Formats a list of lease ids as the engines store it: "12,34".
 ---@param ids integer[]|false
 ---@return string
 function M.join_ids(ids)

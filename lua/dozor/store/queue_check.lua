@@ -16,10 +16,7 @@ local CHECK_MS = 500
 local OVERDUE_MS = 30000
 local RECENT_MS = 15000 -- a receiver that was unknown this recently will stay unknown
 
----@param records table the memory engine whose commits are checked
-function M.new(records)
-  return setmetatable({ records = records, messages = {}, streams = {}, is_watching = false }, M)
-end
+function M.new() return setmetatable({ messages = {}, streams = {}, is_watching = false }, M) end
 
 local function fail(text, ...) core.sim_failed(core.sim_check(NAME), text:format(...)) end
 
@@ -48,7 +45,8 @@ local function remove(self, save, id)
   end
 end
 
-local function note_save(self, save)
+---@param save dozor.store.Save that has just been applied
+function M:note_save(save)
   for i = 1, save.handled and #save.handled or 0, 2 do
     remove(self, save, save.handled[i + 1])
   end
@@ -62,19 +60,8 @@ local function note_save(self, save)
   end
 end
 
---- Runs one operation. A save counts if it has added messages or changed the record's version.
-local function run(self, operation)
-  local records, queue = self.records, self.records.queue
-  local key = operation.key or operation[2]
-  local version, seq = (records.records[key] or {}).version, queue.seq
-  local result = records:commit({ operation })[1]
-  local has_added = queue.seq ~= seq
-  if operation[1] == "enqueue" and has_added then add(self, key, operation[3], operation[3], operation[6]) end
-  if operation[1] == "save" and result and (has_added or records.records[key].version ~= version) then
-    note_save(self, operation)
-  end
-  return result
-end
+---@param enqueue any[] an operation that has just added its message
+function M:note_enqueue(enqueue) add(self, enqueue[2], enqueue[3], enqueue[3], enqueue[6]) end
 
 --- Returns why a message that is the first of its stream will never be handled, or nil.
 local function problem_of(message)
@@ -108,18 +95,6 @@ function M:start_watching(catch_up)
   if self.is_watching or not next(self.messages) then return end
   self.is_watching = true
   spawn.hidden(function() watch(self, catch_up) end)
-end
-
---- Commits a batch, and checks it. Does not wait.
----@param batch any[][]
----@return any[] results
-function M:commit(batch)
-  if not core.sim_phase() then return self.records:commit(batch) end -- under `dozor test`
-  local results = {}
-  for i, operation in ipairs(batch) do
-    results[i] = run(self, operation)
-  end
-  return results
 end
 
 return M

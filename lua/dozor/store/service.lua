@@ -136,7 +136,7 @@ function M.init(number)
   if lost then error({ code = "store_unavailable", message = lost }, 0) end
   if core.store == "memory" then
     local id = core.self():match "/(%d+)" -- the host's random id
-    return { memory = require("dozor.store.memory").open(id), parts = {} }
+    return { memory = require("dozor.store.sqlite").open_in_memory(id), parts = {} }
   end
   local state = { me = core.self(), number = number, connections = {} }
   if core.simulated then -- a simulated host has only one worker

@@ -6,12 +6,13 @@ local agent = require "dozor.store.agent"
 local buffer = require "string.buffer"
 local history_check = require "dozor.store.history_check"
 local location = require "dozor.store.location"
-local memory = require "dozor.store.memory"
 local operations = require "dozor.store.operations"
 local process = require "dozor.process"
 local queue_check = require "dozor.store.queue_check"
 local sim_file = require "dozor.store.sim_file"
 local spawn = require "dozor.runtime.spawn"
+local sqlite = require "dozor.store.sqlite"
+local util = require "dozor.runtime.util"
 
 local M = {}
 
@@ -43,7 +44,31 @@ local function read_leases()
   return state
 end
 
-local lease_engine = memory.open()
+--- The operations on the contents of that file.
+local lease_operations = {}
+
+function lease_operations.enter(state, id, holder, is_alone)
+  if is_alone then state.leases = { [id] = state.leases[id] } end
+  state.leases[id] = state.leases[id] or { id = id, holder = holder, beat = 0, cut = {} }
+  core.sim_write("will", 0, ("%d "):format(id), true)
+  return true
+end
+
+function lease_operations.renew(state, id, holder, cut)
+  local mine = state.leases[id]
+  if mine then state.leases[id] = { id = id, holder = holder, beat = mine.beat + 1, cut = cut or {} } end
+  return { renewed = mine ~= nil, leases = util.sorted_values(state.leases, "id") }
+end
+
+function lease_operations.leave(state, id)
+  state.leases[id] = nil
+  return true
+end
+
+function lease_operations.expire(state, id, beat)
+  if not state.leases[id] or state.leases[id].beat ~= beat then return false end
+  return lease_operations.leave(state, id)
+end
 
 --- Runs a lease operation in the calling process.
 ---@param operation any[]
@@ -51,10 +76,7 @@ local lease_engine = memory.open()
 function M.lease(operation)
   delay()
   local state = read_leases()
-  lease_engine.leases = state.leases
-  local results = lease_engine:commit { operation }
-  state.leases = lease_engine.leases
-  if operation[1] == "enter" then core.sim_write("will", 0, ("%d "):format(operation[2]), true) end
+  local results = { lease_operations[operation[1]](state, unpack(operation, 2)) }
   local is_written = core.sim_write("leases", 0, buffer.encode(state), true)
   delay()
   return is_written and results or { message = BROKEN }
@@ -87,16 +109,42 @@ local function reach_database(number)
   return true
 end
 
+--- Returns a function that runs an operation, and passes what it has changed to the simulator's checks.
+local function new_checked_run(queue)
+  local last_seqs = {}
+  return function(records, operation)
+    local before, seq = operation[1] == "save" and records:peek(operation.key), records.seq
+    local result = records:run(operation)
+    local has_added = records.seq ~= seq
+    local is_applied = before and records:peek(operation.key).version ~= before.version
+    if is_applied then history_check.check_save(last_seqs, operation, before.history_id) end
+    if before and (is_applied or has_added) then queue:note_save(operation) end
+    if operation[1] == "enqueue" and has_added then queue:note_enqueue(operation) end
+    return result
+  end
+end
+
+--- Changes the engine's leases from one set of ids to another.
+local function replace_leases(records, old, new)
+  for id in pairs(old) do
+    if not new[id] then records:commit { { "leave", id } } end
+  end
+  for id in pairs(new) do
+    if not old[id] then records:commit { { "enter", id, "simulated" } } end
+  end
+end
+
 --- Opens the host's view of the store, which its agents share. The file is a log of the batches that change
 --- records, each with the leases of that moment, and every host replays it.
 local function open_database()
-  local records = memory.open "simulated"
-  local check = queue_check.new(history_check.wrap(records))
+  local records, leases, check = sqlite.open_in_memory "simulated", {}, queue_check.new()
+  local run = core.sim_phase() and new_checked_run(check) -- `dozor test` has no phases
   local file ---@type table
   local function catch_up() file:catch_up() end
   local function apply(entry)
-    records.leases = entry.leases
-    return check:commit(entry.batch)
+    replace_leases(records, leases, entry.leases)
+    leases = entry.leases
+    return records:commit(entry.batch, run)
   end
   file = sim_file.open("store", apply)
   local flush = core.store_flush or location.url() ~= nil

@@ -1,4 +1,4 @@
---- sqlite.lua - the engine that keeps records in an SQLite file. See operations.lua.
+--- sqlite.lua - the engine that keeps records in an SQLite file, or in memory. See operations.lua.
 --- Leases are in a second file, so that a renewal never waits for a save. A transaction always reads the
 --- records before the leases. That is equivalent to one snapshot, because an ended lease never returns.
 --- The library is loaded when a file is opened, so that the program itself is not linked with it.
@@ -9,13 +9,10 @@ local ffi = require "ffi"
 local common = require "dozor.store.operations"
 local migration = require "dozor.store.migration"
 local new_table = require "table.new"
-local posix = require "dozor.store.posix"
 local query_sql = require "dozor.store.query_sql"
 local sql = require "dozor.store.sqlite_sql"
 
-ffi.cdef [[
-typedef struct sqlite3 sqlite3;
-typedef struct sqlite3_stmt sqlite3_stmt;
+local DECLARATIONS = [[
 int sqlite3_open_v2(const char *, sqlite3 **, int, const char *);
 int sqlite3_close_v2(sqlite3 *);
 int sqlite3_exec(sqlite3 *, const char *, void *, void *, char **);
@@ -38,6 +35,7 @@ const char *sqlite3_column_blob(sqlite3_stmt *, int);
 int sqlite3_column_bytes(sqlite3_stmt *, int);
 const char *sqlite3_errmsg(sqlite3 *);
 int sqlite3_system_errno(sqlite3 *);
+const char *strerror(int);
 ]]
 
 local M = {}
@@ -50,6 +48,7 @@ local INTEGER, NULL = 1, 5
 local READONLY, READWRITE, CREATE, NOMUTEX = 1, 2, 4, 0x8000
 local STATIC = 0 -- SQLITE_STATIC: SQLite does not copy the bound bytes
 local BUSY_MS = 10000
+local IN_MEMORY = ":memory:"
 local NOTHING = {}
 
 --- The result codes that a retry cannot fix.
@@ -57,11 +56,27 @@ local FATAL_CODES = { [11] = true, [14] = true, [26] = true } -- corrupt, cannot
 --- The result codes with which a statement fails again, although the file is usable.
 local PERMANENT_CODES = { [1] = true, [18] = true } -- an SQL error, too big
 
+--- Returns the library's functions. They are declared under private names, because a store in memory shares
+--- its Lua state with the user's code, which may have its own declarations.
+local function load_library()
+  local found, library = pcall(ffi.load, "libsqlite3.so.0")
+  if not found then
+    error({ message = "cannot load the SQLite library (Debian: libsqlite3-0): " .. library, fatal = true }, 0)
+  end
+  local functions = { library = library } -- the reference keeps the library loaded
+  for result, name, parameters in DECLARATIONS:gmatch "(.-)([%w_]+)(%b());" do
+    parameters = parameters:gsub("sqlite3%S*", "void")
+    ffi.cdef(('%s dozor_%s%s __asm__("%s");'):format(result, name, parameters, name))
+    functions[name] = library["dozor_" .. name]
+  end
+  return functions
+end
+
 -- --------------------------------------------------------------------------------------------- statements --
 
 local function fail(self, code, subject)
   local text, errno = ffi.string(lib.sqlite3_errmsg(self.db)), lib.sqlite3_system_errno(self.db)
-  if errno ~= 0 then text = text .. ": " .. posix.error_text(errno) end
+  if errno ~= 0 then text = text .. ": " .. ffi.string(lib.strerror(errno)) end
   local failure =
     { message = (subject or self.path) .. ": " .. text, fatal = FATAL_CODES[code % 256] or false }
   failure.is_permanent = PERMANENT_CODES[code % 256]
@@ -79,7 +94,7 @@ end
 
 --- Returns a prepared statement, and the names of its columns.
 local function compile(self, text)
-  local out, names = ffi.new "sqlite3_stmt *[1]", {}
+  local out, names = ffi.new "void *[1]", {}
   local code = lib.sqlite3_prepare_v2(self.db, text, -1, out, nil)
   if code ~= OK then fail(self, code) end
   for i = 1, lib.sqlite3_column_count(out[0]) do
@@ -494,6 +509,13 @@ for _, name in ipairs { "due_always_on", "due_alarms", "due_messages", "due_retr
   operations[name] = function(self, now_ms, at, key) return query(self, name, now_ms, at, key) end
 end
 
+function operations.clear(self)
+  for _, name in ipairs(common.TABLES) do
+    exec(self, expand(self, "DELETE FROM dozor_" .. name))
+  end
+  return true
+end
+
 function operations.enter(self, id, holder, is_alone)
   if is_alone then change(self, "end_others", id) end
   change(self, "enter", id, holder)
@@ -520,7 +542,8 @@ end
 
 --- Creates the tables that are missing. If all exist, it takes no write lock.
 function M:set_up()
-  if not self.is_attached then exec(self, ("ATTACH %s AS leases"):format(quoted(self.path .. "-leases"))) end
+  local leases_path = self.path == IN_MEMORY and IN_MEMORY or self.path .. "-leases"
+  if not self.is_attached then exec(self, ("ATTACH %s AS leases"):format(quoted(leases_path))) end
   self.is_attached = true
   if not self.only_leases then
     exec(self, "PRAGMA main.journal_mode = WAL")
@@ -532,18 +555,14 @@ function M:set_up()
     self.id = store.id
     exec(self, expand(self, sql.TABLES .. sql.INDEXES))
   end
-  exec(self, expand(self, sql.LEASE_TABLE), self.path .. "-leases")
+  exec(self, expand(self, sql.LEASE_TABLE), leases_path)
   self.is_ready = true
 end
 
 --- Opens the file, or creates it. The first commit calls `set_up`, unless the caller has done so.
 ---@param settings dozor.store.Settings
 function M.open(settings)
-  local found, loaded = pcall(ffi.load, "libsqlite3.so.0")
-  if not found then
-    error({ message = "cannot load the SQLite library (Debian: libsqlite3-0): " .. loaded, fatal = true }, 0)
-  end
-  lib = lib or loaded
+  lib = lib or load_library()
   local self = setmetatable({
     path = settings.path,
     prefix = settings.prefix or "dozor",
@@ -553,8 +572,8 @@ function M.open(settings)
     statements = {},
     columns = {},
   }, M)
-  local out = ffi.new "sqlite3 *[1]"
-  local file = self.only_leases and ":memory:" or self.path
+  local out = ffi.new "void *[1]"
+  local file = self.only_leases and IN_MEMORY or self.path
   local mode = settings.read_only and READONLY or READWRITE + CREATE
   local code = lib.sqlite3_open_v2(file, out, NOMUTEX + mode, nil)
   self.db = out[0]
@@ -566,6 +585,29 @@ function M.open(settings)
   lib.sqlite3_busy_timeout(self.db, BUSY_MS)
   return self
 end
+
+--- Opens an empty store in memory, which is closed when it is garbage collected.
+---@param id string the store's id
+function M.open_in_memory(id)
+  local self = M.open { path = IN_MEMORY }
+  local handles = { db = self.db, statements = self.statements }
+  self.finalizer = newproxy(true)
+  getmetatable(self.finalizer).__gc = function() M.close(handles) end
+  exec(self, "PRAGMA temp_store = MEMORY")
+  self:set_up()
+  self.id = id
+  return self
+end
+
+--- Runs one SQL statement, and calls `visit(row)` for each of its rows, until that returns true.
+---@param text string "dozor_" stands for the prefix
+---@param visit fun(row: table): boolean?
+function M:each_row(text, visit) each_row_of(self, expand(self, text), visit) end
+
+--- Returns a record's `version` and `history_id`, or nil. For the simulator's checks.
+---@param key string
+---@return table?
+function M:peek(key) return query(self, "peek", key)[1] end
 
 --- Returns the stamp that files.lua keeps in the file's header.
 ---@return integer
@@ -627,8 +669,15 @@ function M:close()
   lib.sqlite3_close_v2(self.db)
 end
 
+--- Runs one operation of the transaction that `commit` has begun, and returns its result.
+---@param operation any[]|dozor.store.Save
+function M:run(operation)
+  if operation[1] == "save" then return run_save(self, operation) end
+  return operations[operation[1]](self, unpack(operation, 2))
+end
+
 --- A transaction takes its write locks before it reads: SQLite cannot wait for them afterwards.
-local function transact(self, batch, results)
+local function transact(self, batch, run, results)
   local writes, leases = false, false
   for i = 1, #batch do
     local name = batch[i][1]
@@ -643,11 +692,7 @@ local function transact(self, batch, results)
   if writes then change(self, "lock") end
   if leases then change(self, "lock_leases") end
   for i, operation in ipairs(batch) do
-    if operation[1] == "save" then
-      results[i] = run_save(self, operation)
-    else
-      results[i] = operations[operation[1]](self, unpack(operation, 2))
-    end
+    results[i] = run(self, operation)
   end
   if self.seq then change(self, "set_last_seq", self.seq) end
   change(self, "commit")
@@ -655,11 +700,12 @@ end
 
 --- Runs the operations in one transaction.
 ---@param batch any[][]
+---@param run? fun(self: table, operation: any[]): any a wrapper of `run`
 ---@return any[] results
-function M:commit(batch)
+function M:commit(batch, run)
   if not self.is_ready then self:set_up() end
   local results = {}
-  local ok, err = pcall(transact, self, batch, results)
+  local ok, err = pcall(transact, self, batch, run or M.run, results)
   if ok then return results end
   if lib.sqlite3_get_autocommit(self.db) == 0 then lib.sqlite3_exec(self.db, "ROLLBACK", nil, nil, nil) end
   error(err, 0)

@@ -118,6 +118,7 @@ M.STATEMENTS = {
   integrity = "SELECT quick_check AS verdict FROM pragma_quick_check LIMIT 1",
   store_tables = [[SELECT name FROM sqlite_schema WHERE type = 'table' AND name GLOB '*_store'
     ORDER BY name <> 'dozor_store']],
+  peek = "SELECT version, history_id FROM dozor_record WHERE key = ?1",
   any_value = "SELECT 1 FROM dozor_record WHERE version > 0 LIMIT 1",
 
   next_token = "UPDATE dozor_store SET token = token + 1 RETURNING token",

@@ -492,6 +492,9 @@ function M.refuse(err)
   return true
 end
 
+--- Notes that the running turn has replied to a deferred call. See request_ids.lua.
+function M.note_deferred_reply() turn.of(current "reply").has_replied = true end
+
 --- See runtime/gate.lua.
 function M.commit_finished_turns() commit.commit_finished_turns(current "call") end
 

@@ -9,6 +9,9 @@
 --- A call whose reply is deferred has no receipt if its turn has changed nothing, so its caller repeats it
 --- after the process has exited. Otherwise its receipt contains an error at first. The turn that replies
 --- saves the real receipt. Until then, a repeat *joins* the call, and gets the same reply.
+---
+--- A successful reply to a deferred call counts as a change, both for that call and for the call whose turn
+--- sends it. Such a turn can pass a job from one caller to the other, and leave the state as it was.
 
 local core = require "dozor.core"
 local client = require "dozor.store.client"
@@ -110,7 +113,7 @@ function Call:on_reply(ok, value)
   local owner = self.owner
   remove_deferred(self)
   if self.digest or not self.is_read then
-    self.needs_receipt = self.has_changed or self.uses_id
+    self.needs_receipt = ok or self.has_changed or self.uses_id
     owner.answered = owner.answered or {}
     owner.answered[self.id] = self
     update_look_ahead(owner, self.id, self.receipt)
@@ -259,7 +262,7 @@ end
 local function finish_refused(call)
   local owner = call.owner
   local reply = process.reply_error(call.from, refusals.take(owner))
-  if not call.uses_id then return commit.end_unhandled_turn(owner, reply) end
+  if not (call.uses_id or owner.turn.has_replied) then return commit.end_unhandled_turn(owner, reply) end
   update_look_ahead(owner, call.id, call.receipt)
   return commit.end_unhandled_turn(owner, reply, { call.id, call.receipt, call.keep_ms })
 end
@@ -284,15 +287,15 @@ local function finish(call, request, ...)
   if has_changed and request.sender and commit.has_changed(owner, value) then
     report_nested_change(owner, request)
   end
-  local receipt = call.receipt
+  local receipt, has_replied = call.receipt, owner.turn and owner.turn.has_replied
   if reply == NOREPLY and not receipt then
-    has_changed = has_changed and commit.has_changed(owner, value)
+    has_changed = has_replied or has_changed and commit.has_changed(owner, value)
     defer(call, has_changed)
     if not has_changed then return commit.end_turn(owner, reply, value) end
     receipt = pack { false, REPLY_NOT_SAVED, call.digest }
   else
     identified_calls[call.from] = nil
-    local needs_receipt = has_changed or call.uses_id or call.digest and not receipt
+    local needs_receipt = has_changed or has_replied or call.uses_id or call.digest and not receipt
     if not needs_receipt then return commit.end_turn(owner, reply, value) end
     receipt = receipt or pack({ true, reply, call.digest }, "reply")
   end

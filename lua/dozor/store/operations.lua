@@ -57,7 +57,8 @@
 --- parked messages of one sender to one receiver form a *lane*, and only the first of them has a `retry_at`.
 --- Saves add, park and delete messages. `attempts` counts only those that have reached the handler. A lane
 --- whose first message has had none is either *postponed*, or has that message's `seq` as its `retry_at`.
---- Such lanes are therefore due before any that has failed, and the oldest comes first.
+--- Such lanes are therefore due before any that has failed, and the oldest comes first. A message is
+--- *interrupted* if it has had fewer than MAX_INTERRUPTIONS attempts, and none of them has left a `cause`.
 ---
 ---   enqueue(key, id, body, request_id, now_ms, digest?)
 ---                                     adds a message without a sender, unless the receiver has had one with
@@ -135,6 +136,7 @@ local M = {}
 ---@field args string|false
 ---@field has_messages boolean ready or parked
 ---@field has_postponed boolean some lane is postponed
+---@field interrupted_at? integer when the oldest interrupted message was enqueued; absent if there is none
 ---@field history_id? string absent if the record has no history, like `history_seq`
 ---@field history_seq? integer
 
@@ -250,6 +252,7 @@ M.TABLES = { "record", "request", "message", "history_row", "history_expiry" }
 M.PAGE = 1000
 
 M.MESSAGE_PAGE = 100
+M.MAX_INTERRUPTIONS = 5 -- part of an index, and therefore of the format
 M.INLINE_BYTES = 4096
 M.LONG_AGO_MS = 10 ^ 12 -- the `retry_at` that `retries_now` gives a failed message; greater than any `seq`
 M.MAX_COUNTED = 100000

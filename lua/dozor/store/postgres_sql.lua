@@ -112,6 +112,8 @@ M.SCHEMA = {
   [[CREATE INDEX IF NOT EXISTS dozor_message_retry ON dozor_message (retry_at, receiver)
     WHERE is_parked AND $IS_HEAD]],
   "CREATE INDEX IF NOT EXISTS dozor_message_postponed ON dozor_message (receiver) WHERE $IS_POSTPONED",
+  [[CREATE INDEX IF NOT EXISTS dozor_message_interrupted ON dozor_message (receiver, created_at)
+    WHERE $IS_INTERRUPTED]],
   -- A history row has either its own `expires_at`, or is deleted by an expiry, which applies to the rows up
   -- to `through_seq`. Those up to `purged_seq` are gone, so the purge need not pass their index entries.
   [[CREATE TABLE IF NOT EXISTS dozor_history_row (seq bigint, at bigint NOT NULL, expires_at bigint,
@@ -225,6 +227,7 @@ M.FRAGMENTS = {
   IS_SAVED = "(key IN (SELECT key FROM saved)) IS TRUE",
   IN_LANE = "attempts IS NOT NULL",
   IS_HEAD = "retry_at IS NOT NULL",
+  IS_INTERRUPTED = "attempts > 0 AND attempts < $MAX_INTERRUPTIONS AND cause IS NULL",
   IS_POSTPONED = "attempts = 0 AND retry_at > seq",
   FAILING = [[dozor_message WHERE is_parked AND $IS_HEAD AND (cause IS NOT NULL OR attempts >= 2)
     ORDER BY retry_at]],
@@ -267,8 +270,10 @@ M.KEYED = {
   read = {
     columns = "key:bytes .floor:integer",
     sql = [[SELECT position, lease, token, version, $CONTENTS, alarm_at, failing_alarms, mark, has_messages,
-        has_postponed, history_id, history_seq, CASE WHEN NOT is_deferred THEN alarms END AS alarms
-      FROM (SELECT position, found.*, $LARGE_SO_FAR > $READ_BYTES AS is_deferred FROM $ARGUMENTS,
+        has_postponed, history_id, history_seq, CASE WHEN NOT is_deferred THEN alarms END AS alarms,
+        CASE WHEN has_messages THEN (SELECT $ENQUEUED_AT FROM dozor_message
+          WHERE receiver = key AND $IS_INTERRUPTED ORDER BY created_at LIMIT 1) END AS interrupted_at
+      FROM (SELECT position, key, found.*, $LARGE_SO_FAR > $READ_BYTES AS is_deferred FROM $ARGUMENTS,
       LATERAL (SELECT lease, token, version, header, state, alarms, alarm_at, failing_alarms, mark, args,
           history_id, history_seq, $RECORD_BYTES,
           EXISTS (SELECT FROM dozor_message WHERE NOT is_parked AND receiver = n.key AND seq > floor OFFSET 0)

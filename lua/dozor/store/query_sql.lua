@@ -39,6 +39,7 @@ end
 function M.with_value(row)
   row.value = row.state and core.record_from_json(row.header, row.state)
   row.is_deferred = row.is_deferred or nil
+  if row.interrupted_at == false then row.interrupted_at = nil end
   row.header = nil
   row.state = nil
   if row.history_id == false then

@@ -36,6 +36,8 @@ CREATE INDEX IF NOT EXISTS dozor_message_lane ON dozor_message (receiver, sender
 CREATE INDEX IF NOT EXISTS dozor_message_head ON dozor_message (receiver, retry_at) WHERE $IS_HEAD;
 CREATE INDEX IF NOT EXISTS dozor_message_retry ON dozor_message (retry_at, receiver) WHERE $IS_HEAD;
 CREATE INDEX IF NOT EXISTS dozor_message_postponed ON dozor_message (receiver) WHERE $IS_POSTPONED;
+CREATE INDEX IF NOT EXISTS dozor_message_interrupted ON dozor_message (receiver, created_at)
+  WHERE $IS_INTERRUPTED;
 CREATE INDEX IF NOT EXISTS dozor_history_row_due ON dozor_history_row (expires_at)
   WHERE expires_at IS NOT NULL;
 CREATE INDEX IF NOT EXISTS dozor_history_due ON dozor_history_expiry (expires_at);
@@ -95,6 +97,7 @@ M.FRAGMENTS = {
   NO_REQUESTS = "NOT EXISTS (SELECT 1 FROM dozor_request q WHERE q.key = r.key)",
   IN_LANE = "attempts IS NOT NULL",
   IS_HEAD = "retry_at IS NOT NULL",
+  IS_INTERRUPTED = "attempts > 0 AND attempts < $MAX_INTERRUPTIONS AND cause IS NULL",
   IS_POSTPONED = "attempts = 0 AND retry_at > seq",
   POSTPONED = "dozor_message INDEXED BY dozor_message_postponed",
   IS_FAILING = "$IS_HEAD AND (cause IS NOT NULL OR attempts >= 2)",
@@ -131,7 +134,9 @@ M.STATEMENTS = {
   read = [[SELECT lease, token, version, header, state, alarms, alarm_at, failing_alarms, mark, args,
     history_id, history_seq,
     EXISTS (SELECT 1 FROM dozor_message WHERE is_parked IN (0, 1) AND receiver = ?1) AS has_messages,
-    EXISTS (SELECT 1 FROM $POSTPONED WHERE receiver = ?1 AND $IS_POSTPONED) AS has_postponed
+    EXISTS (SELECT 1 FROM $POSTPONED WHERE receiver = ?1 AND $IS_POSTPONED) AS has_postponed,
+    (SELECT min(created_at) FROM dozor_message INDEXED BY dozor_message_interrupted
+      WHERE receiver = ?1 AND $IS_INTERRUPTED) AS interrupted_at
     FROM dozor_record WHERE key = ?1]],
   save = [[UPDATE dozor_record SET version = ?4, updated_at = ?5, header = ?6, state = ?7, size = ?8,
     alarms = ?9, alarm_at = ?10, failing_alarms = ?11 WHERE $HELD AND version = ?4 - 1]],

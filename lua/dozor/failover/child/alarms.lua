@@ -48,6 +48,7 @@ local function precedes(alarm, name, other, other_name)
 end
 
 --- Returns the name and the time of the earliest alarm that has failed, or of the earliest that has not.
+--- Ignores the alarms that are waiting for an interrupted message.
 ---@param owner dozor.failover.Owner
 ---@param has_failed boolean
 ---@param time number the current time
@@ -56,7 +57,8 @@ end
 function M.earliest(owner, has_failed, time)
   local first_name, first
   for name, alarm in pairs(owner.alarms or NO_ALARMS) do
-    if (alarm.tries ~= nil) == has_failed and (not first or precedes(alarm, name, first, first_name)) then
+    local is_candidate = (alarm.tries ~= nil) == has_failed and alarm.at < (owner.interrupted_at or math.huge)
+    if is_candidate and (not first or precedes(alarm, name, first, first_name)) then
       first_name = name
       first = alarm
     end

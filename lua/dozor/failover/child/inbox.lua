@@ -4,7 +4,8 @@
 --- from the store, so it never reads one that it has handled. Each message is a turn, whose save deletes the
 --- message. The turns form a group (commit.lua).
 ---
---- A message is *fresh* unless it has failed in its handler, or is behind one that has.
+--- A message is *fresh* unless it has failed in its handler, or is behind one that has. An *interrupted*
+--- message (store/operations.lua) is retried like one that has failed, but the later alarms wait for it.
 
 local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
@@ -70,6 +71,7 @@ function M.load(owner, grant)
   if grant.has_messages then
     owner.inbox = new_inbox(-NEVER, true)
     owner.inbox.suspect_seq = grant.follows_crash and NEVER or nil
+    if grant.interrupted_at then owner.interrupted_at = grant.interrupted_at end
   elseif (owner.alarm_at or NEVER) <= grant.read_at then
     owner.inbox = new_inbox(grant.read_at, false) -- the alarm that has woken the child needs no further read
   end
@@ -161,6 +163,9 @@ end
 function M.read(owner, time)
   commit.commit_finished_turns(owner)
   if owner.inbox and owner.inbox.resumes then commit.change_messages(owner, { resumes = true }) end
+  if owner.interrupted_at then
+    owner.interrupted_at = (client.call("read", owner.key) or {}).interrupted_at
+  end
   local inbox = new_inbox(time, true)
   local page, last_of = read_page(owner, time), {}
   add_lanes(inbox, page.retries, last_of)
@@ -266,6 +271,7 @@ local function park_refused(owner, message)
   local parked
   local is_full = err.code == "too_many_signals" and owner.class.behavior[behaviors.WORKFLOW]
   if err.code == "unhandled_call" or is_full then
+    if not message.cause then message.attempts = 0 end -- its earlier attempts were only interrupted
     parked = parking.postponed(message, { cause = err })
   else
     local cause = { message = ("refused with %s: %s"):format(err.code, err.message) }
@@ -358,7 +364,7 @@ function M.resume_postponed(owner)
   M.hint()
 end
 
---- Saves the failure of a message whose turn the exit of the process has interrupted.
+--- Saves the failure of a message in whose turn the process has exited. A stop only interrupts it.
 ---@param owner dozor.failover.Owner
 ---@param reason any
 function M.on_exit(owner, reason)
@@ -367,6 +373,7 @@ function M.on_exit(owner, reason)
   local sender = message.sender ~= message.id and message.sender or nil
   core.set_trace(message.trace)
   log.warn("a durable message has failed, and will be tried again", { id = message.id, sender = sender })
+  if reason == "shutdown" then reason = message.cause or nil end
   commit.save_failure(owner, { parked = { parking.failed(message, owner.class.behavior.backoff, reason) } })
 end
 

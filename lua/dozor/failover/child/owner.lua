@@ -96,6 +96,7 @@ local PEEK_MS = 500
 ---@field agenda? dozor.failover.Agenda
 --- inbox.lua
 ---@field inbox? dozor.failover.Inbox
+---@field interrupted_at? number the alarms for this time or later are waiting for an interrupted message
 --- known_ids.lua
 ---@field known_ids? dozor.failover.KnownIds
 --- request_ids.lua

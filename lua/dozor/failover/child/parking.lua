@@ -44,7 +44,7 @@ function M.failed(message, policy, cause)
 end
 
 --- Parks a message that cannot reach its handler. That is not an attempt. The pause is at least as long as
---- the message has waited, so it grows too.
+--- the message has waited, so it grows too. An interrupted message stays interrupted.
 ---@param message dozor.store.Message
 ---@param edit { cause: any, is_misdirected: boolean? }
 ---@return dozor.store.Parking
@@ -52,12 +52,13 @@ function M.postponed(message, edit)
   local now_ms = core.wall_ms()
   local waited_ms = math.max(now_ms - message.enqueued_at, FIRST_POSTPONEMENT_MS)
   local pause_ms = backoff.delay_ms({ first_ms = waited_ms, max_ms = LONGEST_POSTPONEMENT_MS }, 1)
+  local is_interrupted = message.attempts > 0 and not message.cause
   return {
     seq = message.seq,
     id = message.id,
     attempts = message.attempts,
     retry_at = math.ceil(now_ms + pause_ms),
-    cause = text_of(edit.cause),
+    cause = not is_interrupted and text_of(edit.cause) or nil,
     misdirected_at = edit.is_misdirected and now_ms or nil,
   }
 end

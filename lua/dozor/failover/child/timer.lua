@@ -26,10 +26,19 @@ local function delay_until(at) return math.min(at - core.wall_ms(), LONGEST_MS) 
 ---@param at number
 function M.wake_by(owner, at) M.wake_within(owner, delay_until(at)) end
 
+--- Returns the time of the earliest saved alarm, unless that is waiting for an interrupted message.
+---@param owner dozor.failover.Owner
+---@return number?
+function M.next_alarm_at(owner)
+  local at = owner.alarm_at
+  if at and at < (owner.interrupted_at or math.huge) then return at end
+end
+
 --- Sets the timer for the next saved alarm or the idle timeout.
 ---@param owner dozor.failover.Owner
 function M.set(owner)
-  local delay_ms = owner.alarm_at and delay_until(owner.alarm_at) or math.huge
+  local alarm_at = M.next_alarm_at(owner)
+  local delay_ms = alarm_at and delay_until(alarm_at) or math.huge
   if owner.idle_ms then delay_ms = math.min(delay_ms, owner.used_at + owner.idle_ms - now()) end
   if delay_ms < math.huge then M.wake_within(owner, delay_ms) end
 end

@@ -27,6 +27,13 @@ struct deadline deadline_of_timeout(uint64_t timeout_ms, uint64_t remaining_ms);
 /* Also notes the time at which the message, which need not be a call, is queued. */
 void deadline_set(struct msg *call, uint64_t now_ms, struct deadline deadline);
 struct deadline deadline_get(const struct msg *call, uint64_t now_ms);
+/* Returns how long ago a message to an address was sent or came from its node. Returns 0 for a direct call and
+ * for a message to a pid, which have no such time. */
+static inline uint32_t deadline_age_ms(const struct msg *m, uint64_t now_ms)
+{
+    int32_t age_ms = m->queued_ms ? (int32_t)((uint32_t)now_ms - m->queued_ms) : 0;
+    return age_ms > 0 ? (uint32_t)age_ms : 0;
+}
 
 bool deadline_shed_if_late(struct thread *t, struct proc *p, struct msg *call);
 /* Call after taking a call from the mailbox. If the call must not be started, fails it with `overloaded`,

@@ -3,6 +3,7 @@
  * coroutine, so it survives the crash of a later turn. */
 #include "base/alloc.h"
 #include "base/err.h"
+#include "proc/deadline.h"
 #include "proc/lease.h"
 #include "term/read.h"
 #include "vm/error.h"
@@ -69,6 +70,8 @@ static int describe_turn(lua_State *L)
     struct msg *m = vm_state(L)->running->msg;
     size_t len;
     const char *bytes = luaL_checklstring(L, 2, &len);
+    if (!m)
+        return 0; /* the turn precedes a call, which keeps its own description */
     m->code = (uint16_t)luaL_checkint(L, 1);
     blob_unref(m->blob);
     m->blob = blob_new((const uint8_t *)bytes, len);
@@ -175,17 +178,51 @@ static int waiting_ids(lua_State *L)
     return count > 0;
 }
 
-/* mark_repeatable(from): gives a pending call to the address the code OWNER_REPEATABLE. */
-static int mark_repeatable(lua_State *L)
+/* Returns the pending call to the address whose `from` is the first argument, or NULL. */
+static struct msg *find_addressed_call(lua_State *L)
 {
     struct ref from;
     struct msg *m = vm_to_ref(L, 1, &from) ? calls_find(&vm_self(L)->calls, from.owner, from.num) : NULL;
-    if (m && msg_is_addressed(m))
-        m->code = OWNER_REPEATABLE;
-    return 0;
+    return m && msg_is_addressed(m) ? m : NULL;
+}
+
+/* mark_repeatable(from, code?) -> the previous code. Gives a pending call to the address the code
+ * OWNER_REPEATABLE, or its previous code again. */
+static int mark_repeatable(lua_State *L)
+{
+    struct msg *m = find_addressed_call(L);
+    uint16_t code = (uint16_t)luaL_optint(L, 2, OWNER_REPEATABLE);
+    if (!m)
+        return 0;
+    lua_pushnumber(L, m->code);
+    m->code = code;
+    return 1;
+}
+
+static int push_age(lua_State *L, const struct msg *call)
+{
+    lua_pushnumber(L, call && msg_is_addressed(call) ? deadline_age_ms(call, env_now_ms(vm_rt(L)->env)) : 0);
+    return 1;
+}
+
+/* call_age_ms(from) -> how long ago a pending call to the address has arrived, or 0 */
+static int call_age_ms(lua_State *L)
+{
+    return push_age(L, find_addressed_call(L));
+}
+
+/* next_call_age_ms() -> the same for the first call in the mailbox */
+static int next_call_age_ms(lua_State *L)
+{
+    const struct msg *m = mailbox_peek(&vm_self(L)->mail);
+    while (m && m->kind != MSG_CALL)
+        m = msg_next(m);
+    return push_age(L, m);
 }
 
 const luaL_Reg lib_group[] = {
+    {"call_age_ms", call_age_ms},
+    {"next_call_age_ms", next_call_age_ms},
     {"mark_repeatable", mark_repeatable},
     {"has_backlog", has_backlog},
     {"mark_backlog", mark_backlog},

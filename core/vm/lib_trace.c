@@ -8,6 +8,7 @@
 #include "base/alloc.h"
 #include "base/err.h"
 #include "base/timings.h"
+#include "proc/deadline.h"
 #include "proc/tracer.h"
 #include "sup/strategy.h"
 #include "vm/encode.h"
@@ -199,8 +200,7 @@ static int64_t wait_of(const struct co *co, uint64_t now_ns)
     const struct msg *m = co->phase == PHASE_CALL ? calls_find(&co->proc->calls, co->from, co->ref) : co->msg;
     if (!m || !msg_is_addressed(m))
         return UNKNOWN;
-    int32_t wait_ms = m->queued_ms ? (int32_t)((uint32_t)(now_ns / 1000000u) - m->queued_ms) : 0;
-    return wait_ms > 0 ? wait_ms * INT64_C(1000000) : 0;
+    return deadline_age_ms(m, now_ns / 1000000u) * INT64_C(1000000);
 }
 
 static size_t operation_key(char key[KEY_MAX], const char *path, const GCstr *name)

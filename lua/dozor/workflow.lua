@@ -8,17 +8,16 @@ local crypto = require "dozor.crypto"
 local definitions = require "dozor.workflow.definition"
 local driver = require "dozor.workflow.driver"
 local errors = require "dozor.runtime.errors"
-local inbox = require "dozor.failover.child.inbox"
 local journals = require "dozor.workflow.journal"
 local log = require "dozor.log"
 local machine = require "dozor.workflow.machine"
 local mistakes = require "dozor.runtime.mistakes"
+local operations = require "dozor.failover.child.operations"
 local owners = require "dozor.failover.child.owner"
 local path = require "dozor.runtime.path"
 local process = require "dozor.process"
 local replays = require "dozor.workflow.replay"
 local request_ids = require "dozor.failover.child.request_ids"
-local requests = require "dozor.runtime.request"
 local retention = require "dozor.workflow.retention"
 local steps = require "dozor.workflow.steps"
 local turns = require "dozor.failover.child.turn"
@@ -28,7 +27,6 @@ local values = require "dozor.workflow.values"
 local INTERNAL = definitions.INTERNAL
 local SMALL_SIGNAL_BYTES = 64 * 1024
 local NOT_STARTED = { code = "not_started", message = "the workflow has not been started" }
-local IS_ORDERED = util.set_of { "signal", "cancel" }
 local READS = util.set_of { "get", "await", "result" }
 
 --- No later attempt of a durable message could overcome these refusals, so they are only logged.
@@ -108,7 +106,7 @@ local function read_internal(definition, workflow, message)
   if sender and kind == "outcome" then
     return { operation = "outcome", sender = sender, outcome = message }
   end
-  if sender and kind == "call" then -- see `must_queue`
+  if sender and kind == "call" then -- a call that dozor 0.3 has queued
     if workflow and workflow.dozor_run.key == message.key then
       return definitions.read(definition, message.message)
     end
@@ -166,11 +164,11 @@ end
 
 -- ---------------------------------------------------------------------------------------------- callbacks --
 
---- The order of signals and of a cancellation decides an outcome, so a call must not overtake one that has
---- been enqueued. If any message is waiting, the call joins the queue behind it.
-local function must_queue(state, operation)
-  if not IS_ORDERED[operation] or not machine.is_unfinished(state.workflow) then return false end
-  return requests.without_flush(inbox.finds_fresh, owners.find_current())
+--- Whether a message is a signal or a cancellation, whose order decides the workflow's outcome.
+local function is_ordered(definition, message)
+  local name = operations.parse(message)
+  if name == "cancel" or definition.signals and definition.signals[name] then return true end
+  return type(message) == "table" and message.signal ~= nil
 end
 
 local function on_call(definition, message, state, from)
@@ -182,12 +180,7 @@ local function on_call(definition, message, state, from)
   end
   if operation == "get" then return driver.view_of(state) end
   if READS[operation] then return defer(state, request, from) end
-  if must_queue(state, operation) then
-    local queued = { [INTERNAL] = "call", key = state.workflow.dozor_run.key, message = message }
-    process.enqueue("<@" .. core.own_path() .. ">", queued)
-  else
-    err = change(definition, state, request)
-  end
+  err = change(definition, state, request, turns.of(assert(owners.find_current())).called_at)
   if err then return refuse(err) end
   return true -- a reply is saved with its request id, and must not keep a copy of the state after "forget"
 end
@@ -196,7 +189,8 @@ end
 local function on_cast(definition, message, state, delivery)
   local request, err = read(definition, state, message)
   if request and not READS[request.operation] then
-    err = change(definition, state, request, delivery and delivery.enqueued_at)
+    local sent_at = delivery and math.min(delivery.enqueued_at, core.wall_ms()) -- its sender may be ahead
+    err = change(definition, state, request, sent_at)
   end
   if not err then return end
   if IS_OBSOLETE[err.code] then
@@ -284,6 +278,7 @@ return function(definition)
   local checked = definitions.new(definition)
   local entity = { operations = checked.operations, names = checked.names, has_created_by = false }
   entity.name_of_internal = name_of_internal
+  entity.is_ordered = function(message) return is_ordered(checked, message) end
   return {
     [behaviors.WORKFLOW] = checked,
     [behaviors.ENTITY] = entity,

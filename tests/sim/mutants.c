@@ -246,7 +246,7 @@ static const struct replacement {
     /* Retries go before the fresh work that is waiting. */
     {"progress_retries_first", "dozor.failover.child.agenda", "agenda.cutoff or time, time", "0, time"},
     /* An enqueued signal counts from the time at which it is handled. */
-    {"workflow_signal_when_handled", "dozor.workflow", "delivery and delivery.enqueued_at", "nil"},
+    {"workflow_signal_when_handled", "dozor.workflow", "sent_at = delivery and", "sent_at = nil and"},
     /* A wait takes a signal that was enqueued after its deadline. */
     {"workflow_late_signal", "dozor.workflow.steps", "sent_at <= (step.deadline or math.huge)", "true"},
     /* A list runs one item too many at once. */

@@ -307,7 +307,18 @@ function core.waiting_ids(limit) end
 ---Notes that a pending call to the address has changed nothing, so that it holds up no move, and its caller
 ---repeats it if this process exits.
 ---@param from dozor.From
-function core.mark_repeatable(from) end
+---@param code? integer an earlier result, which takes the mark back
+---@return integer? previous_code
+function core.mark_repeatable(from, code) end
+
+---How long ago a pending call to the process's address has arrived. 0 for any other call.
+---@param from dozor.From
+---@return integer
+function core.call_age_ms(from) end
+
+---Like `call_age_ms`, for the first call in the mailbox. 0 if there is none.
+---@return integer
+function core.next_call_age_ms() end
 
 -- ------------------------------------------------------------------------- waiting: lib_wait.c and wait.c --
 

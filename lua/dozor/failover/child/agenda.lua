@@ -7,6 +7,8 @@
 ---   4. The work runs in slices, and the mailbox gets as much time as each slice has taken.
 ---   5. After a crash, the work may pause for the mail that the crash has returned (pauses.lua).
 ---   6. A process that is asked to stop begins no more work, so that its mailbox gets all the remaining time.
+---   7. A class may declare *ordered* calls. Such a call goes after the fresh messages and the alarm that were
+---      due when it arrived, and before a later alarm.
 
 local core = require "dozor.core"
 local alarms = require "dozor.failover.child.alarms"
@@ -64,6 +66,12 @@ local function fire(owner, agenda, name)
   if is_retry then agenda.cutoff = nil end
 end
 
+--- Whether the mailbox has a call that has arrived before this time, and that may be ordered.
+local function has_earlier_call(owner, at, time)
+  local entity = owner.class.entity
+  return entity and entity.is_ordered and time - core.next_call_age_ms() < at
+end
+
 --- Runs one turn, or reads a page of messages. Returns "turn", "read", or "end" if the slice must end.
 local function step(owner, agenda)
   if core.has_stop_request() then return "end" end
@@ -81,7 +89,7 @@ local function step(owner, agenda)
     inbox.read(owner, time)
     return "read"
   end
-  if is_alarm then fire(owner, agenda, choice) end
+  if is_alarm and not has_earlier_call(owner, after, time) then fire(owner, agenda, choice) end
   if choice ~= true then return "end" end
   inbox.handle_retry(owner)
   agenda.cutoff = nil
@@ -122,6 +130,28 @@ local function work(owner)
   end
   if inbox.has_work(owner) then inbox.hint() end
   timer.set(owner)
+end
+
+--- Runs the work that precedes an ordered call, and begins the call's turn. If the process exits meanwhile,
+--- the caller repeats the call.
+---@param owner dozor.failover.Owner
+---@param from dozor.From
+function M.begin_ordered_call(owner, from)
+  local called_at = core.wall_ms() - core.call_age_ms(from)
+  local trace, code = core.trace(), core.mark_repeatable(from)
+  inbox.catch_up(owner)
+  local name, at = alarms.earliest(owner, false, called_at)
+  if at < called_at then alarms.fire(owner, assert(name)) end
+  commit.commit_finished_turns(owner)
+  if inbox.has_work(owner) then
+    inbox.hint()
+  else
+    inbox.close(owner)
+  end
+  timer.set(owner)
+  core.mark_repeatable(from, code)
+  core.set_trace(trace)
+  turn.of(owner).called_at = called_at
 end
 
 --- Begins the work of a process that has loaded its record.

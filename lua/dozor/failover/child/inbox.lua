@@ -218,18 +218,6 @@ function M.may_have_unread(owner, time, is_strict)
   return inbox.read_at < time and (is_strict or inbox.has_hint == true)
 end
 
---- Whether the store has a fresh message now, whose hint may not have arrived. Waits for the store.
----@param owner dozor.failover.Owner
----@return boolean
-function M.finds_fresh(owner)
-  if not can_receive(owner) then return false end
-  local page = read_page(owner, core.wall_ms())
-  for _, message in ipairs(page.ready) do
-    if not message.is_behind then return true end
-  end
-  return page.retries[1] ~= nil and page.retries[1].attempts == 0
-end
-
 --- Notes a new alarm. If its time has passed, it is due only now, so an earlier read does not count for it.
 ---@param owner dozor.failover.Owner
 ---@param at number
@@ -267,7 +255,7 @@ end
 --- The same applies to a signal for which a workflow has no room; see `resume_postponed`.
 local function park_refused(owner, message)
   local err = refusals.take(owner)
-  commit.end_unhandled_turn(owner)
+  commit.end_unhandled_turn(owner, core.NOREPLY)
   local parked
   local is_full = err.code == "too_many_signals" and owner.class.behavior[behaviors.WORKFLOW]
   if err.code == "unhandled_call" or is_full then
@@ -315,6 +303,21 @@ function M.handle_fresh(owner)
   local inbox = assert(owner.inbox)
   inbox.next = inbox.next + 1
   handle(owner, inbox.fresh[inbox.next - 1])
+end
+
+--- Handles all fresh messages that have been committed so far. Waits for the store.
+---@param owner dozor.failover.Owner
+function M.catch_up(owner)
+  if not can_receive(owner) then return end
+  local cutoff
+  repeat
+    local time = core.wall_ms()
+    cutoff = math.min(cutoff or time, time) -- the clock may have been set back
+    M.read(owner, time)
+    while M.has_fresh(owner, cutoff) do
+      M.handle_fresh(owner)
+    end
+  until not M.may_have_unread(owner, cutoff, true)
 end
 
 --- Handles the page's earliest retry. The messages behind it are then fresh, and come next.

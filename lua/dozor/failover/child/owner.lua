@@ -339,6 +339,13 @@ local function on_owner_message(message, self, from)
   if message == C.OWNER_SLEEP then alarms.sleep_if_possible(self) end
 end
 
+local function with_ordering(handler, is_ordered)
+  return function(message, state, from)
+    if is_ordered(message) then agenda.begin_ordered_call(assert(M.find_current()), from) end
+    return handler(message, state, from)
+  end
+end
+
 local function wrap_call(handler)
   if not handler then return nil end
   return function(message, self, from)
@@ -390,6 +397,8 @@ function M.wrap(name, behavior, is_unit, native)
   if is_durable then class.layout = durable.layout(name, behavior) end
   class.history = history_rows.rules_of(behavior)
   class.handlers = measured.handlers_of(behavior)
+  local is_ordered = class.entity and class.entity.is_ordered
+  if is_ordered then class.handlers.call = with_ordering(class.handlers.call, is_ordered) end
   local callbacks = {
     init = function(...) return init(class, is_unit, ...) end,
     handle_call = wrap_call(class.handlers.call),

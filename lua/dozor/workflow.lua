@@ -278,6 +278,7 @@ return function(definition)
   local checked = definitions.new(definition)
   local entity = { operations = checked.operations, names = checked.names, has_created_by = false }
   entity.name_of_internal = name_of_internal
+  entity.reads = READS
   entity.is_ordered = function(message) return is_ordered(checked, message) end
   return {
     [behaviors.WORKFLOW] = checked,

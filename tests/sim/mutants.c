@@ -214,8 +214,8 @@ static const struct replacement {
     /* A repeat is not looked up. */
     {"auto_id_no_look_up", "dozor.failover.caller.address", "return mark_as_repeat(call, err)", "return"},
     /* A repeat is handled although its id may have expired. */
-    {"auto_id_no_age_check", "dozor.failover.child.request_ids",
-     "if may_have_expired(call, first_sent_at) then", "if false then"},
+    {"auto_id_no_age_check", "dozor.failover.child.request_ids", "if may_have_expired(call, request) then",
+     "if false then"},
     /* A first attempt is delayed, and is handled after its repeat. */
     {"auto_id_overtaken", "dozor.failover.caller.address",
      "return call_address(address, request, timeout_ms, true, true)",

@@ -110,7 +110,7 @@ local function take_retry(call, interruption)
 end
 
 --- Tells the child that an earlier attempt with an automatic request id, or of a workflow's step, may have
---- been handled.
+--- been handled. The id's age begins again if the child reports that the call has changed nothing so far.
 ---@param call dozor.failover.Call
 local function mark_as_repeat(call, err)
   local request, began_at = call.message, core.wall_ms() - (now() - call.began)
@@ -121,8 +121,9 @@ local function mark_as_repeat(call, err)
     request.first_sent_at = began_at
   elseif request.is_step then
     request.saves_refusal = true
-    if not UNCHANGED[err.interrupted] then request.first_sent_at = request.first_sent_at or began_at end
+    request.first_sent_at = request.first_sent_at or began_at
   end
+  if request.first_sent_at and UNCHANGED[err.interrupted] then request.first_sent_at = core.wall_ms() end
 end
 
 --- Raises the error of an attempt, unless the call may be sent again.

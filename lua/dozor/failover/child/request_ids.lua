@@ -45,6 +45,10 @@ local LOOK_AHEAD_BYTES = 4096 -- a larger receipt is fetched when its call is ha
 local TOO_LARGE = ""
 local FIRST_SWEEP_AT = 64
 
+--- Saved in place of a receipt while a workflow's step waits for a deferred call that has changed nothing. It
+--- shows that a repeat may run, however old the id is, even if both processes have been lost.
+local NOT_APPLIED, KEEP_NOT_APPLIED_MS = "\192", 366 * 24 * 3600 * 1000
+
 ---@class dozor.failover.IdentifiedRequest a call with a request id, as its caller sends it
 ---@field message any
 ---@field id? string
@@ -228,15 +232,20 @@ local function replay(call, receipt)
   return refuse(call.from, value or REPLY_NOT_SAVED)
 end
 
---- The margin allows for the difference between the caller's clock and the store's.
-local function may_have_expired(call, first_sent_at)
-  return first_sent_at ~= nil and core.wall_ms() - first_sent_at > 0.9 * call.keep_ms
+--- Whether the call may have had an effect whose receipt has expired. The margin allows for the difference
+--- between the caller's clock and the store's.
+local function may_have_expired(call, request)
+  if not request.first_sent_at or core.wall_ms() - request.first_sent_at <= 0.9 * call.keep_ms then
+    return false
+  end
+  local entity = call.owner.class.entity
+  return not (entity and entity.reads and entity.reads[operations.name_of(request.message)])
 end
 
 --- Answers a call that an earlier attempt may have made, or joins that attempt. Returns false if the handler
 --- must run, and otherwise true and the reply. The age is checked last, because the id may expire while the
 --- look-up waits.
-local function answer_repeat(call, first_sent_at)
+local function answer_repeat(call, request)
   local owner, id = call.owner, call.id
   if owner.key and call.digest then known_ids.prepare(owner, call.keep_ms) end
   local receipt = owner.key and find_receipt(owner, id)
@@ -246,8 +255,9 @@ local function answer_repeat(call, first_sent_at)
   if pending then return true, join(pending, call.from) end
   local answered = owner.answered and owner.answered[id]
   if answered then receipt = answered.receipt end
+  if receipt == NOT_APPLIED then return false end
   if receipt then return true, replay(call, receipt) end
-  if may_have_expired(call, first_sent_at) then return true, refuse(call.from, ID_EXPIRED) end
+  if may_have_expired(call, request) then return true, refuse(call.from, ID_EXPIRED) end
   return false
 end
 
@@ -291,7 +301,10 @@ local function finish(call, request, ...)
   if reply == NOREPLY and not receipt then
     has_changed = has_replied or has_changed and commit.has_changed(owner, value)
     defer(call, has_changed)
-    if not has_changed then return commit.end_turn(owner, reply, value) end
+    if not has_changed then
+      local marker = request.is_step and not call.is_read and { call.id, NOT_APPLIED, KEEP_NOT_APPLIED_MS }
+      return commit.end_turn(owner, reply, value, marker or nil)
+    end
     receipt = pack { false, REPLY_NOT_SAVED, call.digest }
   else
     identified_calls[call.from] = nil
@@ -334,7 +347,7 @@ function M.handle_call(owner, request, from)
     call.saves_refusal = request.saves_refusal
   end
   if not request.new_id then
-    local is_answered, reply = answer_repeat(call, request.first_sent_at)
+    local is_answered, reply = answer_repeat(call, request)
     if is_answered then return commit.end_unhandled_turn(owner, reply) end
   end
   identified_calls[from] = setmetatable(call, Call)

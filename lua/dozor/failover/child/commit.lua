@@ -153,14 +153,10 @@ local function size_with_alarms(owner, value)
   return bytes, count
 end
 
----@param owner dozor.failover.Owner that has just restored its alarms
-function M.note_loaded_size(owner) owner.loaded_bytes = size_with_alarms(owner, owner.saved_value) end
-
---- Raises `too_large` if the alarms and the state together exceed the limit. A record that an earlier version
---- of dozor has saved may already be larger, and must be able to shrink.
+--- Raises `too_large` if the alarms and the state together exceed the limit.
 local function check_alarms(owner, value)
   local bytes, count = size_with_alarms(owner, value)
-  if bytes <= math.max(durable.MAX_BYTES, owner.loaded_bytes or 0) then return end
+  if bytes <= durable.MAX_BYTES then return end
   local text = "the saved state of %s and its %d alarms are %d bytes; the limit is 1 MiB"
   errors.raise("too_large", text:format(owner.key, count, bytes), { bytes = bytes })
 end

@@ -76,7 +76,6 @@ local PEEK_MS = 500
 ---@field saved_alarms? string|false the record's alarms after the last turn
 ---@field alarm_at? integer|false
 ---@field failing_alarms? integer
----@field loaded_bytes? integer the size of a record with alarms when it was loaded
 ---@field has_warned? boolean the warning about a large state has been logged
 ---@field used_at? number when the last turn ended
 ---@field group? dozor.failover.Group
@@ -194,10 +193,7 @@ local function load(self)
   commit.load(self, grant)
   if grant.is_listed then self.is_listed = true end
   if self.class.layout then restore_state(self, grant.value) end
-  if grant.alarms then
-    alarms.restore(self, grant)
-    commit.note_loaded_size(self)
-  end
+  if grant.alarms then alarms.restore(self, grant) end
   self.is_loaded = true
   local upgraded = self.value
   if grant.value and self.layout and behavior.restored then

@@ -227,7 +227,7 @@ end
 --- Returns the saved reply to a repeated call, or fails the call with the saved error.
 local function replay(call, receipt)
   local ok, value, digest = unpack(core.unpack(receipt), 1, 3)
-  if digest and digest ~= call.digest then return refuse_conflict(call) end -- version 0.1.0 saved no digest
+  if digest ~= call.digest then return refuse_conflict(call) end
   if ok then return value end
   return refuse(call.from, value or REPLY_NOT_SAVED)
 end

@@ -229,9 +229,11 @@ local function fail_second_result(operation, name)
 end
 
 --- An operation in `created_by` that returns its reply creates the record, even if it changes nothing.
-local function note_creation()
+local function note_creation(reply)
   local current = assert(owner.find_current())
-  if not current.saved_value and not turn.of(current).refusal then current.first_save = "due" end
+  if current.saved_value or turn.of(current).refusal then return end
+  current.turn.may_create = true
+  if reply ~= core.NOREPLY then current.first_save = "due" end
 end
 
 local function refuse(err)
@@ -245,7 +247,7 @@ local function finish(operation, name, ok, reply, ...)
     error(reply, 0)
   end
   if select("#", ...) > 0 then fail_second_result(operation, name) end
-  if operation.creation == "creates" and reply ~= core.NOREPLY then note_creation() end
+  if operation.creation == "creates" then note_creation(reply) end
   return reply
 end
 

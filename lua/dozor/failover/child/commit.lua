@@ -183,6 +183,21 @@ local function note_forgetting(owner)
   return true
 end
 
+--- Whether the owner is an entity with `created_by` that has not been created.
+---@param owner dozor.failover.Owner
+---@return boolean?
+function M.is_missing(owner)
+  return not owner.saved_value and owner.class.entity and owner.class.entity.has_created_by
+end
+
+--- Raises if the turn has changed an entity that does not exist.
+local function check_unchanged(owner, value)
+  if not M.has_changed(owner, value) then return end
+  local text =
+    "the entity '%s' has changed before it was created; only the operations in created_by may do that"
+  error(text:format(owner.class.name), 0)
+end
+
 --- Updates the owner's copy of the record at the end of a turn. Returns true if the state or the alarms have
 --- changed. Raises if the state cannot be saved. A request id or a message alone does not give a record a
 --- value, so such a record is deleted when its ids have expired.
@@ -191,6 +206,10 @@ local function note_changes(owner, value)
   local layout = owner.layout
   if not value then value = layout and value_of(layout, owner.state) or owner.value end
   if value == owner.value and not owner.has_new_alarms and owner.first_save ~= "due" then return false end
+  if M.is_missing(owner) and not (owner.turn and owner.turn.may_create) then
+    check_unchanged(owner, value)
+    return false
+  end
   if layout then ---@cast value string
     owner.has_warned =
       durable.check_size(owner.key, layout, owner.state, value, owner.saved_value, owner.has_warned)

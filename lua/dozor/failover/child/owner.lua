@@ -294,6 +294,7 @@ local function finish_call(self, ...)
 end
 
 local function before_move(self, from)
+  if commit.is_missing(self) then return true end
   if self.class.layout then core.hold_outgoing() end
   if self.class.history then history_rows.begin(self, "before_move") end
   local result = self.class.behavior.before_move(self.state, from)

@@ -17,6 +17,7 @@ local M = {}
 ---@field history? dozor.store.HistoryChange the turn's changes to the history; see history.lua
 ---@field cause? dozor.failover.Cause see history_rows.lua
 ---@field is_forgetting? boolean the turn has called `dozor.forget`
+---@field may_create? true the turn runs an operation that `created_by` lists
 ---@field has_replied? true the turn has sent a successful reply to a deferred call
 ---@field refusal? { code: string, message: string } see refusals.lua
 ---@field called_at? number when an ordered call (agenda.lua) has arrived, in Unix ms

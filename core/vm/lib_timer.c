@@ -18,6 +18,8 @@ struct send_timer {
     struct list held; /* entry in output.timers while the timer is held back */
     uint64_t due_ns;
     struct map *owner; /* the map that contains this timer: vm.timers or inherited_timers */
+    struct map *counts; /* vm.own_timer_counts, if the timer is counted there under `count_key` */
+    uint64_t count_key;
     uint64_t num;
     struct msg *msg;
     /* If name_len is 0, msg->to is the destination. If only node_len is 0, the name is looked up locally and
@@ -26,10 +28,19 @@ struct send_timer {
     char text[]; /* storage for the strings of `to` */
 };
 
+static void change_count(const struct send_timer *timer, intptr_t change)
+{
+    intptr_t count = (intptr_t)map_remove(timer->counts, timer->count_key) + change;
+    if (count > 0)
+        map_put_must(timer->counts, timer->count_key, (void *)count);
+}
+
 /* `t` is the thread that started the timer, or that inherited it from a lost worker. */
 static void delete (struct thread *t, struct send_timer *timer)
 {
     timer_stop(t, &timer->timer);
+    if (timer->counts)
+        change_count(timer, -1);
     list_remove(&timer->held);
     map_remove(timer->owner, timer->num);
     msg_free(timer->msg);
@@ -152,6 +163,11 @@ static int begin(lua_State *L, struct send_timer *timer, uint64_t delay, bool ho
         delete (vm->thread, timer);
         return vm_raise(L, ERR_NOMEM, "out of memory");
     }
+    if ((vm->current->role & ROLE_GUARDED) && pid_eq(timer->msg->to, vm->current->pid)) {
+        timer->counts = &vm->own_timer_counts;
+        timer->count_key = table_key(vm->current->pid);
+        change_count(timer, 1);
+    }
     if (holds_outgoing) {
         list_push_back(&vm->running->output.timers, &timer->held);
         vm->running->must_flush = !vm->running->retains;
@@ -189,6 +205,13 @@ static int cancel_timer(lua_State *L)
     lua_pushboolean(L, timer && !is_void(timer, vm->shared->rt));
     if (timer)
         delete (vm->thread, timer);
+    return 1;
+}
+
+/* has_own_timer() -> true if this guarded process has a timer to its own pid that has yet to fire */
+static int has_own_timer(lua_State *L)
+{
+    lua_pushboolean(L, map_get(&vm_state(L)->own_timer_counts, table_key(vm_self(L)->pid)) != NULL);
     return 1;
 }
 
@@ -299,6 +322,7 @@ static void free_all(struct thread *t, struct map *timers)
 void lib_timer_free(struct vm *vm)
 {
     free_all(vm->thread, &vm->timers);
+    map_fini(&vm->own_timer_counts);
     free_owner_timers(vm);
 }
 
@@ -316,7 +340,7 @@ static bool is_for_own(const struct thread *t, const struct send_timer *timer)
 static void inherit(struct thread *from, struct thread *system, struct send_timer *timer, struct map *timers)
 {
     uint64_t due = timer->timer.node.key;
-    bool wanted = heap_holds(&timer->timer.node) && !is_for_own(from, timer);
+    bool wanted = heap_holds(&timer->timer.node) && !timer->counts && !is_for_own(from, timer);
     if (!wanted || map_put(timers, timer->num, timer)) {
         delete (from, timer);
         return;
@@ -348,6 +372,7 @@ const luaL_Reg lib_timer[] = {{"send_after", send_after},
                               {"notify_owner", notify_owner},
                               {"set_owner_timer", set_owner_timer},
                               {"cancel_timer", cancel_timer},
+                              {"has_own_timer", has_own_timer},
                               {"now", now},
                               {"wall_ms", wall_ms},
                               {"allow_sleep", allow_sleep},

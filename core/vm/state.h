@@ -290,6 +290,7 @@ struct vm {
     struct map timers;       /* number -> struct timer of lib_timer.c */
     int64_t timer_credit;    /* the bytes of new timers until the next sweep (lib_timer.c) */
     struct map owner_timers; /* slot and code -> struct owner_timer of lib_timer.c */
+    struct map own_timer_counts; /* by table_key: how many of `timers` a guarded process has set for itself */
     struct map at_end;       /* slot -> hooks to run when that process exits (exit.c) */
     /* The placeholder behaviour of plain processes; used only to rate-limit their crash reports. */
     struct handlers plain;

@@ -862,6 +862,10 @@ function core.fence() end
 ---@return boolean
 function core.is_quiet() end
 
+---Whether this guarded process has a timer to its own pid that has yet to fire.
+---@return boolean
+function core.has_own_timer() end
+
 ---Declares that this process has been held up by something other than its own work. The calls that are in its
 ---mailbox now are then not refused as `overloaded`.
 function core.excuse_delay() end

@@ -181,6 +181,16 @@ local function can_sleep(owner)
   return not owner.agenda and core.is_quiet() and not (is_busy and is_busy())
 end
 
+--- Ends the process until its next message.
+local function sleep(owner)
+  if owner.layout and core.has_own_timer() then
+    local text = "'%s' has gone to sleep, which has dropped its timer from dozor.send_after; "
+      .. "use dozor.set_alarm, which is saved, or cancel the timer"
+    mistakes.report(text:format(owner.class.name))
+  end
+  core.exit_as "idle"
+end
+
 --- Handles a request to make room for another child (eviction.lua). Replies "sleeping", and ends the process,
 --- if its last turn was no later than `unused_since`.
 ---@param owner dozor.failover.Owner
@@ -192,13 +202,13 @@ function M.sleep_if_unused(owner, unused_since, from)
   if not can_sleep(owner) then return "busy" end
   if owner.used_at > unused_since then return owner.used_at end
   core.reply(from, "sleeping")
-  core.exit_as "idle" ---@diagnostic disable-line: missing-return (it never returns)
+  sleep(owner) ---@diagnostic disable-line: missing-return (it never returns)
 end
 
 --- Ends the process, unless it is busy or always on.
 ---@param owner dozor.failover.Owner
 function M.sleep_if_possible(owner)
-  if owner.idle_ms and can_sleep(owner) then core.exit_as "idle" end
+  if owner.idle_ms and can_sleep(owner) then sleep(owner) end
 end
 
 --- Ends a process that has been idle for long enough.

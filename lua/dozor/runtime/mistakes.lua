@@ -8,11 +8,9 @@ local MAX_REMEMBERED = 1000
 
 local is_logged, logged_count = {}, 0
 
---- Fails the running test or simulation, unless `test.expect_crash` allows the text, and logs a warning. Each
---- worker logs a text once, so the text must name the code that is wrong, and not a child or a value.
+--- Logs a warning. Each worker logs a text once, so the text must name the code, and not a child or a value.
 ---@param text string
-function M.report(text)
-  core.count_crash({ message = text }, text)
+function M.warn_once(text)
   if is_logged[text] then return end
   if logged_count == MAX_REMEMBERED then
     is_logged = {}
@@ -21,6 +19,13 @@ function M.report(text)
   is_logged[text] = true
   logged_count = logged_count + 1
   core.log("warn", text)
+end
+
+--- Like `warn_once`, and fails the running test or simulation, unless `test.expect_crash` allows the text.
+---@param text string
+function M.report(text)
+  core.count_crash({ message = text }, text)
+  M.warn_once(text)
 end
 
 return M

@@ -37,6 +37,7 @@ local now = core.now
 ---@field since? number when the first of the `tries` was made, in milliseconds since 1970
 ---@field cron? string the schedule of an alarm that repeats
 ---@field zone? string the time zone of `cron`
+---@field init_version? number the highest `version` of the behaviour whose `init` has set this schedule
 ---@field scheduled_at? number for a retry with `cron`: the time for which the failed attempt has run
 ---@field message? string packed
 
@@ -87,6 +88,7 @@ local function new_retry(alarm)
   local retry = { at = alarm.at, tries = (alarm.tries or 0) + 1, cron = alarm.cron, zone = alarm.zone }
   retry.scheduled_at = alarm.cron and scheduled_time(alarm)
   retry.message = alarm.message
+  retry.init_version = alarm.init_version
   retry.is_unfinished = true
   retry.cause = alarm.cause
   retry.since = alarm.since or math.floor(core.wall_ms())
@@ -122,11 +124,17 @@ function M.correct_schedules(owner)
   end
 end
 
---- Returns what replaces an alarm that has been handled: nil, unless it has a schedule.
-local function successor_of(alarm)
-  if not alarm.cron then return nil end
+local function version_of(owner) return owner.class.behavior.version or 1 end
+
+--- Whether only an earlier version of the behaviour has set this schedule in its `init`.
+local function is_retired(owner, alarm) return (alarm.init_version or math.huge) < version_of(owner) end
+
+--- Returns what replaces an alarm that has been handled: nil, unless it has a schedule that continues.
+local function successor_of(owner, alarm)
+  if not alarm.cron or is_retired(owner, alarm) then return nil end
   local successor = scheduled(alarm.cron, alarm.zone)
   successor.message = alarm.message
+  successor.init_version = alarm.init_version
   return successor
 end
 
@@ -169,7 +177,7 @@ function M.fire(owner, name)
     return log.warn("an alarm was postponed", { alarm = name, cause = NO_HANDLER })
   end
   owner.turn = firing -- first, because `scheduled` raises on a node that lacks the time zone
-  owner.alarms[name] = successor_of(alarm)
+  owner.alarms[name] = successor_of(owner, alarm)
   commit.take_results(owner, "handle_info", handle_info(message, owner.state, nil, wait_ms))
   if firing.refusal then postpone_refused(owner, firing) end
   owner.has_new_alarms = true -- only now, because an operation that refuses must not have changed any alarm
@@ -247,12 +255,14 @@ local function merged(saved, new)
   if not saved then return new end
   if not new.cron then return saved end
   local has_same_schedule = new.cron == saved.cron and new.zone == saved.zone
-  if has_same_schedule and has_same_message(saved, new) then return saved end
+  local is_newer = new.init_version and new.init_version > (saved.init_version or -math.huge)
+  if has_same_schedule and has_same_message(saved, new) and not is_newer then return saved end
   if saved.cron and not has_same_schedule then return new end
   local kept = util.merge({}, saved)
   kept.cron = new.cron
   kept.zone = new.zone
   kept.message = new.message
+  if is_newer then kept.init_version = new.init_version end
   return kept
 end
 
@@ -264,7 +274,11 @@ function M.restore(owner, grant)
   local saved = core.unpack(grant.alarms)
   if grant.follows_crash then owner.crashed_before = core.wall_ms() end
   owner.has_new_alarms = nil
-  for _, alarm in pairs(saved) do
+  for name, alarm in pairs(saved) do
+    local from_init = owner.alarms and owner.alarms[name]
+    if alarm.init_version and not (from_init and from_init.cron) then
+      owner.orphaned_schedules = util.merge(owner.orphaned_schedules or {}, { [name] = true })
+    end
     if alarm.is_unfinished then
       alarm_failures.note(alarm, KILLED)
       owner.has_new_alarms = true
@@ -277,6 +291,22 @@ function M.restore(owner, grant)
   end
   owner.alarms = saved
   M.correct_schedules(owner)
+end
+
+--- Ends or reports the saved schedules that `init` no longer sets. Under the same version, the running code
+--- may be the older one. A schedule that is due ends when it has been handled.
+---@param owner dozor.failover.Owner
+function M.review_orphaned_schedules(owner)
+  for _, name in ipairs(util.sorted_keys(owner.orphaned_schedules)) do
+    local alarm = owner.alarms[name]
+    if alarm and not is_retired(owner, alarm) then
+      local text = "'%s' has the saved schedule '%s', which its init no longer sets; "
+        .. "to end the schedule, raise the behaviour's version"
+      mistakes.warn_once(text:format(owner.class.name, name))
+    elseif alarm and not alarm.tries and alarm.at > core.wall_ms() then
+      M.cancel(owner, name)
+    end
+  end
 end
 
 -- ------------------------------------------------------------------ set_alarm, get_alarm and cancel_alarm --
@@ -385,7 +415,13 @@ end
 function M.set(owner, name, alarm)
   check_can_fire(owner)
   owner.alarms = owner.alarms or {}
-  local old = owner.alarms[name]
+  local old, orphaned = owner.alarms[name], owner.orphaned_schedules
+  if alarm.cron and not owner.is_loaded then alarm.init_version = version_of(owner) end
+  if orphaned and orphaned[name] then -- another callback has taken the schedule over from `init`
+    orphaned[name] = nil
+    if old then old.init_version = nil end
+    owner.has_new_alarms = true
+  end
   local has_same_schedule = old and alarm.cron and alarm.cron == old.cron and alarm.zone == old.zone
   if has_same_schedule or turn.kind(owner) == "restoring" then -- the old alarm may already be due
     alarm = merged(old, alarm)

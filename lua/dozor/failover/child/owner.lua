@@ -88,6 +88,7 @@ local PEEK_MS = 500
 ---@field alarms? table<string, dozor.failover.Alarm>
 ---@field has_new_alarms? boolean the alarms have changed since the last turn
 ---@field has_added_alarm? boolean an alarm has been set since then, so the record may have grown
+---@field orphaned_schedules? table<string, true> the saved schedules that `init` no longer sets
 ---@field crashed_before? number an alarm that was due by this time may have killed the last process
 --- timer.lua
 ---@field timer_at? number when the timer expires, on the clock of `core.now`
@@ -202,6 +203,7 @@ local function load(self)
     self.turn = nil
     if self.class.entity or self.class.history then commit.note_restored_changes(self) end
   end
+  if self.orphaned_schedules then alarms.review_orphaned_schedules(self) end
   if self.class.history and grant.value then history_rows.note_load(self, upgraded) end
   if self.class.entity and not grant.value then delay_first_save(self, grant) end
   if self.has_new_alarms then commit.commit_turn(self) end

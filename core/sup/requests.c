@@ -192,6 +192,39 @@ struct sup_child *requests_add(struct sup *s, uint64_t requester, const char *id
                                                    : add_given(s, requester, term, len);
 }
 
+/* Reads the args of a child spec. Leaves `out` empty if they are meant for another behaviour. */
+static int read_spec_args(struct sup *s, const struct sup_child *c, const uint8_t *term, size_t len,
+                          struct sup_blob *out, struct field_error *error)
+{
+    struct child_spec *spec = NULL;
+    int err = child_spec_read(&spec, s->spec, term, len, error);
+    if (err)
+        return err;
+    if (spec->what && c->spec->what && strcmp(spec->what, c->spec->what) == 0)
+        *out =
+            (struct sup_blob){memcpy(alloc_must(spec->args_len), spec->args, spec->args_len), spec->args_len};
+    child_spec_delete(spec);
+    return OK;
+}
+
+void requests_replace_args(struct sup *s, uint64_t requester, struct sup_child *c, const uint8_t *term,
+                           size_t len)
+{
+    struct field_error error;
+    struct sup_blob args = {NULL, 0};
+    int err = s->spec->strategy == SIMPLE_ONE_FOR_ONE ? read_args(s, term, len, &args, &error)
+                                                      : read_spec_args(s, c, term, len, &args, &error);
+    if (err) {
+        report_spec_error(s, requester, &error);
+        return;
+    }
+    if (args.data) {
+        report_own(s, c->args.data);
+        c->args = args;
+    }
+    report_ok(s, requester);
+}
+
 struct sup_blob requests_functions_in(const uint8_t *term, size_t len)
 {
     struct buf buf;

@@ -7,6 +7,9 @@
 
 /* True if `id` has 1 to FIELD_MAX_NAME bytes, none of them zero. */
 bool requests_is_id(const char *id, size_t len);
+/* Gives the child the args in `term` for its later starts, and replies. `term` is as for requests_add. */
+void requests_replace_args(struct sup *s, uint64_t requester, struct sup_child *c, const uint8_t *term,
+                           size_t len);
 /* Adds a child record. `term` is a child spec or an argument list. For an argument list, `id` is the child's
  * id; if `id` is NULL, an id is generated. On failure, replies to the requester with the error and returns
  * NULL. */

@@ -106,8 +106,25 @@ static struct sup_child *add(struct sup *s, const struct sup_entry *e)
     return c;
 }
 
+static struct sup_child *find_or_refuse(struct sup *s, const struct sup_entry *e)
+{
+    struct sup_child *c = child_of(s, e);
+    if (c == NULL)
+        report_error(s, e->requester, ERR_NOCHILD, e->id);
+    return c;
+}
+
 void units_handle_start(struct sup *s, const struct sup_entry *e)
 {
+    struct read next;
+    const uint8_t *term;
+    size_t len;
+    if (read_find(e->term.data, e->term.len, "next_with", &next) && read_skip(&next, &term, &len) == OK) {
+        struct sup_child *known = find_or_refuse(s, e);
+        if (known != NULL)
+            requests_replace_args(s, e->requester, known, term, len);
+        return;
+    }
     struct sup_blob functions = requests_functions_in(e->term.data, e->term.len);
     struct sup_child *c = add(s, e);
     if (c == NULL) {
@@ -134,14 +151,6 @@ static void end_child(struct sup *s, struct sup_child *c)
     } else if (c->status != CHILD_STOPPING) {
         children_stop(s, c);
     }
-}
-
-static struct sup_child *find_or_refuse(struct sup *s, const struct sup_entry *e)
-{
-    struct sup_child *c = child_of(s, e);
-    if (c == NULL)
-        report_error(s, e->requester, ERR_NOCHILD, e->id);
-    return c;
 }
 
 void units_handle_terminate(struct sup *s, const struct sup_entry *e)

@@ -17,7 +17,8 @@
 /* If the requested child is busy, adds the entry to the child's waiting list and returns true. */
 bool units_defer(struct sup *s, struct sup_entry *e);
 /* The term is a child spec, a list of args, or { ensure = id, with =, token =, from_node =, cause =,
- * grant = }. Only the child's first process gets the string `grant`. */
+ * grant = }. Only the child's first process gets the string `grant`. { ensure = id, next_with = } only
+ * replaces the args of an existing child. */
 void units_handle_start(struct sup *s, const struct sup_entry *e);
 void units_handle_terminate(struct sup *s, const struct sup_entry *e);
 void units_handle_restart(struct sup *s, const struct sup_entry *e);

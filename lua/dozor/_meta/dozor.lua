@@ -642,6 +642,10 @@ function supervisor.start_child(sup, child) end
 ---restarted after its node is lost or the cluster restarts. The child's spec is saved in the store for this
 ---purpose, so the spec cannot contain functions. Under `supervisor.start` the child ends with its supervisor.
 ---
+---If a child of a shared supervisor is already running, `child` replaces what was saved. The new arguments
+---apply from the child's next start, and the rest of a spec when the child moves or its node restarts.
+---A call without `child` changes neither.
+---
 ---Raises the errors of `start_child`, and `child_start_failed` (with `cause`) for a child that is stopped or
 ---pending. Waits.
 ---@param sup dozor.Dest

@@ -581,13 +581,19 @@ local function run_start(unit, request)
   claims.release(unit)
 end
 
---- The job `mark`, which makes a running child of a template always on.
+--- The job `mark`, which makes a child always on, and saves the arguments or the spec for its next start.
+--- Raises if the local supervisor finds them invalid. Returns false if the child or its record is gone.
 local function make_always_on(unit, request)
-  M.begin_job(unit, "mark")
-  unit.mode = mode_of(unit, request)
-  save_mode(unit, request, request.with or { unit.id })
-  if unit.has_owner and unit.pid then core.notify_owner(unit.pid, OWNER_STAY) end
+  if not M.begin_job(unit, "mark") then return false end
+  local with = request.with or { unit.id }
+  local ok, err =
+    pcall(call_supervisor, unit, core_request.START_CHILD, { ensure = unit.id, next_with = with })
+  if ok then unit.mode = mode_of(unit, request) end
+  local is_saved = ok and save_mode(unit, request, with)
+  if is_saved and unit.has_owner and unit.pid then core.notify_owner(unit.pid, OWNER_STAY) end
   M.end_job(unit)
+  if not ok and (err.code == "invalid_spec" or err.code == "bad_argument") then error(err, 0) end
+  return is_saved
 end
 
 --- Returns the outcome for a unit that is running and has no job, or nil.
@@ -604,17 +610,23 @@ local function route_to(unit)
   }
 end
 
-local function must_become_always_on(unit, request)
-  return request.always_on and unit.mode == "on_demand" and unit.registration.template
+--- Whether the request makes an on-demand child always on, or is an `ensure_child` with new arguments.
+local function needs_mark(unit, request)
+  if not request.always_on or unit.job or is_static(unit) then return false end
+  if unit.mode == "on_demand" then return unit.registration.template ~= nil end
+  if not (unit.args and request.with) or request.is_manual then return false end
+  return core.digest(core.unpack(unit.args)) ~= core.digest(request.with)
 end
 
 --- Waits until the unit is running, paused or gone.
 ---@return dozor.failover.Outcome
 local function await_outcome(unit, request)
+  local is_marked = false
   while unit.state ~= "gone" do
     local route = route_to(unit)
-    if route and must_become_always_on(unit, request) then
-      make_always_on(unit, request)
+    if (route or unit.state == "restarting") and not is_marked and needs_mark(unit, request) then
+      is_marked = make_always_on(unit, request)
+      if not is_marked then return { kind = "retry_later" } end
     elseif route then
       return route
     elseif request.only_if_running and not unit.pid then

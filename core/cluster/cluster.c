@@ -783,7 +783,7 @@ void cluster_node(struct cluster *c, struct build *b, const char *id, size_t len
     update_last_received(c);
     const struct node *n = membership_find(&c->membership, id, len);
     if (n && !n->gone)
-        node_build(n, b, cluster_now(c), env_wall_ms(c->rt->env));
+        node_build(n, b, cluster_now(c), rt_wall_ms(c->rt));
     else
         build_nil(b);
 }

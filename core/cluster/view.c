@@ -139,7 +139,7 @@ void view_build_self(const struct view *v, struct build *b, uint64_t refused)
         .status = view_is_draining(v) ? "draining" : "up",
         .processes = own_processes(v),
         .uptime_ms = env_now_ms(v->rt->env) - v->started_ms,
-        .last_heartbeat_at = env_wall_ms(v->rt->env),
+        .last_heartbeat_at = rt_wall_ms(v->rt),
         .incarnation = v->incarnation,
         .refused = refused,
         .is_self = true,
@@ -151,7 +151,7 @@ void view_build_self(const struct view *v, struct build *b, uint64_t refused)
 
 static void build_peer(const struct view *v, struct build *b, const struct node *n)
 {
-    node_build(n, b, env_now_ms(v->rt->env), env_wall_ms(v->rt->env));
+    node_build(n, b, env_now_ms(v->rt->env), rt_wall_ms(v->rt));
 }
 
 void view_build(const struct view *v, struct build *b, uint64_t refused)

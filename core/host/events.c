@@ -100,7 +100,7 @@ static void publish(struct thread *t, struct hub *h, const uint8_t *event, size_
 
 static int on_event(struct thread *t, struct hub *h, const struct msg *m, enum event_use use)
 {
-    struct event event = {m->data, m->len, env_wall_ms(t->rt->env), use == EVENT_KEEP ? h->seq : ++h->seq};
+    struct event event = {m->data, m->len, rt_wall_ms(t->rt), use == EVENT_KEEP ? h->seq : ++h->seq};
     const char *type, *path;
     size_t type_len, path_len;
     struct buf buf;

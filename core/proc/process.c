@@ -20,7 +20,7 @@ void process_init(struct thread *t, struct proc *p, const struct proc_kind *kind
     p->kind = kind;
     p->slot = slot;
     p->pid = pid;
-    p->started_ms = env_wall_ms(t->rt->env);
+    p->started_ms = rt_wall_ms(t->rt);
     mailbox_init(&p->mail);
     list_init(&p->run);
     slot->proc = p;

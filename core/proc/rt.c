@@ -175,3 +175,28 @@ void thread_run_task(struct thread *t, struct msg *msg)
     task.fn(t, msg->len > sizeof task ? msg->bytes + sizeof task : task.arg);
     msg_free(msg);
 }
+
+/* --- the wall clock --- */
+
+#define WALL_STEP_MS 1000
+
+uint64_t rt_wall_ms(const struct rt *rt)
+{
+    /* relaxed: any mix of old and new values from rt_set_wall_offset gives either the old or the new time. */
+    int64_t base = atomic_load_explicit(&rt->wall_base_ms, memory_order_relaxed);
+    if (base == 0)
+        return env_wall_ms(rt->env);
+    int64_t expected = base + (int64_t)env_now_ms(rt->env);
+    int64_t shown =
+        (int64_t)env_wall_ms(rt->env) + atomic_load_explicit(&rt->wall_offset_ms, memory_order_relaxed);
+    bool has_stepped = shown > expected + WALL_STEP_MS || shown < expected - WALL_STEP_MS;
+    return (uint64_t)(has_stepped ? expected : shown);
+}
+
+void rt_set_wall_offset(struct rt *rt, int64_t offset_ms)
+{
+    int64_t base = (int64_t)env_wall_ms(rt->env) + offset_ms - (int64_t)env_now_ms(rt->env);
+    /* relaxed: see rt_wall_ms. */
+    atomic_store_explicit(&rt->wall_offset_ms, offset_ms, memory_order_relaxed);
+    atomic_store_explicit(&rt->wall_base_ms, base, memory_order_relaxed);
+}

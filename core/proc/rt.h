@@ -159,6 +159,8 @@ struct rt {
     _Atomic uint64_t next_ref;        /* the next ref number; ref numbers are unique within this host */
     _Atomic uint64_t lease_until_ns;  /* see lease.h */
     _Atomic uint8_t lease_generation; /* see lease.h */
+    _Atomic int64_t wall_offset_ms;   /* see rt_set_wall_offset */
+    _Atomic int64_t wall_base_ms; /* the corrected wall clock minus env_now_ms at that call; 0 before it */
     atomic_bool is_stopping;          /* the host's graceful shutdown has begun */
     atomic_bool
         /* A system call made by user code is still running in libuv's thread pool, and the host's shutdown is
@@ -236,6 +238,12 @@ static inline void thread_free_message(struct thread *t, struct msg *m)
     t->spare = m;
     t->spares++;
 }
+
+/* Returns the host's Unix time in milliseconds, which is env_wall_ms until rt_set_wall_offset. Any thread. */
+uint64_t rt_wall_ms(const struct rt *rt);
+/* Makes rt_wall_ms add this offset, and ignore any step of the system's clock by more than a second until the
+ * next call. Any thread. */
+void rt_set_wall_offset(struct rt *rt, int64_t offset_ms);
 
 /* Queues a call of fn(t, arg) on another thread. Returns 0 or ERR_NOMEM. Any thread. */
 int thread_post(struct thread *from, uint32_t thread, void (*fn)(struct thread *t, void *arg), void *arg);

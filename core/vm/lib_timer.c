@@ -224,6 +224,20 @@ static int now(lua_State *L)
 /* wall_ms() -> milliseconds since 1970 */
 static int wall_ms(lua_State *L)
 {
+    lua_pushnumber(L, (lua_Number)rt_wall_ms(vm_rt(L)));
+    return 1;
+}
+
+/* set_wall_offset(ms): see rt_set_wall_offset */
+static int set_wall_offset(lua_State *L)
+{
+    rt_set_wall_offset(vm_rt(L), (int64_t)luaL_checknumber(L, 1));
+    return 0;
+}
+
+/* local_wall_ms() -> the time of the system's clock, without that offset */
+static int local_wall_ms(lua_State *L)
+{
     lua_pushnumber(L, (lua_Number)env_wall_ms(vm_rt(L)->env));
     return 1;
 }
@@ -375,5 +389,7 @@ const luaL_Reg lib_timer[] = {{"send_after", send_after},
                               {"has_own_timer", has_own_timer},
                               {"now", now},
                               {"wall_ms", wall_ms},
+                              {"set_wall_offset", set_wall_offset},
+                              {"local_wall_ms", local_wall_ms},
                               {"allow_sleep", allow_sleep},
                               {NULL, NULL}};

@@ -490,6 +490,14 @@ function core.now() end
 ---@return integer
 function core.wall_ms() end
 
+---Makes `wall_ms` add this offset to the system's clock, and ignore that clock's steps until the next call.
+---@param ms integer
+function core.set_wall_offset(ms) end
+
+---The time of the system's clock, in Unix ms.
+---@return integer
+function core.local_wall_ms() end
+
 ---@alias dozor.core.Timer string
 
 ---`dozor.send_after`. A name is resolved when the timer fires.

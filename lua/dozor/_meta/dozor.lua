@@ -455,6 +455,7 @@ function dozor.now() end
 
 ---Returns the wall clock's time, in milliseconds since 1970 (UTC). Unlike `now`, this time can be saved, or
 ---compared between nodes. The wall clock can be set back, so use `now` to measure durations.
+---With a PostgreSQL store, this is the database's time whenever the two clocks differ by more than a second.
 ---@return integer
 function dozor.wall_ms() end
 

@@ -6,6 +6,7 @@
 
 local core = require "dozor.core"
 local buffer = require "string.buffer"
+local clock = require "dozor.store.clock"
 local connection = require "dozor.store.connection"
 local ffi = require "ffi"
 local frame = require "dozor.store.frame"
@@ -193,11 +194,16 @@ local function is_usable(directory)
 end
 
 --- Opens the store when the host starts, so that a failure is reported at once. Does nothing if the file's
---- name may still change, or if another node has yet to create the file.
+--- name may still change, or if another node has yet to create the file. Also reads PostgreSQL's clock,
+--- because a script or an `init` may compute a deadline before the node has a lease.
 function M.open_for_host()
   if not M.may_exist() then return end
   local is_settled = M.shared() or core.is_clustered()
-  if is_settled or core.store and not is_usable(core.store) then return M.open() end
+  if is_settled or core.store and not is_usable(core.store) then M.open() end
+  if not is_postgres then return end
+  local sent_at = core.boot_ms()
+  local database_ms = M.try "wall_ms"
+  if database_ms then clock.follow(database_ms, sent_at) end
 end
 
 --- Returns why some connection to the store is unavailable, or nil if all are available or not started.

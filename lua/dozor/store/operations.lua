@@ -10,6 +10,7 @@
 --- The engines store a value as JSON (core/vm/lib_record.c), so its maps may come back in another order.
 ---
 ---   store_id()                        the store's random id
+---   wall_ms()                         the server's time. Only for PostgreSQL
 ---   look_up(key)                      { token, lease, mark, last_lease }: token 0 without a record; `lease`
 ---                                     only if that lease exists, and `last_lease` also if it has ended
 ---   read(key)                         a dozor.store.Record, or false
@@ -112,7 +113,7 @@
 ---   enter(id, holder, alone)          true. `alone` first deletes all other leases
 ---   renew(id, holder, cut)            { renewed, leases = { { id, holder, beat, cut }, ... } }, by id. With
 ---                                     id false it only reads. The renewed lease may show its old values.
----                                     PostgreSQL adds the server's `timeline`, if the server reveals it.
+---                                     PostgreSQL adds `wall_ms`, and `timeline` if the server reveals it.
 ---                                     The engines ignore a fourth argument, which is for side.lua
 ---   expire(id, beat)                  deletes the lease if its counter is still `beat`; true if it did
 ---   leave(id)                         true
@@ -287,7 +288,7 @@ end
 
 M.READS = set_of_words [[store_id look_up read find_request list query count read_messages old_snapshot
   find_message count_messages list_messages queue_totals due_always_on due_alarms due_messages due_retries
-  list_failing list_overdue read_history list_requests]]
+  list_failing list_overdue read_history list_requests wall_ms]]
 M.WRITES = set_of_words [[claim save mark release erase purge_requests purge_records enqueue build_index
   purge_rows purge_histories clear]]
 M.LEASES = set_of_words "enter renew expire leave"

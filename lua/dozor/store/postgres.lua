@@ -430,6 +430,7 @@ end
 --- Converts the rows of `renew` to its result. If there are no leases, there is one row, whose id is NULL.
 local function leases_of(rows)
   local reply = { renewed = rows[1].renewed, timeline = rows[1].timeline, leases = {} }
+  reply.wall_ms = rows[1].wall_ms
   for i, row in ipairs(rows[1].id and rows or {}) do
     reply.leases[i] = { id = row.id, holder = row.holder, beat = row.beat, cut = common.split_ids(row.cut) }
   end
@@ -457,6 +458,7 @@ local SINGLE = {
   purge_rows = { parameters = purge_parameters, result = next_of_full_page },
   purge_histories = { parameters = purge_parameters, result = function(rows) return rows[1].next end },
   purge_records = { parameters = no_parameters, result = function(rows) return rows[1].has_more end },
+  wall_ms = { parameters = no_parameters, result = function(rows) return rows[1].wall_ms end },
   enter = {
     parameters = function(id, holder, is_alone) return integer(id), holder, boolean(is_alone) end,
     result = always_true,

@@ -632,12 +632,14 @@ M.SINGLE = {
       WHERE r.key = unchanged.key AND later IS NOT NULL),
     deleted AS (DELETE FROM dozor_record r USING unchanged WHERE r.key = unchanged.key AND later IS NULL)
     SELECT (SELECT count(*) FROM seen) = $PAGE AND EXISTS (SELECT FROM unchanged) AS has_more]],
+  wall_ms = "SELECT $NOW_MS AS wall_ms",
   enter = [[WITH others AS (DELETE FROM dozor_lease WHERE $3::boolean AND id <> $1::bigint)
     INSERT INTO dozor_lease (id, holder, timeline) VALUES ($1, $2::bytea, $TIMELINE) ON CONFLICT DO NOTHING]],
   renew = [[WITH mine AS (UPDATE dozor_lease SET beat = beat + 1, holder = $2::bytea, cut = $3::text
       WHERE id = $1::bigint AND timeline = $TIMELINE RETURNING id)
-    SELECT id, holder, beat, cut, EXISTS (SELECT FROM mine) AS renewed, server.timeline
-      FROM (SELECT $TIMELINE_NUMBER AS timeline) server LEFT JOIN dozor_lease ON true ORDER BY id]],
+    SELECT id, holder, beat, cut, EXISTS (SELECT FROM mine) AS renewed, server.*
+      FROM (SELECT $TIMELINE_NUMBER AS timeline, $NOW_MS AS wall_ms) server
+      LEFT JOIN dozor_lease ON true ORDER BY id]],
   expire = "DELETE FROM dozor_lease WHERE id = $1::bigint AND beat = $2::bigint RETURNING id",
   leave = "DELETE FROM dozor_lease WHERE id = $1::bigint",
 }

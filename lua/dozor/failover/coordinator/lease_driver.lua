@@ -6,6 +6,7 @@
 
 local core = require "dozor.core"
 local client = require "dozor.store.client"
+local clock = require "dozor.store.clock"
 local cluster = require "dozor.cluster"
 local errors = require "dozor.runtime.errors"
 local lease = require "dozor.failover.coordinator.lease"
@@ -320,6 +321,7 @@ local function send_renewal(sent)
     ends_at = sent.at + STAND_IN_MS,
   }
   local reply, cause = client.lease("renew", sent.id, sent.holder, sent.cut, terms)
+  if reply and reply.wall_ms then clock.follow(reply.wall_ms, sent.at) end
   if not reply or not reply.timeline then return reply, cause end
   if reply.timeline ~= me.timeline then
     me.timeline = reply.timeline

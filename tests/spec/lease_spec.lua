@@ -44,6 +44,21 @@ it("the reply to an earlier lease's renewal does not make the current one valid"
   equal({ state.valid_until, decision.give_up }, { 0, nil })
 end)
 
+it("a holder is verified once its lease has appeared or advanced, and until it restarts", function()
+  local state, round = node(1, everyone)
+  local function verified()
+    local list = {}
+    for id = 2, 5 do list[id - 1] = lease.is_verified(state, row(id).holder) end
+    return list
+  end
+  round(0, { row(2, 7), row(3, 7), row(4, 7) })
+  equal(verified(), { false, false, false, false })
+  round(500, { row(2, 7), row(3, 6), row(4, 8), row(5, 0) })
+  equal(verified(), { false, false, true, true })
+  round(500, { { id = 9, holder = "n5@h:1 2 2", beat = 0, cut = {} } })
+  equal(verified(), { false, false, true, false })
+end)
+
 it("a node gives up when its renewal is refused", function()
   local _, round = node(1, everyone)
   contains(round(0, {}, true).give_up, "refused")
@@ -94,7 +109,9 @@ describe("in a partition", function()
   end
 
   local function gives_up_after(id, is_connected, cuts)
-    return time_until(select(2, node(id, is_connected)), "give_up", function(beat)
+    local _, round = node(id, is_connected)
+    round(0, {}) -- the other leases appear afterwards, which verifies them
+    return time_until(round, "give_up", function(beat)
       local rows = {}
       for other, cut in pairs(cuts) do rows[#rows + 1] = row(other, beat, cut) end
       return rows

@@ -647,6 +647,20 @@ local function run_aside(role, operation, timeout_ms, wait_ms)
   return results_of(dest, reply)
 end
 
+--- Whether the store is a real PostgreSQL database, which can fail over.
+---@return boolean
+function M.has_timelines() return is_postgres end
+
+--- Runs the operation `latest_timeline` once, and returns nil if it fails. With a list of servers it has its
+--- own agent, because it waits for each one that is down.
+---@return integer?
+function M.find_latest_timeline()
+  local role = (core.store .. (os.getenv "PGHOST" or "")):find "," and "timelines" or "scans"
+  local ok, reply =
+    pcall(run_aside, role, { "latest_timeline" }, role == "scans" and SCAN_MS or INSPECT_MS, "infinity")
+  return ok and reply[1] or nil
+end
+
 --- If the store is not shared, no other node can expire the lease, so lease operations need no separate
 --- agent.
 local function run_lease_operation(operation)

@@ -11,6 +11,8 @@
 ---
 ---   store_id()                        the store's random id
 ---   wall_ms()                         the server's time. Only for PostgreSQL
+---   latest_timeline()                 the connection's timeline, or a later one on which some server of the
+---                                     URL has this store and accepts writes. Only for PostgreSQL
 ---   look_up(key)                      { token, lease, mark, last_lease }: token 0 without a record; `lease`
 ---                                     only if that lease exists, and `last_lease` also if it has ended
 ---   read(key)                         a dozor.store.Record, or false
@@ -288,7 +290,7 @@ end
 
 M.READS = set_of_words [[store_id look_up read find_request list query count read_messages old_snapshot
   find_message count_messages list_messages queue_totals due_always_on due_alarms due_messages due_retries
-  list_failing list_overdue read_history list_requests wall_ms]]
+  list_failing list_overdue read_history list_requests wall_ms latest_timeline]]
 M.WRITES = set_of_words [[claim save mark release erase purge_requests purge_records enqueue build_index
   purge_rows purge_histories clear]]
 M.LEASES = set_of_words "enter renew expire leave"

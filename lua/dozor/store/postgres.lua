@@ -757,17 +757,36 @@ end
 
 local function is_on_old_timeline(self) return self.timeline and self.timeline < self.min_timeline end
 
+--- Opens another session, which the caller must close. Also returns the server's timeline, or 0 unless the
+--- server accepts writes and has this store.
+local function probe(self, server, store_id)
+  local other = session.new(self.session.url, self.session.sizes_sql)
+  local function read(text)
+    return rows_or_raise(other:run { { self.settings.lease }, { expand(text, self.prefix) } })[1]
+  end
+  local ok, timeline = pcall(function()
+    other:connect(util.merge({ connect_timeout = "2" }, server))
+    return read(sql.STORE).id == store_id and read(sql.TIMELINE).timeline
+  end)
+  return other, ok and timeline or 0
+end
+
+--- Probes even the connected server, because its name or its proxy may lead to another one by now.
+function GENERATED.latest_timeline(self)
+  for _, server in ipairs(self.session:servers()) do
+    local other, timeline = probe(self, server, self.id)
+    other:close()
+    if timeline > (self.timeline or 0) then return timeline end
+  end
+  return self.timeline or 0
+end
+
 --- Switches to the writable server that has this store and the latest timeline. This is needed because an old
 --- primary may still accept writes after a standby was promoted, and libpq picks the first writable server.
 local function find_latest_server(self, store_id)
   for _, server in ipairs(self.session:later_servers()) do
-    local other = session.new(self.session.url, self.session.sizes_sql)
-    local function read(text) return rows_or_raise(other:run { { expand(text, self.prefix) } })[1] end
-    local ok, timeline = pcall(function()
-      other:connect(server)
-      return read(sql.STORE).id == store_id and read(sql.TIMELINE).timeline
-    end)
-    if ok and timeline and timeline > self.timeline then
+    local other, timeline = probe(self, server, store_id)
+    if timeline > self.timeline then
       local previous = self.session
       self.session = other
       other = previous

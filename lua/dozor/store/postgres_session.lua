@@ -233,14 +233,20 @@ local function is_same_server(listed, server)
   return has_same_port and (listed.host or listed.hostaddr) == server.host
 end
 
---- Returns the servers that are listed after the connected one, which libpq has not tried. Each is a table of
---- connection options.
+--- Returns all servers of the connection string. Each is a table of connection options.
+---@return table<string, string>[]
+function M:servers()
+  local listed = take_servers(lib.PQconninfoParse(self.url, nil))
+  return listed[2] and listed or take_servers(lib.PQconninfo(self.connection)) -- which includes PGHOST
+end
+
+--- Returns the servers that are listed after the connected one, which libpq has not tried.
 ---@return table<string, string>[]
 function M:later_servers()
   local listed, connected, servers = take_servers(lib.PQconninfo(self.connection)), self:server(), {}
   for i = #listed, 2, -1 do
     if is_same_server(listed[i], connected) then break end
-    table.insert(servers, 1, util.merge({ connect_timeout = "2" }, listed[i]))
+    table.insert(servers, 1, listed[i])
   end
   return servers
 end

@@ -14,12 +14,13 @@ local process = require "dozor.process"
 
 local M = {}
 
----@alias dozor.store.Role "leases"|"scans"|"queries"|"listings"|"indexes"|"enqueues"
+---@alias dozor.store.Role "leases"|"scans"|"queries"|"listings"|"indexes"|"enqueues"|"timelines"
 
 --- How many agents each role may have, and how long an agent without work is kept.
 local ROLES = {
   leases = { agents = 1 },
   scans = { agents = 1 },
+  timelines = { agents = 1 },
   queries = { agents = 4, idle_ms = 60000 },
   listings = { agents = 2, idle_ms = 60000 },
   indexes = { agents = 1, idle_ms = 1000 },

@@ -84,7 +84,7 @@ test("the children of a dead node start at once, even if its lease ends before i
   test.equal(S.stats("rooms").children_by_node[b] > 0, true)
   local id = status_of(b).lease.id
   client.lease("leave", id)
-  coordinator.call("lease_ended", id)
+  coordinator.call("lease_ended", { id = id, reporter = peers.others[b].holder })
   dozor.sleep(10)
   test.crash_node(b)
   dozor.sleep(100)

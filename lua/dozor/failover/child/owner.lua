@@ -123,7 +123,8 @@ local function request_grant(self)
   if self.is_unit then
     ok, grant = pcall(coordinator.call, "grant_unit", { self.key, self.class.traits })
   else
-    ok, grant = pcall(coordinator.call, "grant", { key = self.key, pid = core.self() })
+    local request = { key = self.key, pid = core.self(), supervisor = core.own_info().supervisor }
+    ok, grant = pcall(coordinator.call, "grant", request)
   end
   core.set_interruptible(false)
   if not ok then

@@ -113,7 +113,7 @@ function immediate.profile(profile)
   peers.learn(profile)
   losses.note_profile(profile)
   registrations.compare_kinds()
-  lease_driver.on_peer_changed()
+  lease_driver.on_profile(profile)
   local has_news = not before or before.is_ready ~= profile.is_ready or before.is_closed ~= profile.is_closed
   for name in pairs(profile.registrations) do
     has_news = has_news or not before.registrations[name]
@@ -127,7 +127,7 @@ function immediate.greet(profile)
   return peers.own_profile()
 end
 
-immediate.lease_ended = lease_driver.on_ended
+immediate.lease_ended = lease_driver.on_reported_end
 immediate.found_abandoned = losses.found
 waiting.report_loss = losses.report
 
@@ -422,6 +422,12 @@ end
 function lease_driver.hooks.fence()
   units.fence()
   process_claims.fence()
+end
+
+function lease_driver.hooks.verified()
+  peers.notify()
+  if me.lease then scan.wake() end
+  tasks.start(process_claims.retry_pending)
 end
 
 function lease_driver.hooks.ended(lease, node)

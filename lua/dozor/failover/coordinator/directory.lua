@@ -374,6 +374,8 @@ local function locate_child(request)
     local hint = spelling.hint(name, util.sorted_keys(peers.kinds))
     error({ code = "supervisor_not_found", message = "no such supervisor: " .. name .. hint }, 0)
   end
+  local store_error = peers.kinds[name] == "tree" and peers.store_error_of(sup)
+  if store_error then return util.merge(not_found(request), { cause = store_error }) end
   local ok, outcome = pcall(query_supervisor, sup, request)
   if ok then return outcome end
   if outcome.code == "unhandled_call" then

@@ -5,6 +5,9 @@
 --- its clock with another node's. The holder trusts its lease for VALID_MS from the moment it sent a renewal.
 --- Other nodes end the lease only after they have seen its counter unchanged for EXPIRE_MS, which is longer.
 --- This is safe while all clocks run within 5% of the true rate.
+---
+--- A copy of the store has the same id and the same leases, but nobody renews them there. A holder is
+--- therefore *verified* to share this node's store only once its lease has appeared or advanced in it.
 
 local util = require "dozor.runtime.util"
 
@@ -33,6 +36,7 @@ M.SEPARATED_MS = 2000
 ---@field id? integer this node's lease
 ---@field valid_until number when the validity of this node's lease ends; 0 without a lease
 ---@field others table<integer, dozor.failover.LeaseRow>
+---@field verified table<string, string> the last verified holder of each node id
 ---@field replied_at? number
 ---@field decide_at number the latest time for the next renewal, because a lease may have to be ended then
 ---@field separated_ms? number how long this node has been on the losing side of a partition
@@ -41,12 +45,13 @@ M.SEPARATED_MS = 2000
 ---@field ended dozor.failover.LeaseRow[] leases that no longer exist
 ---@field expire dozor.failover.LeaseRow[] leases to end by compare-and-set
 ---@field unreachable dozor.failover.LeaseRow[] leases of unconnected nodes; any blocks a new lease
+---@field has_verified? true another holder has been verified
 ---@field give_up? string why this node must stop its owners and end its lease
 
 ---@alias dozor.failover.Connected fun(holder: string): boolean
 
 ---@return dozor.failover.LeaseState
-function M.new() return { valid_until = 0, decide_at = math.huge, others = {} } end
+function M.new() return { valid_until = 0, decide_at = math.huge, others = {}, verified = {} } end
 
 --- Records that the store has accepted a new lease. The lease is not valid before its first renewal.
 function M.entered(state, id)
@@ -73,6 +78,10 @@ function M.forget(state, id)
   return row
 end
 
+---@param holder string
+---@return boolean
+function M.is_verified(state, holder) return state.verified[M.node_of(holder)] == holder end
+
 local function sorted_others(state) return util.sorted_values(state.others, "id") end
 
 --- Returns the `cut` for the next renewal: the leases whose holders this node is not connected to.
@@ -97,10 +106,10 @@ local function are_separated(a, b) return a ~= b and (lists(a, b.id) or lists(b,
 
 --- Returns the lease of a node to which this node must yield: a node that is separated from this one, and is
 --- separated from fewer nodes in total than this one is. The lower node id wins a tie.
-local function stronger_rival(mine, others)
+local function stronger_rival(state, mine, others)
   local fresh, counts = { mine }, {}
   for _, row in ipairs(others) do
-    if row.still_ms <= M.FRESH_MS then fresh[#fresh + 1] = row end
+    if row.still_ms <= M.FRESH_MS and M.is_verified(state, row.holder) then fresh[#fresh + 1] = row end
   end
   for _, a in ipairs(fresh) do
     counts[a] = 0
@@ -114,16 +123,21 @@ local function stronger_rival(mine, others)
   end
 end
 
-local function update_others(state, rows, gap_ms, ended)
+local function update_others(state, rows, gap_ms, decision)
   local others = {}
   for _, row in ipairs(rows) do
     local before = state.others[row.id]
     row.still_ms = 0
     if before and before.beat == row.beat then row.still_ms = before.still_ms + gap_ms end
+    local has_advanced = state.replied_at and (not before or before.beat < row.beat)
+    if has_advanced and row.id ~= state.id and not M.is_verified(state, row.holder) then
+      state.verified[M.node_of(row.holder)] = row.holder
+      decision.has_verified = true
+    end
     if row.id ~= state.id then others[row.id] = row end
   end
   for _, row in ipairs(sorted_others(state)) do
-    if not others[row.id] then ended[#ended + 1] = row end
+    if not others[row.id] then table.insert(decision.ended, row) end
   end
   state.others = others
 end
@@ -137,9 +151,9 @@ end
 function M.step(state, sent, reply, now, is_connected)
   local gap_ms = math.min(now - (state.replied_at or now), M.GAP_MS)
   local decision = { ended = {}, expire = {}, unreachable = {} }
+  update_others(state, reply.leases, gap_ms, decision)
   state.replied_at = now
   state.decide_at = math.huge
-  update_others(state, reply.leases, gap_ms, decision.ended)
   local others = sorted_others(state)
   for _, row in ipairs(others) do
     local connected = is_connected(row.holder)
@@ -157,7 +171,7 @@ function M.step(state, sent, reply, now, is_connected)
     return decision
   end
   state.valid_until = sent.at + M.VALID_MS
-  local rival = stronger_rival(sent, others)
+  local rival = stronger_rival(state, sent, others)
   if not rival then
     state.separated_ms = nil
     return decision

@@ -20,10 +20,13 @@ local util = require "dozor.runtime.util"
 local M = {}
 
 --- The agent of a lost node is about to end that node's lease, so the leases are read more often for a while,
---- until it has ended. That usually takes a few milliseconds, so the pauses begin short.
+--- until it has ended. That usually takes a few milliseconds, so the pauses begin short. The same
+--- happens until a new peer has been verified.
 local SHORTEST_WATCH_MS, LONGEST_WATCH_MS, WATCH_FOR_MS = 2, 20, 1000
 local WARN_AFTER_MS = 1000
+local WARN_OF_COPY_MS = 5000
 local GREETING_MS = 1000
+local TIMELINE_CHECK_MS = 2000
 --- How long a node keeps its lease while only a connection for records fails. The time doubles whenever it
 --- has run out within the last hour, so that a very slow statement does not make every node give up in turn.
 local OUTAGE_TOLERANCE_MS, TOLERANCE_KEPT_MS = 10000, 3600000
@@ -44,7 +47,8 @@ local due = {} -- a condition that makes the driver act now
 local renewed = {} -- a condition that is signalled when the store has replied to a renewal
 local retired = {} -- a condition that is signalled when the driver has ended
 local last_read_at = -math.huge -- the send time of the last renewal that got a reply
-local last_loss_at = -math.huge
+local watched_since = -math.huge -- when this node has last lost a node, or has met an unverified one
+local unverified = {} -- holder -> { since, is_logged }, for the ready peers that are unverified
 local lost_at = {} -- node id -> when the node was lost, for the losses since `last_read_at`
 local former_holder -- this node's holder before its node id changed
 local foreign_node -- a node that has used the cluster's store, if this node uses another store
@@ -53,7 +57,7 @@ local outage -- { since, has_cost_the_lease }, while some connection for records
 local tolerance = { ms = OUTAGE_TOLERANCE_MS, at = -math.huge }
 
 --- Set by coordinator_process.lua. `fence()` begins to stop all owners. `ended(id, node)` reports that
---- another node's lease has ended.
+--- another node's lease has ended, and `verified()` that another node has been verified (lease.lua).
 M.hooks = {}
 
 --- Whether this node's lease is exclusive, so that no other node can be using the store.
@@ -70,6 +74,18 @@ local function is_connected(holder) return connected_peer(holder) ~= nil end
 
 --- Whether this node is connected to every other node that holds a lease.
 local function sees_all_holders() return #lease.cut(state, is_connected) == 0 end
+
+--- Whether the peer has a store with the same id, which is not yet known to be the same store.
+local function needs_verification(peer)
+  return peer.store == me.store and peer.holder and not lease.is_verified(state, peer.holder)
+end
+
+local function has_unverified_peer()
+  for _, peer in pairs(peers.others) do
+    if needs_verification(peer) then return true end
+  end
+  return false
+end
 
 --- Passes the lease's validity to the core, which pauses the owners after that time, and to the other nodes.
 local function publish()
@@ -94,28 +110,40 @@ local function give_up(reason)
   tasks.wake(due)
 end
 
+--- Makes a node that is not renewing a lease try to acquire one now.
+local function retry_now()
+  if not state.id or M.is_exclusive() then tasks.wake(due) end
+end
+
 local function report_ended(row)
   if row.holder == me.holder then return end
   M.hooks.ended(row.id, lease.node_of(row.holder))
   peers.notify()
 end
 
---- Handles a report that a lease has ended, whether it is this node's or another's.
----@param id integer
-function M.on_ended(id)
+--- Handles the end of a lease, whether it is this node's or another's.
+local function on_ended(id)
   if id == state.id then return give_up "another node revoked the lease" end
   local row = lease.forget(state, id)
   if row then report_ended(row) end
-  M.on_peer_changed()
+  retry_now()
 end
+
+--- Handles a peer's report that a lease has ended. It may have ended only in a copy of the store.
+---@param report { id: integer, reporter: string } `reporter` is the peer's holder
+function M.on_reported_end(report)
+  if lease.is_verified(state, report.reporter) then on_ended(report.id) end
+end
+
+local function broadcast_end(id) peers.broadcast("lease_ended", { id = id, reporter = me.holder }) end
 
 local function expire(row)
   if not client.lease("expire", row.id, row.beat) then return end
   if row.holder ~= me.holder then
     log.warn("a node's lease has expired", { peer_node = lease.node_of(row.holder) })
   end
-  M.on_ended(row.id)
-  peers.broadcast("lease_ended", row.id)
+  on_ended(row.id)
+  broadcast_end(row.id)
 end
 
 -- ------------------------------------------------------------------------------- reasons to hold no lease --
@@ -162,12 +190,14 @@ local function check_store()
 end
 
 --- After a failover of the database, the old primary may still accept writes. A node that learns of a later
---- timeline, from a peer or from one of its own connections, must stop using the old primary. Returns the
---- latest known timeline.
+--- timeline, from a verified peer or from one of its own connections, must stop using the old primary.
+--- Returns the latest known timeline.
 local function follow_timeline()
   local latest = math.max(client.timeline(), me.timeline or 0)
   for _, peer in pairs(peers.others) do
-    if peer.store == me.store and peer.timeline then latest = math.max(latest, peer.timeline) end
+    if peer.timeline and lease.is_verified(state, peer.holder) then
+      latest = math.max(latest, peer.timeline)
+    end
   end
   client.require_timeline(latest)
   if state.id and me.timeline and me.timeline < latest then
@@ -176,8 +206,22 @@ local function follow_timeline()
   return latest
 end
 
+--- Looks for a later timeline on the servers of this node's own URL. A peer that has started on a promoted
+--- standby cannot report it, because that peer looks like one on a copy of the store.
+local function watch_timelines()
+  while phase == "renewing" do
+    local began = core.now()
+    local found = me.timeline and client.find_latest_timeline()
+    if found and found > me.timeline then
+      client.require_timeline(found)
+      follow_timeline()
+    end
+    tasks.wait({}, began + TIMELINE_CHECK_MS - core.now())
+  end
+end
+
 local function has_healthy_peer()
-  for _, peer in pairs(peers.others) do
+  for _, peer in ipairs(peers.list_on_store()) do
     if peers.is_open(peer) and not peer.has_store_outage and peers.is_connected(peer) then return true end
   end
   return false
@@ -204,7 +248,7 @@ function M.on_store_unavailable()
     outage = nil
     me.has_store_outage = nil
     peers.announce()
-    M.on_peer_changed()
+    retry_now()
   end)
 end
 
@@ -286,6 +330,15 @@ local function find_obstacle(unreachable)
   end
   local silent = greet_holders()
   if silent then return silent .. " holds a lease in the same store, but does not reply" end
+  for _, row in ipairs(util.sorted_values(state.others, "id")) do -- so that the first placement has all nodes
+    if
+      row.holder ~= me.holder
+      and row.still_ms < lease.FRESH_MS
+      and not lease.is_verified(state, row.holder)
+    then
+      return ("the lease of %s has not advanced yet"):format(lease.node_of(row.holder))
+    end
+  end
 end
 
 --- Returns true if this node has a new lease, which must be renewed at once.
@@ -332,12 +385,31 @@ local function send_renewal(sent)
   return reply
 end
 
+--- Logs each peer that keeps renewing its lease somewhere else.
+local function report_copies()
+  local before = unverified
+  unverified = {}
+  for _, peer in pairs(peers.others) do
+    if peer.is_ready and needs_verification(peer) and peers.is_connected(peer) then
+      local seen = before[peer.holder] or { since = core.now() }
+      unverified[peer.holder] = seen
+      if not seen.is_logged and core.now() - seen.since >= WARN_OF_COPY_MS then
+        seen.is_logged = true
+        local text = "this node and a peer use different copies of the store, so they share no children"
+        log.warn(text, { peer_node = peer.node })
+      end
+    end
+  end
+end
+
 ---@param decision dozor.failover.LeaseDecision
 local function apply(decision)
   local reason = decision.give_up
   if state.id and not reason then reason = check_store() or check_records() end
   if reason then give_up(reason) end
   publish()
+  if decision.has_verified then M.hooks.verified() end
+  report_copies()
   for _, row in ipairs(decision.ended) do
     report_ended(row)
   end
@@ -347,7 +419,7 @@ local function apply(decision)
   for _, row in ipairs(decision.unreachable) do
     if row.holder == me.holder or row.holder == former_holder then
       expire(row) -- a lease that this node has given up
-    elseif row.still_ms == 0 then
+    elseif row.still_ms == 0 and lease.is_verified(state, row.holder) then
       dial(row.holder)
     end
   end
@@ -377,9 +449,9 @@ local function renew()
 end
 
 local function pause_ms(began)
-  local lost_for_ms = core.now() - last_loss_at
-  if lost_for_ms < WATCH_FOR_MS and not sees_all_holders() then
-    return math.min(math.max(math.floor(lost_for_ms / 2), SHORTEST_WATCH_MS), LONGEST_WATCH_MS)
+  local watched_ms = core.now() - watched_since
+  if watched_ms < WATCH_FOR_MS and (not sees_all_holders() or has_unverified_peer()) then
+    return math.min(math.max(math.floor(watched_ms / 2), SHORTEST_WATCH_MS), LONGEST_WATCH_MS)
   end
   return math.min(began + lease.RENEW_MS - core.now(), math.ceil(state.decide_at - core.boot_ms()))
 end
@@ -389,7 +461,9 @@ local function hold_renewed_lease()
     core.set_lease(0)
     me.store = client.store_id()
     me.store_since = core.wall_ms()
+    watched_since = core.now()
     tasks.start_essential(watch_for_isolation)
+    if client.has_timelines() then tasks.start_essential(watch_timelines) end
   end
   local began = core.now()
   if not renew() then tasks.wait(due, pause_ms(began)) end
@@ -410,6 +484,7 @@ end
 local function choose_phase()
   local is_alone = client.is_exclusive() and not next(state.others)
   phase = is_alone and "exclusive" or "renewing"
+  peers.verified = not (is_alone or foreign_node) and state.verified or nil
 end
 
 local function run()
@@ -425,7 +500,7 @@ local function run()
   if not id then return end
   lease.dropped(state)
   publish()
-  if client.lease("leave", id) then peers.broadcast("lease_ended", id) end
+  if client.lease("leave", id) then broadcast_end(id) end
 end
 
 -- ------------------------------------------------------------------------------- for the rest of failover --
@@ -495,14 +570,17 @@ end
 function M.on_node_down(event)
   local may_be_running = event.reason ~= "goodbye"
   if phase == "renewing" then lost_at[event.node_id] = may_be_running and core.boot_ms() or nil end
-  last_loss_at = core.now()
+  watched_since = core.now()
   tasks.wake(due)
 end
 
---- Handles a change of a peer's profile or lease. A node that is waiting for a lease tries again now.
-function M.on_peer_changed()
+--- Handles a peer's new profile. For a new peer, this node renews at once, so that each verifies the other.
+---@param profile dozor.failover.Profile
+function M.on_profile(profile)
   if me.timeline then follow_timeline() end
-  if not state.id or M.is_exclusive() then tasks.wake(due) end
+  if not needs_verification(profile) then return retry_now() end
+  watched_since = core.now()
+  tasks.wake(due)
 end
 
 local function validity()

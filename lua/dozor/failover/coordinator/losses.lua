@@ -85,7 +85,7 @@ end
 local function emit(registration, loss)
   local ids = read_abandoned(registration, loss.lease)
   local is_done = false
-  tasks.each(peers.list_with_me(), function(peer)
+  tasks.each(peers.list_on_store(), function(peer)
     local is_lost = peer.node == loss.node and peer.lease == loss.lease
     local found = not is_lost and peers.call(peer, "found_abandoned", loss, ASK_MS)
     if type(found) == "table" then util.merge(ids, found) end

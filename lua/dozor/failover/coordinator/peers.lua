@@ -74,6 +74,11 @@ M.change_count = 0
 ---@type table<string, string>
 M.kinds = {}
 
+--- The holders that are known to share this node's store, by node id; see lease.lua. It is nil while this
+--- node does not read the cluster's leases, and so must trust every peer.
+---@type table<string, string>?
+M.verified = nil
+
 local monitors = {} -- monitor -> node id
 
 --- Wakes the tasks that wait for any change.
@@ -96,6 +101,13 @@ function M.list() return util.sorted_values(M.others, "node") end
 --- Like `list`, followed by this node's own profile.
 ---@return dozor.failover.Profile[]
 function M.list_with_me() return util.append(M.list(), { M.me }) end
+
+--- Like `list_with_me`, without the nodes that are unverified.
+---@return dozor.failover.Profile[]
+function M.list_on_store()
+  local function is_on_store(peer) return not M.is_unverified(peer) end
+  return util.append(util.sorted_values(M.others, "node", is_on_store), { M.me })
+end
 
 --- Sends an operation to all other coordinators, and does not wait.
 function M.broadcast(operation, argument)
@@ -172,6 +184,26 @@ end
 ---@return boolean
 function M.is_connected(profile) return profile == M.me or core.is_connected(profile.pid) end
 
+--- Whether the node has a lease that this node has not seen in its own store. It may be using a copy.
+---@param profile? dozor.failover.Profile
+---@return boolean
+function M.is_unverified(profile)
+  if not (M.verified and profile and profile.lease and profile.holder) or profile == M.me then
+    return false
+  end
+  return M.verified[profile.node] ~= profile.holder
+end
+
+--- Returns an error if the process runs on a node that `is_unverified`.
+---@param pid? dozor.Pid
+---@return dozor.Error?
+function M.store_error_of(pid)
+  local node = pid and core.node_of(pid)
+  if not M.is_unverified(M.others[node]) then return nil end
+  local text = "the supervisor runs on %s, whose lease does not advance in the store of %s"
+  return { code = "store_unavailable", message = text:format(node, core.node()) }
+end
+
 --- Whether the node accepts new children without any restriction.
 ---@param profile dozor.failover.Profile
 ---@return boolean?
@@ -196,25 +228,30 @@ function M.get(node) return node == core.node() and M.me or M.others[node] end
 function M.holder_of(lease)
   if M.me.lease == lease then return M.me end
   for _, peer in pairs(M.others) do
-    if peer.lease == lease and M.is_connected(peer) then return peer end
+    if peer.lease == lease and M.is_connected(peer) and not M.is_unverified(peer) then return peer end
   end
 end
 
-local function accepts_all() return true end
+local function is_wanted(profile, registration, accepts)
+  return not accepts or not M.is_unverified(profile) and accepts(profile, registration)
+end
 
---- Returns the sorted ids of the connected nodes, including this one, that have started the supervisor and
---- for which `accepts` returns true.
+--- Returns the sorted ids of the connected nodes, including this one, that have started the supervisor.
+--- With `accepts`, returns the candidates for some work: those that it accepts, and that are not unverified.
 ---@param name string
 ---@param accepts? fun(profile: dozor.failover.Profile, registration: dozor.failover.Registration): any
 ---@return string[]
 function M.nodes_with(name, accepts)
-  accepts = accepts or accepts_all
   local nodes = {}
-  if M.me.registrations[name] and accepts(M.me, M.me.registrations[name]) then nodes[1] = core.node() end
+  if M.me.registrations[name] and is_wanted(M.me, M.me.registrations[name], accepts) then
+    nodes[1] = core.node()
+  end
   for node, peer in pairs(M.others) do
     local registration = peer.registrations[name]
     local is_same_kind = registration and registration.kind == M.kinds[name]
-    if is_same_kind and accepts(peer, registration) and M.is_connected(peer) then nodes[#nodes + 1] = node end
+    if is_same_kind and is_wanted(peer, registration, accepts) and M.is_connected(peer) then
+      nodes[#nodes + 1] = node
+    end
   end
   if #nodes > 1 then table.sort(nodes) end
   return nodes

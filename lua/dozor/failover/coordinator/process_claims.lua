@@ -16,6 +16,7 @@ local tasks = require "dozor.failover.coordinator.tasks"
 local M = {}
 
 local STORE_CHECK_MS = 250
+local VERIFY_MS = 1000
 local STOP_MS = 5000
 local me = peers.me
 
@@ -113,11 +114,22 @@ local function open_claim(key, requester, job)
   error(result, 0)
 end
 
+--- Raises `store_unavailable` if the supervisor's node uses a copy of this node's store, or the reverse.
+local function check_store_of(supervisor)
+  M.await_lease()
+  local deadline = core.now() + VERIFY_MS
+  while peers.store_error_of(supervisor) do
+    if core.now() >= deadline then error(peers.store_error_of(supervisor), 0) end
+    tasks.wait(peers.changed, deadline - core.now())
+  end
+end
+
 --- Claims the record of a durable process on this node. Raises `store_unavailable`,
 --- `owned_elsewhere` and `fenced`.
----@param request { key: string, pid: dozor.Pid }
+---@param request { key: string, pid: dozor.Pid, supervisor: dozor.Pid? }
 ---@return dozor.failover.Grant
 function M.grant(request)
+  check_store_of(request.supervisor)
   local claim, record = open_claim(request.key, request.pid, "start")
   claims.step(claim, "grant", request.pid)
   claim.has_owner = true

@@ -259,7 +259,7 @@ end
 
 local function ready_nodes()
   local nodes = {}
-  for _, profile in ipairs(peers.list_with_me()) do
+  for _, profile in ipairs(peers.list_on_store()) do
     local is_scanning = is_ready(profile) and next(profile.registrations)
     if is_scanning and peers.is_connected(profile) then nodes[#nodes + 1] = profile.node end
   end
@@ -401,7 +401,7 @@ end
 
 --- Of the nodes that can scan, only the one with the lowest id purges, and never twice at once.
 local function purge(fn)
-  for _, peer in pairs(peers.others) do
+  for _, peer in ipairs(peers.list_on_store()) do
     local can_purge = peer.store == me.store and peer.is_ready and not peer.scan_outage
     if can_purge and peer.node < core.node() then return end
   end

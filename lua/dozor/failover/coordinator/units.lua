@@ -409,7 +409,7 @@ function M.refusal(request)
     return refuse("no_available_node", "disagrees with another node about the strategy of %s", name)
   end
   if is_draining_for(request) then return refuse("no_available_node", "is draining") end
-  if not request.id then return nil end
+  if not request.id then return peers.store_error_of((core.whereis_dest(name))) end
   local child = registration.children[request.id] or registration.template
   if child and child.behavior and not has_behavior(child.behavior) then
     return refuse("behavior_not_found", "has no behaviour '%s'", child.behavior)
@@ -452,7 +452,7 @@ local function stop_older_copies(unit)
     lease_driver.await_lost_leases()
     local has_missed_one = false
     tasks.each(peers.list(), function(peer)
-      if peers.call(peer, "supersede", older) then return end
+      if not peers.is_unverified(peer) and peers.call(peer, "supersede", older) then return end
       if peer.lease and lease_driver.exists(peer.lease) then has_missed_one = true end
     end)
   until not has_missed_one or not claims.owns(unit)

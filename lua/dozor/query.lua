@@ -194,7 +194,6 @@ function M.query(supervisor, options)
     local workflow = type(saved.fields) == "table" and saved.fields.workflow
     if type(workflow) == "table" then -- rows are often passed on to clients
       workflow.dozor_run = nil
-      workflow.dozor_history = nil -- from dozor 0.2
     end
   end
   return rows, page.has_more and cursor_of(order, rows[#rows], query) or nil

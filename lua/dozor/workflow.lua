@@ -3,7 +3,6 @@
 
 local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
-local conversion = require "dozor.workflow.conversion"
 local crypto = require "dozor.crypto"
 local definitions = require "dozor.workflow.definition"
 local driver = require "dozor.workflow.driver"
@@ -234,7 +233,10 @@ local function on_restored(definition, state)
   local workflow, owner, now = state.workflow, assert(owners.find_current()), core.wall_ms()
   if not workflow then return end
   local alarm = owner.alarms and owner.alarms[driver.ALARM]
-  conversion.convert(workflow, now, alarm and alarm.at)
+  if workflow.status == "done" and not workflow.dozor_run then -- it has ended in dozor 0.2
+    workflow.dozor_run = machine.new(now).dozor_run
+    workflow.dozor_run.forget_at = alarm and alarm.at
+  end
   local run = workflow.dozor_run
   if run.is_moving then
     run.is_moving = nil

@@ -74,7 +74,7 @@ local function rows_of(path, value)
   local is_valid, saved = pcall(durable.decode, value)
   local workflow = is_valid and workflow_records.workflow_of(saved.fields)
   local run = workflow and workflow.dozor_run
-  local rows = run and journals.read_rows(path, run, run.unsaved_rows or {})
+  local rows = run and journals.read_rows(path, run, {})
   return rows and core.pack(rows) or nil
 end
 

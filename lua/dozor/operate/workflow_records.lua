@@ -4,7 +4,6 @@
 local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
 local client = require "dozor.store.client"
-local conversion = require "dozor.workflow.conversion"
 local durable = require "dozor.store.durable"
 local shared_specs = require "dozor.failover.caller.shared_specs"
 local machine = require "dozor.workflow.machine"
@@ -35,16 +34,12 @@ M.STUCK = { "workflow.failures", ">=", 2 }
 ---@field workflow dozor.workflow.Saved
 ---@field is_unit? boolean set by workflow_replayer.lua
 
---- Returns the field `workflow` of a workflow's state in its current form, or nil for any other state. dozor
---- 0.2 has left only the status and the result of a workflow that is done.
----@param state any is changed if dozor 0.2 has saved it
+--- Returns the field `workflow` of a workflow's state, or nil for any other state.
+---@param state any
 ---@return dozor.workflow.Saved?
 function M.workflow_of(state)
   local workflow = type(state) == "table" and state.workflow
-  if type(workflow) ~= "table" then return nil end
-  if not (workflow.dozor_run or workflow.dozor_history or workflow.status == "done") then return nil end
-  conversion.convert(workflow, core.wall_ms())
-  return workflow
+  return type(workflow) == "table" and workflow.dozor_run and workflow or nil
 end
 
 --- Reads the field `workflow` of the record at a path. Returns nil unless that is a workflow's.
@@ -63,10 +58,7 @@ end
 ---@return any state
 function M.without_run(state)
   local workflow = type(state) == "table" and state.workflow
-  if type(workflow) == "table" then
-    workflow.dozor_run = nil
-    workflow.dozor_history = nil
-  end
+  if type(workflow) == "table" then workflow.dozor_run = nil end
   return state
 end
 

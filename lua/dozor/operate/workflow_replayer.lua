@@ -100,7 +100,7 @@ function handle.finish() check = nil end ---@diagnostic disable-line: cast-local
 --- Rows that are missing may belong to a run that has ended since its record was read.
 local function read_rows(record)
   local run = record.workflow.dozor_run
-  record.rows = journals.read_rows(record.path, run, run.unsaved_rows or {})
+  record.rows = journals.read_rows(record.path, run, {})
   if record.rows then return end
   local current = workflow_records.read(record.path)
   record.has_ended = not current or current.ended_at ~= nil or current.dozor_run.first_seq ~= run.first_seq

@@ -58,7 +58,7 @@ local function error_text(err) return err ~= nil and workflow_records.error_text
 
 --- Returns the last rows of the current run, oldest first, and how much of the run they are.
 local function read_rows(path, run)
-  if run.unsaved_rows or not run.first_seq then return run.unsaved_rows or {}, "complete" end
+  if not run.first_seq then return {}, "complete" end
   local reversed, deadline = {}, core.now() + HISTORY_MS
   local extent = "complete"
   while #reversed < run.rows and extent == "complete" do

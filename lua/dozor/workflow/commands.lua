@@ -9,7 +9,6 @@ local core = require "dozor.core"
 local backoff = require "dozor.runtime.backoff"
 local behaviors = require "dozor.runtime.behaviors"
 local check = require "dozor.check"
-local conversion = require "dozor.workflow.conversion"
 local definitions = require "dozor.workflow.definition"
 local shared_specs = require "dozor.failover.caller.shared_specs"
 local errors = require "dozor.runtime.errors"
@@ -34,7 +33,6 @@ local STARTS_BYTES = 2 * 1024 * 1024 -- of the inputs that one turn enqueues
 ---@field name? string
 ---@field names? string[]
 ---@field hash? integer
----@field old_hash? fun(): string
 ---@field is_cancellable? boolean
 ---@field interruptible? boolean
 ---@field fn? function
@@ -156,7 +154,6 @@ local function identify_message(command)
   end
   command.to = path.of_address(address)
   command.hash = core.digest { address, command.message }
-  command.old_hash = function() return conversion.hash_of(address, command.message) end
 end
 
 local function prepare_message(command) measure(command.message, "the message", values.LIMITS.message) end

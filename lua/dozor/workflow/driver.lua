@@ -133,18 +133,14 @@ end
 
 local perform = {}
 
-local function append_to_history(turn, row)
+function perform.append(turn, row)
+  values.normalize_zeros(row)
+  row.trace_id = core.trace_id()
   local seq, bytes = history.append(turn.owner, row)
   turn.run.first_seq = turn.run.first_seq or seq
   turn.run.bytes = turn.run.bytes + bytes
   turn.bytes = turn.bytes + bytes
   table.insert(turn.rows, row)
-end
-
-function perform.append(turn, row)
-  values.normalize_zeros(row)
-  row.trace_id = core.trace_id()
-  append_to_history(turn, row)
   if turn.journal then turn.journal:add(row) end
   if row.type == "step" then turn.runtime.command = nil end
 end
@@ -205,14 +201,10 @@ perform.reopen_run = retention.reopen_run
 --- Performs the actions that the state machine has listed so far.
 ---@param turn dozor.workflow.Turn
 local function perform_actions(turn)
-  local actions, unsaved_rows = turn.actions, turn.run.unsaved_rows
+  local actions = turn.actions
   if not actions[1] then return end
   turn.actions = {}
   turn.state.workflow = turn.workflow
-  turn.run.unsaved_rows = nil
-  for _, row in ipairs(unsaved_rows or {}) do
-    append_to_history(turn, row)
-  end
   for _, action in ipairs(actions) do
     perform[action[1]](turn, unpack(action, 2, action.n))
   end
@@ -238,7 +230,7 @@ end
 ---@param turn dozor.workflow.Turn
 ---@return dozor.workflow.Row[]?
 function M.read_rows(turn)
-  local unsaved = turn.run.unsaved_rows or util.last(turn.rows, turn.run.rows)
+  local unsaved = util.last(turn.rows, turn.run.rows)
   return request.without_flush(journals.read_rows, turn.owner.key, turn.run, unsaved)
 end
 

@@ -43,7 +43,6 @@ M.HAS_ENDED = HAS_ENDED
 ---@field redacting? { after: integer, through: integer } the rows that `history.redact` has yet to change
 ---@field wake_at? number the time of the alarm
 ---@field is_moving? true the last process has left work for the next one
----@field unsaved_rows? dozor.workflow.Row[] see conversion.lua
 
 ---@param now number
 ---@return dozor.workflow.Saved
@@ -107,6 +106,7 @@ function M.finish(decision, status, value)
   run.step = nil
   run.bug = nil
   run.is_paused = nil
+  run.forget_at = nil
   report_unread_signals(decision)
   if workflow.parent then act(decision, "tell_parent", outcome) end
   act(decision, "count_workflow", status)

@@ -59,7 +59,7 @@ end
 ---@return table?
 function M.retry_error(turn, rows)
   local keep_ms, names = turn.definition.keep_history_ms, turn.definition.redact
-  local age_ms = turn.run.unsaved_rows and 0 or turn.now - (turn.workflow.ended_at or turn.now)
+  local age_ms = turn.now - (turn.workflow.ended_at or turn.now)
   if not rows or age_ms > keep_ms - math.min(keep_ms / 10, PURGE_MARGIN_MS) then
     return { code = "already_finished", message = "the workflow has ended, and its history has expired" }
   end

@@ -75,7 +75,7 @@ return function(workflow, rows, now)
     task.failures = 0
   end
   if run.step then run.step.error = nil end
-  for _, field in ipairs { "bug", "is_paused", "is_final", "forget_at", "redacting", "unsaved_rows" } do
+  for _, field in ipairs { "bug", "is_paused", "is_final", "forget_at", "redacting" } do
     run[field] = nil
   end
   run.first_seq = 1

@@ -17,7 +17,8 @@ M.HAS_CHILDREN = HAS_CHILDREN
 ---@field kind dozor.workflow.StepKind
 ---@field name string
 ---@field names? string[] of a wait for several signals
----Of the step's arguments. It is a string if dozor 0.2 has saved it, and false in a redacted copy for a test.
+---Of the step's arguments. Only an integer is compared: a run that began in dozor 0.2 has strings, and a
+---redacted copy for a test has false.
 ---@field hash? integer|string|false
 ---@field to? string the path of the child that gets a message
 ---@field supervisor? string of the child workflows
@@ -424,9 +425,7 @@ function M.mismatch_of(step, command)
     err = mismatch(text, reached, step.name)
   elseif step.kind ~= command.kind then
     err = mismatch("the step '%s' was saved by flow.%s, not flow.%s", step.name, step.kind, command.kind)
-  elseif step.hash == false then
-    return nil
-  elseif step.hash ~= (type(step.hash) == "string" and command.old_hash() or command.hash) then
+  elseif type(step.hash) == "number" and step.hash ~= command.hash then
     local arguments = step.to and "address or message" or "list or input"
     err = mismatch("the step '%s' was saved with another %s", step.name, arguments)
   end

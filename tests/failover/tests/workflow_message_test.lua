@@ -1,7 +1,8 @@
---- workflow_message_test.lua - the declarations and the signals of dozor.workflow, and the records of dozor 0.2.
+--- workflow_message_test.lua - the declarations and the signals of dozor.workflow.
 
 local dozor = require "dozor"
-local conversion = require "dozor.workflow.conversion"
+local history = require "dozor.failover.child.history"
+local owners = require "dozor.failover.child.owner"
 local store = require "dozor.store.client"
 local test = require "dozor.test"
 local W = require "workflows"
@@ -304,56 +305,37 @@ test("result raises the failure, and neither it nor await is saved with an autom
   test.equal({ ok, err.code, get().workflow.error, saves }, { false, "declined", "declined", { false } })
 end)
 
--- ------------------------------------------------------------------------------------------------ dozor 0.2 --
-
---- Saves orders/1 as dozor 0.2 would have, and starts its supervisor with this `run`.
-local function restore(workflow, run, alarm_at)
+--- Saves orders/1 with this field `workflow` and this history, and then makes it a workflow.
+local function restore(workflow, rows, definition)
   W.start_shared("orders", {
     durable = true,
     init = function() return {} end,
-    handle_info = print,
     handle_call = function(_, state)
       state.workflow = workflow
-      if alarm_at then dozor.set_alarm("workflow", { at = alarm_at }) end
+      for _, row in ipairs(rows) do history.append(owners.find_current(), row) end
       return true
     end,
   })
   dozor.call(order(), "save")
-  W.deploy(dozor.workflow { run = run })
+  W.deploy(dozor.workflow(definition))
 end
 
-local function old_steps(last)
-  local now = dozor.wall_ms()
-  last.began_at = now
-  local steps = {
-    { kind = "call", name = "hold", hash = "426ZtnWv40ByfKR3", status = "done", attempts = 1, result = 7, began_at = now },
-    { kind = "wait", name = "card", status = "done", attempts = 0, result = "4242", began_at = now },
-    last,
-  }
-  local signals = { { name = "go", value = "early", at = now } }
-  return { key = "abc", version = 1, input = { seats = 2 }, steps = steps, signals = signals }
-end
-
-local function old_run(flow, state)
-  local taken = flow.call("hold", STOCK, { hold = state.seats })
-  local card = flow.wait "card"
-  return { taken, card, flow.step("charge", function(key) return key end, { max_attempts = 3 }), (flow.wait "go") }
-end
-
-test("the hash of a message is that of dozor 0.2", function()
-  test.equal(conversion.hash_of(STOCK, { hold = 2 }), "426ZtnWv40ByfKR3")
+test("a finished workflow that has only a status and a result can be read and forgotten", function()
+  restore({ status = "done", result = 7 }, {}, { run = error })
+  test.equal({ W.ref():start(), W.ref():result(), W.ref():forget(), dozor.count "orders" }, { true, 7, true, 0 })
 end)
 
-for _, status in ipairs { "running", "waiting", "failed" } do
-  test("a workflow of dozor 0.2 continues with the same keys from a step that is " .. status, function()
-    local step = { kind = "step", name = "charge", status = status, attempts = 2, error = { code = "error", message = "503" } }
-    step.wake_at = status ~= "failed" and dozor.wall_ms() + 10000 or nil
-    local workflow = { status = status, step = "charge", dozor_history = old_steps(step) }
-    restore(workflow, old_run, step.wake_at)
-    test.equal({ get().workflow.status, get().workflow.dozor_history }, { status })
-    dozor.sleep(5000) -- the converted record is saved, and is restored again
-    if status == "failed" then W.ref():retry() end
-    test.equal({ W.ref():result(), W.rows("step")[#W.rows "step" - 1].attempts }, { { 7, "4242", "abc-3", "early" }, 3 })
-    test.equal(W.summary():match "^start, step hold done, step card done", "start, step hold done, step card done")
-  end)
-end
+test("a run that dozor 0.3 has converted continues, and is kept after its end", function()
+  local run = { key = "abc", number = 1, first_seq = 1, rows = 3, bytes = 70, steps = 2, last_signal = 0, signals = 0, signal_bytes = 0 }
+  run.forget_at = dozor.wall_ms()
+  restore({ status = "waiting", dozor_run = run }, {
+    { type = "start", input = {}, version = 1, run = 1 },
+    { type = "step", kind = "call", name = "hold", hash = "426ZtnWv40ByfKR3", status = "done", result = 7 },
+    { type = "step", kind = "wait", name = "card", status = "done", result = "4242" },
+  }, {
+    keep_ms = DAY_MS,
+    run = function(flow) return { flow.call("hold", STOCK, { hold = 2 }), flow.wait "card", (flow.wait "go") } end,
+  })
+  W.signal "go"
+  test.equal(W.ref():result(), { 7, "4242", true })
+end)

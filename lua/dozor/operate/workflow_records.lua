@@ -32,7 +32,6 @@ M.STUCK = { "workflow.failures", ">=", 2 }
 ---@field behavior string
 ---@field version number
 ---@field workflow dozor.workflow.Saved
----@field is_unit? boolean set by workflow_replayer.lua
 
 --- Returns the field `workflow` of a workflow's state, or nil for any other state.
 ---@param state any

@@ -13,7 +13,6 @@ local paths = require "dozor.runtime.path"
 local rehearsal = require "dozor.workflow.rehearsal"
 local replays = require "dozor.workflow.replay"
 local settings = require "dozor.runtime.settings"
-local shared_view = require "dozor.operate.shared_view"
 local uv = require "dozor.uv"
 local values = require "dozor.workflow.values"
 local workflow_records = require "dozor.operate.workflow_records"
@@ -116,7 +115,6 @@ function handle.read(args)
   local options = { limit = PAGE, timeout_ms = QUERY_MS, after = args.after }
   local list, after = workflow_records.page(args.supervisor, { workflow_records.UNFINISHED }, options)
   if not list then error("the store is not responding", 0) end
-  local registration = shared_view.registrations()[paths.unescape(args.supervisor)]
   local reply, bytes = { paths = {}, after = after, files = files }, 0
   for _, record in ipairs(list) do
     if bytes > PAGE_BYTES then
@@ -124,7 +122,6 @@ function handle.read(args)
       break
     end
     if record.behavior == (args.behavior or record.behavior) then
-      record.is_unit = registration ~= nil and registration.kind == "units"
       bytes = bytes + record.workflow.dozor_run.bytes
       table.insert(page, record)
       table.insert(reply.paths, record.path)
@@ -167,7 +164,6 @@ local function bug_in(record, behavior)
   if refusal then return refusal end
   if not record.rows then return LACKS_ROWS end
   local workflow = { id = paths.last(record.path), open_step = record.workflow.dozor_run.step }
-  workflow.can_receive = record.is_unit
   local replay = replays.new(definition, journals.of(record.rows), workflow)
   local command = rehearsal.resume(replay, 0)
   return command.kind == "bug" and command.value or unusable_data(replay, command)

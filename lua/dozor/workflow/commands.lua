@@ -194,11 +194,8 @@ end
 
 -- ----------------------------------------------------------------------------------------------- children --
 
-local function prepare_children(command, replay)
+local function prepare_children(command)
   process.address(command.supervisor, "child")
-  if not replay.can_receive then
-    fail "only a workflow that is an entity of supervisor.start_shared can have children"
-  end
   local largest = 1
   for i, input in ipairs(command.list) do
     local name = command.kind == "child" and "input" or ("inputs[%d]"):format(i)
@@ -328,7 +325,7 @@ function M.prepare(command, options, replay)
   check_name("name", command.name)
   command.backoff = replay.definition.backoff
   read_options(command, options, kind.options)
-  kind.prepare(command, replay)
+  kind.prepare(command)
   if kind.check_new and not replay.open_step then kind.check_new(command, replay) end
 end
 

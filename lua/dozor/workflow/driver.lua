@@ -246,8 +246,7 @@ end
 
 local function begin_replay(turn)
   local runtime = turn.runtime
-  local workflow =
-    { id = path.last(turn.owner.key), open_step = turn.run.step, can_receive = turn.owner.is_unit }
+  local workflow = { id = path.last(turn.owner.key), open_step = turn.run.step }
   runtime.replay = replays.new(turn.definition, turn.journal, workflow)
   runtime.shadow = rehearsal.is_enabled() and replays.new(turn.definition, turn.journal, workflow) or nil
 end

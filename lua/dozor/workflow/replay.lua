@@ -22,7 +22,6 @@ local copy = values.copy
 ---@field definition dozor.workflow.Definition
 ---@field journal dozor.workflow.Journal
 ---@field open_step? dozor.workflow.Step the step that had begun, until `run` has reached it
----@field can_receive boolean the workflow can get durable messages
 ---@field state table the table that `run` changes
 ---@field flow dozor.Flow
 ---@field thread thread
@@ -316,12 +315,11 @@ end
 
 ---@param definition dozor.workflow.Definition
 ---@param journal dozor.workflow.Journal
----@param workflow { id: string, open_step: dozor.workflow.Step?, can_receive: boolean }
+---@param workflow { id: string, open_step: dozor.workflow.Step? }
 ---@return dozor.workflow.Replay
 function M.new(definition, journal, workflow)
   local replay = { definition = definition, journal = journal, is_used = {}, cursors = {}, used_count = 0 }
   replay.open_step = workflow.open_step
-  replay.can_receive = workflow.can_receive
   replay.failures = setmetatable({}, { __mode = "k" })
   replay.state = M.initial_state(definition, journal.start.input)
   if definition.fields then restrict(replay.state, definition.fields) end

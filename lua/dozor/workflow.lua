@@ -58,7 +58,7 @@ function handle.signal(turn, request, sent_at)
     local text = "the signal's value is %d bytes, and does not fit beside the state, whose limit is 720 KiB"
     return { code = "too_large", message = text:format(request.bytes) }
   end
-  local err = machine.signal(turn, request, sent_at)
+  local err = machine.signal(turn, request, sent_at, is_enqueued)
   if err and is_enqueued then turn.runtime.has_postponed = true end
   return err
 end

@@ -162,7 +162,8 @@
 ---of the state is neither nil nor false, or until the end.
 ---@field await fun(self: dozor.Workflow, field: string?): table
 ---@field result fun(self: dozor.Workflow): any waits for the end, and returns the result or raises the error
----Makes a step raise `cancelled` in `run`, once. Raises `already_finished` and `not_cancellable`.
+---Makes a step raise `cancelled` in `run`, once; in a failed workflow, after `retry`. Raises
+---`already_finished` and `not_cancellable`.
 ---@field cancel fun(self: dozor.Workflow): true
 ---@field pause fun(self: dozor.Workflow): true no step, attempt or child begins until `resume`
 ---@field resume fun(self: dozor.Workflow): true

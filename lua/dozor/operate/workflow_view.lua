@@ -253,6 +253,8 @@ local function print_headline(out, workflow)
   if workflow.parent then out("  its parent: dozor why %s\n", text.quoted(workflow.parent)) end
 end
 
+local function is_final(workflow) return machine.HAS_ENDED[workflow.status] and not workflow.can_retry end
+
 local function print_signals(out, workflow)
   if workflow.signal_count == 0 then return end
   local examples = {}
@@ -261,7 +263,7 @@ local function print_signals(out, workflow)
   end
   if examples[1] and workflow.signal_count > #examples then table.insert(examples, "...") end
   local subject = text.plural(workflow.signal_count, "signal is", "signals are") .. " waiting"
-  if machine.HAS_ENDED[workflow.status] then
+  if is_final(workflow) then
     subject = text.plural(workflow.signal_count, "signal was", "signals were") .. " never taken"
   end
   out("  %s%s\n", subject, examples[1] and ": " .. table.concat(examples, ", ") or "")
@@ -270,7 +272,7 @@ end
 local function print_cancellation(out, workflow)
   if workflow.cancellation == "raised" and workflow.status ~= "cancelled" then
     out "  it was cancelled, and run has caught that\n"
-  elseif workflow.cancellation == "requested" and machine.HAS_ENDED[workflow.status] then
+  elseif workflow.cancellation == "requested" and is_final(workflow) then
     out "  a cancellation was requested, but never raised\n"
   elseif workflow.cancellation == "requested" then
     out "  a cancellation has been requested, and will be raised at the next step that can be cancelled\n"

@@ -84,6 +84,7 @@ function M.begin(definition, state)
     run = workflow.dozor_run,
     journal = runtime.journal,
     now = now,
+    has_expired = retention.has_expired(definition, workflow, now),
     delay_ms = backoff.delay_ms,
     actions = {},
     rows = {},

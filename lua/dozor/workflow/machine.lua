@@ -38,6 +38,7 @@ M.HAS_ENDED = HAS_ENDED
 ---@field child_supervisors? table<string, string> each with the key of the last child that has been forgotten
 ---@field abandoned? { supervisor: string, ids: string[] } the children that were running at an abort
 ---@field is_final? true the workflow has been aborted, or its history has been redacted
+---@field has_final_step? true the workflow has failed, but not in a step that `retry` can repeat
 ---@field forgets_at_end? true
 ---@field forget_at? number
 ---@field redacting? { after: integer, through: integer } the rows that `history.redact` has yet to change
@@ -83,6 +84,15 @@ local function end_run(decision, row)
   act(decision, "close_run")
 end
 
+--- Returns an error unless `retry` can repeat the last step of a failed workflow.
+---@param last? dozor.workflow.Row
+local function last_step_error(last)
+  if not last or last.status ~= "failed" then
+    return already_finished "the workflow has ended, and its last step has not failed"
+  end
+  if steps.HAS_CHILDREN[last.kind] then return already_finished "the outcome of a child workflow is final" end
+end
+
 local function report_unread_signals(decision)
   if decision.run.signals == 0 then return end
   act(decision, "warn_of_signals", "a workflow has ended without taking all its signals")
@@ -107,6 +117,8 @@ function M.finish(decision, status, value)
   run.bug = nil
   run.is_paused = nil
   run.forget_at = nil
+  local saved = decision.journal and decision.journal.steps or {}
+  run.has_final_step = status == "failed" and last_step_error(saved[#saved]) ~= nil or nil
   report_unread_signals(decision)
   if workflow.parent then act(decision, "tell_parent", outcome) end
   act(decision, "count_workflow", status)
@@ -123,6 +135,21 @@ local function begin_run(decision, input, version)
   append(decision, { type = "start", input = input, version = version, run = decision.run.number })
 end
 
+--- Whether the workflow has failed, and `retry` may still continue it.
+local function awaits_retry(decision)
+  return not (M.retry_error(decision.workflow) or decision.run.has_final_step or decision.has_expired)
+end
+
+--- Appends the row of a signal or a cancellation. A failed run is closed again after it, so that the row is
+--- redacted and expires with the others.
+local function append_message(decision, row)
+  if decision.workflow.status ~= "failed" then return append(decision, row) end
+  act(decision, "reopen_run")
+  append(decision, row)
+  act(decision, "close_run")
+  act(decision, "warn", "a failed workflow keeps a message until it is retried", decision.workflow.step)
+end
+
 local function add_signal(decision, row)
   local run = decision.run
   run.last_signal = run.last_signal + 1
@@ -130,7 +157,7 @@ local function add_signal(decision, row)
   run.signal_bytes = run.signal_bytes + row.bytes
   row.type = "signal"
   row.number = run.last_signal
-  append(decision, row)
+  append_message(decision, row)
 end
 
 --- Ends the run. The actions must be performed before `begin_next_run`.
@@ -189,14 +216,16 @@ function M.start(decision, input, origin)
   begin_run(decision, input, origin.version)
 end
 
+--- A failed workflow keeps only an enqueued signal, whose sender cannot be told that it has failed.
 ---@param decision dozor.workflow.Decision
 ---@param request dozor.workflow.Request
 ---@param sent_at number
+---@param is_enqueued? boolean
 ---@return table? err
-function M.signal(decision, request, sent_at)
+function M.signal(decision, request, sent_at, is_enqueued)
   local workflow, run, name = decision.workflow, decision.run, request.name
   ---@cast name -?
-  if HAS_ENDED[workflow.status] then
+  if HAS_ENDED[workflow.status] and not (is_enqueued and awaits_retry(decision)) then
     return already_finished("the signal '%s' has come after the end of the workflow", name)
   end
   local is_full = run.signals >= MAX_SIGNALS or run.signal_bytes + request.bytes > MAX_SIGNAL_BYTES
@@ -220,13 +249,13 @@ end
 function M.cancel(decision, sent_at)
   local workflow = decision.workflow
   if workflow.status == "cancelled" then return nil end
-  if HAS_ENDED[workflow.status] then
+  if HAS_ENDED[workflow.status] and not awaits_retry(decision) then
     return already_finished "the workflow has ended, so it cannot be cancelled"
   end
   if workflow.cancellation then return nil end
   workflow.cancellation = "requested"
   decision.run.cancelled_at = sent_at
-  append(decision, { type = "cancel", sent_at = sent_at })
+  append_message(decision, { type = "cancel", sent_at = sent_at })
   keep_for_start(decision)
 end
 
@@ -296,10 +325,9 @@ end
 ---@return table? err
 function M.reopen(decision, last)
   local workflow, run = decision.workflow, decision.run
-  if not last or last.status ~= "failed" then
-    return already_finished "the workflow has ended, and its last step has not failed"
-  end
-  if steps.HAS_CHILDREN[last.kind] then return already_finished "the outcome of a child workflow is final" end
+  local err = last_step_error(last)
+  if err then return err end
+  ---@cast last -?
   act(decision, "reopen_run")
   append(decision, { type = "retry", name = last.name })
   workflow.status = "running"

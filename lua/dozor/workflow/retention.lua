@@ -39,12 +39,13 @@ end
 ---@param turn dozor.workflow.Turn
 function M.close_run(turn)
   local run, definition, last_seq = turn.run, turn.definition, history.last_seq(turn.owner)
-  history.expire(turn.owner, last_seq, definition.keep_history_ms)
+  local age_ms = turn.now - (turn.workflow.ended_at or turn.now)
+  history.expire(turn.owner, last_seq, definition.keep_history_ms - age_ms)
   if not definition.redact then return end
   run.redacting = { after = run.redacting and run.redacting.after or run.first_seq - 1, through = last_seq }
 end
 
---- Undoes `close_run`, for `retry`.
+--- Undoes `close_run`, so that more rows can be appended.
 ---@param turn dozor.workflow.Turn
 function M.reopen_run(turn)
   local run = turn.run
@@ -52,15 +53,23 @@ function M.reopen_run(turn)
   if run.redacting then run.redacting.through = run.first_seq - 1 end
 end
 
---- Returns why a failed workflow can no longer be replayed from these rows, or nil. The margin keeps a retry
---- ahead of the purge.
+--- Whether the history of a workflow's last run has expired. The margin keeps a retry ahead of the purge.
+---@param definition dozor.workflow.Definition
+---@param workflow dozor.workflow.Saved
+---@param now number
+---@return boolean
+function M.has_expired(definition, workflow, now)
+  local keep_ms = definition.keep_history_ms
+  return now - (workflow.ended_at or now) > keep_ms - math.min(keep_ms / 10, PURGE_MARGIN_MS)
+end
+
+--- Returns why a failed workflow can no longer be replayed from these rows, or nil.
 ---@param turn dozor.workflow.Turn
 ---@param rows? dozor.workflow.Row[]
 ---@return table?
 function M.retry_error(turn, rows)
-  local keep_ms, names = turn.definition.keep_history_ms, turn.definition.redact
-  local age_ms = turn.now - (turn.workflow.ended_at or turn.now)
-  if not rows or age_ms > keep_ms - math.min(keep_ms / 10, PURGE_MARGIN_MS) then
+  local names = turn.definition.redact
+  if not rows or turn.has_expired then
     return { code = "already_finished", message = "the workflow has ended, and its history has expired" }
   end
   for _, row in ipairs(names and turn.run.redacting and rows or {}) do

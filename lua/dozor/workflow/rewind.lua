@@ -6,6 +6,7 @@ local machine = require "dozor.workflow.machine"
 local util = require "dozor.runtime.util"
 
 local RUNS_OWN_CODE = { step = true, map = true }
+local IS_MESSAGE = { signal = true, cancel = true }
 
 --- Returns the position of the failed step that has ended the workflow: the one that its error names, or else
 --- the last one. Later steps have only compensated for it.
@@ -32,15 +33,29 @@ end
 local function cut_after(rows, position)
   local kept = util.first(rows, position)
   for i = position + 1, #rows do
-    if rows[i].type == "signal" or rows[i].type == "cancel" then table.insert(kept, rows[i]) end
+    if IS_MESSAGE[rows[i].type] then table.insert(kept, rows[i]) end
   end
   return kept
 end
 
+--- Returns the rows before the run's end. The messages that came after it had no part in the failure.
+local function before_end(workflow, rows)
+  local position = #rows
+  while IS_MESSAGE[rows[position].type] do
+    if rows[position].type == "cancel" then
+      workflow.cancellation = nil
+      workflow.dozor_run.cancelled_at = nil
+    end
+    position = position - 1
+  end
+  return util.first(rows, position - 1)
+end
+
 local function reopen(workflow, rows, now)
+  rows = before_end(workflow, rows)
   local run, position = workflow.dozor_run, find_failed_step(workflow, rows)
   local failed = position and RUNS_OWN_CODE[rows[position].kind] and rows[position]
-  rows = cut_after(rows, failed and position or #rows - 1) -- the last row is the end
+  if failed then rows = cut_after(rows, position) end
   local journal = journals.of(rows)
   run.steps = #journal.steps
   run.signals = #journal.waiting

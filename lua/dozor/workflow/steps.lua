@@ -59,6 +59,7 @@ M.HAS_CHILDREN = HAS_CHILDREN
 ---@field journal? dozor.workflow.Journal has the rows of all actions that have been performed
 ---@field now number
 ---@field expires_until? number the messages that were enqueued up to this time have been handled
+---@field has_expired? boolean the workflow has ended, and its history may have been purged
 ---@field delay_ms fun(policy: dozor.Backoff?, failures: integer, err: any): integer
 ---@field actions table[] each is the name of a function in `perform` of driver.lua, and its arguments
 ---@field has_more? true the workflow can continue at once in another turn

@@ -509,6 +509,7 @@ function M.finish(turn)
   local own_trace = core.trace()
   core.set_trace(turn.run.trace) -- the steps stay in one trace, whichever message has let them continue
   local wake_at = machine.is_unfinished(turn.workflow) and continue(turn) or math.huge
+  machine.check(turn)
   if machine.HAS_ENDED[turn.workflow.status] then
     set_journal(turn, nil)
     release_mover(turn.runtime)

@@ -413,4 +413,41 @@ function M.settle(decision)
   return wake_at
 end
 
+-- --------------------------------------------------------------------------------------------- invariants --
+
+---@param step dozor.workflow.Step
+local function check_step(step)
+  local previous, items = 0, step.items
+  for _, task in ipairs(step.tasks) do
+    assert(previous < task.index and task.index < step.next, "a task has begun twice, or out of order")
+    previous = task.index
+  end
+  local ended = items and items.done + items.failed + items.cancelled or 0
+  assert(ended + #step.tasks <= (items and items.total or 1), "a step has more tasks than items")
+end
+
+---@param workflow dozor.workflow.Saved
+---@param journal dozor.workflow.Journal
+local function check_journal(workflow, journal)
+  local run, bytes = workflow.dozor_run, 0
+  for _, signal in ipairs(journal.waiting) do
+    bytes = bytes + signal.bytes
+    assert(workflow.cancellation or not signal.follows_cancel, "a signal follows no cancellation")
+  end
+  assert(run.signals == #journal.waiting, "the count of signals differs from the history")
+  assert(run.signal_bytes == bytes, "the size of the signals differs from the history")
+  assert(run.steps == #journal.steps, "the count of steps differs from the history")
+end
+
+--- Asserts what is true whenever all actions have been performed. A turn that fails this is not saved.
+---@param decision dozor.workflow.Decision
+function M.check(decision)
+  local workflow, run = decision.workflow, decision.run
+  assert(M.is_unfinished(workflow) or not (run.step or run.bug), "a workflow has work outside its run")
+  assert(not (HAS_ENDED[workflow.status] and run.is_paused), "a workflow is paused after its end")
+  assert(not workflow.cancellation or run.cancelled_at, "a cancellation has no time")
+  if run.step then check_step(run.step) end
+  if decision.journal then check_journal(workflow, decision.journal) end
+end
+
 return M

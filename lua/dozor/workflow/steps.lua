@@ -396,6 +396,7 @@ local function advance_wait(decision, step, command)
     if signal and not (is_cancelled_in_time and signal.follows_cancel) then
       return take_signal(decision, signal)
     end
+    step.has_signal = nil -- new code may no longer wait for the signal that had come
   end
   if is_cancelled_in_time then return complete(decision, { status = "cancelled" }) end
   if deadline <= math.min(decision.now, decision.expires_until or 0) then

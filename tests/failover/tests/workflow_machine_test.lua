@@ -149,3 +149,10 @@ test("the invariants reject a record that differs from its history", function()
     test.raises("differs from the history", machine.check, m)
   end
 end)
+
+test("the awaited signal fits after new code has changed the names of the wait", function()
+  local m = started()
+  m:wait { "old", "pay" }
+  m:signal("old", 4 * MIB)
+  test.equal({ m:wait { "pay" }, m:signal "pay", m:wait { "pay" } }, { "", "signal pay", "step pay done" })
+end)

@@ -34,6 +34,7 @@ M.HAS_ENDED = HAS_ENDED
 ---@field bug? { error: table, failures: integer, wake_at: number } why `run` cannot continue
 ---@field is_paused? true
 ---@field cancelled_at? number
+---@field next_cancel? { sent_at: number, last_signal: integer } has come after the first one was raised
 ---@field has_warned? true about the size of the history
 ---@field child_supervisors? table<string, string> each with the key of the last child that has been forgotten
 ---@field abandoned? { supervisor: string, ids: string[] } the children that were running at an abort
@@ -184,9 +185,13 @@ function M.begin_next_run(decision, input, version, waiting)
     run[count] = 0
   end
   begin_run(decision, input, version)
+  local next_cancel = run.next_cancel
+  run.next_cancel = nil
+  if next_cancel then M.cancel(decision, next_cancel.sent_at) end
   for _, signal in ipairs(waiting) do
     local row = { name = signal.name, value = signal.value, bytes = signal.bytes, sent_at = signal.sent_at }
     row.follows_cancel = workflow.cancellation and signal.follows_cancel
+    if next_cancel then row.follows_cancel = signal.number > next_cancel.last_signal or nil end
     row.is_carried_over = true
     add_signal(decision, row)
   end
@@ -242,19 +247,23 @@ function M.signal(decision, request, sent_at, is_enqueued)
   keep_for_start(decision)
 end
 
---- A repeat changes nothing, so that it cannot cancel the compensation.
+--- A repeat does not affect this run, so that it cannot cancel the compensation. If the first cancellation
+--- has been raised, the repeat applies to the next run.
 ---@param decision dozor.workflow.Decision
 ---@param sent_at number
 ---@return table? err
 function M.cancel(decision, sent_at)
-  local workflow = decision.workflow
+  local workflow, run = decision.workflow, decision.run
   if workflow.status == "cancelled" then return nil end
   if HAS_ENDED[workflow.status] and not awaits_retry(decision) then
     return already_finished "the workflow has ended, so it cannot be cancelled"
   end
+  if workflow.cancellation == "raised" then
+    run.next_cancel = run.next_cancel or { sent_at = sent_at, last_signal = run.last_signal }
+  end
   if workflow.cancellation then return nil end
   workflow.cancellation = "requested"
-  decision.run.cancelled_at = sent_at
+  run.cancelled_at = sent_at
   append_message(decision, { type = "cancel", sent_at = sent_at })
   keep_for_start(decision)
 end

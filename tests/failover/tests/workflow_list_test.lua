@@ -295,6 +295,19 @@ test("a cancellation that was never raised carries over to the next run", functi
   test.equal({ ended().workflow.status, get().is_next }, { "cancelled", true })
 end)
 
+test("a cancellation during the compensation is saved for the next run", function()
+  start(function(flow, state)
+    if state.is_next then flow.wait "never" end
+    flow.try(flow.wait, "never")
+    flow.sleep("undo", 5000)
+    flow.continue_as_new { is_next = true }
+  end)
+  W.ref():cancel()
+  W.ref():cancel()
+  dozor.sleep(6000)
+  test.equal({ get().workflow.status, get().is_next }, { "cancelled", true })
+end)
+
 test("a list cancels its running children, waits for them, and raises with the results so far", function()
   define_parts(function(flow, part)
     if part.n > 2 and not flow.try(flow.wait, "never") then

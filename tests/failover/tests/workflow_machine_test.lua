@@ -156,3 +156,16 @@ test("the awaited signal fits after new code has changed the names of the wait",
   m:signal("old", 4 * MIB)
   test.equal({ m:wait { "pay" }, m:signal "pay", m:wait { "pay" } }, { "", "signal pay", "step pay done" })
 end)
+
+test("a second cancellation spares the compensation, and keeps its place among the signals of the next run", function()
+  local m = started()
+  m:cancel()
+  m:signal "before"
+  test.equal(m:wait { "pay" }, "step pay cancelled")
+  m:cancel()
+  m:signal "after"
+  test.equal({ m:wait { "undo" }, m:signal "undo", m:wait { "undo" } }, { "", "signal undo", "step undo done" })
+  m:continue_as_new()
+  test.equal({ m:wait { "before" }, m:wait { "after" } }, { "step before done", "step after cancelled" })
+  test.equal(m:continue_as_new(), "start, signal after")
+end)

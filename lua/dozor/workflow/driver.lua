@@ -212,6 +212,41 @@ local function perform_actions(turn)
 end
 M.perform_actions = perform_actions
 
+-- ------------------------------------------------------------------------------------------------ callers --
+
+local function is_awaited(state, field)
+  if not field then return state.workflow.status ~= "running" end
+  return state[field] or machine.HAS_ENDED[state.workflow.status]
+end
+
+--- Replies to `await` or `result`, if the workflow has got that far. Returns false otherwise.
+---@param state table
+---@param caller dozor.workflow.Caller
+---@return boolean
+function M.try_reply(state, caller)
+  local workflow, from = state.workflow, caller.from
+  if caller.operation == "await" then
+    if not is_awaited(state, caller.field) then return false end
+    process.reply(from, M.view_of(state))
+  elseif workflow.status == "done" then
+    process.reply(from, workflow.result)
+  elseif machine.HAS_ENDED[workflow.status] then
+    process.reply_error(from, failure_of(workflow.error))
+  else
+    return false
+  end
+  return true
+end
+
+local function reply_to_callers(turn)
+  if not turn.runtime.callers[1] then return end
+  local waiting = {}
+  for _, caller in ipairs(turn.runtime.callers) do
+    if not M.try_reply(turn.state, caller) then table.insert(waiting, caller) end
+  end
+  turn.runtime.callers = waiting
+end
+
 -- ------------------------------------------------------------------------------------------------ replays --
 
 local function drop_replay(turn)
@@ -335,6 +370,7 @@ local function continue_as_new(turn, input)
   set_journal(turn, journals.new())
   M.begin_trace(turn) -- otherwise the trace of a loop would never end
   machine.begin_next_run(turn, input, turn.definition.version, waiting)
+  reply_to_callers(turn) -- the next run's state may lack an awaited field
   M.set_state(turn, replays.initial_state(turn.definition, input))
 end
 
@@ -451,39 +487,6 @@ function M.set_alarm(owner, workflow)
     when = alarm_failures.retry(at, workflow.failures, cause)
   end
   alarms.set(owner, M.ALARM, alarms.new(when))
-end
-
-local function is_awaited(state, field)
-  if not field then return state.workflow.status ~= "running" end
-  return state[field] or machine.HAS_ENDED[state.workflow.status]
-end
-
---- Replies to `await` or `result`, if the workflow has got that far. Returns false otherwise.
----@param state table
----@param caller dozor.workflow.Caller
----@return boolean
-function M.try_reply(state, caller)
-  local workflow, from = state.workflow, caller.from
-  if caller.operation == "await" then
-    if not is_awaited(state, caller.field) then return false end
-    process.reply(from, M.view_of(state))
-  elseif workflow.status == "done" then
-    process.reply(from, workflow.result)
-  elseif machine.HAS_ENDED[workflow.status] then
-    process.reply_error(from, failure_of(workflow.error))
-  else
-    return false
-  end
-  return true
-end
-
-local function reply_to_callers(turn)
-  if not turn.runtime.callers[1] then return end
-  local waiting = {}
-  for _, caller in ipairs(turn.runtime.callers) do
-    if not M.try_reply(turn.state, caller) then table.insert(waiting, caller) end
-  end
-  turn.runtime.callers = waiting
 end
 
 --- Lets an unfinished workflow continue as far as it can, and returns when it needs its next turn.

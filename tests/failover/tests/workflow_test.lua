@@ -576,6 +576,15 @@ test("await with a field returns as soon as run has set it, or has ended", funct
   test.equal({ early.is_confirmed, early.workflow.status, W.ref():await("receipt").workflow.status }, { true, "running", "done" })
 end)
 
+test("await returns a field that run sets just before continue_as_new", function()
+  start(function(flow, state)
+    flow.sleep("month", 500)
+    state.invoice = 7
+    flow.continue_as_new()
+  end)
+  test.equal(dozor.call(order(), { await = "invoice" }).invoice, 7)
+end)
+
 test("a run that returns nil and an error has failed", function()
   start(function() return nil, { code = "declined" } end)
   test.raises("declined", W.ref().result, W.ref())

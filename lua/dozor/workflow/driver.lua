@@ -172,7 +172,7 @@ end
 
 function perform.tell_parent(turn, outcome)
   local message = { [INTERNAL] = "outcome", status = outcome.status, result = outcome.result }
-  if outcome.status ~= "done" then message.error = failure_of(outcome.error) end
+  if outcome.status ~= "done" then message.error = values.child_error(failure_of(outcome.error)) end
   perform.enqueue(turn, "<@" .. turn.workflow.parent .. ">", message)
 end
 

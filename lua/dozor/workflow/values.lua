@@ -22,6 +22,7 @@ M.LIMITS = {
   message = { bytes = 1024 * KIB, depth = 56 },
   state = { bytes = 720 * KIB, depth = 56 }, -- leaves room in the record for the result
   result = { bytes = 256 * KIB, depth = 56 },
+  child_error = { bytes = 64 * KIB, depth = 32 }, -- leaves room for the parent to wrap it in its own error
 }
 
 --- Returns a deep copy, as a replay would get it from the store.
@@ -106,6 +107,20 @@ function M.error_of(raised)
     if room >= 0 then err[field.name] = M.copy(reason[field.name]) end
   end
   return err
+end
+
+--- Returns a child's error as its parent gets it. Each generation may wrap the error, so one that exceeds its
+--- limit keeps only its small fields and its root cause.
+---@param err table
+---@return table
+function M.child_error(err)
+  if M.measure(err, "the error", M.LIMITS.child_error) then return err end
+  local short, root = M.error_of(err), err
+  while type(root.cause) == "table" do
+    root = root.cause
+  end
+  if root ~= err then short.cause = M.error_of(root) end
+  return short
 end
 
 return M

@@ -151,6 +151,17 @@ test("a child's failure is raised in its parent, and is final for both", functio
   test.raises("to its parent", dozor.call, dozor.address("parts", dozor.query("parts")[1].id), "retry")
 end)
 
+test("an error passes through 70 levels of children, and keeps its root cause", function()
+  start(function(flow, state)
+    if state.level == 70 then flow.fail "declined" end
+    flow.children("next", "orders", { { level = state.level + 1 } })
+  end, { level = 1 })
+  local err = ended().workflow.error
+  test.equal(err.code, "step_failed")
+  while err.cause do err = err.cause end
+  test.equal(err.code, "declined")
+end)
+
 test("150 children run five at a time, also through a kill of their parent, and each runs once", function()
   test.expect_crash "killed"
   local work, counts = new_work()

@@ -206,8 +206,9 @@
 ---@field enqueue fun(name: string, address: dozor.Address, msg: any) `dozor.enqueue`, exactly once
 ---Waits for a time, which may be years. A negative time counts as 0.
 ---@field sleep fun(name: string, ms: number, options: dozor.WaitOptions?)
----Returns the value and the name of the oldest signal with one of these names, or nil after the timeout. An
----enqueued signal counts from the time at which it was enqueued. A negative time counts as 0.
+---Returns the value of the oldest signal with one of these names, or nil after the timeout. If `names` is a
+---list, the second result is the signal's name. An enqueued signal counts from the time at which it was
+---enqueued. A negative time counts as 0.
 ---@field wait fun(names: string|string[], timeout_ms: number?, options: dozor.WaitOptions?): any, string?
 ---Like `pcall`, but catches only a failed step, a refusal and `cancelled`. Any other error is a bug.
 ---@field try fun(fn: function, ...: any): boolean, any, ...

@@ -219,7 +219,9 @@ local function add_steps(flow, replay)
   end
 
   function flow.wait(name, timeout_ms, options)
-    return run_step(replay, { kind = "wait", name = name, wait_ms = timeout_ms }, options)
+    local value, signal = run_step(replay, { kind = "wait", name = name, wait_ms = timeout_ms }, options)
+    if type(name) == "table" then return value, signal end
+    return value
   end
 
   function flow.child(name, supervisor, input, options)

@@ -117,6 +117,12 @@ test("signals are kept in order, before the start too, and a wait times out", fu
   test.equal(await(), { false, true, { 3 }, late = "after the timeout", workflow = { status = "done" } })
 end)
 
+test("a wait returns the signal's name only for a list", function()
+  start(function(flow) return { flow.call("tip", STOCK, flow.wait "tip"), flow.wait { "tip" } } end)
+  W.signal("tip", 5)
+  W.signal("tip", 6)
+  test.equal(ended().workflow.result, { 1, 6, "tip" })
+end)
 
 test("a wait for several signals takes the first, and its replay matches any list with that name", function()
   start(function(flow, state)

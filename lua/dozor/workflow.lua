@@ -26,6 +26,7 @@ local values = require "dozor.workflow.values"
 local INTERNAL = definitions.INTERNAL
 local SMALL_SIGNAL_BYTES = 64 * 1024
 local NOT_STARTED = { code = "not_started", message = "the workflow has not been started" }
+local IS_ORDERED = util.set_of { "cancel", "resume", "retry" }
 local READS = util.set_of { "get", "await", "result" }
 
 --- No later attempt of a durable message could overcome these refusals, so they are only logged.
@@ -163,10 +164,11 @@ end
 
 -- ---------------------------------------------------------------------------------------------- callbacks --
 
---- Whether a message is a signal or a cancellation, whose order decides the workflow's outcome.
+--- Whether a message is a signal or a cancellation, whose order decides the workflow's outcome, or would
+--- let `run` continue although a cancellation has been enqueued.
 local function is_ordered(definition, message)
   local name = operations.parse(message)
-  if name == "cancel" or definition.signals and definition.signals[name] then return true end
+  if IS_ORDERED[name] or definition.signals and definition.signals[name] then return true end
   return type(message) == "table" and message.signal ~= nil
 end
 

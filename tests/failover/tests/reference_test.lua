@@ -249,13 +249,13 @@ test("a repeat joins a deferred call, whose id is saved by the turn that replies
   test.equal(attempt { id = "x", message = "await_deposit" }, 5)
 end)
 
-test("a deferred call leaves no automatic id if neither turn has changed anything", function()
+test("the reply to a deferred call is saved even if neither turn has changed the state", function()
   wallets()
   wallet:get()
   local outcome = in_background(function() return attempt { new_id = "x", message = "await_deposit" } end)
   await_waiters(1)
   wallet:wake()
-  test.equal({ outcome(), saved_id "x" }, { 0, false })
+  test.equal({ outcome(), saved_id "x" ~= false }, { 0, true })
 end)
 
 test("a repeat does not join a call that the entity has found abandoned", function()

@@ -38,6 +38,13 @@ for _, send in ipairs { "call", "enqueue" } do
   end)
 end
 
+test("a called retry does not overtake an enqueued cancellation", function()
+  fail_order()
+  store.call("enqueue", "orders/1", "early", require("dozor.core").pack "cancel", "early", dozor.wall_ms(), false)
+  W.ref():retry()
+  test.equal({ W.ended().workflow.status, W.get().is_placed }, { "cancelled" })
+end)
+
 test("a failed workflow refuses a called signal, and keeps an enqueued one through its sleep", function()
   fail_order()
   test.raises("already_finished", W.signal, "payment", "called")

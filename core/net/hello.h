@@ -25,7 +25,7 @@
 #include "net/transport.h"
 
 /* Increment this when the frames change, or the messages that lua/dozor exchanges between nodes. */
-#define NET_VERSION 6u
+#define NET_VERSION 7u
 
 struct node_identity {
     char id[NET_MAX_NODE_ID + 1];

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# migrate.sh DOZOR - `dozor state migrate` on the stores in format2/. It tests SQLite, or PostgreSQL if $POSTGRES is set.
+# migrate.sh DOZOR - `dozor state migrate` on the stores in format3/. It tests SQLite, or PostgreSQL if $POSTGRES is set.
 dozor="$1"
 source "$(dirname "${BASH_SOURCE[0]}")/store_lib.sh"
-old="$(cd "$(dirname "${BASH_SOURCE[0]}")/format2" && pwd)"
+old="$(cd "$(dirname "${BASH_SOURCE[0]}")/format3" && pwd)"
 RECORDS=18 LAST_TOKEN=18
 
 # `old_store NAME` loads the fixture into a new store, and sets $store. `ask SQL` runs statements in that store.
@@ -31,17 +31,17 @@ records() { ask "SELECT * FROM dozor_record ORDER BY key; SELECT * FROM dozor_re
 
 migrates_with_everything() {
   migrate 0
-  expect out "to format 3; records: $RECORDS"
+  expect out "to format 4; records: $RECORDS"
   host 0
   expect out "everything has survived"
 }
 
-a_host_refuses_format_2_and_names_the_command() {
+a_host_refuses_format_3_and_names_the_command() {
   old_store refused
   local before
   before="$(records)"
   host 1
-  expect err "the store has format 2"
+  expect err "the store has format 3"
   expect err "dozor state migrate"
   [ "$(records)" = "$before" ] || fail "the host has changed the store"
 }
@@ -52,21 +52,32 @@ migration_keeps_everything_and_a_second_run_changes_nothing() {
   migrate 0
   before="$(records)"
   migrate 0
-  expect out "already has format 3"
+  expect out "already has format 4"
   [ "$(records)" = "$before" ] || fail "the second run has changed the store"
   [ "$(ask "SELECT behavior FROM dozor_state WHERE supervisor = 'boxes' AND id = 'plain'")" = box ] || fail "the view lacks a record"
   host 0
   expect out "everything has survived"
 }
 
-a_store_of_format_1_is_refused_with_the_way_to_convert_it() {
+a_store_of_format_2_is_refused_with_the_way_to_convert_it() {
   old_store oldest
-  ask "UPDATE dozor_store SET format = 1"
+  ask "UPDATE dozor_store SET format = 2"
   migrate 2
-  expect err "the store has format 1, but this version of dozor supports only format 3; convert the store with"
-  expect err "of dozor 0.2"
+  expect err "the store has format 2, but this version of dozor supports only format 4; upgrade"
+  expect err "to dozor 0.3 first"
   host 1
-  expect err "of dozor 0.2"
+  expect err "to dozor 0.3 first"
+}
+
+a_workflow_that_has_not_changed_since_0_2_is_refused() {
+  old_store unconverted
+  local field
+  for field in '"dozor_history": {}' '"dozor_run": {"unsaved_rows": []}'; do
+    ask "UPDATE dozor_record SET state = '{\"workflow\": {$field}}' WHERE id = 'stuck'"
+    migrate 2
+    expect err "the workflow payouts/stuck has not changed since dozor 0.2"
+  done
+  [ "$(ask "SELECT format FROM dozor_store")" = 3 ] || fail "the store was converted"
 }
 
 # `reply` is moved behind the new column, because PostgreSQL accepts an INSERT that omits the last columns.
@@ -163,10 +174,10 @@ a_file_that_a_host_has_locked_is_not_migrated() {
   flock --shared 9
   migrate 2
   expect err "the store is in use"
-  [ "$(ask "SELECT format FROM dozor_store")" = 2 ] || fail "the store was converted"
+  [ "$(ask "SELECT format FROM dozor_store")" = 3 ] || fail "the store was converted"
 }
 
-a_backup_of_format_2_is_restored_over_a_converted_store_and_migrated() {
+a_backup_of_format_3_is_restored_over_a_converted_store_and_migrated() {
   old_store restored
   ask "VACUUM INTO '$work/backup.db'"
   migrates_with_everything
@@ -178,7 +189,7 @@ each_prefix_of_a_file_can_be_migrated() {
   old_store prefixes
   ask "$(sed s/dozor_/shop_/g "$old/sqlite.sql")" >/dev/null
   migrate 0 --store-prefix shop
-  [ "$(ask "SELECT format FROM dozor_store; SELECT format FROM shop_store" | xargs)" = "2 3" ] || fail "the prefix is ignored"
+  [ "$(ask "SELECT format FROM dozor_store; SELECT format FROM shop_store" | xargs)" = "3 4" ] || fail "the prefix is ignored"
 }
 
 # ------------------------------------------------------------------------------------------------------------------ PostgreSQL
@@ -202,7 +213,7 @@ a_database_in_which_a_lease_is_renewed_is_not_migrated() {
   wait_until 20 is_renewed || fail "the lease is not renewed"
   migrate 2
   expect err "the store is in use by a@10.0.0.1:4369"
-  [ "$(ask "SELECT format FROM dozor_store")" = 2 ] || fail "the store was converted"
+  [ "$(ask "SELECT format FROM dozor_store")" = 3 ] || fail "the store was converted"
   kill -INT "$started" # psql cancels its statement, and the lease stays, as it does after a power cut
   wait "$started"
   migrate 0
@@ -238,8 +249,9 @@ a_dump_of_a_migrated_database_is_restored_with_everything() {
 }
 
 run_tests \
-  a_host_refuses_format_2_and_names_the_command \
-  a_store_of_format_1_is_refused_with_the_way_to_convert_it \
+  a_host_refuses_format_3_and_names_the_command \
+  a_store_of_format_2_is_refused_with_the_way_to_convert_it \
+  a_workflow_that_has_not_changed_since_0_2_is_refused \
   migration_keeps_everything_and_a_second_run_changes_nothing \
   a_migrated_store_keeps_a_history_through_a_move_and_a_backup \
   tables_and_columns_of_a_later_version_are_tolerated_and_kept
@@ -253,6 +265,6 @@ else
   run_tests \
     a_killed_migration_leaves_the_file_unchanged \
     a_file_that_a_host_has_locked_is_not_migrated \
-    a_backup_of_format_2_is_restored_over_a_converted_store_and_migrated \
+    a_backup_of_format_3_is_restored_over_a_converted_store_and_migrated \
     each_prefix_of_a_file_can_be_migrated
 fi

@@ -411,9 +411,9 @@ tokens_grow_after_a_restore_that_lacks_the_sequence() {
 
 an_unknown_format_is_refused() {
   run 0 "$dozor" run --store "$POSTGRES" --store-prefix future "$work/count.lua" 1
-  ask "UPDATE future_store SET format = 4"
+  ask "UPDATE future_store SET format = 5"
   run 1 "$dozor" run --store "$POSTGRES" --store-prefix future "$work/count.lua" 1
-  expect err "the store has format 4, but this version of dozor supports only format 3"
+  expect err "the store has format 5, but this version of dozor supports only format 4"
 }
 
 # A trigger reports how each write is committed, in a notice.

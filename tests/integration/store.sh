@@ -178,14 +178,14 @@ a_host_with_a_new_name_does_not_silently_start_from_zero() {
 a_store_of_an_unknown_format_is_refused() {
   mkdir "$work/format"
   write future.lua <<'LUA'
-require("dozor.store.operations").FORMAT = 4
+require("dozor.store.operations").FORMAT = 5
 local db = require("dozor.store.sqlite").open { path = arg[1] }
 db:set_up()
 db:close()
 LUA
   run 0 "$dozor" run "$work/future.lua" "$work/format/count.db"
   count 1 format 1
-  expect err "format/count.db: the store has format 4, but this version of dozor supports only format 3"
+  expect err "format/count.db: the store has format 5, but this version of dozor supports only format 4"
 }
 
 the_view_is_read_only_json_and_finds_a_supervisor_by_index() {

@@ -5,6 +5,7 @@ local uv = require "luv"
 local files = require "dozor.store.files"
 local operations = require "dozor.store.operations"
 local postgres = require "dozor.store.postgres"
+local postgres_admin = require "dozor.store.postgres_admin"
 
 local M = {}
 
@@ -73,7 +74,7 @@ function M.migrate(words, options)
   local where = options.store or "dozor-state"
   local prefix = prefix_of(options)
   if where:find "://" then
-    migrate("the store", postgres.migrate, { url = where, prefix = prefix })
+    migrate("the store", postgres_admin.migrate, { url = where, prefix = prefix })
   elseif where:find "%.db$" then
     migrate(where, files.migrate, { path = where, prefix = prefix })
   else

@@ -399,7 +399,7 @@ Inspects and manages the state saved in the shared store or, if there is none, i
   state backup FILE      copies the whole store while it is in use (SQLite)
   state restore FILE     replaces the records of a stopped host with a backup; --store is dozor-state
                          by default
-  state migrate          converts a store that dozor 0.2 has written; stop all nodes first
+  state migrate          converts a store that dozor 0.3 has written; stop all nodes first
   state schema           prints the SQL that creates PostgreSQL's tables, for an administrator]],
   },
 

@@ -243,10 +243,10 @@ local M = {}
 
 --- The version of the table format. An engine refuses a store with another version, but ignores the tables
 --- and columns that it does not know, so every statement must name its columns.
-M.FORMAT = 3
+M.FORMAT = 4
 
 --- The format that `dozor state migrate` converts.
-M.PREVIOUS_FORMAT = 2
+M.PREVIOUS_FORMAT = 3
 
 --- The tables that contain a store's data, without the prefix.
 M.TABLES = { "record", "request", "message", "history_row", "history_expiry" }
@@ -308,7 +308,7 @@ function M.enqueue_key(key) return "\0" .. key end
 function M.enqueue_receipt(digest) return digest and ("\1%d"):format(digest) or "" end
 
 --- Returns the result of an `enqueue` whose request id has been saved before. Digests of different kinds
---- cannot be compared, and version 0.2 saved none, so such messages count as equal.
+--- cannot be compared, so such messages count as equal.
 ---@param saved string the receipt of the first message
 ---@param digest? integer|false
 ---@return true|string
@@ -376,8 +376,8 @@ function M.check_format(store, format)
   local text = "%s: the store has format %s, but this version of dozor supports only format %d"
   if format == M.PREVIOUS_FORMAT then
     text = text .. "; stop all nodes, and convert the store with `dozor state migrate`"
-  elseif format == 1 then
-    text = text .. "; convert the store with `dozor state migrate` of dozor 0.2, and then of this version"
+  elseif format == 1 or format == 2 then
+    text = text .. "; upgrade to dozor 0.3 first, and then run `dozor state migrate` of this version"
   end
   error({ message = text:format(store, format or "none", M.FORMAT), fatal = true }, 0)
 end

@@ -5,7 +5,6 @@
 local core = require "dozor.core"
 local common = require "dozor.store.operations"
 local floors = require "dozor.store.postgres_floors"
-local migration = require "dozor.store.migration"
 local posix = require "dozor.store.posix"
 local query_sql = require "dozor.store.query_sql"
 local sequences = require "dozor.store.postgres_sequences"
@@ -906,59 +905,18 @@ function M:after_reply()
   if not ok and not err.sqlstate then self.is_ready = false end -- the session must reconnect
 end
 
--- ---------------------------------------------------------------------------------------------- migration --
-
-local RENEWAL_WAIT_MS = 2000
-
---- Raises if a node renews its lease.
-local function refuse_running_nodes(self)
-  local read_leases, beats = { { expand(sql.MIGRATION.beats, self.prefix) } }, {}
-  for _, lease in ipairs(transact(self, read_leases)) do
-    beats[lease.id] = lease.beat
-  end
-  if next(beats) then posix.sleep(RENEWAL_WAIT_MS) end
-  for _, lease in ipairs(transact(self, read_leases)) do
-    if lease.beat ~= beats[lease.id] then
-      error({ message = ("the store is in use by %s"):format(lease.holder:match "^%S*"), fatal = true }, 0)
-    end
-  end
-end
-
-local function migrate(self)
-  local function run(text, key, count)
-    return transact(self, { { expand(text, self.prefix), key, count and integer(count) } })
-  end
-  local function needs_conversion()
-    local format = (run(sql.STORE)[1] or {}).format
-    if format ~= common.PREVIOUS_FORMAT then common.check_format("PostgreSQL", format) end
-    return format == common.PREVIOUS_FORMAT
-  end
+--- Connects without opening the store, for postgres_admin.lua. `run(text, ...)` returns a statement's rows.
+---@param settings dozor.store.Settings
+---@return { run: (fun(text: string, ...: string): table[]), create_tables: fun(), close: fun() }
+function M.connect_as_admin(settings)
+  local self = { session = session.new(settings.url), prefix = settings.prefix }
   self.session:connect()
   check_encoding(self)
-  if not needs_conversion() then return nil end
-  refuse_running_nodes(self)
-  for _, text in ipairs { "BEGIN", sql.SCHEMA_LOCK, sql.MIGRATION.lock } do
-    run(text)
-  end
-  if not needs_conversion() then return nil end -- another command was faster
-  run "SET LOCAL statement_timeout = 0"
-  run(sql.SETTINGS.scan)
-  local count = migration.convert(sql.MIGRATION, run, function() create_tables(self) end)
-  run "SELECT $FLUSH"
-  run "COMMIT"
-  return count
-end
-
---- Converts a store of the previous format in one transaction. Returns the number of records, or nil if the
---- store already has the current format.
----@param settings dozor.store.Settings
----@return integer?
-function M.migrate(settings)
-  local self = { session = session.new(settings.url), prefix = settings.prefix or "dozor" }
-  local ok, result = pcall(migrate, self)
-  self.session:close()
-  if not ok then error(result, 0) end
-  return result
+  return {
+    run = function(text, ...) return transact(self, { { expand(text, self.prefix), ... } }) end,
+    create_tables = function() create_tables(self) end,
+    close = function() self.session:close() end,
+  }
 end
 
 return M

@@ -56,14 +56,10 @@ M.ENQUEUE_BODY = [[
   END]]
 
 --- Creates the function in the schema of the tables, and makes that schema its search path. The creator's own
---- path would not do, because "$user" in it means another schema for each caller. The function of dozor 0.2
---- has four parameters, and would make every call ambiguous.
+--- path would not do, because "$user" in it means another schema for each caller.
 M.ENQUEUE_FUNCTION = [[DO $do$ DECLARE own_path text := current_setting('search_path');
   BEGIN
     PERFORM set_config('search_path', relnamespace::regnamespace || ', pg_temp', true) FROM $MESSAGE_TABLE;
-    IF to_regprocedure('dozor_enqueue(text, text, jsonb, text)') IS NOT NULL THEN
-      DROP FUNCTION dozor_enqueue(text, text, jsonb, text);
-    END IF;
     CREATE OR REPLACE FUNCTION dozor_enqueue(supervisor text, child_id text, message jsonb,
       request_id text DEFAULT NULL, keep_nulls boolean DEFAULT false) RETURNS void LANGUAGE plpgsql
       SET search_path FROM CURRENT AS $body$]] .. M.ENQUEUE_BODY .. [[$body$;
@@ -134,20 +130,6 @@ M.SCHEMA = {
   M.ENQUEUE_FUNCTION,
   "CREATE TABLE IF NOT EXISTS dozor_store AS SELECT $FORMAT::bigint AS format, gen_random_uuid()::text AS id",
   "ALTER TABLE dozor_store REPLICA IDENTITY FULL", -- or a FOR ALL TABLES publication would forbid updates
-}
-
---- The conversion changes the tables in place, so that they keep their privileges.
----@class dozor.store.PostgresMigration: dozor.store.Migration
-M.MIGRATION = {
-  lock = "LOCK dozor_store, dozor_lease, dozor_record, dozor_request, dozor_message",
-  beats = "SELECT id, beat, holder FROM dozor_lease",
-  changes = {
-    "ALTER TABLE dozor_record ADD failing_alarms bigint, ADD history_id bytea, ADD history_seq bigint",
-    "DROP INDEX dozor_record_wake",
-  },
-  tried = [[SELECT key, alarms FROM dozor_record WHERE key > $1::bytea AND position('tries' IN alarms) > 0
-    ORDER BY key LIMIT 100]],
-  set_failing = "UPDATE dozor_record SET failing_alarms = $2::bigint WHERE key = $1::bytea",
 }
 
 --- This lock serializes the creation of the tables by nodes that start at the same time, and RAISE_TOKEN.

@@ -138,7 +138,7 @@ end
 --- records, each with the leases of that moment, and every host replays it.
 local function open_database()
   local records, leases, check = sqlite.open_in_memory "simulated", {}, queue_check.new()
-  local run = core.sim_phase() and new_checked_run(check) -- `dozor test` has no phases
+  local run = core.sim_phase() and new_checked_run(check) or nil -- `dozor test` has no phases
   local file ---@type table
   local function catch_up() file:catch_up() end
   local function apply(entry)

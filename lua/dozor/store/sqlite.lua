@@ -64,7 +64,7 @@ local function load_library()
     error({ message = "cannot load the SQLite library (Debian: libsqlite3-0): " .. library, fatal = true }, 0)
   end
   local functions = { library = library } -- the reference keeps the library loaded
-  for result, name, parameters in DECLARATIONS:gmatch "(.-)([%w_]+)(%b());" do
+  for result, name, parameters in DECLARATIONS:gmatch "%f[%w]([^;(]*[ *])([%w_]+)(%b());" do
     parameters = parameters:gsub("sqlite3%S*", "void")
     ffi.cdef(('%s dozor_%s%s __asm__("%s");'):format(result, name, parameters, name))
     functions[name] = library["dozor_" .. name]
@@ -175,10 +175,8 @@ local function query(self, name, a, b, c, d, e)
 end
 
 --- Like `each_row`, for a statement that is used only once.
-local function each_row_of(self, text, visit, a, b)
+local function each_row_of(self, text, visit)
   local statement, fields = compile(self, text)
-  bind(statement, 1, a)
-  bind(statement, 2, b)
   local ok, err = pcall(each_row, self, statement, fields, visit)
   lib.sqlite3_finalize(statement)
   if not ok then error(err, 0) end
@@ -604,6 +602,15 @@ end
 ---@param visit fun(row: table): boolean?
 function M:each_row(text, visit) each_row_of(self, expand(self, text), visit) end
 
+--- Like `each_row`, and returns all rows.
+---@param text string
+---@return table[]
+function M:rows(text)
+  local rows = {}
+  self:each_row(text, function(row) table.insert(rows, row) end)
+  return rows
+end
+
 --- Returns a record's `version` and `history_id`, or nil. For the simulator's checks.
 ---@param key string
 ---@return table?
@@ -639,17 +646,13 @@ end
 --- store already has the current format.
 ---@return integer?
 function M:migrate()
-  local function run(text, key, count)
-    local rows = {}
-    each_row_of(self, expand(self, text), function(row) table.insert(rows, row) end, key, count)
-    return rows
-  end
+  local function run(text) return self:rows(text) end
   local function apply_schema() exec(self, expand(self, sql.TABLES .. sql.INDEXES)) end
   exec(self, "PRAGMA main.synchronous = FULL; BEGIN IMMEDIATE")
   local format = (query(self, "store")[1] or {}).format
   local is_previous = format == common.PREVIOUS_FORMAT
   if not is_previous then common.check_format(self.path, format) end
-  local count = is_previous and migration.convert(sql.MIGRATION, run, apply_schema) or nil
+  local count = is_previous and migration.convert(run, apply_schema) or nil
   exec(self, "COMMIT")
   return count
 end

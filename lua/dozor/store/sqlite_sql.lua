@@ -13,10 +13,17 @@ CREATE TABLE IF NOT EXISTS dozor_store AS
 --- Records, messages and history rows have a rowid. Without one, SQLite reads all of each large row that a
 --- search passes.
 M.TABLES = [[
-CREATE TABLE IF NOT EXISTS dozor_record ($RECORD_COLUMNS);
+CREATE TABLE IF NOT EXISTS dozor_record (
+  key BLOB NOT NULL PRIMARY KEY, lease INTEGER, token INTEGER NOT NULL,
+  version INTEGER NOT NULL DEFAULT 0, mark TEXT, alarm_at INTEGER, purge_at INTEGER NOT NULL DEFAULT 0,
+  supervisor TEXT, id TEXT, updated_at INTEGER, size INTEGER, header TEXT, alarms BLOB, args BLOB,
+  state TEXT, failing_alarms INTEGER, history_id BLOB, history_seq INTEGER);
 CREATE TABLE IF NOT EXISTS dozor_request (key BLOB, id BLOB, expires_at INTEGER NOT NULL, reply BLOB NOT NULL,
   PRIMARY KEY (key, id)) WITHOUT ROWID;
-CREATE TABLE IF NOT EXISTS dozor_message ($MESSAGE_COLUMNS);
+CREATE TABLE IF NOT EXISTS dozor_message (
+  is_parked INTEGER NOT NULL DEFAULT 0, receiver BLOB NOT NULL, seq INTEGER PRIMARY KEY,
+  sender BLOB NOT NULL, id BLOB NOT NULL, created_at INTEGER NOT NULL, attempts INTEGER, retry_at INTEGER,
+  cause TEXT, body BLOB NOT NULL);
 CREATE TABLE IF NOT EXISTS dozor_history_row (history_id BLOB NOT NULL, seq INTEGER NOT NULL,
   at INTEGER NOT NULL, expires_at INTEGER, size INTEGER NOT NULL, data TEXT NOT NULL,
   PRIMARY KEY (history_id, seq));
@@ -55,34 +62,7 @@ PRAGMA leases.synchronous = NORMAL;
 CREATE TABLE IF NOT EXISTS leases.dozor_lease (id INTEGER PRIMARY KEY, holder BLOB NOT NULL,
   beat INTEGER NOT NULL DEFAULT 0, cut BLOB NOT NULL DEFAULT '')]]
 
----@type dozor.store.Migration
-M.MIGRATION = {
-  changes = {
-    "CREATE TABLE dozor_converted ($RECORD_COLUMNS)",
-    [[INSERT INTO dozor_converted SELECT key, lease, token, version, mark, alarm_at, purge_at, supervisor, id,
-      updated_at, size, header, alarms, args, state, NULL, NULL, NULL FROM dozor_record]],
-    "DROP TABLE dozor_record",
-    "PRAGMA legacy_alter_table = ON", -- or the views of the dropped table would fail the next statement
-    "ALTER TABLE dozor_converted RENAME TO dozor_record",
-    "CREATE TABLE dozor_converted ($MESSAGE_COLUMNS)",
-    [[INSERT INTO dozor_converted SELECT is_parked, receiver, seq, sender, id, created_at, attempts, retry_at,
-      cause, body FROM dozor_message]],
-    "DROP TABLE dozor_message",
-    "ALTER TABLE dozor_converted RENAME TO dozor_message",
-  },
-  tried = [[SELECT key, alarms FROM dozor_record WHERE key > ?1 AND instr(alarms, CAST('tries' AS BLOB))
-    ORDER BY key LIMIT 100]],
-  set_failing = "UPDATE dozor_record SET failing_alarms = ?2 WHERE key = ?1",
-}
-
 M.FRAGMENTS = {
-  RECORD_COLUMNS = [[key BLOB NOT NULL PRIMARY KEY, lease INTEGER, token INTEGER NOT NULL,
-    version INTEGER NOT NULL DEFAULT 0, mark TEXT, alarm_at INTEGER, purge_at INTEGER NOT NULL DEFAULT 0,
-    supervisor TEXT, id TEXT, updated_at INTEGER, size INTEGER, header TEXT, alarms BLOB, args BLOB,
-    state TEXT, failing_alarms INTEGER, history_id BLOB, history_seq INTEGER]],
-  MESSAGE_COLUMNS = [[is_parked INTEGER NOT NULL DEFAULT 0, receiver BLOB NOT NULL, seq INTEGER PRIMARY KEY,
-    sender BLOB NOT NULL, id BLOB NOT NULL, created_at INTEGER NOT NULL, attempts INTEGER, retry_at INTEGER,
-    cause TEXT, body BLOB NOT NULL]],
   HELD = "key = ?1 AND lease = ?2 AND token = ?3",
   LEASE = "(SELECT l.id FROM dozor_lease l WHERE l.id = r.lease)",
   OWNER = "coalesce(lease, 0)",

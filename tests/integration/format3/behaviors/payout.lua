@@ -1,9 +1,9 @@
---- payout.lua - a workflow that waits for a signal if its id is "waiting". Its step fails unless the script is check.lua.
+--- payout.lua - a workflow that waits for a signal unless its id is "stuck". Its step fails unless the script is check.lua.
 local dozor = require "dozor"
 
 return dozor.workflow {
   run = function(flow)
-    if flow.id == "waiting" then flow.wait "approval" end
+    if flow.id ~= "stuck" then flow.wait "approval" end
     return flow.step("pay", function() return assert(arg[0]:find "check.lua$", "the bank is down") and "paid" end)
   end,
 }

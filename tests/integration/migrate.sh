@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# migrate.sh DOZOR - `dozor state migrate` on the stores in format3/. It tests SQLite, or PostgreSQL if $POSTGRES is set.
+# migrate.sh DOZOR - `dozor state migrate` and `restore` on the stores in format3/. It tests SQLite, or PostgreSQL if $POSTGRES is set.
 dozor="$1"
 source "$(dirname "${BASH_SOURCE[0]}")/store_lib.sh"
 old="$(cd "$(dirname "${BASH_SOURCE[0]}")/format3" && pwd)"
-RECORDS=18 LAST_TOKEN=18
+RECORDS=19 LAST_TOKEN=23
 
 # `old_store NAME` loads the fixture into a new store, and sets $store. `ask SQL` runs statements in that store.
 if [ -n "${POSTGRES:-}" ]; then
@@ -137,7 +137,7 @@ a_migrated_store_keeps_a_history_through_a_move_and_a_backup() {
     run 0 "$dozor" state restore "$work/audited.db" --store "$store"
   fi
   run 0 "$dozor" run --store "${store%/check.db}" "$work/check.lua" bob once
-  [ "$(ask "SELECT id, seq, type, data -> 'changes' -> 'balance' ->> 'new' FROM dozor_history WHERE at > '2020-01-01' ORDER BY seq" | xargs)" = \
+  [ "$(ask "SELECT id, seq, type, data -> 'changes' -> 'balance' ->> 'new' FROM dozor_history WHERE id = 'bob' AND at > '2020-01-01' ORDER BY seq" | xargs)" = \
     "bob|1|call|5 bob|2|call|10" ] || fail "the view shows: $(ask "SELECT * FROM dozor_history")"
 }
 
@@ -248,6 +248,46 @@ a_dump_of_a_migrated_database_is_restored_with_everything() {
   [ "$(ask "SELECT encode(body, 'escape') FROM dozor_message ORDER BY seq" | xargs)" = "1 2" ] || fail "the messages are out of order"
 }
 
+restore() { run "$1" "$dozor" state restore "$work/backup.db" --store "$store"; }
+new_backup() { rm -f "$work/backup.db" && ask_sqlite "$work/backup.db" "$(cat "$old/sqlite.sql") ${1:-}" >/dev/null; }
+
+a_backup_of_sqlite_is_restored_with_everything_but_only_once() {
+  new_backup
+  new_database moved
+  restore 0
+  expect err "dozor_record: $RECORDS of $RECORDS rows"
+  local before view="SELECT supervisor, id, seq, type FROM dozor_history ORDER BY 1, 2, 3"
+  [ "$(ask "$view")" = "$(ask_sqlite "$work/backup.db" "$view")" ] || fail "the histories differ"
+  before="$(records)"
+  restore 2
+  expect err "the store is not empty"
+  [ "$(records)" = "$before" ] || fail "the second restore has changed the store"
+  host 0
+  expect out "everything has survived"
+  ! grep "was behind" "$work/err" || fail "a sequence was not restored"
+}
+
+a_restore_that_fails_halfway_leaves_no_store() {
+  new_backup "UPDATE dozor_history_row SET data = 'damaged'"
+  new_database halfway
+  restore 2
+  expect err "dozor_record: $RECORDS of $RECORDS rows"
+  [ -z "$(ask "SELECT to_regclass('dozor_store')")" ] || fail "a store is left"
+}
+
+a_restore_refuses_an_empty_store_that_is_in_use() {
+  new_backup
+  new_database used
+  echo 'require("dozor").supervisor.start_shared { name = "none" } print "ready"' >"$work/idle.lua"
+  start idle "$dozor" run --store "$store" "$work/idle.lua"
+  wait_until 20 says idle ready || fail "the host does not start"
+  restore 2
+  expect err "the store is in use"
+  kill "$started"
+  wait "$started"
+  restore 0
+}
+
 run_tests \
   a_host_refuses_format_3_and_names_the_command \
   a_store_of_format_2_is_refused_with_the_way_to_convert_it \
@@ -260,6 +300,9 @@ if [ -n "${POSTGRES:-}" ]; then
     a_killed_migration_leaves_the_database_unchanged \
     a_database_in_which_a_lease_is_renewed_is_not_migrated \
     a_migrated_database_has_the_schema_of_a_new_one \
+    a_backup_of_sqlite_is_restored_with_everything_but_only_once \
+    a_restore_that_fails_halfway_leaves_no_store \
+    a_restore_refuses_an_empty_store_that_is_in_use \
     a_dump_of_a_migrated_database_is_restored_with_everything
 else
   run_tests \

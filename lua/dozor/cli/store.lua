@@ -9,6 +9,8 @@ local postgres_admin = require "dozor.store.postgres_admin"
 
 local M = {}
 
+local PROGRESS_NS = 1e9
+
 local function refuse(text, ...) error({ misuse = text:format(...) }, 0) end
 
 local function refuse_extra(word)
@@ -34,9 +36,6 @@ end
 
 --- Returns the store's file: `where` itself, or the only store in the directory `where`.
 local function file_of(where)
-  if where:find "://" then
-    refuse "only SQLite stores can be restored with this command; for PostgreSQL use pg_restore or psql"
-  end
   if where:find "%.db$" then return where end
   local found = stores_in(where)
   if #found == 1 then return where .. "/" .. found[1] end
@@ -52,9 +51,26 @@ local function prefix_of(options)
   return prefix
 end
 
+local function restore_to_postgres(file, options)
+  local backup, printed_ns = files.open_backup(file, prefix_of(options)), uv.hrtime()
+  local settings = { url = options.store, prefix = options.prefix or backup.prefix }
+  local ok, err = pcall(postgres_admin.restore, settings, backup, function(name, done, total)
+    if done < total and uv.hrtime() - printed_ns < PROGRESS_NS then return end
+    printed_ns = uv.hrtime()
+    io.stderr:write(("%s_%s: %d of %d rows\n"):format(settings.prefix, name, done, total))
+  end)
+  backup:close()
+  if not ok then error(err, 0) end
+end
+
 function M.restore(words, options)
   local backup = words[2] or refuse "missing backup file; usage: dozor state restore FILE [--store WHERE]"
   refuse_extra(words[3])
+  if options.store and options.store:find "://" then
+    attempt("nothing was restored", restore_to_postgres, backup, options)
+    print("restored the PostgreSQL store from " .. backup)
+    return 0
+  end
   local path = file_of(options.store or "dozor-state")
   uv.fs_mkdir(path:match "^(.*)/" or ".", 448) -- rwx for the owner
   local aside = attempt("nothing was restored", files.restore, backup, path)

@@ -371,7 +371,7 @@ does not respond, it is sent SIGQUIT and writes the dump to its own standard err
       { "--store", "the store's directory, file or URL (restore, migrate)", value = "WHERE" },
       {
         "--store-prefix",
-        "the prefix of the store's tables (migrate, schema)",
+        "the prefix of the store's tables (restore, migrate, schema)",
         value = "NAME",
         name = "prefix",
       },
@@ -398,7 +398,7 @@ Inspects and manages the state saved in the shared store or, if there is none, i
                          exits with code 1 if any may remain
   state backup FILE      copies the whole store while it is in use (SQLite)
   state restore FILE     replaces the records of a stopped host with a backup; --store is dozor-state
-                         by default
+                         by default. With a PostgreSQL URL, fills an empty store from the backup
   state migrate          converts a store that dozor 0.3 has written; stop all nodes first
   state schema           prints the SQL that creates PostgreSQL's tables, for an administrator]],
   },

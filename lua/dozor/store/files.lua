@@ -380,6 +380,25 @@ local function set_aside(path)
   return aside
 end
 
+--- Opens and verifies a backup, or the file of a stopped host. Returns its engine, which can only read.
+---@param path string
+---@param prefix? string chooses among several stores in the file
+function M.open_backup(path, prefix)
+  must(path, uv.fs_stat(path))
+  if is_in_use(path) then
+    fail(
+      true,
+      "%s: a host is using this file; stop the host, or restore a file from `dozor state backup`",
+      path
+    )
+  end
+  local db = sqlite.open { path = path, prefix = prefix, read_only = true }
+  local is_valid, problem = pcall(db.verify, db)
+  if is_valid then return db end
+  db:close()
+  error(problem, 0)
+end
+
 --- Replaces the records of a store that no host uses with those of a backup.
 ---@param backup string
 ---@param path string the store's file; it need not exist
@@ -396,13 +415,7 @@ function M.restore(backup, path)
   end
   local lock_fd = lock(path .. ".lock", false)
   give_to_owner(path .. ".lock")
-  local db = sqlite.open { path = backup, read_only = true }
-  local is_valid, problem = pcall(db.verify, db)
-  if not is_valid then
-    db:close()
-    error(problem, 0)
-  end
-  copy(db, path, function(partial)
+  copy(M.open_backup(backup), path, function(partial)
     give_to_owner(partial)
     aside = target and set_aside(path)
     for _, suffix in ipairs { "-journal", unpack(SQLITE_SUFFIXES) } do

@@ -52,7 +52,6 @@ local CHANGES_NO_RECORD = { enqueue = true, locked_messages = true }
 local HAS_FLOOR = { read = true, read_messages = true }
 local NO_RECORD = { token = 0, lease = false, mark = false }
 local NOTHING = {}
-local TYPES = { bytes = "bytea", integer = "bigint", text = "text", boolean = "boolean" }
 
 -- --------------------------------------------------------------------------------------------- statements --
 
@@ -66,7 +65,7 @@ local function compile_arguments(description, offset)
   for source, name, kind in description:gmatch "(%.?)([%w_]+):(%S+)" do
     local n = #names + 1
     names[n] = name
-    arrays[n] = ("$%d::%s[]"):format(offset + n, TYPES[kind])
+    arrays[n] = ("$%d::%s[]"):format(offset + n, sql.TYPES[kind])
     columns[n] = { kind = kind, field = source == "" and n + 1 or name }
   end
   local text = "unnest(%s) WITH ORDINALITY AS n (%s, position)"

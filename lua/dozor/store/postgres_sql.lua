@@ -238,6 +238,9 @@ M.FRAGMENTS = {
     WHERE NOT is_parked AND seq > $2::bigint AND receiver]],
 }
 
+--- The SQL type for each kind of column.
+M.TYPES = { bytes = "bytea", integer = "bigint", text = "text", boolean = "boolean" }
+
 --- Statements for many keys. `columns` names the operation's arguments in order. A name after a dot is a
 --- field of the operation instead. $ARGUMENTS is the table `n` of these columns, with each operation's
 --- `position`. A statement that reads returns rows with the position for each key that it finds. A statement

@@ -1,7 +1,7 @@
 --- agenda.lua - decides in which order an owner (owner.lua) runs its due alarms (alarms.lua) and its durable
 --- messages (inbox.lua). An alarm or a message that has failed is a *retry*, and any other is *fresh*.
 ---
----   1. An alarm fires only after the fresh and the interrupted messages that were enqueued up to its time.
+---   1. An alarm fires only after the fresh and interrupted messages that were enqueued up to its time.
 ---   2. After a retry, and in a new process, the fresh work that is waiting goes before the next retry.
 ---   3. Retries run in the order of their times, and before fresh work that has arrived later.
 ---   4. The work runs in slices, and the mailbox gets as much time as each slice has taken.

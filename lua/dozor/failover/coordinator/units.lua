@@ -581,6 +581,9 @@ local function run_start(unit, request)
   claims.release(unit)
 end
 
+--- The errors of a request to the local supervisor whose child, or which itself, has exited.
+local IS_GONE = { child_not_found = true, supervisor_not_found = true, noproc = true, call_failed = true }
+
 --- The job `mark`, which makes a child always on, and saves the arguments or the spec for its next start.
 --- Raises if the local supervisor finds them invalid. Returns false if the child or its record is gone.
 local function make_always_on(unit, request)
@@ -592,7 +595,7 @@ local function make_always_on(unit, request)
   local is_saved = ok and save_mode(unit, request, with)
   if is_saved and unit.has_owner and unit.pid then core.notify_owner(unit.pid, OWNER_STAY) end
   M.end_job(unit)
-  if not ok and (err.code == "invalid_spec" or err.code == "bad_argument") then error(err, 0) end
+  if not ok and not IS_GONE[err.code] then error(err, 0) end
   return is_saved
 end
 

@@ -43,6 +43,39 @@ counted_without_gaps() { grep "^$1 " "$work/counting.log" | awk '$2 != NR { exit
 
 database_leases_end_with_their_hosts() { leases_end_with_their_hosts "$POSTGRES" --store-prefix leases --store-connections 1; }
 
+# The library adds as many seconds to the wall clock as the file $SKEW has bytes.
+wall_ms_follows_the_database_from_the_start_and_through_a_step_of_the_clock() {
+  write skew.c <<'C'
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <sys/syscall.h>
+#include <time.h>
+#include <unistd.h>
+int clock_gettime(clockid_t id, struct timespec *t)
+{
+    struct stat skew;
+    int result = (int)syscall(SYS_clock_gettime, id, t);
+    if (id == CLOCK_REALTIME && stat(getenv("SKEW"), &skew) == 0)
+        t->tv_sec += skew.st_size;
+    return result;
+}
+C
+  write skew.lua <<'LUA'
+local core, dozor = require "dozor.core", require "dozor"
+local function minutes_ahead() return math.floor((core.local_wall_ms() - dozor.wall_ms()) / 60000 + 0.5) end
+local at_start = minutes_ahead()
+dozor.supervisor.start_shared { name = "none" }
+os.remove(os.getenv "SKEW")
+print(("ahead by %d, then %d"):format(at_start, minutes_ahead()))
+LUA
+  run 0 cc -shared -fPIC -o "$work/skew.so" "$work/skew.c"
+  truncate --size 900 "$work/skew"
+  start skewed env SKEW="$work/skew" LD_PRELOAD="$work/skew.so" "$dozor" run --store "$POSTGRES" --store-prefix skew "$work/skew.lua"
+  wait_until 20 says skewed "agrees with the database's again" || fail "the step is not noticed"
+  expect skewed "s ahead of the database's"
+  expect skewed "ahead by 15, then 0"
+}
+
 a_lease_is_not_renewed_on_another_timeline() {
   start renews "$dozor" run --store "$POSTGRES" --store-prefix timeline "$work/lease.lua" 1
   wait_until 10 says renews "renewed=true" || fail "it has no lease"
@@ -622,6 +655,7 @@ run_tests \
   nothing_is_acknowledged_before_the_standby_has_it \
   database_leases_end_with_their_hosts \
   a_lease_is_not_renewed_on_another_timeline \
+  wall_ms_follows_the_database_from_the_start_and_through_a_step_of_the_clock \
   locked_row_blocks_only_its_own_process_even_with_a_new_agent \
   a_blind_claim_does_not_wait_for_a_session_that_is_changing_an_owned_record \
   locked_table_is_reported_as_the_cause_of_an_outage \

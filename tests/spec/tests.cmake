@@ -49,7 +49,11 @@ dz_spec(start_shared LABELS release_only COST 50 OPTIONS --store memory --worker
 dz_test(spec/store LABELS release_only TIMEOUT 240 COST 100 COMMAND bash ${specs}/store.sh ${dozor})
 dz_test(spec/store_postgres LABELS release_only TIMEOUT 240 COST 100 COMMAND ${with_postgres} bash ${specs}/store.sh ${dozor})
 
-dz_test(spec/failover LABELS release_only TIMEOUT 400 COST 100 COMMAND ${dozor} test ${PROJECT_SOURCE_DIR}/tests/failover)
+file(GLOB failover_tests CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/tests/failover/tests/*_test.lua)
+foreach(file IN LISTS failover_tests)
+  string(REGEX REPLACE ".*/|_test.lua$" "" name ${file})
+  dz_test(spec/failover_${name} LABELS release_only TIMEOUT 400 COMMAND ${dozor} test ${file})
+endforeach()
 dz_test(spec/greeting TIMEOUT 400 COMMAND ${dozor} test ${PROJECT_SOURCE_DIR}/tests/failover/greeting.lua)
 
 dz_test(spec/halt_order COMMAND ${CMAKE_COMMAND} -DPROGRAM=${dozor} -DSCRIPT=${specs}/halt_order.lua

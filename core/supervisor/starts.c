@@ -236,8 +236,11 @@ static void pin_ancestors(const struct rt *rt, const struct supervisor *s)
 void starts_start(struct thread *t, struct supervisor *s, const struct sup_start *start)
 {
     struct pid starter = PID_NONE;
-    if (sup_spec_keeps_server(s->sup->spec, start->spec))
+    if (sup_spec_keeps_server(s->sup->spec, start->spec)) {
+        pthread_mutex_lock(&t->rt->system_processes_lock);
         pin_ancestors(t->rt, s);
+        pthread_mutex_unlock(&t->rt->system_processes_lock);
+    }
     /* The args of a template's child are not part of any spec, so the selector could not take their functions
      * into account. */
     if (!nodes_is_self(&t->rt->nodes, start->node) && start->args_len > 0 &&

@@ -144,7 +144,8 @@ end
 --- but dash does not.
 local function script_of(command, options)
   local name = not command:find "[;&|()\n]" and command:match "^%S+"
-  return name and is_program(name, options) and "exec " .. command or command
+  if name and is_program(name, options) then return "exec " .. command end
+  return command
 end
 
 --- Like tostring, but does not round large integers.

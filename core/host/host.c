@@ -192,19 +192,13 @@ static void child_path(void *ctx, struct pid pid, struct buf *out)
         cluster_placed_path(host->cluster.cluster, pid, out);
 }
 
-static bool has_code(const struct blob *reason, const char *code)
-{
-    struct read r;
-    return read_find(reason->data, reason->len, "code", &r) && reason_is(r.at, (size_t)(r.end - r.at), code);
-}
-
 /* False if one of dozor's own processes has ended in the usual course of things: its work is done, another
  * has taken its name first, or it belongs to a lost worker, whose replacement starts its own. */
 static bool has_failed(struct thread *t, const struct proc *p, const struct blob *reason)
 {
     if (p->exit_how == EXIT_WORKER_LOST || p->exit_how == EXIT_WORKER_STUCK)
         return worker_of_thread(t)->is_protected;
-    if (!(p->flags & PROC_STARTED) && has_code(reason, "name_taken"))
+    if (!(p->flags & PROC_STARTED) && read_field_is(reason->data, reason->len, "code", "name_taken"))
         return false;
     return !reason_is(reason->data, reason->len, "normal") &&
            !reason_is(reason->data, reason->len, "shutdown");
@@ -222,13 +216,15 @@ static void on_service_failed(struct host *host, struct thread *t, const struct 
         if (host_shutdown_abort(&host->shutdown, t))
             host_log_failure(host, text, "");
     } else if (!atomic_load(&host->rt.is_stopping) &&
-               !has_code(reason, "store_unavailable")) { /* the store logs that itself */
+               !read_field_is(reason->data, reason->len, "code",
+                              "store_unavailable")) { /* the store logs that itself */
         log_error(host->rt.log, "an internal process has failed and will be restarted", "process", name,
                   "reason", cause, NULL);
     }
 }
 
-/* Handles the failure of a service. Also saves the script's exit reason, because the script may exit before its monitor is installed. */
+/* Handles the failure of a service. Also saves the script's exit reason, because the script may exit before
+ * its monitor is installed. */
 static void process_ended(void *ctx, struct thread *t, struct proc *proc, struct blob *reason)
 {
     struct host *host = ctx;

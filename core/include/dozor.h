@@ -620,8 +620,8 @@ DZ_API int dz_host_start_supervisor(dz_host *host, const dz_builder *spec, dz_do
 /* Runs a shared supervisor, as dozor.supervisor.start_shared does. All nodes that make this request with the same
  * name share one supervisor. `spec` is a map with a `name`, or the name of a spec file. A second call with
  * the same name has no effect. The reply is the supervisor's name. The reply is sent when every child in the
- * spec either is running on some node or has failed once. After 10 s, the reply is sent regardless. The
- * request fails with invalid_spec or name_taken. */
+ * spec either is running on some node or has failed once. It is sent regardless 10 s after any wait for
+ * the expected nodes has ended. The request fails with invalid_spec or name_taken. */
 DZ_API int dz_host_start_shared_supervisor(dz_host *host, const dz_builder *spec, dz_done done, void *ctx);
 
 /* Returns a handle that refers to a supervisor by name, for use with the functions below and with

@@ -94,7 +94,8 @@ local function start_everywhere(spec, args)
   for _, node in ipairs(cluster.nodes()) do
     if started[node.id] then nodes[#nodes + 1] = node.id end
   end
-  entry.name = nodes[2] and can_be_sent(entry) and start_together(entry, nodes) or start_shared(spec, args)
+  if nodes[2] and can_be_sent(entry) then entry.name = start_together(entry, nodes) end
+  entry.name = entry.name or start_shared(spec, args)
   for i = #shared, 1, -1 do
     if shared[i].name == entry.name then table.remove(shared, i) end
   end

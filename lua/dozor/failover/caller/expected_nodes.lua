@@ -121,6 +121,7 @@ end
 --- Waits, without a time limit, for the config's nodes to which the spec's children are pinned.
 ---@param spec table|string a spec, or its name
 function M.await_pinned(spec)
+  if not missing_for(true) then return end
   local name = type(spec) == "table" and spec.name or nil
   for _, need in ipairs(needs_of { children = { { supervisor = spec } } }) do
     local has_warned = false

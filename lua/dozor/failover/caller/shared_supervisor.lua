@@ -123,9 +123,7 @@ end
 ---@param entry dozor.runtime.SpecEntry
 local function check_entity(entry)
   local behavior = entry.definition
-  if type(behavior) ~= "table" or not (behavior[behaviors.WORKFLOW] or behavior[behaviors.ENTITY]) then
-    return
-  end
+  if type(behavior) ~= "table" or not behavior[behaviors.ENTITY] then return end
   local field, effect = grouping_of(entry)
   if not field then return end
   local text = "%s, but %s is %s, which must fail over by itself. Make it a direct child of a shared "

@@ -46,7 +46,7 @@ end
 ---@param has_generated_id boolean?
 function M.check_key(name, behavior, key, has_generated_id)
   if not key then return warn_of_missing_supervisor(name) end
-  if behavior[behaviors.ENTITY] or behavior[behaviors.WORKFLOW] then
+  if behavior[behaviors.ENTITY] then
     local text = "an entity or a workflow must fail over by itself. Make it a direct child of "
       .. 'supervisor.start_shared, with the strategy "one_for_one" or a child_template'
     invalid(name, "behavior", text)

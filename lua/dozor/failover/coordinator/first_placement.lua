@@ -1,6 +1,6 @@
 --- first_placement.lua - holds the listed children of a shared supervisor back while the cluster starts,
 --- until the expected nodes (expected_nodes.lua) can take them. A node that joins a running
---- supervisor does not wait, so a failover is never delayed.
+--- supervisor does not wait.
 
 local expected_nodes = require "dozor.failover.caller.expected_nodes"
 local peers = require "dozor.failover.coordinator.peers"
@@ -59,7 +59,8 @@ end
 --- Returns the first value of a registration's `first_placement`. May wait for the host.
 ---@param registration dozor.failover.Registration
 function M.initial_state(registration)
-  return registration.order[1] and expected_nodes.time_left() > 0 and "waiting" or "over"
+  if registration.order[1] and expected_nodes.time_left() > 0 then return "waiting" end
+  return "over"
 end
 
 --- Ends this node's wait when the nodes are complete or the time is up. Runs as a task.

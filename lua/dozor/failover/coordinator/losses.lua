@@ -54,7 +54,8 @@ end
 ---@return table<string, true>|"done"
 function M.found(loss)
   local holder = holder_of(loss.lease, loss.node)
-  return holder.reports[loss.name] == "done" and "done" or holder.found[loss.name] or {}
+  if holder.reports[loss.name] == "done" then return "done" end
+  return holder.found[loss.name] or {}
 end
 
 local function names_lease(key, lease) return client.call("look_up", key).last_lease == lease end
@@ -86,7 +87,7 @@ local function emit(registration, loss)
   local ids = read_abandoned(registration, loss.lease)
   local is_done = false
   tasks.each(peers.list_on_store(), function(peer)
-    local is_lost = peer.node == loss.node and peer.lease == loss.lease
+    local is_lost = peer.lease == loss.lease
     local found = not is_lost and peers.call(peer, "found_abandoned", loss, ASK_MS)
     if type(found) == "table" then util.merge(ids, found) end
     is_done = is_done or found == "done"

@@ -15,7 +15,11 @@ write look.lua <<'LUA'
 local dozor = require "dozor"
 local supervisor = dozor.supervisor
 if arg[1] then supervisor[arg[1]] "jobs" end
-while not supervisor.is_running "jobs" do dozor.sleep(10) end
+local deadline = dozor.now() + 60000
+while not supervisor.is_running "jobs" do
+  assert(dozor.now() < deadline, "the supervisor has not started")
+  dozor.sleep(10)
+end
 local nodes = {}
 for i, child in ipairs(supervisor.children "jobs") do nodes[i] = child.node_id:sub(1, 1) end
 table.sort(nodes)

@@ -92,6 +92,20 @@ ends_with() {
   ! says counting "cannot open the store" || fail "it has tried to open the new file"
 }
 
+a_store_that_is_lost_during_the_shutdown_fails_the_host() {
+  write late.lua <<'LUA'
+local dozor, store = require "dozor", require "dozor.store.client"
+store.call("claim", "first", 1, 0)
+dozor.on_shutdown(function()
+  assert(os.remove(arg[1]))
+  repeat until not pcall(store.call, "look_up", "first")
+end)
+dozor.shutdown(0)
+LUA
+  run 1 "$dozor" run --store "$work/late" "$work/late.lua" "$work/late/late.db"
+  expect err "the file was deleted while in use"
+}
+
 host_exits_if_its_store_file_is_modified() {
   count 0 other 3
   counting moved
@@ -230,6 +244,7 @@ run_tests \
   stale_wal_is_not_applied_to_a_backup \
   restore_replaces_the_records_of_a_stopped_host_and_keeps_the_old_ones \
   host_exits_if_its_store_file_is_modified \
+  a_store_that_is_lost_during_the_shutdown_fails_the_host \
   store_files_are_accessible_only_to_their_owner \
   a_host_with_a_new_name_does_not_silently_start_from_zero \
   a_store_of_an_unknown_format_is_refused \

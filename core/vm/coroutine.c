@@ -68,6 +68,7 @@ void co_clear(struct co *co)
     co->holds_outgoing = false;
     co->must_flush = false;
     co->retains = false;
+    co->checks_effects = false;
     if (co->spawns) {
         mem_free(co->spawns);
         co->spawns = NULL;

@@ -65,6 +65,26 @@ static int flush_outgoing(lua_State *L)
     return 1;
 }
 
+/* --- the effects of a workflow's `run` --- */
+
+/* set_effect_hook(hook): see vm_check_effect. nil turns the hook off for this process. */
+static int set_effect_hook(lua_State *L)
+{
+    struct co *co = vm_state(L)->running;
+    lua_settop(L, 1);
+    co->checks_effects = !lua_isnil(L, 1);
+    if (co->checks_effects)
+        lua_setfield(L, LUA_REGISTRYINDEX, VM_EFFECT_HOOK);
+    return 0;
+}
+
+/* check_effect(name) */
+static int check_effect(lua_State *L)
+{
+    vm_check_effect(L, vm_state(L), luaL_checkstring(L, 1));
+    return 0;
+}
+
 /* --- send and cast --- */
 
 /* Resolves the destination at idx. Returns false if there is no such process. For a name on another node,
@@ -172,6 +192,7 @@ static int one_way(lua_State *L, enum msg_kind kind)
     bool remote = false;
     const struct proc *self = vm->current ? vm->current : vm_self(L);
     vm_check_count(L, kind == MSG_CAST ? "cast(dest, msg)" : "send(dest, msg)", 2);
+    vm_check_effect(L, vm, kind == MSG_CAST ? "dozor.cast" : "dozor.send");
     bool known = ident_known(vm, L, 1, &to);
     if (!known && address_is(L, 1))
         return one_way_to_address(L, vm, kind);
@@ -369,6 +390,7 @@ static int call(lua_State *L)
     struct pid to;
     struct named_dest n;
     bool remote = false;
+    vm_check_effect(L, vm, "dozor.call");
     if (!wait_allowed(L, vm)) {
         if (wait_needs_commit(L, vm))
             return wait_not_begun(L);
@@ -554,6 +576,7 @@ static int request(lua_State *L)
     struct named_dest n;
     bool remote;
     uint16_t code = (uint16_t)luaL_checkint(L, 2);
+    vm_check_effect(L, vm_state(L), call_of(code));
     vm_check_wait(L, call_of(code));
     uint64_t timeout = vm_check_time(L, 4, "timeout_ms", TIME_FOREVER);
     unsigned flags = lua_toboolean(L, 5) ? ENCODE_FUNCTIONS : 0;
@@ -578,7 +601,8 @@ const luaL_Reg lib_message[] = {
     {"reply_error", reply_error},       {"request", request},
     {"request_codes", request_codes},   {"call_with", call_with},
     {"hold_outgoing", hold_outgoing},   {"retain_outgoing", retain_outgoing},
-    {"flush_outgoing", flush_outgoing}, {NULL, NULL},
+    {"flush_outgoing", flush_outgoing}, {"set_effect_hook", set_effect_hook},
+    {"check_effect", check_effect},     {NULL, NULL},
 };
 
 INSIDE_FUNCTION(send_)

@@ -186,6 +186,7 @@ static int spawn(lua_State *L)
     struct vm *vm = vm_state(L);
     struct spawn s = {0};
     uint8_t term[VM_FUNCTION_TERM], hash[BEHAVIOR_HASH];
+    vm_check_effect(L, vm, "dozor.spawn");
     if (wait_needs_commit(L, vm))
         return wait_not_begun(L);
     vm_check_wait(L, "spawn");

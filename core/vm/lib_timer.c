@@ -182,6 +182,7 @@ static int send_after(lua_State *L)
     struct named_dest n = {0};
     (void)vm_self(L);
     vm_check_count(L, "send_after(ms, dest, msg)", 3);
+    vm_check_effect(L, vm_state(L), "dozor.send_after");
     uint64_t delay = vm_check_delay(L, 1, "ms");
     struct msg *m = message_for(L, 2, &n);
     return begin(L, make(L, m, n), delay, co && co->holds_outgoing);

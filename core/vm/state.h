@@ -120,6 +120,7 @@ struct co {
     bool must_flush;     /* the messages in `output`, except replies, must be sent before the process waits */
     bool retains;        /* a wait does not release the messages in `output` */
     bool known;          /* the process obtained this coroutine from coroutine.running() and may resume it */
+    bool checks_effects; /* see vm_check_effect */
     int request_idx;     /* stack index of a request that is not encoded yet; 0: none */
     uint32_t turns_left; /* turns (messages) left in the process's time slice */
     uint32_t sent;       /* messages sent since the process last started running */
@@ -396,6 +397,20 @@ static inline struct proc *vm_process(const struct vm *vm, struct pid pid)
 static inline bool vm_is_list(const struct vm *vm, const GCtab *t)
 {
     return tabref(t->metatable) == vm->list_meta;
+}
+
+/* The registry field for the argument of core.set_effect_hook. */
+#define VM_EFFECT_HOOK "dozor.effect_hook"
+
+/* Call before the Lua function `name` sends anything. If the running process has set an effect hook, calls
+ * the hook, which may raise an error. The replay of a workflow uses this to refuse effects. */
+static inline void vm_check_effect(lua_State *L, const struct vm *vm, const char *name)
+{
+    if (__builtin_expect(!vm->running || !vm->running->checks_effects, 1))
+        return;
+    lua_getfield(L, LUA_REGISTRYINDEX, VM_EFFECT_HOOK);
+    lua_pushstring(L, name);
+    lua_call(L, 1, 0);
 }
 
 #endif

@@ -465,6 +465,7 @@ end
 ---@return string command the server's tag, such as "INSERT 0 1"
 function Connection:query(sql, parameters, timeout_ms)
   if type(sql) ~= "string" or sql:find("\0", 1, true) then check.fail("sql", "a string", sql) end
+  core.check_effect "dozor.pg"
   if core.simulated then
     local how =
       'replace the queries with test.stub("postgres", { query = ... }), or run dozor test --real-time'

@@ -160,7 +160,7 @@ end
 ---@return any
 function M.reject(err)
   if core.is_holding() and ports.owner.refuse(err) then return core.NOREPLY end
-  if request.runs[coroutine.running()] or request.attempts[core.self()] then
+  if request.replays[core.self()] or request.attempts[core.self()] then
     local advice = "use flow.fail in run, and error { final = true } in a step"
     errors.raise("bad_argument", "a workflow has no caller for dozor.reject; " .. advice)
   end
@@ -233,6 +233,7 @@ function M.cancel_alarm(name) return ports.owner.cancel_alarm(name) end
 ---@param msg any
 ---@param options? dozor.EnqueueOptions
 function M.enqueue(address, msg, options)
+  core.check_effect "dozor.enqueue"
   ports.owner.enqueue(address, msg, options)
   local attempt = next(request.attempts) and request.attempts[core.self()]
   if not attempt or options and options.id then return end
@@ -360,6 +361,7 @@ end
 ---@return table<dozor.Dest, dozor.Error> errors
 function M.call_all(dests, msg, options, extra)
   if extra ~= nil then check.fail("argument #4", "absent in call_all(dests, msg, options)", extra) end
+  core.check_effect "dozor.call_all"
   local timeout_ms = check_call_all(dests, options)
   gate.pass()
   local replies, failures, deadline = {}, {}, deadline_after(timeout_ms)
@@ -449,6 +451,7 @@ local function is_supervisor(pid) return (pcall(request.call, pid, request.IS_SU
 function M.stop(dest, reason, timeout_ms)
   if reason == nil then reason = "normal" end
   if timeout_ms ~= nil then check.time("timeout_ms", timeout_ms) end
+  core.check_effect "dozor.stop"
   gate.pass()
   local pid = resolve(dest)
   if pid == nil then return end
@@ -465,6 +468,7 @@ end
 --- Kills a process without running its `terminate`. Its exit reason is "killed".
 ---@param dest dozor.Dest
 function M.kill(dest)
+  core.check_effect "dozor.kill"
   gate.pass()
   local pid = resolve_reachable(dest)
   if pid == nil then return end

@@ -175,6 +175,7 @@ local function run(...) return request.without_flush(run_now, ...) end
 ---@return dozor.Row[] rows
 ---@return string? cursor
 function M.query(supervisor, options)
+  core.check_effect "dozor.query"
   options = check.options("options", options, OPTIONS)
   local where = options.where == nil and {} or check_where("options.where", options.where)
   local query = new_query(supervisor, where, options.timeout_ms)
@@ -204,6 +205,7 @@ end
 ---@param options? { timeout_ms: dozor.Time? }
 ---@return integer
 function M.count(supervisor, where, options)
+  core.check_effect "dozor.count"
   options = check.options("options", options, { "timeout_ms" })
   local conditions = where == nil and {} or check_where("where", where)
   return run("count", supervisor, new_query(supervisor, conditions, options.timeout_ms)).count
@@ -230,6 +232,7 @@ end
 ---@return dozor.HistoryRow[] rows
 ---@return integer? cursor
 function M.history(supervisor, id, options)
+  core.check_effect "dozor.history"
   options = check.options("options", options, HISTORY_OPTIONS)
   local query = new_query(supervisor, {}, options.timeout_ms)
   if type(id) ~= "string" or #id < 1 or #id > 255 then check.fail("id", "a string of 1 to 255 bytes", id) end

@@ -237,6 +237,15 @@ function core.request_codes() end
 ---them except replies.
 function core.hold_outgoing() end
 
+---Makes this process call `hook` before it sends a message or a request, or spawns a process. The hook may
+---raise an error, but cannot wait. All processes of a worker must give the same function.
+---@param hook? fun(name: string) gets the name of the function that would have the effect; nil turns it off
+function core.set_effect_hook(hook) end
+
+---Calls this process's effect hook, if it has one.
+---@param name string
+function core.check_effect(name) end
+
 ---While this setting is on, a wait releases none of the messages that `hold_outgoing` holds back.
 ---@param is_on boolean?
 ---@return boolean? previous nil if messages are not being held back; the call then has no effect

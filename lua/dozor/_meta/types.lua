@@ -947,7 +947,7 @@ function Flow.queue(supervisor, id) end
 ---| "noconnection" The process's node is not connected, or the connection was lost.
 ---| "noproc" The process does not exist. For an address: the child is stopped.
 ---| "not_cancellable" The workflow's definition has `cancellable = false`.
----| "not_deterministic" In a test, a replay of a workflow differed from its first run.
+---| "not_deterministic" A workflow's `run` had an effect outside a step, or a test's replay differed.
 ---| "not_found" The entity has not been created, or the child has no saved state.
 ---| "not_in_simulation" The operation is not available under `dozor test` or `dozor sim`.
 ---| "not_started" The workflow has not been started.

@@ -25,10 +25,9 @@ local ONE_ARGUMENT = "an operation has at most one argument; write :%s { a = ...
 local NO_ASSIGNMENT = "cannot assign to '%s' through a reference; call an operation that changes it"
 local UNSENDABLE = "a reference cannot be sent or saved; use the id, and make a new reference from it"
 
---- The function that sends a message, for each kind of reference. workflow/rehearsal.lua replaces them.
+--- The function that sends a message, for each kind of reference.
 ---@type table<"ref"|"queue", fun(address: dozor.Address, message: any, options: any): any>
 local senders = {}
-M.senders = senders
 
 local function fail(text, ...) errors.raise("bad_argument", text:format(...), { argument = "argument" }) end
 
@@ -76,6 +75,7 @@ local function repeatable_sender()
 end
 
 function senders.ref(address, message, options)
+  core.check_effect "dozor.ref"
   local timeout_ms = options or nil
   if type(options) == "table" then
     if options.retry or options.id then return process.call(address, message, options) end
@@ -117,6 +117,7 @@ local function check_message(address, message)
 end
 
 function senders.queue(address, message, options)
+  core.check_effect "dozor.queue"
   check_message(address, message)
   process.enqueue(address, message, options or nil)
 end

@@ -10,7 +10,6 @@ local durable = require "dozor.store.durable"
 local journals = require "dozor.workflow.journal"
 local nodes = require "dozor.operate.nodes"
 local paths = require "dozor.runtime.path"
-local rehearsal = require "dozor.workflow.rehearsal"
 local replays = require "dozor.workflow.replay"
 local settings = require "dozor.runtime.settings"
 local uv = require "dozor.uv"
@@ -165,7 +164,7 @@ local function bug_in(record, behavior)
   if not record.rows then return LACKS_ROWS end
   local workflow = { id = paths.last(record.path), open_step = record.workflow.dozor_run.step }
   local replay = replays.new(definition, journals.of(record.rows), workflow)
-  local command = rehearsal.resume(replay, 0)
+  local command = replay:resume()
   return command.kind == "bug" and command.value or unusable_data(replay, command)
 end
 

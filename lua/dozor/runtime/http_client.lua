@@ -353,6 +353,7 @@ function M.send_unmeasured(options) return send(read_request(options)) end
 ---@param options string|dozor.ClientRequest
 ---@return dozor.ClientResponse
 function M.request(options)
+  core.check_effect "dozor.http.request"
   local request = read_request(options)
   settings.catch_up()
   if core.simulated and not M.handler then

@@ -27,6 +27,15 @@ function M.line_in(fn, co)
   end
 end
 
+local function run_file(fn, name)
+  local value = fn(name)
+  return value -- not a tail call, so that is_in_file finds this function on the stack
+end
+
+--- Whether the running coroutine is loading a module or a behaviour.
+---@return boolean
+function M.is_in_file() return M.line_in(run_file) ~= nil end
+
 local function is_loading(load)
   return (load.process == nil or core.alive_local(load.process)) and M.line_in(load.fn, load.coroutine)
 end
@@ -54,7 +63,7 @@ function M.once(loaded)
 
   local function load(name, fn)
     local function call()
-      local value = fn(name)
+      local value = run_file(fn, name)
       return value -- not a tail call, so that is_loading finds `call` on the stack
     end
     loads[name] = { process = core.current(), coroutine = running(), fn = call }

@@ -16,9 +16,9 @@ M.identified_calls = setmetatable({}, { __mode = "v" })
 ---@type table<dozor.Pid, dozor.workflow.Attempt>
 M.attempts = setmetatable({}, { __mode = "v" })
 
---- The coroutines in which the `run` of a workflow is executed.
----@type table<thread, true>
-M.runs = setmetatable({}, { __mode = "k" })
+--- The replays that are executing the `run` of a workflow, keyed by the pid of their process.
+---@type table<dozor.Pid, dozor.workflow.Replay>
+M.replays = setmetatable({}, { __mode = "v" })
 
 local retain_outgoing = core.retain_outgoing
 

@@ -129,6 +129,7 @@ end
 
 --- Begins an operation. Returns the socket's state and the start time, which is 0 if there is no timeout.
 local function begin(sock)
+  core.check_effect "LuaSocket"
   gate.pass()
   calls = calls + OPERATION_COST
   yield_if_due()

@@ -6,6 +6,7 @@ local core = require "dozor.core"
 local check = require "dozor.check"
 local commands = require "dozor.workflow.commands"
 local errors = require "dozor.runtime.errors"
+local loading = require "dozor.runtime.loading"
 local operations = require "dozor.failover.child.operations"
 local process = require "dozor.process"
 local references = require "dozor.entity.references"
@@ -30,7 +31,7 @@ local copy = values.copy
 ---@field used_count integer
 ---@field failures table<table, dozor.workflow.Row> the errors that steps have raised
 ---@field traceback? string of a bug that is passing through `flow.try`
----@field bug? table a wrong use of `flow` from another coroutine
+---@field bug? table an effect outside a step, or a wrong use of `flow` from another coroutine
 local Replay = {}
 Replay.__index = Replay
 
@@ -326,16 +327,34 @@ function M.new(definition, journal, workflow)
   replay.state = M.initial_state(definition, journal.start.input)
   if definition.fields then restrict(replay.state, definition.fields) end
   replay.thread = coroutine.create(function() return run_from_top(replay, workflow.id) end)
-  request.runs[replay.thread] = true
   return setmetatable(replay, Replay)
 end
 
 local NOT_A_STEP = "run has called coroutine.yield; use flow.sleep or flow.wait"
+local EFFECT = "run calls %s outside a step, so every replay would repeat it; use flow.ref, flow.queue or "
+  .. "flow.step"
+
+--- Refuses an effect of `run`. The replay ends as a bug even if `run` catches the error. A second effect ends
+--- the process, because `run` may be retrying in a loop. A replay does not load a module again, so the code
+--- at the top level of a module is exempt.
+local function refuse_effect(name)
+  if loading.is_in_file() then return end
+  local replay = request.replays[core.self()]
+  if replay.bug then core.exit(replay.bug) end
+  local err = core.make_error("not_deterministic", EFFECT:format(name))
+  replay.bug = bug_of(err, debug.traceback(nil, 2)).value
+  error(err, 0)
+end
 
 --- Runs `run` until its next command. The journal must have the outcome of the previous one.
 ---@return dozor.workflow.Command
 function Replay:resume()
+  local me = core.self()
+  request.replays[me] = self
+  core.set_effect_hook(refuse_effect)
   local ok, command = coroutine.resume(self.thread)
+  core.set_effect_hook(nil)
+  request.replays[me] = nil
   if self.bug then return { kind = "bug", value = self.bug } end
   if not ok then return bug_of(command, debug.traceback(self.thread)) end
   if type(command) == "table" and command.kind then return command end

@@ -376,8 +376,6 @@ for what, fn in pairs {
   ["state.created"] = function(_, state) state.created = os.time() end,
   ["state.lucky"] = function(_, state) state.lucky = math.random() end,
   ["state.paid"] = function(flow, state) flow.step("pay", function() state.paid = true end) end,
-  ["dozor.call outside a step"] = function() pcall(dozor.call, STOCK, "take") end,
-  ["dozor.enqueue outside a step"] = function() dozor.enqueue(STOCK, "note") end,
   ["the message of the step 'log'"] = function(flow) flow.enqueue("log", STOCK, dozor.wall_ms()) end,
 } do
   test("dozor test catches a run that is not deterministic in " .. what, function()
@@ -387,6 +385,44 @@ for what, fn in pairs {
     test.equal({ err.code, err.message:find(what, 1, true) ~= nil }, { "not_deterministic", true })
   end)
 end
+
+local cast = dozor.cast
+for name, effect in pairs {
+  call = function() repeat until pcall(dozor.call, STOCK, "take") end,
+  call_all = function() dozor.call_all({ STOCK }, "take") end,
+  cast = function() pcall(cast, STOCK, "note") end,
+  count = function() dozor.count "stock" end,
+  enqueue = function() coroutine.resume(coroutine.create(dozor.enqueue), STOCK, "note") end,
+  history = function() dozor.history("stock", "main") end,
+  ["http.request"] = function() pcall(dozor.http.request, "http://127.0.0.1/") end,
+  pg = function() dozor.pg.new("postgresql://"):query "SELECT 1" end,
+  query = function() dozor.query "stock" end,
+  queue = function() dozor.queue("stock", "main"):note() end,
+  send = function() ("ab"):gsub(".", function() pcall(dozor.send, STOCK, "note") end) end,
+  send_after = function() dozor.send_after(1, STOCK, "note") end,
+  spawn = function() dozor.spawn(function() cast(STOCK, "note") end) end,
+} do
+  test(("dozor.%s outside a step has no effect, and the workflow waits for new code"):format(name), function()
+    test.expect_crash "not_deterministic"
+    start(effect)
+    local workflow = await().workflow
+    test.equal({ workflow.status, workflow.error.code }, { "waiting", "not_deterministic" })
+    test.equal(workflow.error.message:match "calls dozor.(%S+) outside a step", name)
+    W.run = function() end
+    test.equal(ended().workflow.status, "done")
+    test.equal(dozor.call(STOCK, "get"), { taken = 0, notes = {} })
+  end)
+end
+
+test("run may log, count and load a module that makes a call", function()
+  package.preload.first_ticket = function() return dozor.call(STOCK, "take") end
+  start(function()
+    dozor.log.info "running"
+    dozor.metrics.counter("runs_total"):inc()
+    return require "first_ticket"
+  end)
+  test.equal(ended().workflow.result, 1)
+end)
 
 for code, result in pairs { too_large = ("x"):rep(1100000), bad_message = require("ffi").new "int[2]" } do
   test("a result that cannot be saved fails its step at once with " .. code, function()

@@ -102,10 +102,14 @@ local function kind_of(value)
   return "module"
 end
 
---- Returns the error messages for a behaviour's table.
+--- Returns the error messages for a behaviour's table, and prints its warnings.
 local function problems_of(path, value)
   local problems = {}
   behaviors.check_behavior(path, value, function(err) problems[#problems + 1] = err.message end)
+  local entity = rawget(value, behaviors.ENTITY)
+  for _, warning in ipairs(entity and entity.warnings or {}) do
+    io.stderr:write(("dozor: %s: warning: %s\n"):format(path, warning))
+  end
   return problems
 end
 

@@ -97,6 +97,21 @@ local function read_names(argument, list, known, noun)
   return util.set_of(list)
 end
 
+--- A method with the name of a callback would be an operation that nobody calls. `upgrade` and `terminate`
+--- are plausible operations too, so they only get the warnings that this function returns.
+local function check_callback_names(methods, options)
+  local warnings = {}
+  for _, name in ipairs(CALLBACKS) do
+    if methods[name] then
+      local text = "the method '%s' is an operation, and does not run as a callback; write "
+        .. "dozor.entity(Class, { %s = function ... end }), or give the operation another name"
+      if name ~= "upgrade" and name ~= "terminate" then fail("class", text, name, name) end
+      if not options[name] then table.insert(warnings, text:format(name, name)) end
+    end
+  end
+  return warnings
+end
+
 local function read_operations(methods, options)
   local names, accepts = util.sorted_keys(methods), options.accepts or {}
   if type(accepts) ~= "table" then
@@ -334,6 +349,7 @@ function M.entity(class, options)
   local initial = copy(shape.saved, 0)
   core.pack(initial, "class") -- raises for a value that cannot be saved
   local entity = { has_created_by = options.created_by ~= nil, initial_digest = core.digest(initial) }
+  entity.warnings = check_callback_names(shape.methods, options)
   entity.operations, entity.names = read_operations(shape.methods, options)
   if options.history ~= nil then
     durable.check_history("options.history", options.history)

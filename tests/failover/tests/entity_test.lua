@@ -164,6 +164,9 @@ test("a mistake in a class or its options is refused at once", function()
     test.raises(text, dozor.entity, class(), options)
   end
   test.raises("must end with `return dozor.entity(Class)`", dozor.behaviors.register, "bare", class())
+  for _, name in ipairs { "init", "restored", "before_move", "handle_info" } do
+    test.raises(("the method '%s' is an operation"):format(name), dozor.entity, { [name] = print })
+  end
   test.raises("self.id is the entity's id", dozor.entity, { id = "" })
   test.raises("class.on.click: a function cannot be sent", dozor.entity, { on = { click = print } })
   test.raises("balanse", dozor.behaviors.register, "indexed", dozor.entity(class(), { indexes = { { "balanse" } } }))

@@ -37,6 +37,18 @@ static void each_kind_of_file_is_recognized(void **state)
     good(c, "return function(n) return { children = {} } end", "function; not called");
 }
 
+static void operation_with_the_name_of_a_callback_gets_a_warning(void **state)
+{
+    struct command *c = *state;
+    files_write(&c->files, "plan.lua",
+                "return require('dozor').entity { upgrade = print, terminate = print }");
+    expect_run(c, "~/plan.lua", 0);
+    expect_text(c->captured.err, "plan.lua: warning: the method 'upgrade' is an operation");
+    expect_text(c->captured.err, "plan.lua: warning: the method 'terminate' is an operation");
+    good(c, "return require('dozor').entity({ upgrade = print }, { upgrade = print, version = 2 })",
+         "ok (behaviour)");
+}
+
 static void script_is_compiled_but_not_run(void **state)
 {
     struct command *c = *state;
@@ -227,6 +239,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         TEST(each_kind_of_file_is_recognized),
+        TEST(operation_with_the_name_of_a_callback_gets_a_warning),
         TEST(script_is_compiled_but_not_run),
         TEST(callback_names_and_types_are_checked),
         TEST(behavior_may_have_extra_functions_and_values),

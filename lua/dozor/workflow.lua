@@ -15,6 +15,7 @@ local operations = require "dozor.failover.child.operations"
 local owners = require "dozor.failover.child.owner"
 local path = require "dozor.runtime.path"
 local process = require "dozor.process"
+local refusals = require "dozor.failover.child.refusals"
 local replays = require "dozor.workflow.replay"
 local request_ids = require "dozor.failover.child.request_ids"
 local retention = require "dozor.workflow.retention"
@@ -174,7 +175,7 @@ end
 
 local function on_call(definition, message, state, from)
   local request, err = read(definition, state, message)
-  if not request then return refuse(err) end
+  if not request then return refuse(refusals.of_schema(assert(err))) end
   local operation = request.operation
   if operation ~= "start" and not (state.workflow and state.workflow.status) then
     return refuse(NOT_STARTED)

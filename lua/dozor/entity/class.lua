@@ -13,6 +13,7 @@ local mistakes = require "dozor.runtime.mistakes"
 local operations = require "dozor.failover.child.operations"
 local owner = require "dozor.failover.child.owner"
 local redaction = require "dozor.runtime.redaction"
+local refusals = require "dozor.failover.child.refusals"
 local schema = require "dozor.runtime.schema"
 local spelling = require "dozor.runtime.spelling"
 local turn = require "dozor.failover.child.turn"
@@ -288,7 +289,7 @@ local function dispatch(entity, self, message, context)
   local operation = entity.operations[name]
   if not operation then return refuse_unknown(entity, message) end
   local err = operation.error_of and operation.error_of(argument)
-  if err then return refuse(err) end
+  if err then return refuse(refusals.of_schema(err)) end
   if operation.creation == "requires" and not assert(owner.find_current()).saved_value then
     return refuse_missing(self)
   end

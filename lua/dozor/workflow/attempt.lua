@@ -5,6 +5,7 @@
 local core = require "dozor.core"
 local address = require "dozor.failover.caller.address"
 local client = require "dozor.store.client"
+local commands = require "dozor.workflow.commands"
 local errors = require "dozor.runtime.errors"
 local mistakes = require "dozor.runtime.mistakes"
 local process = require "dozor.process"
@@ -126,6 +127,7 @@ local function run_call(attempt, task, key)
   call.message = command.message
   call.caller = attempt.workflow
   call.first_sent_at = task.uncertain_since
+  call.fits_schema = commands.fits_schema(command) or nil
   call.saves_refusal = task.attempts > 1 or nil
   local ok, result = pcall(address.call_for_step, command.address, call)
   if ok then return success(attempt, result) end

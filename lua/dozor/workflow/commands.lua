@@ -192,6 +192,14 @@ local function refusal_of(command)
   return err
 end
 
+--- Whether this node has the code of a call's receiver, and that code accepts the message.
+---@param command dozor.workflow.Command
+---@return boolean
+function M.fits_schema(command)
+  local ok, err = pcall(refusal_of, command)
+  return ok and not err and receiver_of(path.parse_address(command.address)) ~= nil
+end
+
 -- ----------------------------------------------------------------------------------------------- children --
 
 local function prepare_children(command)

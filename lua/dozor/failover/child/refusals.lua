@@ -5,6 +5,7 @@
 
 local core = require "dozor.core"
 local commit = require "dozor.failover.child.commit"
+local identified_calls = require("dozor.runtime.request").identified_calls
 local log = require "dozor.log"
 local process = require "dozor.process"
 local turn = require "dozor.failover.child.turn"
@@ -21,6 +22,18 @@ function M.note(owner, err)
   if not core.exports_spans then return end
   local is_name = running.refusal.code:find "^[%a_][%w_]*$" -- any other text may quote a client's data
   core.describe_span(nil, "dozor.rejection", is_name and running.refusal.code or "other")
+end
+
+--- Returns the refusal for an error that a schema has found in the running turn's message. If a workflow has
+--- sent it, and the code on that workflow's node accepts it, the two nodes run different releases. The call
+--- is then unhandled, like that of a new operation: its refusal is not saved, and the workflow retries it.
+---@param err { code: string, message: string, field: string? }
+---@return { code: string, message: string }
+function M.of_schema(err)
+  local call = identified_calls[core.handled_from()]
+  if not (call and call.fits_schema and err.code == "invalid_input") then return err end
+  local text = "the code on %s refuses an argument that the caller's code accepts (invalid_input: %s)"
+  return { code = "unhandled_call", message = text:format(core.node(), err.message), field = err.field }
 end
 
 local function changed_field(owner, value)

@@ -58,6 +58,7 @@ local NOT_APPLIED, KEEP_NOT_APPLIED_MS = "\192", 366 * 24 * 3600 * 1000
 ---@field caller? string the caller's path, for the history
 ---@field is_step? true the caller is a workflow's step
 ---@field saves_refusal? true a delayed earlier attempt of that step must not succeed after this refusal
+---@field fits_schema? true the code on that step's node accepts the message; see refusals.of_schema
 ---@field sender? string describes the caller, if a failure may run its code again with a new id
 
 ---@class dozor.failover.IdentifiedCall
@@ -68,6 +69,7 @@ local NOT_APPLIED, KEEP_NOT_APPLIED_MS = "\192", 366 * 24 * 3600 * 1000
 ---@field from dozor.From
 ---@field receipt? string set by the first reply
 ---@field saves_refusal? true
+---@field fits_schema? true
 ---@field uses_id? boolean the first reply must be saved even if nothing has changed
 ---@field is_read? true the reply is never saved with an automatic id
 ---@field deferred_at? number on the clock of `core.now`
@@ -345,6 +347,7 @@ function M.handle_call(owner, request, from)
     call.keep_ms = owner.keep_ids_ms or KEEP_IDS_MS
     call.digest = core.digest(request.message)
     call.saves_refusal = request.saves_refusal
+    call.fits_schema = request.fits_schema
   end
   if not request.new_id then
     local is_answered, reply = answer_repeat(call, request)

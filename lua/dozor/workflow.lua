@@ -29,6 +29,7 @@ local SMALL_SIGNAL_BYTES = 64 * 1024
 local NOT_STARTED = { code = "not_started", message = "the workflow has not been started" }
 local IS_ORDERED = util.set_of { "cancel", "resume", "retry" }
 local READS = util.set_of { "get", "await", "result" }
+local ALWAYS_FINISHES = util.set_of { "retry", "forget", "expire" } -- even if they have listed no action
 
 --- No later attempt of a durable message could overcome these refusals, so they are only logged.
 local IS_OBSOLETE = util.set_of { "already_finished", "not_started", "not_cancellable" }
@@ -81,6 +82,9 @@ end
 
 function handle.forget(turn) turn.run.forgets_at_end = true end
 
+--- The end of the turn applies a changed `keep_ms`; see failover/coordinator/expiry.lua.
+function handle.expire() end
+
 --- Returns the task of the current step that has started this child.
 local function task_of_child(run, child)
   local step = run.step
@@ -101,7 +105,7 @@ end
 --- their sender, and nobody else can send them.
 local function read_internal(definition, workflow, message)
   local kind, current = message[INTERNAL], assert(owners.find_current())
-  if kind == "abort" then return { operation = "abort" } end
+  if kind == "abort" or kind == "expire" then return { operation = kind } end
   local delivered = current.turn and current.turn.message
   local sender = delivered and delivered.sender ~= delivered.id and delivered.sender
   if sender and kind == "outcome" then
@@ -139,10 +143,10 @@ end
 --- Runs the turn of a request that may change the workflow. Returns its refusal.
 local function change(definition, state, request, sent_at)
   local turn, operation = driver.begin(definition, state), request.operation
-  if operation == "abort" and not turn.workflow.status then return NOT_STARTED end
+  if (operation == "abort" or operation == "expire") and not turn.workflow.status then return NOT_STARTED end
   local err = handle[operation](turn, request, sent_at or turn.now)
   if err then return err end
-  if turn.actions[1] or operation == "retry" or operation == "forget" then driver.finish(turn) end
+  if turn.actions[1] or ALWAYS_FINISHES[operation] then driver.finish(turn) end
 end
 
 local function defer(state, request, from)
@@ -231,7 +235,8 @@ local function on_info(definition, message, state)
   end
 end
 
---- `terminate_child` removes the alarm, and a move leaves it for a second later.
+--- `terminate_child` removes the alarm, and a move leaves it for a second later. A changed `keep_ms` may need
+--- an earlier one.
 local function on_restored(definition, state)
   local workflow, owner, now = state.workflow, assert(owners.find_current()), core.wall_ms()
   if not workflow then return end
@@ -241,15 +246,14 @@ local function on_restored(definition, state)
     workflow.dozor_run.forget_at = alarm and alarm.at
   end
   local run = workflow.dozor_run
-  if run.is_moving then
+  local keep_ms = machine.HAS_ENDED[workflow.status] and definition.keep_ms or nil
+  local expires_at = math.ceil(math.max(retention.expires_at(workflow, keep_ms), now))
+  if run.is_moving or expires_at < (run.wake_at or math.huge) then
+    run.wake_at = run.is_moving and math.floor(now) or expires_at
     run.is_moving = nil
-    run.wake_at = math.floor(now)
     if alarm then process.cancel_alarm(driver.ALARM) end
   elseif alarm then
     return
-  elseif definition.keep_ms and not machine.is_unfinished(workflow) then
-    run.wake_at = run.wake_at or math.ceil(now + definition.keep_ms)
-    run.forget_at = run.forget_at or run.wake_at
   end
   driver.set_alarm(owner, workflow)
 end

@@ -166,6 +166,19 @@ new_code_is_replayed_before_it_is_loaded() {
   prints '"new"'
 }
 
+a_reload_applies_keep_ms_to_finished_workflows() {
+  start_shop
+  begin orders o 2
+  run 0 "$dozor" call orders/o1 '{ signal = "payment" }'
+  run 0 "$dozor" call orders/o1 result
+  order behaviors/order.lua "" "keep_ms = 0,"
+  run 0 "$dozor" reload order
+  one_is_left() { [ "$("$dozor" shell <<<'dozor.count "orders"')" = 1 ]; }
+  wait_until 20 one_is_left || fail "the finished workflow is still there"
+  run 0 "$dozor" state ls
+  expect out orders/o2 && lacks keep_ms
+}
+
 why_explains_a_workflow_and_status_finds_a_lost_child() {
   start_shop
   begin rollouts r 1
@@ -252,6 +265,7 @@ many_workflows_are_counted_checked_and_retried() {
 run_tests \
   failed_and_stuck_workflows_are_listed_and_retried \
   new_code_is_replayed_before_it_is_loaded \
+  a_reload_applies_keep_ms_to_finished_workflows \
   no_child_is_missed_while_others_leave \
   why_explains_a_workflow_and_status_finds_a_lost_child
 [ "${2:-}" != long ] || run_tests a_run_that_never_returns_ends_the_check many_workflows_are_counted_checked_and_retried

@@ -285,6 +285,14 @@ function M.compile(name, source, path, overrides)
   return value
 end
 
+--- Returns how long a finished workflow is kept, which may be infinite, or nil for any other behaviour.
+---@param behavior table|function
+---@return number?
+function M.keep_ms_of(behavior)
+  local workflow = type(behavior) == "table" and rawget(behavior, M.WORKFLOW)
+  if workflow then return workflow.keep_ms or math.huge end
+end
+
 --- Reloads the behaviour's file if it has changed. Running processes keep their code. Processes that start
 --- later, on any worker of this node, get the new code. If the new code fails to load, the error is raised
 --- and the old code stays in use.
@@ -293,9 +301,12 @@ end
 function M.reload(name)
   local source, path = M.changed_file(name)
   if not source then return false end
-  M.compile(name, source, assert(path))
+  local keep_ms = M.keep_ms_of(M.compile(name, source, assert(path)))
   local _, earlier = core.behavior_find(name)
   settings.renew(name, source, earlier)
+  if keep_ms and ports.coordinator.runs() then
+    ports.coordinator.call("note_reload", { behavior = name, keep_ms = keep_ms })
+  end
   return true
 end
 

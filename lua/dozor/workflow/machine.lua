@@ -41,7 +41,7 @@ M.HAS_ENDED = HAS_ENDED
 ---@field is_final? true the workflow has been aborted, or its history has been redacted
 ---@field has_final_step? true the workflow has failed, but not in a step that `retry` can repeat
 ---@field forgets_at_end? true
----@field forget_at? number
+---@field forget_at? number when an unstarted workflow is deleted, or a finished one at the earliest
 ---@field redacting? { after: integer, through: integer } the rows that `history.redact` has yet to change
 ---@field wake_at? number the time of the alarm
 ---@field is_moving? true the last process has left work for the next one

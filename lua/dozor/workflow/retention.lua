@@ -1,6 +1,7 @@
 --- retention.lua - decides how long a workflow's record, its history and its children are kept.
 
 local client = require "dozor.store.client"
+local coordinator = require "dozor.failover.caller.coordinator"
 local history = require "dozor.failover.child.history"
 local machine = require "dozor.workflow.machine"
 local operations = require "dozor.store.operations"
@@ -127,15 +128,36 @@ local function forget_children(run)
   return true
 end
 
+--- Returns when a finished workflow is deleted: once this `keep_ms` has passed, and also the one under which
+--- it has ended, so that a rollback deletes nothing early.
+---@param workflow dozor.workflow.Saved
+---@param keep_ms? number nil keeps the workflow
+---@return number
+function M.expires_at(workflow, keep_ms)
+  return math.max((workflow.ended_at or 0) + (keep_ms or math.huge), workflow.dozor_run.forget_at or 0)
+end
+
+--- Before a deletion, checks whether the code on another node would keep the workflow for longer.
+local function time_to_forget(turn)
+  local workflow, run, keep_ms = turn.workflow, turn.run, turn.definition.keep_ms
+  if run.forgets_at_end then return turn.now end
+  if not workflow.status then return run.forget_at or math.huge end
+  local has_just_ended = (workflow.ended_at or turn.now) == turn.now -- dozor 0.2 saved no time
+  if keep_ms and has_just_ended then run.forget_at = run.forget_at or turn.now + keep_ms end
+  local at = M.expires_at(workflow, keep_ms)
+  if at > turn.now or turn.owner.is_listed or not turn.owner.is_unit then return at end
+  local supervisor = path.parse_address("<@" .. turn.owner.key .. ">")
+  return M.expires_at(workflow, coordinator.call("keep_ms", supervisor))
+end
+
 --- Forgets the workflow if its time has come. Returns when its record or its history next needs a turn.
 ---@param turn dozor.workflow.Turn
 ---@return number
 function M.settle(turn)
-  local workflow, run, keep_ms = turn.workflow, turn.run, turn.definition.keep_ms
+  local workflow, run = turn.workflow, turn.run
   local redact_at = run.redacting and turn.now or math.huge
   if machine.is_unfinished(workflow) then return redact_at end
-  if workflow.status then run.forget_at = keep_ms and (run.forget_at or turn.now + keep_ms) end
-  local forget_at = run.forgets_at_end and turn.now or run.forget_at or math.huge
+  local forget_at = time_to_forget(turn)
   if forget_at > turn.now then return math.min(forget_at, redact_at) end
   if not forget_children(run) then return turn.now end
   process.forget()

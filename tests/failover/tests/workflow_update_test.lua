@@ -2,6 +2,7 @@
 --- gift_stock and gift_order.
 
 local dozor = require "dozor"
+local store = require "dozor.store.client"
 local test = require "dozor.test"
 local W = require "workflows"
 
@@ -33,4 +34,73 @@ test("invalid_input is final if the operation raises it, or if the workflow's no
   dozor.supervisor.start_shared(gifts "gift_stock")
   W.ref("2"):start { count = 0 }
   test.equal(W.ended("2").workflow.error.code, "invalid_input")
+end)
+
+-- keep_ms
+
+local function kept_for(seconds) return dozor.workflow { keep_ms = seconds and seconds * 1000 or nil, run = function() end } end
+
+-- Each case has the keep_ms of its releases in seconds, which are deployed 10 s apart, and the workflow's lifetime.
+for name, case in pairs {
+  lengthened = { 30, 60, lifetime = 60 },
+  shortened = { 60, 30, lifetime = 60 },
+  removed = { 30, false },
+  added = { false, 30, lifetime = 30 },
+  ["added and rolled back"] = { false, 30, false },
+  ["added and shortened"] = { false, 90, 30, lifetime = 30 },
+  ["lengthened and rolled back"] = { 15, 90, 15, lifetime = 20 },
+  ["removed and rolled back"] = { 15, false, 15, lifetime = 20 },
+} do
+  test("a finished workflow follows a keep_ms that is " .. name, function()
+    W.start_shared("orders", kept_for(case[1]))
+    W.ref():start()
+    local ended_at = dozor.now()
+    for i = 2, #case do
+      dozor.sleep(10000)
+      W.deploy(kept_for(case[i]))
+    end
+    local function age() return math.floor((dozor.now() - ended_at) / 5000) * 5 end
+    while dozor.count "orders" == 1 and age() < 100 do dozor.sleep(1000) end
+    test.equal(age(), case.lifetime or 100)
+  end)
+end
+
+test("an added keep_ms deletes nothing until every node has it", function()
+  local old = start_old_node(gifts "gift_order")
+  for id = 1, 5 do dozor.ref("gifts", "old" .. id):start() end
+  dozor.supervisor.start_shared(gifts "gift_order")
+  dozor.sleep(70000) -- they go to sleep
+  for id = 1, 5 do
+    dozor.ref("gifts", "old" .. id):get()
+    dozor.ref("gifts", "new" .. id):start()
+  end
+  dozor.sleep(15000)
+  test.equal(dozor.count "gifts", 10)
+  test.crash_node(old)
+  dozor.sleep(20000)
+  test.equal(dozor.count "gifts", 0)
+end)
+
+test("a restart continues the pass for an added keep_ms, and does not repeat it", function()
+  W.start_shared("orders", kept_for(false))
+  W.ref():start()
+  local scan, pages = store.scan, {}
+  function store.scan(name, after, ...)
+    if name ~= "list" then return scan(name, after, ...) end
+    table.insert(pages, after)
+    if #pages == 2 then
+      dozor.supervisor.stop "orders"
+      error { code = "store_unavailable" }
+    end
+    return scan(name, after, ...)
+  end
+  W.deploy(kept_for(3600))
+  dozor.sleep(10000)
+  for _ = 1, 2 do
+    W.start_again "orders"
+    dozor.sleep(10000)
+    dozor.supervisor.stop "orders"
+  end
+  store.scan = scan
+  test.equal(pages, { "orders/", "orders/1", "orders/1" })
 end)

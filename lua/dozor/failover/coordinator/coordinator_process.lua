@@ -11,6 +11,7 @@ local delivery = require "dozor.failover.coordinator.delivery"
 local directory = require "dozor.failover.coordinator.directory"
 local errors = require "dozor.runtime.errors"
 local events = require "dozor.events"
+local expiry = require "dozor.failover.coordinator.expiry"
 local failures = require "dozor.failover.coordinator.failures"
 local handover = require "dozor.failover.coordinator.handover"
 local lease_driver = require "dozor.failover.coordinator.lease_driver"
@@ -240,6 +241,8 @@ function waiting.describe(name)
   return registrations.describe(name)
 end
 
+immediate.keep_ms = expiry.keep_ms
+immediate.note_reload = expiry.note_reload
 immediate.count_restarts = restart_counts.update
 waiting.stop = registrations.stop_everywhere
 

@@ -34,6 +34,7 @@ local GREETING_MS = 1000
 ---@field behavior? string
 ---@field is_durable? boolean nil if this node cannot load the behaviour
 ---@field indexes? string[][]
+---@field keep_ms? number only for a workflow; infinite if its definition has none
 ---@field is_hashed boolean the child's node selector is "hash"
 ---@field needs_nodes boolean|string see `needed_by` in expected_nodes.lua
 ---@field is_temporary boolean

@@ -6,6 +6,7 @@ local behaviors = require "dozor.runtime.behaviors"
 local claims = require "dozor.failover.coordinator.claims"
 local directory = require "dozor.failover.coordinator.directory"
 local expected_nodes = require "dozor.failover.caller.expected_nodes"
+local expiry = require "dozor.failover.coordinator.expiry"
 local failures = require "dozor.failover.coordinator.failures"
 local first_placement = require "dozor.failover.coordinator.first_placement"
 local indexes = require "dozor.failover.coordinator.indexes"
@@ -247,6 +248,7 @@ function M.start_shared(registration)
   lease_driver.start()
   scan.wake()
   if registration.kind == "units" then tasks.start(indexes.build, registration) end
+  if registration.template and registration.template.keep_ms then tasks.start(expiry.watch, registration) end
   if registration.rebalance and registration.kind == "units" then
     tasks.start(mover.keep_balanced, registration)
   end

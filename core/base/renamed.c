@@ -6,13 +6,6 @@
 
 static const struct renamed entries[] = {
     {"ensure", "shared_supervisors"},
-    {"idle_timeout", "idle_timeout_ms"},
-    {"initial_ms", "first_ms"},
-    {"shutdown_timeout", "shutdown_timeout_ms"},
-    {"start_timeout", "start_timeout_ms"},
-    {"--calm", "--calm-ms"},
-    {"--seeds", "--runs"},
-    {"--time", "--time-ms"},
 };
 
 #define COUNT (sizeof entries / sizeof entries[0])

@@ -1,4 +1,4 @@
-/* renamed.h - the options that have been renamed. An old name keeps working, with a warning, until dozor 1.0.
+/* renamed.h - the renamed fields of a cluster config. An old name keeps working, with a warning.
  * Threads: any; pure.
  * Fails:   never. */
 #ifndef BASE_RENAMED_H

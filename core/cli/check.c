@@ -50,14 +50,13 @@ static void print_spec_error(void *ctx, const struct field_error *error)
     cli_fail(EXIT_FAILED, "%s: %s%s: %s", p->path, p->spec, err_name(error->code), error->message);
 }
 
-/* Returns true if the spec is valid in this role, and then warns of the old field names in it. */
+/* Returns true if the spec is valid in this role. */
 static bool accept_spec(const struct place *p, enum sup_role role, const uint8_t *data, size_t len)
 {
     struct sup_spec *spec;
     struct field_error error;
     if (sup_spec_read_as(&spec, role, p->selectors, data, len, &error) != OK)
         return false;
-    cli_warn_old_names(p->path, spec->old_names);
     sup_spec_delete(spec);
     return true;
 }
@@ -300,7 +299,7 @@ static int check_file(const char *path)
 static int check_main(int argc, char **argv)
 {
     int first = 0;
-    int code = cli_parse(&cli_check, argc, argv, NULL, NULL, NULL, &first);
+    int code = cli_parse(&cli_check, argc, argv, NULL, NULL, &first);
     if (code)
         return code < 0 ? 0 : code;
     if (first == argc)

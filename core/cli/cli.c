@@ -82,28 +82,6 @@ static const struct cli_option *find_option(const struct cli_command *command, c
     return NULL;
 }
 
-/* The renamed options of a command line, as sets of base/renamed.h. */
-struct spellings {
-    uint32_t old_names;
-    uint32_t new_names;
-    const struct renamed *mixed; /* an option that was given by both of its names */
-};
-
-/* Like find_option, but also accepts an option's old name. Records which of the two names was used. */
-static const struct cli_option *find_spelling(const struct cli_command *command, const char *name, size_t len,
-                                              struct spellings *used)
-{
-    const struct cli_option *o = find_option(command, name, len);
-    const struct renamed *entry = o ? renamed_find_new(o->name) : renamed_find(name, len);
-    if (!entry)
-        return o;
-    uint32_t *names = o ? &used->new_names : &used->old_names;
-    *names |= renamed_bit(entry);
-    if (used->old_names & used->new_names)
-        used->mixed = entry;
-    return find_option(command, entry->new_name, strlen(entry->new_name));
-}
-
 void cli_warn_old_names(const char *where, uint32_t old_names)
 {
     char text[RENAMED_TEXT_MAX];
@@ -192,20 +170,16 @@ static int parse_option(const struct cli_option *o, void *ctx, const char *sourc
 
 /* Parses one option and its value, given either as --name=value or as --name value. */
 static int parse_one(const struct cli_command *command, int argc, char **argv, void *ctx,
-                     struct cli_host *host, struct spellings *used, int *i)
+                     struct cli_host *host, int *i)
 {
     const char *word = argv[*i];
     const char *equals = strchr(word, '=');
     size_t len = equals ? (size_t)(equals - word) : strlen(word);
-    const struct cli_option *o =
-        used ? find_spelling(command, word, len, used) : find_option(command, word, len);
+    const struct cli_option *o = find_option(command, word, len);
     bool of_host = is_host_option(command, word, len);
     char name[48];
     if (!o && !of_host)
         return unknown_option(command, word, len);
-    if (used && used->mixed)
-        return cli_fail(EXIT_USAGE, "%s is the old name of %s; give only %s", used->mixed->old_name, o->name,
-                        o->name);
     snprintf(name, sizeof name, "%.*s", (int)len, word);
     if (o && !o->value)
         return equals ? cli_fail(EXIT_USAGE, "%s does not take a value", name)
@@ -332,9 +306,8 @@ void cli_warn_misspelt_variables(const struct cli_command *command)
 /* --- commands --- */
 
 int cli_parse(const struct cli_command *command, int argc, char **argv, void *ctx, struct cli_host *host,
-              uint32_t *old_names, int *first)
+              int *first)
 {
-    struct spellings used = {0};
     struct listed listed;
     int i = 0;
     list_options(&listed, command);
@@ -348,7 +321,7 @@ int cli_parse(const struct cli_command *command, int argc, char **argv, void *ct
             return -1;
         }
         mark_given(&listed, argv[i]);
-        int code = parse_one(command, argc, argv, ctx, host, old_names ? &used : NULL, &i);
+        int code = parse_one(command, argc, argv, ctx, host, &i);
         if (code)
             return code;
     }
@@ -357,8 +330,6 @@ int cli_parse(const struct cli_command *command, int argc, char **argv, void *ct
         if (code)
             return code;
     }
-    if (old_names)
-        *old_names = used.old_names;
     *first = i;
     return 0;
 }

@@ -57,11 +57,10 @@ const char *cli_option_name(const struct field *f, char out[static 32]);
 /* Parses an option's value as a whole number from `least` to `most`. Fails with ERR_CONFIG, and sets `why`. */
 int cli_parse_number(uint64_t *out, const char *value, uint64_t least, uint64_t most, struct buf *why);
 /* Parses options up to the first argument that is not an option, and sets *first to that argument's index.
- * `old_names` receives the renamed options (base/renamed.h) that were given by their old name; if it is NULL,
- * those names are unknown. If the command reads variables, they supply the options that were not given.
+ * If the command reads variables, they supply the options that were not given.
  * Returns 0 on success, -1 if help was requested, or an exit code. */
 int cli_parse(const struct cli_command *command, int argc, char **argv, void *ctx, struct cli_host *host,
-              uint32_t *old_names, int *first);
+              int *first);
 /* Writes the name of an option's variable to `name`. Returns its value, or NULL if it is unset or empty. */
 const char *cli_variable(const char *option, char name[static CLI_VARIABLE_MAX]);
 /* Removes the variables of the command's options from the environment, so that subprocesses do not inherit

@@ -73,7 +73,7 @@ static int print_document(const char *behavior, const char *script)
 static int openapi_main(int argc, char **argv)
 {
     int first = 0;
-    int code = cli_parse(&cli_openapi, argc, argv, NULL, NULL, NULL, &first);
+    int code = cli_parse(&cli_openapi, argc, argv, NULL, NULL, &first);
     if (code)
         return code < 0 ? 0 : code;
     if (first == argc)

@@ -597,7 +597,7 @@ static int run_main(int argc, char **argv)
     run.life_fd = -1;
     host_settings_init(&run.host_options.settings);
     cluster_settings_init(&run.cluster);
-    int code = cli_parse(&cli_run, argc, argv, &run, &run.host_options, NULL, &first);
+    int code = cli_parse(&cli_run, argc, argv, &run, &run.host_options, &first);
     if (!code && run.life_fd < 0) /* otherwise the launcher has printed the warnings */
         cli_warn_misspelt_variables(&cli_run);
     if (!code && run.boot_fd >= 0)

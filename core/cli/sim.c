@@ -379,7 +379,6 @@ static int sim_main(int argc, char **argv)
 {
     struct sim sim;
     int first = 0;
-    uint32_t old_names = 0;
     long cpus = sysconf(_SC_NPROCESSORS_ONLN);
     memset(&sim, 0, sizeof sim);
     sim.argc = argc;
@@ -390,9 +389,7 @@ static int sim_main(int argc, char **argv)
     sim.run.storm_ms = 30000;
     sim.run.calm_ms = SIM_CALM_MS;
     sim.run.kinds = SIM_ALL_FAULTS;
-    int code = cli_parse(&cli_sim, argc, argv, &sim, NULL, &old_names, &first);
-    if (!sim.here) /* every run parses the same options again */
-        cli_warn_old_names(NULL, old_names);
+    int code = cli_parse(&cli_sim, argc, argv, &sim, NULL, &first);
     if (!code && first == argc)
         code = cli_fail(EXIT_USAGE, "missing config or script; usage: dozor %s", cli_sim.usage);
     if (!code && first + 1 < argc)

@@ -207,7 +207,7 @@ static int test_main(int argc, char **argv)
     struct tests t = {.filter = ""};
     int first = 0;
     coverage_init(&t.counts);
-    int code = cli_parse(&cli_test, argc, argv, &t, NULL, NULL, &first);
+    int code = cli_parse(&cli_test, argc, argv, &t, NULL, &first);
     if (!code && string_list_push(&t.args, t.filter, strlen(t.filter)))
         code = EXIT_FAILED;
     if (!code && first == argc)

@@ -23,7 +23,7 @@ static int up_main(int argc, char **argv)
     int first = 0;
     memset(&host, 0, sizeof host);
     host_settings_init(&host.settings);
-    int code = cli_parse(&cli_up, argc, argv, NULL, &host, NULL, &first);
+    int code = cli_parse(&cli_up, argc, argv, NULL, &host, &first);
     if (!code && first == argc)
         code = cli_fail(EXIT_USAGE, "missing config file; usage: dozor %s", cli_up.usage);
     if (!code && first + 1 < argc)

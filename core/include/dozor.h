@@ -474,14 +474,8 @@ typedef struct dz_spawn_options {
      * this node, or 10000 on another node. */
     uint64_t timeout_ms;
     /* The mailbox limit in messages and in bytes. 0 selects the default. */
-    union {
-        uint32_t mailbox_limit;
-        uint32_t max_messages DZ_RENAMED("mailbox_limit");
-    };
-    union {
-        uint64_t mailbox_limit_bytes;
-        uint64_t max_bytes DZ_RENAMED("mailbox_limit_bytes");
-    };
+    uint32_t mailbox_limit;
+    uint64_t mailbox_limit_bytes;
     bool own_worker; /* run on a dedicated worker, for code that blocks */
 } dz_spawn_options;
 
@@ -822,10 +816,7 @@ typedef struct dz_native_behavior {
     int (*save)(dz_context *context, const void *state, dz_builder *value);
     /* Overwrites the state from `init` with a value that `save` built. This callback is called before the
      * first message, if the store has a record for the child. */
-    union {
-        int (*load)(dz_context *context, void *state, dz_reader *value);
-        int (*restore)(dz_context *context, void *state, dz_reader *value) DZ_RENAMED("load");
-    };
+    int (*load)(dz_context *context, void *state, dz_reader *value);
     /* The version of the saved value, at most UINT32_MAX; 0 means 1. If the stored record has a newer
      * version, the process fails with saved_by_newer. */
     uint64_t version;
@@ -1065,31 +1056,6 @@ typedef int (*dz_plugin)(dz_host *host);
 DZ_API int dz_host_load_plugin(dz_host *host, const char *path, char **why);
 
 /* ---------------------------------------------------------------------------------------- older names --- */
-
-/* These names of version 0.2 keep their meaning, and will be removed in version 1.0. */
-
-DZ_RENAMED("dz_host_shutdown") static inline void dz_host_stop(dz_host *host, int exit_code)
-{
-    dz_host_shutdown(host, exit_code);
-}
-
-DZ_RENAMED("dz_host_stop_process")
-static inline int dz_host_end(dz_host *host, dz_process process, const dz_builder *reason,
-                              uint64_t timeout_ms, dz_done done, void *ctx)
-{
-    return dz_host_stop_process(host, process, reason, timeout_ms, done, ctx);
-}
-
-DZ_RENAMED("dz_host_find_process") static inline dz_process dz_host_whereis(dz_host *host, const char *name)
-{
-    return dz_host_find_process(host, name);
-}
-
-DZ_RENAMED("dz_context_start_timer")
-static inline int dz_context_send_after(dz_context *context, uint64_t delay_ms, const dz_builder *message)
-{
-    return dz_context_start_timer(context, delay_ms, message, NULL);
-}
 
 /* These names of version 0.3 keep their meaning, and will be removed in a later release. */
 

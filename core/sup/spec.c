@@ -20,11 +20,10 @@ struct spec_reader {
 };
 
 static struct fields *begin_reading(struct spec_reader *reader, const struct selector_names *selectors,
-                                    struct field_error *error, uint32_t *old_names)
+                                    struct field_error *error)
 {
     struct fields *x = &reader->fields;
     fields_init(x, error, ERR_SPEC, "");
-    x->old_names = old_names;
     x->whole = "spec";
     reader->selectors = selectors;
     return x;
@@ -400,9 +399,8 @@ int child_spec_read(struct child_spec **out, const struct sup_spec *parent, cons
 {
     struct spec_reader reader;
     struct read r;
-    uint32_t old_names = 0;
     ASSERT(parent->strategy != SIMPLE_ONE_FOR_ONE);
-    struct fields *x = begin_reading(&reader, parent->selectors, error, &old_names);
+    struct fields *x = begin_reading(&reader, parent->selectors, error);
     struct child_spec *c = mem_alloc(sizeof *c + len);
     if (c == NULL)
         return fields_no_memory(x);
@@ -410,7 +408,6 @@ int child_spec_read(struct child_spec **out, const struct sup_spec *parent, cons
         memcpy(c + 1, data, len);
     read_init(&r, (const uint8_t *)(c + 1), len);
     int err = read_child(x, &r, parent, false, c);
-    c->old_names = old_names;
     if (err != OK)
         child_spec_delete(c);
     else
@@ -784,15 +781,13 @@ int sup_spec_read_as(struct sup_spec **out, enum sup_role role, const struct sel
     struct spec_reader reader;
     struct read r;
     struct sup_spec *spec = NULL;
-    uint32_t old_names = 0;
-    struct fields *x = begin_reading(&reader, selectors, error, &old_names);
+    struct fields *x = begin_reading(&reader, selectors, error);
     read_init(&r, data, len);
     int err = read_supervisor(x, &r, role == ROLE_TREE_UNIT ? ROLE_TREE : role, &spec);
     if (err == OK && role == ROLE_TREE_UNIT)
         err = wrap_tree(x, spec, &spec);
     if (err != OK)
         return err;
-    spec->old_names = old_names;
     spec->selectors = selectors;
     *out = spec;
     return OK;
@@ -810,7 +805,7 @@ int sup_spec_check_as(enum sup_role role, const struct selector_names *selectors
     struct field_error error;
     struct spec_reader reader;
     struct read r, whole;
-    struct fields *x = begin_reading(&reader, selectors, &error, &(uint32_t){0});
+    struct fields *x = begin_reading(&reader, selectors, &error);
     x->on_error = on_error;
     x->ctx = ctx;
     read_init(&r, data, len);

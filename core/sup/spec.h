@@ -61,9 +61,8 @@ enum child_given {
 struct sup_spec;
 
 struct child_spec {
-    uint32_t given;     /* enum child_given */
-    uint32_t old_names; /* as in sup_spec; set only by child_spec_read */
-    char *id;           /* NULL in a child_template */
+    uint32_t given; /* enum child_given */
+    char *id;       /* NULL in a child_template */
     enum child_kind kind;
     char *what;
     struct sup_function function;
@@ -112,9 +111,6 @@ struct sup_spec {
     /* The offset of `node_selector` in `source`, or 0 if absent. Storing the offset avoids scanning all the
      * child specs to find the selector. */
     size_t selector_at;
-    /* The renamed fields (base/renamed.h) that have their old name in this spec, or in a spec within it. Set
-     * only in the outermost spec. */
-    uint32_t old_names;
     /* The names that child_spec_read accepts. Borrowed, and set only in the outermost spec. */
     const struct selector_names *selectors;
 };

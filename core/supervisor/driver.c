@@ -333,7 +333,6 @@ void driver_spawn(struct driver *d, struct thread *t, struct slot *slot, struct 
         refuse_spec(t, slot, m, &error);
         return;
     }
-    info_log_old_names(d, spec->old_names);
     create_process(d, t, slot, m, &spawn, &spec);
     sup_spec_delete(spec); /* NULL if the state machine has taken the spec */
 }

@@ -4,7 +4,6 @@
 #include <string.h>
 #include "base/assert.h"
 #include "base/err.h"
-#include "base/renamed.h"
 #include "proc/request.h"
 #include "proc/send.h"
 #include "sup/place.h"
@@ -699,13 +698,4 @@ void info_log_kill(struct supervisor *s, const struct sup_stop_action *a)
              s->id, "child", path_for_log(s, a->child_id, child), "process", text,
              LOG_NUMBER("shutdown_timeout_ms", c ? number(c->spec->shutdown_ms, TIME_INFINITY, allowed) : ""),
              NULL);
-}
-
-void info_log_old_names(struct driver *d, uint32_t old_names)
-{
-    char text[RENAMED_TEXT_MAX];
-    uint32_t unreported = old_names & ~d->old_names;
-    d->old_names |= old_names;
-    while (unreported)
-        log_warn(d->rt->log, renamed_pop_warning(&unreported, text), NULL);
 }

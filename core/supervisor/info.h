@@ -21,7 +21,5 @@ void info_log_kill(struct supervisor *s, const struct sup_stop_action *kill);
 void info_log_end(struct supervisor *s);
 /* Appends a supervisor's path as shown to users. If a child id is given, appends the id too. */
 int info_append_path(struct buf *out, const struct buf *path, const char *child_id);
-/* Warns of the old field names in a spec (base/renamed.h), once for each name and host. */
-void info_log_old_names(struct driver *d, uint32_t old_names);
 
 #endif

@@ -50,7 +50,6 @@ struct driver {
     struct sup_nodes nodes;
     struct candidate *candidates; /* the result of nodes.get; system thread only */
     size_t candidate_cap;
-    uint32_t old_names;       /* the old field names that have been logged; system thread only */
     _Atomic uint64_t next_id; /* the counter for the ids of unnamed supervisors */
     _Atomic bool gave_up;     /* true if the last root supervisor to exit gave up, false if it was stopped */
     bool child_failed;        /* see driver_child_failed */

@@ -216,7 +216,6 @@ static void perform(struct thread *t, struct supervisor *s, const struct sup_act
         starts_probe(t, s, &a->as.start);
         break;
     case SUP_START:
-        info_log_old_names(s->driver, a->as.start.spec->old_names);
         starts_start(t, s, &a->as.start);
         break;
     case SUP_CANCEL:

@@ -317,47 +317,7 @@ LUA
   expect out "4100 children are always on"
 }
 
-old_field_names_work_with_one_warning_each_also_in_a_saved_spec() {
-  write behaviors/napper.lua <<<'return { durable = true, init = function() return {} end, handle_call = function() return true end }'
-  write behaviors/naps.lua <<<'return { name = "naps", child_template = { behavior = "napper", backoff = { initial_ms = 1 } },
-  idle_timeout = 1 }'
-  write old.lua <<'LUA'
-local dozor = require "dozor"
-local S = dozor.supervisor
-local function await_count(name, count)
-  while S.count_children(name).active ~= count do dozor.sleep(5) end
-end
-S.start_shared { name = "shop", children = {} }
-if arg[1] == "restarted" then
-  await_count("shop", 1)
-  print("saved: " .. S.child("shop", "kept").spec.shutdown_timeout)
-  return dozor.shutdown(0)
-end
-S.start_child("shop", { id = "kept", behavior = "napper", shutdown_timeout = 77 })
-S.start_shared "naps"
-dozor.call(dozor.address("naps", "a"), "wake")
-await_count("naps", 0)
-local stuck = { id = "stuck", start = function() dozor.receive() end, start_timeout = 1 }
-for _ = 1, 2 do print(select(2, pcall(S.start, { children = { stuck } })).code) end
-stuck.start_timeout_ms = 1
-print(select(2, pcall(S.start, { children = { stuck } })).message)
-dozor.shutdown(0)
-LUA
-  run 0 "$dozor" run --store "$work/old" "$work/old.lua"
-  expect out "timeout"
-  expect out "start_timeout is the old name of start_timeout_ms; set only start_timeout_ms"
-  for name in idle start shutdown; do
-    [ "$(grep -c "${name}_timeout has been renamed to ${name}_timeout_ms" "$work/err.log")" = 1 ] || fail "not one warning for $name"
-  done
-  run 0 "$dozor" run --store "$work/old" "$work/old.lua" restarted
-  expect out "saved: 77"
-  run 0 "$dozor" check "$work/behaviors/naps.lua"
-  expect err "naps.lua: warning: idle_timeout has been renamed to idle_timeout_ms"
-  expect err "naps.lua: warning: initial_ms has been renamed to first_ms"
-}
-
 run_tests \
-  old_field_names_work_with_one_warning_each_also_in_a_saved_spec \
   a_shutdown_that_runs_out_of_time_leaves_every_child_always_on \
   misspelt_durable_fields_and_behaviour_names_are_logged \
   what_a_restart_would_lose_is_logged_once_however_late_it_appears \

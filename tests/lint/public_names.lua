@@ -103,7 +103,6 @@ end
 local header = read("core/include/dozor.h"):gsub("/%*.-%*/", "")
 for name in header:gmatch "%f[%w_][dD][zZ]_[%w_]+" do add("c", name) end
 for struct, body in header:gmatch "struct (dz_[%w_]+) (%b{})" do
-  body = body:gsub(" DZ_RENAMED%b()", ""):gsub("union {(.-)};", "%1")
   for member in body:gmatch "([^;]+);" do
     add("c", struct .. "." .. (member:match "%(%*([%w_]+)%)" or member:gsub("%b[]", ""):match "([%w_]+)%s*$"))
   end

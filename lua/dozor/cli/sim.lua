@@ -28,7 +28,6 @@ local NOT_REPLAYED = {
   stop = false,
   seed = true,
   runs = true,
-  seeds = true, -- the old name of --runs
   first = true,
   jobs = true,
 }

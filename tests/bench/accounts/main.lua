@@ -5,7 +5,7 @@ local dozor = require "dozor"
 local suffix = ... == "plain" and "" or "_entity"
 
 for name, behavior in pairs { accounts = "account" .. suffix, jobs = "job" } do
-  dozor.supervisor.start_shared { name = name, child_template = { behavior = behavior }, idle_timeout = 60000 }
+  dozor.supervisor.start_shared { name = name, child_template = { behavior = behavior }, idle_timeout_ms = 60000 }
 end
 
 local web = { port = 0, behavior = "web" .. suffix }

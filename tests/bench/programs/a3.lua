@@ -6,7 +6,7 @@ local database = require "database"
 local scaled = bench.scaled(tonumber((...)))
 local AWAKE, KNOWN, VISITED = scaled(10000), scaled(1000000), scaled(50000)
 dozor.supervisor.start_shared { name = "awake", child_template = { behavior = "account" } }
-dozor.supervisor.start_shared { name = "sleepy", child_template = { behavior = "account" }, idle_timeout = 50 }
+dozor.supervisor.start_shared { name = "sleepy", child_template = { behavior = "account" }, idle_timeout_ms = 50 }
 
 database.add_sleepers("awake", AWAKE)
 database.wake("awake", AWAKE)

@@ -31,7 +31,7 @@ database.sql "SELECT pg_reload_conf()"
 database.sql(("ALTER DATABASE %s SET log_statement = 'all'"):format(database.sql "SELECT current_database()"))
 
 peers.begin()
-dozor.supervisor.start_shared { name = "accounts", child_template = { behavior = "account" }, idle_timeout = 60000 }
+dozor.supervisor.start_shared { name = "accounts", child_template = { behavior = "account" }, idle_timeout_ms = 60000 }
 dozor.call(dozor.address("accounts", "ann"), { pay = 1 })
 
 local pids = { dozor.uv.os_getpid() }

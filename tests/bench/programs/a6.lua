@@ -7,7 +7,7 @@ local scale, _, name = ...
 local N = bench.scaled(tonumber(scale))(200)
 
 database.join(name or "senders")
-dozor.supervisor.start_shared { name = name or "senders", child_template = { behavior = "courier" }, idle_timeout = 60000 }
+dozor.supervisor.start_shared { name = name or "senders", child_template = { behavior = "courier" }, idle_timeout_ms = 60000 }
 if name then
   require("peers").end_with_input()
   dozor.receive "infinity"

@@ -24,7 +24,7 @@ end
 dozor.supervisor.start_shared {
   name = "accounts",
   child_template = { behavior = "account" },
-  idle_timeout = 3600000,
+  idle_timeout_ms = 3600000,
   max_children = 2 * N,
 }
 database.add_sleepers("accounts", N)

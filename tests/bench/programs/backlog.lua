@@ -11,7 +11,7 @@ local LAST_ALARM = "SELECT 1 FROM dozor_record WHERE alarm_at > 0 AND mark IS NU
 local LAST_MESSAGE = "SELECT 1 FROM dozor_message ORDER BY is_parked DESC, receiver DESC, seq DESC LIMIT 1"
 
 local function run(count, accounts, add_backlog, last_item)
-  dozor.supervisor.start_shared { name = "accounts", child_template = { behavior = "saver" }, idle_timeout = 60000, max_children = 2000 }
+  dozor.supervisor.start_shared { name = "accounts", child_template = { behavior = "saver" }, idle_timeout_ms = 60000, max_children = 2000 }
   dozor.call(dozor.address("accounts", "original"), { pay = 7 })
   add_backlog()
   local failed, slowest = 0, 0

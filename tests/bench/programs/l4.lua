@@ -5,7 +5,7 @@ local bench = require "bench"
 local database = require "database"
 local WAKERS, EACH, MEASURE_MS = 32, 200, 5000 * tonumber((...))
 
-dozor.supervisor.start_shared { name = "accounts", child_template = { behavior = "account" }, idle_timeout = 60000 }
+dozor.supervisor.start_shared { name = "accounts", child_template = { behavior = "account" }, idle_timeout_ms = 60000 }
 database.add_sleepers("accounts", WAKERS * EACH)
 local account, balance = dozor.address("accounts", "original"), 7
 

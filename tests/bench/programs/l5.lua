@@ -7,7 +7,7 @@ local scale = tonumber((...))
 local N, MEASURE_MS = bench.scaled(scale)(100000), 10000 * scale
 
 database.join "main"
-dozor.supervisor.start_shared { name = "accounts", child_template = { behavior = "account" }, idle_timeout = 60000 }
+dozor.supervisor.start_shared { name = "accounts", child_template = { behavior = "account" }, idle_timeout_ms = 60000 }
 database.add_sleepers("accounts", N)
 database.sql([[INSERT INTO dozor_message (is_parked, receiver, sender, id, attempts, retry_at, cause, is_json, body)
   SELECT true, convert_to('accounts/' || n, 'UTF8'), 'accounts/original', convert_to(gen_random_uuid()::text, 'UTF8'),

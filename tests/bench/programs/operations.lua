@@ -10,7 +10,7 @@ local CALLERS = 64
 local ACCOUNTS = scaled(3000)
 local WARM_UP = scaled(500)
 
-dozor.supervisor.start_shared { name = "accounts", child_template = { behavior = "account" }, idle_timeout = 60000 }
+dozor.supervisor.start_shared { name = "accounts", child_template = { behavior = "account" }, idle_timeout_ms = 60000 }
 
 local children = {}
 for i = 1, CALLERS do children[i] = { id = tostring(i), behavior = "driver", args = { i } } end

@@ -30,27 +30,10 @@ static void names_have_from_1_to_255_bytes(void **state)
     assert_false(api_is_name(name) || api_is_name("") || api_is_name(NULL));
 }
 
-#pragma GCC diagnostic ignored "-Wdeprecated-declarations"
-static void older_names_keep_their_meaning(void **state)
-{
-    struct hosted *f = *state;
-    dz_process recorder = hosted_recorder(f);
-    assert_int_equal(offsetof(dz_native_behavior, restore), offsetof(dz_native_behavior, load));
-    dz_spawn_options options = {.max_messages = 3, .max_bytes = 4};
-    assert_true(options.mailbox_limit == 3 && options.mailbox_limit_bytes == 4);
-    assert_true(dz_process_equal(dz_host_whereis(f->host, "recorder"), recorder));
-    assert_int_equal(
-        hosted_wait(f, dz_host_end(f->host, recorder, NULL, 30000, dz_answer_done, f->answer), NULL), 0);
-    assert_true(dz_process_is_none(dz_host_whereis(f->host, "recorder")));
-    dz_host_stop(f->host, 7);
-    assert_int_equal(dz_host_wait(f->host), 7);
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         HOSTED_NEW(registering_a_name_again_succeeds_only_with_the_same_value),
-        HOSTED(older_names_keep_their_meaning),
         cmocka_unit_test(names_have_from_1_to_255_bytes),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -7,21 +7,20 @@
 static void only_a_whole_old_name_is_found(void **state)
 {
     (void)state;
-    assert_string_equal(renamed_find("--time=5", 6)->new_name, "--time-ms");
-    assert_ptr_equal(renamed_find_new("--time-ms"), renamed_find("--time", 6));
-    assert_null(renamed_find("--time", 5));
-    assert_null(renamed_find("--time-ms", 9));
-    assert_null(renamed_find_new("--time"));
+    assert_string_equal(renamed_find("ensured", 6)->new_name, "shared_supervisors");
+    assert_ptr_equal(renamed_find_new("shared_supervisors"), renamed_find("ensure", 6));
+    assert_null(renamed_find("ensure", 5));
+    assert_null(renamed_find("ensured", 7));
+    assert_null(renamed_find_new("ensure"));
 }
 
 static void each_entry_of_a_set_has_one_warning(void **state)
 {
     char text[RENAMED_TEXT_MAX];
-    uint32_t set = renamed_bit(renamed_find_new("--runs")) | renamed_bit(renamed_find_new("idle_timeout_ms"));
+    uint32_t set = renamed_bit(renamed_find_new("shared_supervisors"));
     (void)state;
     assert_non_null(
-        strstr(renamed_pop_warning(&set, text), "idle_timeout has been renamed to idle_timeout_ms;"));
-    assert_non_null(strstr(renamed_pop_warning(&set, text), "--seeds has been renamed to --runs;"));
+        strstr(renamed_pop_warning(&set, text), "ensure has been renamed to shared_supervisors;"));
     assert_int_equal(set, 0);
 }
 

@@ -68,7 +68,7 @@ static int teardown(void **state)
 static int parse(int argc, char **argv)
 {
     capture_begin(&captured);
-    int code = cli_parse(&command, argc, argv, &taken, &host, NULL, &first);
+    int code = cli_parse(&command, argc, argv, &taken, &host, &first);
     capture_end(&captured);
     return code;
 }

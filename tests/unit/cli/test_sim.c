@@ -118,24 +118,6 @@ static void multiple_seeds_are_counted_and_failures_reported(void **state)
     expect_text(c->captured.out, "1 seeds, 0 failed; ");
 }
 
-static void old_option_names_work_with_one_warning_each(void **state)
-{
-    static const char warning[] = "warning: --time has been renamed to --time-ms";
-    struct command *c = *state;
-    files_write(&c->files, "main.lua", "require('dozor').sim.check('never', function() return false end)");
-    expect_run(c, "--seeds 2 --time=1000 --calm 1000 --faults none --nodes 1 ~/main.lua", EXIT_FAILED);
-    expect_text(c->captured.out, "2 seeds, 2 failed; ");
-    expect_text(c->captured.out, "replay: dozor sim --seed 2 --trace --time=1000 --calm 1000 --faults");
-    expect_text(c->captured.err, "warning: --seeds has been renamed to --runs");
-    expect_text(c->captured.err, "warning: --calm has been renamed to --calm-ms");
-    expect_text(c->captured.err, warning);
-    assert_null(strstr(strstr(c->captured.err, warning) + 1, warning));
-    expect_run(c, "--runs 2 --seeds 2 ~/main.lua", EXIT_USAGE);
-    expect_text(c->captured.err, "--seeds is the old name of --runs; give only --runs");
-    expect_run(c, "--time 2 --time-ms 2 ~/main.lua", EXIT_USAGE);
-    expect_text(c->captured.err, "--time is the old name of --time-ms; give only --time-ms");
-}
-
 static void aborted_run_counts_as_failed(void **state)
 {
     struct command *c = *state;
@@ -158,7 +140,6 @@ int main(int argc, char **argv)
                                         command_teardown),
         cmocka_unit_test_setup_teardown(multiple_seeds_are_counted_and_failures_reported, setup,
                                         command_teardown),
-        cmocka_unit_test_setup_teardown(old_option_names_work_with_one_warning_each, setup, command_teardown),
         cmocka_unit_test_setup_teardown(aborted_run_counts_as_failed, setup, command_teardown),
     };
     if (argc > 1 && strcmp(argv[1], cli_sim.name) == 0)

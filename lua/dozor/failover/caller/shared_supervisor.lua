@@ -76,9 +76,8 @@ local function registration_of(spec, name, kind, supervisor)
     registration.children[child.id] = child_info(spec, child, found)
   end
   registration.template = spec.child_template and child_info(spec, spec.child_template, found)
-  local idle_ms = spec.idle_timeout_ms or spec.idle_timeout -- the core has warned of the old name
   local template = registration.template and found[registration.template.behavior]
-  idle_ms = idle_ms or template and template[behaviors.IDLE_TIMEOUT] or nil
+  local idle_ms = spec.idle_timeout_ms or template and template[behaviors.IDLE_TIMEOUT] or nil
   local never_sleeps = idle_ms == "infinity" or idle_ms == math.huge
   if not never_sleeps then registration.idle_timeout_ms = idle_ms end
   registration.max_children = spec.max_children

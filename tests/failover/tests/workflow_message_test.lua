@@ -198,16 +198,16 @@ for name, message in pairs { signal = { signal = "reject" }, cancellation = "can
     start(function(flow) return (select(2, flow.wait { "approve", "reject" })) end)
     local body = require("dozor.core").pack { signal = "approve" }
     test.equal(store.call("enqueue", "orders/1", "early", body, "early", dozor.wall_ms(), false), true)
-    dozor.call(order(), message)
+    test.raises("already_finished", dozor.call, order(), message)
     test.equal(W.ref():result(), "approve")
   end)
 end
 
-test("a called signal that has joined the queue does not outlive its workflow", function()
+test("a called signal is refused if an earlier message deletes its workflow", function()
   start(function(flow) flow.wait "payment" end)
   W.ref():forget()
   store.call("enqueue", "orders/1", "early", require("dozor.core").pack "cancel", "early", dozor.wall_ms(), false)
-  W.signal("payment", { card = "4242" })
+  test.raises("not_started", W.signal, "payment", { card = "4242" })
   dozor.sleep(5000)
   test.equal({ dozor.count "orders", queued().count }, { 0, 0 })
 end)

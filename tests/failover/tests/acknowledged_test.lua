@@ -239,8 +239,6 @@ for _, callback in ipairs { "init", "restored" } do
   end)
 end
 
-dozor.behaviors.register("poller", { init = function(url) return url end, handle_call = function(_, url) return url end })
-
 for _, template in ipairs { false, { behavior = "poller" } } do
   test("ensure_child saves its latest arguments " .. (template and "for a template" or "in a spec"), function()
     local spec, feed = { name = "feeds", child_template = template or nil }, dozor.address("feeds", "rates")
@@ -253,6 +251,8 @@ for _, template in ipairs { false, { behavior = "poller" } } do
     if not template then test.raises("duplicate_child", S.start_child, "feeds", child "refused") end
     test.equal(dozor.call(feed, "url"), "old")
     dozor.kill(pid)
+    test.equal(dozor.call(feed, "url"), "new")
+    S.restart_child("feeds", "rates", test.start_node())
     test.equal(dozor.call(feed, "url"), "new")
     S.stop "feeds"
     S.start_shared(spec)

@@ -537,8 +537,8 @@ end
 
 --- Returns the arguments or the spec from which a child that is not in its supervisor's spec is started.
 local function dynamic_start_value(unit, request)
+  if unit.args and not (request.always_on and request.with) then return core.unpack(unit.args) end
   if request.with then return request.with end
-  if unit.args then return core.unpack(unit.args) end
   if unit.registration.template then return { unit.id } end
   M.fail(request, "child_not_found", "is not a child of its supervisor")
 end
@@ -591,6 +591,7 @@ local function make_always_on(unit, request)
   local with = request.with or { unit.id }
   local ok, err =
     pcall(call_supervisor, unit, core_request.START_CHILD, { ensure = unit.id, next_with = with })
+  if ok and unit.spec then unit.spec = with end
   if ok then unit.mode = mode_of(unit, request) end
   local is_saved = ok and save_mode(unit, request, with)
   if is_saved and unit.has_owner and unit.pid then core.notify_owner(unit.pid, OWNER_STAY) end

@@ -205,6 +205,16 @@ static uint32_t hangs(void *ctx, bool *all)
     return n->run->hung_connections[n->index];
 }
 
+static uint64_t true_wall_ms(void *ctx)
+{
+    return sim_env_true_wall_ms(&((struct sim_node *)ctx)->own);
+}
+
+static void skew_wall_clock(void *ctx, int64_t offset_ms)
+{
+    ((struct sim_node *)ctx)->own.wall_offset_ms = (uint64_t)offset_ms;
+}
+
 static void power(void *ctx, uint32_t host, bool on)
 {
     struct sim_run *run = ((struct sim_node *)ctx)->run;
@@ -275,7 +285,9 @@ static void set_up(struct sim_node *n)
                                            .note = note,
                                            .read = read_file,
                                            .write = write_file,
-                                           .hangs = hangs};
+                                           .hangs = hangs,
+                                           .true_wall_ms = true_wall_ms,
+                                           .skew_wall_clock = skew_wall_clock};
     if (n->code)
         n->simulation.is_deploying = is_deploying;
     if (n->run->phase != SIM_ALONE)

@@ -14,10 +14,15 @@ static uint64_t now_ns(void *ctx)
     return sim_clock_local(&((struct sim_env *)ctx)->clock);
 }
 
+uint64_t sim_env_true_wall_ms(const struct sim_env *e)
+{
+    return BORN_WALL_MS + *e->clock.now_ns / SIM_MS;
+}
+
 static uint64_t wall_ms(void *ctx)
 {
     const struct sim_env *e = ctx;
-    return BORN_WALL_MS + *e->clock.now_ns / SIM_MS + e->wall_offset_ms;
+    return sim_env_true_wall_ms(e) + e->wall_offset_ms;
 }
 
 static uint64_t chance(void *ctx)

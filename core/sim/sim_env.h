@@ -42,6 +42,8 @@ void sim_env_init(struct sim_env *e, struct sim_rand *run, struct sim_trace *tra
 /* Switches the host's clock to exact mode. Running code then takes negligible time, so time advances mainly
  * while all threads are waiting. */
 void sim_env_be_exact(struct sim_env *e);
+/* Returns the Unix time that a wall clock without an offset shows. */
+uint64_t sim_env_true_wall_ms(const struct sim_env *e);
 /* These functions return the env and log interfaces that the core uses. Both results point to `e`. */
 struct env sim_env_of(struct sim_env *e);
 struct log sim_env_log(struct sim_env *e, enum log_level level);

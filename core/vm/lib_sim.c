@@ -107,6 +107,25 @@ static int sim_set_wall_ms(lua_State *L)
     return 0;
 }
 
+/* sim_true_wall_ms() -> the true Unix time */
+static int sim_true_wall_ms(lua_State *L)
+{
+    const struct vm_simulation *s = simulation_of(L);
+    if (!s)
+        return 0;
+    lua_pushnumber(L, (lua_Number)s->true_wall_ms(s->ctx));
+    return 1;
+}
+
+/* sim_skew_wall_clock(offset_ms): sets how far this host's wall clock is ahead of the true time. */
+static int sim_skew_wall_clock(lua_State *L)
+{
+    const struct vm_simulation *s = simulation_of(L);
+    if (s)
+        s->skew_wall_clock(s->ctx, luaL_checkinteger(L, 1));
+    return 0;
+}
+
 /* sim_is_alone() -> whether no other node is running; false outside `dozor test` */
 static int sim_is_alone(lua_State *L)
 {
@@ -217,13 +236,25 @@ static int sim_hangs(lua_State *L)
     return 2;
 }
 
-const luaL_Reg lib_sim[] = {{"sim_phase", sim_phase},       {"sim_seed", sim_seed},
-                            {"sim_faults", sim_faults},     {"sim_is_deploying", sim_is_deploying},
-                            {"sim_check", sim_check},       {"sim_held", sim_held},
-                            {"sim_failed", sim_failed},     {"sim_note", sim_note},
-                            {"sim_power", sim_power},       {"sim_set_wall_ms", sim_set_wall_ms},
-                            {"sim_is_alone", sim_is_alone}, {"sim_logged", sim_logged},
-                            {"sim_read", sim_read},         {"sim_write", sim_write},
-                            {"sim_hangs", sim_hangs},       {"expect_crash", expect_crash},
-                            {"count_crash", count_crash},   {"crash_count", crash_count},
-                            {"take_crashes", take_crashes}, {NULL, NULL}};
+const luaL_Reg lib_sim[] = {{"sim_phase", sim_phase},
+                            {"sim_seed", sim_seed},
+                            {"sim_faults", sim_faults},
+                            {"sim_is_deploying", sim_is_deploying},
+                            {"sim_check", sim_check},
+                            {"sim_held", sim_held},
+                            {"sim_failed", sim_failed},
+                            {"sim_note", sim_note},
+                            {"sim_power", sim_power},
+                            {"sim_set_wall_ms", sim_set_wall_ms},
+                            {"sim_true_wall_ms", sim_true_wall_ms},
+                            {"sim_skew_wall_clock", sim_skew_wall_clock},
+                            {"sim_is_alone", sim_is_alone},
+                            {"sim_logged", sim_logged},
+                            {"sim_read", sim_read},
+                            {"sim_write", sim_write},
+                            {"sim_hangs", sim_hangs},
+                            {"expect_crash", expect_crash},
+                            {"count_crash", count_crash},
+                            {"crash_count", crash_count},
+                            {"take_crashes", take_crashes},
+                            {NULL, NULL}};

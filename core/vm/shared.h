@@ -70,6 +70,10 @@ struct vm_simulation {
     /* Returns how often this host's store connections have hung, and sets *all to true while new connections
      * hang too. lua/dozor/store/simulated.lua chooses which of several connections are hit. */
     uint32_t (*hangs)(void *ctx, bool *all);
+    /* Returns the true Unix time, from which the wall clock of each host differs by an offset. */
+    uint64_t (*true_wall_ms)(void *ctx);
+    /* Sets that offset for this host, until it restarts. */
+    void (*skew_wall_clock)(void *ctx, int64_t offset_ms);
     /* Starts or crashes another node once the calling process yields. NULL except in `dozor test`. */
     void (*power)(void *ctx, uint32_t host, bool on);
     /* Whether no other node is running or about to start. NULL except in `dozor test`. */

@@ -1280,6 +1280,14 @@ function core.sim_power(host, is_on) end
 ---@param ms integer Unix ms; 0 takes back all such changes
 function core.sim_set_wall_ms(ms) end
 
+---The true time of a simulation, in Unix ms. Nil outside a simulator.
+---@return integer?
+function core.sim_true_wall_ms() end
+
+---Sets how far the wall clock of this simulated host is ahead of the true time, until the host restarts.
+---@param offset_ms integer may be negative
+function core.sim_skew_wall_clock(offset_ms) end
+
 ---How often each line has run, packed, by path and line. Nil without `dozor test --coverage`.
 ---@return string?
 function core.coverage() end

@@ -4,6 +4,7 @@
 --- The children and the clients check most promises while they run. This file checks the rest after the cluster has settled.
 
 local clients = require "swarm.clients"
+local clocks = require "clocks"
 local dozor = require "dozor"
 local coordinator = require "dozor.failover.caller.coordinator"
 local mix = require "swarm.mix"
@@ -145,6 +146,7 @@ if mix.returned_state then test.expect_crash "can only be changed in place" end
 if mix.old_code then test.expect_crash "handle_info" end
 if mix.max_children then test.expect_crash "the step 'add' of the workflow" end
 
+clocks.set()
 specs.start()
 clients.start()
 check_once("this node has recovered", check_node)

@@ -1,16 +1,20 @@
 --- Workflows end the same with and without faults, every child workflow reports to its parent, and every accepted signal is in a
 --- history once. workflows/plans.lua chooses what the workflows do, and workflows/model.lua computes how they must end.
+--- workflows/races.lua adds signals at awkward moments, clocks.lua wrong clocks, and workflows/copy.lua a node on a copy of the store.
 --- Run it in this folder, with --swarm --nodes 3 --time-ms 15000 --calm-ms 25000. To deploy version 2 of the workflows while
 --- those of version 1 are running, add --upgrade workflows/old --no-rollback.
 
+local clocks = require "clocks"
+local copy = require "workflows.copy"
 local dozor = require "dozor"
 local model = require "workflows.model"
 local plans = require "workflows.plans"
+local races = require "workflows.races"
 local serve = require "workflows.clients"
 local start_service = require "workflows.service"
 local verdict = require "verdict"
 
-local VERSION, NODES = ... or 2, 3
+local VERSION, NODES = ... or 2, copy.exists and 2 or 3 -- the nodes on the real store
 local GRACE_MS = 15000
 local SAME_END = "a workflow ends differently"
 local HAS_ENDED = { done = true, failed = true, cancelled = true }
@@ -113,6 +117,7 @@ local function check_workflows()
   check_children(reports, expected.legs)
   expect_same("a signal is not in a history once", signals, expected.signals)
   expect_same("a step has not had its effect once", effects, expected.effects)
+  races.check()
 end
 
 local node = tonumber(dozor.node():match "^n(%d+)@")
@@ -124,8 +129,14 @@ local function note_version()
   remember("oldest code", oldest)
 end
 
+clocks.set()
+if node > NODES then copy.switch_to_copy() else copy.stay_on_original() end
 note_version()
 start_service(VERSION)
+races.start_service()
+if node > NODES then return end
+
+races.start_clients()
 for number = node, #plans, NODES do dozor.spawn(serve, { plans[number] }) end
 
 if node == 1 then

@@ -3,6 +3,7 @@
 --- basic load of reads, changes, request ids, alarms, casts and moves. A restriction does not change the seed's other choices.
 
 local dozor = require "dozor"
+local verdict = require "verdict"
 
 local FEATURES = {
   "alarm_in_init", "alarm_in_restored", "alarm_in_cast", "alarm_in_info", "alarm_in_nested_child",
@@ -16,7 +17,7 @@ local FEATURES = {
   "spread_tree", "rival_supervisors",
   "new_child", "changed_strategy", "old_code",
   "enqueue", "failing_message", "message_backlog", "outside_message", "deadline", "forget", "workflow",
-  "reference", "long_poll", "refused_message", "expired_ids",
+  "reference", "long_poll", "refused_message", "expired_ids", "handover",
 }
 local PERCENT = 35 -- the percentage of seeds that enable a given feature
 
@@ -42,7 +43,7 @@ local function allowed_features()
   return allowed
 end
 
-local M = { names = {} }
+local M = { names = {}, is_graceful = verdict.is_graceful }
 
 local allowed = allowed_features()
 for _, name in ipairs(FEATURES) do
@@ -56,11 +57,5 @@ end
 
 --- Returns the seed's choice for the limit with this name.
 function M.choose(name, values) return values[hash(name) % #values + 1] end
-
---- True if nodes only stop gracefully in this run, so that no call may fail and no cast may be lost.
-M.is_graceful = true
-for fault in pairs(dozor.sim.faults()) do
-  if fault ~= "stop" and fault ~= "slow" and fault ~= "drift" then M.is_graceful = false end
-end
 
 return setmetatable(M, { __index = function(_, name) error("unknown feature: " .. name, 2) end })

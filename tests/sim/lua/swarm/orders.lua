@@ -1,4 +1,4 @@
---- The clients of swarm.lua that use references. They order from the entities of behaviors/vault.lua.
+--- The clients of swarm.lua that use references. They order from the entities of behaviors/vault.lua and hatch.lua.
 
 local dozor = require "dozor"
 local mix = require "swarm.mix"
@@ -9,6 +9,7 @@ local random, remember, remembered = math.random, dozor.sim.remember, dozor.sim.
 
 local M = { VAULTS = { "1", "2" } }
 
+local TIMEOUT_MS = mix.is_graceful and 30000 or 15000
 local BY_FAULTS = { timeout = true, call_failed = true, child_start_failed = true, supervisor_not_found = true, overloaded = true }
 
 local function is_explained(client, err, operation, options)
@@ -22,16 +23,18 @@ local function is_explained(client, err, operation, options)
 end
 
 --- Returns the reply, or nil and the error.
-local function call(client, id, operation, argument, options)
-  options = options or { timeout_ms = mix.is_graceful and 30000 or 15000 }
-  local vault = dozor.ref("vaults", id, options)
-  local ok, result = pcall(vault[operation], vault, argument)
+local function call_entity(supervisor, client, id, operation, argument, options)
+  options = options or { timeout_ms = TIMEOUT_MS }
+  local entity = dozor.ref(supervisor, id, options)
+  local ok, result = pcall(entity[operation], entity, argument)
   if ok then return result end
   if not client.is_stopping() and not is_explained(client, result, operation, options) then
-    verdict.fail("a call fails", "vaults/%s (%s): %s", id, operation, tostring(result))
+    verdict.fail("a call fails", "%s/%s (%s): %s", supervisor, id, operation, tostring(result))
   end
   return nil, result
 end
+
+local function call(...) return call_entity("vaults", ...) end
 
 local function order(client, id, operation, name, options)
   local reply, err = call(client, id, operation, name, options)
@@ -87,6 +90,20 @@ end
 
 --- Makes one long poll.
 function M.poll(client) actions[random(4) == 1 and "wait_with_id" or "wait"](client, M.VAULTS[random(#M.VAULTS)]) end
+
+--- Puts two jobs into a new hatch, at which a worker waits. The worker must get the first job, and only the second may remain.
+function M.hand_over(client)
+  local id, taken = client.next_name(), nil
+  local function call_hatch(...) return call_entity("hatches", client, id, ...) end
+  dozor.spawn(function() taken = call_hatch "take" end, {}, { monitor = true })
+  dozor.sleep(random(2000))
+  local are_put = call_hatch("put", "first", { id = random(2) == 1 and "put" or nil, timeout_ms = TIMEOUT_MS }) and call_hatch("put", "second")
+  dozor.receive() -- the worker has ended
+  local left = are_put and taken and call_hatch "list"
+  if left and (taken ~= "first" or table.concat(left, " ") ~= "second") then
+    verdict.fail("a job is not handed over once", "hatches/%s has handed over the %s, and has {%s} left", id, taken, table.concat(left, ", "))
+  end
+end
 
 --- Makes every automatic request id expire at once, and deletes those ids. A repeat must then never be handled.
 function M.expire_ids()

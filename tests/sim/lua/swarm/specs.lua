@@ -101,6 +101,9 @@ function M.start()
     local idle_timeout_ms = mix.choose("vault", { 50, 1000, 60000 })
     S.start_shared { name = "vaults", child_template = { behavior = "vault" }, idle_timeout_ms = idle_timeout_ms, restart_intensity = TOLERANT }
   end
+  if mix.handover then
+    S.start_shared { name = "hatches", child_template = { behavior = "hatch" }, idle_timeout_ms = 1000, restart_intensity = TOLERANT }
+  end
   if mix.spread_tree then start_spread_tickers() end
   if mix.changed_strategy then start_changed_strategy() end
   if mix.rival_supervisors and not mix.is_graceful then

@@ -8,16 +8,12 @@ local verdict = require "verdict"
 local remember, remembered = dozor.sim.remember, dozor.sim.remembered
 
 local POLL_MS = 200
-local IS_OUTAGE = {
-  call_failed = true, child_start_failed = true, no_available_node = true, noproc = true, store_unavailable = true,
-  supervisor_not_found = true, timeout = true,
-}
 
 local function insist(send, plan, message, options)
   while true do
     local ok, result = pcall(send, dozor.address("journeys", plan.id), message, options)
     if ok then return result end
-    if not IS_OUTAGE[result.code] then verdict.fail("a workflow refuses a request", "%s: %s", plan.id, tostring(result)) end
+    if not verdict.IS_OUTAGE[result.code] then verdict.fail("a workflow refuses a request", "%s: %s", plan.id, tostring(result)) end
     dozor.sleep(POLL_MS)
   end
 end

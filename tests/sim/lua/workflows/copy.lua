@@ -1,0 +1,54 @@
+--- In some seeds of workflows.lua, the last node runs on a copy of the store, as if an operator were testing a backup. It is
+--- connected to the other nodes, whose workflows must end as they do without it. The seed, or the environment variable COPY,
+--- chooses "none", "restored", or "promoted", which has a later timeline.
+
+local core = require "dozor.core"
+local dozor = require "dozor"
+local log = require "dozor.log"
+local simulated = require "dozor.store.simulated"
+local verdict = require "verdict"
+
+local KINDS = { "restored", "promoted", "none", "none", "none", "none", "none", "none" }
+local TIMELINES = { none = 1, restored = 1, promoted = 2 }
+
+local kind = os.getenv "COPY" or KINDS[core.digest { dozor.sim.seed(), "copy" } % #KINDS + 1]
+assert(TIMELINES[kind], "COPY must be none, restored or promoted")
+
+local M = { exists = kind ~= "none" }
+
+local function report_timeline(timeline)
+  local lease = simulated.lease
+  function simulated.lease(operation)
+    local results = lease(operation)
+    if operation[1] == "renew" and results[1] then results[1].timeline = timeline end
+    return results
+  end
+end
+
+--- Gives this host private copies of the store and of the notes, because its workflows repeat the steps of the real ones.
+function M.switch_to_copy()
+  dozor.sleep(math.random(8000))
+  dozor.sim.note(("this node runs on a %s copy of the store"):format(kind))
+  local files = {}
+  for _, name in ipairs { "store", "leases", "deaths", "will", "notes", "stubs" } do files[name] = core.sim_read(name, 0) end
+  if files.will ~= "" then verdict.fail("the copy is made before the store opens", "this node has a lease") end
+  function core.sim_read(name, from) return files[name]:sub(from + 1) end
+  function core.sim_write(name, at, bytes)
+    files[name] = files[name]:sub(1, at) .. bytes
+    return true
+  end
+  report_timeline(TIMELINES[kind])
+end
+
+--- Prepares a node on the real store. Only a fault may cost it its lease.
+function M.stay_on_original()
+  report_timeline(1)
+  if not verdict.is_graceful then return end
+  local warn = log.warn
+  function log.warn(text, fields)
+    if text:find "has lost its lease" then verdict.fail("a node loses its lease without a fault", "%s", fields.cause) end
+    return warn(text, fields)
+  end
+end
+
+return M

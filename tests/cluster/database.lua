@@ -70,6 +70,17 @@ function M:add_standby(name, folder)
   return standby
 end
 
+--- Restores a physical backup on another machine, and promotes it, so that its timeline is later than this server's.
+function M:add_copy(name, folder)
+  local copy = M.new(name, folder)
+  local backup = "pg_basebackup -h %s -U dozor -D %s --checkpoint=fast --no-sync"
+  shell("rm -r %s/* && cd / && %s " .. backup, copy.data, table.concat(AS_NOBODY, " "), self.machine.ip, copy.data)
+  write(copy.data .. "/standby.signal", "w", "")
+  copy:start()
+  copy:promote()
+  return copy
+end
+
 --- Refuses new connections from one address, or from none.
 function M:reject(ip)
   local rule = ip and ("host all all %s/32 reject\n"):format(ip) or ""

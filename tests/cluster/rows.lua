@@ -223,9 +223,9 @@ row("database-switchover", 4000, function(w)
   assert(tonumber(lowest) > 2 ^ 40, "a token is not in the range of the new timeline: " .. lowest)
 end, { has_standby = true })
 
---- Both servers accept writes, and only the node that restarts finds the new one by itself. Changes that the
+--- Both servers accept writes, and a running node looks for a later timeline only every 2 s. Changes that the
 --- old primary accepts before that are lost, so the load pauses meanwhile.
-row("two-primaries", 4000, function(w)
+row("two-primaries", 6000, function(w)
   w:hit "abc"
   w.clients:stop()
   w:drain()
@@ -242,6 +242,37 @@ row("two-primaries", 4000, function(w)
   local sessions = "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'dozor'"
   wait_until("no node uses the old primary", function() return w.db:sql(sessions) == "0" end)
 end, { has_standby = true })
+
+--- To test a backup, an operator runs the node d on it, pays into every account there, and stops d. The copy has the id and
+--- the leases of the real store, and a later timeline. The other nodes must keep their accounts, their leases and their primary.
+local function run_on_copy(has_seeds)
+  return function(w)
+    local leases = "SELECT id FROM dozor_lease ORDER BY id"
+    local before, copy = w.db:sql(leases), w:add_node_on_copy "d"
+    w.d.seeds = has_seeds and ("a@%s:7000"):format(w.a.ip)
+    local function check_leases()
+      for _, node in ipairs(w.nodes) do
+        assert(node:count_in_log "has lost its lease" == 0, node.name .. " has lost its lease")
+      end
+      assert(w.db:sql(leases) == before, "the leases in the real store have changed")
+    end
+    w:start "d"
+    wait_until("only d has a lease in the copy", function() return tonumber(copy:sql(leases)) end)
+    check_leases()
+    for _, account in ipairs(w.clients.accounts) do
+      local reply = w:ask("d", ("/accounts/%s/payments"):format(account), { id = "drill", amount = 1 })
+      assert(reply.balance, "a payment through d has failed: " .. dozor.json.encode(reply))
+    end
+    w:measure "abc"
+    w.d:signal "sigterm"
+    assert(w.d:await_exit() == 0, "a graceful shutdown has failed")
+    w:measure "abc"
+    check_leases()
+  end
+end
+
+row("physical-copy", 1000, run_on_copy(false))
+row("physical-copy-with-seeds", 1000, run_on_copy(true))
 
 --- Freezes the server process of a node's latest used connection for records, at a moment when it holds no locks.
 local function freeze_records_connection(w, node)

@@ -58,17 +58,17 @@ function M:named(names)
   return nodes
 end
 
---- Starts nodes, and does not wait. They have no seeds.
+--- Starts nodes, and does not wait. They have no seeds, unless a row gives them some.
 function M:launch(names)
   for _, node in ipairs(self:named(names)) do
-    node:start({
+    local command = {
       "RELEASE=" .. self.release,
       dozor.uv.exepath(),
       "run",
       "--node",
       ("%s@%s:7000"):format(node.name, node.ip),
       "--store",
-      self.url,
+      node.url or self.url,
       "--store-connections",
       self.connections,
       "--shutdown-delay-ms", -- time for the load balancer to see /readyz fail
@@ -80,7 +80,9 @@ function M:launch(names)
       "--workers",
       "2",
       SERVICE,
-    }, "XDG_RUNTIME_DIR=" .. self.folder .. "/run")
+    }
+    if node.seeds then table.insert(command, 1, "DOZOR_SEEDS=" .. node.seeds) end
+    node:start(command, "XDG_RUNTIME_DIR=" .. self.folder .. "/run")
   end
 end
 
@@ -156,6 +158,16 @@ end
 function M:promote_standby()
   self.standby:promote()
   self.primary = self.standby
+end
+
+--- Adds a node whose store is a physical copy of the database, and returns that copy. The clients do not use the node.
+function M:add_node_on_copy(name)
+  local copy, node = self.db:add_copy("copy", self.folder), machine.new(name, self.folder)
+  node.url, node.outages = URL:format(copy.machine.ip), {}
+  self[name] = node
+  table.insert(self.machines, copy.machine)
+  table.insert(self.machines, node)
+  return copy
 end
 
 --- Returns the saved states of a supervisor's children, and writes them to a file.
@@ -262,7 +274,7 @@ function M:run()
     self.clients:stop()
     write_history(self)
   end
-  machine.shell("cd %s && rm -rf db db[123] standby /dev/shm/etcd-*", self.folder)
+  machine.shell("cd %s && rm -rf db db[123] standby copy /dev/shm/etcd-*", self.folder)
   if ok then return result end
   return nil, result
 end

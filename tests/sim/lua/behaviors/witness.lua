@@ -203,10 +203,10 @@ end
 
 local MESSAGE_PAGE = require("dozor.store.operations").MESSAGE_PAGE
 
---- A crash during an attempt makes a message a failed one, which holds up no alarm.
+--- A message that has failed holds up no alarm. One that crashes have only interrupted counts as failed after five attempts.
 local function has_failed_message(key)
   for _, message in ipairs(store.call("list_messages", 0, true, key, 0, key .. "\0")) do
-    if message.attempts > 0 and message.sender == message.id then return true end
+    if (message.attempts > 0 and message.cause or message.attempts >= 5) and message.sender == message.id then return true end
   end
   return false
 end

@@ -2,6 +2,7 @@
 --- moment, and notes how it must end if the timing leaves only one correct outcome. The environment variable RACE chooses one race.
 
 local clocks = require "clocks"
+local core = require "dozor.core"
 local dozor = require "dozor"
 local plans = require "workflows.plans"
 local test = require "dozor.test"
@@ -29,12 +30,17 @@ local function note_deadline(booking)
   remember("true deadline of " .. booking.name, step.deadline - dozor.wall_ms() + clocks.true_ms())
 end
 
+--- Notes the latest time at which the call can have arrived. Its age is rounded, and is measured by a clock that may be 5 % fast.
+local function note_arrival(booking, from)
+  remember("arrival at " .. booking.name, dozor.wall_ms() - math.floor(0.95 * core.call_age_ms(from)) + 1)
+end
+
 --- Returns the workflow, with handlers that observe it. As in the crash of a host, a killed process saves no failure.
 local function new_behavior()
   local behavior = dozor.workflow { signals = { pay = true, remark = true }, run = run_booking }
   local handle_call, handle_cast, handle_info = behavior.handle_call, behavior.handle_cast, behavior.handle_info
   function behavior.handle_call(message, booking, from)
-    if message.pay and booking.name then remember("arrival at " .. booking.name, dozor.wall_ms()) end
+    if message.pay and booking.name then note_arrival(booking, from) end
     local reply = handle_call(message, booking, from)
     if message.start then note_deadline(booking) end
     return reply
@@ -72,13 +78,13 @@ end
 
 -- ----------------------------------------------------------------------------------------------------------- races --
 
---- Returns true if the message was accepted. A fault, or the end of the booking, may prevent that.
+--- Returns true, or false and the error if a fault or the end of the booking has failed the request.
 local function try(send, id, message)
   local ok, err = pcall(send, dozor.address("bookings", id), message, { id = dozor.unique_id() })
   if not ok and not verdict.IS_OUTAGE[err.code] and err.code ~= "already_finished" then
     verdict.fail("a workflow refuses a request", "%s: %s", id, tostring(err))
   end
-  return ok
+  return ok, err
 end
 
 local function start(id, wait_ms) return try(dozor.call, id, { start = { name = id, wait_ms = wait_ms, sent_at = clocks.true_ms() } }) end
@@ -107,11 +113,15 @@ end
 --- A called payment counts from its arrival, however long the store and the earlier messages then take.
 function races.called_at_deadline(id)
   if not start(id, 1000) then return end
-  clocks.sleep_until(remembered()["true deadline of " .. id] - random(0, pick { 5, 50 }))
-  for _ = 1, pick { 0, 0, 3 } do dozor.spawn(function() try(dozor.enqueue, id, { remark = true }) end) end
-  if not try(dozor.call, id, { pay = {} }) then return end
+  local at = remembered()["true deadline of " .. id] - random(0, pick { 8, 40 })
+  clocks.sleep_until(at - 15)
+  for _ = 1, random(0, 3) do try(dozor.enqueue, id, { remark = true }) end
+  clocks.sleep_until(at)
+  local is_accepted, err = try(dozor.call, id, { pay = {} })
+  local is_refused = not is_accepted and err.code == "already_finished"
+  if not (is_accepted or is_refused and clocks.ERROR_MS == 0) then return end -- a node whose clock is ahead may have ended the wait
   local margin_ms = remembered()["deadline of " .. id] - remembered()["arrival at " .. id]
-  if margin_ms >= 0 then remember("paid " .. id, ("its call has arrived %d ms before the deadline"):format(margin_ms)) end
+  if margin_ms > 0 then remember("paid " .. id, ("its call has arrived %d ms before the deadline"):format(margin_ms)) end
 end
 
 local function enqueue_payment(id, lead_ms, crashes)

@@ -6,6 +6,7 @@ local core = require "dozor.core"
 local dozor = require "dozor"
 local log = require "dozor.log"
 local simulated = require "dozor.store.simulated"
+local test = require "dozor.test"
 local verdict = require "verdict"
 
 local KINDS = { "restored", "promoted", "none", "none", "none", "none", "none", "none" }
@@ -38,6 +39,7 @@ function M.switch_to_copy()
     return true
   end
   report_timeline(TIMELINES[kind])
+  test.expect_crash "the step 'poll' of the workflow" -- no client cancels it in the copy
 end
 
 --- Prepares a node on the real store. Only a fault may cost it its lease.

@@ -195,6 +195,7 @@ dz_entity_mutant(auto_id_no_age_check "${twice}|a refused call is applied" ${los
 dz_entity_mutant(auto_id_overtaken "${twice}|a refused call is applied" none reference)
 dz_entity_mutant(deferred_no_join "${twice}" none long_poll)
 dz_entity_mutant(deferred_id_unsaved "${twice}" ${losses} long_poll)
+dz_entity_mutant(deferred_same_state "a job is not handed over once" ${losses} handover)
 dz_entity_mutant(deferred_not_repeated "a call fails" none long_poll)
 dz_entity_mutant(refusal_drops_message "a refused message is lost" none refused_message)
 dz_entity_mutant(history_restarted "has the row [0-9]+ twice" ${losses} reference)
@@ -212,6 +213,17 @@ dz_workflow_mutant(dropped_signals "a workflow does not end" none)
 dz_workflow_mutant(repeated_signal "a signal is not in a history once" none)
 dz_workflow_mutant(new_id "a step has not had its effect once" crash,store)
 dz_workflow_mutant(code_version "history_mismatch|a step has not had its effect once" none ${upgrade})
+
+# The further arguments override the seed's choices, so that the first seeds catch the mistake.
+function(dz_race_mutant mistake broken)
+  dz_workflow_mutant(${mistake} "${broken}" none)
+  set_property(TEST sim/failover_mutant_workflow_${mistake} APPEND PROPERTY ENVIRONMENT ${ARGN})
+endfunction()
+dz_race_mutant(call_overtakes "a call overtakes a message" RACE=behind_messages)
+dz_race_mutant(call_when_handled "a payment in time does not count" RACE=called_at_deadline)
+dz_race_mutant(interrupted "a payment in time does not count" RACE=second_crash CLOCKS=exact)
+dz_race_mutant(own_clock "a wait expires early|a workflow ends differently" RACE=unpaid CLOCKS=wrong)
+dz_race_mutant(trusted_copy "a node loses its lease" COPY=promoted)
 
 # A lease stops a unit before its save can be rejected, so this mistake needs the store that the spec controls.
 dz_sim_test(failover_mutant_group_rejected_output ENVIRONMENT MISTAKE=group_rejected_output

@@ -229,7 +229,9 @@ static const struct replacement {
      "if false then return true, join("},
     /* The turn that replies to a deferred call does not save its automatic id. */
     {"deferred_id_unsaved", "dozor.failover.child.commit", "if has_changed or call.needs_receipt",
-     "if call.needs_receipt"},
+     "if false"},
+    /* That id is not saved if the turn leaves the state as it was. */
+    {"deferred_same_state", "dozor.failover.child.request_ids", "ok or self.has_changed", "self.has_changed"},
     /* A deferred call fails when its process exits. */
     {"deferred_not_repeated", "dozor.failover.child.request_ids",
      "if not has_changed then core.mark_repeatable(call.from) end", ""},
@@ -264,6 +266,19 @@ static const struct replacement {
     /* A replay sees the version of the code, instead of that of its run. */
     {"workflow_code_version", "dozor.workflow.replay", "replay.journal.start.version",
      "replay.definition.version"},
+    /* A called signal does not wait for the earlier messages. */
+    {"workflow_call_overtakes", "dozor.failover.child.agenda", "inbox.catch_up(owner)", ""},
+    /* A called signal counts from the time at which it is handled. */
+    {"workflow_call_when_handled", "dozor.failover.child.agenda", ".called_at = called_at",
+     ".called_at = nil"},
+    /* An alarm does not wait for a message that a crash has interrupted. */
+    {"workflow_interrupted", "dozor.failover.child.inbox", "if grant.interrupted_at then", "if false then"},
+    /* A node follows its own wall clock. */
+    {"workflow_own_clock", "dozor.failover.coordinator.lease_driver", "if reply and reply.wall_ms then",
+     "if false then"},
+    /* A node believes a peer whose lease it has not seen advance. */
+    {"workflow_trusted_copy", "dozor.failover.coordinator.lease",
+     "state.verified[M.node_of(holder)] == holder", "true"},
     /* The remaining mistakes are for tests/inject. A batch includes bytes that no counted operation has written. */
     {"torn_batch", "dozor.store.client", " and size == #queue.bytes", ""},
     /* A histogram's sum and count change in two steps. */

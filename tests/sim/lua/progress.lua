@@ -13,6 +13,7 @@ local BOUND_MS = 3500 -- an attempt, a pause, a restart, and the 2 s after which
 local RESTART_MS = 300
 local ATTEMPTS = 6 -- the failing work then succeeds, so that the run can settle
 local PROBES = 5
+local MAX_INTERRUPTIONS = require("dozor.store.operations").MAX_INTERRUPTIONS
 
 local function pick(list) return list[random(#list)] end
 
@@ -82,9 +83,23 @@ local function inflict(plan)
     local kind = plan.kinds[i % #plan.kinds + 1]
     if kind ~= "call" then table.insert(kind == "alarm" and alarms or messages, failing_job(plan, i, ATTEMPTS)) end
   end
+  plan.messages, plan.alarms = messages, alarms
   dozor.call(plan.child, { alarms = alarms })
   for _, job in ipairs(messages) do dozor.enqueue(plan.child, job) end
   if plan.kinds[#plan.kinds] == "call" then dozor.spawn(function() keep_calling(plan) end) end
+end
+
+--- Whether a new alarm must still wait for a message that kills have only interrupted, or for the first attempt of an alarm behind that.
+local function holds_alarms(plan)
+  if plan.ending ~= "kill" then return false end
+  local counts = remembered()
+  for _, job in ipairs(plan.messages) do
+    if (counts["attempts " .. job.name] or 0) < MAX_INTERRUPTIONS then return true end
+  end
+  for _, job in ipairs(plan.alarms) do
+    if not counts["attempts " .. job.name] then return true end
+  end
+  return false
 end
 
 local function probe(plan, kind, bound_ms, failures)
@@ -92,7 +107,10 @@ local function probe(plan, kind, bound_ms, failures)
   local began = dozor.now()
   local ok, err = pcall(send[kind], plan.child, job)
   if kind == "alarm" then began = dozor.now() end
-  while ok and not remembered()["served " .. job.name] and dozor.now() - began <= bound_ms do dozor.sleep(50) end
+  while ok and not remembered()["served " .. job.name] and dozor.now() - began <= bound_ms do
+    if kind == "alarm" and holds_alarms(plan) then began = dozor.now() end
+    dozor.sleep(50)
+  end
   if ok and dozor.now() - began <= bound_ms then return end
   local problem = ok and ("has waited for %d ms"):format(dozor.now() - began) or tostring(err)
   verdict.fail("healthy work is served in time", "beside %s, a %s %s", plan.text, failures and "retry" or kind, problem)

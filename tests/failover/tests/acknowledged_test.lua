@@ -292,3 +292,27 @@ test("only a timer that a sleep drops is a mistake", function()
   local count, report = core.take_crashes()
   test.equal({ count, report:match "dozor.set_alarm" }, { 1, "dozor.set_alarm" })
 end)
+
+test("an alarm waits for a message that was first postponed, and then interrupted", function()
+  local function orders(pay)
+    local Order = { log = {}, pay = pay }
+    function Order:open() dozor.set_alarm("expire", 20000) end
+    function Order:expire() table.insert(self.log, "expire") end
+    function Order:get() return self.log end
+    return dozor.entity(Order)
+  end
+  test.expect_crash "pay"
+  W.start_shared("orders", orders())
+  W.ref():open()
+  dozor.enqueue(W.address(), "pay")
+  dozor.sleep(19900)
+  local attempts = 0
+  W.deploy(orders(function(self)
+    attempts = attempts + 1
+    if attempts <= 2 then be_killed() end
+    table.insert(self.log, "pay")
+  end))
+  W.ref():get()
+  dozor.sleep(60000)
+  test.equal(W.ref():get(), { "pay", "expire" })
+end)

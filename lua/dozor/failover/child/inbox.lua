@@ -277,10 +277,13 @@ local function park_refused(owner, message)
   inbox.next = 1
 end
 
+--- Returns why the message's last attempt has failed. Before any attempt, `cause` is that of a postponement.
+local function last_failure(message) return message.attempts > 0 and message.cause or nil end
+
 --- Runs the turn of one message. An attempt that might kill the host is counted before it begins.
 local function handle(owner, message)
   if message.attempts > 0 or message.seq <= (owner.inbox.suspect_seq or 0) then
-    local parked = parking.failed(message, owner.class.behavior.backoff, message.cause or nil)
+    local parked = parking.failed(message, owner.class.behavior.backoff, last_failure(message))
     commit.change_messages(owner, { parked = { parked } })
   end
   owner.turn = { kind = "delivery", message = message }
@@ -376,7 +379,7 @@ function M.on_exit(owner, reason)
   local sender = message.sender ~= message.id and message.sender or nil
   core.set_trace(message.trace)
   log.warn("a durable message has failed, and will be tried again", { id = message.id, sender = sender })
-  if reason == "shutdown" then reason = message.cause or nil end
+  if reason == "shutdown" then reason = last_failure(message) end
   commit.save_failure(owner, { parked = { parking.failed(message, owner.class.behavior.backoff, reason) } })
 end
 

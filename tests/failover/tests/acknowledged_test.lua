@@ -316,3 +316,41 @@ test("an alarm waits for a message that was first postponed, and then interrupte
   dozor.sleep(60000)
   test.equal(W.ref():get(), { "pay", "expire" })
 end)
+
+--- Commits a message to orders/1, and kills that child twice: before it reads the message, and once it has counted the attempt.
+local function enqueue_and_interrupt(message)
+  W.get()
+  enqueue_silently(message)
+  after_next("save", be_killed)
+  dozor.kill(assert(dozor.whereis(W.address())))
+  test.eventually(function() return store.call("read", "orders/1").interrupted_at end)
+end
+
+test("a called retry does not overtake an interrupted cancellation", function()
+  local is_up, is_placed = false, false
+  W.start(function(flow)
+    flow.step("place", function()
+      if not is_up then error { final = true, code = "down" } end
+      is_placed = true
+    end)
+  end)
+  W.ended()
+  is_up = true
+  enqueue_and_interrupt "cancel"
+  W.ref():retry()
+  test.equal({ W.ended().workflow.status, is_placed }, { "cancelled", false })
+end)
+
+test("a called signal does not overtake an interrupted one", function()
+  W.start(function(flow) return { (flow.wait "bid"), (flow.wait "bid") } end)
+  enqueue_and_interrupt { signal = "bid", value = "first" }
+  W.signal("bid", "second")
+  test.equal(W.ref():result(), { "first", "second" })
+end)
+
+test("a late signal is refused although an interrupted message has held up the deadline", function()
+  W.start(function(flow) return flow.wait("payment", 500) or "expired" end, nil, { backoff = { first_ms = 5000 } })
+  enqueue_and_interrupt { signal = "other" }
+  dozor.sleep(600)
+  test.equal({ in_background(W.signal, "payment", "paid")(), W.ref():result() }, { "already_finished", "expired" })
+end)

@@ -8,7 +8,7 @@
 ---   5. After a crash, the work may pause for the mail that the crash has returned (pauses.lua).
 ---   6. A process that is asked to stop begins no more work, so that its mailbox gets all the remaining time.
 ---   7. A class may declare *ordered* calls. Such a call goes after the fresh messages and the alarm that
----      were due when it arrived, and before a later alarm.
+---      were due when it arrived, after any interrupted message, and before a later alarm.
 
 local core = require "dozor.core"
 local alarms = require "dozor.failover.child.alarms"

@@ -308,10 +308,31 @@ function M.handle_fresh(owner)
   handle(owner, inbox.fresh[inbox.next - 1])
 end
 
---- Handles all fresh messages that have been committed so far. Waits for the store.
+local function is_interrupted(message)
+  return not message.cause and message.attempts > 0 and message.attempts < operations.MAX_INTERRUPTIONS
+end
+
+--- Handles the interrupted messages, without waiting for the end of their backoff.
+local function handle_interrupted(owner)
+  commit.commit_finished_turns(owner)
+  commit.change_messages(owner, { retries_now = true })
+  repeat
+    M.read(owner, core.wall_ms())
+    local lanes = {}
+    for _, lane in ipairs(owner.inbox.retries) do
+      if is_interrupted(lane[1]) then table.insert(lanes, lane) end
+    end
+    table.sort(lanes, function(a, b) return a[1].seq < b[1].seq end)
+    owner.inbox.retries = { lanes[1] }
+    if lanes[1] then M.handle_retry(owner) end
+  until not lanes[1]
+end
+
+--- Handles all interrupted and fresh messages that have been committed so far. Waits for the store.
 ---@param owner dozor.failover.Owner
 function M.catch_up(owner)
   if not can_receive(owner) then return end
+  if owner.interrupted_at then handle_interrupted(owner) end
   local cutoff
   repeat
     local time = core.wall_ms()

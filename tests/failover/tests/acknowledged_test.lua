@@ -201,11 +201,13 @@ end)
 
 -- ----------------------------------------------------------------------------------------------------- saved settings --
 
-local function billing(version, callback)
+local function billing(version, callback, only_if_missing)
   local Billing, options = { runs = 0 }, { version = version }
   function Billing:charge() self.runs = self.runs + 1 end
   function Billing:get() return { self.runs, dozor.get_alarm "charge" ~= nil } end
-  options[callback or "init"] = callback and function() dozor.set_alarm("charge", { cron = "@daily" }) end
+  options[callback or "init"] = callback and function()
+    if not (only_if_missing and dozor.get_alarm "charge") then dozor.set_alarm("charge", { cron = "@daily" }) end
+  end
   return dozor.entity(Billing, options)
 end
 
@@ -238,6 +240,13 @@ for _, callback in ipairs { "init", "restored" } do
     test.equal(W.ref():get(), { 3, true })
   end)
 end
+
+test("a schedule continues if restored sets it only when it is missing", function()
+  start_billing()
+  W.deploy(billing(2, "restored", true))
+  dozor.sleep(3 * DAY_MS)
+  test.equal(W.ref():get(), { 3, true })
+end)
 
 for _, template in ipairs { false, { behavior = "poller" } } do
   test("ensure_child saves its latest arguments " .. (template and "for a template" or "in a spec"), function()

@@ -447,6 +447,7 @@ function M.get(owner, name)
     report_near_miss(owner, "get_alarm", name)
     return nil
   end
+  if turn.kind(owner) == "restoring" and is_retired(owner, alarm) then return nil end -- so it is set again
   local found = { at = alarm.at, cron = alarm.cron, zone = alarm.zone }
   if alarm.message then found.message = core.unpack(alarm.message) end
   return found

@@ -314,6 +314,42 @@ LUA
 }
 
 # Node a loses its connection for scans, and may not open another one. Alarms are then set for children of both nodes' shares.
+# Until it starts its supervisor, the node "live" reads no leases, and so it finds routes to the copy.
+a_node_on_a_copy_keeps_no_routes_and_cannot_stop_a_supervisor() {
+  write places.lua <<'LUA'
+local dozor = require "dozor"
+dozor.behaviors.register("place", {
+  durable = { "visits" },
+  init = function() return { visits = 0 } end,
+  handle_call = function() return dozor.node_of(dozor.self()) end,
+  handle_cast = function(_, place) place.visits = place.visits + 1 end,
+})
+if arg[1] == "late" then
+  while not pcall(dozor.call, dozor.address("places", "called"), "where") do dozor.sleep(20) end
+  dozor.cast(dozor.address("places", "cast"), "visit")
+  print("at first on " .. dozor.call(dozor.address("places", "cast"), "where"))
+end
+dozor.supervisor.start_shared { name = "places", child_template = { behavior = "place" } }
+while arg[1] == "late" do
+  dozor.cast(dozor.address("places", "cast"), "visit")
+  for _, id in ipairs { "called", "cast" } do print(id .. " on " .. dozor.call(dozor.address("places", id), "where", 20000)) end
+  dozor.sleep(100)
+end
+LUA
+  local port
+  port="$(free_port 2)"
+  ask "$("$dozor" state schema --store-prefix live) $("$dozor" state schema --store-prefix drill)
+    UPDATE drill_store SET id = (SELECT id FROM live_store)" >/dev/null
+  start drill "$dozor" run --node "drill@127.0.0.1:$port" --store "$POSTGRES" --store-prefix drill "$work/places.lua"
+  start live "$dozor" run --node "live@127.0.0.1:$((port + 1))" --seeds "drill@127.0.0.1:$port" --store "$POSTGRES" \
+    --store-prefix live "$work/places.lua" late
+  wait_until 20 says live "called on live" && wait_until 20 says live "cast on live" || fail "a route still leads to the copy"
+  expect live "at first on drill"
+  run 0 "$dozor" shell --node drill <<<'dozor.supervisor.stop "places"'
+  run 0 "$dozor" shell --node live <<<'return "new on " .. dozor.call(dozor.address("places", "new"), "where")'
+  expect out "new on live"
+}
+
 a_node_that_cannot_scan_is_not_ready_and_its_peer_takes_its_share() {
   write scanner.lua <<'LUA'
 local dozor = require "dozor"
@@ -671,6 +707,7 @@ run_tests \
   a_node_that_cannot_scan_is_not_ready_and_its_peer_takes_its_share \
   a_url_may_list_a_standby_first \
   after_a_failover_the_next_agent_does_not_wait_for_the_old_primary \
+  a_node_on_a_copy_keeps_no_routes_and_cannot_stop_a_supervisor \
   tables_that_disappear_are_not_created_again \
   an_unknown_format_is_refused \
   a_database_whose_encoding_cannot_hold_json_is_refused \

@@ -455,6 +455,13 @@ function handlers.lease_ended(message)
   end
 end
 
+--- Detaches the routes to a node that uses another copy of the store.
+function handlers.copy_found(message)
+  for _, route in ipairs(attached(function(route) return core.node_of(route.pid) == message.node end)) do
+    detach(route)
+  end
+end
+
 function handlers.node_down(message)
   local function awaits_marker(route)
     return route.state == "draining" and core.node_of(route.pid) == message.node

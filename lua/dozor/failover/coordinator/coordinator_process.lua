@@ -433,6 +433,11 @@ function lease_driver.hooks.verified()
   tasks.start(process_claims.retry_pending)
 end
 
+function lease_driver.hooks.copy_found(node)
+  core.drop_routes_to(node)
+  notify_routers { type = "copy_found", node = node }
+end
+
 function lease_driver.hooks.ended(lease, node)
   local peer = peers.others[node]
   if peer and peer.lease == lease then core.abandon_calls(peer.pid) end

@@ -58,6 +58,7 @@ local tolerance = { ms = OUTAGE_TOLERANCE_MS, at = -math.huge }
 
 --- Set by coordinator_process.lua. `fence()` begins to stop all owners. `ended(id, node)` reports that
 --- another node's lease has ended, and `verified()` that another node has been verified (lease.lua).
+--- `copy_found(node)` reports that a node uses another copy of the store.
 M.hooks = {}
 
 --- Whether this node's lease is exclusive, so that no other node can be using the store.
@@ -385,16 +386,19 @@ local function send_renewal(sent)
   return reply
 end
 
---- Logs each peer that keeps renewing its lease somewhere else.
+--- Reports each peer that keeps renewing its lease somewhere else. This node may have found routes to that
+--- peer before it began to read the leases.
 local function report_copies()
   local before = unverified
   unverified = {}
   for _, peer in pairs(peers.others) do
     if peer.is_ready and needs_verification(peer) and peers.is_connected(peer) then
+      if not before[peer.holder] then core.drop_routes_to(peer.node) end
       local seen = before[peer.holder] or { since = core.now() }
       unverified[peer.holder] = seen
       if not seen.is_logged and core.now() - seen.since >= WARN_OF_COPY_MS then
         seen.is_logged = true
+        M.hooks.copy_found(peer.node)
         local text = "this node and a peer use different copies of the store, so they share no children"
         log.warn(text, { peer_node = peer.node })
       end

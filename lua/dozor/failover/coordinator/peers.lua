@@ -11,6 +11,7 @@ local util = require "dozor.runtime.util"
 local M = {}
 
 local GREETING_MS = 1000
+local VERIFY_MS = 1000
 
 ---@class dozor.failover.Registration a supervisor, as one node has started it
 ---@field name string
@@ -193,6 +194,18 @@ function M.is_unverified(profile)
     return false
   end
   return M.verified[profile.node] ~= profile.holder
+end
+
+--- Waits briefly for a node to be verified, because it may have just joined. Returns whether it is.
+---@param node string
+---@return boolean
+function M.await_verified(node)
+  local deadline = core.now() + VERIFY_MS
+  while M.is_unverified(M.others[node]) do
+    if core.now() >= deadline then return false end
+    tasks.wait(M.changed, deadline - core.now())
+  end
+  return true
 end
 
 --- Returns an error if the process runs on a node that `is_unverified`.

@@ -16,7 +16,6 @@ local tasks = require "dozor.failover.coordinator.tasks"
 local M = {}
 
 local STORE_CHECK_MS = 250
-local VERIFY_MS = 1000
 local STOP_MS = 5000
 local me = peers.me
 
@@ -117,10 +116,8 @@ end
 --- Raises `store_unavailable` if the supervisor's node uses a copy of this node's store, or the reverse.
 local function check_store_of(supervisor)
   M.await_lease()
-  local deadline = core.now() + VERIFY_MS
-  while peers.store_error_of(supervisor) do
-    if core.now() >= deadline then error(peers.store_error_of(supervisor), 0) end
-    tasks.wait(peers.changed, deadline - core.now())
+  if supervisor and not peers.await_verified(core.node_of(supervisor)) then
+    error(peers.store_error_of(supervisor), 0)
   end
 end
 

@@ -70,11 +70,13 @@ function M.stop(name)
   peers.kinds[name] = me.registrations[name] and peers.kinds[name]
 end
 
---- Stops a supervisor on all connected nodes.
+--- Stops a supervisor on all connected nodes, except those that use a copy of the store.
 function M.stop_everywhere(name)
   local function stop_on(profile)
     if profile == me then return M.stop(name) end
-    peers.call(profile, "stop_registration", name)
+    if peers.await_verified(profile.node) then return peers.call(profile, "stop_registration", name) end
+    local text = "a supervisor was not stopped on a node whose lease does not advance in this store"
+    log.warn(text, { supervisor = name, peer_node = profile.node })
   end
   tasks.each(peers.list_with_me(), stop_on)
   peers.kinds[name] = me.registrations[name] and peers.kinds[name]

@@ -17,7 +17,7 @@ struct send_timer {
     struct timer timer;
     struct list held; /* entry in output.timers while the timer is held back */
     uint64_t due_ns;
-    struct map *owner; /* the map that contains this timer: vm.timers or inherited_timers */
+    struct map *owner;  /* the map that contains this timer: vm.timers or inherited_timers */
     struct map *counts; /* vm.own_timer_counts, if the timer is counted there under `count_key` */
     uint64_t count_key;
     uint64_t num;

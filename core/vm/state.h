@@ -287,12 +287,12 @@ struct vm {
     struct map tables;                          /* number of a function reference -> struct handlers */
     struct list unused; /* behaviour tables that no process is using, least recently used first */
     uint32_t unused_count;
-    struct list forgotten;   /* replaced behaviours that still have processes */
-    struct map timers;       /* number -> struct timer of lib_timer.c */
-    int64_t timer_credit;    /* the bytes of new timers until the next sweep (lib_timer.c) */
-    struct map owner_timers; /* slot and code -> struct owner_timer of lib_timer.c */
+    struct list forgotten;       /* replaced behaviours that still have processes */
+    struct map timers;           /* number -> struct timer of lib_timer.c */
+    int64_t timer_credit;        /* the bytes of new timers until the next sweep (lib_timer.c) */
+    struct map owner_timers;     /* slot and code -> struct owner_timer of lib_timer.c */
     struct map own_timer_counts; /* by table_key: how many of `timers` a guarded process has set for itself */
-    struct map at_end;       /* slot -> hooks to run when that process exits (exit.c) */
+    struct map at_end;           /* slot -> hooks to run when that process exits (exit.c) */
     /* The placeholder behaviour of plain processes; used only to rate-limit their crash reports. */
     struct handlers plain;
     struct pages states;             /* the state values of processes */

@@ -444,7 +444,9 @@ end
 ---@return dozor.SupervisorStats
 function M.stats(sup)
   local shared, found = as_any_shared(sup)
-  if shared and found then return shared.stats(found) or not_found(sup) end
+  if shared and found then
+    return shared.stats(found) or not_found(sup) --[[@as table]]
+  end
   return call_supervisor(sup, request.STATS)
 end
 

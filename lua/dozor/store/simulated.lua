@@ -117,7 +117,7 @@ local function new_checked_run(queue)
     local result = records:run(operation)
     local has_added = records.seq ~= seq
     local is_applied = before and records:peek(operation.key).version ~= before.version
-    if is_applied then history_check.check_save(last_seqs, operation, before.history_id) end
+    if before and is_applied then history_check.check_save(last_seqs, operation, before.history_id) end
     if before and (is_applied or has_added) then queue:note_save(operation) end
     if operation[1] == "enqueue" and has_added then queue:note_enqueue(operation) end
     return result

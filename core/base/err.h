@@ -134,7 +134,7 @@
     X(ERR_INTERRUPTED, -61, "interrupted", "the step was interrupted")                                       \
     /* A workflow's code does not match its saved steps. */                                                  \
     X(ERR_HISTORY, -62, "history_mismatch", "the code does not match the workflow's history")                \
-    /* A workflow's `run` had an effect outside a step, or a test's replay differed. */                                     \
+    /* A workflow's `run` had an effect outside a step, or a test's replay differed. */                      \
     X(ERR_NONDETERMINISTIC, -63, "not_deterministic", "the workflow is not deterministic")                   \
     /* 1,000 signals, or 4 MiB of them, are waiting for the workflow. */                                     \
     X(ERR_SIGNALS, -64, "too_many_signals", "too many signals are waiting")                                  \

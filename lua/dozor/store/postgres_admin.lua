@@ -105,6 +105,8 @@ end
 
 local function copy_table(db, backup, name, on_progress)
   local total = backup:rows("SELECT count(*) AS count FROM dozor_" .. name)[1].count
+  local columns = backup:rows(("SELECT name FROM pragma_table_info('dozor_%s')"):format(name))
+  assert(#columns == select(2, COLUMNS[name]:gsub(":", "")), "a restore must copy every column")
   local page, bytes, done = {}, 0, 0
   backup:each_row("SELECT * FROM dozor_" .. name, function(row)
     table.insert(page, row)

@@ -37,7 +37,8 @@ local function longest(name)
   local keep_ms = 0
   for _, profile in ipairs(peers.list_with_me()) do
     local template = profile.registrations[name] and profile.registrations[name].template
-    local may_be_running = peers.is_connected(profile) or lease_driver.exists(profile.lease)
+    local is_on_store = peers.is_connected(profile) and not peers.is_unverified(profile)
+    local may_be_running = is_on_store or lease_driver.exists(profile.lease)
     if template and may_be_running then keep_ms = math.max(keep_ms, template.keep_ms or 0) end
   end
   return keep_ms

@@ -37,7 +37,8 @@ local now = core.now
 ---@field since? number when the first of the `tries` was made, in milliseconds since 1970
 ---@field cron? string the schedule of an alarm that repeats
 ---@field zone? string the time zone of `cron`
----@field init_version? number the highest `version` of the behaviour whose `init` has set this schedule
+---@field init_version? number|false the highest `version` of the behaviour whose `init` has set this schedule;
+---   false once a handler has set it too
 ---@field scheduled_at? number for a retry with `cron`: the time for which the failed attempt has run
 ---@field message? string packed
 
@@ -255,7 +256,8 @@ local function merged(saved, new)
   if not saved then return new end
   if not new.cron then return saved end
   local has_same_schedule = new.cron == saved.cron and new.zone == saved.zone
-  local is_newer = new.init_version and new.init_version > (saved.init_version or -math.huge)
+  local is_from_init = new.init_version and saved.init_version ~= false
+  local is_newer = is_from_init and new.init_version > (saved.init_version or -math.huge)
   if has_same_schedule and has_same_message(saved, new) and not is_newer then return saved end
   if saved.cron and not has_same_schedule then return new end
   local kept = util.merge({}, saved)
@@ -299,11 +301,12 @@ end
 function M.review_orphaned_schedules(owner)
   for _, name in ipairs(util.sorted_keys(owner.orphaned_schedules)) do
     local alarm = owner.alarms[name]
-    if alarm and not is_retired(owner, alarm) then
+    local is_orphaned = alarm and alarm.init_version
+    if is_orphaned and not is_retired(owner, alarm) then
       local text = "'%s' has the saved schedule '%s', which its init no longer sets; "
         .. "to end the schedule, raise the behaviour's version"
       mistakes.warn_once(text:format(owner.class.name, name))
-    elseif alarm and not alarm.tries and alarm.at > core.wall_ms() then
+    elseif is_orphaned and not alarm.tries and alarm.at > core.wall_ms() then
       M.cancel(owner, name)
     end
   end
@@ -415,11 +418,10 @@ end
 function M.set(owner, name, alarm)
   check_can_fire(owner)
   owner.alarms = owner.alarms or {}
-  local old, orphaned = owner.alarms[name], owner.orphaned_schedules
+  local old = owner.alarms[name]
   if alarm.cron and not owner.is_loaded then alarm.init_version = version_of(owner) end
-  if orphaned and orphaned[name] then -- another callback has taken the schedule over from `init`
-    orphaned[name] = nil
-    if old then old.init_version = nil end
+  if owner.is_loaded and old and old.init_version then -- another callback takes the schedule over from `init`
+    old.init_version = false
     owner.has_new_alarms = true
   end
   local has_same_schedule = old and alarm.cron and alarm.cron == old.cron and alarm.zone == old.zone

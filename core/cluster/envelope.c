@@ -86,7 +86,8 @@ static int put_name(struct buf *out, const char *name, size_t len)
 static int put_deadline(struct buf *out, struct deadline deadline)
 {
     int err = buf_append_u32(out, deadline.remaining_ms);
-    return err ? err : buf_append_u32(out, deadline.patience_ms);
+    err = err ? err : buf_append_u32(out, deadline.patience_ms);
+    return err ? err : buf_append_u32(out, deadline.age_ms);
 }
 
 static int put_trace(struct buf *out, const struct trace *trace)
@@ -261,6 +262,7 @@ int envelope_decode(const struct envelope_ends *ends, const uint8_t *data, size_
     if (has_deadline_field(kind, flags)) {
         out->deadline.remaining_ms = wire_u32(&w);
         out->deadline.patience_ms = wire_u32(&w);
+        out->deadline.age_ms = wire_u32(&w);
     }
     struct wire_trace trace = {.span_id = 0};
     if (flags & HAS_TRACE)

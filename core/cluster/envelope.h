@@ -3,7 +3,7 @@
  *
  *     u8 frame, u8 kind, u8 flags, u16 code, u64 ref, [deadline], [trace], from, to, payload (one term, or nothing)
  *
- * Only a call to an address has a deadline, which consists of the two u32 fields of struct deadline. A flag
+ * Only a call to an address has a deadline, which consists of the three u32 fields of struct deadline. A flag
  * announces a trace context: the trace id (16 bytes), the span id (8), the flags (1), and the tracestate after
  * its length (u16).
  *

@@ -15,12 +15,12 @@ struct deadline deadline_of_timeout(uint64_t timeout_ms, uint64_t remaining_ms)
 {
     if (timeout_ms > LONGEST_MS || remaining_ms > LONGEST_MS)
         return (struct deadline){0};
-    return (struct deadline){remaining_ms ? (uint32_t)remaining_ms : 1, (uint32_t)(timeout_ms / 2)};
+    return (struct deadline){remaining_ms ? (uint32_t)remaining_ms : 1, (uint32_t)(timeout_ms / 2), 0};
 }
 
 void deadline_set(struct msg *call, uint64_t now_ms, struct deadline deadline)
 {
-    call->queued_ms = (uint32_t)now_ms;
+    call->queued_ms = (uint32_t)now_ms - deadline.age_ms;
     if (!deadline.remaining_ms)
         return;
     uint32_t expires_ms = (uint32_t)now_ms + deadline.remaining_ms;
@@ -30,12 +30,13 @@ void deadline_set(struct msg *call, uint64_t now_ms, struct deadline deadline)
 
 struct deadline deadline_get(const struct msg *call, uint64_t now_ms)
 {
+    uint32_t age_ms = deadline_age_ms(call, now_ms);
     if (!call->expires_ms)
-        return (struct deadline){0};
+        return (struct deadline){.age_ms = age_ms};
     int32_t remaining_ms = ms_until(call->expires_ms, now_ms);
     int32_t patience_ms = ms_until(call->sheds_ms, now_ms);
     return (struct deadline){remaining_ms > 0 ? (uint32_t)remaining_ms : 1,
-                             patience_ms > 0 ? (uint32_t)patience_ms : 0};
+                             patience_ms > 0 ? (uint32_t)patience_ms : 0, age_ms};
 }
 
 static bool has_waiting_call(const struct proc *p)

@@ -19,16 +19,18 @@
 struct deadline {
     uint32_t remaining_ms; /* until its caller stops waiting; 0: the call has no deadline */
     uint32_t patience_ms;  /* until it is refused if another call waits behind it */
+    uint32_t age_ms;       /* since its caller has made it, including any earlier attempts */
 };
 
 /* Returns the deadline of a call that has `remaining_ms` of its timeout left, because the rest was spent
  * while the child was starting or moving. A timeout of more than 12 days counts as none. */
 struct deadline deadline_of_timeout(uint64_t timeout_ms, uint64_t remaining_ms);
-/* Also notes the time at which the message, which need not be a call, is queued. */
+/* Also notes the time at which the message, which need not be a call, was sent. */
 void deadline_set(struct msg *call, uint64_t now_ms, struct deadline deadline);
 struct deadline deadline_get(const struct msg *call, uint64_t now_ms);
-/* Returns how long ago a message to an address was sent or came from its node. Returns 0 for a direct call and
- * for a message to a pid, which have no such time. */
+/* Returns how long ago a call to an address was made, without its time on the network. Any other message to an
+ * address counts from when it was sent or came from its node. Returns 0 for a direct call and for a message to a
+ * pid, which have no such time. */
 static inline uint32_t deadline_age_ms(const struct msg *m, uint64_t now_ms)
 {
     int32_t age_ms = m->queued_ms ? (int32_t)((uint32_t)now_ms - m->queued_ms) : 0;

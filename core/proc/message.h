@@ -165,8 +165,7 @@ struct msg {
     uint16_t code;
     uint32_t expires_ms; /* a CALL to an address: when its caller stops waiting; 0: never (deadline.h) */
     uint32_t sheds_ms;   /* with `expires_ms`: when the call has waited for half its timeout */
-    uint32_t
-        queued_ms; /* a message to an address: when it was sent or came from its node, like `expires_ms` */
+    uint32_t queued_ms;  /* a message to an address: see deadline_age_ms */
     const uint8_t *data; /* one term of `len` bytes, stored inline or in the blob */
     struct blob *blob;
     struct trace *trace; /* the context in which the message was sent, or NULL */

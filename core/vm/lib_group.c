@@ -205,7 +205,7 @@ static int push_age(lua_State *L, const struct msg *call)
     return 1;
 }
 
-/* call_age_ms(from) -> how long ago a pending call to the address has arrived, or 0 */
+/* call_age_ms(from) -> how long ago a pending call to the address was made, or 0 */
 static int call_age_ms(lua_State *L)
 {
     return push_age(L, find_addressed_call(L));

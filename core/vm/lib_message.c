@@ -318,14 +318,16 @@ static int call_idle(lua_State *L, struct vm *vm, struct proc *idle, uint64_t ti
     return run_direct_call(L, vm, idle, m, shared, timeout);
 }
 
-#define ARG_WHOLE_TIMEOUT 6 /* of call_with */
+#define ARG_AGE 6 /* of call_with */
 
 static void set_deadline(lua_State *L, struct vm *vm, struct msg *m, uint64_t timeout_ns)
 {
     uint64_t remaining_ms = timeout_ns / 1000000u;
-    lua_Number whole_ms = lua_tonumber(L, ARG_WHOLE_TIMEOUT);
-    uint64_t timeout_ms = whole_ms > 0 && whole_ms < UINT32_MAX ? (uint64_t)whole_ms : remaining_ms;
-    deadline_set(m, env_now_ms(vm->shared->rt->env), deadline_of_timeout(timeout_ms, remaining_ms));
+    lua_Number given = lua_tonumber(L, ARG_AGE);
+    uint32_t age_ms = given > 0 && given < INT32_MAX ? (uint32_t)given : 0;
+    struct deadline deadline = deadline_of_timeout(age_ms + remaining_ms, remaining_ms);
+    deadline.age_ms = age_ms;
+    deadline_set(m, env_now_ms(vm->shared->rt->env), deadline);
 }
 
 /* Like vm_request, but for a call. core.call returns a simple reply directly, without core.result(). */
@@ -359,7 +361,9 @@ static int call_local(lua_State *L, struct vm *vm, struct msg **take, uint64_t t
 static inline int send_call(lua_State *L, struct vm *vm, struct pid to, const struct named_dest *named,
                             uint64_t timeout, uint8_t flags, uint16_t code)
 {
-    struct proc *idle = !named && !code && L == vm->running->L ? turn_idle(vm, to) : NULL;
+    bool has_age =
+        flags && lua_gettop(L) >= ARG_AGE && !lua_isnil(L, ARG_AGE); /* a direct call would lose it */
+    struct proc *idle = !named && !code && !has_age && L == vm->running->L ? turn_idle(vm, to) : NULL;
     if (idle)
         return call_idle(L, vm, idle, timeout, flags);
     struct msg *m = encode_message(L, vm->thread, 2, "message", 0, MSG_CALL);
@@ -414,10 +418,10 @@ static int call(lua_State *L)
     return send_call(L, vm, to, NULL, given != T_NIL ? timeout : ADDRESS_TIMEOUT_NS, MSG_ADDRESSED, 0);
 }
 
-/* call_with(dest, message, timeout_ms, identified, addressed, whole_timeout_ms) -> the same results as
+/* call_with(dest, message, timeout_ms, identified, addressed, age_ms) -> the same results as
  * call(). If `identified` is true, the message is { id =, message = }. If `addressed` is true, `dest` is an
- * address or the pid that an address was resolved to. `whole_timeout_ms` is given if `timeout_ms` is what
- * remains of it. */
+ * address or the pid that an address was resolved to. `age_ms` is how long the call has already waited, and
+ * `timeout_ms` is then what remains. */
 static int call_with(lua_State *L)
 {
     struct vm *vm = vm_state(L);

@@ -177,6 +177,11 @@ local function is_ordered(definition, message)
   return type(message) == "table" and message.signal ~= nil
 end
 
+local function awaits_signal(state)
+  local step = state.workflow and state.workflow.dozor_run.step
+  return step ~= nil and step.kind == "wait"
+end
+
 local function on_call(definition, message, state, from)
   local request, err = read(definition, state, message)
   if not request then return refuse(refusals.of_schema(assert(err))) end
@@ -288,7 +293,8 @@ return function(definition)
   local entity = { operations = checked.operations, names = checked.names, has_created_by = false }
   entity.name_of_internal = name_of_internal
   entity.reads = READS
-  entity.is_ordered = function(message) return is_ordered(checked, message) end
+  entity.ordering =
+    { is_ordered = function(message) return is_ordered(checked, message) end, expects_call = awaits_signal }
   return {
     [behaviors.WORKFLOW] = checked,
     [behaviors.ENTITY] = entity,

@@ -197,10 +197,10 @@ function core.call(dest, msg, timeout_ms) end
 ---@param timeout_ms? dozor.Time default 5000
 ---@param has_request_id? boolean `msg` is `{ id =, message = }`, for the wrapper in failover/child/owner.lua
 ---@param is_addressed? boolean `dest` is an address, or the pid that an address has led to
----@param whole_timeout_ms? number the timeout of a call to an address, if only `timeout_ms` of it remains
+---@param age_ms? number how long a call to an address has already waited; `timeout_ms` is what remains
 ---@return any reply
 ---@return boolean? has_reply
-function core.call_with(dest, msg, timeout_ms, has_request_id, is_addressed, whole_timeout_ms) end
+function core.call_with(dest, msg, timeout_ms, has_request_id, is_addressed, age_ms) end
 
 ---Replies to a call. May yield.
 ---@param from dozor.From
@@ -320,7 +320,7 @@ function core.waiting_ids(limit) end
 ---@return integer? previous_code
 function core.mark_repeatable(from, code) end
 
----How long ago a pending call to the process's address has arrived. 0 for any other call.
+---How long ago a pending call to the process's address was made. 0 for any other call.
 ---@param from dozor.From
 ---@return integer
 function core.call_age_ms(from) end

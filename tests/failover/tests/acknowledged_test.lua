@@ -363,3 +363,41 @@ test("a late signal is refused although an interrupted message has held up the d
   dozor.sleep(600)
   test.equal({ in_background(W.signal, "payment", "paid")(), W.ref():result() }, { "already_finished", "expired" })
 end)
+
+test("a workflow's enqueued message does not overtake an interrupted one", function()
+  W.start(function(flow) return flow.wait("payment", 60000) end)
+  enqueue_and_interrupt { signal = "payment", value = "paid" }
+  dozor.enqueue(W.address(), "cancel")
+  test.equal(W.ref():result(), "paid")
+end)
+
+local function await_payment_or_release(flow)
+  if flow.wait("payment", 500) then return "paid" end
+  flow.step("release", function() dozor.sleep(500) end)
+  return "expired"
+end
+
+test("a called signal keeps its time when it is repeated after a crash", function()
+  W.start(await_payment_or_release)
+  after_next("read_messages", function()
+    dozor.sleep(2000)
+    be_killed()
+  end)
+  test.equal({ W.signal("payment", true), W.ref():result() }, { true, "paid" })
+end)
+
+test("a schedule that an operation has set too outlives the init that set it", function()
+  local function subscribe() dozor.set_alarm("charge", { cron = "@daily" }) end
+  local function account(options)
+    local Account = { charges = 0, subscribe = subscribe }
+    function Account:charge() self.charges = self.charges + 1 end
+    function Account:get() return self.charges end
+    return dozor.entity(Account, options)
+  end
+  W.start_shared("orders", account { init = subscribe })
+  W.ref():subscribe()
+  dozor.sleep(DAY_MS)
+  W.deploy(account { version = 2 })
+  dozor.sleep(3 * DAY_MS)
+  test.equal(W.ref():get(), 4)
+end)

@@ -266,6 +266,7 @@ static void a_deadline_travels_as_the_time_remaining(void **state)
     assert_int_equal(carry(&p, m, NULL, &e, &buf), 0);
     assert_int_equal(e.deadline.remaining_ms, 700);
     assert_int_equal(e.deadline.patience_ms, 200);
+    assert_int_equal(e.deadline.age_ms, 300);
     assert_memory_equal(e.msg->data, seven, sizeof seven);
     msg_free(e.msg);
     msg_free(m);

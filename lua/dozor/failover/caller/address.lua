@@ -34,8 +34,8 @@ local function fail_timeout(dest, timeout_ms)
 end
 
 --- Returns the reply and true, or nil and false if nothing was sent.
-local function send(dest, message, timeout_ms, has_id, by_address, whole_timeout_ms)
-  local reply, has_reply = call_with(dest, message, timeout_ms, has_id, by_address, whole_timeout_ms)
+local function send(dest, message, timeout_ms, has_id, by_address, age_ms)
+  local reply, has_reply = call_with(dest, message, timeout_ms, has_id, by_address, age_ms)
   if has_reply ~= nil then return reply, has_reply end
   return result(dest, timeout_ms), true
 end
@@ -169,8 +169,8 @@ local function call_slowly(call)
     if not is_found then after_failure(call, pid, false) end
     if now() >= deadline and timeout_ms > 0 then fail_timeout(address, timeout_ms) end
     if is_found then
-      local remaining_ms = math.max(deadline - now(), 0)
-      local ok, reply, has_reply = pcall(send, pid, call.message, remaining_ms, call.has_id, true, timeout_ms)
+      local remaining_ms, age_ms = math.max(deadline - now(), 0), now() - call.began
+      local ok, reply, has_reply = pcall(send, pid, call.message, remaining_ms, call.has_id, true, age_ms)
       if ok and has_reply then return reply end
       gone = nil
       if not ok then

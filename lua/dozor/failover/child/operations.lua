@@ -17,7 +17,7 @@ local NOT_AN_OPERATION = "a message for the entity '%s' must be \"operation\" or
 ---@field operations table<string, dozor.failover.Operation>
 ---@field names string[] of the operations, sorted
 ---@field name_of_internal? fun(message: any): string? names one of dozor's own messages to a workflow
----@field is_ordered? fun(message: any): boolean whether a call is ordered; see agenda.lua
+---@field ordering? dozor.failover.Ordering
 ---@field reads? table<string, true> the operations that never change anything
 ---@field warnings? string[] for `dozor check`
 ---@field has_created_by boolean

@@ -31,6 +31,13 @@ local MAX_CAUSE_BYTES = 500
 
 local function text_of(cause) return util.to_utf8(errors.reason_text(cause):sub(1, MAX_CAUSE_BYTES)) end
 
+--- Whether the message's attempts have only been interrupted; see store/operations.lua.
+---@param message dozor.store.Message
+---@return boolean
+function M.is_interrupted(message)
+  return not message.cause and message.attempts > 0 and message.attempts < operations.MAX_INTERRUPTIONS
+end
+
 --- Parks a message after a failed attempt, or before an attempt that might fail without a trace.
 ---@param message dozor.store.Message
 ---@param policy? dozor.Backoff
@@ -52,13 +59,12 @@ function M.postponed(message, edit)
   local now_ms = core.wall_ms()
   local waited_ms = math.max(now_ms - message.enqueued_at, FIRST_POSTPONEMENT_MS)
   local pause_ms = backoff.delay_ms({ first_ms = waited_ms, max_ms = LONGEST_POSTPONEMENT_MS }, 1)
-  local is_interrupted = message.attempts > 0 and not message.cause
   return {
     seq = message.seq,
     id = message.id,
     attempts = message.attempts,
     retry_at = math.ceil(now_ms + pause_ms),
-    cause = not is_interrupted and text_of(edit.cause) or nil,
+    cause = not M.is_interrupted(message) and text_of(edit.cause) or nil,
     misdirected_at = edit.is_misdirected and now_ms or nil,
   }
 end

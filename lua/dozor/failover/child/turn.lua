@@ -20,7 +20,7 @@ local M = {}
 ---@field may_create? true the turn runs an operation that `created_by` lists
 ---@field has_replied? true the turn has sent a successful reply to a deferred call
 ---@field refusal? { code: string, message: string } see refusals.lua
----@field called_at? number when an ordered call (agenda.lua) has arrived, in Unix ms
+---@field called_at? number when an ordered call (agenda.lua) was made, in Unix ms
 ---@field message? dozor.failover.Message for a delivery
 ---@field name? string for an alarm, like the next two
 ---@field retry? dozor.failover.Alarm replaces the alarm if the turn fails

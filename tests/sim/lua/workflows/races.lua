@@ -30,9 +30,11 @@ local function note_deadline(booking)
   remember("true deadline of " .. booking.name, step.deadline - dozor.wall_ms() + clocks.true_ms())
 end
 
---- Notes the latest time at which the call can have arrived. Its age is rounded, and is measured by a clock that may be 5 % fast.
-local function note_arrival(booking, from)
-  remember("arrival at " .. booking.name, dozor.wall_ms() - math.floor(0.95 * core.call_age_ms(from)) + 1)
+--- Notes the latest time at which the call can have been made. Its age is rounded, and is measured by a clock that may be 5 % fast. Only a
+--- call that went straight into this process's mailbox is sure to arrive before the wait has expired.
+local function note_call(booking, payment, from)
+  local must_count = payment.local_pid == dozor.self() or booking.workflow.dozor_run.step
+  remember("call to " .. booking.name, must_count and dozor.wall_ms() - math.floor(0.95 * core.call_age_ms(from)) + 2 or math.huge)
 end
 
 --- Returns the workflow, with handlers that observe it. As in the crash of a host, a killed process saves no failure.
@@ -40,7 +42,7 @@ local function new_behavior()
   local behavior = dozor.workflow { signals = { pay = true, remark = true }, run = run_booking }
   local handle_call, handle_cast, handle_info = behavior.handle_call, behavior.handle_cast, behavior.handle_info
   function behavior.handle_call(message, booking, from)
-    if message.pay and booking.name then note_arrival(booking, from) end
+    if message.pay and booking.name then note_call(booking, message.pay, from) end
     local reply = handle_call(message, booking, from)
     if message.start then note_deadline(booking) end
     return reply
@@ -110,18 +112,19 @@ function races.behind_messages(id)
   verdict.fail("a call returns before it is in effect", "%s lacks its %s", id, message.pay and "payment" or "cancellation")
 end
 
---- A called payment counts from its arrival, however long the store and the earlier messages then take.
+--- A called payment counts from the call, however long the store and the earlier messages then take.
 function races.called_at_deadline(id)
   if not start(id, 1000) then return end
   local at = remembered()["true deadline of " .. id] - random(0, pick { 8, 40 })
   clocks.sleep_until(at - 15)
   for _ = 1, random(0, 3) do try(dozor.enqueue, id, { remark = true }) end
   clocks.sleep_until(at)
-  local is_accepted, err = try(dozor.call, id, { pay = {} })
+  local pid = core.find_route(dozor.address("bookings", id))
+  local is_accepted, err = try(dozor.call, id, { pay = { local_pid = pid and dozor.node_of(pid) == dozor.node() and pid } })
   local is_refused = not is_accepted and err.code == "already_finished"
   if not (is_accepted or is_refused and clocks.ERROR_MS == 0) then return end -- a node whose clock is ahead may have ended the wait
-  local margin_ms = remembered()["deadline of " .. id] - remembered()["arrival at " .. id]
-  if margin_ms > 0 then remember("paid " .. id, ("its call has arrived %d ms before the deadline"):format(margin_ms)) end
+  local margin_ms = remembered()["deadline of " .. id] - remembered()["call to " .. id]
+  if margin_ms > 0 then remember("paid " .. id, ("its call was made %d ms before the deadline"):format(margin_ms)) end
 end
 
 local function enqueue_payment(id, lead_ms, crashes)

@@ -133,9 +133,8 @@ function M.reply(from, value, extra)
   if extra ~= nil then check.fail("argument #3", "absent in reply(from, value)", extra) end
   local call = request.identified_calls[from]
   if call then call:on_reply(true, value) end
-  if core.is_holding() and from ~= core.handled_from() and not (call and call.is_read) then
-    ports.owner.note_deferred_reply()
-  end
+  local is_deferred = core.is_holding() and from ~= core.handled_from()
+  if is_deferred and not (call and call.is_read) then ports.owner.note_deferred_reply() end
   return core.reply(from, value)
 end
 

@@ -396,7 +396,7 @@ Inspects and manages the state saved in the shared store or, if there is none, i
   state upgrade SUPERVISOR
                          upgrades the states that older versions have saved, while the service runs;
                          exits with code 1 if any may remain
-  state backup FILE      copies the whole store while it is in use (SQLite)
+  state backup FILE      copies the whole store to an absolute path while it is in use (SQLite)
   state restore FILE     replaces the records of a stopped host with a backup; --store is dozor-state
                          by default. With a PostgreSQL URL, fills an empty store from the backup
   state migrate          converts a store that dozor 0.3 has written; stop all nodes first

@@ -310,7 +310,8 @@ local function finish(call, request, ...)
     receipt = pack { false, REPLY_NOT_SAVED, call.digest }
   else
     identified_calls[call.from] = nil
-    local needs_receipt = has_changed or has_replied or call.uses_id or call.digest and not receipt
+    local uses_explicit_id = call.uses_id or call.digest and not receipt
+    local needs_receipt = has_changed or has_replied or uses_explicit_id
     if not needs_receipt then return commit.end_turn(owner, reply, value) end
     receipt = receipt or pack({ true, reply, call.digest }, "reply")
   end

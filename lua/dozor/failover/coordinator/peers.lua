@@ -190,10 +190,9 @@ function M.is_connected(profile) return profile == M.me or core.is_connected(pro
 ---@param profile? dozor.failover.Profile
 ---@return boolean
 function M.is_unverified(profile)
-  if not (M.verified and profile and profile.lease and profile.holder) or profile == M.me then
-    return false
-  end
-  return M.verified[profile.node] ~= profile.holder
+  if not M.verified or not profile or profile == M.me then return false end
+  local has_shared_lease = profile.lease ~= nil and profile.holder ~= nil
+  return has_shared_lease and M.verified[profile.node] ~= profile.holder
 end
 
 --- Waits briefly for a node to be verified, because it may have just joined. Returns whether it is.

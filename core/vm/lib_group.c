@@ -199,30 +199,33 @@ static int mark_repeatable(lua_State *L)
     return 1;
 }
 
-static int push_age(lua_State *L, const struct msg *call)
+static uint32_t age_of(lua_State *L, const struct msg *call)
 {
-    lua_pushnumber(L, call && msg_is_addressed(call) ? deadline_age_ms(call, env_now_ms(vm_rt(L)->env)) : 0);
-    return 1;
+    return call && msg_is_addressed(call) ? deadline_age_ms(call, env_now_ms(vm_rt(L)->env)) : 0;
 }
 
 /* call_age_ms(from) -> how long ago a pending call to the address was made, or 0 */
 static int call_age_ms(lua_State *L)
 {
-    return push_age(L, find_addressed_call(L));
+    lua_pushnumber(L, age_of(L, find_addressed_call(L)));
+    return 1;
 }
 
-/* next_call_age_ms() -> the same for the first call in the mailbox */
-static int next_call_age_ms(lua_State *L)
+/* oldest_call_age_ms() -> the same for the oldest call in the mailbox */
+static int oldest_call_age_ms(lua_State *L)
 {
-    const struct msg *m = mailbox_peek(&vm_self(L)->mail);
-    while (m && m->kind != MSG_CALL)
-        m = msg_next(m);
-    return push_age(L, m);
+    uint32_t oldest_ms = 0;
+    for (const struct msg *m = mailbox_peek(&vm_self(L)->mail); m; m = msg_next(m)) {
+        uint32_t age_ms = m->kind == MSG_CALL ? age_of(L, m) : 0;
+        oldest_ms = age_ms > oldest_ms ? age_ms : oldest_ms;
+    }
+    lua_pushnumber(L, oldest_ms);
+    return 1;
 }
 
 const luaL_Reg lib_group[] = {
     {"call_age_ms", call_age_ms},
-    {"next_call_age_ms", next_call_age_ms},
+    {"oldest_call_age_ms", oldest_call_age_ms},
     {"mark_repeatable", mark_repeatable},
     {"has_backlog", has_backlog},
     {"mark_backlog", mark_backlog},

@@ -177,9 +177,9 @@ local function is_ordered(definition, message)
   return type(message) == "table" and message.signal ~= nil
 end
 
-local function awaits_signal(state)
+local function has_deadline(state)
   local step = state.workflow and state.workflow.dozor_run.step
-  return step ~= nil and step.kind == "wait"
+  return step ~= nil and step.deadline ~= nil
 end
 
 local function on_call(definition, message, state, from)
@@ -294,7 +294,7 @@ return function(definition)
   entity.name_of_internal = name_of_internal
   entity.reads = READS
   entity.ordering =
-    { is_ordered = function(message) return is_ordered(checked, message) end, expects_call = awaits_signal }
+    { is_ordered = function(message) return is_ordered(checked, message) end, expects_call = has_deadline }
   return {
     [behaviors.WORKFLOW] = checked,
     [behaviors.ENTITY] = entity,

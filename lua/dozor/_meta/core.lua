@@ -325,9 +325,9 @@ function core.mark_repeatable(from, code) end
 ---@return integer
 function core.call_age_ms(from) end
 
----Like `call_age_ms`, for the first call in the mailbox. 0 if there is none.
+---Like `call_age_ms`, for the oldest call in the mailbox. 0 if there is none.
 ---@return integer
-function core.next_call_age_ms() end
+function core.oldest_call_age_ms() end
 
 -- ------------------------------------------------------------------------- waiting: lib_wait.c and wait.c --
 

@@ -377,12 +377,60 @@ local function await_payment_or_release(flow)
   return "expired"
 end
 
+local function stall_and_be_killed()
+  dozor.sleep(2000)
+  be_killed()
+end
+
+--- Makes orders/1 miss its deadline, and restarts it. Returns a function that delivers a call which was made before the deadline.
+local function delay_a_call(message)
+  local made_at = dozor.now()
+  after_next("read_messages", stall_and_be_killed)
+  dozor.sleep(3000)
+  W.ref():get() -- finds the route
+  return function()
+    local reply, has_reply = core.call_with(W.address(), message, 15000, false, true, dozor.now() - made_at)
+    if has_reply == nil then return core.result() end
+    return reply
+  end
+end
+
+test("a called cancellation keeps its time when a crash delays it past the end of a sleep", function()
+  local is_charged = false
+  W.start(function(flow)
+    flow.sleep("cool_off", 500)
+    flow.step("charge", function() is_charged = true end)
+  end)
+  local cancel = delay_a_call "cancel"
+  test.equal({ cancel(), W.ended().workflow.status, is_charged }, { true, "cancelled", false })
+end)
+
+test("a late call does not expire a wait while a timely one is on its way", function()
+  W.start(await_payment_or_release)
+  local pay = delay_a_call { signal = "payment", value = true }
+  local late = in_background(W.signal, "note", true)
+  test.equal({ pay(), late(), W.ref():result() }, { true, true, "paid" })
+end)
+
+test("overdue waits do not keep their places at max_children", function()
+  local expired = 0
+  local function run(flow)
+    flow.wait("payment", 60000)
+    flow.step("release", function() expired = expired + 1 end)
+  end
+  W.start_shared("orders", dozor.workflow { run = run }, { max_children = 5 })
+  for id = 1, 50 do W.ref(tostring(id)):start() end
+  S.stop "orders"
+  dozor.sleep(120000)
+  W.start_again "orders"
+  test.equal(W.ref("new"):start(), true)
+  dozor.sleep(10000)
+  test.equal(expired, 50)
+end)
+
 test("a called signal keeps its time when it is repeated after a crash", function()
   W.start(await_payment_or_release)
-  after_next("read_messages", function()
-    dozor.sleep(2000)
-    be_killed()
-  end)
+  after_next("read_messages", stall_and_be_killed)
   test.equal({ W.signal("payment", true), W.ref():result() }, { true, "paid" })
 end)
 

@@ -34,21 +34,6 @@ groups:
           job:dozor_cpu_cores:rate5m
           / (sum by (job) (rate(dozor_http_requests_total[5m]) or supervisor:dozor_operations:rate5m) > 0)
 
-      # A series begins with its first events, which increase() would miss. So a new series counts with its whole value.
-      - record: behavior:dozor_crashes:increase10m
-        expr: |
-          sum by (job, behavior) (
-            ((dozor_crashes_total unless dozor_crashes_total offset 10m) and on (job, instance) up offset 10m == 1)
-            or increase(dozor_crashes_total[10m])
-          )
-
-      - record: supervisor_outcome:dozor_workflows:increase30m
-        expr: |
-          sum by (job, supervisor, outcome) (
-            ((dozor_workflows_total unless dozor_workflows_total offset 30m) and on (job, instance) up offset 30m == 1)
-            or increase(dozor_workflows_total[30m])
-          )
-
   - name: dozor
     rules:
       - alert: DozorNodeDown
@@ -60,74 +45,24 @@ groups:
           summary: The node at {{ $labels.instance }} does not respond.
           runbook_url: file:///usr/share/doc/dozor/runbooks.md#a-node-is-down
 
-      - alert: DozorNodesMissing
-        expr: max by (job) (dozor_missing_nodes) > 0
-        for: 5m
-        labels:
-          severity: warning
-        annotations:
-          summary: The cluster lacks {{ $value }} of its nodes.
-          runbook_url: file:///usr/share/doc/dozor/runbooks.md#a-node-is-down
-
-      - alert: DozorStoreUnavailable
-        expr: |
-          count by (job) (
-            avg_over_time(dozor_store_available[2m]) < 0.5 or avg_over_time(dozor_store_lease_valid[2m]) < 0.5
-          )
+      # Every node reports the problems of the whole cluster.
+      - alert: DozorDown
+        expr: max by (job, code) (dozor_problems{severity="down"}) > 0
         for: 1m
         labels:
           severity: critical
         annotations:
-          summary: "{{ $value }} of the nodes cannot save state."
-          runbook_url: file:///usr/share/doc/dozor/runbooks.md#the-store-is-unavailable
+          summary: The service is down ({{ $labels.code }}). Run dozor status.
+          runbook_url: file:///usr/share/doc/dozor/runbooks.md#{{ $labels.code }}
 
-      - alert: DozorSupervisorFailed
-        expr: sum by (job) (dozor_supervisors_failed) > 0
-        for: 1m
-        labels:
-          severity: critical
-        annotations:
-          summary: A root supervisor has given up or was killed, and its children are not running.
-          runbook_url: file:///usr/share/doc/dozor/runbooks.md#processes-crash
-
-      - alert: DozorProcessesCrashing
-        expr: behavior:dozor_crashes:increase10m >= 3
-        for: 1m
+      - alert: DozorDegraded
+        expr: max by (job, code) (dozor_problems{severity="degraded"}) > 0
+        for: 3m
         labels:
           severity: warning
         annotations:
-          summary: Processes of the behaviour {{ $labels.behavior }} have crashed {{ $value | printf "%.0f" }} times recently.
-          runbook_url: file:///usr/share/doc/dozor/runbooks.md#processes-crash
-
-      - alert: DozorMessagesStuck
-        expr: max by (job) (dozor_queue_failing_messages > 0 or dozor_queue_oldest_age_seconds > 60)
-        for: 5m
-        labels:
-          severity: warning
-        annotations:
-          summary: A durable message keeps failing, or has waited for more than a minute.
-          runbook_url: file:///usr/share/doc/dozor/runbooks.md#messages-are-stuck
-
-      - alert: DozorWorkStuck
-        expr: max by (job) (dozor_failing > 0 or dozor_alarm_overdue_seconds > 60)
-        for: 5m
-        labels:
-          severity: warning
-        annotations:
-          summary: A workflow, an alarm or the start of a child keeps failing, or an alarm is overdue.
-          runbook_url: file:///usr/share/doc/dozor/runbooks.md#workflows-or-alarms-are-stuck
-
-      # A few failures may be part of the business, such as a refused payment.
-      - alert: DozorWorkflowsFailed
-        expr: |
-          (sum without (outcome) (supervisor_outcome:dozor_workflows:increase30m{outcome="failed"}) >= 10)
-          > 0.05 * sum without (outcome) (supervisor_outcome:dozor_workflows:increase30m)
-        for: 1m
-        labels:
-          severity: warning
-        annotations:
-          summary: '{{ $value | printf "%.0f" }} workflows of {{ $labels.supervisor }} have failed recently.'
-          runbook_url: file:///usr/share/doc/dozor/runbooks.md#workflows-have-failed
+          summary: The service is degraded ({{ $labels.code }}). Run dozor status.
+          runbook_url: file:///usr/share/doc/dozor/runbooks.md#{{ $labels.code }}
 
       - alert: DozorRequestsFailing
         expr: |

@@ -86,6 +86,20 @@ function M.on_event(handler, opts)
   end
 end
 
+--- States whether the node is ready; see operate/health/node.lua.
+---@param is_ready boolean
+---@param reason? string
+function M.set_ready(is_ready, reason)
+  if type(is_ready) ~= "boolean" then check.fail("is_ready", "true or false", is_ready) end
+  if reason ~= nil then check.text("reason", reason) end
+  local settings = require "dozor.runtime.settings"
+  local before = settings.get "readiness" or {}
+  if before.is_ready == is_ready and before.reason == reason then return end
+  local stated = { is_ready = is_ready, reason = reason, has_been_ready = is_ready or before.has_been_ready }
+  stated.since = before.is_ready == is_ready and before.since or core.wall_ms()
+  settings.set("readiness", stated)
+end
+
 --- Calls `fn()` when the host shuts down, before the supervisors are stopped. Hooks run one at a time, in
 --- order of registration. Each hook runs in its own process and may wait, but is killed after 5 s.
 ---@param fn fun()

@@ -22,6 +22,7 @@ M.json = require "dozor.json"
 M.sim = require "dozor.sim"
 M.on_event = events.on_event
 M.on_shutdown = events.on_shutdown
+M.set_ready = events.set_ready
 M.every_worker = require "dozor.runtime.settings".every_worker
 M.node = core.node
 

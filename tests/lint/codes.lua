@@ -73,7 +73,13 @@ local function code_after(file, at, shared)
   return at + 1
 end
 
+--- The health checks have codes of their own.
+local function with_checks(known)
+  return setmetatable({}, { __index = function(_, code) return known[code] or require("dozor.operate.health.checks").BY_CODE[code] end })
+end
+
 local function check_lua(file, shared, known, problem)
+  if file.path:find "/health/" then known = with_checks(known) end
   for at = 1, #file.tokens do
     local first, is_comparison = code_after(file, at, shared)
     local literals = first and literals_of(file.tokens, first) or {}

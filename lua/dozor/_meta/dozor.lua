@@ -508,6 +508,14 @@ function dozor.validate(value, schema) end
 ---@return dozor.Schema
 function dozor.object(properties) end
 
+---States whether this node is ready to serve, for `/readyz`, systemd and `dozor status`. Call it with `false`
+---at the top of a script that needs time, and with `true` from any process once that work is done. Without
+---it, a script is ready when it has returned or has run for 2 s. Other problems, such as an unavailable
+---store, still make the node unready. Does not wait. Raises `bad_argument`.
+---@param is_ready boolean
+---@param reason? string shown while the node is not ready
+function dozor.set_ready(is_ready, reason) end
+
 ---Registers a function to run when the host shuts down. The function runs before the host's servers and
 ---supervisors stop. The function may take up to 5 s. Waits.
 ---@param fn fun()

@@ -123,8 +123,9 @@ local function group_overdue(rows, states)
   return groups
 end
 
+--- Returns the totals of this node's store, which must be open. Raises if it is unavailable.
 ---@return dozor.operate.AlarmTotals
-local function read_totals()
+function M.totals()
   local failing = inspect "list_failing"
   local overdue = inspect("list_overdue", math.floor(core.wall_ms()) - OVERDUE_MS)
   local states = root_states(util.append(util.append({}, failing), overdue))
@@ -140,18 +141,6 @@ local function read_totals()
   totals.is_partial = #overdue == operations.PAGE
   totals.is_shared = client.shared()
   return totals
-end
-
---- Returns the totals of this node's store, which must be open. Returns nil and the cause if the store cannot
---- be read, and nothing if it does not reply in time.
----@param timeout_ms number
----@return dozor.operate.AlarmTotals?
----@return any? cause
-function M.totals(timeout_ms)
-  local result = nodes.at_once({ true }, read_totals, timeout_ms)[1]
-  if not result then return nil end
-  if result.ok then return result.value end
-  return nil, result.value
 end
 
 return M

@@ -81,8 +81,25 @@ return {
     },
     summary = "show the health of the cluster",
     help = [[
-Lists the problems in the whole cluster, worst first, with the start time and subject of each.
+Lists the problems in the whole cluster, worst first, each with its severity, code,
+subject and cause, and the next command to run. The runbooks describe the codes.
 Exit code 0: healthy, 1: degraded, 2: down or no node responds, 3: usage error.]],
+  },
+
+  {
+    name = "dismiss",
+    usage = "dismiss SUPERVISOR",
+    file = "status",
+    options = { JSON, NODE },
+    acts = true,
+    steps = true,
+    least = 1,
+    most = 1,
+    missing = "missing SUPERVISOR",
+    summary = "stop reporting a supervisor that has given up",
+    help = [[
+A root supervisor that has given up, or was killed or stopped, keeps its node unready until it runs
+again. Dismiss it if the node should serve without it. `dozor start` can still start it.]],
   },
 
   {

@@ -1,4 +1,4 @@
---- members.lua - `dozor nodes`: lists the members of the cluster, and the nodes lost in the last day.
+--- members.lua - `dozor nodes`: lists the members of the cluster, and the lost nodes.
 --- `dozor nodes forget` dismisses a lost node.
 
 local cluster = require "dozor.cluster"

@@ -5,6 +5,7 @@ local core = require "dozor.core"
 local client = require "dozor.store.client"
 local nodes = require "dozor.operate.nodes"
 local operations = require "dozor.store.operations"
+local parking = require "dozor.failover.child.parking"
 local text = require "dozor.operate.text"
 local util = require "dozor.runtime.util"
 
@@ -186,18 +187,11 @@ function M.parked_receivers(path)
   end
 end
 
-local function read_totals()
+--- Returns the totals of this node's store, which must be open. Raises if it is unavailable.
+---@return dozor.operate.QueueTotals
+function M.totals()
   local totals = inspect("queue_totals", core.wall_ms())
   totals.old_snapshot = client.old_snapshot()
-  return totals
-end
-
---- Returns the totals of this node's store, which must be open. Returns nil if it does not reply in time.
----@param timeout_ms number
----@return dozor.operate.QueueTotals?
-function M.totals(timeout_ms)
-  local totals = nodes.try(read_totals, true, timeout_ms)
-  if not totals then return nil end
   totals.is_partial = totals.count >= operations.MAX_COUNTED
   totals.is_shared = client.shared()
   return totals
@@ -221,7 +215,7 @@ end
 function M.failure_text(message, most)
   local cause = message.cause and ": " .. text.line(message.cause, most) or ""
   if message.attempts == 0 then return "cannot be delivered" .. cause end
-  return ("has failed %s%s"):format(text.plural(message.attempts, "time"), cause)
+  return ("has failed %s%s"):format(text.plural(parking.failures_of(message), "time"), cause)
 end
 
 --- Prints a line about the messages that a command has left in place, if there are any.

@@ -1,23 +1,18 @@
---- metrics.lua - a node's metrics in the OpenMetrics format, and its readiness check. Nested supervisors are
---- counted under their root supervisor, which keeps the number of series small.
+--- metrics.lua - a node's metrics in the OpenMetrics format. Nested supervisors are counted
+--- under their root supervisor, which keeps the number of series small.
 
 local core = require "dozor.core"
-local alarms = require "dozor.operate.alarms"
-local coordinator = require "dozor.failover.caller.coordinator"
-local messages = require "dozor.operate.messages"
+local checks = require "dozor.operate.health.checks"
+local monitor = require "dozor.operate.health.monitor"
 local node = require "dozor.operate.queries"
 local request = require "dozor.runtime.request"
 local root_label = require("dozor.runtime.path").root_label
-local shared_view = require "dozor.operate.shared_view"
 local store = require "dozor.store.client"
 local supervisor = require "dozor.supervisor"
 local timings = require "dozor.runtime.timings"
 local util = require "dozor.runtime.util"
 
 local M = {}
-
-local STARTED_MS = 2000
-local STORE_MS = 1500
 
 local STATUSES = { "running", "starting", "restarting", "stopping", "stopped", "pending" }
 
@@ -195,38 +190,29 @@ local function supervisor_families(add)
   add("dozor_children", "gauge", "Number of children by state.", children)
   add("dozor_restarts", "counter", "Child restarts, including moves to another node.", restarts)
   add("dozor_moves", "counter", "Children moved because their node was lost.", moves)
-  local failed = 0
-  for _, sup in ipairs(node.missed_roots()) do
-    failed = failed + (sup.by_hand and 0 or 1)
-  end
-  add(
-    "dozor_supervisors_failed",
-    "gauge",
-    "Root supervisors that gave up or were killed in the last day and are not running.",
-    { { failed } }
-  )
   add("dozor_restarts_left", "gauge", "Restarts remaining before a supervisor gives up.", left)
 end
 
---- Whether this node reports the messages and alarms in its store. A shared store is read by the first of
---- the nodes that share a supervisor, or else by the first node of the cluster.
-local function reports_store()
-  if not store.shared() then return true end
-  local registrations = shared_view.registrations()
-  for _, registration in pairs(registrations) do
-    if not registration.is_first then return false end
+--- Every check has a series, so that its first problem is a change.
+local function problem_families(add, problems, facts)
+  local counts, samples, failed = {}, {}, 0
+  for _, problem in ipairs(problems) do
+    counts[problem.code] = (counts[problem.code] or 0) + 1
   end
-  if next(registrations) then return true end
-  for _, record in ipairs(require("dozor.cluster").nodes()) do
-    if record.id < core.node() and record.status ~= "suspect" then return false end
+  for i, check in ipairs(checks.ALL) do
+    samples[i] = { counts[check.code] or 0, "code", check.code, "severity", check.severity }
   end
-  return true
+  add("dozor_problems", "gauge", "The cluster's problems, as dozor status lists them.", samples)
+  for _, root in ipairs(facts.missed_roots) do
+    failed = failed + (root.by_hand and 0 or 1)
+  end
+  add("dozor_supervisors_failed", "gauge", "Root supervisors that gave up or were killed.", { { failed } })
 end
 
-local function failing_families(add, totals)
-  local starts, samples = shared_view.failing(), {}
+local function failing_families(add, totals, starts)
+  local samples = {}
   if totals then samples[1] = { totals.failing, "kind", "alarm" } end
-  if starts then samples[#samples + 1] = { #starts, "kind", "start" } end
+  samples[#samples + 1] = { #starts, "kind", "start" }
   local help = "Alarms in the store, and starts of children on this node, that keep failing."
   add("dozor_failing", "gauge", help, samples)
   if not totals then return end
@@ -340,7 +326,7 @@ function M.text(node_id, plain)
   for _, status in ipairs { "up", "suspect", "draining" } do
     states[#states + 1] = { nodes[status] or 0, "status", status }
   end
-  local fullest = node.processes({ by = "mailbox", limit = 1 }).list[1]
+  local report, facts = monitor.report()
   local function add(...) write_family(out, { ... }, node_id, plain) end
   add(
     "dozor_build_info",
@@ -365,7 +351,7 @@ function M.text(node_id, plain)
     "dozor_fullest_mailbox_messages",
     "gauge",
     "Messages waiting in the fullest mailbox.",
-    { { fullest and fullest.mailbox or 0 } }
+    { { facts.fullest and facts.fullest.mailbox or 0 } }
   )
   add(
     "dozor_messages_received",
@@ -376,52 +362,19 @@ function M.text(node_id, plain)
   add("dozor_messages_sent", "counter", "Messages sent to other nodes.", { { host.cluster.messages_out } })
   supervisor_families(add)
   server_families(add, host.servers)
-  local is_available = store.is_open() and not store.current_error()
   if store.is_open() then
     help = "1 if this node can save state, otherwise 0."
-    add("dozor_store_available", "gauge", help, { { is_available and 1 or 0 } })
+    add("dozor_store_available", "gauge", help, { { facts.store_error and 0 or 1 } })
   end
-  local reads_store = is_available and reports_store()
-  failing_families(add, reads_store and alarms.totals(STORE_MS))
-  queue_families(add, reads_store and messages.totals(STORE_MS))
+  problem_families(add, report.problems, facts)
+  failing_families(add, facts.alarms, facts.shared.failing or {})
+  queue_families(add, facts.queue)
   behavior_families(add)
   local recorded = node.metrics()
   if not core.simulated then process_families(add, recorded) end
   recorded_families(add, recorded)
   out[#out + 1] = "# EOF\n"
   return table.concat(out)
-end
-
---- True while the main script may still be starting the service. A script that never returns is assumed to be
---- ready STARTED_MS after its start, and soon after its last `supervisor.start_shared`, which can wait for
---- seconds.
-local function is_starting(host)
-  if not host.script_runs then return false end
-  return host.uptime_ms < STARTED_MS or coordinator.runs() and coordinator.call "is_starting_shared"
-end
-
---- Returns the reason why this node is not ready, or nil if it is ready.
----@return string?
-function M.missing()
-  local host = request.call(core.system(), request.STATS_HOST)
-  if host.is_shutdown_announced then return "the node is shutting down" end
-  if host.cluster.awaits_seeds then
-    return "the node has not joined the cluster: no seed node has been reached"
-  end
-  for _, record in ipairs(require("dozor.cluster").nodes()) do
-    if record.id == core.node() and record.status == "draining" then return "the node is draining" end
-  end
-  local store_error = store.current_error()
-  if store_error then return "the node cannot save state: " .. store_error end
-  local status = shared_view.status()
-  local problem = status and shared_view.lease_problem(shared_view.lease(status))
-  if problem then return "the node " .. problem end
-  if status and status.scan_outage then
-    return "the node cannot scan the store: " .. status.scan_outage.cause
-  end
-  local ended = node.missed_roots()[1]
-  if ended then return ("supervisor %s is not running"):format(ended.path) end
-  return is_starting(host) and "the script is still starting the service" or nil
 end
 
 return M

@@ -6,6 +6,7 @@ local child_path = require("dozor.runtime.path").join
 local coordinator = require "dozor.failover.caller.coordinator"
 local escape = require("dozor.runtime.path").escape
 local find = require "dozor.operate.find"
+local flagged = require "dozor.operate.flagged"
 local last_id = require("dozor.runtime.path").last
 local losses = require "dozor.operate.losses"
 local lost_children = require "dozor.operate.lost_children"
@@ -13,11 +14,13 @@ local messages = require "dozor.operate.messages"
 local nodes = require "dozor.operate.nodes"
 local process = require "dozor.process"
 local records = require "dozor.operate.records"
+local recurrence = require "dozor.operate.health.recurrence"
 local request = require "dozor.runtime.request"
 local settings = require "dozor.runtime.settings"
 local shared_view = require "dozor.operate.shared_view"
 local sql = require "dozor.operate.sql"
 local supervisor = require "dozor.supervisor"
+local text = require "dozor.operate.text"
 local timeline = require "dozor.operate.timeline"
 local timings = require "dozor.operate.timings"
 local util = require "dozor.runtime.util"
@@ -236,9 +239,9 @@ end
 
 local function is_forgotten(event) return settings.get("forgotten " .. event.node_id) == event.timestamp end
 
---- Lists the nodes that this node lost in the last day, and that have neither returned nor been forgotten.
+--- Lists the nodes that this node has lost, and that have neither returned nor been forgotten.
 local function lost_nodes()
-  local list = losses.find(history({ "node_up", "node_down" }, core.wall_ms() - DAY_MS), is_forgotten)
+  local list = losses.find(history { "node_up", "node_down" }, is_forgotten)
   for _, loss in ipairs(list) do
     loss.moved, loss.moved_ms, loss.more = moved_from(loss.node, loss.at)
   end
@@ -287,28 +290,30 @@ local function ended_roots()
   return list
 end
 
---- Lists the root supervisors that exited in the last day, oldest first. `missed` is true if a supervisor
---- gave up, was killed or was stopped manually.
-local function recent_ends()
-  local list = {}
+--- Lists the root supervisors that gave up, were killed or were stopped manually, and that no operator has
+--- dismissed. Only the last exit of a path counts.
+local function missed_roots()
+  local by_path = {}
   for _, root in ipairs(ended_roots()) do
     local reason = type(root.reason) == "table" and root.reason or {}
-    root.missed = root.gave_up or root.reason == "killed" or reason.by_hand
+    local is_missed = root.gave_up or root.reason == "killed" or reason.by_hand
     root.reason = reason.cause or root.reason
     root.by_hand = reason.by_hand
-    local counts = root.missed or root.named and root.reason ~= "superseded"
-    if counts and root.at >= core.wall_ms() - DAY_MS then list[#list + 1] = root end
+    by_path[root.path] = is_missed and settings.get("dismissed " .. root.path) ~= root.at and root or nil
   end
-  table.sort(list, function(a, b) return a.at < b.at end)
-  return list
+  return util.sorted_values(by_path, "path")
 end
 
-function M.missed_roots()
-  local list = {}
-  for _, root in ipairs(recent_ends()) do
-    if root.missed then list[#list + 1] = root end
+--- Stops reporting a root supervisor until its next exit. Returns false if it was not being reported.
+---@param path string
+function M.dismiss_root(path)
+  for _, root in ipairs(missed_roots()) do
+    if root.path == path then
+      settings.set("dismissed " .. path, root.at)
+      return true
+    end
   end
-  return list
+  return false
 end
 
 local function store_error()
@@ -357,48 +362,31 @@ local function in_parallel(functions)
   end
 end
 
---- Adds the parts of a summary that need a database. They are read concurrently, so that a slow one does not
---- use up the time of the others.
-local function add_stored(found, args, timeout_ms)
-  local parts = {
-    function() found.shared = shared_view.report(found.store) end,
-    function() found.slow_pools = sql.slow_pools() end,
-    function() found.store_blocker = sql.store_blocker(found.store ~= nil) end,
+--- Returns the facts that decide whether this node is ready. Its cost does not depend on the children.
+---@param host? table the reply to STATS_HOST
+function M.readiness(host)
+  host = host or request.call(core.system(), request.STATS_HOST)
+  local found = {
+    uptime_ms = host.uptime_ms,
+    started_at = core.wall_ms() - host.uptime_ms,
+    script_runs = host.script_runs,
+    stated_readiness = settings.get "readiness",
+    is_shutdown_announced = host.is_shutdown_announced,
+    awaits_seeds = host.cluster.awaits_seeds,
+    is_draining = (require("dozor.cluster").node(core.node()) or {}).status == "draining",
+    coordinator = shared_view.status() or {},
+    missed_roots = missed_roots(),
+    store_error = store_error(),
   }
-  local has_totals = not found.store and reads_totals(args.reader)
-  if has_totals then
-    parts[4] = function()
-      found.alarms, found.read_error = alarms.totals(timeout_ms)
-    end
-    parts[5] = function() found.queue = messages.totals(timeout_ms) end
-    parts[6] = function() found.lost_children = lost_children.find(args.is_polled) end
-  end
-  in_parallel(parts)
-  if has_totals and not (found.alarms and found.queue) then found.complete = false end
+  found.store_since = found.store_error and last_event("store_unavailable").timestamp
+  return found
 end
 
---- Returns this node's totals and problems for `dozor status`. `notable` lists the supervisors that have
---- recent restarts or children that are not running.
----@param args? { reader: string?, is_polled: boolean? } see `messages.reader` and `lost_children.find`
-function M.summary(args)
-  local deadline = core.now() + QUERY_MS
-  local host = request.call(core.system(), request.STATS_HOST)
-  local found = {
-    processes = host.processes,
-    uptime_ms = host.uptime_ms,
-    workers_lost = host.workers_lost,
-    memory_bytes = host.memory_bytes,
-    supervisors = 0,
-    children = 0,
-    running = 0,
-    stopped = 0,
-    by_node = {},
-    expect_nodes = host.expect_nodes,
-    servers = host.servers,
-    awaits_seeds = host.cluster.awaits_seeds,
-    notable = {},
-  }
-  found.complete = each_supervisor(deadline, function(stats, pid)
+--- Adds the counts of children, and `notable`: the supervisors that have recent restarts or children that are
+--- not running. Returns false if the deadline has passed.
+local function add_supervisors(found, deadline)
+  util.merge(found, { supervisors = 0, children = 0, running = 0, stopped = 0, by_node = {}, notable = {} })
+  return each_supervisor(deadline, function(stats, pid)
     local by = stats.children_by_status
     found.supervisors = found.supervisors + 1
     found.children = found.children + stats.child_count
@@ -423,18 +411,113 @@ function M.summary(args)
     end
     if is_notable then found.notable[#found.notable + 1] = entry end
   end)
-  found.fullest = M.processes({ by = "mailbox", limit = 1 }).list[1]
+end
+
+local RECURRENCE_MS = 1800000 -- how far back restarts and crashes are read
+
+--- A supervisor or an operator has stopped a child whose reason is "shutdown".
+local function restarted_child(event) return event.reason ~= "shutdown" and event.path end
+
+local function crashed_behavior(event) return event["in"] == "handle_call" and event.behavior end
+
+local function recent_series(event_type, subject_of)
+  return cached(event_type, { event_type }, subject_of, function()
+    local events = history({ event_type }, core.wall_ms() - RECURRENCE_MS)
+    return recurrence.group(events, subject_of)
+  end)
+end
+
+--- Returns the process with the longest mailbox. Only a local supervisor is asked for its path.
+local function fullest_mailbox()
+  local fullest
+  for _, info in ipairs(rank({ by = "mailbox", limit = 1 }).list) do
+    if not fullest or info.score > fullest.score then fullest = info end
+  end
+  if fullest and fullest.supervisor and core.alive_local(fullest.supervisor) then
+    name_children { fullest }
+  end
+  return fullest
+end
+
+--- Returns the part of `summary` that needs neither the store nor another node.
+function M.local_summary()
+  local host, has_coordinator = request.call(core.system(), request.STATS_HOST), coordinator.runs()
+  local found = M.readiness(host)
+  for _, field in ipairs { "processes", "workers_lost", "memory_bytes", "expect_nodes", "servers" } do
+    found[field] = host[field]
+  end
+  if not add_supervisors(found, core.now() + QUERY_MS) then
+    found.local_failure = "cannot check all supervisors in time"
+  elseif has_coordinator and not found.coordinator.lease then
+    found.local_failure = "cannot check its lease: the coordinator is not responding"
+  end
+  found.fullest = fullest_mailbox()
   found.overloads = history({ "child_overloaded" }, core.wall_ms() - OVERLOAD_MS)
+  found.restarts = recent_series("child_restarted", restarted_child)
+  found.crashed_calls = recent_series("process_crashed", crashed_behavior)
+  found.outcomes = timings.outcomes()
   found.lost = lost_nodes()
-  found.ended = recent_ends()
-  found.store = store_error()
-  add_stored(found, args or {}, math.max(deadline - core.now(), 1))
-  found.store_since = found.store and last_event("store_unavailable").timestamp
+  found.clock_offset_ms = settings.get "wall_offset_ms" or 0
   found.worker_lost = host.workers_lost > 0 and last_event "worker_stuck" or nil
   found.long_turns = {}
   for _, worker in ipairs(host.workers) do
     found.long_turns[#found.long_turns + 1] = worker.long_turn
   end
+  found.shared = { registrations = {}, is_complete = false }
+  return found
+end
+
+--- The facts that need a database. Only one node reads the totals of a shared store.
+local STORED = {
+  {
+    field = "shared",
+    subject = "shared supervisors",
+    read = function(found) return shared_view.report(found.store_error) end,
+  },
+  { field = "slow_pools", subject = "SQL statements", read = function() return sql.slow_pools() end },
+  {
+    field = "store_blocker",
+    subject = "locks",
+    read = function(found) return sql.store_blocker(found.store_error ~= nil) end,
+  },
+  { field = "alarms", subject = "alarms", is_total = true, read = alarms.totals },
+  { field = "queue", subject = "messages", is_total = true, read = messages.totals },
+  { field = "flagged", subject = "records", is_total = true, read = flagged.totals },
+  {
+    field = "lost_children",
+    subject = "child workflows",
+    is_total = true,
+    read = function(_, args) return lost_children.find(args.is_polled) end,
+  },
+}
+
+--- Completes a `local_summary` with the facts of an earlier `summary`.
+function M.copy_stored(found, earlier)
+  for _, part in ipairs(STORED) do
+    found[part.field] = earlier[part.field]
+  end
+  found.read_failure = earlier.read_failure
+end
+
+--- Returns all of this node's facts for the health checks. Those in a database are read concurrently, so that
+--- a slow one does not use up the time of the others.
+---@param args? { reader: string?, is_polled: boolean? } see `messages.reader` and `lost_children.find`
+function M.summary(args)
+  args = args or {}
+  local deadline, found = core.now() + QUERY_MS, M.local_summary()
+  local has_totals = not found.store_error and reads_totals(args.reader)
+  local function read(part) return (has_totals or not part.is_total) and part.read(found, args) or nil end
+  local results, failure = nodes.at_once(STORED, read, math.max(deadline - core.now(), 1)), nil
+  for i, part in ipairs(STORED) do
+    local result = results[i] or { value = "the store has not replied in time" }
+    if result.ok then
+      found[part.field] = result.value
+    else
+      failure = failure or ("cannot check %s: %s"):format(part.subject, text.reason(result.value))
+    end
+  end
+  if not found.shared.is_complete then failure = failure or "cannot check shared supervisors in time" end
+  if not found.store_error then found.read_failure = failure end
   return found
 end
 

@@ -97,15 +97,14 @@ end
 
 --- Returns the starts that keep failing on this node, or nil if they cannot be read in time.
 ---@return dozor.failover.Failure[]?
-function M.failing()
+local function read_failing()
   if not coordinator.runs() then return {} end
   local ok, failing = pcall(coordinator.call, "failing", nil, STORE_MS)
   return ok and failing or nil
 end
 
 --- Returns this node's lease, its registration of each supervisor, and the starts that keep failing on it.
---- `refused` contains an error for each supervisor that this node may not run. `is_complete` is false if
---- some data could not be read.
+--- `is_complete` is false if some data could not be read.
 ---@param store_error? string set if the store is unavailable
 function M.report(store_error)
   local status = query_coordinator "detailed_status"
@@ -121,12 +120,10 @@ function M.report(store_error)
     end
   end
   local is_complete = not next(status.registrations) or not store_error and read_store(status.registrations)
-  local failing = not store_error and M.failing() or nil
+  local failing = not store_error and read_failing() or nil
   return {
     lease = M.lease(status),
     registrations = status.registrations,
-    refused = status.refused,
-    scan_outage = status.scan_outage,
     failing = failing,
     is_complete = is_complete and (failing ~= nil or store_error ~= nil),
   }

@@ -64,6 +64,18 @@ function M.of_node(supervisor)
   return list
 end
 
+--- Returns how often each of this node's recent operations and steps has run and failed.
+---@return { kind: string, supervisor: string, name: string, count: integer, failures: integer }[]
+function M.outcomes()
+  local list = {}
+  for i, series in ipairs(M.of_node()) do
+    list[i] = { kind = series.kind, supervisor = series.supervisor, name = series.name }
+    list[i].count = timings.count(series.cells, DURATION)
+    list[i].failures = series.cells[FAILURES]
+  end
+  return list
+end
+
 --- Interpolates within a bucket, as Prometheus' histogram_quantile does. Returns nil if there are no values.
 local function quantile_ms(cells, at, fraction)
   local rank = fraction * timings.count(cells, at)

@@ -157,6 +157,9 @@ return function(internals)
   --- Records the last day's mailbox and worker statistics for the dashboard.
   function internals.pulse(server) require("dozor.operate.pulse").run(server) end
 
+  --- Gathers the facts about the store and the other nodes for /metrics.
+  function internals.health(is_permanent) require("dozor.operate.health.monitor").run(is_permanent) end
+
   --- Evaluates the input of `dozor shell`.
   function internals.evaluate(front) require("dozor.operate.shell").evaluate(front) end
 

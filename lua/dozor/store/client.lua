@@ -651,14 +651,14 @@ end
 ---@return boolean
 function M.has_timelines() return is_postgres end
 
---- Runs the operation `latest_timeline` once, and returns nil if it fails. With a list of servers it has its
---- own agent, because it waits for each one that is down.
----@return integer?
-function M.find_latest_timeline()
+--- Runs the operation `probe_servers` once. With a list of servers it has its own agent, because it waits for
+--- each one that is down.
+---@return { timeline: integer, login_error: string? }
+function M.probe_servers()
   local role = (core.store .. (os.getenv "PGHOST" or "")):find "," and "timelines" or "scans"
   local ok, reply =
-    pcall(run_aside, role, { "latest_timeline" }, role == "scans" and SCAN_MS or INSPECT_MS, "infinity")
-  return ok and reply[1] or nil
+    pcall(run_aside, role, { "probe_servers" }, role == "scans" and SCAN_MS or INSPECT_MS, "infinity")
+  return ok and reply[1] or { timeline = 0, login_error = tostring(reply.message) }
 end
 
 --- If the store is not shared, no other node can expire the lease, so lease operations need no separate

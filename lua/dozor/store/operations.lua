@@ -11,8 +11,9 @@
 ---
 ---   store_id()                        the store's random id
 ---   wall_ms()                         the server's time. Only for PostgreSQL
----   latest_timeline()                 the connection's timeline, or a later one on which some server of the
----                                     URL has this store and accepts writes. Only for PostgreSQL
+---   probe_servers()                   { timeline, login_error }: the connection's timeline, or a later one
+---                                     on which some server of the URL has this store and accepts writes; and
+---                                     why no server accepts a new connection. Only for PostgreSQL
 ---   look_up(key)                      { token, lease, mark, last_lease }: token 0 without a record; `lease`
 ---                                     only if that lease exists, and `last_lease` also if it has ended
 ---   read(key)                         a dozor.store.Record, or false
@@ -37,6 +38,9 @@
 ---   list(after, before)               { key, lease, mark, alarm_at, value, args } of the first PAGE records
 ---                                     between the two keys; `lease` only if that lease exists. The list has
 ---                                     `is_cut` if it ends early, to stay within LIST_BYTES
+---   list_flagged(flag, after)         { flag, key, size, at } of the next FLAGGED_PAGE records that have a
+---                                     flag: a failed workflow's `failure`, or else "large" above
+---                                     NEAR_LIMIT_BYTES. `at` is the time of the last save
 ---   list_failing()                    { key, count, alarms, total } of the first EXAMPLES records that have
 ---                                     failing alarms and are not marked "stopped", by count and key. `count`
 ---                                     is `failing_alarms`, and `total` its sum over up to MAX_COUNTED such
@@ -260,6 +264,8 @@ M.INLINE_BYTES = 4096
 M.LONG_AGO_MS = 10 ^ 12 -- the `retry_at` that `retries_now` gives a failed message; greater than any `seq`
 M.MAX_COUNTED = 100000
 M.EXAMPLES = 20
+M.FLAGGED_PAGE = 100
+M.NEAR_LIMIT_BYTES = 800 * 1024 -- part of an index, and therefore of the format
 M.LISTED_ALARM_BYTES = 65536
 M.KEEP_IDS_MS = 24 * 3600 * 1000
 M.REEXAMINE_MS = 3600 * 1000 -- see `purge_records`
@@ -290,7 +296,7 @@ end
 
 M.READS = set_of_words [[store_id look_up read find_request list query count read_messages old_snapshot
   find_message count_messages list_messages queue_totals due_always_on due_alarms due_messages due_retries
-  list_failing list_overdue read_history list_requests wall_ms latest_timeline]]
+  list_failing list_overdue read_history list_requests wall_ms probe_servers list_flagged]]
 M.WRITES = set_of_words [[claim save mark release erase purge_requests purge_records enqueue build_index
   purge_rows purge_histories clear]]
 M.LEASES = set_of_words "enter renew expire leave"

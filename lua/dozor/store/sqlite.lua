@@ -378,6 +378,8 @@ end
 
 function operations.list_failing(self) return query(self, "list_failing") end
 
+function operations.list_flagged(self, flag, after) return query(self, "list_flagged", flag, after) end
+
 function operations.list_overdue(self, until_ms) return query(self, "list_overdue", until_ms) end
 
 function operations.purge_requests(self, now_ms, from)

@@ -17,7 +17,7 @@ CREATE TABLE IF NOT EXISTS dozor_record (
   key BLOB NOT NULL PRIMARY KEY, lease INTEGER, token INTEGER NOT NULL,
   version INTEGER NOT NULL DEFAULT 0, mark TEXT, alarm_at INTEGER, purge_at INTEGER NOT NULL DEFAULT 0,
   supervisor TEXT, id TEXT, updated_at INTEGER, size INTEGER, header TEXT, alarms BLOB, args BLOB,
-  state TEXT, failing_alarms INTEGER, history_id BLOB, history_seq INTEGER);
+  state TEXT, failing_alarms INTEGER, history_id BLOB, history_seq INTEGER, $FLAG_COLUMN);
 CREATE TABLE IF NOT EXISTS dozor_request (key BLOB, id BLOB, expires_at INTEGER NOT NULL, reply BLOB NOT NULL,
   PRIMARY KEY (key, id)) WITHOUT ROWID;
 CREATE TABLE IF NOT EXISTS dozor_message (
@@ -35,6 +35,7 @@ M.INDEXES = [[
 CREATE INDEX IF NOT EXISTS dozor_record_always ON dozor_record ($OWNER, key) WHERE mark = 'always';
 CREATE INDEX IF NOT EXISTS dozor_record_alarm ON dozor_record (alarm_at, key) WHERE $MAY_FIRE;
 CREATE INDEX IF NOT EXISTS dozor_record_failing ON dozor_record (failing_alarms, key) WHERE $HAS_FAILING;
+CREATE INDEX IF NOT EXISTS dozor_record_flagged ON dozor_record (flag, key) WHERE flag IS NOT NULL;
 CREATE INDEX IF NOT EXISTS dozor_record_blank ON dozor_record (purge_at) WHERE $IS_BLANK;
 CREATE INDEX IF NOT EXISTS dozor_record_name ON dozor_record (supervisor, id);
 CREATE INDEX IF NOT EXISTS dozor_request_expiry ON dozor_request (expires_at);
@@ -73,6 +74,10 @@ M.FRAGMENTS = {
   HAS_FAILING = "failing_alarms IS NOT NULL AND $NOT_STOPPED",
   FAILING_RECORDS = [[dozor_record INDEXED BY dozor_record_failing WHERE $HAS_FAILING
     ORDER BY failing_alarms, key]],
+  -- The name of the workflow's field is split, because it does not take the prefix of the tables.
+  FLAG_COLUMN = [[flag TEXT AS (coalesce(CASE WHEN state GLOB '*"failure":*' AND json_valid(state)
+      THEN json_extract(state, '$.workflow.dozor' || '_run.failure') END,
+    CASE WHEN size > $NEAR_LIMIT_BYTES THEN 'large' END))]],
   IS_BLANK = "size IS NULL AND alarms IS NULL AND mark IS NULL",
   NO_REQUESTS = "NOT EXISTS (SELECT 1 FROM dozor_request q WHERE q.key = r.key)",
   IN_LANE = "attempts IS NOT NULL",
@@ -140,6 +145,9 @@ M.STATEMENTS = {
       iif(length(alarms) <= $LISTED_ALARM_BYTES, alarms, NULL) AS alarms,
       (SELECT sum(failing_alarms) FROM (SELECT failing_alarms FROM $FAILING_RECORDS LIMIT $MAX_COUNTED))
       AS total FROM $FAILING_RECORDS LIMIT $EXAMPLES]],
+  list_flagged = [[SELECT flag, key, size, updated_at * 1000 AS at
+    FROM dozor_record INDEXED BY dozor_record_flagged
+    WHERE flag IS NOT NULL AND (flag, key) > (CAST(?1 AS TEXT), ?2) ORDER BY flag, key LIMIT $FLAGGED_PAGE]],
   list_overdue = [[SELECT alarm_at AS at, key FROM dozor_record INDEXED BY dozor_record_alarm
     WHERE $MAY_FIRE AND alarm_at <= ?1 ORDER BY alarm_at, key LIMIT $PAGE]],
   purge_requests = [[DELETE FROM dozor_request WHERE (key, id) IN

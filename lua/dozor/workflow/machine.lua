@@ -40,6 +40,8 @@ M.HAS_ENDED = HAS_ENDED
 ---@field abandoned? { supervisor: string, ids: string[] } the children that were running at an abort
 ---@field is_final? true the workflow has been aborted, or its history has been redacted
 ---@field has_final_step? true the workflow has failed, but not in a step that `retry` can repeat
+---"step" if a step has used up its attempts, and `retry` can repeat it. The store indexes this field.
+---@field failure? "step"|"other"
 ---@field forgets_at_end? true
 ---@field forget_at? number when an unstarted workflow is deleted, or a finished one at the earliest
 ---@field redacting? { after: integer, through: integer } the rows that `history.redact` has yet to change
@@ -94,6 +96,12 @@ local function last_step_error(last)
   if steps.HAS_CHILDREN[last.kind] then return already_finished "the outcome of a child workflow is final" end
 end
 
+local function failure_of(workflow)
+  local code = type(workflow.error) == "table" and workflow.error.code
+  local can_retry = not (workflow.dozor_run.has_final_step or M.retry_error(workflow))
+  return can_retry and (code == "step_failed" or code == "outcome_unknown") and "step" or "other"
+end
+
 local function report_unread_signals(decision)
   if decision.run.signals == 0 then return end
   act(decision, "warn_of_signals", "a workflow has ended without taking all its signals")
@@ -120,6 +128,7 @@ function M.finish(decision, status, value)
   run.forget_at = nil
   local saved = decision.journal and decision.journal.steps or {}
   run.has_final_step = status == "failed" and last_step_error(saved[#saved]) ~= nil or nil
+  run.failure = status == "failed" and failure_of(workflow) or nil
   report_unread_signals(decision)
   if workflow.parent then act(decision, "tell_parent", outcome) end
   act(decision, "count_workflow", status)
@@ -341,6 +350,7 @@ function M.reopen(decision, last)
   append(decision, { type = "retry", name = last.name })
   workflow.status = "running"
   workflow.ended_at = nil
+  run.failure = nil
   run.forget_at = nil
   run.steps = run.steps - 1
   run.step = steps.new(last, decision.now)

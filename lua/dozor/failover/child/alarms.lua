@@ -37,8 +37,8 @@ local now = core.now
 ---@field since? number when the first of the `tries` was made, in milliseconds since 1970
 ---@field cron? string the schedule of an alarm that repeats
 ---@field zone? string the time zone of `cron`
----@field init_version? number|false the highest `version` of the behaviour whose `init` has set this schedule;
----   false once a handler has set it too
+---@field init_version? number|false the highest `version` of the behaviour whose `init` has set this
+---   schedule; false once a handler has set it too
 ---@field scheduled_at? number for a retry with `cron`: the time for which the failed attempt has run
 ---@field message? string packed
 

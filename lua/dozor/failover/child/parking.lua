@@ -14,6 +14,7 @@ local M = {}
 --- An attempt that reaches no handler is cheap and harmless, and a deployment may fix its cause at any time.
 local FIRST_POSTPONEMENT_MS, LONGEST_POSTPONEMENT_MS = 1000, 30000
 local MAX_CAUSE_BYTES = 500
+local UNFINISHED = "retrying after: " -- begins the cause while the last counted attempt has no outcome
 
 ---@class dozor.failover.Change the fields of a save (dozor.store.Save) that change the record's own messages
 ---@field handled? any[]
@@ -38,7 +39,7 @@ function M.is_interrupted(message)
   return not message.cause and message.attempts > 0 and message.attempts < operations.MAX_INTERRUPTIONS
 end
 
---- Parks a message after a failed attempt, or before an attempt that might fail without a trace.
+--- Parks a message after a failed attempt.
 ---@param message dozor.store.Message
 ---@param policy? dozor.Backoff
 ---@param cause? any
@@ -49,6 +50,23 @@ function M.failed(message, policy, cause)
   if cause ~= nil then parking.cause = text_of(cause) end
   return parking
 end
+
+local function is_unfinished(message) return (message.cause or ""):sub(1, #UNFINISHED) == UNFINISHED end
+
+--- Parks a message before an attempt that might fail without a trace, or after one that a stop has ended.
+---@param message dozor.store.Message
+---@param policy? dozor.Backoff
+---@return dozor.store.Parking
+function M.unfinished(message, policy)
+  local has_failed = message.attempts > 0 and message.cause -- otherwise the cause is that of a postponement
+  if not has_failed then return M.failed(message, policy) end
+  return M.failed(message, policy, (is_unfinished(message) and "" or UNFINISHED) .. message.cause)
+end
+
+--- Returns how many of the message's attempts are known to have failed.
+---@param message { attempts: integer, cause: string|false|nil }
+---@return integer
+function M.failures_of(message) return message.attempts - (is_unfinished(message) and 1 or 0) end
 
 --- Parks a message that cannot reach its handler. That is not an attempt. The pause is at least as long as
 --- the message has waited, so it grows too. An interrupted message stays interrupted.

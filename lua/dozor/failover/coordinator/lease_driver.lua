@@ -54,6 +54,8 @@ local former_holder -- this node's holder before its node id changed
 local foreign_node -- a node that has used the cluster's store, if this node uses another store
 local obstacle -- { text, since, is_logged }: why this node has no lease
 local outage -- { since, has_cost_the_lease }, while some connection for records does not work
+local login_failure -- { cause, since }, while the store refuses new connections
+local last_valid_at -- when this node last saw its lease valid, in Unix ms
 local tolerance = { ms = OUTAGE_TOLERANCE_MS, at = -math.huge }
 
 --- Set by coordinator_process.lua. `fence()` begins to stop all owners. `ended(id, node)` reports that
@@ -93,6 +95,7 @@ local function publish()
   lease.check(state)
   local is_ready = M.is_exclusive() or state.valid_until > core.boot_ms()
   core.set_lease(M.is_exclusive() and "infinity" or state.valid_until)
+  if is_ready then last_valid_at = core.wall_ms() end
   if me.lease == state.id and me.is_ready == is_ready then return end
   me.lease = state.id
   me.is_ready = is_ready
@@ -207,14 +210,23 @@ local function follow_timeline()
   return latest
 end
 
+--- An outage has its own log line.
+local function note_login(cause)
+  if cause and not login_failure and not outage then
+    log.warn("this node cannot open new connections to the store", { cause = cause })
+  end
+  login_failure = cause and { cause = cause, since = login_failure and login_failure.since or core.wall_ms() }
+end
+
 --- Looks for a later timeline on the servers of this node's own URL. A peer that has started on a promoted
 --- standby cannot report it, because that peer looks like one on a copy of the store.
 local function watch_timelines()
   while phase == "renewing" do
     local began = core.now()
-    local found = me.timeline and client.find_latest_timeline()
-    if found and found > me.timeline then
-      client.require_timeline(found)
+    local found = client.probe_servers()
+    note_login(found.login_error)
+    if me.timeline and found.timeline > me.timeline then
+      client.require_timeline(found.timeline)
       follow_timeline()
     end
     tasks.wait({}, began + TIMELINE_CHECK_MS - core.now())
@@ -595,10 +607,33 @@ local function validity()
   return "lapsed"
 end
 
+--- Returns the ids of the nodes that use another store, or another copy of this node's store.
+local function nodes_on_other_stores()
+  local ids = {}
+  for _, peer in ipairs(peers.list()) do
+    local has_other_id = me.store and peer.store and peer.store ~= me.store
+    local is_copy = unverified[peer.holder] and unverified[peer.holder].is_logged
+    if has_other_id or is_copy then table.insert(ids, peer.node) end
+  end
+  return ids[1] and ids or { foreign_node }
+end
+
+---@class dozor.failover.LeaseStatus
+---@field state "none"|"waiting"|"valid"|"lapsed"
+---@field id? integer
+---@field is_shared boolean
+---@field cause? string why the node has no lease
+---@field last_valid_at? number Unix ms
+---@field login_failure? { cause: string, since: number }
+---@field other_stores? string[] node ids
+
 --- Returns the state of the lease, for operators.
----@return { state: "none"|"waiting"|"valid"|"lapsed", id: integer?, cause: string?, is_shared: boolean }
+---@return dozor.failover.LeaseStatus
 function M.status()
   local status = { state = validity(), id = me.lease, is_shared = client.shared() }
+  status.last_valid_at = last_valid_at
+  status.login_failure = login_failure
+  status.other_stores = nodes_on_other_stores()
   if obstacle and not me.lease then status.cause = obstacle.text end
   return status
 end

@@ -6,17 +6,26 @@
 --- GET /metrics    the metrics of this node in the OpenMetrics format; in Prometheus' text format if an
 ---                 Accept header does not name OpenMetrics
 --- GET /healthz    200 while the node is responsive
---- GET /readyz     200 if the main script has returned (or has run for 2 s since its start and its last
----                 supervisor.start_shared), the node has joined the cluster and is not draining, and its
----                 supervisors are running; otherwise 503 with the reason
+--- GET /readyz     200, or 503 with the problems that keep this node from serving (health/checks.lua)
 
 local dozor = require "dozor"
+local core = require "dozor.core"
 local metrics = require "dozor.operate.metrics"
+local monitor = require "dozor.operate.health.monitor"
 
 local M = { version = 1 }
 
 local TYPE = "application/openmetrics-text; version=1.0.0; charset=utf-8"
 local PLAIN = "text/plain; version=0.0.4; charset=utf-8"
+
+--- The endpoint needs no key, and a cause may quote a URL with its password.
+local function readiness()
+  local lines = {}
+  for i, problem in ipairs(monitor.unready_problems()) do
+    lines[i] = ("%s: %s %s\n"):format(problem.code, problem.subject, core.redact(problem.cause))
+  end
+  return lines[1] and dozor.http.response { status = 503, body = table.concat(lines) } or "ready\n"
+end
 
 function M.init() return {} end
 
@@ -33,10 +42,7 @@ function M.handle_call(request)
     }
   end
   if request.path == "/healthz" then return "ok\n" end
-  if request.path == "/readyz" then
-    local missing = metrics.missing()
-    return missing and dozor.http.response { status = 503, body = missing .. "\n" } or "ready\n"
-  end
+  if request.path == "/readyz" then return readiness() end
   return nil
 end
 

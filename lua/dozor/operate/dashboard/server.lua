@@ -4,11 +4,12 @@
 local core = require "dozor.core"
 local commands = require "dozor.operate.dashboard.commands"
 local entities = require "dozor.operate.dashboard.entities"
+local membership = require "dozor.operate.health.membership"
 local messages = require "dozor.operate.messages"
 local nodes = require "dozor.operate.nodes"
 local process = require "dozor.process"
+local reports = require "dozor.operate.health.report"
 local shared_view = require "dozor.operate.shared_view"
-local status = require "dozor.operate.status"
 local supervisor = require "dozor.supervisor"
 local text = require "dozor.operate.text"
 local timeline = require "dozor.operate.timeline"
@@ -55,7 +56,7 @@ local function describe_nodes(replies, silent)
       lease = value.shared and value.shared.lease and value.shared.lease.state,
     })
   end
-  for _, lost in ipairs(status.losses(replies)) do
+  for _, lost in ipairs(membership.losses(replies)) do
     local entry = { status = "lost", since = lost.at, reason = timeline.loss(lost.reason), more = lost.more }
     entry.moved = lost.moved
     entry.moved_ms = lost.moved_ms
@@ -108,16 +109,15 @@ function M.now()
   for i, reply in ipairs(replies) do
     summaries[i] = { node = reply.node, value = reply.value.summary }
   end
-  local sum, notable = status.summarize(summaries, silent, {})
+  local sum, notable = reports.build(summaries, silent)
   sum.node = core.node()
   sum.time = core.wall_ms()
   sum.nodes_known = sum.nodes
   sum.nodes = describe_nodes(summaries, silent)
   sum.supervisors = describe_supervisors(replies, notable)
   sum.counts = nodes.concat_replies(replies, "counts")
-  local alarms = status.totals_of(summaries, "alarms")
+  local alarms = require("dozor.operate.health.work").totals_of(summaries, "alarms")
   sum.work = work.describe(sum, replies, alarms)
-  sum.findings = work.other_findings(sum.findings, sum.work, alarms)
   return sum
 end
 
@@ -318,6 +318,7 @@ function M.serve(metrics, dashboard, key, read_key)
   if dashboard ~= "" then serve_at(dashboard, "dashboard", keys) end
   if metrics ~= "" and metrics ~= dashboard then serve_at(metrics, "metrics", {}) end
   pcall(require("dozor.operate.pulse").keep, core.self()) -- the host may be stopping already
+  pcall(require("dozor.operate.health.monitor").start, true)
   process.receive "infinity"
 end
 

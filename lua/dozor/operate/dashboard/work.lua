@@ -5,7 +5,6 @@
 --- next one runs in the background, after a pause that is many times as long as the last one took.
 
 local core = require "dozor.core"
-local json = require "dozor.json"
 local messages = require "dozor.operate.messages"
 local nodes = require "dozor.operate.nodes"
 local serve = require "dozor.operate.serve"
@@ -159,24 +158,6 @@ function M.describe(sum, replies, alarms)
     if failures then entry.workflows = describe_workflows(entry, failures) end
   end, "infinity")
   return list
-end
-
---- Returns the findings without those about single stuck workflows, which the page reports by supervisor.
----@param list table[] the result of `describe`
----@param alarms dozor.operate.AlarmTotals[]
-function M.other_findings(findings, list, alarms)
-  local others, stuck, failing = json.list {}, 0, 0
-  for _, totals in ipairs(alarms) do
-    failing = failing + totals.failing
-  end
-  for _, entry in ipairs(list) do
-    stuck = stuck + (entry.workflows and entry.workflows.stuck or 0)
-  end
-  local is_replaced = { stuck_workflows = stuck > 0, other_alarms = stuck >= failing }
-  for _, item in ipairs(findings) do
-    if not is_replaced[item.about] then table.insert(others, item) end
-  end
-  return others
 end
 
 --- Makes the next poll count a supervisor's workflows again.

@@ -1,0 +1,78 @@
+--- recurrence.lua - decides whether something keeps happening, such as the restarts of a child.
+
+local util = require "dozor.runtime.util"
+
+local M = {}
+
+local COUNT = 5 -- this many events make a recurrence
+local QUIET_MS, QUIET_GAPS = 15000, 3 -- it ends after this long, and after this many of its longest gaps
+local MAX_SERIES = 100
+
+---@class dozor.health.Series the recent events about one subject
+---@field subject string
+---@field count integer
+---@field since number Unix ms
+---@field times number[] of the last COUNT events
+---@field reason string of the last event
+
+local function most_frequent(by_subject)
+  local list = util.sorted_values(by_subject, "subject")
+  table.sort(
+    list,
+    function(a, b) return a.count > b.count or a.count == b.count and a.subject < b.subject end
+  )
+  return util.first(list, MAX_SERIES)
+end
+
+--- Groups a node's events.
+---@param events table[] oldest first
+---@param subject_of fun(event: table): string|false|nil ignores the event unless it returns a subject
+---@return dozor.health.Series[]
+function M.group(events, subject_of)
+  local by_subject = {}
+  for _, event in ipairs(events) do
+    local subject = subject_of(event)
+    if subject then
+      local series = by_subject[subject]
+        or { subject = subject, count = 0, since = event.timestamp, times = {} }
+      by_subject[subject] = series
+      series.count = series.count + 1
+      series.reason = event.reason
+      table.insert(series.times, event.timestamp)
+      if #series.times > COUNT then table.remove(series.times, 1) end
+    end
+  end
+  return most_frequent(by_subject)
+end
+
+--- Merges the series of several nodes.
+---@param list dozor.health.Series[]
+---@return dozor.health.Series[]
+function M.merge(list)
+  local by_subject = {}
+  for _, series in ipairs(list) do
+    local all = by_subject[series.subject] or util.merge(util.merge({}, series), { count = 0, times = {} })
+    by_subject[series.subject] = all
+    all.count = all.count + series.count
+    all.since = math.min(all.since, series.since)
+    table.sort(util.append(all.times, series.times))
+    all.times = util.last(all.times, COUNT)
+  end
+  return most_frequent(by_subject)
+end
+
+--- Whether the last COUNT events have come within `span_ms`, and the next one is not yet overdue.
+---@param series dozor.health.Series
+---@param span_ms number
+---@param now number Unix ms
+---@return boolean
+function M.is_ongoing(series, span_ms, now)
+  local times, quiet_ms = series.times, QUIET_MS
+  if #times < COUNT or times[COUNT] - times[1] > span_ms then return false end
+  for i = 2, COUNT do
+    quiet_ms = math.max(quiet_ms, QUIET_GAPS * (times[i] - times[i - 1]))
+  end
+  return now - times[COUNT] <= quiet_ms
+end
+
+return M

@@ -415,16 +415,27 @@ end
 
 local RECURRENCE_MS = 1800000 -- how far back restarts and crashes are read
 
+local IS_OPERATION = util.set_of { "handle_call", "handle_cast", "an alarm" }
+
 --- A supervisor or an operator has stopped a child whose reason is "shutdown".
 local function restarted_child(event) return event.reason ~= "shutdown" and event.path end
 
 local function crashed_behavior(event) return event["in"] == "handle_call" and event.behavior end
 
-local function recent_series(event_type, subject_of)
-  return cached(event_type, { event_type }, subject_of, function()
-    local events = history({ event_type }, core.wall_ms() - RECURRENCE_MS)
-    return recurrence.group(events, subject_of)
-  end)
+--- Returns the recent restarts by child, and the crashed calls by behaviour.
+local function read_recurrences()
+  local since, has_crashed_in_operation = core.wall_ms() - RECURRENCE_MS, {}
+  local crashes, restarts = history({ "process_crashed" }, since), history({ "child_restarted" }, since)
+  for _, crash in ipairs(crashes) do
+    has_crashed_in_operation[crash.pid] = IS_OPERATION[crash["in"]]
+  end
+  for _, restart in ipairs(restarts) do
+    restart.is_from_operation = has_crashed_in_operation[restart.ended]
+  end
+  return {
+    restarts = recurrence.group(restarts, restarted_child),
+    crashed_calls = recurrence.group(crashes, crashed_behavior),
+  }
 end
 
 --- Returns the process with the longest mailbox. Only a local supervisor is asked for its path.
@@ -453,8 +464,8 @@ function M.local_summary()
   end
   found.fullest = fullest_mailbox()
   found.overloads = history({ "child_overloaded" }, core.wall_ms() - OVERLOAD_MS)
-  found.restarts = recent_series("child_restarted", restarted_child)
-  found.crashed_calls = recent_series("process_crashed", crashed_behavior)
+  local types = { "process_crashed", "child_restarted" }
+  util.merge(found, cached("recurrences", types, function() return true end, read_recurrences))
   found.outcomes = timings.outcomes()
   found.lost = lost_nodes()
   found.clock_offset_ms = settings.get "wall_offset_ms" or 0

@@ -14,6 +14,7 @@ local MAX_SERIES = 100
 ---@field since number Unix ms
 ---@field times number[] of the last COUNT events
 ---@field reason string of the last event
+---@field is_from_operation? true likewise: a call, a message or an alarm has crashed the child
 
 local function most_frequent(by_subject)
   local list = util.sorted_values(by_subject, "subject")
@@ -38,6 +39,7 @@ function M.group(events, subject_of)
       by_subject[subject] = series
       series.count = series.count + 1
       series.reason = event.reason
+      series.is_from_operation = event.is_from_operation
       table.insert(series.times, event.timestamp)
       if #series.times > COUNT then table.remove(series.times, 1) end
     end

@@ -14,7 +14,7 @@ local M = {}
 
 local PROMPT_RESTART_MS = 1000
 local OFTEN_MS, REPEATEDLY_MS = 60000, 600000 -- the spans of a recurrence
-local RARE = 0.01 -- of a supervisor's operations
+local RARE = 0.05 -- of a supervisor's operations
 local NAMED = 5 -- how many flapping children are named
 
 --- Returns the child's last start failure or exit reason as one line, or nil.
@@ -144,7 +144,7 @@ local function mostly_successful(replies)
     end
   end
   for root, count in pairs(counts) do
-    roots[root] = failures[root] > 0 and failures[root] < RARE * count
+    roots[root] = failures[root] < RARE * count
   end
   return roots
 end
@@ -155,13 +155,14 @@ local function recurrence_text(verb, series)
   return ("%s %s since %s: %s"):format(verb, times, text.clock(series.since), reason)
 end
 
---- A busy entity meets even a rare bug again and again, so it must restart more often to count.
+--- A busy entity meets even a rare bug again and again, so such restarts are left to the checks of calls,
+--- messages and alarms.
 local function check_flapping(add, replies)
   local is_rare, named = mostly_successful(replies), 0
   for _, series in ipairs(recurrence.merge(nodes.concat_replies(replies, "restarts"))) do
     local path = series.subject
-    local span_ms = is_rare[root_label(path)] and OFTEN_MS or REPEATEDLY_MS
-    if named < NAMED and recurrence.is_ongoing(series, span_ms, core.wall_ms()) then
+    local is_usual = series.is_from_operation and is_rare[root_label(path)]
+    if named < NAMED and not is_usual and recurrence.is_ongoing(series, REPEATEDLY_MS, core.wall_ms()) then
       named = named + 1
       add(
         "child_flapping",

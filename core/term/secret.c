@@ -5,9 +5,12 @@
 #include "base/ascii.h"
 
 /* clang-format off */
+/* A space stands for `_`, `-` or nothing. "tokens" alone is missing, because it is usually a count. */
 static const char *const words[] = {
-    "password", "passwd", "passphrase", "pwd", "secret", "token", "authorization", "cookie", "credential",
-    "apikey", "api_key", "api-key", "privatekey", "private_key", "accesskey", "access_key", NULL,
+    "password", "passwords", "passwordhash", "passwd", "passphrase", "pwd", "secret", "secrets", "secretkey",
+    "token", "access tokens", "api tokens", "auth tokens", "refresh tokens", "session tokens",
+    "authorization", "cookie", "cookies", "credential", "credentials",
+    "api key", "api keys", "private key", "private keys", "access key", "access keys", NULL,
 };
 static const char *const parameters[] = {"key", "code", "sig", "signature", "pass", "pin", "otp", NULL};
 static const char *const harmless_headers[] = {
@@ -43,17 +46,37 @@ static int take(const char **at, const char *end)
 /* Returns the position after `word` if the text begins with it, or NULL. */
 static const char *after_word(const char *at, const char *end, const char *word)
 {
-    for (; *word; word++)
-        if (at == end || take(&at, end) != *word)
+    for (; *word; word++) {
+        if (at == end)
             return NULL;
+        if (*word == ' ')
+            at += is_in(*at, "_-");
+        else if (take(&at, end) != *word)
+            return NULL;
+    }
     return at;
 }
 
-static bool begins_with_any(const char *at, const char *end, const char *const *list)
+static bool is_capital(char c)
 {
-    for (; *list; list++)
-        if (after_word(at, end, *list))
+    return c >= 'A' && c <= 'Z';
+}
+
+/* True if a word ends before `at`, as "token" does in "token-id" and "tokenId", but not in "TOKENS". */
+static bool is_word_end(const char *at, const char *end)
+{
+    return at == end || !ascii_is_letter(*at) || (is_capital(*at) && !is_capital(at[-1]));
+}
+
+/* True if the text begins with one of `words`. Letters may precede it, as in "PGPASSWORD" and "csrftoken". */
+static bool begins_with_word(const char *at, const char *end)
+{
+    int first = take(&at, end);
+    for (const char *const *word = words; *word; word++) {
+        const char *after = **word == first ? after_word(at, end, *word + 1) : NULL;
+        if (after && is_word_end(after, end))
             return true;
+    }
     return false;
 }
 
@@ -68,7 +91,7 @@ static bool is_listed(const char *name, size_t len, const char *const *list)
 bool secret_is_field(const char *name, size_t len)
 {
     for (size_t i = 0; i < len; i++)
-        if (begins_with_any(name + i, name + len, words))
+        if (begins_with_word(name + i, name + len))
             return true;
     return false;
 }
@@ -124,13 +147,22 @@ static const char *end_of_value(const char *at, const char *end, bool is_source)
 }
 
 /* Moves *at past the name that begins there, and the `=` or `:` after it. Returns the end of the value, or
- * NULL if no value follows. */
+ * NULL if no value follows, as in "token.lua:12:", "token@host:4369" and "behavior=token reason=killed". */
 static const char *read_assignment(const char **at, const char *end)
 {
-    bool is_quoted = false;
+    bool is_quoted = false, is_place = false, is_other_word = false;
     for (int last = 0; *at < end;) {
         const char *next = *at;
         int c = take(&next, end);
+        if (begins_with_word(*at, end))
+            is_place = is_other_word = false;
+        else if (last && (*at)[-1] == ' ' && ascii_is_letter(**at))
+            is_other_word = true;
+        is_place = is_in(c, ".@") || (is_place && !is_in(c, " \"'"));
+        if (c == ':' && is_place && next < end && ascii_is_digit(*next))
+            break;
+        if (c == '=' && is_other_word && ascii_is_letter((char)last))
+            break;
         if (c == '=' || c == ':') {
             *at = next;
             while (*at < end && is_in(**at, " \t\r\n"))
@@ -174,7 +206,7 @@ bool secret_find(const char *text, size_t len, size_t *from, size_t *to)
     for (const char *at = text; at < end;) {
         const char *value_end = NULL;
         bool is_parameter = (at == text || is_in(at[-1], "?&")) && begins_with_parameter(at, end);
-        if (is_parameter || begins_with_any(at, end, words)) {
+        if (is_parameter || begins_with_word(at, end)) {
             value_end = read_assignment(&at, end);
         } else if (end - at >= 3 && memcmp(at, "://", 3) == 0) {
             at += 3;

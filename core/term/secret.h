@@ -9,7 +9,8 @@
 
 #define SECRET_MARK "<redacted>" /* is shown in place of a credential */
 
-/* True if the name of a field contains a word such as "password" or "token". */
+/* True if the name of a field contains a word such as "password" or "token". The beginning of a longer
+ * word, as in "secretary", does not count. */
 bool secret_is_field(const char *name, size_t len);
 /* Like secret_is_field, for a parameter of a URL or a form. Short names such as "key" count as well. */
 bool secret_is_parameter(const char *name, size_t len);

@@ -8,14 +8,14 @@ cd "$work" && mkdir tests
 # Each line that ends with "-- bug" fails only with the saved state, the template's argument and the time of production.
 write behaviors/account.lua <<'LUA'
 local dozor = require "dozor"
-local Account = { limit = 5, rate = 0, opened = 0, password = "", pin = "", raw = "", sparse = {}, tokens = 3 }
+local Account = { limit = 5, rate = 0, opened = 0, password = "", pin = "", raw = "", sparse = {}, token_uses = 3 }
 local function is_odd(self) return self.limit == nil and self.rate == 7 and math.abs(dozor.wall_ms() - self.opened) < 3600000 end
 function Account:open()
   self.limit, self.opened, self.password, self.pin, self.raw, self.sparse = nil, dozor.wall_ms(), "hunter2", "pin-4711", "\0\255", { [9] = 1 / 0 }
 end
 function Account:close() self.limit = 1 end
 function Account:pay(order)
-  self.tokens = self.tokens - 1
+  self.token_uses = self.token_uses - 1
   if is_odd(self) and #order.note == 200000 and self.raw == "\0\255" and self.sparse[9] == 1 / 0 then error "pay \27[2J" end -- bug
   if #order.note > 1000000 then error "huge" end
 end
@@ -95,7 +95,7 @@ each_kind_of_failure_becomes_a_test_that_passes_after_the_fix() {
 
   repeats "accounts/$hostile" account 'error "pay'
   expect why "the record has changed since the crash"
-  expect why "credentials were redacted (password, pin, token, tokens)"
+  expect why "credentials were redacted (password, pin, token, token_uses)"
   ! grep -q $'\e' out.log || fail "the test puts an escape on the terminal"
   sees "last error" why accounts/alarm
   repeats accounts/alarm account 'error "expire'

@@ -34,6 +34,13 @@ static const char *const cases[][2] = {
      "f { api_key = *, [\"secret\"] = *, code = 1 }"},
     {"Authorization: Bearer Q\r\nHost: a", "Authorization: *\r\nHost: a"},
     {"postgresql://ann:Q@Q@db:5432/a http://db:80/a@b", "postgresql://ann:*@db:5432/a http://db:80/a@b"},
+    {"tokens=3&secretary=ann&PGPASSWORD=Q&accessTokens=Q",
+     "tokens=3&secretary=ann&PGPASSWORD=*&accessTokens=*"},
+    {"token.lua:12: no token: Q", "token.lua:12: no token: *"},
+    {"token@host:4369 {\"token.a\":1} token db.password:1Q",
+     "token@host:4369 {\"token.a\":*} token db.password:*"},
+    {"behavior=token reason=killed name=token new_password=Q",
+     "behavior=token reason=killed name=token new_password=*"},
     {"I forgot my password, 100%", "I forgot my password, 100%"},
 };
 
@@ -63,12 +70,24 @@ static void short_names_are_credentials_only_as_parameters(void **state)
     assert_false(secret_is_header("Host", 4));
 }
 
+static void the_beginning_of_a_longer_word_is_no_credential(void **state)
+{
+    (void)state;
+    const char *harmless[] = {"tokens", "MAX_TOKENS", "secretary", "tokenizer", "passwordless"};
+    const char *secret[] = {"csrftoken", "SECRET_KEY", "tokenId", "X-Api-Key", "credentials"};
+    for (size_t i = 0; i < sizeof secret / sizeof secret[0]; i++) {
+        assert_false(secret_is_field(harmless[i], strlen(harmless[i])));
+        assert_true(secret_is_field(secret[i], strlen(secret[i])));
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(credentials_are_found_in_json_forms_urls_and_source),
         cmocka_unit_test(a_named_credential_is_found_in_a_truncated_text),
         cmocka_unit_test(short_names_are_credentials_only_as_parameters),
+        cmocka_unit_test(the_beginning_of_a_longer_word_is_no_credential),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -167,6 +167,8 @@ static const char *read_assignment(const char **at, const char *end)
             *at = next;
             while (*at < end && is_in(**at, " \t\r\n"))
                 ++*at;
+            if (after_word(*at, end, SECRET_MARK) || after_word(*at, end, "\"" SECRET_MARK "\""))
+                break; /* a second pass must not take what follows for a part of the value */
             return end_of_value(*at, end, is_quoted || (c == '=' && last == ' '));
         }
         if (is_in(c, ",;&?{}"))
@@ -178,16 +180,28 @@ static const char *read_assignment(const char **at, const char *end)
     return NULL;
 }
 
+/* True if a URL has been cut after `colon`, and what remains is not a port. */
+static bool is_cut_password(const char *colon, const char *stop)
+{
+    for (bool is_port = true; stop - colon > 3; colon++) {
+        if (memcmp(colon + 1, "...", 3) == 0)
+            return !is_port;
+        is_port &= ascii_is_digit(colon[1]);
+    }
+    return false;
+}
+
 /* Moves *at, which follows "://", to the password if the URL has one. Returns the password's end, or NULL. */
 static const char *read_user(const char **at, const char *end)
 {
     const char *stop = skip_until(*at, end, "/ \"'"), *colon = skip_until(*at, stop, ":");
-    while (stop > colon && stop[-1] != '@')
-        stop--;
-    if (stop == colon)
+    const char *host = stop;
+    while (host > colon && host[-1] != '@')
+        host--;
+    if (host == colon && !is_cut_password(colon, stop))
         return NULL;
     *at = colon + 1;
-    return stop - 1;
+    return host == colon ? stop : host - 1;
 }
 
 static bool begins_with_parameter(const char *at, const char *end)
@@ -200,13 +214,36 @@ static bool begins_with_parameter(const char *at, const char *end)
     return false;
 }
 
-bool secret_find(const char *text, size_t len, size_t *from, size_t *to)
+/* If the text begins with one of `names` as a key, returns the end of that name, and otherwise NULL. A colon
+ * counts only after a quote, because "step email: timeout" assigns nothing. */
+static const char *after_key(const char *at, const char *end, const char *names)
+{
+    for (size_t len; (len = strlen(names)) > 0; names += len + 1) {
+        if ((size_t)(end - at) <= len || memcmp(at, names, len) != 0)
+            continue;
+        const char *sign = at + len;
+        while (sign + 1 < end && is_in(*sign, "\\\"'] "))
+            sign++;
+        if (*sign == '=' || (*sign == ':' && is_in(at[len], "\\\"")))
+            return at + len;
+    }
+    return NULL;
+}
+
+static bool is_name_char(char c)
+{
+    return ascii_is_letter(c) || ascii_is_digit(c) || c == '_';
+}
+
+bool secret_find(const char *text, size_t len, const char *names, size_t *from, size_t *to)
 {
     const char *end = text + len;
     for (const char *at = text; at < end;) {
         const char *value_end = NULL;
         bool is_parameter = (at == text || is_in(at[-1], "?&")) && begins_with_parameter(at, end);
-        if (is_parameter || begins_with_word(at, end)) {
+        const char *key_end = at == text || !is_name_char(at[-1]) ? after_key(at, end, names) : NULL;
+        if (key_end || is_parameter || begins_with_word(at, end)) {
+            at = key_end ? key_end : at;
             value_end = read_assignment(&at, end);
         } else if (end - at >= 3 && memcmp(at, "://", 3) == 0) {
             at += 3;

@@ -19,7 +19,8 @@ bool secret_is_header(const char *name, size_t len);
 
 /* Finds the first credential in JSON, a form, a URL or Lua source, which need not be well-formed: the value
  * after a name such as those above, or the password in "scheme://user:password@host". Sets [*from, *to) to
- * its bytes; *to is never 0. Takes linear time. */
-bool secret_find(const char *text, size_t len, size_t *from, size_t *to);
+ * its bytes; *to is never 0. Takes linear time. `names` lists further fields, which must match exactly: each
+ * ends with a zero byte, and an empty one ends the list. */
+bool secret_find(const char *text, size_t len, const char *names, size_t *from, size_t *to);
 
 #endif

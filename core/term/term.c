@@ -288,7 +288,7 @@ static void put_escaped(struct out *o, const char *s, size_t len)
 static void put_redacted(struct out *o, const char *s, size_t len)
 {
     size_t left = len < MAX_SEARCHED ? len : MAX_SEARCHED, from, to;
-    for (; secret_find(s, left, &from, &to); s += to, left -= to) {
+    for (; secret_find(s, left, "", &from, &to); s += to, left -= to) {
         put_escaped(o, s, from);
         put_text(o, SECRET_MARK);
     }

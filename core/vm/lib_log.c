@@ -77,14 +77,15 @@ static int log_line(lua_State *L)
     return 1;
 }
 
-/* redact(text) -> the text without its credentials; see secret_find */
+/* redact(text [, names]) -> the text without its credentials; see secret_find */
 static int redact(lua_State *L)
 {
-    size_t len, from, to;
-    const char *text = luaL_checklstring(L, 1, &len);
+    size_t len, names_len, from, to;
+    const char *text = luaL_checklstring(L, 1, &len), *names = luaL_optlstring(L, 2, "", &names_len);
+    luaL_argcheck(L, names_len == 0 || names[names_len - 1] == 0, 2, "must end with a zero byte");
     luaL_Buffer out;
     luaL_buffinit(L, &out);
-    for (; secret_find(text, len, &from, &to); text += to, len -= to) {
+    for (; secret_find(text, len, names, &from, &to); text += to, len -= to) {
         luaL_addlstring(&out, text, from);
         luaL_addstring(&out, SECRET_MARK);
     }

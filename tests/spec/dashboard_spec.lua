@@ -136,6 +136,7 @@ function Account:deposit(cents) self.balance = self.balance + cents end
 function Account:rename(owner) self.owner = owner end
 function Account.remind() dozor.set_alarm("remind", 3600000) end
 function Account.crash() error "cannot handle this" end
+function Account.raise(_, err) error(err) end
 function Account:log_in(login) error { code = "upstream_failed", request = login } end
 dozor.behaviors.register("account", dozor.entity(Account, { history = { keep_ms = 3600000 } }))
 
@@ -163,6 +164,13 @@ local function with_supervisor(spec, test)
   function page.get(name, params) return (select(3, ask(port, "GET " .. url_of("/query/" .. name, params)))) end
   function page.post(action, params) return (select(3, ask(port, "POST " .. url_of("/do/" .. action, params)))) end
   function page.work() return page.get("now").work[1] end
+  function page.live()
+    local socket = client.connect(port)
+    socket:send("GET /live?key=r HTTP/1.1\r\nHost: a\r\nConnection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n"
+      .. "Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n")
+    contains(socket:receive "\r\n\r\n", " 101 ")
+    return socket
+  end
   function page.ids(params)
     local reply, ids = page.get("entities", params), {}
     for i, row in ipairs(reply.rows or {}) do ids[i] = row.id end
@@ -276,10 +284,7 @@ describe("the dashboard's first screen", function()
 
   it("counts wakes and sleeps, and lists other events", function()
     with_accounts(function(page)
-      local socket = client.connect(page.port)
-      socket:send("GET /live?key=r HTTP/1.1\r\nHost: a\r\nConnection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n"
-        .. "Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n")
-      contains(socket:receive "\r\n\r\n", " 101 ")
+      local socket = page.live()
       for n = 1, 3 do dozor.ref("accounts", "a" .. n):deposit(1) end
       require("dozor.operate.serve").audit("ann", "shell")
       local seen = { starts = 0, sleeps = 0, rows = {} }
@@ -345,6 +350,46 @@ describe("the dashboard's page of an entity", function()
   end)
 end)
 
+describe("the dashboard's redaction", function()
+  local function check(reply)
+    local text = type(reply) == "string" and reply or dozor.json.encode(reply)
+    contains(text, "<redacted>")
+    equal(text:match "HIDDEN.*", nil)
+  end
+
+  dozor.behaviors.register("purchase", dozor.workflow { signals = { email = true, shipped = true },
+    history = { redact = { "card", "email", "title" } }, run = function(flow) flow.wait "email" flow.wait "shipped" end })
+
+  it("covers the fields of history.redact, but not the dashboard's own fields of that name", function()
+    with_supervisor({ name = "purchases", child_template = { behavior = "purchase" } }, function(page)
+      dozor.ref("purchases", "p"):start { card = { number = "HIDDEN" }, seats = 2 }
+      dozor.ref("purchases", "p"):email "HIDDEN"
+      for name, of in pairs { history = "purchases/p", why = "purchases/p", entities = "purchases" } do check(page.get(name, { of = of })) end
+      local first = table.remove(page.get("history", { of = "purchases/p" }).rows)
+      equal({ first.title, first.notes }, { "start", { "input { card = <redacted>, seats = 2 }" } })
+      contains(page.ids { of = "purchases", where = "card.number>4" }, "is redacted")
+    end)
+  end)
+
+  it("covers errors, also where they are cut, the events, the log and its search", function()
+    with_accounts(function(page)
+      local socket, ann = page.live(), dozor.ref("accounts", "ann")
+      truthy(not pcall(ann.raise, ann, { message = "smtp://shop:" .. ("HIDDEN"):rep(30) .. "@mail", card = "HIDDEN" }))
+      check(wait_until(function() return socket:receive("}\n"):match ".*smtp.*" end))
+      socket:close()
+      check(page.get "events")
+      wait_until(function() return page.get("why", { of = "accounts/ann" }).found.past[1] end)
+      check(page.get("why", { of = "accounts/ann" }))
+      local queries = require "dozor.operate.queries"
+      local log = queries.log -- the specs run without a log
+      function queries.log() return { lines = { "cannot reach smtp://shop:HIDDEN@mail card=HIDDEN" }, times = { dozor.wall_ms() } } end
+      check(page.get("log", { of = "smtp://shop:" }))
+      equal(page.get("log", { of = "smtp://shop:H" }).count, 0)
+      queries.log = log
+    end)
+  end)
+end)
+
 describe("the dashboard's search", function()
   it("finds a sleeping entity by its id or its path, and by conditions", function()
     with_accounts(function(page)
@@ -360,7 +405,7 @@ describe("the dashboard's search", function()
       equal(page.ids { of = "accounts", where = 'owner="Ann \\"A\\" Lee" balance=0' }, "x/y=1")
       equal(page.ids { of = "accounts", after = select(2, page.ids { of = "accounts" }) }, "a26 a27 x/y=1")
       contains(page.ids { of = "accounts", where = "balance" }, "as in status=held")
-      contains(page.ids { of = "accounts", where = "api_token>h" }, "looks like a credential")
+      contains(page.ids { of = "accounts", where = "api_token>h" }, "is redacted")
       contains(page.ids { of = "accounts", where = "owner>=postgres://u:h" }, "compares text only with =")
     end)
   end)

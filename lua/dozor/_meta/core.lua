@@ -974,8 +974,9 @@ function core.utf8_length(text) end
 ---Returns JSON, a form, a URL or Lua source with `<redacted>` in place of each credential that has a name
 ---such as `password`.
 ---@param text string
+---@param names? string further names of fields, each followed by a zero byte
 ---@return string
-function core.redact(text) end
+function core.redact(text, names) end
 
 ---Whether a field with this name holds a credential; see core/term/secret.h.
 ---@param name string

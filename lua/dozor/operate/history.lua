@@ -87,6 +87,7 @@ local function words_for(given, node)
   if ok and target and target.child then words[#words + 1] = target.path end
   return words
 end
+M.words_for = words_for
 
 ---@param client dozor.operate.Client
 function M.logs(client)

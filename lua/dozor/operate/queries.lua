@@ -768,6 +768,8 @@ function M.evaluate(source) return require("dozor.operate.call").evaluate(source
 
 M.history_page = records.history_page
 
+M.redacted_names = require("dozor.runtime.redaction").published_names
+
 function M.remembered_work(path) return require("dozor.operate.incident").remembered(path) end
 
 function M.stored_work(path) return require("dozor.operate.incident").stored(path) end
@@ -776,7 +778,7 @@ function M.live_state(pid) return require("dozor.operate.state").live(pid) end
 
 local STATE_BYTES, ALARMS = 16000, 25
 
---- Returns a child's record for the dashboard, or nil. Its state is text: cut, and without its credentials.
+--- Returns a child's record for the dashboard, or nil. Its state is text, which may be cut.
 --- Does not open a store on a node that uses none.
 function M.saved_state(path)
   local record = require("dozor.store.client").is_open() and records.read(path)
@@ -787,9 +789,6 @@ function M.saved_state(path)
   end
   record.alarm_count = #(record.alarms or {})
   record.alarms = util.first(record.alarms or {}, ALARMS)
-  for _, alarm in ipairs(record.alarms) do
-    alarm.cause = alarm.cause and workflow_records.error_text(alarm.cause, 1000)
-  end
   return record
 end
 

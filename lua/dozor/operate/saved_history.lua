@@ -36,14 +36,15 @@ local function outcome_of(row)
 end
 
 --- Returns the parts of the line for a workflow's row.
-local function workflow_parts(row)
+---@param label? string replaces the words "value" and "result"
+local function workflow_parts(row, label)
   local parts = { title_of(row), outcome_of(row) }
   local function add(...) table.insert(parts, string.format(...)) end
   if row.type == "start" and row.run > 1 then add("run %d", row.run) end
   if row.to or row.supervisor then add("to %s", row.to or row.supervisor) end
   if row.items then add("%s", workflow_view.items_text(row.items)) end
   for _, field in ipairs(WORKFLOW_VALUES) do
-    if row[field] ~= nil then add("%s %s", field, brief(row[field])) end
+    if row[field] ~= nil then add("%s %s", label or field, brief(row[field])) end
   end
   if row.error ~= nil then add("error: %s", workflow_records.error_text(row.error, ERROR_BYTES)) end
   if row.last_error then
@@ -90,7 +91,7 @@ end
 function M.describe(row)
   local entry = { seq = row.seq, at = row.at, sender = row.sender, trace_id = row.trace_id }
   if records.is_of_workflow(row) then
-    entry.notes = workflow_parts(row)
+    entry.notes = workflow_parts(row, row.name and text.line(row.name) .. " =") -- it is redacted by that name
     entry.title = table.remove(entry.notes, 1)
   else
     entry.title = cause_text(row)

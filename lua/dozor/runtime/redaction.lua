@@ -3,6 +3,7 @@
 
 local core = require "dozor.core"
 local mistakes = require "dozor.runtime.mistakes"
+local settings = require "dozor.runtime.settings"
 local spelling = require "dozor.runtime.spelling"
 local util = require "dozor.runtime.util"
 
@@ -15,6 +16,8 @@ local ITEM_BYTES = 8 -- what a number, a boolean or an empty table counts as
 local SEARCHED_BYTES = 4096 -- beyond the cut, so that a credential is recognised before it is cut
 local MAX_DEPTH = 32
 local NOTHING = {}
+
+M.SECRET = SECRET
 
 ---@class dozor.runtime.Redaction
 ---@field room number the bytes that are left
@@ -109,6 +112,17 @@ function M.masked(name, value, is_masked, found)
   local copy = copy_field(redaction, name, value, nil, 0)
   return copy, redaction.is_cut
 end
+
+--- Makes the names of a behaviour's `history.redact` known to every worker, for the dashboard.
+---@param names? string[]
+function M.publish_names(names)
+  for _, name in ipairs(names or NOTHING) do
+    settings.set("redact:" .. name, true)
+  end
+end
+
+---@return string[]
+function M.published_names() return settings.names_after "redact:" end
 
 local function add_properties(known, schema, depth)
   if type(schema) ~= "table" or depth > MAX_DEPTH then return end

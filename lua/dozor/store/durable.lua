@@ -7,6 +7,7 @@ local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
 local check = require "dozor.check"
 local errors = require "dozor.runtime.errors"
+local redaction = require "dozor.runtime.redaction"
 local log = require "dozor.log"
 local metatables = require "dozor.store.metatables"
 local operations = require "dozor.store.operations"
@@ -99,7 +100,8 @@ function M.check_history(argument, options)
   end
 end
 
---- Checks the fields of a behaviour that concern its saved state. Raises `bad_argument`.
+--- Checks the fields of a behaviour that concern its saved state, and publishes its `history.redact`. Raises
+--- `bad_argument`.
 ---@param what string names the behaviour in the message
 ---@param behavior table
 function M.check(what, behavior)
@@ -113,7 +115,10 @@ function M.check(what, behavior)
     wrong("durable", "true or a list of the state's fields")
   end
   if behavior.indexes ~= nil then check_indexes(what, behavior) end
-  if behaviors.has_history(behavior) then M.check_history(what .. ": history", behavior.history) end
+  if behaviors.has_history(behavior) then
+    M.check_history(what .. ": history", behavior.history)
+    redaction.publish_names(behavior.history.redact)
+  end
   local version = behavior.version
   if type(version) == "number" and version - version ~= 0 then wrong("version", "a finite number") end
 end

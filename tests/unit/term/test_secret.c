@@ -12,7 +12,7 @@ static const char *starred(const char *text, size_t len)
     static char out[256];
     char *copy = memcpy(malloc(len + !len), text, len);
     size_t at = 0, used = 0, from, to;
-    for (; secret_find(copy + at, len - at, &from, &to); at += to)
+    for (; secret_find(copy + at, len - at, "iban\0card\0", &from, &to); at += to)
         used += (size_t)snprintf(out + used, sizeof out - used, "%.*s*", (int)from, text + at);
     snprintf(out + used, sizeof out - used, "%.*s", (int)(len - at), text + at);
     free(copy);
@@ -41,6 +41,10 @@ static const char *const cases[][2] = {
      "token@host:4369 {\"token.a\":*} token db.password:*"},
     {"behavior=token reason=killed name=token new_password=Q",
      "behavior=token reason=killed name=token new_password=*"},
+    {"{ card = { 'Q' }, cards = 1, discard = 2 } {\"iban\":\"Q\"} step card: late",
+     "{ card = *, cards = 1, discard = 2 } {\"iban\":*} step card: late"},
+    {"smtp://ann:QQ... http://db:80...", "smtp://ann:* http://db:80..."},
+    {"{ url = '?token=<redacted>', pwd = 'Q' }", "{ url = '?token=<redacted>', pwd = * }"},
     {"I forgot my password, 100%", "I forgot my password, 100%"},
 };
 

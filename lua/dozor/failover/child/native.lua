@@ -5,6 +5,7 @@
 local core = require "dozor.core"
 local owner = require "dozor.failover.child.owner"
 local process = require "dozor.process"
+local redaction = require "dozor.runtime.redaction"
 local request_ids = require "dozor.failover.child.request_ids"
 
 local M = {}
@@ -41,6 +42,7 @@ local function behavior_of(name, native, is_unit)
   local token = owner.fencing_token
   local behavior = { version = native.version, durable = native.durable or nil, history = native.history }
   behavior.backoff = native.backoff
+  redaction.publish_names(native.history and native.history.redact)
 
   --- Returns the new state, or nil if the state has not changed.
   local function save()

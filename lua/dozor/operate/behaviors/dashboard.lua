@@ -16,6 +16,7 @@ local core = require "dozor.core"
 local dashboard = require "dozor.operate.dashboard.server"
 local json_line = require("dozor.operate.text").json
 local metrics = assert(dozor.behaviors.get "dozor/metrics")
+local redactor = require "dozor.operate.dashboard.redactor"
 
 local M = { version = 1 }
 
@@ -93,8 +94,9 @@ function M.handle_info(message, state)
   if message ~= "flush" or not batch then return end
   state.batch = nil
   local news = { rows = dashboard.rows(batch.events), starts = batch.starts, sleeps = batch.sleeps }
+  if news.rows[1] then redactor.refresh() end
   -- json_line replaces invalid UTF-8, which would make the browser close the WebSocket.
-  dozor.cast(state.connection, json_line(news))
+  dozor.cast(state.connection, json_line(redactor.clean(news)))
 end
 
 -- ----------------------------------------------------------------------------------------------- requests --
@@ -115,22 +117,30 @@ local function file(name, status)
   }
 end
 
-local function uncached(value)
-  return value and response { headers = { ["cache-control"] = "no-store" }, body = value } or nil
+--- Makes a route of a function that returns data, or nil for a 404 response.
+local function redacted(handle)
+  return function(request, state)
+    redactor.refresh()
+    local body = redactor.clean(handle(request, state))
+    return body and response { headers = { ["cache-control"] = "no-store" }, body = body } or nil
+  end
+end
+
+local function query(request, state)
+  local run = dashboard.queries[request.params.query]
+  return run and run(request.query, { server = state.server, is_read_only = request.is_read_only })
+end
+
+local function act(request) return dashboard.act(request.params.action, request.query.to) end
+
+local function act_on_workflows(request)
+  return dashboard.act_on_workflows(request.params.action, request.query)
 end
 
 local api = dozor.http.routes {
-  ["GET /query/:query"] = function(request, state)
-    local query = dashboard.queries[request.params.query]
-    return query
-      and uncached(query(request.query, { server = state.server, is_read_only = request.is_read_only }))
-  end,
-  ["POST /do/:action"] = function(request)
-    return uncached(dashboard.act(request.params.action, request.query.to))
-  end,
-  ["POST /do/workflows/:action"] = function(request)
-    return uncached(dashboard.act_on_workflows(request.params.action, request.query))
-  end,
+  ["GET /query/:query"] = redacted(query),
+  ["POST /do/:action"] = redacted(act),
+  ["POST /do/workflows/:action"] = redacted(act_on_workflows),
   ["GET /live"] = function(_, state)
     follow(state)
     return response { status = 101 }

@@ -1,5 +1,5 @@
 --- entities.lua - the dashboard's queries about single children, and its searches. None of them wakes a
---- child. Clients have chosen the values, so those are sent as text: cut, and without their credentials.
+--- child. Clients have chosen the values, so those are sent as text, and cut.
 
 local core = require "dozor.core"
 local commands = require "dozor.operate.dashboard.commands"
@@ -7,7 +7,7 @@ local find = require "dozor.operate.find"
 local nodes = require "dozor.operate.nodes"
 local paths = require "dozor.runtime.path"
 local process = require "dozor.process"
-local redaction = require "dozor.runtime.redaction"
+local redactor = require "dozor.operate.dashboard.redactor"
 local saved_history = require "dozor.operate.saved_history"
 local serve = require "dozor.operate.serve"
 local state_where = require "dozor.operate.state_where"
@@ -75,7 +75,7 @@ function M.why(params)
   if not found then return { text = reply.text } end
   shorten_lists(found)
   local info = found.pid and nodes.try(process.info, found.pid, INFO_MS)
-  found = with_short_strings((redaction.copy(nil, found, math.huge)))
+  found = with_short_strings(found)
   return { found = found, info = info, saved = saved_of(found), text = reply.text }
 end
 
@@ -163,8 +163,8 @@ local function refuse_secrets(conditions)
   for _, condition in ipairs(conditions) do
     local within
     for name in condition[1]:gmatch "[^.]+" do
-      if core.is_secret(name, within) then
-        serve.refuse("%s looks like a credential, so the dashboard does not search it", condition[1])
+      if redactor.hides(name, within) then
+        serve.refuse("%s is redacted, so the dashboard does not search it", condition[1])
       end
       if name == "headers" or name == "query" then within = name end
     end

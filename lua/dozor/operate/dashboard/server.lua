@@ -8,6 +8,7 @@ local membership = require "dozor.operate.health.membership"
 local messages = require "dozor.operate.messages"
 local nodes = require "dozor.operate.nodes"
 local process = require "dozor.process"
+local redactor = require "dozor.operate.dashboard.redactor"
 local reports = require "dozor.operate.health.report"
 local shared_view = require "dozor.operate.shared_view"
 local supervisor = require "dozor.supervisor"
@@ -222,15 +223,20 @@ function queries.processes(params)
   return { by = by, list = reply.values[1] or {}, text = reply.text }
 end
 
+--- A line must match in its redacted form too, or repeated searches would reveal what is hidden.
 function queries.log(params)
-  local reply = commands.read("logs", { params.of ~= "" and params.of or nil }, { json = true })
-  local all, lines = {}, {}
-  for line in reply.text:gmatch "[^\n]+" do
-    if line:sub(1, 1) == "{" then all[#all + 1] = line end -- skip warnings about silent nodes
+  local history, contains_any = require "dozor.operate.history", require("dozor.operate.queries").contains_any
+  local wanted = params.of ~= "" and params.of or nil
+  local words, all = history.words_for(wanted), {}
+  for line in commands.read("logs", { wanted }, { json = true }).text:gmatch "[^\n]+" do
+    local entry = line:sub(1, 1) == "{" and core.json_decode(line) -- skip warnings about silent nodes
+    if entry and (not wanted or contains_any(redactor.clean(history.readable(entry.line)), words)) then
+      table.insert(all, entry)
+    end
   end
-  for i, line in ipairs(util.last(all, ROWS)) do
-    lines[i] = require("dozor.json").decode(line)
-    lines[i].line = require("dozor.operate.history").readable(lines[i].line)
+  local lines = util.last(all, ROWS)
+  for _, entry in ipairs(lines) do
+    entry.line = history.readable(entry.line)
   end
   return { lines = lines, count = #all }
 end

@@ -1,4 +1,5 @@
---- values.lua - formats a state or a message for the dashboard: cut, and without its credentials.
+--- values.lua - formats a state or a message for the dashboard, within a size limit. Headers and bodies
+--- cannot be recognised in the resulting text, so the copy that cuts the value also omits its credentials.
 
 local redaction = require "dozor.runtime.redaction"
 local show = require("dozor.operate.call").show

@@ -60,6 +60,7 @@ write bank.lua <<'LUA'
 local dozor = require "dozor"
 dozor.supervisor.start_shared { name = "accounts", child_template = { behavior = "account", args = { 7 } } }
 dozor.supervisor.start_shared { name = "orders", child_template = { behavior = "order" } }
+dozor.supervisor.start_shared { name = "mailers", child_template = { behavior = "plain", args = { "hunter2" } } }
 dozor.supervisor.start { name = "root", children = { { id = "plain", behavior = "plain", args = { 3 } } } }
 io.stderr:write "ready\n"
 dozor.sleep "infinity"
@@ -95,6 +96,7 @@ each_kind_of_failure_becomes_a_test_that_passes_after_the_fix() {
 
   repeats "accounts/$hostile" account 'error "pay'
   expect why "the record has changed since the crash"
+  expect why "other supervisors were left out (mailers)"
   expect why "credentials were redacted (password, pin, token, token_uses)"
   ! grep -q $'\e' out.log || fail "the test puts an escape on the terminal"
   sees "last error" why accounts/alarm

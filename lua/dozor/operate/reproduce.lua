@@ -295,20 +295,36 @@ local function spec_of(case, failure, target)
   return spec, ids[#ids - 1], ids[#ids]
 end
 
+--- The other supervisors get no arguments, which may be credentials without a name.
+local function supervisors_of(case, own_name, mask)
+  local list, incomplete = {}, {}
+  for _, name in ipairs(util.sorted_keys(case.specs)) do
+    local spec = case.specs[name]
+    local template, args = { behavior = spec.behavior }, spec.args and core.unpack(spec.args)
+    if name == own_name then
+      template.args = mask(args)
+    elseif args and next(args) then
+      table.insert(incomplete, name)
+    end
+    if spec.behavior then table.insert(list, { name = name, child_template = template }) end
+  end
+  if incomplete[1] then
+    local form = "the `args` of other supervisors were left out (%s); add those that the test needs"
+    warn(case, form, text.line(table.concat(incomplete, ", "), 300))
+  end
+  return list
+end
+
 local function data_of(case, failure, target)
   local spec, supervisor, id = spec_of(case, failure, target)
   local behavior = shared_specs.behavior_of(spec)
   local mask, counts = new_mask(behavior)
-  local data = { supervisor = supervisor, id = id, supervisors = {}, message = mask(failure.message) }
+  local data = { supervisor = supervisor, id = id, message = mask(failure.message) }
   data.saved = saved_of(case, failure, mask, counts)
   if spec.is_listed then data.args = json.list {} end
   if case.work.args and not spec.is_listed then data.args = mask(core.unpack(case.work.args)) end
   case.specs[supervisor] = spec
-  for _, name in ipairs(util.sorted_keys(case.specs)) do
-    local other = case.specs[name]
-    local template = { behavior = other.behavior, args = other.args and mask(core.unpack(other.args)) }
-    if other.behavior then table.insert(data.supervisors, { name = name, child_template = template }) end
-  end
+  data.supervisors = supervisors_of(case, supervisor, mask)
   if behavior and not behavior.durable then
     warn(case, "the behaviour saves no state, so the test starts from `init`")
   end

@@ -428,6 +428,18 @@ describe("the dashboard's workflows", function()
     end)
   end)
 
+  it("are not cancelled beyond the count that was confirmed", function()
+    with_refunds(function(page)
+      dozor.ref("refunds", "r1"):start { needs_approval = true }
+      local counted = page.post("workflows/cancel", { to = "refunds", dry_run = 1 })
+      local counted_at = dozor.wall_ms()
+      wait_until(function() return dozor.wall_ms() > counted_at + 2 end)
+      dozor.ref("refunds", "r2"):start { needs_approval = true }
+      contains(page.post("workflows/cancel", { to = "refunds", counted = 1 }).text, "nothing was changed, because 2 workflows match")
+      equal(page.post("workflows/cancel", { to = "refunds", where = counted.bound, counted = counted.matched }).text, "cancelled 1 workflow\n")
+    end)
+  end)
+
   it("are listed by status, and retried or cancelled one by one or all that match", function()
     with_refunds(function(page)
       fail_refunds(1, 5)

@@ -257,18 +257,30 @@ end
 local WORKFLOW_ACTIONS = { retry = true, cancel = true }
 
 --- Runs `dozor workflows` on one workflow, or on those that the query `entities` lists for the same
---- parameters. With `dry_run`, it only counts them. Returns nil if the action is not in WORKFLOW_ACTIONS.
+--- parameters. With `dry_run`, it only counts them, and returns the condition `bound`, which excludes those
+--- that begin later. With `counted`, it refuses if more match. Returns nil for an unknown action.
 ---@param action string
----@param params { to: string?, status: string?, where: string?, dry_run: string? }
+---@param params { to: string?, status: string?, where: string?, dry_run: string?, counted: string? }
 function M.act_on_workflows(action, params)
   if not WORKFLOW_ACTIONS[action] or not params.to then return end
-  local options = params.to:find "/" and {} or entities.filters_of(params)
+  if params.counted and not params.dry_run then
+    local again = assert(M.act_on_workflows(action, util.merge({ dry_run = "1" }, params)))
+    if not again.ok then return again end
+    if again.matched > (tonumber(params.counted) or 0) then
+      local form = "nothing was changed, because %s match now; try again"
+      return { ok = false, text = form:format(text.plural(again.matched, "workflow")) }
+    end
+  end
+  local bound = params.dry_run and ("workflow.began_at<=%d"):format(math.ceil(core.wall_ms()))
+  local where = ("%s %s"):format(params.where or "", bound or "")
+  local options = params.to:find "/" and {} or entities.filters_of { status = params.status, where = where }
   options["dry-run"] = params.dry_run ~= nil
   options.json = params.dry_run ~= nil
   local reply = commands.change("workflows", { action, params.to }, options)
   if not params.dry_run then work.expire(params.to:match "^[^/]*") end
   local outcome = reply.text:gsub("  [%d,]+ %a+ so far\n", "")
-  return { ok = reply.ok, text = outcome, matched = reply.values[1] and reply.values[1].matched }
+  local matched = reply.values[1] and reply.values[1].matched
+  return { ok = reply.ok, text = outcome, matched = matched, bound = bound }
 end
 
 -- ---------------------------------------------------------------------------------------------- listeners --

@@ -374,11 +374,15 @@ test("a refused durable message is retried without a crash, and holds up only it
   assert(dozor.alive(pid))
 end)
 
-test("a refused cast is logged", function()
+test("a refused cast is logged, and its repeats are counted", function()
   wallets()
+  for _ = 1, 10 do dozor.cast(dozor.address("wallets", "a"), { withdraw = 1 }) end
+  wallet("a"):get()
+  test.equal(select(2, logged():gsub("insufficient_funds", "")), 1)
+  dozor.sleep(5001)
   dozor.cast(dozor.address("wallets", "a"), { withdraw = 1 })
   wallet("a"):get()
-  contains(logged(), "insufficient_funds")
+  contains(logged(), "dropped=10")
 end)
 
 test("the refusal of a nested call refuses the operation, and an error of dozor crashes it", function()

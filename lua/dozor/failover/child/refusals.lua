@@ -13,6 +13,11 @@ local util = require "dozor.runtime.util"
 
 local M = {}
 
+local REPORT_EVERY_MS = 5000
+
+---@type table<string, { code: string, at: number, unreported: integer }> by the name of the behaviour
+local last_reports = {}
+
 --- Makes the running turn refuse. If it refuses twice, the first error counts.
 ---@param owner dozor.failover.Owner
 ---@param err { code: string, message: string }
@@ -70,12 +75,24 @@ function M.refuse_call(owner, from)
   return commit.end_unhandled_turn(owner, process.reply_error(from, M.take(owner)))
 end
 
+--- Repeats of the last code are only counted for a while, because a sender never learns of the refusal.
+local function report_drop(behavior, err)
+  local last, count = last_reports[behavior], 1
+  if last and last.code == err.code then
+    last.unreported = last.unreported + 1
+    if core.now() - last.at < REPORT_EVERY_MS then return end
+    count = last.unreported
+  end
+  last_reports[behavior] = { code = err.code, at = core.now(), unreported = 0 }
+  log.warn("a message was refused and dropped", { code = err.code, reason = err.message, dropped = count })
+end
+
 --- Ends the turn of a cast or another message that has been refused, and whose sender expects no reply.
 ---@param owner dozor.failover.Owner
 function M.drop(owner)
   local err = M.take(owner)
   if err.code ~= "unhandled_call" then -- entity/class.lua has reported that
-    log.warn("a message was refused and dropped", { code = err.code, reason = err.message })
+    report_drop(owner.class.name, err)
   end
   commit.end_unhandled_turn(owner)
 end

@@ -78,6 +78,12 @@ describe("dashboard", function()
     dozor.stop(server)
   end)
 
+  it("shows the text of an error that is a table", function()
+    local _, silent = require("dozor.operate.nodes").on_each(nil, 5000, function() error { message = { status = 503 } } end)
+    equal(silent[1].why, 'replied with an error: {"status":503}')
+    equal(require("dozor.operate.serve").error_text { code = "closed" }, "closed")
+  end)
+
   it("reads a child's history again only after a new event", function()
     local sup = S.start { name = "watched", children = { { id = "c", behavior = "counter" } } }
     local function past() return require("dozor.operate.queries").past { supervisor = "watched", child = "c", limit = 9 } end

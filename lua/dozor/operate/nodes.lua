@@ -5,6 +5,7 @@ local core = require "dozor.core"
 local ports = require "dozor.runtime.ports"
 local process = require "dozor.process"
 local spawn = require "dozor.runtime.spawn"
+local text = require "dozor.operate.text"
 local util = require "dozor.runtime.util"
 
 local M = {}
@@ -114,7 +115,7 @@ function M.on_each(only, timeout_ms, run)
       local code = type(err) == "table" and err.code or nil
       silent[#silent + 1] = {
         node = node,
-        why = WHY[code] or ("replied with an error: " .. tostring(err)),
+        why = WHY[code] or ("replied with an error: " .. text.reason(err)),
         stopping = code == "no_available_node",
       }
     end

@@ -145,7 +145,7 @@ function M.audit(user, command, target, input)
   request.call(core.events(), request.EVENT, event)
 end
 
-function M.error_text(err) return tostring(type(err) == "table" and err.message or err) end
+M.error_text = require("dozor.operate.text").reason
 
 --- Converts the result of pcall(M.run) to an exit code, and prints the error if there is one.
 local function exit_code(client, ok, result)

@@ -173,7 +173,7 @@ end
 ---@param reason any
 function M.reason(reason)
   if type(reason) ~= "table" then return tostring(reason) end
-  if reason.message or reason.code then return tostring(reason.message or reason.code) end
+  if reason.message or reason.code then return M.reason(reason.message or reason.code) end
   if reason.cause ~= nil then return M.reason(reason.cause) end
   local ok, shown = pcall(core.json_encode_lossy, reason)
   return ok and shown or "?"

@@ -39,5 +39,5 @@ export function clock(ms) {
 export function reason(value) {
   if (value === null || value === undefined) return ''
   if (typeof value !== 'object') return String(value)
-  return String(value.message ?? value.code ?? (value.cause ? reason(value.cause) : JSON.stringify(value)))
+  return reason(value.message ?? value.code ?? value.cause ?? JSON.stringify(value))
 }

@@ -404,6 +404,18 @@ a_reload_that_stopped_halfway_is_undone_with_the_old_file() {
   tells "nothing has changed" reload meter || fail "it restarts children for nothing"
 }
 
+a_reload_does_not_blame_a_lost_node_on_the_new_code() {
+  start_cluster
+  run 0 "$dozor" shell --node c <<<'dozor.uv.os_getpid()'
+  local end_node # the last child ends the node c, whose children have been restarted by then
+  end_node="if id == 12 then require('dozor').uv.kill($(cat "$work/out.log"), 9) end"
+  sed -i.old "s/return { id = id }/$end_node &/" "$work/behaviors/meter.lua"
+  run 1 "$dozor" reload meter --node a
+  mv "$work/behaviors/meter.lua.old" "$work/behaviors/meter.lua"
+  expect err "a node was unavailable"
+  ! says err "fix the file" || fail "the new code is blamed"
+}
+
 child_ids_cannot_shadow_a_supervisor_or_inject_shell_commands() {
   start_cluster
   run 0 "$dozor" shell --node a <<'LUA'
@@ -623,6 +635,7 @@ run_tests \
   an_ended_root_is_remembered_until_it_runs_again \
   an_error_table_is_shown_with_its_contents \
   reload_names_a_changed_module \
+  a_reload_does_not_blame_a_lost_node_on_the_new_code \
   nodes_lists_the_members_and_their_status \
   kill_does_not_wait_for_a_child_in_an_endless_loop \
   reload_reaches_all_children_even_if_the_file_is_loaded_and_a_child_exits \

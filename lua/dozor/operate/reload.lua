@@ -4,6 +4,7 @@
 
 local core = require "dozor.core"
 local change = require "dozor.operate.change"
+local cluster = require "dozor.cluster"
 local find = require "dozor.operate.find"
 local paths = require "dozor.runtime.path"
 local nodes = require "dozor.operate.nodes"
@@ -21,6 +22,7 @@ local M = {}
 local FIRST_MS, LAST_MS = 500, 500 -- how long to watch for crashes after the first and the last restart
 local PROGRESS_MS = 1000
 local GRACEFUL = { normal = true, shutdown = true, idle = true }
+local NODE_FAILURES = { noconnection = true, fenced = true, no_available_node = true }
 
 local function restore(name, before)
   for node, source in pairs(before) do
@@ -134,13 +136,25 @@ local function crashed(watched, ms)
     if type(msg) ~= "table" or msg.type ~= "down" then return false end
     return watched[msg.ref] ~= nil and not GRACEFUL[msg.reason]
   end)
-  if message then return watched[message.ref], text.reason(message.reason) end
+  if message then return watched[message.ref], message.reason end
+end
+
+--- Whether a child has failed because of a node. `before` has an entry for each node with new code.
+local function is_node_lost(reason, before)
+  if NODE_FAILURES[type(reason) == "table" and reason.code or reason] then return true end
+  local missing = util.merge({}, before)
+  for _, node in ipairs(cluster.nodes()) do
+    if node.status ~= "suspect" then missing[node.id] = nil end
+  end
+  return next(missing) ~= nil
 end
 
 local function restart_all(client, name, children, before)
   local watched, count, reported_at = {}, 0, core.now()
   local function stop_at(path, why, done)
-    client.err("dozor: %s crashed: %s\n", path, text.line(why))
+    local is_lost = is_node_lost(why, before)
+    local what = is_lost and "failed while a node was unavailable" or "crashed"
+    client.err("dozor: %s %s: %s\n", path, what, text.line(text.reason(why)))
     local version = behaviors.get(name).durable and behaviors.get(name).version
     restore(name, before)
     if version and done > 0 and version > (behaviors.get(name).version or 1) then
@@ -151,13 +165,17 @@ local function restart_all(client, name, children, before)
     local outcome = "%d of %d children were switched to the new code; "
       .. "each will revert to the old code when it next restarts"
     client.err("  reload stopped: " .. outcome:format(done, #children) .. "\n")
-    client.err("  fix the file, then run: dozor reload %s; dozor start %s\n", name, text.quoted(path))
+    if is_lost then
+      client.err("  see dozor nodes, then run again: dozor reload %s\n", name)
+    else
+      client.err("  fix the file, then run: dozor reload %s; dozor start %s\n", name, text.quoted(path))
+    end
     return 1
   end
   for i, child in ipairs(children) do
     local ok, pid = pcall(supervisor.restart_child, child.name or child.sup, child.id) ---@type boolean, any
     local has_left = not ok and (pid.code == "child_not_found" or find.GONE[pid.code])
-    if not ok and not has_left then return stop_at(child.path, text.reason(pid.cause or pid), i - 1) end
+    if not ok and not has_left then return stop_at(child.path, pid.cause or pid, i - 1) end
     if ok then
       watched[process.monitor(pid)] = child.path
       count = count + 1

@@ -62,7 +62,7 @@ page:wait_until [[document.querySelector('[aria-label="Your metrics"]')?.innerTe
 page:run "location.hash = 'overview'"
 
 step "the page shows the nodes and the supervisors"
-page:wait_until "document.querySelectorAll('.node').length === 2 && document.querySelector('.state-of-all.fine')"
+page:wait_until "document.querySelectorAll('.node').length === 2 && document.querySelector('.state-of-all.healthy')"
 page:wait_until "document.querySelector('.how').innerText.includes('live')"
 page:wait_until "[...document.querySelectorAll('.sup .child')].some(row => row.innerText.includes('till'))"
 page:wait_until [[document.querySelector('[aria-label^="fullest mailbox"] rect') && document.querySelector('[aria-label^="slowest probe"] rect')]]

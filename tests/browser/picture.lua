@@ -34,7 +34,7 @@ local cluster = dozor.spawn("program", { {
 local page = browser.open(("http://127.0.0.1:%d/?key=picture"):format(port))
 page:resize(1280, 800)
 page:dark(look == "dark")
-page:wait_until "document.querySelector('.findings')?.innerText.includes('125 workflows have failed')"
+page:wait_until "document.querySelector('.findings')?.innerText.includes('at least 100 workflows have failed')"
 dozor.sleep(10000) -- so that the rates have settled
 page:save_picture(file)
 page:close()

@@ -92,14 +92,15 @@ see('[aria-label="Waiting messages"] pre', "<img src=x")
 see(".history", "rename")
 check_harmless()
 
-step "failed workflows turn the page red"
+step "failed workflows are a problem"
 for n = 1, 30 do dozor.ref("refunds", "r" .. n):start { n = n } end
 dozor.ref("refunds", "large"):start { needs_approval = true, has_child = true }
 dozor.ref("refunds", "large"):approval {}
 dozor.ref("refunds", "open"):start { needs_approval = true }
 page:run "location.hash = 'overview'"
-see(".state-of-all.failed", "31 failed workflows")
-see(".findings .bad", "step pay_back")
+see(".state-of-all.degraded", "Degraded")
+see(".chips a", "31 failed")
+see(".findings .degraded", "step pay_back")
 check_harmless()
 
 step "a workflow has a timeline, which leads to its child"
@@ -128,7 +129,7 @@ see(".question", "Retry 20 workflows of refunds?")
 assert(dozor.count("refunds", { { "workflow.status", "=", "failed" } }) == 30, "nothing changes before the confirmation")
 click(".yes", "Yes, retry 20")
 see(".result", "retried 20 workflows")
-see(".state-of-all", "10 failed workflows")
+see(".chips a", "10 failed")
 
 step "the pages fit a phone"
 page:resize(400, 900)

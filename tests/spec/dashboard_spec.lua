@@ -54,7 +54,7 @@ describe("dashboard", function()
     local server, port = start()
     local sup = S.start { name = "shown", children = { { id = "a/b", behavior = "counter" }, { id = "c", behavior = "counter" } } }
     local status, _, now = ask(port, "GET /query/now")
-    equal({ status, now.state, now.nodes[1].status }, { 200, "fine", "up" })
+    equal({ status, now.state, now.nodes[1].status }, { 200, "healthy", "up" })
     local shown
     for _, tree in ipairs(now.supervisors) do shown = tree.path == "shown" and tree or shown end
     equal({ shown.count, shown.children[1].id, shown.children[1].status }, { 2, "a/b", "running" })
@@ -71,7 +71,7 @@ describe("dashboard", function()
     equal({ (ask(port, "POST /do/drain?to=local")), (ask(port, "GET /query/else")), (ask(port, "GET /../boot.lua")) }, { 404, 404, 404 })
     equal(select(3, ask(port, "POST /do/stop?to=shown/a%252Fb")).ok, true)
     local paths = {}
-    for _, item in ipairs(select(3, ask(port, "GET /query/now")).findings) do paths[item.path or ""] = item.text end
+    for _, item in ipairs(select(3, ask(port, "GET /query/now")).problems) do paths[item.path or ""] = item.cause end
     equal(paths["shown/a%2Fb"], "stopped manually")
     S.stop(sup)
     equal((ask(port, "GET /query/children?of=shown")), 404)
@@ -189,7 +189,6 @@ local function with_supervisor(spec, test)
   require("dozor.listener").stop(server)
   for _, row in ipairs((dozor.query(spec.name))) do S.forget_child(spec.name, row.id) end
   S.stop(spec.name)
-  require("dozor.operate.dashboard.work").expire(spec.name)
 end
 
 local ACCOUNTS = { name = "accounts", child_template = { behavior = "account" }, idle_timeout_ms = 20 }
@@ -218,15 +217,21 @@ local function put_to_sleep()
   S.start_shared(ACCOUNTS)
 end
 
+local function problems_of(page, code)
+  local found = {}
+  for _, problem in ipairs(page.get("now").problems) do found[#found + 1] = problem.code == code and problem or nil end
+  return found
+end
+
 describe("the dashboard's first screen", function()
   it("counts the failed workflows, and names their cause", function()
     with_refunds(function(page)
-      local workflows = page.work().workflows
-      equal({ workflows.failed, workflows.is_recent }, { 0, false })
+      equal(page.work().workflows, { failed = 0, stuck = 0 })
       fail_refunds(1, 3)
-      workflows = wait_until(function() return page.work().workflows.causes[1] and page.work().workflows end)
-      equal({ workflows.failed, workflows.is_recent }, { 3, true })
-      truthy(workflows.causes[1].text:find "^step pay_back: .*the bank is closed")
+      wait_until(function() return page.work().workflows.failed == 3 end)
+      local problem = assert(problems_of(page, "workflow_steps_failing")[1])
+      equal({ page.get("now").state, problem.path }, { "degraded", "refunds" })
+      truthy(problem.cause:find "step pay_back: .*the bank is closed")
     end)
   end)
 
@@ -239,34 +244,11 @@ describe("the dashboard's first screen", function()
     end)
   end)
 
-  it("reports stuck workflows by supervisor, and not one by one", function()
+  it("counts the stuck workflows of each supervisor", function()
     with_refunds(function(page)
       for n = 1, 3 do dozor.ref("refunds", "r" .. n):start { is_patient = true } end
-      local now = wait_until(function()
-        local now = page.get "now"
-        return now.state == "degraded" and now.work[1].workflows.stuck == 3 and now
-      end)
-      equal(now.findings, {})
+      wait_until(function() return page.work().workflows.stuck == 3 and #problems_of(page, "workflows_stuck") == 3 end)
     end)
-  end)
-
-  it("repeats a slow count only after a long pause, and shows new failures meanwhile", function()
-    local workflows, counts = require "dozor.operate.workflows", 0
-    local summarize = workflows.summarize
-    function workflows.summarize()
-      counts = counts + 1
-      if counts == 1 then dozor.sleep(100) end -- as a scan of many records would
-      return { counts = { stuck = 0, failed = 0 }, causes = { { text = "counted" } }, lower_bounds = {} }
-    end
-    with_refunds(function(page)
-      wait_until(function() return (page.work().workflows.causes[1] or {}).text == "counted" end)
-      for _ = 1, 5 do page.work() end
-      equal(counts, 1)
-      fail_refunds(1, 2)
-      wait_until(function() return page.work().workflows.failed == 2 end)
-      equal(page.work().workflows.is_recent, true)
-    end)
-    workflows.summarize = summarize
   end)
 
   it("runs no query on the records of entities, and counts their failing messages", function()

@@ -575,15 +575,15 @@ function M.shared() return { shared = shared_view.report(store_error()) } end
 
 function M.trees(args) return { trees = trees_of(args), shared = M.shared().shared } end
 
---- Returns the summary, the trees, the timings, the counts of restarts and moves in the last day, and how
---- many workflows have failed, for the dashboard.
+--- Returns the summary, the trees, the timings, the counts of restarts and moves in the last day, and the
+--- supervisors that have workflows, for the dashboard.
 function M.board(args)
   local since = math.floor(core.wall_ms() - DAY_MS)
   local counts = request.call(core.events(), request.HISTORY, { counts = true, since = since })
   local board = { counts = counts, timings = timings.of_node() }
   in_parallel {
     function() board.summary = M.summary(args) end,
-    function() board.failed_workflows = nodes.try(workflow_records.failure_counts, true, QUERY_MS) or {} end,
+    function() board.with_workflows = nodes.try(workflow_records.supervisors, true, QUERY_MS) or {} end,
   }
   board.trees = trees_of(args)
   board.shared = board.summary.shared

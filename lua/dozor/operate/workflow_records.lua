@@ -7,7 +7,6 @@ local client = require "dozor.store.client"
 local durable = require "dozor.store.durable"
 local shared_specs = require "dozor.failover.caller.shared_specs"
 local machine = require "dozor.workflow.machine"
-local metrics = require "dozor.runtime.metrics"
 local nodes = require "dozor.operate.nodes"
 local paths = require "dozor.runtime.path"
 local query_fields = require "dozor.failover.caller.query_fields"
@@ -156,22 +155,6 @@ function M.supervisors_everywhere()
     end
   end
   return found, silent
-end
-
---- Returns, for each of `supervisors`, how many of its workflows have failed on this node since it started.
----@return table<string, integer>
-function M.failure_counts()
-  local counts = {}
-  for _, path in ipairs(M.supervisors()) do
-    counts[path] = 0
-  end
-  for _, metric in ipairs(metrics.read()) do
-    for _, series in ipairs(metric.name == "dozor_workflows" and metric.series or {}) do
-      local path, outcome = unpack(series.labels)
-      if counts[path] and outcome == "failed" then counts[path] = series.cells[1] end
-    end
-  end
-  return counts
 end
 
 --- Formats an error as one line without credentials. Its text may come from a client or another system.

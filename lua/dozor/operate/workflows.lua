@@ -88,9 +88,9 @@ local function causes_of(problem, list)
 end
 
 --- Lets the store count what the first page cannot tell. Without an index, each query reads all records.
-local function complete(summary, groups, wanted, timeout_ms)
-  local deadline, path = core.now() + timeout_ms, summary.supervisor
-  for _, group in ipairs(wanted) do
+local function complete(summary, groups)
+  local deadline, path = core.now() + COUNT_MS, summary.supervisor
+  for _, group in ipairs(GROUPS) do
     local where = workflow_records.conditions_of(group)
     local count = core.now() < deadline and workflow_records.count(path, where, deadline - core.now())
     if not count then table.insert(summary.lower_bounds, group) end
@@ -104,9 +104,8 @@ local function complete(summary, groups, wanted, timeout_ms)
 end
 
 ---@param path string
----@param problems_ms? number completes only the counts of stuck and failed workflows, within this time
 ---@return dozor.operate.WorkflowSummary
-function M.summarize(path, problems_ms)
+function M.summarize(path)
   local list, has_more = workflow_records.page(path, {}, { limit = SAMPLE, timeout_ms = SAMPLE_MS })
   if not list then error("the store is not responding", 0) end
   local summary = { supervisor = path, counts = {}, lower_bounds = json.list {}, causes = json.list {} }
@@ -114,7 +113,7 @@ function M.summarize(path, problems_ms)
   for group, members in pairs(groups) do
     summary.counts[group] = #members
   end
-  if has_more then complete(summary, groups, problems_ms and PROBLEMS or GROUPS, problems_ms or COUNT_MS) end
+  if has_more then complete(summary, groups) end
   for _, problem in ipairs(PROBLEMS) do
     util.append(summary.causes, causes_of(problem, groups[problem]))
   end

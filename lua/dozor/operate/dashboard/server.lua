@@ -117,8 +117,7 @@ function M.now()
   sum.nodes = describe_nodes(summaries, silent)
   sum.supervisors = describe_supervisors(replies, notable)
   sum.counts = nodes.concat_replies(replies, "counts")
-  local alarms = require("dozor.operate.health.work").totals_of(summaries, "alarms")
-  sum.work = work.describe(sum, replies, alarms)
+  sum.work = work.describe(sum, replies, summaries)
   return sum
 end
 
@@ -277,7 +276,6 @@ function M.act_on_workflows(action, params)
   options["dry-run"] = params.dry_run ~= nil
   options.json = params.dry_run ~= nil
   local reply = commands.change("workflows", { action, params.to }, options)
-  if not params.dry_run then work.expire(params.to:match "^[^/]*") end
   local outcome = reply.text:gsub("  [%d,]+ %a+ so far\n", "")
   local matched = reply.values[1] and reply.values[1].matched
   return { ok = reply.ok, text = outcome, matched = matched, bound = bound }

@@ -10,11 +10,11 @@ import { overview, supervisors } from './overview.js'
 import { enter, events, logView, processes } from './lists.js'
 import { service } from './service.js'
 import { panel } from './why.js'
-import { failedWorkflows, routeOfSearch, search, supervisorPage } from './work.js'
+import { routeOfSearch, search, supervisorPage } from './work.js'
 
 const TABS = { overview, service, processes, events, log: logView }
 const VIEWS = { ...TABS, entity, search, supervisor: route => supervisorPage(route, tree => supervisors([tree], render)) }
-const WORDS = { fine: 'Fine', degraded: 'Degraded', down: 'Down' }
+const WORDS = { healthy: 'Healthy', degraded: 'Degraded', down: 'Down' }
 
 let view = 'overview', route = { overview: '' }, target = null, opener = null, waiting = false
 
@@ -30,18 +30,9 @@ function render() {
 
 // ------------------------------------------------------------------------------------------------------------- the header --
 
-/** `dozor status` does not report failed workflows, because they have ended. Here they take the place of "Fine". */
-function verdict(now) {
-  const failed = failedWorkflows(now)
-  const since = now.since ? ` since ${clock(now.since)} (${duration(now.time - now.since)})` : ''
-  if (failed === 0 || now.state === 'down') return { kind: now.state, word: WORDS[now.state], text: WORDS[now.state] + since }
-  const word = plural(failed, 'failed workflow')
-  return { kind: 'failed', word, text: now.state === 'fine' ? word : `${WORDS[now.state]}, ${word}` }
-}
-
 function sentence(now) {
-  const { kind, text } = verdict(now)
-  return h('div', { class: `state-of-all ${kind}`, role: 'status' }, sign(kind), h('b', {}, text),
+  const since = now.since ? ` since ${clock(now.since)} (${duration(now.time - now.since)})` : ''
+  return h('div', { class: `state-of-all ${now.state}`, role: 'status' }, sign(now.state), h('b', {}, WORDS[now.state] + since),
     h('span', {}, `${number(now.up)} of ${plural(now.nodes_known, 'node')} up`),
     h('span', {}, `${number(now.running)} of ${plural(now.children, 'child', 'children')} running`))
 }
@@ -75,7 +66,7 @@ function fault() {
 }
 
 function page() {
-  if (state.now) document.title = state.fault ? 'dozor: not responding' : verdict(state.now).kind === 'fine' ? 'dozor' : `${verdict(state.now).word} – dozor`
+  if (state.now) document.title = state.fault ? 'dozor: not responding' : state.now.state === 'healthy' ? 'dozor' : `${WORDS[state.now.state]} – dozor`
   return [head(), tabs(), fault(),
     state.now && h('main', { key: 'main', class: state.fault ? 'old' : '' }, VIEWS[view](route, render)),
     state.now && target && panel(target, hashOf(route))]

@@ -4,31 +4,28 @@ import { h } from './dom.js'
 import { bytes, clock, duration, idOf, list, number, plural, rootOf, short } from './format.js'
 import { childrenOf, forgetChildren, state } from './data.js'
 import { colourOf, empty, link, loading, longList, nodeMark, shareBar, sign, whyLink } from './parts.js'
-import { workTable, workflowFindings } from './work.js'
+import { workTable } from './work.js'
 
 // --------------------------------------------------------------------------------------------------------------- problems --
 
-function findingRow(item) {
-  const inside = [sign(item.status ?? (item.degrades ? 'degraded' : 'note')), h('b', {}, item.subject),
-    h('span', { class: 'text' }, item.text, item.cause && h('code', {}, item.cause))]
-  const go = h('span', { class: 'go' }, item.route ? 'list them' : 'why?')
-  const kind = item.status === 'failed' ? 'bad' : item.degrades || item.status ? 'warn' : ''
-  return h('li', { class: kind }, item.route ? link(item.route, { class: 'why' }, inside, go) : item.path ? whyLink(item.path, inside, go) : h('span', { class: 'row' }, inside))
+/** For the problems of workflows, the status of those that the problem's link lists. */
+const LISTED = { workflows_stuck: 'stuck', workflows_failed: 'failed', workflow_steps_failing: 'failed' }
+
+function problemRow({ code, severity, subject, cause, since, command, path }) {
+  const inside = [sign(severity === 'info' ? 'note' : severity), h('b', {}, subject),
+    h('span', { class: 'text' }, cause, h('small', {}, `${code} since ${clock(since)}`, h('code', {}, command)))]
+  const go = words => h('span', { class: 'go' }, words)
+  return h('li', { class: severity }, !path ? h('span', { class: 'row' }, inside)
+    : LISTED[code] ? link({ supervisor: rootOf(path), status: LISTED[code] }, { class: 'why' }, inside, go('list them')) : whyLink(path, inside, go('why?')))
 }
 
-function findingList(now) {
-  const findings = [...workflowFindings(now), ...list(now.findings)]
-  const isCounting = list(now.work).some(entry => entry.workflows?.is_partial)
-  if (findings.length === 0 && isCounting) return h('p', { class: 'calm' }, sign('waiting'), 'The failed workflows have not been counted yet.')
-  if (findings.length === 0) return h('p', { class: 'calm' }, sign('fine'), 'Nothing needs your attention.')
-  return h('ul', { class: 'findings' }, findings.slice(0, 12).map(findingRow),
-    findings.length > 12 && h('li', { class: 'more' }, `${number(findings.length - 12)} more; see dozor status --json`))
-}
+const problemList = problems => problems.length > 0 ? h('ul', { class: 'findings' }, problems.map(problemRow))
+  : h('p', { class: 'calm' }, sign('healthy'), 'Nothing needs your attention.')
 
 function queueSection({ count, failing, oldest_ms, is_partial }) {
   const bound = is_partial ? 'at least ' : ''
   return h('section', { key: 'queue' }, h('h2', {}, 'Durable messages'),
-    h('p', { class: 'calm' }, sign(failing > 0 ? 'degraded' : 'note'),
+    h('p', { class: 'calm' }, sign('note'),
       `${bound}${number(count)} waiting, ${failing > 0 ? bound : ''}${number(failing)} failing; the oldest has waited for ${bound}${duration(oldest_ms)}`))
 }
 
@@ -237,7 +234,7 @@ export function overview(_, render) {
   const others = list(now.supervisors).filter(tree => !list(now.work).some(entry => entry.is_shared && entry.path === rootOf(tree.path)))
   return h('div', { key: 'overview', class: 'columns' },
     h('div', { class: 'main' },
-      h('section', { 'aria-label': 'What needs attention' }, findingList(now)),
+      h('section', { 'aria-label': 'What needs attention' }, problemList(list(now.problems))),
       hasWork && h('section', { key: 'work' }, h('h2', {}, 'Entities and workflows'), workTable(now)),
       h('section', { key: 'nodes' }, h('h2', {}, 'Nodes'), h('ul', { class: 'nodes' }, nodes.map(node => nodeCard(node, all)))),
       others.length > 0 && h('section', { key: 'trees' }, h('h2', {}, 'Supervision trees'), supervisors(others, render)),

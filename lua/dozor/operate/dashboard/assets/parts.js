@@ -20,7 +20,7 @@ const SIGNS = {
   hand: ['info', 'M8 2.2a2.3 2.3 0 1 0 0 4.6 2.3 2.3 0 0 0 0-4.6M3.2 13.8c0-5.4 9.6-5.4 9.6 0']
 }
 const OF_STATE = {
-  fine: 'fine', degraded: 'warn', down: 'bad',
+  healthy: 'fine', degraded: 'warn', down: 'bad',
   up: 'fine', suspect: 'warn', draining: 'move', silent: 'warn', lost: 'bad',
   note: 'note',
   done: 'fine', failed: 'bad', stuck: 'turn', waiting: 'clock', paused: 'stop', cancelled: 'stop', blocked: 'wait', signal: 'move', 'not started': 'sleep',

@@ -18,32 +18,15 @@ const treeOf = path => list(state.now.supervisors).find(tree => tree.path === pa
 
 // ---------------------------------------------------------------------------------------------------------------- overview --
 
-/** Returns how many workflows have failed in the supervisors that have had a failure in the last day. */
-export const failedWorkflows = now => list(now.work).reduce((sum, { workflows }) => sum + (workflows?.is_recent ? workflows.failed : 0), 0)
-
-/** Returns the stuck and the recently failed workflows as findings, each with its most frequent cause. */
-export function workflowFindings(now) {
-  const finding = (path, workflows, status, verb) => {
-    const causes = list(workflows.causes).filter(cause => cause.problem === status)
-    const text = `${workflows.is_partial ? 'at least ' : ''}${plural(workflows[status], ...verb)}`
-    return { subject: idOf(path), text, cause: causes[0] && causes[0].text + (causes.length > 1 ? ', and other causes' : ''), status, route: { supervisor: path, status } }
-  }
-  const all = list(now.work).filter(entry => entry.workflows)
-  return [
-    ...all.filter(({ workflows }) => workflows.is_recent).map(({ path, workflows }) => finding(path, workflows, 'failed', ['workflow has failed', 'workflows have failed'])),
-    ...all.filter(({ workflows }) => workflows.stuck > 0).map(({ path, workflows }) => finding(path, workflows, 'stuck', ['workflow is stuck', 'workflows are stuck']))]
-}
-
 function backlog({ path, messages, overdue, failing_alarms, has_more_alarms, workflows }) {
   const chip = (kind, count, isPartial, words, status) => count > 0 && link({ supervisor: path, status }, { class: `pill ${kind}` }, `${atLeast(count, isPartial)} ${words}`)
   const chips = [
-    chip(workflows?.is_recent ? 'bad solid' : 'dim', workflows?.failed, workflows?.is_partial, 'failed', 'failed'),
-    chip('warn', workflows?.stuck, workflows?.is_partial, 'stuck', 'stuck'),
+    chip('bad', workflows?.failed, workflows?.has_more_failed, 'failed', 'failed'),
+    chip('warn', workflows?.stuck, has_more_alarms, 'stuck', 'stuck'),
     chip('bad', messages?.failing, messages?.is_partial, messages?.failing === 1 ? 'message failing' : 'messages failing'),
     chip('info', messages?.count - messages?.failing, messages?.is_partial, 'queued'),
     chip('bad', failing_alarms, has_more_alarms, failing_alarms === 1 ? 'alarm failing' : 'alarms failing'),
-    chip('warn', overdue?.count, overdue?.is_partial, 'overdue'),
-    workflows?.is_partial && workflows.failed === 0 && h('span', { class: 'pill dim', title: workflows.error }, workflows.error ? 'not counted' : 'counting …')
+    chip('warn', overdue?.count, overdue?.is_partial, 'overdue')
   ].filter(Boolean)
   return chips.length > 0 ? h('span', { class: 'chips' }, chips) : h('span', { class: 'dim' }, 'none')
 }
@@ -59,30 +42,25 @@ function population({ count, shared }) {
   return parts.filter(Boolean).join(', ')
 }
 
-function urgencyOf({ workflows, messages, failing_alarms, overdue }) {
-  if (workflows?.is_recent) return 2
-  return workflows?.stuck > 0 || messages?.failing > 0 || failing_alarms > 0 || overdue ? 1 : 0
-}
-
 export function workTable(now) {
-  const row = entry => h('tr', { key: entry.path, class: entry.workflows?.is_recent ? 'bad' : '' },
+  const row = entry => h('tr', { key: entry.path },
     h('td', {}, link({ supervisor: entry.path }, { class: 'why' }, h('b', {}, idOf(entry.path))), h('small', {}, population(treeOf(entry.path)))),
     timingCells(entry.timing).map(cell => h('td', {}, cell)), h('td', {}, backlog(entry)))
   return [h('div', { class: 'scrolls' }, h('table', { class: 'work' },
     h('thead', {}, h('tr', {}, ['supervisor', 'per second', 'median', 'p99', 'errors/s', 'backlog'].map(head => h('th', {}, head)))),
-    h('tbody', {}, [...list(now.work)].sort((a, b) => urgencyOf(b) - urgencyOf(a)).map(row)))),
+    h('tbody', {}, list(now.work).map(row)))),
   h('small', { class: 'legend' }, 'Operations of entities, and steps of workflows, in the last one to two minutes. Errors are crashes and failed attempts.')]
 }
 
 // ---------------------------------------------------------------------------------------------------------- one supervisor --
 
-/** `counted` is the summary that this page has requested. Where that has run out of time, the overview's count may be complete. */
-function statusTabs(route, counted, workflows) {
+/** `counted` is the summary that this page has requested. */
+function statusTabs(route, counted) {
   const tab = (status, ...inside) => link({ ...route, status }, { class: 'tab', 'aria-current': route.status === status ? 'true' : undefined }, inside)
   const countOf = status => {
-    const isExact = counted?.counts !== undefined && !list(counted.lower_bounds).includes(status), isKnown = status in workflows && !workflows.is_partial
-    const count = !isExact && isKnown ? workflows[status] : counted?.counts?.[status]
-    return (isExact || isKnown || count > 0) && h('small', { class: status === 'failed' && count > 0 ? 'failing' : '' }, atLeast(count, !isExact && !isKnown))
+    const isExact = counted?.counts !== undefined && !list(counted.lower_bounds).includes(status)
+    const count = counted?.counts?.[status]
+    return (isExact || count > 0) && h('small', { class: status === 'failed' && count > 0 ? 'failing' : '' }, atLeast(count, !isExact))
   }
   return h('div', { class: 'tabs', role: 'group', 'aria-label': 'status' }, tab(undefined, 'all'), GROUPS.map(status => tab(status, status, !route.where && countOf(status))))
 }
@@ -140,7 +118,7 @@ export function supervisorPage(route, running) {
   const path = route.supervisor, entry = list(state.now.work).find(one => one.path === path) ?? { path }, tree = treeOf(path)
   if (!tree) return empty(`No supervisor named ${idOf(path)} is running.`)
   const counted = entry.workflows && summary.get({ of: path }).reply
-  const causes = list((counted?.counts && list(counted.lower_bounds).length === 0 ? counted : entry.workflows)?.causes)
+  const causes = list(counted?.causes)
   const recent = timings.get({ of: path }).reply
   const tile = (label, value) => h('li', {}, h('small', {}, label), h('p', {}, value))
   const timing = timingCells(entry.timing)
@@ -149,7 +127,7 @@ export function supervisorPage(route, running) {
       link({ why: path }, { class: 'go' }, 'Supervision')),
     h('ul', { class: 'tiles' }, ['per second', 'median', 'p99', 'errors/s'].map((label, i) => tile(label, timing[i])), tile('backlog', backlog(entry))),
     h('div', { class: 'columns' },
-      h('section', { class: 'stack' }, entry.workflows && statusTabs(route, counted, entry.workflows), entityList(route, entry.workflows !== undefined)),
+      h('section', { class: 'stack' }, entry.workflows && statusTabs(route, counted), entityList(route, entry.workflows !== undefined)),
       h('div', { class: 'main' },
         causeList(causes.filter(cause => !route.status || cause.problem === route.status)),
         timingCard('Operations', list(recent?.operation)), timingCard('Steps', list(recent?.step)), timingCard('Outgoing HTTP', list(recent?.http_client)),

@@ -126,6 +126,8 @@ local function check_alarms(add, totals)
   end
 end
 
+local function workflows_command(path) return { text = "dozor workflows", path = path } end
+
 ---@param group dozor.operate.Flagged
 ---@param is_reported table<string, true> gets the supervisors whose steps are reported as failing
 local function check_flagged(add, group, is_reported)
@@ -140,7 +142,7 @@ local function check_flagged(add, group, is_reported)
   if group.cause then what = ("%s, most recently with %s"):format(what, group.cause) end
   if needs_person then is_reported[group.supervisor] = true end
   local code = needs_person and "workflow_steps_failing" or "workflows_failed"
-  add(code, group.supervisor, what, command("workflows", group.supervisor), group.since)
+  add(code, group.supervisor, what, workflows_command(group.supervisor), group.since)
 end
 
 --- Finds the failing steps that leave no workflow to retry, as in a child or before a compensation.
@@ -159,7 +161,7 @@ local function check_attempts(add, replies, is_reported)
         text.plural(step.count, "attempt"),
         text.name(step.name)
       )
-      add("workflow_steps_failing", step.supervisor, what, command("workflows", step.supervisor))
+      add("workflow_steps_failing", step.supervisor, what, workflows_command(step.supervisor))
     end
   end
 end

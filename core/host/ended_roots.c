@@ -90,6 +90,18 @@ void ended_roots_remove(struct ended_roots *t, const char *path, size_t len)
     drop(t, smap_get(&t->ends, path, len));
 }
 
+void ended_roots_remove_earlier(struct ended_roots *t, const uint8_t *record, size_t len)
+{
+    const char *path;
+    size_t path_len;
+    int64_t at, own_at;
+    if (!read_find_string(record, len, "path", &path, &path_len) || !read_find_int(record, len, "at", &at))
+        return;
+    struct ended_root *e = smap_get(&t->ends, path, path_len);
+    if (e && read_find_int(e->bytes, e->record_len, "at", &own_at) && own_at < at)
+        drop(t, e);
+}
+
 static void build_records(struct build *b, const struct list *list)
 {
     for (struct list *it = list->next; it != list; it = it->next) {

@@ -26,6 +26,8 @@ void ended_roots_fini(struct ended_roots *t);
 void ended_roots_put(struct ended_roots *t, const uint8_t *data, size_t len);
 /* Removes the record for `path`. Called when a supervisor with that path has started. */
 void ended_roots_remove(struct ended_roots *t, const char *path, size_t len);
+/* Removes the record of the same supervisor, if it is older than `record`, which is another node's. */
+void ended_roots_remove_earlier(struct ended_roots *t, const uint8_t *record, size_t len);
 /* Writes the list of all records, without the specs. */
 void ended_roots_build(const struct ended_roots *t, struct build *b);
 /* Writes the spec that the root supervisor had when it exited, or nil if there is none. */

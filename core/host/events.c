@@ -147,30 +147,57 @@ static void on_peer_event(struct thread *t, struct hub *h, const struct msg *m)
     buf_fini(&buf);
 }
 
-/* Sends SUBSCRIBE or UNSUBSCRIBE to a peer's hub. The reply is ignored: if the peer is lost, its subscription
- * disappears, and the next NODE_UP renews it. */
-static void send_subscription(struct thread *t, struct hub *h, struct peer *peer, uint16_t code)
+/* Sends a request to a peer's hub, and returns whether it was sent. The reply is ignored. */
+static bool send_to_peer(struct thread *t, struct hub *h, const struct peer *peer, uint16_t code,
+                         const uint8_t *data, size_t len)
 {
     struct ports *ports = &t->rt->ports;
+    struct msg *m = ports->wire_named ? msg_new_copy(MSG_REQUEST, data, len) : NULL;
+    if (!m)
+        return false;
+    m->code = code;
+    m->from = h->process->proc.pid;
+    m->ref = rt_next_ref(t->rt);
+    int err =
+        ports->wire_named(ports->remote, t, peer->id, peer->len, EVENTS_NAME, sizeof EVENTS_NAME - 1, &m);
+    msg_free(m);
+    return err == OK;
+}
+
+/* Sends SUBSCRIBE or UNSUBSCRIBE to a peer's hub. If the peer is lost, its subscription disappears, and the
+ * next NODE_UP renews it. */
+static void send_subscription(struct thread *t, struct hub *h, struct peer *peer, uint16_t code)
+{
     struct buf buf;
     struct build b;
-    if (!ports->wire_named)
-        return;
     buf_init(&buf);
     build_init(&b, &buf);
     build_map(&b, 1);
     build_kbool(&b, "cluster", false);
-    struct msg *m = build_done(&b) ? NULL : msg_new_copy(MSG_REQUEST, buf.data, buf.len);
-    buf_fini(&buf);
-    if (!m)
-        return;
-    m->code = code;
-    m->from = h->process->proc.pid;
-    m->ref = rt_next_ref(t->rt);
-    if (ports->wire_named(ports->remote, t, peer->id, peer->len, EVENTS_NAME, sizeof EVENTS_NAME - 1, &m) ==
-        OK)
+    if (build_done(&b) == OK && send_to_peer(t, h, peer, code, buf.data, buf.len))
         peer->subscribed = code == REQ_SUBSCRIBE;
-    msg_free(m);
+    buf_fini(&buf);
+}
+
+/* Records the exit of a root supervisor. A named one may have run on other nodes before, and they would
+ * report its earlier exit again now that the name is free, so they get the new record. */
+static void on_root_ended(struct thread *t, struct hub *h, const struct msg *m)
+{
+    struct read r;
+    const uint8_t *record;
+    size_t len;
+    uint32_t count;
+    bool is_named;
+    ended_roots_put(&h->ended_roots, m->data, m->len);
+    read_init(&r, m->data, m->len);
+    if (read_array(&r, &count) || read_skip(&r, &record, &len) || !read_find(record, len, "named", &r))
+        return;
+    if (read_bool(&r, &is_named) || !is_named || read_field_is(record, len, "reason", "superseded"))
+        return;
+    list_each(&h->peers, it)
+    {
+        (void)send_to_peer(t, h, list_entry(it, struct peer, all), REQ_ROOT_ENDED, record, len);
+    }
 }
 
 /* Ensures that this hub is subscribed to its peers only while there is a cluster-wide subscriber. */
@@ -366,6 +393,8 @@ static void on_request(struct thread *t, struct hub *h, const struct msg *m)
         err = build_history(h, m, &b);
     } else if (m->code == REQ_ENDED_ROOTS) {
         build_ended_roots(h, m, &b);
+    } else if (m->code == REQ_ROOT_ENDED) {
+        ended_roots_remove_earlier(&h->ended_roots, m->data, m->len);
     } else {
         err = ERR_ARGUMENT;
     }
@@ -393,7 +422,7 @@ static void handle(struct thread *t, struct system_process *n, struct msg *m)
     if (m->kind == MSG_NOTICE && m->code == REQ_EVENT)
         (void)on_event(t, h, m, (enum event_use)m->ref);
     else if (m->kind == MSG_NOTICE && m->code == REQ_ROOT_ENDED)
-        ended_roots_put(&h->ended_roots, m->data, m->len);
+        on_root_ended(t, h, m);
     else if (m->kind == MSG_NOTICE && m->code == REQ_NODE_UP)
         on_node_up(t, h, m);
     else if (m->kind == MSG_REQUEST)

@@ -9,8 +9,8 @@
  *
  * The hub accepts these messages (proc/request.h): NOTICE EVENT (a map with `type`); REQUEST SUBSCRIBE {
  * types =, cluster = }, UNSUBSCRIBE, HISTORY and ENDED_ROOTS; NOTICE ROOT_ENDED, NODE_UP (data: the node id)
- * and NODE_LOST; and a SEND with a complete event from another node's hub. Subscribers receive events as SEND
- * messages. */
+ * and NODE_LOST; and from another node's hub, a SEND with a complete event or a REQUEST ROOT_ENDED.
+ * Subscribers receive events as SEND messages. */
 #ifndef HOST_EVENTS_H
 #define HOST_EVENTS_H
 

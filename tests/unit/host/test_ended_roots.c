@@ -66,11 +66,28 @@ static void unnamed_roots_never_evict_a_named_root(void **state)
     ended_roots_fini(&t);
 }
 
+static void only_a_later_exit_on_another_node_removes_a_record(void **state)
+{
+    struct ended_roots t;
+    struct buf other = literal("{ path = \"a\", at = 2 }");
+    (void)state;
+    ended_roots_init(&t);
+    put(&t, "a", ", at = 2", 7);
+    ended_roots_remove_earlier(&t, other.data, other.len);
+    expect(&t, "a", "7");
+    put(&t, "a", ", at = 1", 7);
+    ended_roots_remove_earlier(&t, other.data, other.len);
+    expect(&t, NULL, "{}");
+    buf_fini(&other);
+    ended_roots_fini(&t);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(root_is_listed_with_its_last_exit_until_it_restarts),
         cmocka_unit_test(unnamed_roots_never_evict_a_named_root),
+        cmocka_unit_test(only_a_later_exit_on_another_node_removes_a_record),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

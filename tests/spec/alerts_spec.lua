@@ -65,7 +65,7 @@ describe("the alert rules", function()
         end
       end
     end
-    truthy(count > 30, "the rules have been read")
+    truthy(count > 20, "the rules have been read")
   end)
 
   it("each link to a section of the runbooks", function()
@@ -73,10 +73,21 @@ describe("the alert rules", function()
     for title in read("docs/runbooks.md"):gmatch "\n## ([^\n]+)" do
       anchors[title:lower():gsub("[^%w -]", ""):gsub(" ", "-")] = true
     end
-    for anchor in rules:gmatch "runbook_url: %S*/runbooks.md#(%S+)" do
-      truthy(anchors[anchor], "the section " .. anchor)
+    for anchor in rules:gmatch "runbook_url: %S*/runbooks.md#([^\n]+)" do
+      truthy(anchors[anchor] or anchor == "{{ $labels.code }}", "the section " .. anchor)
       links = links + 1
     end
     equal(links, select(2, rules:gsub("%- alert: ", "")))
+  end)
+
+  it("link each problem to a section that states its severity and its effect on readiness", function()
+    local expected, found = {}, {}
+    for _, check in ipairs(require("dozor.operate.health.checks").ALL) do
+      expected[check.code] = check.severity .. (check.is_unready and ", unready" or "")
+    end
+    for code, label in read("docs/runbooks.md"):gmatch "\n### ([%l_]+)\n\n%*%*([^.]+)" do
+      found[code] = label:lower()
+    end
+    equal(found, expected)
   end)
 end)

@@ -110,7 +110,7 @@ again. Dismiss it if the node should serve without it. `dozor start` can still s
     most = 2,
     summary = "list the nodes of the cluster",
     help = [[
-Lists the nodes of the cluster, including those lost in the last day. The status is up, draining, suspect
+Lists the nodes of the cluster, including those that were lost. The status is up, draining, suspect
 (its heartbeats are missing), silent (it did not reply to this command in time), refused or down. The lease
 is valid, lapsed (not renewed in time) or waiting; a node without durable or shared children needs none.
   nodes forget NODE      dismisses a lost node, so that `dozor status` stops reporting it]],

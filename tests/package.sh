@@ -49,7 +49,7 @@ for _ in $(seq 100); do
   sleep 0.3
 done
 booted systemctl is-active dozor@shop shop || { booted journalctl --no-pager -u dozor@shop -u shop; exit 1; }
-[ "$(booted dozor status | grep -c "^fine")" = 2 ] || { booted dozor status; exit 1; }
+[ "$(booted dozor status | grep -c "^healthy")" = 2 ] || { booted dozor status; exit 1; }
 stop_container
 
 step "the C library"

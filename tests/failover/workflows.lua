@@ -91,7 +91,7 @@ function M.ended(id, timeout_ms)
 end
 
 --- Returns the first failing alarm that `dozor status` would report.
-function M.reported() return alarms.totals(1000).examples[1] end
+function M.reported() return alarms.totals().examples[1] end
 
 function M.saves(id) return store.call("read", "orders/" .. (id or "1")).version end
 

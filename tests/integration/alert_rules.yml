@@ -12,13 +12,10 @@ tests:
       - { series: 'process_open_fds{job="other", instance="x"}', values: 99x40 }
       - { series: 'process_max_fds{job="other", instance="x"}', values: 100x40 }
       - { series: 'dozor_build_info{job="shop", instance="a"}', values: 1x19 stale 1x19 }
-      - { series: 'dozor_missing_nodes{job="shop", instance="b"}', values: 0x19 1 1 0x18 }
-      - { series: 'dozor_store_available{job="shop", instance="a"}', values: 1x9 0 1x29 }
-      - { series: 'dozor_crashes_total{job="shop", instance="a", behavior="api"}', values: 500x9 501x30 }
-      - { series: 'dozor_failing{job="shop", instance="a", kind="alarm"}', values: 0x9 1 2 1 0x27 }
-      - { series: 'dozor_queue_oldest_age_seconds{job="shop", instance="a"}', values: 3x40 }
-      - { series: 'dozor_workflows_total{job="shop", instance="a", supervisor="orders", outcome="done"}', values: 0+100x40 }
-      - { series: 'dozor_workflows_total{job="shop", instance="a", supervisor="orders", outcome="failed"}', values: 9000+2x40 }
+      - { series: 'dozor_problems{job="shop", instance="b", code="nodes_missing", severity="degraded"}', values: 0x19 1 1 0x18 }
+      - { series: 'dozor_problems{job="shop", instance="a", code="no_node_ready", severity="down"}', values: 0x9 1 0x29 }
+      - { series: 'dozor_problems{job="shop", instance="a", code="alarms_failing", severity="degraded"}', values: 0x9 1 2 1 0x27 }
+      - { series: 'dozor_problems{job="shop", instance="a", code="workflows_failed", severity="info"}', values: 1x40 }
       - { series: 'dozor_http_requests_total{job="shop", instance="a", route="GET /"}', values: 0+600x24 20400+6000x15 }
       - { series: 'dozor_http_errors_total{job="shop", instance="a", route="GET /"}', values: 0+3x40 }
       - { series: 'process_cpu_seconds_total{job="shop", instance="a"}', values: 0+6x24 204+60x15 }
@@ -39,7 +36,7 @@ tests:
     input_series:
       - { series: 'up{job="shop", instance="a"}', values: 1 1 0x10 }
       - { series: 'dozor_build_info{job="shop", instance="a"}', values: 1 1 stale }
-      - { series: 'dozor_missing_nodes{job="shop", instance="b"}', values: 0 0 1x10 }
+      - { series: 'dozor_problems{job="shop", instance="b", code="node_lost", severity="degraded"}', values: 0 0 1x10 }
     alert_rule_test:
       - eval_time: 10m
         alertname: DozorNodeDown
@@ -53,15 +50,31 @@ tests:
         expr: &firing count by (alertname) (ALERTS{alertstate="firing"})
         exp_samples:
           - { labels: '{alertname="DozorNodeDown"}', value: 1 }
-          - { labels: '{alertname="DozorNodesMissing"}', value: 1 }
+          - { labels: '{alertname="DozorDegraded"}', value: 1 }
 
-  - name: an outage of the store, and its end
+  - name: an outage of the store that two nodes report, and its end
     interval: 1m
     input_series:
-      - { series: 'dozor_store_available{job="shop", instance="a"}', values: 1 1 0x4 1x5 }
-      - { series: 'dozor_store_lease_valid{job="other", instance="b"}', values: 1 1 0x4 1x5 }
+      - { series: 'dozor_problems{job="shop", instance="a", code="no_node_ready", severity="down"}', values: 0 0 1x4 0x5 }
+      - { series: 'dozor_problems{job="shop", instance="a", code="store_unavailable", severity="degraded"}', values: 0 0 2x4 0x5 }
+      - { series: 'dozor_problems{job="shop", instance="b", code="no_node_ready", severity="down"}', values: 0 0 1x4 0x5 }
+      - { series: 'dozor_problems{job="shop", instance="b", code="store_unavailable", severity="degraded"}', values: 0 0 2x4 0x5 }
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: DozorDown
+        exp_alerts:
+          - exp_labels: { job: shop, code: no_node_ready, severity: critical }
+            exp_annotations:
+              summary: The service is down (no_node_ready). Run dozor status.
+              runbook_url: file:///usr/share/doc/dozor/runbooks.md#no_node_ready
+      - eval_time: 6m
+        alertname: DozorDegraded
+        exp_alerts:
+          - exp_labels: { job: shop, code: store_unavailable, severity: warning }
+            exp_annotations:
+              summary: The service is degraded (store_unavailable). Run dozor status.
+              runbook_url: file:///usr/share/doc/dozor/runbooks.md#store_unavailable
     promql_expr_test:
-      - { eval_time: 6m, expr: *firing, exp_samples: [{ labels: '{alertname="DozorStoreUnavailable"}', value: 2 }] }
       - { eval_time: 10m, expr: *firing, exp_samples: [] }
 
   - name: a slow payment API, and a mail API that fails
@@ -114,53 +127,20 @@ tests:
       - { eval_time: 25m, expr: *firing, exp_samples: [] }
       - { eval_time: 36m, expr: *firing, exp_samples: [{ labels: '{alertname="DozorCpuHigh"}', value: 1 }] }
 
-  - name: crashes that all happen between two scrapes, fail their requests and end their supervisor
+  - name: crashes that fail their requests and end their supervisor
     interval: 1m
     input_series:
-      - { series: 'up{job="shop", instance="a"}', values: 1x30 }
-      - { series: 'dozor_crashes_total{job="shop", instance="a", behavior="event"}', values: _x12 4x18 }
-      - { series: 'dozor_supervisors_failed{job="shop", instance="a"}', values: 0x11 1x8 0x9 }
+      - { series: 'dozor_problems{job="shop", instance="a", code="calls_crashing", severity="degraded"}', values: 0x11 1x8 0x9 }
+      - { series: 'dozor_problems{job="shop", instance="a", code="supervisor_failed", severity="degraded"}', values: 0x11 1x8 0x9 }
       - { series: 'dozor_http_requests_total{job="shop", instance="a", route="GET /"}', values: 0+60x30 }
       - { series: 'dozor_http_errors_total{job="shop", instance="a", route="GET /"}', values: 0x11 30+30x8 270x9 }
     promql_expr_test:
       - eval_time: 19m
         expr: *firing
         exp_samples:
-          - { labels: '{alertname="DozorProcessesCrashing"}', value: 1 }
-          - { labels: '{alertname="DozorSupervisorFailed"}', value: 1 }
+          - { labels: '{alertname="DozorDegraded"}', value: 2 }
           - { labels: '{alertname="DozorRequestsFailing"}', value: 1 }
       - { eval_time: 30m, expr: *firing, exp_samples: [] }
-
-  - name: a poison message, and a backlog
-    interval: 1m
-    input_series:
-      - { series: 'dozor_queue_failing_messages{job="shop"}', values: 0 1x7 }
-      - { series: 'dozor_queue_oldest_age_seconds{job="other"}', values: 0+70x8 }
-    promql_expr_test:
-      - { eval_time: 7m, expr: *firing, exp_samples: [{ labels: '{alertname="DozorMessagesStuck"}', value: 2 }] }
-
-  - name: 5,000 workflows that fail between two scrapes
-    interval: 1m
-    input_series:
-      - { series: 'up{job="shop", instance="a"}', values: 1x35 }
-      - { series: 'dozor_workflows_total{job="shop", instance="a", supervisor="refunds", outcome="done"}', values: 0+10x35 }
-      - { series: 'dozor_workflows_total{job="shop", instance="a", supervisor="refunds", outcome="failed"}', values: _x32 5000x3 }
-    alert_rule_test:
-      - eval_time: 34m
-        alertname: DozorWorkflowsFailed
-        exp_alerts:
-          - exp_labels: { job: shop, supervisor: refunds, severity: warning }
-            exp_annotations:
-              summary: 5000 workflows of refunds have failed recently.
-              runbook_url: file:///usr/share/doc/dozor/runbooks.md#workflows-have-failed
-
-  - name: a deployment that breaks waiting workflows, and one that leaves alarms without a supervisor
-    interval: 1m
-    input_series:
-      - { series: 'dozor_failing{job="shop", kind="alarm"}', values: 0+20x8 }
-      - { series: 'dozor_alarm_overdue_seconds{job="other"}', values: 0+70x8 }
-    promql_expr_test:
-      - { eval_time: 7m, expr: *firing, exp_samples: [{ labels: '{alertname="DozorWorkStuck"}', value: 2 }] }
 
   - name: too many connections on one node, and too many files on another
     interval: 1m

@@ -22,7 +22,7 @@ commands_query_a_running_node() {
   wait_until 10 test -S "$work/dozor/$node.sock" || fail "there is no socket"
   [ "$(stat -c %a "$work/dozor/$node.sock")" = 600 ] || fail "the socket is not its user's alone"
   run 0 "$dozor" status --node "$node"
-  expect out "fine  1 of 1 node up, 1 of 1 child running"
+  expect out "healthy  1 of 1 node up, 1 of 1 child running"
   run 0 "$dozor" status --node "$node" --json
   expect out '"running":1'
   run 0 "$dozor" tree --node "$node"
@@ -247,7 +247,7 @@ dashboard_stops_when_its_command_exits() {
   command=$started
   wait_until 30 says page "http://127.0.0.1:$port/?key=" || fail "no address"
   fetch "$port" "/query/now$(grep -m 1 -o '?key=.*' "$work/page.log")"
-  expect fetched '"state":"fine"'
+  expect fetched '"state":"healthy"'
   expect fetched '"is_read_only":false'
   fetch "$port" "/query/now$(grep -o '?key=.*' "$work/page.log" | tail -n 1)"
   expect fetched '"is_read_only":true'
@@ -339,7 +339,7 @@ dozor.shutdown(0)
 LUA
   XDG_RUNTIME_DIR="$work/other" run 0 "$dozor" run "$work/hostile.lua" "$(echo "$work"/dozor/*.sock)"
   run 0 "$dozor" status --node "$node"
-  expect out fine
+  expect out healthy
   gone "$started" && fail "the node has ended"
   return 0
 }

@@ -60,7 +60,7 @@ tells() { # tells TEXT COMMAND...
 children_can_be_stopped_started_killed_moved_and_called() {
   start_cluster
   run 0 "$dozor" status
-  expect out "fine  3 of 3 nodes up, 13 of 13 children running"
+  expect out "healthy  3 of 3 nodes up, 13 of 13 children running"
   run 0 "$dozor" stop c-1
   run 0 "$dozor" status
   expect out "meters/c-1  stopped manually"
@@ -276,7 +276,7 @@ stopped_or_killed_nodes_are_reported_immediately() {
   run 1 "$dozor" status
   expect out "b  is not responding; its process $b is stopped"
   expect out "kill -CONT $b"
-  expect out "DEGRADED since"
+  expect out "degraded since"
   wait_until 10 tells "but b is not responding" why c-2 || fail "a child on a frozen node seems fine"
   wait_until 10 says drain "is not responding" || fail "drain does not say why it fails"
   run 1 "$dozor" drain c
@@ -506,7 +506,7 @@ LUA
   expect out "pool/blocks  has been blocking a worker"
   touch "$work/enough"
   echo >"$work/gate"
-  wait_until 10 tells "fine" status --node "local-$started" || fail "it stays degraded"
+  wait_until 10 tells "healthy" status --node "local-$started" || fail "it stays degraded"
 }
 
 an_ended_root_is_remembered_until_it_runs_again() {
@@ -580,7 +580,7 @@ a_failed_node_is_lost_until_it_is_replaced_or_forgotten() {
     expect out "\"$2\""
   }
   start a "$dozor" run --node "$seed" --store memory "$work/idle.lua"
-  sees "fine  1 of 1" status
+  sees "healthy  1 of 1" status
   run 1 "$dozor" status --expect-nodes 2
   expect out "has 1 of the 2 expected nodes"
   run 3 "$dozor" status --expect-nodes many
@@ -593,7 +593,7 @@ a_failed_node_is_lost_until_it_is_replaced_or_forgotten() {
   says out "nodes forget" && fail "the hint does not change the number of nodes"
   run 0 "$dozor" status --expect-nodes 1
   start c "$dozor" run --node "c@127.0.0.1:$((port + 2))" --seeds "$seed" --store memory "$work/idle.lua"
-  sees "fine  2 of 2" status
+  sees "healthy  2 of 2" status
   misses a 0
   fails d
   sees "2 of 3 nodes up" status
@@ -624,7 +624,7 @@ LUA
   run 0 curl -s "127.0.0.1:$((port + 1))/metrics"
   grep -q "^dozor_server_connections{.*server=\"127.0.0.1:$port\"} 2$" "$work/out.log" || fail "no metric counts the connections"
   exec 7>&- 8>&-
-  sees fine status
+  sees healthy status
 }
 
 run_tests \

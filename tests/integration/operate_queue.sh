@@ -64,13 +64,14 @@ failing_messages_are_reported_and_managed_through_another_node() {
   json_is 'j.count == 3 and j.failing == 2 and not j.is_partial and j.messages[3].status == "blocked"'
   run 0 "$dozor" queue ls boxes/bo
   prints "no messages are waiting for boxes/bo"
+  sees messages_stuck status
   run 1 "$dozor" status
   grep -q "boxes/bob  *a message has failed .*refused %s.* again  *dozor queue ls boxes/bob" "$work/out.log" || fail "no cause"
   sees "2 durable messages are waiting, 1 failing" why boxes/bob
   expect out "refused"
-  metrics_of 2
+  reports_failures() { metrics_of 2 && grep -q '^dozor_queue_failing_messages{.*} 2$' "$work/out.log"; }
+  wait_until 20 reports_failures || fail "the failures are not reported"
   grep -q '^dozor_queue_messages{.*} 3$' "$work/out.log" || fail "the first node does not report the depth"
-  grep -q '^dozor_queue_failing_messages{.*} 2$' "$work/out.log" || fail "the failures are not reported"
   grep -q '^dozor_queue_oldest_age_seconds{.*} [0-9]*\.[0-9]' "$work/out.log" || fail "the age is not reported"
   metrics_of 3
   says out dozor_uptime && ! says out dozor_queue_ || fail "the second node reports the shared store too"
@@ -115,7 +116,7 @@ failing_messages_are_reported_and_managed_through_another_node() {
   rm "$work/broken-card"
   run 0 "$dozor" start boxes/cid
   gets cid "{ 3 }"
-  sees fine status
+  sees healthy status
 }
 
 # Sets the next attempt of every failed message to the far future, so that only `queue retry` can deliver it.

@@ -62,7 +62,7 @@ LUA
   start up "$dozor" up "$work/cluster.lua"
   wait_until 30 says up ready || fail "the cluster did not start"
   wait_until 30 tells "shared by a, b, c" why rooms || fail "not all nodes share the supervisors"
-  wait_until 30 tells fine status || fail "it is not fine"
+  wait_until 30 tells healthy status || fail "it is not healthy"
 }
 
 tells() { # tells TEXT COMMAND...
@@ -78,7 +78,7 @@ shared_supervisor_is_shown_and_managed_as_one_across_nodes() {
   start_cluster '{ name = "jobs", children = rooms(9) },'
   run 0 "$dozor" rebalance jobs
   run 0 "$dozor" status
-  expect out "fine  3 of 3 nodes up, 9 of 9 children running"
+  expect out "healthy  3 of 3 nodes up, 9 of 9 children running"
   run 0 "$dozor" tree jobs
   expect out "jobs  one_for_one, shared by a, b, c"
   [ "$(grep -c "^  j-.  running on [abc]" "$work/out.log")" = 9 ] || fail "not all children are listed"
@@ -175,7 +175,7 @@ child_that_cannot_start_is_shown_as_missing_with_the_cause() {
   sees "no database" why j-2
   rm "$work/broken-j-2"
   run 0 "$dozor" start j-2
-  sees "fine  3 of 3 nodes up, 3 of 3 children running" status
+  sees "healthy  3 of 3 nodes up, 3 of 3 children running" status
   lua a 'dozor.supervisor.start_shared { name = "lost", children = { { id = "x", behavior = "nowhere" } } }'
   sees "lost  1 missing: a@127.0.0.1:$port has no behaviour 'nowhere'" status
   sees "has no behaviour 'nowhere'" why lost/x
@@ -189,10 +189,13 @@ alarms_and_starts_that_keep_failing_are_reported_until_they_succeed() {
   run 1 "$dozor" status
   expect out "no mail server"
   [ "$(grep -c "alarm remind" "$work/out.log")" = 1 ] || fail "the alarm should be listed once"
-  for n in 3 4 5; do curl -s "127.0.0.1:$((port + n))/metrics"; done >"$work/out.log"
-  grep -qE '^dozor_failing\{.*kind="alarm"\} 1$' "$work/out.log" || fail "no node has the metric"
+  has_metric() {
+    for n in 3 4 5; do curl -s "127.0.0.1:$((port + n))/metrics"; done >"$work/out.log"
+    grep -qE '^dozor_failing\{.*kind="alarm"\} 1$' "$work/out.log"
+  }
+  wait_until 20 has_metric || fail "no node has the metric"
   rm "$work/broken-mail"
-  sees "fine" status
+  sees "healthy" status
 
   touch "$work/broken-mate"
   run 1 "$dozor" call rooms/mate 0
@@ -203,7 +206,7 @@ alarms_and_starts_that_keep_failing_are_reported_until_they_succeed() {
   sees "no database" why rooms/mate
   rm "$work/broken-mate"
   wait_until 20 "$dozor" call rooms/mate '{ sleep = 1 }' >/dev/null 2>&1 || fail "it does not start"
-  sees "fine" status
+  sees "healthy" status
 }
 
 many_failed_starts_do_not_flood_the_log() {
@@ -237,7 +240,7 @@ LUA
   sees "1,100 missing" status --node "local-$started"
   run 0 "$dozor" why rooms/r-999 --node "local-$started"
   rm "$work/slow"
-  sees "fine  1 of 1 node up, 1,100 of 1,100 children running" status --node "local-$started"
+  sees "healthy  1 of 1 node up, 1,100 of 1,100 children running" status --node "local-$started"
 }
 
 readyz() { curl -s --max-time 5 "http://127.0.0.1:$1/readyz" >"$work/out.log"; says out "$2"; }
@@ -279,7 +282,7 @@ return { nodes = { { id = "a@127.0.0.1:$port" }, { id = "b@127.0.0.1:$((port + 1
 LUA
   start up "$dozor" up "$work/whole.lua"
   sees "shared by a, b" tree
-  sees "fine  2 of 2 nodes up, 1 of 1 child running" status
+  sees "healthy  2 of 2 nodes up, 1 of 1 child running" status
   place shop b
   run 0 "$dozor" drain b
   sees "shop  running on a" why shop
@@ -319,7 +322,7 @@ a_shared_tree_moves_stops_and_starts_again_after_it_gave_up() {
   run 0 "$dozor" start shop
   crashes() { "$dozor" shell --node a <<<'dozor.cast(dozor.address("shop", "till"), 1)' >/dev/null; tells "gave up and will restart in" status; }
   wait_until 20 crashes || fail "status does not say that it gave up"
-  sees "fine  3 of 3 nodes up, 1 of 1 child running" status
+  sees "healthy  3 of 3 nodes up, 1 of 1 child running" status
 }
 
 drain_leaves_only_pinned_children_and_rebalance_moves_the_rest_back() {

@@ -74,7 +74,8 @@ failed_and_stuck_workflows_are_listed_and_retried() {
   matches '^orders +no workflows$'
   lacks hunter2 && lacks $'\e' && lacks boxes
   run 1 "$dozor" status
-  matches 'refunds/s1 +the workflow is stuck after 2 failures: .*dozor why refunds/s1' && matches ' dozor workflows$' && lacks hunter2
+  matches 'refunds/s1 +the workflow is stuck after 2 failures: .*dozor why refunds/s1' && lacks hunter2
+  matches 'workflow_steps_failing +refunds +4 workflows have failed.* dozor workflows$'
   run 0 "$dozor" why refunds/f1
   matches '^    pay_back +step +failed +[0-9:]+ .* 1 attempt +.*status 503' && lacks hunter2
   expect out "to try again now: dozor workflows retry refunds/f1"
@@ -244,7 +245,7 @@ a_run_that_never_returns_ends_the_check() {
     run 1 "$dozor" reload order
     expect err "orders/o1: " && expect err "the check has ended there"
   done
-  sees fine status
+  sees healthy status
 }
 
 many_workflows_are_counted_checked_and_retried() {

@@ -127,10 +127,10 @@ a_store_has_one_owner_at_a_time() {
   expect err "the store is in use by another host"
 }
 
-is_degraded() {
+is_down() {
   local code=0
   "$dozor" status --node "$1" >"$work/out.log" 2>"$work/err.log" || code=$?
-  [ "$code" -eq 1 ]
+  [ "$code" -eq 2 ] && says out store_unavailable
 }
 
 full_disk_delays_replies_but_loses_none() {
@@ -142,7 +142,7 @@ full_disk_delays_replies_but_loses_none() {
   wait_until 10 says full store_unavailable || fail "nobody says that the store does not work"
   wait_until 10 says full "event: $work/d/count.db" || fail "there is no event"
   stuck="$(answered full)"
-  wait_until 20 is_degraded "local-$host" || fail "dozor status does not say so"
+  wait_until 20 is_down "local-$host" || fail "dozor status does not say so"
   expect out "cannot save state: $work/d/count.db"
   prlimit --fsize=unlimited --pid "$agent"
   wait_until 10 says full "the store is available again" || fail "it does not go on"
@@ -521,7 +521,8 @@ shared_file_being_created_is_not_mistaken_for_a_truncated_one() {
   start second bash -c 'exec "$@" 9<&-' - "$dozor" run --store "shared:$work/made" "$work/count.lua" 1
   wait_until 10 waits_for_turn "$started" || fail "it does not wait for the other node"
   wait_until 20 says second "the store has not been opened yet" || fail "the log does not say what it waits for"
-  run 2 "$dozor" status --node "local-$started"
+  run 0 "$dozor" status --node "local-$started"
+  expect out node_starting
   expect out "has not been opened yet"
   cp "$work/whole" "$work/made.db"
   flock -u 9
@@ -617,7 +618,7 @@ LUA
   kill -STOP "$agent"
   wait_until 10 says frozen "event: the store agent has not responded" || fail "there is no event"
   wait_until 10 says frozen store_unavailable || fail "the log does not say so"
-  wait_until 20 is_degraded "local-$host" || fail "dozor status does not say so"
+  wait_until 20 is_down "local-$host" || fail "dozor status does not say so"
   kill -CONT "$agent"
   wait_until 10 says frozen "the store is available again" || fail "it does not go on"
   ends_in_order frozen "$host"

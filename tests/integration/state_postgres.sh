@@ -144,7 +144,7 @@ LUA
   [ "$(grep -c 'running for more than a second pool=db' "$work/pooled.log")" -eq 1 ] || fail "the lines are not limited"
   commit
   wait_until 20 says pooled "a slow SQL statement has ended" || fail "the end is not logged"
-  wait_until 20 prints "fine" status || fail "the cluster stays degraded"
+  wait_until 20 prints "healthy" status || fail "the cluster stays degraded"
   ! grep -q $'hidden\\|\e' "$work/pooled.log" || fail "the log has a value or an escape"
 }
 
@@ -205,7 +205,7 @@ node_is_not_ready_until_its_database_is_available() {
   start counting "$dozor" run --store "postgres://dozor@/postgres?host=$work/later" --store-prefix later \
     --metrics "127.0.0.1:$port" "$work/count.lua" 1000000
   wait_until 20 says counting store_unavailable || fail "the log does not say what it waits for"
-  wait_until 20 readyz "the node cannot save state: PostgreSQL" || fail "/readyz does not say so"
+  wait_until 20 readyz "store_unavailable: .* cannot save state: PostgreSQL" || fail "/readyz does not say so"
   kill -9 $(agents_of "$started")
   ln -s "$socket" "$work/later"
   wait_until 20 says counting "count 1" || fail "it does not go on"
@@ -253,7 +253,7 @@ LUA
   others_go_on || fail "a frozen agent stops the other connections"
   rm "$work/four" # the next agent cannot connect
   kill -9 "${agents[3]}"
-  wait_until 20 readyz "the node cannot save state: PostgreSQL" || fail "/readyz does not report the failed connection"
+  wait_until 20 readyz "store_unavailable: .* cannot save state: PostgreSQL" || fail "/readyz does not report the failed connection"
   others_go_on || fail "a failed connection stops the others"
   for key in {1..16}; do [ "$(count_of counting "c$key")" -gt $((before[key] + 1)) ] || stuck+=("c$key"); done
   [ "${#stuck[@]}" -gt 0 ] || fail "no child uses the failed connection"
@@ -375,7 +375,7 @@ LUA
   wait_until 20 returns 2 "SELECT count(*) FROM scans_lease" || fail "b has no lease"
   ask "ALTER ROLE scanner CONNECTION LIMIT 0; COMMIT; SELECT pg_terminate_backend(pid) $scans" >/dev/null 2>&1
   run 0 "$dozor" shell --node a <<<'for i = 1, 20 do dozor.call(dozor.address("bells", "b" .. i), "set") end'
-  wait_until 20 readyz "the node cannot scan the store: .*too many connections" || fail "/readyz does not say so"
+  wait_until 20 readyz "scan_failing: .* cannot scan the store for alarms and messages: .*too many connections" || fail "/readyz does not say so"
   run 1 "$dozor" status
   expect out "a  cannot scan the store"
   wait_until 20 returns 20 "SELECT count(*) FROM scans_state WHERE state ->> 'rings' = '1'" || fail "b does not take over"

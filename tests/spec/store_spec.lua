@@ -425,6 +425,41 @@ describe("due and list", function()
     for name, token in pairs(tokens) do call("erase", folder .. name, holder, token) end
   end)
 
+  it("list the failed workflows and the large records, by flag and key", function()
+    local holder, folder, tokens = new_lease(), new_folder(), {}
+    local function put(name, version, fields)
+      tokens[name] = tokens[name] or select(2, claimed(holder, folder .. name))
+      local value = require("dozor.store.durable").encode { behavior = "b", version = 1, known = {}, fields = fields }
+      equal(save(folder .. name, holder, tokens[name], version, value), true)
+    end
+    local function failed(failure, padding) return { workflow = { dozor_run = { failure = failure } }, padding = padding } end
+    local function listed(flag, after)
+      local list = {}
+      for _, row in ipairs(call("list_flagged", flag, after)) do
+        if row.key:find(folder, 1, true) == 1 then list[#list + 1] = row.flag .. " " .. row.key:sub(#folder + 1) end
+      end
+      return list
+    end
+    local large = ("x"):rep(801 * 1024)
+    put("a", 1, failed "step")
+    put("b", 1, failed "other")
+    put("c", 1, { padding = large })
+    put("d", 1, failed("step", large))
+    put("e", 1, { failure = "step", workflow = { failure = "step" }, padding = large:sub(2048) })
+    equal(listed("", ""), { "large c", "other b", "step a", "step d" })
+    equal(listed("other", folder .. "b"), { "step a", "step d" })
+    equal(listed("step", folder .. "a"), { "step d" })
+    local row = call("list_flagged", "large", folder)[1]
+    equal(math.floor(row.size / 1024), 801)
+    truthy(math.abs(core.wall_ms() - row.at) < 60000, "the time of the save, in ms")
+    put("a", 2, failed(nil))
+    put("c", 2, { padding = "" })
+    put("d", 2, failed(nil, large))
+    equal(listed("", ""), { "large d", "other b" })
+    for name, token in pairs(tokens) do call("erase", folder .. name, holder, token) end
+    equal(listed("", ""), {})
+  end)
+
   it("return pages of 1,000 in the order of leases, times and bytes", function()
     local folder, after = new_folder()
     local function key_of(i) return folder .. string.char(math.floor(i / 256), i % 256) end

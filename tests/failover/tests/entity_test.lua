@@ -447,7 +447,7 @@ test("a schedule keeps its message through retries, and takes a new one", functi
   a:plan "old"
   test.eventually(function() return #seen == 3 or dozor.sleep(500) end, 2 * HOUR)
   local pid = dozor.whereis(thing())
-  test.equal(require("dozor.operate.alarms").totals(1000).examples[1].cause, "closed: closed")
+  test.equal(require("dozor.operate.alarms").totals().examples[1].cause, "closed: closed")
   is_open = true
   test.eventually(function() return #seen == 4 end)
   assert(dozor.alive(pid))
@@ -484,7 +484,7 @@ test("a saved alarm whose operation is gone fails, and is reported", function()
   a:run()
   dozor.behaviors.get("thing" .. defined)["\nentity"].operations.expire = nil -- as after a reload
   dozor.sleep(10000)
-  contains(require("dozor.operate.alarms").totals(1000).examples[1].cause, "has no operation 'expire'")
+  contains(require("dozor.operate.alarms").totals().examples[1].cause, "has no operation 'expire'")
 end)
 
 -- What happens outside operations

@@ -92,7 +92,7 @@ test("a node's status counts the children that are starting only on request", fu
     counts = counts + 1
     return count_starting()
   end
-  require("dozor.operate.metrics").missing() -- a readiness probe
+  require("dozor.operate.health.monitor").unready_problems() -- a readiness probe
   test.equal(counts, 0)
   test.equal(coordinator.call("detailed_status").registrations.rooms.starting, 0)
   test.equal(counts, 1)

@@ -4,8 +4,9 @@ local dozor = require "dozor"
 local alarm_failures = require "dozor.failover.child.alarm_failures"
 local core = require "dozor.core"
 local metrics = require "dozor.operate.metrics"
+local monitor = require "dozor.operate.health.monitor"
 local queries = require "dozor.operate.queries"
-local status = require "dozor.operate.status"
+local reports = require "dozor.operate.health.report"
 local store = require "dozor.store.client"
 local test = require "dozor.test"
 
@@ -34,17 +35,26 @@ local function start_shared(handler, spec)
   S.start_shared(spec or { name = "clocks", child_template = { behavior = "clock" }, idle_timeout_ms = 1000 })
 end
 
---- Returns the findings about alarms that degrade the cluster. Other files' tests may have left others.
+local function report_of(facts) return (reports.build({ { node = core.node(), value = facts } }, {})) end
+
+--- Returns the problems about alarms that degrade the cluster. Other files' tests may have left others.
 local function verdict()
-  local sum = status.summarize({ { node = core.node(), value = queries.summary() } }, {}, {})
   local lines = {}
-  for _, finding in ipairs(sum.findings) do
-    if finding.degrades and finding.text:find "alarm" then lines[#lines + 1] = finding.subject .. " " .. finding.text end
+  for _, problem in ipairs(report_of(queries.summary()).problems) do
+    if problem.severity == "degraded" and problem.code:find "^alarms_" then lines[#lines + 1] = problem.subject .. " " .. problem.cause end
   end
   return lines
 end
 
-local function metric(pattern) return tonumber(metrics.text "n":match("\n" .. pattern .. "} (%S+)")) end
+--- Returns a metric of the store as it is now. The monitor's facts may be seconds old, so a new monitor reads them.
+local function metric(pattern)
+  local function read() return tonumber(metrics.text "n":match("\n" .. pattern .. "} (%S+)")) end
+  local value = test.eventually(read)
+  dozor.kill(core.whereis_dest "$health")
+  test.eventually(function() return not core.whereis_dest "$health" end)
+  return value
+end
+
 local function overdue_seconds() return math.floor(metric 'dozor_alarm_overdue_seconds{node="n"') end
 local function failing_alarms() return metric 'dozor_failing{node="n",kind="alarm"' end
 
@@ -162,12 +172,12 @@ test("a cluster whose children are asleep is down only if a lock keeps it from s
   local found = queries.summary()
   found.lost = {} -- by the tests of other files
   local function verdict_of(value)
-    local sum = status.summarize({ { node = core.node(), value = value } }, {}, {})
-    return { sum.state, sum.running, sum.findings[1].subject }
+    local sum = report_of(value)
+    return { sum.state, sum.running, sum.problems[sum.state == "down" and 2 or 1].subject }
   end
   found.store_blocker = { session = 7, client = "psql", lock = "a row is locked" }
   test.equal(verdict_of(found), { "degraded", 0, "store" })
-  found.store = "a table is locked"
+  found.store_error = "a table is locked"
   test.equal(verdict_of(found), { "down", 0, "store" })
 end)
 
@@ -178,6 +188,21 @@ test("a cluster whose children are asleep or stopped is degraded by a failing al
   S.stop_child("clocks", "b")
   dozor.call(CLOCK, { alarms = { ring = 0 } })
   dozor.sleep(100000)
-  local sum = status.summarize({ { node = core.node(), value = queries.summary() } }, {}, {})
+  local sum = report_of(queries.summary())
   test.equal({ sum.state, sum.running, sum.stopped }, { "degraded", 0, 1 })
+end)
+
+test("a root supervisor that has given up keeps its node unready until it is dismissed", function()
+  local function code()
+    for _, problem in ipairs(monitor.unready_problems()) do
+      if problem.subject == "frail" then return problem.code end
+    end
+  end
+  local children = { { id = "a", behavior = { init = function() return {} end }, name = "frail_child" } }
+  S.start { name = "frail", children = children, restart_intensity = { max_restarts = 0, within_ms = 1000 } }
+  dozor.kill(dozor.whereis "frail_child")
+  dozor.sleep(25 * 3600 * 1000)
+  test.equal(code(), "supervisor_failed")
+  queries.dismiss_root "frail"
+  test.equal(code(), nil)
 end)

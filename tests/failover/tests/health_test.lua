@@ -206,3 +206,9 @@ test("a root supervisor that has given up keeps its node unready until it is dis
   queries.dismiss_root "frail"
   test.equal(code(), nil)
 end)
+
+test("a script that starts a shared supervisor after its first minute is starting, and not down", function()
+  dozor.sleep(61000)
+  start_shared()
+  test.equal(monitor.unready_problems()[1].code, "node_starting")
+end)

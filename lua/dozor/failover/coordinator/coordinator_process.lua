@@ -313,7 +313,7 @@ end
 function immediate.status()
   local status = { lease = lease_driver.status(), registrations = {}, refused = registrations.refused }
   status.scan_outage = me.scan_outage
-  status.is_starting_shared = registrations.is_starting_shared()
+  status.starting_ms = registrations.starting_ms()
   for name, registration in pairs(me.registrations) do
     status.registrations[name] = {
       kind = registration.kind,

@@ -29,6 +29,7 @@ local me = peers.me
 
 local by_monitor = {}
 local starting, started_at = 0, -math.huge
+local began_at = 0 -- when `is_starting_shared` last became true
 
 --- The errors of the supervisors that this node has stopped because of a conflict with another node, by name.
 M.refused = {}
@@ -255,6 +256,7 @@ function M.start_shared(registration)
     tasks.start(mover.keep_balanced, registration)
   end
   tasks.start(first_placement.watch, registration)
+  if not M.is_starting_shared() then began_at = core.now() end
   starting = starting + 1
   local spec_error = start_static(registration)
   starting = starting - 1
@@ -269,6 +271,10 @@ end
 --- one.
 ---@return boolean
 function M.is_starting_shared() return starting > 0 or core.now() - started_at < NEXT_START_MS end
+
+--- Returns for how long `is_starting_shared` has been true, or nil if it is false.
+---@return number?
+function M.starting_ms() return M.is_starting_shared() and core.now() - began_at or nil end
 
 --- Returns the kind of a shared supervisor and its local supervisors on the connected nodes, or nil if no
 --- connected node has started it.

@@ -23,7 +23,7 @@ local function script_obstacle(facts)
   local stated = facts.stated_readiness
   if stated and stated.is_ready then return nil end
   if stated then return "is not ready: " .. text.line(stated.reason or "the script says so", 160) end
-  local may_be_starting = facts.uptime_ms < ASSUMED_READY_MS or facts.coordinator.is_starting_shared
+  local may_be_starting = facts.uptime_ms < ASSUMED_READY_MS or facts.coordinator.starting_ms
   if facts.script_runs and may_be_starting then
     return "is not ready: the script is still starting the service"
   end
@@ -32,8 +32,9 @@ end
 local function check_script(add, node, facts)
   local cause, stated = script_obstacle(facts), facts.stated_readiness
   if not cause then return end
-  local is_start = facts.uptime_ms < M.STARTING_MS and not (stated and stated.has_been_ready)
-  local since = stated and stated.since or facts.started_at
+  local starting_ms = not stated and facts.coordinator.starting_ms or facts.uptime_ms
+  local is_start = starting_ms < M.STARTING_MS and not (stated and stated.has_been_ready)
+  local since = stated and stated.since or facts.started_at + facts.uptime_ms - starting_ms
   add(is_start and "node_starting" or "node_not_ready", node, cause, "dozor logs", since)
 end
 

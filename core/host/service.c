@@ -12,6 +12,7 @@
 #include "host/cluster.h"
 #include "host/requests.h"
 #include "host/shutdown.h"
+#include "net/tls.h"
 #include "proc/process.h"
 #include "proc/request.h"
 #include "sched/alarm.h"
@@ -245,12 +246,29 @@ static int add_hook(struct service_parts *host, struct service_request *q)
     return host_shutdown_add_hook(host->shutdown, q->from, step);
 }
 
+static void build_certificates(const struct host_cluster *c, struct build *b)
+{
+    const struct tls_certificate *chain = NULL;
+    struct transport *transport = c->transport ? c->network->base(c->transport) : NULL;
+    uint32_t count = transport ? transport->ops->certificates(transport, &chain) : 0;
+    build_key(b, "certificates");
+    build_array(b, count);
+    for (uint32_t i = 0; i < count; i++) {
+        build_map(b, 4);
+        build_kstring(b, "name", chain[i].name);
+        build_kstring(b, "file", chain[i].file);
+        build_kint(b, "issued_at", (int64_t)chain[i].not_before * 1000);
+        build_kint(b, "expires_at", (int64_t)chain[i].not_after * 1000);
+    }
+}
+
 static void build_cluster_stats(struct service_parts *host, struct build *b)
 {
     struct cluster_stats s;
     cluster_stats(host->cluster->cluster, &s);
     build_key(b, "cluster");
-    build_map(b, 7);
+    build_map(b, 8);
+    build_certificates(host->cluster, b);
     build_kbool(b, "awaits_seeds", cluster_awaits_seeds(host->cluster->cluster));
     build_kint(b, "messages_in", (int64_t)s.messages_in);
     build_kint(b, "messages_out", (int64_t)s.messages_out);
@@ -289,12 +307,14 @@ static void build_worker_stats(struct service_parts *host, struct build *b)
     build_array(b, count - 1);
     for (uint32_t i = THREAD_WORKER; i < count; i++) {
         struct worker *w = host->sched->workers[i];
-        build_map(b, 4);
+        build_map(b, 5);
         build_kint(b, "index", i);
         build_key(b, "long_turn");
         build_long_turn(w, b);
         build_kint(b, "memory_bytes",
                    (int64_t)atomic_load_explicit(&w->thread.lua_bytes, memory_order_relaxed));
+        build_kint(b, "live_bytes",
+                   (int64_t)atomic_load_explicit(&w->thread.lua_live_bytes, memory_order_relaxed));
         build_kint(b, "load", atomic_load_explicit(&w->load, memory_order_relaxed));
     }
 }

@@ -346,6 +346,12 @@ static void op_stop(struct transport *t, void (*stopped)(void *ctx), void *ctx)
         hub_quiet(hub);
 }
 
+static uint32_t op_certificates(struct transport *t, const struct tls_certificate **chain)
+{
+    struct hub *hub = hub_of(t);
+    return hub->tls ? tls_context_chain(hub->tls, chain) : 0;
+}
+
 const struct transport_ops hub_operations = {
     .dial = op_dial,
     .redial = op_redial,
@@ -358,5 +364,6 @@ const struct transport_ops hub_operations = {
     .close_peer = op_close_peer,
     .drain = op_drain,
     .set_incarnation = op_set_incarnation,
+    .certificates = op_certificates,
     .stop = op_stop,
 };

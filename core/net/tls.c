@@ -17,6 +17,7 @@
 
 #define KEY_BYTES          32
 #define HUNDRED_YEARS_SECS 3153600000L
+#define WARN_SECS          (TLS_WARN_DAYS * 86400L)
 
 /* A file's path, with the inode and change time from the last check. */
 struct file {
@@ -32,6 +33,8 @@ struct tls_context {
     BIO_METHOD *io;
     SSL_SESSION *psk; /* the pre-shared key as a resumable session; NULL with certificates */
     struct file files[FILES];
+    struct tls_certificate chain[TLS_MAX_CHAIN];
+    uint32_t chain_len;
     const struct log *log;
 };
 
@@ -264,42 +267,55 @@ static void explain(const char *bad, const char *path, char *why, size_t why_len
     snprintf(why, why_len, "cannot use %s %s: %s", bad, path, reason ? reason : "unknown reason");
 }
 
-/* Returns a certificate in this node's chain that expires within `days`, or NULL. The caller frees it. */
-static X509 *ends_within(SSL_CTX *ctx, int days)
+static time_t unix_time(const ASN1_TIME *time)
 {
-    STACK_OF(X509) *chain = NULL;
-    X509 *found = NULL;
+    struct tm at;
+    return ASN1_TIME_to_tm(time, &at) ? timegm(&at) : 0;
+}
+
+/* Records this node's certificate and its issuers. The chain is built for a future time, so that a renewed
+ * authority takes precedence over its old certificate in the same file. */
+static void describe_chain(struct tls_context *c)
+{
+    STACK_OF(X509) *sent = NULL, *chain = NULL;
     X509_STORE_CTX *check = X509_STORE_CTX_new();
-    SSL_CTX_get0_chain_certs(ctx, &chain);
-    if (check &&
-        X509_STORE_CTX_init(check, SSL_CTX_get_cert_store(ctx), SSL_CTX_get0_certificate(ctx), chain) == 1) {
-        X509_STORE_CTX_set_time(check, 0, time(NULL) + days * 86400L);
-        if (X509_verify_cert(check) != 1 && X509_STORE_CTX_get_error(check) == X509_V_ERR_CERT_HAS_EXPIRED)
-            found = X509_STORE_CTX_get_current_cert(check);
+    X509 *own = SSL_CTX_get0_certificate(c->ctx);
+    SSL_CTX_get0_chain_certs(c->ctx, &sent);
+    if (check && X509_STORE_CTX_init(check, SSL_CTX_get_cert_store(c->ctx), own, sent) == 1) {
+        X509_STORE_CTX_set_time(check, 0, time(NULL) + WARN_SECS);
+        (void)X509_verify_cert(check); /* builds the chain, even if it is not valid */
+        chain = X509_STORE_CTX_get0_chain(check);
     }
-    if (found)
-        X509_up_ref(found);
+    c->chain_len = 0;
+    for (int i = 0; i < sk_X509_num(chain) && i < TLS_MAX_CHAIN; i++) {
+        const X509 *cert = sk_X509_value(chain, i);
+        struct tls_certificate *out = &c->chain[c->chain_len++];
+        X509_NAME_oneline(X509_get_subject_name(cert), out->name, sizeof(out->name));
+        out->file = c->files[i == 0 || i < X509_STORE_CTX_get_num_untrusted(check) ? CERT : CA].path;
+        out->not_before = unix_time(X509_get0_notBefore(cert));
+        out->not_after = unix_time(X509_get0_notAfter(cert));
+    }
     X509_STORE_CTX_free(check);
-    return found;
+    ERR_clear_error();
 }
 
 static void warn_of_end(const struct tls_context *c)
 {
-    char name[160], end[64] = "";
+    char end[64] = "";
     struct tm at;
-    X509 *expired = ends_within(c->ctx, 0);
-    X509 *ending = expired ? expired : ends_within(c->ctx, TLS_WARN_DAYS);
-    if (ending) {
-        X509_NAME_oneline(X509_get_subject_name(ending), name, sizeof(name));
-        if (ASN1_TIME_to_tm(X509_get0_notAfter(ending), &at))
-            (void)strftime(end, sizeof(end), "%Y-%m-%d %H:%M:%S UTC", &at);
-        log_fields(c->log, expired ? LOG_ERROR : LOG_WARN,
-                   expired ? "a certificate has expired; other nodes will refuse connections with this node"
-                           : "a certificate will expire soon",
-                   "certificate", name, "expires", end, "file", c->files[CERT].path, NULL);
-    }
-    X509_free(ending);
-    ERR_clear_error();
+    const struct tls_certificate *first = NULL;
+    for (uint32_t i = 0; i < c->chain_len; i++)
+        if (!first || c->chain[i].not_after < first->not_after)
+            first = &c->chain[i];
+    if (!first || first->not_after > time(NULL) + WARN_SECS)
+        return;
+    bool expired = first->not_after <= time(NULL);
+    if (gmtime_r(&first->not_after, &at))
+        (void)strftime(end, sizeof(end), "%Y-%m-%d %H:%M:%S UTC", &at);
+    log_fields(c->log, expired ? LOG_ERROR : LOG_WARN,
+               expired ? "a certificate has expired; other nodes will refuse connections with this node"
+                       : "a certificate will expire soon",
+               "certificate", first->name, "expires", end, "file", first->file, NULL);
 }
 
 /* Returns true only once for each change, so that unusable files are not logged repeatedly. */
@@ -334,6 +350,7 @@ static int read_files(struct tls_context *c, char *why, size_t why_len)
     }
     SSL_CTX_free(c->ctx);
     c->ctx = ctx;
+    describe_chain(c);
     warn_of_end(c);
     return 0;
 }
@@ -377,6 +394,13 @@ void tls_context_check(struct tls_context *c)
 {
     if (tls_context_has_certificates(c) && !refresh(c))
         warn_of_end(c);
+}
+
+uint32_t tls_context_chain(struct tls_context *c, const struct tls_certificate **chain)
+{
+    (void)refresh(c);
+    *chain = c->chain;
+    return c->chain_len;
 }
 
 bool tls_context_has_certificates(const struct tls_context *c)

@@ -13,6 +13,7 @@
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <time.h>
 #include "base/buf.h"
 #include "base/log.h"
 
@@ -40,6 +41,16 @@ void tls_context_delete(struct tls_context *c);
 /* Reloads changed files now, and warns about certificates that expire soon. Call this once a day. */
 void tls_context_check(struct tls_context *c);
 bool tls_context_has_certificates(const struct tls_context *c);
+
+#define TLS_MAX_CHAIN 8
+struct tls_certificate {
+    char name[160]; /* the subject */
+    const char *file;
+    time_t not_before, not_after;
+};
+/* Reloads changed files, and sets *chain to this node's certificate and its issuers. Returns their number,
+ * which is 0 with a secret. *chain is valid until the next use of the context. */
+uint32_t tls_context_chain(struct tls_context *c, const struct tls_certificate **chain);
 
 /* Bytes for the peer are appended to `wire`, which the caller owns and which must outlive the struct tls. */
 int tls_new(struct tls **out, struct tls_context *c, bool server, struct buf *wire);

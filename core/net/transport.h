@@ -121,6 +121,7 @@ struct transport_events {
                              uint64_t known_incarnation, const char *detail);
 };
 
+struct tls_certificate;
 struct transport;
 
 #define SEND_RESERVED 1u /* for signals: the message may exceed the session's queue limit by 25% */
@@ -168,6 +169,8 @@ struct transport_ops {
     /* Changes this node's incarnation after a STALE refusal. Returns ERR_EXIST if a session is open.
      * Handshakes in progress are aborted, because they have sent the old incarnation. */
     int (*set_incarnation)(struct transport *t, uint64_t incarnation);
+    /* Like tls_context_chain. Returns 0 if the links use no certificates. */
+    uint32_t (*certificates)(struct transport *t, const struct tls_certificate **chain);
     /* Sends GOODBYE to every peer and refuses new connections; all peer numbers are invalid when this
      * returns. `stopped` (may be NULL) is called when the last connection has closed, which takes at most
      * about 1 s. The listening socket is closed last. */

@@ -3,6 +3,7 @@
  * Fails:   with exit code 1 if an assumption is false. */
 #include <lauxlib.h>
 #include <lj_cdata.h>
+#include <lj_gc.h>
 #include <lj_str.h>
 #include <lj_tab.h>
 #include <lualib.h>
@@ -57,6 +58,13 @@ static int has_globals(lua_State *L)
 }
 
 /* --- memory --- */
+
+/* live_bytes() -> the collector's estimate of the live heap, or nothing during a cycle */
+static int live_bytes(lua_State *L)
+{
+    lua_pushnumber(L, (lua_Number)G(L)->gc.estimate);
+    return G(L)->gc.state == GCSpause;
+}
 
 /* constructors_collect() -> true if creating objects runs a garbage collection step that is due */
 static int constructors_collect(lua_State *L)
@@ -166,6 +174,7 @@ static int run_script(lua_State *L)
                                       {"is_at_pointer", is_at_pointer},
                                       {"has_globals", has_globals},
                                       {"constructors_collect", constructors_collect},
+                                      {"live_bytes", live_bytes},
                                       {"is_listed", is_listed},
                                       {"run_seeded", run_seeded},
                                       {"call_interrupted", call_interrupted},

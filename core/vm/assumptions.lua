@@ -210,4 +210,12 @@ assume(
   end
 )
 
+assume("memory.c", "after a cycle, gc.estimate is the size of the live objects", function()
+  collectgarbage()
+  local before, blocks = probe.live_bytes(), { ffi.new "char[4000000]", ffi.new "char[4000000]" }
+  table.remove(blocks)
+  collectgarbage()
+  assert(math.abs(probe.live_bytes() - before - ffi.sizeof(blocks[1])) < 1000000, "the estimate is wrong")
+end)
+
 if #failures > 0 then error(table.concat(failures, "\n"), 0) end

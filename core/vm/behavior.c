@@ -388,6 +388,15 @@ bool behaviors_hash(struct behaviors *b, const char *name, size_t len, uint8_t o
     return found;
 }
 
+bool behaviors_is_loaded_file(struct behaviors *b, const char *name, size_t len)
+{
+    pthread_mutex_lock(&b->lock);
+    const struct behavior *e = smap_get(&b->by_name, name, len);
+    bool is_loaded = e && e->kind == BEHAVIOR_FILE && e->path[0] != '=';
+    pthread_mutex_unlock(&b->lock);
+    return is_loaded;
+}
+
 void behaviors_each(struct behaviors *b, void (*visit)(void *ctx, const char *name, size_t len), void *ctx)
 {
     static const char prefix[] = "behaviors/";

@@ -86,6 +86,8 @@ uint32_t behaviors_thread(struct behaviors *b, const char *name, size_t len);
 /* Copies the SHA-256 hash of a behaviour's file to `out`. Returns false for a table behaviour or an unknown
  * name. */
 bool behaviors_hash(struct behaviors *b, const char *name, size_t len, uint8_t out[BEHAVIOR_HASH]);
+/* True if the behaviour has been read from a file, and so is neither built in nor a table. Reads no file. */
+bool behaviors_is_loaded_file(struct behaviors *b, const char *name, size_t len);
 /* Stores a setting for all Lua states, replacing an earlier value of that name. */
 int behaviors_set(struct behaviors *b, const char *name, size_t len, struct blob *value);
 /* Returns the oldest setting numbered above *number and updates *number to that setting's number. Returns

@@ -93,6 +93,18 @@ static int behavior_changed(lua_State *L)
     return 2;
 }
 
+/* behavior_hash(name) -> the SHA-256 of the source in use, or nothing unless it has been read from a file */
+static int behavior_hash(lua_State *L)
+{
+    size_t len;
+    uint8_t hash[BEHAVIOR_HASH];
+    const char *name = check_text(L, 1, "name", &len);
+    if (!behaviors_is_loaded_file(behaviors(L), name, len) || !behaviors_hash(behaviors(L), name, len, hash))
+        return 0;
+    lua_pushlstring(L, (const char *)hash, sizeof hash);
+    return 1;
+}
+
 static int behavior_replace(lua_State *L)
 {
     size_t len, source_len;
@@ -232,6 +244,7 @@ const luaL_Reg lib_behavior[] = {
     {"behavior_register_table", behavior_register_table},
     {"behavior_names", behavior_names},
     {"behavior_changed", behavior_changed},
+    {"behavior_hash", behavior_hash},
     {"behavior_replace", behavior_replace},
     {"behavior_forget", behavior_forget},
     {"set_everywhere", set_everywhere},

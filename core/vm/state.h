@@ -213,6 +213,8 @@ struct memory {
     void (*arm)(struct vm *vm); /* sets the Lua hook */
     bool hook_pending;          /* the hook was set and has not run yet */
     size_t turn_start;          /* the value of `used` when the current process started running */
+    uint64_t measure_ns;        /* the earliest time of the next measurement of the live heap */
+    uint32_t cycles_left;       /* of the collector, until the current measurement ends; 0: there is none */
     struct eater eaters[MEMORY_EATERS];
 };
 

@@ -40,7 +40,7 @@ lua_State *vm_main(struct vm *vm)
 
 /* --- memory --- */
 
-uint64_t vm_idle(struct vm *vm, uint64_t idle_since_ns)
+static uint64_t collect_when_idle(struct vm *vm, uint64_t idle_since_ns)
 {
     if (vm->memory.used < vm->idle_memory + vm->idle_memory / 4 + IDLE_GROWTH)
         return TIME_FOREVER;
@@ -53,6 +53,12 @@ uint64_t vm_idle(struct vm *vm, uint64_t idle_since_ns)
     vm->idle_memory = vm->memory.used;
     atomic_store_explicit(&vm->thread->lua_bytes, vm->memory.used, memory_order_relaxed);
     return TIME_FOREVER;
+}
+
+uint64_t vm_idle(struct vm *vm, uint64_t idle_since_ns)
+{
+    uint64_t due_ns = memory_measure(vm);
+    return due_ns != TIME_FOREVER ? due_ns : collect_when_idle(vm, idle_since_ns);
 }
 
 /* --- creating a state --- */
@@ -342,6 +348,7 @@ struct vm *vm_new(struct thread *t, struct vm_shared *shared)
     if (!shared->simulation && !worker_of_thread(t)->is_protected)
         memory_set_limit(&vm->memory, shared->memory_mb);
     atomic_store_explicit(&t->lua_bytes, vm->memory.used, memory_order_relaxed);
+    atomic_store_explicit(&t->lua_live_bytes, 0, memory_order_relaxed);
     interrupt_open(vm);
     return vm;
 }

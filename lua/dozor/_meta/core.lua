@@ -592,6 +592,11 @@ function core.behavior_forget(name) end
 ---@return string path
 function core.behavior_changed(name) end
 
+---The SHA-256 of the source that new processes get; nil unless the behaviour has been read from a file.
+---@param name string
+---@return string?
+function core.behavior_hash(name) end
+
 ---Replaces the source that `behavior_find` returns, and has every worker drop its compiled copy.
 ---@param name string
 ---@param source string

@@ -450,6 +450,27 @@ local function fullest_mailbox()
   return fullest
 end
 
+--- Returns the worker with the largest live heap, or nil if there is no limit.
+local function fullest_heap(workers)
+  if core.worker_memory_mb == 0 then return nil end
+  local fullest = { bytes = 0, limit_bytes = core.worker_memory_mb * 2 ^ 20 }
+  for _, worker in ipairs(workers) do
+    local bytes = math.min(worker.live_bytes, worker.memory_bytes) -- the second is more recent
+    if bytes > fullest.bytes then util.merge(fullest, { bytes = bytes, worker = worker.index }) end
+  end
+  return fullest
+end
+
+--- Returns the hash of each behaviour file that this node has read, by name. A single node needs none.
+local function code_hashes()
+  local hashes = {}
+  if require("dozor.cluster").status() ~= "running" then return hashes end
+  for _, name in ipairs(core.behavior_names()) do
+    hashes[name] = core.behavior_hash(name)
+  end
+  return hashes
+end
+
 --- Returns the part of `summary` that needs neither the store nor another node.
 function M.local_summary()
   local host, has_coordinator = request.call(core.system(), request.STATS_HOST), coordinator.runs()
@@ -457,6 +478,9 @@ function M.local_summary()
   for _, field in ipairs { "processes", "workers_lost", "memory_bytes", "expect_nodes", "servers" } do
     found[field] = host[field]
   end
+  found.certificates = host.cluster.certificates
+  found.heap = fullest_heap(host.workers)
+  found.code_hashes = code_hashes()
   if not add_supervisors(found, core.now() + QUERY_MS) then
     found.local_failure = "cannot check all supervisors in time"
   elseif has_coordinator and not found.coordinator.lease then

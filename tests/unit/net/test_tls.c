@@ -235,6 +235,27 @@ static bool links(struct tls_context *a, struct tls_context *b, char why[160])
     return up;
 }
 
+static void chain_includes_the_authority_and_follows_a_renewal(void **state)
+{
+    (void)state;
+    struct certificates files;
+    struct tls_context *c;
+    const struct tls_certificate *chain;
+    certificates_make(&files);
+    certificates_renew(&files, 3600, NULL);
+    assert_int_equal(use_files(&c, files.cert, files.key, files.ca, NULL), 0);
+    assert_int_equal(tls_context_chain(c, &chain), 2);
+    assert_in_range(chain[0].not_after - time(NULL), 3000, 3600);
+    assert_string_equal(chain[0].file, files.cert);
+    assert_string_equal(chain[1].name, "/CN=test ca");
+    assert_string_equal(chain[1].file, files.ca);
+    certificates_renew(&files, 7200, NULL);
+    assert_int_equal(tls_context_chain(c, &chain), 2);
+    assert_in_range(chain[0].not_after - time(NULL), 6600, 7200);
+    tls_context_delete(c);
+    certificates_remove(&files);
+}
+
 static void renewed_certificates_is_open_for_new_connections(void **state)
 {
     (void)state;
@@ -386,6 +407,7 @@ int main(void)
         cmocka_unit_test(different_secrets_fail_on_both_ends),
         cmocka_unit_test(certificates_from_the_same_ca_connect),
         cmocka_unit_test(a_certificate_of_another_ca_is_refused),
+        cmocka_unit_test(chain_includes_the_authority_and_follows_a_renewal),
         cmocka_unit_test(renewed_certificates_is_open_for_new_connections),
         cmocka_unit_test(certificate_that_names_nodes_is_valid_only_for_those_nodes),
         cmocka_unit_test(certificate_is_not_accepted_in_place_of_a_secret),

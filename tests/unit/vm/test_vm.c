@@ -4,6 +4,7 @@
 #include "machine.h"
 #include "term/read.h"
 #include "vm/embed.h"
+#include "vm/memory.h"
 #include "vm/state.h"
 
 static void idle_lua_state_collects_its_garbage(void **state)
@@ -22,6 +23,28 @@ static void idle_lua_state_collects_its_garbage(void **state)
     }
     assert_true(vm->memory.used <= before);
     assert_true(vm_idle(vm, since) == TIME_FOREVER);
+    machine_delete(m);
+}
+
+/* Runs the source, and then the measurement that is due a minute later. Returns the live heap in MiB. */
+static uint64_t live_mb_after(struct machine *m, const char *source)
+{
+    struct vm *vm = machine_vm(m, 1);
+    assert_int_equal(luaL_dostring(vm_main(vm), source), 0);
+    vm->thread->now_ns += 60000000000u;
+    for (int i = 0; vm_idle(vm, vm->thread->now_ns) == 0; i++)
+        assert_true(i < 100000);
+    return atomic_load(&vm->thread->lua_live_bytes) >> 20;
+}
+
+static void live_heap_is_measured_near_the_limit_and_excludes_garbage(void **state)
+{
+    (void)state;
+    struct machine *m = machine_new();
+    memory_set_limit(&machine_vm(m, 1)->memory, 40);
+    assert_in_range(live_mb_after(m, "KEEP = require('ffi').new('char[?]', 34 * 2^20)"), 34, 37);
+    assert_in_range(live_mb_after(m, "KEEP = nil"), 0, 3);
+    assert_in_range(live_mb_after(m, "require('ffi').new('char[?]', 34 * 2^20)"), 0, 3);
     machine_delete(m);
 }
 
@@ -170,6 +193,7 @@ static void recreated_lua_state_works_like_the_first(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(live_heap_is_measured_near_the_limit_and_excludes_garbage),
         cmocka_unit_test(idle_lua_state_collects_its_garbage),
         cmocka_unit_test(each_worker_has_its_own_state_and_the_system_thread_none),
         cmocka_unit_test(closing_a_lua_state_ends_its_processes_without_terminate),

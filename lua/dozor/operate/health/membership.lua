@@ -1,4 +1,4 @@
---- membership.lua - the checks for nodes that are lost, missing or not responding.
+--- membership.lua - the checks for nodes that are lost, missing or not responding, or whose code differs.
 
 local nodes = require "dozor.operate.nodes"
 local text = require "dozor.operate.text"
@@ -91,6 +91,35 @@ function M.losses(replies)
   return list
 end
 
+--- Returns the names of the nodes that have read each behaviour, grouped by the hash of its source.
+---@return table<string, table<string, string[]>>
+local function code_versions(replies)
+  local versions = {}
+  for _, reply in ipairs(replies) do
+    for behavior, hash in pairs(reply.value.code_hashes) do
+      versions[behavior] = versions[behavior] or {}
+      versions[behavior][hash] = util.append(versions[behavior][hash] or {}, { text.short(reply.node) })
+    end
+  end
+  return versions
+end
+
+local function check_code(add, replies)
+  local versions = code_versions(replies)
+  for _, behavior in ipairs(util.sorted_keys(versions)) do
+    local groups = {}
+    for _, names in pairs(versions[behavior]) do
+      table.sort(names)
+      groups[#groups + 1] = table.concat(names, ", ")
+    end
+    if #groups > 1 then
+      table.sort(groups)
+      local cause = "has one version of its code on " .. table.concat(groups, ", and another on ")
+      add("code_differs", behavior, text.line(cause, 200), "dozor reload " .. text.quoted(behavior))
+    end
+  end
+end
+
 --- Returns the ids of the nodes that have not replied, as a set, and how many nodes the cluster should have.
 ---@param add dozor.health.Add
 ---@param replies { node: string, value: table }[]
@@ -116,6 +145,7 @@ function M.check(add, replies, silent, unresponsive)
     absent[lost.node] = true
   end
   check_count(add, expected)
+  check_code(add, replies)
   for _, reply in ipairs(replies) do
     absent[reply.node] = nil
   end

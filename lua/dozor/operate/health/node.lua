@@ -13,6 +13,8 @@ M.STARTING_MS = 60000 -- a start that takes longer needs a person
 
 local ASSUMED_READY_MS = 2000
 local LONG_MAILBOX, OVERLOADED_MAILBOX = 10000, 100000
+local FULL_HEAP = 0.8 -- of worker_memory_mb; core/vm/memory.c measures the live heap from this size on
+local RENEWAL_MS = 14 * 24 * 3600000
 local NO_POOL_NAME = require("dozor.runtime.pool_names").NONE
 
 -- ---------------------------------------------------------------------------------------------- readiness --
@@ -133,6 +135,24 @@ local function check_workers(add, node, facts)
   add("worker_lost", node, cause, "dozor logs worker", lost.timestamp)
 end
 
+local function check_heap(add, node, heap)
+  if not heap or heap.bytes <= FULL_HEAP * heap.limit_bytes then return end
+  local form = "worker %d has %s of live Lua data, and worker_memory_mb allows %s"
+  local cause = form:format(heap.worker, text.bytes(heap.bytes), text.bytes(heap.limit_bytes))
+  add("heap_near_limit", node, cause, "dozor ps --by memory")
+end
+
+--- A short-lived certificate is usually renewed when a third of its lifetime is left.
+local function check_certificate(add, node, certificate)
+  local left_ms = certificate.expires_at - core.wall_ms()
+  local margin_ms = math.min(RENEWAL_MS, (certificate.expires_at - certificate.issued_at) / 3)
+  if left_ms > 0 and left_ms >= margin_ms then return end
+  local when = (left_ms > 0 and "expires in %s" or "expired %s ago"):format(text.duration(math.abs(left_ms)))
+  local cause = ("the certificate %s %s; replace %s"):format(certificate.name, when, certificate.file)
+  local since = certificate.expires_at - math.max(margin_ms, 0)
+  add("certificate_expiring", node, text.line(cause, 280), "dozor logs certificate", since)
+end
+
 local function check_servers(add, node, servers)
   for _, server in ipairs(servers) do
     local is_full = server.connections >= server.max_connections
@@ -183,6 +203,10 @@ function M.check(add, node, facts)
   check_database(add, node, facts)
   check_workers(add, node, facts)
   check_servers(add, node, facts.servers)
+  check_heap(add, node, facts.heap)
+  for _, certificate in ipairs(facts.certificates) do
+    check_certificate(add, node, certificate)
+  end
   check_mailboxes(add, facts)
   for _, slow in ipairs(facts.slow_pools or {}) do
     check_slow_pool(add, node, slow)

@@ -516,6 +516,7 @@ static int init_services(struct host *host)
     host->cluster.requests = &host->requests;
     host_cluster_init(&host->cluster);
     metrics_init(&host->metrics);
+    host->driver.metrics = &host->metrics;
     listeners_init(&host->listeners, &host->metrics);
     host->shutdown = (struct host_shutdown){
         .requests = &host->requests,

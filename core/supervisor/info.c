@@ -4,6 +4,7 @@
 #include <string.h>
 #include "base/assert.h"
 #include "base/err.h"
+#include "base/metrics.h"
 #include "proc/request.h"
 #include "proc/send.h"
 #include "sup/place.h"
@@ -590,6 +591,57 @@ void info_report_end(struct thread *t, struct supervisor *s, const struct sup_ex
     if (build_done(&b) == OK)
         notify_hub(t, s, REQ_ROOT_ENDED, &buf, EVENT_KEEP);
     buf_fini(&buf);
+}
+
+/* --- metrics --- */
+
+#define MAX_COUNTED_ROOTS 1000u
+
+enum { CELL_RESTARTS, CELL_MOVES, CELLS }; /* read by lua/dozor/operate/metrics.lua */
+
+/* Returns the length of the path's root, without the "@node" of a generated id. */
+static size_t root_label_len(const char *path, size_t len)
+{
+    size_t at = 4;
+    if (len > at && memcmp(path, "sup_", at) == 0) {
+        while (at < len && path[at] >= '0' && path[at] <= '9')
+            at++;
+        if (at > 4 && at < len && path[at] == '@')
+            return at;
+    }
+    const char *slash = memchr(path, '/', len);
+    return slash ? (size_t)(slash - path) : len;
+}
+
+/* Roots beyond the limit share the series "other", which is therefore created first. */
+static struct series *restart_series(const struct supervisor *s)
+{
+    static const struct metric_spec spec = {
+        .name = "dozor_restarts",
+        .about = "{\"type\":\"restarts\",\"labels\":[\"supervisor\"],\"buckets\":[]}",
+        .cells = CELLS,
+        .max_series = MAX_COUNTED_ROOTS + 1,
+    };
+    const char *path = (const char *)s->path.data;
+    struct metric *metric = metrics_define(s->driver->metrics, &spec);
+    if (!metric)
+        return NULL;
+    struct series *other = metrics_series(metric, "other", strlen("other"));
+    struct series *own = metrics_series(metric, path, root_label_len(path, s->path.len));
+    return own ? own : other;
+}
+
+void info_count_restarts(struct supervisor *s)
+{
+    const struct sup *sup = s->sup;
+    bool is_due = s->driver->metrics && sup->total_restarts != s->counted_restarts;
+    struct series *series = is_due ? restart_series(s) : NULL;
+    if (!series)
+        return;
+    metrics_add(series, 0, CELL_RESTARTS, (double)(sup->total_restarts - s->counted_restarts));
+    metrics_add(series, 0, CELL_MOVES, (double)(sup->node_failure_restarts - s->counted_moves));
+    s->counted_restarts = sup->total_restarts;
+    s->counted_moves = sup->node_failure_restarts;
 }
 
 /* --- log lines --- */

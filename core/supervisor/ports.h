@@ -45,6 +45,7 @@ struct place_ports {
 
 struct driver {
     struct rt *rt;
+    struct metrics *metrics; /* where restarts are counted; NULL unless it is set after driver_init */
     struct place_ports ports;
     struct selectors selectors;
     struct sup_nodes nodes;

@@ -265,6 +265,7 @@ static void act(struct thread *t, struct supervisor *s)
     const struct sup_action *a;
     while (s->phase == SUPERVISOR_RUNNING && (a = sup_next_action(s->sup)) != NULL)
         perform(t, s, a);
+    info_count_restarts(s);
     if (s->phase != SUPERVISOR_RUNNING || !(CHECKS_ALWAYS || t->rt->env->simulated))
         return;
     const char *broken = sup_check(s->sup);

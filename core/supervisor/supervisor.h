@@ -53,6 +53,8 @@ struct supervisor {
     uint64_t tick_ms;     /* when the state machine needs its next sup_tick */
     uint64_t armed_ms;    /* when the next REQ_TICK is scheduled to arrive */
     struct crash_rate failed_restarts; /* rate-limits the log lines for failed restarts and pauses */
+    /* The parts of sup.total_restarts and sup.node_failure_restarts that the host's metrics include. */
+    uint64_t counted_restarts, counted_moves;
 };
 
 static inline struct pid supervisor_pid(const struct supervisor *s)

@@ -79,6 +79,25 @@ describe("metrics", function()
     dozor.stop(pid)
   end)
 
+  it("keep the restarts of supervisors that have ended", function()
+    for _, name in ipairs { "counted", false } do
+      local sup = S.start { name = name or nil, children = {
+        { id = "in", supervisor = { children = { { id = "b", behavior = "counter" } } } },
+      } }
+      local series = ('dozor_restarts_total{node="n",supervisor="%s"}'):format(S.stats(sup).path:match "^[^@]*")
+      local function restarts() return parse(require("dozor.operate.metrics").text "n")[series] end
+      equal(restarts(), 0)
+      for count = 1, 2 do
+        dozor.kill(S.child(S.child(sup, "in").pid, "b").pid)
+        wait_until(function() return restarts() == count end)
+        S.restart_child(sup, "in")
+        equal(restarts(), count)
+      end
+      S.stop(sup)
+      equal(restarts(), 2)
+    end
+  end)
+
   it("describe the OS process and the version", function()
     local function read(name) return parse(require("dozor.operate.metrics").text "n")[name .. '{node="n"}'] end
     local seconds, files = read "process_cpu_seconds_total", read "process_open_fds"

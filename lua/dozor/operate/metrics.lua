@@ -150,7 +150,7 @@ local function recorded_families(add, recorded)
   local dropped = {}
   for _, metric in ipairs(recorded) do
     local write = WRITERS[metric.type] or recorded_family
-    write(add, metric)
+    if metric.type ~= "restarts" then write(add, metric) end -- see restart_families
     if metric.dropped > 0 then dropped[#dropped + 1] = { metric.dropped, "metric", metric.name } end
   end
   add("dozor_metrics_dropped", "counter", "Values dropped because their metric reached max_series.", dropped)
@@ -164,10 +164,8 @@ local function by_supervisor()
     local ok, stats = pcall(supervisor.stats, pid)
     if ok then
       local name = root_label(stats.path)
-      local sum = roots[name] or { restarts = 0, moves = 0, statuses = {} }
+      local sum = roots[name] or { statuses = {} }
       roots[name] = sum
-      sum.restarts = sum.restarts + stats.total_restarts
-      sum.moves = sum.moves + stats.node_failure_restarts
       if stats.restarts_left then sum.left = math.min(sum.left or math.huge, stats.restarts_left) end
       util.add_counts(sum.statuses, stats.children_by_status)
     end
@@ -175,21 +173,37 @@ local function by_supervisor()
   return roots
 end
 
-local function supervisor_families(add)
-  local children, restarts, moves, left = {}, {}, {}, {}
+--- The host counts restarts by root (core/supervisor/info.c). A running root without any has a series too.
+local function restart_families(add, running, recorded)
+  local restarts, moves = {}, {}
+  local function count(name, restart_count, move_count)
+    table.insert(restarts, { restart_count, "supervisor", name })
+    table.insert(moves, { move_count, "supervisor", name })
+  end
+  for _, name in ipairs(running) do
+    count(name, 0, 0)
+  end
+  for _, metric in ipairs(recorded) do
+    for _, series in ipairs(metric.type == "restarts" and metric.series or {}) do
+      if series.cells[1] > 0 then count(series.labels[1], unpack(series.cells)) end
+    end
+  end
+  add("dozor_restarts", "counter", "Child restarts, including moves to another node.", restarts)
+  add("dozor_moves", "counter", "Children moved because their node was lost.", moves)
+end
+
+local function supervisor_families(add, recorded)
+  local children, left = {}, {}
   local roots = by_supervisor()
   for _, name in ipairs(util.sorted_keys(roots)) do
     local sup = roots[name]
     for _, status in ipairs(STATUSES) do
       children[#children + 1] = { sup.statuses[status] or 0, "supervisor", name, "status", status }
     end
-    restarts[#restarts + 1] = { sup.restarts, "supervisor", name }
-    moves[#moves + 1] = { sup.moves, "supervisor", name }
     if sup.left then left[#left + 1] = { sup.left, "supervisor", name } end
   end
   add("dozor_children", "gauge", "Number of children by state.", children)
-  add("dozor_restarts", "counter", "Child restarts, including moves to another node.", restarts)
-  add("dozor_moves", "counter", "Children moved because their node was lost.", moves)
+  restart_families(add, util.sorted_keys(roots), recorded)
   add("dozor_restarts_left", "gauge", "Restarts remaining before a supervisor gives up.", left)
 end
 
@@ -360,7 +374,8 @@ function M.text(node_id, plain)
     { { host.cluster.messages_in } }
   )
   add("dozor_messages_sent", "counter", "Messages sent to other nodes.", { { host.cluster.messages_out } })
-  supervisor_families(add)
+  local recorded = node.metrics()
+  supervisor_families(add, recorded)
   server_families(add, host.servers)
   if store.is_open() then
     help = "1 if this node can save state, otherwise 0."
@@ -370,7 +385,6 @@ function M.text(node_id, plain)
   failing_families(add, facts.alarms, facts.shared.failing or {})
   queue_families(add, facts.queue)
   behavior_families(add)
-  local recorded = node.metrics()
   if not core.simulated then process_families(add, recorded) end
   recorded_families(add, recorded)
   out[#out + 1] = "# EOF\n"

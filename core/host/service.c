@@ -2,6 +2,7 @@
 #include "host/ranking.h"
 
 #include <string.h>
+#include <sys/resource.h>
 #include <uv.h>
 
 #include "base/alloc.h"
@@ -324,8 +325,10 @@ static int stats(struct service_parts *host, struct service_request *q)
     struct rt *rt = q->t->rt;
     struct build *b = &q->reply;
     size_t rss = 0;
+    struct rlimit files = {0};
     uv_resident_set_memory(&rss);
-    build_map(b, 12);
+    (void)getrlimit(RLIMIT_NOFILE, &files);
+    build_map(b, 13);
     build_kstring(b, "version", DZ_VERSION);
     build_kint(b, "expect_nodes", (int64_t)host->expect_nodes);
     build_kbool(b, "script_runs", host_shutdown_script_runs(host->shutdown));
@@ -335,6 +338,7 @@ static int stats(struct service_parts *host, struct service_request *q)
     build_kint(b, "processes", atomic_load_explicit(&rt->table.count, memory_order_relaxed));
     build_kint(b, "uptime_ms", (int64_t)((env_now_ns(rt->env) - host->started_ns) / 1000000u));
     build_kint(b, "memory_bytes", (int64_t)rss);
+    build_kint(b, "max_fds", (int64_t)files.rlim_cur);
     build_worker_stats(host, b);
     build_cluster_stats(host, b);
     build_key(b, "servers");

@@ -111,6 +111,20 @@ describe("metrics", function()
     truthy(require("dozor.operate.metrics").text("n"):find 'dozor_build_info{node="n",version="%d+%.%d+%.%d+"} 1\n', "the version")
   end)
 
+  it("report the open files and their limit when no descriptor is free", function()
+    local ffi, text = require "ffi", require("dozor.operate.metrics").text
+    ffi.cdef "int getrlimit(int, uint64_t *); int setrlimit(int, const uint64_t *);"
+    local RLIMIT_NOFILE, limits = 7, ffi.new "uint64_t[2]"
+    text "n" -- starts the health monitor, whose worker needs descriptors
+    equal(ffi.C.getrlimit(RLIMIT_NOFILE, limits), 0)
+    equal(ffi.C.setrlimit(RLIMIT_NOFILE, ffi.new("uint64_t[2]", 3, limits[1])), 0)
+    local ok, page = pcall(text, "n")
+    equal(ffi.C.setrlimit(RLIMIT_NOFILE, limits), 0)
+    assert(ok, page)
+    equal(parse(page)['process_max_fds{node="n"}'], 3)
+    truthy(parse(page)['process_open_fds{node="n"}'] >= 3, "the open files")
+  end)
+
   it("count crashes by behaviour, also those that are not logged", function()
     dozor.behaviors.register("spec_crashing", server { handle_call = error })
     for _ = 1, 30 do raises("call_failed", dozor.call, dozor.spawn "spec_crashing", "boom") end

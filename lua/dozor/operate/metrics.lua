@@ -281,27 +281,20 @@ local function behavior_families(add)
 end
 
 --- Returns nil without /proc. Since Linux 6.2, the directory's size is the count, which saves reading it.
-local function count_open_files(uv)
+local function count_open_files(uv, max_fds)
   local directory = uv.fs_stat "/proc/self/fd"
   if directory and directory.size > 0 then return directory.size end
-  local entries, count = directory and uv.fs_scandir "/proc/self/fd", 0
-  if not entries then return nil end
+  local entries, _, code = uv.fs_scandir "/proc/self/fd"
+  if not entries then return code == "EMFILE" and max_fds or nil end
+  local count = 0
   while uv.fs_scandir_next(entries) do
     count = count + 1
   end
   return count
 end
 
-local function limit_of_open_files()
-  local file = io.open "/proc/self/limits"
-  if not file then return nil end
-  local limits = file:read "*a"
-  file:close()
-  return tonumber(limits:match "\nMax open files +(%d+)" or "")
-end
-
 --- These have the names that Prometheus' client libraries use. A program's own metric takes precedence.
-local function process_families(add, recorded)
+local function process_families(add, recorded, max_fds)
   local uv, is_taken = require "dozor.uv", {}
   for _, metric in ipairs(recorded) do
     is_taken[metric.name] = true
@@ -319,8 +312,8 @@ local function process_families(add, recorded)
     "User and system CPU time, without the store's agents.",
     seconds
   )
-  add_value("process_open_fds", "gauge", "Number of open file descriptors.", count_open_files(uv))
-  add_value("process_max_fds", "gauge", "The limit on open file descriptors.", limit_of_open_files())
+  add_value("process_open_fds", "gauge", "Number of open file descriptors.", count_open_files(uv, max_fds))
+  add_value("process_max_fds", "gauge", "The limit on open file descriptors.", max_fds)
 end
 
 --- Returns this node's metrics as text.
@@ -385,7 +378,7 @@ function M.text(node_id, plain)
   failing_families(add, facts.alarms, facts.shared.failing or {})
   queue_families(add, facts.queue)
   behavior_families(add)
-  if not core.simulated then process_families(add, recorded) end
+  if not core.simulated then process_families(add, recorded, host.max_fds) end
   recorded_families(add, recorded)
   out[#out + 1] = "# EOF\n"
   return table.concat(out)

@@ -2,6 +2,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <libgen.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -16,13 +17,24 @@
 #include "base/signal_stack.h"
 #include "term/build.h"
 
-#define BACKLOG 4096 /* large, because connections queue up here while the node is suspended */
+#define BACKLOG  4096 /* large, because connections queue up here while the node is suspended */
+#define CHECK_MS 2000u
 
 /* --- creating the socket --- */
 
-bool control_folder(char *out, size_t size, bool make)
+static bool is_private_folder(const char *path, bool make)
 {
     struct stat st;
+    if (make && mkdir(path, 0700) && errno != EEXIST)
+        return false;
+    if (lstat(path, &st))
+        return false;
+    errno = EPERM;
+    return S_ISDIR(st.st_mode) && st.st_uid == geteuid() && (st.st_mode & 077) == 0;
+}
+
+bool control_folder(char *out, size_t size, bool make)
+{
     const char *dir = getenv("XDG_RUNTIME_DIR");
     int len;
     if (dir && dir[0] == '/')
@@ -35,12 +47,7 @@ bool control_folder(char *out, size_t size, bool make)
         errno = ENAMETOOLONG;
         return false;
     }
-    if (make && mkdir(out, 0700) && errno != EEXIST)
-        return false;
-    if (lstat(out, &st))
-        return false;
-    errno = EPERM;
-    return S_ISDIR(st.st_mode) && st.st_uid == geteuid() && (st.st_mode & 077) == 0;
+    return is_private_folder(out, make);
 }
 
 /* Returns a socket that listens at `path`, or -1 if a running node uses that path or an error occurs. The
@@ -130,6 +137,30 @@ static void on_connection(uv_poll_t *poll, int status, int events)
         close(fd);
 }
 
+/* Recreates the socket if its file has been deleted, for example by a cleaner of /tmp. A timer is used because
+ * inotify cannot watch a directory that is gone, and a user has only 128 instances of it. */
+static void restore_socket(uv_timer_t *timer)
+{
+    struct control *c = timer->data;
+    char folder[sizeof c->path];
+    if (access(c->path, F_OK) == 0)
+        return;
+    memcpy(folder, c->path, sizeof folder);
+    int fd = is_private_folder(dirname(folder), true) ? listen_at(c->path) : -1;
+    if (fd < 0 && !c->is_missing)
+        log_warn(&c->host->core.log, "the control socket was deleted, and cannot be recreated yet", "path",
+                 c->path, "why", strerror(errno), NULL);
+    c->is_missing = fd < 0;
+    if (fd < 0)
+        return;
+    uv_poll_stop(&c->poll);
+    (void)dup3(fd, c->fd, O_CLOEXEC); /* the poll handle is bound to that number */
+    close(fd);
+    uv_poll_start(&c->poll, UV_READABLE, on_connection);
+    log_info(&c->host->core.log, "the control socket was deleted, and has been recreated", "path", c->path,
+             NULL);
+}
+
 int control_open(struct control *c, struct dz_host *host, uv_loop_t *loop, bool in_cluster)
 {
     char folder[80];
@@ -158,6 +189,10 @@ int control_open(struct control *c, struct dz_host *host, uv_loop_t *loop, bool 
     uv_poll_init(loop, &c->poll, c->fd);
     c->poll.data = c;
     uv_poll_start(&c->poll, UV_READABLE, on_connection);
+    c->is_missing = false;
+    uv_timer_init(loop, &c->check);
+    c->check.data = c;
+    uv_timer_start(&c->check, restore_socket, CHECK_MS, CHECK_MS);
     return OK;
 }
 
@@ -166,6 +201,7 @@ void control_close(struct control *c)
     if (!c->host || c->fd < 0)
         return;
     uv_poll_stop(&c->poll);
+    uv_timer_stop(&c->check);
     unlink(c->path);
     close(c->fd);
     close(c->spare);

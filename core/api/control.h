@@ -19,7 +19,9 @@ struct dz_host;
 struct control {
     struct dz_host *host;
     uv_poll_t poll;
-    int fd;     /* -1: not open */
+    uv_timer_t check; /* recreates a deleted socket */
+    bool is_missing;  /* the last attempt to recreate it failed */
+    int fd;           /* -1: not open */
     int spare;  /* reserved descriptor, closed to reject a connection when the open-file limit is reached */
     int worker; /* 0: not started */
     char path[108];
@@ -29,7 +31,7 @@ struct control {
  * if the directory is missing or is not private to the user. */
 bool control_folder(char *out, size_t size, bool make);
 int control_open(struct control *c, struct dz_host *host, uv_loop_t *loop, bool in_cluster);
-/* Removes the socket file. The event loop finishes closing the handle. */
+/* Removes the socket file. The event loop finishes closing the handles. */
 void control_close(struct control *c);
 /* Stops the thread that dz_host_open_control started, if any. Must not be called on a thread of the host. */
 void control_stop_thread(struct dz_host *host);

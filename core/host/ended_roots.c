@@ -14,8 +14,8 @@ struct ended_root {
 void ended_roots_init(struct ended_roots *t)
 {
     smap_init(&t->ends);
-    list_init(&t->named);
-    list_init(&t->unnamed);
+    for (unsigned i = 0; i < ENDED_ROOTS_RANKS; i++)
+        list_init(&t->by_rank[i]);
     t->bytes = 0;
 }
 
@@ -31,7 +31,10 @@ static void drop(struct ended_roots *t, struct ended_root *e)
 
 static void drop_oldest(struct ended_roots *t)
 {
-    drop(t, list_entry(list_empty(&t->unnamed) ? t->named.next : t->unnamed.next, struct ended_root, by_age));
+    struct list *list = t->by_rank;
+    while (list_empty(list))
+        list++;
+    drop(t, list_entry(list->next, struct ended_root, by_age));
 }
 
 void ended_roots_fini(struct ended_roots *t)
@@ -41,11 +44,27 @@ void ended_roots_fini(struct ended_roots *t)
     smap_fini(&t->ends);
 }
 
-static bool has_flag(const struct ended_root *e, const char *key)
+static bool has_flag(const uint8_t *map, size_t len, const char *key)
 {
     struct read r;
     bool value;
-    return read_find(e->bytes, e->record_len, key, &r) && read_bool(&r, &value) == 0 && value;
+    return read_find(map, len, key, &r) && read_bool(&r, &value) == 0 && value;
+}
+
+/* True if the health checks report the root: it gave up, was killed, or was stopped by an operator. */
+static bool is_missed(const struct ended_root *e)
+{
+    struct read reason;
+    if (has_flag(e->bytes, e->record_len, "gave_up") ||
+        read_field_is(e->bytes, e->record_len, "reason", "killed"))
+        return true;
+    return read_find(e->bytes, e->record_len, "reason", &reason) &&
+           has_flag(reason.at, (size_t)(reason.end - reason.at), "by_hand");
+}
+
+static unsigned rank_of(const struct ended_root *e)
+{
+    return 2u * is_missed(e) + has_flag(e->bytes, e->record_len, "named");
 }
 
 /* Returns NULL if out of memory, if the value is not [record, spec], or if the record has no path. */
@@ -79,7 +98,7 @@ void ended_roots_put(struct ended_roots *t, const uint8_t *data, size_t len)
         mem_free(e);
         return;
     }
-    list_push_back(has_flag(e, "named") ? &t->named : &t->unnamed, &e->by_age);
+    list_push_back(&t->by_rank[rank_of(e)], &e->by_age);
     t->bytes += e->record_len + e->spec_len;
     while (t->ends.count > ENDED_ROOTS_MAX || t->bytes > ENDED_ROOTS_BYTES)
         drop_oldest(t);
@@ -113,8 +132,8 @@ static void build_records(struct build *b, const struct list *list)
 void ended_roots_build(const struct ended_roots *t, struct build *b)
 {
     build_array(b, t->ends.count);
-    build_records(b, &t->named);
-    build_records(b, &t->unnamed);
+    for (unsigned i = ENDED_ROOTS_RANKS; i > 0; i--)
+        build_records(b, &t->by_rank[i - 1]);
 }
 
 void ended_roots_build_spec(const struct ended_roots *t, struct build *b, const char *path, size_t len)

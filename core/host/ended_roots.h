@@ -3,7 +3,8 @@
  * Owns:    for each supervisor path, the record of the last exit and the spec at that time.
  * Threads: one at a time.
  * Fails:   a record is dropped if memory runs out.
- * When a limit is exceeded the oldest records are dropped, starting with those of unnamed supervisors. */
+ * When a limit is exceeded the oldest records are dropped. Those of normal exits go first, and within each
+ * kind those of unnamed supervisors. */
 #ifndef HOST_ENDED_ROOTS_H
 #define HOST_ENDED_ROOTS_H
 
@@ -13,10 +14,11 @@
 
 #define ENDED_ROOTS_MAX   1000u
 #define ENDED_ROOTS_BYTES (8u << 20)
+#define ENDED_ROOTS_RANKS 4u
 
 struct ended_roots {
-    struct smap ends;           /* by path */
-    struct list named, unnamed; /* oldest first */
+    struct smap ends;                       /* by path */
+    struct list by_rank[ENDED_ROOTS_RANKS]; /* oldest first; rank 0 is dropped first */
     size_t bytes;
 };
 

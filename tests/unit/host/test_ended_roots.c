@@ -82,10 +82,31 @@ static void only_a_later_exit_on_another_node_removes_a_record(void **state)
     ended_roots_fini(&t);
 }
 
+static void normal_exits_never_evict_a_root_that_is_missed(void **state)
+{
+    struct ended_roots t;
+    char path[16];
+    (void)state;
+    ended_roots_init(&t);
+    put(&t, "sup_1", ", gave_up = true", 7);
+    put(&t, "killed", ", named = true, reason = \"killed\"", 8);
+    put(&t, "stopped", ", named = true, reason = { by_hand = true }", 9);
+    for (unsigned i = 1; i <= ENDED_ROOTS_MAX; i++) {
+        snprintf(path, sizeof path, "job_%u", i);
+        put(&t, path, ", named = true, gave_up = false, reason = \"shutdown\"", 1);
+    }
+    expect(&t, "sup_1", "7");
+    expect(&t, "killed", "8");
+    expect(&t, "stopped", "9");
+    expect(&t, "job_3", "nil");
+    ended_roots_fini(&t);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(root_is_listed_with_its_last_exit_until_it_restarts),
+        cmocka_unit_test(normal_exits_never_evict_a_root_that_is_missed),
         cmocka_unit_test(unnamed_roots_never_evict_a_named_root),
         cmocka_unit_test(only_a_later_exit_on_another_node_removes_a_record),
     };

@@ -63,13 +63,6 @@ static bool matches(const void *subscriber, const char *type, size_t len)
     return false;
 }
 
-/* True for events that describe one node's view of another. These go to local subscribers only; otherwise a
- * cluster-wide subscriber would receive the same loss from every node. */
-static bool is_view_of_a_node(const char *type, size_t len)
-{
-    return (len == 7 && memcmp(type, "node_up", 7) == 0) || (len == 9 && memcmp(type, "node_down", 9) == 0);
-}
-
 static void publish(struct thread *t, struct hub *h, const uint8_t *event, size_t len, bool from_peer)
 {
     const char *type;
@@ -77,7 +70,9 @@ static void publish(struct thread *t, struct hub *h, const uint8_t *event, size_
     struct blob *blob = NULL;
     if (!read_find_string(event, len, "type", &type, &type_len))
         return;
-    bool stays = is_view_of_a_node(type, type_len);
+    /* These go to local subscribers only; otherwise a cluster-wide subscriber would receive the same loss
+     * from every node. */
+    bool stays = event_is_view_of_a_node(type, type_len);
     list_each(&h->subscribers, it)
     {
         struct subscriber *s = list_entry(it, struct subscriber, all);

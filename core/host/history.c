@@ -7,8 +7,14 @@
 
 #define FIRST_CAP 64u
 
+enum node_change { NODE_JOINED, NODE_LEFT, NODE_LOST };
+
 struct history_event {
     struct event event;
+    /* The next three fields are set only in history.nodes. */
+    const char *node_id; /* points into `bytes` */
+    size_t node_id_len;
+    enum node_change change;
     uint8_t bytes[];
 };
 
@@ -32,6 +38,7 @@ void history_init(struct history *h)
     memset(h, 0, sizeof *h);
     h->children.most = HISTORY_CHILDREN;
     h->others.most = HISTORY_OTHERS;
+    h->nodes.most = HISTORY_NODES;
     h->turns.most = HISTORY_TURNS;
 }
 
@@ -40,9 +47,11 @@ static struct history_event *nth(const struct history_ring *r, uint32_t n)
     return r->events[(r->first + n) % r->cap];
 }
 
-static void drop_oldest(struct history_ring *r)
+static void drop(struct history_ring *r, uint32_t n)
 {
-    struct history_event *e = nth(r, 0);
+    struct history_event *e = nth(r, n);
+    for (; n > 0; n--)
+        r->events[(r->first + n) % r->cap] = nth(r, n - 1);
     r->bytes -= e->event.len;
     r->first = (r->first + 1) % r->cap;
     r->count--;
@@ -52,7 +61,7 @@ static void drop_oldest(struct history_ring *r)
 static void ring_fini(struct history_ring *r)
 {
     while (r->count > 0)
-        drop_oldest(r);
+        drop(r, 0);
     mem_free(r->events);
 }
 
@@ -60,6 +69,7 @@ void history_fini(struct history *h)
 {
     ring_fini(&h->children);
     ring_fini(&h->others);
+    ring_fini(&h->nodes);
     ring_fini(&h->turns);
 }
 
@@ -76,6 +86,53 @@ static bool grow(struct history_ring *r)
     r->cap = cap;
     r->first = 0;
     return true;
+}
+
+static void read_node_change(struct history_event *e)
+{
+    size_t len = e->event.len;
+    if (!read_find_string(e->bytes, len, "node_id", &e->node_id, &e->node_id_len)) {
+        e->node_id = "";
+        e->node_id_len = 0;
+    }
+    if (read_field_is(e->bytes, len, "type", "node_up"))
+        e->change = NODE_JOINED;
+    else
+        e->change = read_field_is(e->bytes, len, "reason", "goodbye") ? NODE_LEFT : NODE_LOST;
+}
+
+/* Returns the position of the event that undoes event `n`, or 0. A return undoes a node_down. A graceful leave
+ * undoes a join, unless a node was lost in between: the leave then decides whether that node has been replaced
+ * (lua/dozor/operate/losses.lua). */
+static uint32_t find_undoing(const struct history_ring *r, uint32_t n)
+{
+    const struct history_event *e = nth(r, n);
+    for (uint32_t i = n + 1; i < r->count; i++) {
+        const struct history_event *later = nth(r, i);
+        if (e->change == NODE_JOINED && later->change == NODE_LOST)
+            return 0;
+        if (later->node_id_len == e->node_id_len && memcmp(later->node_id, e->node_id, e->node_id_len) == 0)
+            return (e->change == NODE_JOINED) != (later->change == NODE_JOINED) ? i : 0;
+    }
+    return 0;
+}
+
+/* Drops the oldest two events that cancel out, so that nodes that come and go do not evict a loss. */
+static void drop_undone(struct history_ring *r)
+{
+    for (uint32_t i = 0; i < r->count; i++) {
+        uint32_t undoing = find_undoing(r, i);
+        if (undoing) {
+            drop(r, undoing);
+            drop(r, i);
+            return;
+        }
+    }
+}
+
+bool event_is_view_of_a_node(const char *type, size_t len)
+{
+    return (len == 7 && memcmp(type, "node_up", 7) == 0) || (len == 9 && memcmp(type, "node_down", 9) == 0);
 }
 
 static bool is_of_a_child(const char *type, size_t len)
@@ -97,12 +154,16 @@ void history_add(struct history *h, const char *type, size_t type_len, const str
     struct history_ring *r = is_of_a_child(type, type_len) ? &h->children : &h->others;
     if (type_len == strlen(EVENT_CRASHED_TURN) && memcmp(type, EVENT_CRASHED_TURN, type_len) == 0)
         r = &h->turns;
+    if (event_is_view_of_a_node(type, type_len))
+        r = &h->nodes;
     if (type_len == 15 && memcmp(type, "child_restarted", 15) == 0)
         slot_at(h, event->at_ms)->restarts++;
     if (type_len == 14 && memcmp(type, "child_migrated", 14) == 0)
         slot_at(h, event->at_ms)->moves++;
+    if (r == &h->nodes && r->count >= r->most)
+        drop_undone(r);
     while (r->count > 0 && (r->count >= r->most || r->bytes + event->len > HISTORY_BYTES))
-        drop_oldest(r);
+        drop(r, 0);
     if (r->count == r->cap && !grow(r))
         return;
     struct history_event *e = mem_alloc(sizeof *e + event->len);
@@ -111,6 +172,8 @@ void history_add(struct history *h, const char *type, size_t type_len, const str
     e->event = *event;
     e->event.data = e->bytes;
     memcpy(e->bytes, event->data, event->len);
+    if (r == &h->nodes)
+        read_node_change(e);
     r->events[(r->first + r->count++) % r->cap] = e;
     r->bytes += event->len;
 }
@@ -128,13 +191,13 @@ static bool is_wanted(const struct history_event *e, uint64_t since_ms,
 void history_build(const struct history *h, struct build *b, uint64_t since_ms,
                    bool (*matches)(const void *ctx, const char *type, size_t len), const void *ctx)
 {
-    const struct history_ring *rings[] = {&h->others, &h->children, &h->turns};
+    const struct history_ring *rings[] = {&h->nodes, &h->others, &h->children, &h->turns};
     uint32_t count = 0;
-    for (unsigned k = 0; k < 3; k++)
+    for (unsigned k = 0; k < 4; k++)
         for (uint32_t i = 0; i < rings[k]->count; i++)
             count += is_wanted(nth(rings[k], i), since_ms, matches, ctx);
     build_array(b, count);
-    for (unsigned k = 0; k < 3; k++)
+    for (unsigned k = 0; k < 4; k++)
         for (uint32_t i = 0; i < rings[k]->count; i++) {
             const struct history_event *e = nth(rings[k], i);
             if (is_wanted(e, since_ms, matches, ctx))

@@ -1,6 +1,6 @@
 /* history.h - the recent events of a node, stored for later queries.
- * Owns:    copies of the events: at most HISTORY_CHILDREN child events, HISTORY_TURNS crashed turns and
- *          HISTORY_OTHERS other events.
+ * Owns:    copies of the events: at most HISTORY_CHILDREN child events, HISTORY_TURNS crashed turns,
+ *          HISTORY_NODES events about nodes and HISTORY_OTHERS other events.
  * Threads: one at a time.
  * Fails:   an event is not stored if memory runs out. */
 #ifndef HOST_HISTORY_H
@@ -12,8 +12,9 @@
 
 #define HISTORY_CHILDREN 8000u
 #define HISTORY_OTHERS   2000u
+#define HISTORY_NODES    1000u
 #define HISTORY_TURNS    1000u
-/* The byte limit for each of these three kinds. */
+/* The byte limit for each of these four kinds. */
 #define HISTORY_BYTES (4u << 20)
 
 /* Restarts and moves are also counted in 15-minute slots, which are kept for one day. The counts are needed
@@ -45,11 +46,14 @@ struct event {
 };
 /* Writes the event with two more fields, `timestamp` and `seq`. */
 void event_build(struct build *b, const struct event *event);
+/* True for node_up and node_down, which describe one node's view of another. */
+bool event_is_view_of_a_node(const char *type, size_t len);
 
 /* Child events have a separate ring buffer, so that they do not evict node and operator events. */
 struct history {
     struct history_ring children;
     struct history_ring others;
+    struct history_ring nodes; /* node_up and node_down, from which the lost nodes are derived */
     struct history_ring turns; /* EVENT_CRASHED_TURN */
     struct history_slot slots[HISTORY_SLOTS];
 };

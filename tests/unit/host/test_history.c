@@ -55,7 +55,7 @@ static void child_events_evict_only_older_child_events(void **state)
     (void)state;
     struct history h;
     history_init(&h);
-    add(&h, "node_up", 1, "");
+    add(&h, "operator", 1, "");
     for (uint64_t i = 1; i <= HISTORY_CHILDREN + 5; i++)
         add(&h, "child_migrated", i, "");
     assert_int_equal(h.children.count, HISTORY_CHILDREN);
@@ -63,6 +63,32 @@ static void child_events_evict_only_older_child_events(void **state)
     expect(&h, HISTORY_CHILDREN + 5, "{{timestamp = 8005, seq = 8010, type = \"child_migrated\"}}");
     history_fini(&h);
     assert_int_equal(h.children.bytes, 0);
+}
+
+static void loss_outlasts_other_events_and_nodes_that_come_and_go(void **state)
+{
+    (void)state;
+    struct history h;
+    char pod[64];
+    history_init(&h);
+    add(&h, "node_up", 1, ", node_id = \"old\"");
+    add(&h, "node_down", 2, ", node_id = \"lost\""); /* the later timestamp selects these three below */
+    add(&h, "node_up", 2, ", node_id = \"new\"");
+    add(&h, "node_down", 2, ", node_id = \"old\", reason = \"goodbye\"");
+    for (unsigned i = 0; i <= HISTORY_OTHERS; i++) {
+        snprintf(pod, sizeof pod, ", node_id = \"pod%u\", reason = \"goodbye\"", i);
+        add(&h, "operator", 1, "");
+        add(&h, "node_up", 1, pod);
+        add(&h, "node_down", 1, ", node_id = \"flapping\"");
+        add(&h, "node_up", 1, ", node_id = \"flapping\"");
+        add(&h, "node_down", 1, pod);
+    }
+    assert_true(h.nodes.count <= HISTORY_NODES);
+    expect(&h, 2,
+           "{{timestamp = 2, seq = 7, type = \"node_down\", node_id = \"lost\"}, "
+           "{timestamp = 2, seq = 7, type = \"node_up\", node_id = \"new\"}, "
+           "{timestamp = 2, seq = 7, type = \"node_down\", node_id = \"old\", reason = \"goodbye\"}}");
+    history_fini(&h);
 }
 
 static void large_events_count_by_their_bytes(void **state)
@@ -106,6 +132,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(events_can_be_listed_from_a_given_time),
         cmocka_unit_test(child_events_evict_only_older_child_events),
+        cmocka_unit_test(loss_outlasts_other_events_and_nodes_that_come_and_go),
         cmocka_unit_test(large_events_count_by_their_bytes),
         cmocka_unit_test(any_number_of_restarts_and_moves_is_counted_for_a_day),
     };

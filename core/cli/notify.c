@@ -9,9 +9,10 @@
 #include <sys/un.h>
 #include <unistd.h>
 #include "api/host.h"
+#include "api/values.h"
+#include "base/err.h"
 
-#define LOOK_MS  100u
-#define READY_MS 2000u
+#define LOOK_MS 100u
 
 enum notify_probe { PROBE_IDLE, PROBE_SENT, PROBE_REPLIED };
 
@@ -72,12 +73,39 @@ static void feed_watchdog(struct notify *n, uint64_t now_ms)
     }
 }
 
-static bool has_returned(struct host_shutdown *s)
+static void on_ready(void *ctx, int err, const dz_reader *value)
 {
-    pthread_mutex_lock(&s->lock);
-    bool done = s->script_done;
-    pthread_mutex_unlock(&s->lock);
-    return done;
+    struct notify *n = ctx;
+    (void)value;
+    atomic_store(&n->readiness, err ? PROBE_IDLE : PROBE_REPLIED);
+}
+
+/* Calls a new process "@readiness", which replies when /readyz would succeed. */
+static int await_ready(struct notify *n)
+{
+    struct buf no_args;
+    struct pid pid;
+    buf_init(&no_args);
+    dz_builder *message = dz_builder_new();
+    if (!message)
+        return ERR_NOMEM;
+    dz_builder_nil(message);
+    int err = host_spawn_apart(&n->host->core, &n->worker, "@readiness", RANK_SERVICE, &no_args, &pid);
+    err = err ? err : dz_host_call(n->host, process_of(n->host, pid), message, DZ_FOREVER, on_ready, n);
+    dz_builder_delete(message);
+    return err;
+}
+
+static void report_readiness(struct notify *n)
+{
+    if (atomic_load(&n->readiness) == PROBE_REPLIED) {
+        n->ready = true;
+        send_state(n, "READY=1");
+    } else if (atomic_load(&n->readiness) == PROBE_IDLE) {
+        atomic_store(&n->readiness, PROBE_SENT);
+        if (await_ready(n))
+            atomic_store(&n->readiness, PROBE_IDLE);
+    }
 }
 
 static void send_stopping(struct notify *n)
@@ -94,10 +122,8 @@ static void look(uv_timer_t *timer)
     uint64_t now_ms = uv_now(timer->loop);
     if (host_shutdown_begun(shutdown))
         send_stopping(n);
-    else if (!n->ready && (has_returned(shutdown) || now_ms - n->started_ms > READY_MS)) {
-        n->ready = true;
-        send_state(n, "READY=1");
-    }
+    else if (!n->ready)
+        report_readiness(n);
     feed_watchdog(n, now_ms);
 }
 
@@ -112,7 +138,6 @@ void notify_open(struct notify *n, dz_host *host, uv_loop_t *loop)
     unsetenv("WATCHDOG_USEC");
     unsetenv("WATCHDOG_PID");
     uv_update_time(loop);
-    n->started_ms = uv_now(loop);
     uv_timer_init(loop, &n->timer);
     n->timer.data = n;
     uv_timer_start(&n->timer, look, LOOK_MS, LOOK_MS);

@@ -151,6 +151,15 @@ return function(internals)
     require("dozor.operate.dashboard.server").serve(metrics, dashboard, key, read_key)
   end
 
+  --- Replies to one call as soon as the node is ready, for the service manager (core/cli/notify.c).
+  function internals.readiness()
+    local process = require "dozor.process"
+    local call = process.receive(10000)
+    if not call then return end
+    require("dozor.operate.health.monitor").await_ready()
+    process.reply(call.from, true)
+  end
+
   --- Sends spans to an OpenTelemetry collector.
   function internals.exporter() require("dozor.operate.exporter").run() end
 

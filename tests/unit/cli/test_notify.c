@@ -74,8 +74,8 @@ static void watchdog_is_notified_while_the_host_is_running(void **state)
 {
     struct manager m;
     setenv("WATCHDOG_USEC", "200000", 1);
-    run_under(*state, service, "WATCHDOG=1 WATCHDOG=1", &m);
-    expect_text(m.heard, "READY=1");
+    run_under(*state, service, "READY=1 WATCHDOG=1 WATCHDOG=1", &m);
+    expect_text(m.heard, "READY=1 WATCHDOG=1 WATCHDOG=1");
 }
 
 static void long_running_script_is_reported_ready_after_a_delay(void **state)
@@ -83,6 +83,33 @@ static void long_running_script_is_reported_ready_after_a_delay(void **state)
     struct manager m;
     run_under(*state, "require('dozor').receive('infinity')", "READY=1", &m);
     assert_string_equal(m.heard, " READY=1 STOPPING=1");
+}
+
+static void script_that_states_it_is_not_ready_is_not_reported_ready(void **state)
+{
+    struct manager m;
+    setenv("WATCHDOG_USEC", "200000", 1);
+    run_under(*state, "require('dozor').set_ready(false) require('dozor').supervisor.start { children = {} }",
+              "WATCHDOG=1 WATCHDOG=1 WATCHDOG=1", &m);
+    expect_text(m.heard, "WATCHDOG=1 STOPPING=1");
+    assert_null(strstr(m.heard, "READY=1"));
+}
+
+static void script_is_reported_ready_when_it_says_so(void **state)
+{
+    struct manager m;
+    run_under(*state,
+              "local dozor = require 'dozor'\n"
+              "dozor.set_ready(false) dozor.sleep(300) dozor.set_ready(true) dozor.receive(20000)",
+              "READY=1", &m);
+    assert_string_equal(m.heard, " READY=1 STOPPING=1");
+}
+
+static void waiting_for_readiness_does_not_keep_the_host_running(void **state)
+{
+    struct manager m;
+    run_under(*state, "require('dozor').set_ready(false) require('dozor').sleep(300)", "READY=1", &m);
+    assert_string_equal(m.heard, " STOPPING=1");
 }
 
 int main(void)
@@ -93,6 +120,11 @@ int main(void)
         cmocka_unit_test_setup_teardown(watchdog_is_notified_while_the_host_is_running, setup,
                                         command_teardown),
         cmocka_unit_test_setup_teardown(long_running_script_is_reported_ready_after_a_delay, setup,
+                                        command_teardown),
+        cmocka_unit_test_setup_teardown(script_that_states_it_is_not_ready_is_not_reported_ready, setup,
+                                        command_teardown),
+        cmocka_unit_test_setup_teardown(script_is_reported_ready_when_it_says_so, setup, command_teardown),
+        cmocka_unit_test_setup_teardown(waiting_for_readiness_does_not_keep_the_host_running, setup,
                                         command_teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

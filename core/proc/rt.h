@@ -73,7 +73,7 @@ struct thread {
     void *sched;                /* struct worker */
     void *vm;                   /* struct vm, NULL on the system thread */
     _Atomic uint64_t lua_bytes; /* last measured size of this thread's Lua state; any thread may read it */
-    /* The same without garbage. It is kept up to date only near the limit; see memory_measure. */
+    /* The same without garbage. It is kept up to date only near the limit (vm/vm.c). */
     _Atomic uint64_t lua_live_bytes;
 };
 

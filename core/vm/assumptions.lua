@@ -210,7 +210,7 @@ assume(
   end
 )
 
-assume("memory.c", "after a cycle, gc.estimate is the size of the live objects", function()
+assume("memory.c, vm.c", "after a cycle, gc.estimate is the size of the live objects", function()
   collectgarbage()
   local before, blocks = probe.live_bytes(), { ffi.new "char[4000000]", ffi.new "char[4000000]" }
   table.remove(blocks)

@@ -1,18 +1,13 @@
 #include "vm/memory.h"
 
-#include <lj_gc.h>
+#include <lj_obj.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "sched/sched.h"
-#include "vm/release.h"
 #include "vm/report.h"
 #include "vm/weigh.h"
-
-#define NEAR_LIMIT_PERCENT 80u /* as in the check heap_near_limit (lua/dozor/operate/health/node.lua) */
-/* The pause between two measurements grows with the heap, so that they take a few percent of the time. */
-#define PAUSE_NS_PER_BYTE 60u
 
 void memory_init(struct memory *h, void (*arm)(struct vm *vm))
 {
@@ -124,32 +119,12 @@ static bool request_sleep(struct vm *vm, size_t wanted)
 
 /* --- the live heap --- */
 
-/* Call at the end of a collection. LuaJIT's estimate omits what was allocated during the sweep. */
-static void publish_live(struct vm *vm)
+/* LuaJIT's estimate omits what was allocated during the sweep. */
+void memory_publish_live(struct vm *vm)
 {
     /* relaxed: other threads read these values only for statistics. */
     atomic_store_explicit(&vm->thread->lua_live_bytes, G(vm->L)->gc.estimate, memory_order_relaxed);
     atomic_store_explicit(&vm->thread->lua_bytes, vm->memory.used, memory_order_relaxed);
-}
-
-uint64_t memory_measure(struct vm *vm)
-{
-    struct memory *h = &vm->memory;
-    if (h->cycles_left == 0) {
-        size_t near = h->soft / 100 * NEAR_LIMIT_PERCENT;
-        if (h->used <= near &&
-            atomic_load_explicit(&vm->thread->lua_live_bytes, memory_order_relaxed) <= near)
-            return TIME_FOREVER;
-        if (vm->thread->now_ns < h->measure_ns)
-            return h->measure_ns;
-        /* A cycle that has already begun may have marked objects that are garbage by now. */
-        h->cycles_left = G(vm->L)->gc.state == GCSpause ? 1 : 2;
-    }
-    if (release_collect_step(vm) && vm->idle_finished && --h->cycles_left == 0) {
-        publish_live(vm);
-        h->measure_ns = vm->thread->now_ns + (uint64_t)h->used * PAUSE_NS_PER_BYTE;
-    }
-    return 0;
 }
 
 /* --- the limits --- */
@@ -247,7 +222,7 @@ void memory_relieve(lua_State *L, struct vm *vm)
 {
     struct memory *h = &vm->memory;
     lua_gc(L, LUA_GCCOLLECT, 0);
-    publish_live(vm);
+    memory_publish_live(vm);
     if (h->used > h->soft) /* processes are about to sleep or to end */
         h->measure_ns = 0;
     lua_gc(L, LUA_GCSETSTEPMUL, MEMORY_GC_STEPMUL);

@@ -39,9 +39,8 @@ static inline void memory_note_turn(struct memory *h, const struct proc *p)
  * children to sleep. Above the limit, it ends the process that keeps more than half of it. If there is none,
  * and no child is idle, it ends the process that has allocated the most. */
 void memory_relieve(lua_State *L, struct vm *vm);
-/* Called between turns. While the heap is near its limit, collects garbage from time to time, one step in each
- * call, and updates thread.lua_live_bytes. Returns the time at which the next call is due. */
-uint64_t memory_measure(struct vm *vm);
+/* Updates thread.lua_live_bytes. Call it at the end of a garbage collection cycle. */
+void memory_publish_live(struct vm *vm);
 
 /* Chooses the process to end when a collection has not freed enough. `current` is the running process, or
  * PID_NONE. `alive` is called for each recorded process. Returns PID_NONE if there is no candidate. Has no

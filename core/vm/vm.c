@@ -1,5 +1,6 @@
 #include "vm/vm.h"
 
+#include <lj_gc.h>
 #include <lj_obj.h>
 #include <luajit.h>
 #include <lualib.h>
@@ -33,6 +34,10 @@
  * as LuaJIT's own pace, and on a busy machine other threads need that CPU time. */
 #define IDLE_AFTER_NS 200000000u
 
+#define NEAR_LIMIT_PERCENT 80u /* as in the check heap_near_limit (lua/dozor/operate/health/node.lua) */
+/* The pause between two measurements grows with the heap, so that they take a few percent of the time. */
+#define PAUSE_NS_PER_BYTE 60u
+
 lua_State *vm_main(struct vm *vm)
 {
     return vm->L;
@@ -55,9 +60,31 @@ static uint64_t collect_when_idle(struct vm *vm, uint64_t idle_since_ns)
     return TIME_FOREVER;
 }
 
+/* While the heap is near its limit, collects garbage from time to time, one step in each call, to learn how much
+ * of it is live. Returns the time at which the next call is due. */
+static uint64_t measure_live_heap(struct vm *vm)
+{
+    struct memory *h = &vm->memory;
+    if (h->cycles_left == 0) {
+        size_t near = h->soft / 100 * NEAR_LIMIT_PERCENT;
+        if (h->used <= near &&
+            atomic_load_explicit(&vm->thread->lua_live_bytes, memory_order_relaxed) <= near)
+            return TIME_FOREVER;
+        if (vm->thread->now_ns < h->measure_ns)
+            return h->measure_ns;
+        /* A cycle that has already begun may have marked objects that are garbage by now. */
+        h->cycles_left = G(vm->L)->gc.state == GCSpause ? 1 : 2;
+    }
+    if (release_collect_step(vm) && vm->idle_finished && --h->cycles_left == 0) {
+        memory_publish_live(vm);
+        h->measure_ns = vm->thread->now_ns + (uint64_t)h->used * PAUSE_NS_PER_BYTE;
+    }
+    return 0;
+}
+
 uint64_t vm_idle(struct vm *vm, uint64_t idle_since_ns)
 {
-    uint64_t due_ns = memory_measure(vm);
+    uint64_t due_ns = measure_live_heap(vm);
     return due_ns != TIME_FOREVER ? due_ns : collect_when_idle(vm, idle_since_ns);
 }
 

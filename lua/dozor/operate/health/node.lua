@@ -13,7 +13,7 @@ M.STARTING_MS = 60000 -- a start that takes longer needs a person
 
 local ASSUMED_READY_MS = 2000
 local LONG_MAILBOX, OVERLOADED_MAILBOX = 10000, 100000
-local FULL_HEAP = 0.8 -- of worker_memory_mb; core/vm/memory.c measures the live heap from this size on
+local FULL_HEAP = 0.8 -- of worker_memory_mb; core/vm/vm.c measures the live heap from this size on
 local RENEWAL_MS = 14 * 24 * 3600000
 local NO_POOL_NAME = require("dozor.runtime.pool_names").NONE
 

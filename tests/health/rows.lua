@@ -1,0 +1,703 @@
+--- rows.lua - how to cause each problem of lua/dozor/operate/health/checks.lua, what it looks like, and how to remove it.
+---
+---   row "CODE" or "CODE: VARIANT"   a variant inherits the fields of the code's first row, except `with` and `lasts_ms`
+---   severity, ready    the expected severity, and whether /readyz succeeds on a node that has only this problem
+---   shows              patterns for the problem's subject, cause and command
+---   with               the codes of all other problems that the same cause brings
+---   is_on_peer         only another node is unready, so /readyz must succeed
+---   lasts_ms           the problem must still be there after this time
+---   needs              "nodes" or "postgres" for the world of real.lua; by default that of simulated.lua
+---   cause, cure        functions of the world. The problem's command runs between them, and must succeed; the cure "command" adds nothing
+---   ignores_command    the command would remove the problem, but the row tests another cure
+
+local dozor = require "dozor"
+local test = require "dozor.test"
+local util = require "dozor.runtime.util"
+
+local S = dozor.supervisor
+
+local M = { all = {}, by_name = {}, by_code = {} }
+
+local OVER_A_DAY_MS = 25 * 3600000
+local DEVICE = dozor.address("devices", "d")
+
+local function row(name)
+  return function(fields)
+    local code = name:match "^[%l_]+"
+    local new = util.merge(util.merge({}, M.by_code[code] or {}), { name = name, code = code, with = false, lasts_ms = false })
+    util.merge(new, fields)
+    assert(not M.by_name[name] and (new.needs == nil or new.needs == "nodes" or new.needs == "postgres"), name)
+    table.insert(M.all, new)
+    M.by_name[name] = new
+    M.by_code[code] = M.by_code[code] or new
+  end
+end
+
+local function damage(part) dozor.uv.os_setenv("BROKEN", part) end
+
+local function repair() damage "nothing" end
+
+-- ------------------------------------------------------------------------------------------------------------------- supervisors --
+
+local function plant(max_restarts, backoff)
+  local children = { { id = "pump", behavior = "pump", name = "pump", backoff = backoff } }
+  return { name = "plant", children = children, restart_intensity = { max_restarts = max_restarts, within_ms = 20000 } }
+end
+
+local function start_devices(backoff) S.start_shared { name = "devices", child_template = { behavior = "device", backoff = backoff } } end
+
+local function kill_pump(times, pause_ms)
+  for _ = 1, times do
+    dozor.kill "pump"
+    dozor.sleep(pause_ms or 100)
+  end
+end
+
+local function give_up()
+  S.start(plant(0))
+  kill_pump(1)
+end
+
+local function keep_pump_down()
+  S.start(plant(100, { first_ms = 40000, max_ms = 40000 }))
+  kill_pump(1, 21000) -- the restart has left the supervisor's window
+end
+
+--- The cure of a problem whose cause is over.
+local function leave_alone() end
+
+row "supervisor_failed" {
+  severity = "degraded", ready = false, with = { "no_node_ready" }, lasts_ms = OVER_A_DAY_MS,
+  shows = { "^plant$", "^gave up at ", "^dozor start plant$" },
+  cause = give_up,
+  cure = "command",
+}
+
+row "supervisor_failed: a dismissal lasts until the next failure" {
+  with = { "no_node_ready" },
+  cause = function(w)
+    give_up()
+    w.run("dismiss", "plant")
+    w.await_health()
+    give_up()
+  end,
+  ignores_command = true,
+  cure = function(w) w.run("dismiss", "plant") end,
+}
+
+row "supervisor_stopped" {
+  severity = "info", ready = false,
+  shows = { "^plant$", "^stopped manually", "^dozor start plant$" },
+  cause = function(w)
+    S.start(plant(0))
+    w.run("stop", "plant")
+  end,
+  cure = "command",
+}
+
+row "child_stopped" {
+  severity = "info", ready = true,
+  shows = { "^plant/pump$", "^stopped", "^dozor start plant/pump$" },
+  cause = function(w)
+    S.start(plant(0))
+    w.run("stop", "plant/pump")
+  end,
+  cure = "command",
+}
+
+row "child_restarted" {
+  severity = "info", ready = true,
+  shows = { "^plant$", "1 time in 20 s; 3 more allowed", "^dozor why plant$" },
+  cause = function()
+    S.start(plant(4))
+    kill_pump(1)
+  end,
+  cure = leave_alone,
+}
+
+row "restart_limit_near" {
+  severity = "degraded", ready = true,
+  shows = { "^plant$", "3 times in 20 s; 1 more allowed", "^dozor why plant$" },
+  cause = function()
+    S.start(plant(4))
+    kill_pump(3)
+  end,
+  cure = leave_alone,
+}
+
+row "child_flapping" {
+  severity = "degraded", ready = true,
+  shows = { "^plant/pump$", "^has restarted 5 times .*killed", "^dozor why plant/pump$" },
+  cause = function()
+    S.start(plant(1))
+    kill_pump(5, 21000) -- too slowly for the supervisor to give up
+  end,
+  cure = function() dozor.sleep(30000) end,
+}
+
+row "children_down" {
+  severity = "degraded", ready = true,
+  shows = { "^plant$", "^1 restarting: killed", "^dozor why plant/pump$" },
+  cause = function()
+    start_devices()
+    keep_pump_down()
+  end,
+  cure = leave_alone,
+}
+
+row "no_child_running" {
+  severity = "down", ready = true, with = { "children_down" },
+  shows = { "^cluster$", "^no child is running$", "^dozor why plant/pump$" },
+  cause = keep_pump_down,
+  cure = leave_alone,
+}
+
+row "tree_down" {
+  severity = "degraded", ready = true,
+  shows = { "^plant$", "out of order", "^dozor why plant$" },
+  cause = function()
+    start_devices()
+    S.start_shared(util.merge(plant(0), { strategy = "one_for_all" }))
+    damage "init"
+    kill_pump(1)
+  end,
+  cure = repair,
+}
+
+row "start_failing" {
+  severity = "degraded", ready = true,
+  shows = { "^devices/d$", "^its start has failed .*out of order", "^dozor why devices/d$" },
+  cause = function()
+    start_devices()
+    damage "init"
+    for _ = 1, 2 do test.raises("out of order", dozor.call, DEVICE, {}) end
+  end,
+  cure = function(w)
+    repair()
+    w.await(function() dozor.call(DEVICE, {}) end)
+  end,
+}
+
+row "calls_crashing" {
+  severity = "degraded", ready = true,
+  shows = { "^device$", "^has crashed in a call 5 times .*out of order", "^dozor logs crashed$" },
+  cause = function()
+    start_devices()
+    damage "call"
+    for i = 1, 5 do test.raises("out of order", dozor.call, dozor.address("devices", "d" .. i), {}) end
+  end,
+  cure = repair,
+}
+
+row "supervisor_conflict" {
+  severity = "degraded", ready = true, needs = "postgres",
+  shows = { "^a$", "devices", "^dozor logs" },
+  cause = function(w)
+    w.start("b", "join() share()")
+    w.start("a", "share() join(B)", "--store", "memory")
+  end,
+  cure = function(w) w.start("a", "join(B)") end,
+}
+
+-- ------------------------------------------------------------------------------------------------------------------------- nodes --
+
+local function become_ready() dozor.set_ready(true) end
+
+row "node_starting" {
+  severity = "info", ready = false, lasts_ms = 50000,
+  shows = { "^local", "^is not ready: warming up$", "^dozor logs$" },
+  cause = function() dozor.set_ready(false, "warming up") end,
+  cure = become_ready,
+}
+
+row "node_not_ready" {
+  severity = "degraded", ready = false, with = { "no_node_ready" },
+  shows = { "^local", "^is not ready: warming up$", "^dozor logs$" },
+  cause = function()
+    dozor.set_ready(false, "warming up")
+    dozor.sleep(60000)
+  end,
+  cure = become_ready,
+}
+
+row "node_not_ready: the service is not down while another node is ready" {
+  shows = { "^node%-1$", "^is not ready: no cache$", "^dozor logs$" },
+  cause = function()
+    test.start_node()
+    dozor.set_ready(true)
+    dozor.set_ready(false, "no cache")
+  end,
+}
+
+row "no_node_ready" {
+  severity = "down", ready = true, with = { "node_not_ready" },
+  shows = { "^cluster$", "^no node is ready$", "^dozor logs$" },
+  cause = function()
+    dozor.set_ready(true)
+    dozor.set_ready(false)
+  end,
+  cure = become_ready,
+}
+
+row "node_draining" {
+  severity = "info", ready = false,
+  shows = { "^node%-1$", "^is draining", "^dozor undrain node%-1$" },
+  cause = function(w)
+    test.start_node()
+    w.run("drain", "node-1")
+  end,
+  cure = "command",
+}
+
+row "node_draining: the other node stays ready" {
+  is_on_peer = true,
+  shows = { "^node%-2$", "^is draining", "^dozor undrain node%-2$" },
+  cause = function(w) w.run("drain", test.start_node()) end,
+}
+
+row "node_lost" {
+  severity = "degraded", ready = true, lasts_ms = OVER_A_DAY_MS,
+  shows = { "^node%-2$", "^lost at ", "^dozor nodes forget node%-2$" },
+  cause = function() test.crash_node(test.start_node()) end,
+  cure = "command",
+}
+
+row "node_lost: it returns" { ignores_command = true, cure = function() test.start_node() end }
+
+row "node_not_responding" {
+  severity = "degraded", ready = true, needs = "nodes",
+  shows = { "^b$", "^is not responding", "^dozor nodes$" },
+  cause = function(w)
+    w.start("a", "join()")
+    w.start("b", "join(A)")
+    w.await_health()
+    w.b.handle:kill "sigstop"
+    w.await(w.check_promptness)
+  end,
+  cure = function(w) w.b.handle:kill "sigcont" end,
+}
+
+row "nodes_missing" {
+  severity = "degraded", ready = true, needs = "nodes",
+  shows = { "^cluster$", "^has 1 of the 2 expected nodes$", "^dozor nodes$" },
+  cause = function(w) w.start("a", "join()", "--expect-nodes", "2") end,
+  cure = function(w) w.start("b", "join(A)") end,
+}
+
+row "node_not_joined" {
+  severity = "degraded", ready = false, needs = "nodes",
+  shows = { "^a$", "no seed node has been reached", "^dozor logs$" },
+  cause = function(w) w.start("a", "join(B)") end,
+  cure = function(w) w.start("b", "join()") end,
+}
+
+row "node_stopping" {
+  severity = "info", ready = false, needs = "nodes",
+  shows = { "^a$", "^is shutting down$", "^dozor nodes$" },
+  cause = function(w)
+    w.start("b", "join()")
+    w.start("a", "join(B)", "--shutdown-delay-ms", "200000")
+    w.a.handle:kill "sigterm"
+  end,
+  cure = function(w) w.start("a", "join(B)") end,
+}
+
+local function start_with_tariff(w, name, cents)
+  w.shell('mkdir -p -m 700 "$1"', name)
+  w.write(name .. "/tariff.lua", ("return { init = function() return %d end }"):format(cents))
+  local script = 'join(A) dozor.supervisor.start_shared { name = "prices", child_template = { behavior = "tariff" } }'
+  w.start(name, script, "--behaviors", name)
+end
+
+row "code_differs" {
+  severity = "info", ready = true, needs = "postgres",
+  shows = { "^tariff$", "on a, and another on b$", "^dozor reload tariff$" },
+  cause = function(w)
+    start_with_tariff(w, "a", 1000)
+    start_with_tariff(w, "b", 2000)
+  end,
+  cure = function(w) start_with_tariff(w, "b", 1000) end,
+}
+
+--- Only `openssl ca` can issue a certificate that is near the end of a long life.
+local function issue_certificate(w, days)
+  w.write("ca.cnf", "[own]\ndatabase = index\nserial = serial\ncopy_extensions = copy\n[any]\ncommonName = supplied\n")
+  w.write("index", "")
+  w.shell([[new="openssl req -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
+    [ -f ca.pem ] || $new -x509 -days 900 -subj /CN=authority -keyout ca.key -out ca.pem
+    [ -f a.csr ] || $new -subj /CN=a -addext subjectAltName=DNS:a,IP:127.0.0.1 -keyout a.key -out a.csr
+    openssl ca -batch -config ca.cnf -name own -policy any -md sha256 -rand_serial -outdir . -cert ca.pem -keyfile ca.key \
+      -startdate 20200101000000Z -days "$1" -in a.csr -out new.pem
+    mv new.pem a.pem]], days)
+end
+
+row "certificate_expiring" {
+  severity = "degraded", ready = true, needs = "nodes",
+  shows = { "^a$", "expires in .*a%.pem", "^dozor logs certificate$" },
+  cause = function(w)
+    issue_certificate(w, "14")
+    w.start("a", 'join(nil, { cert = "a.pem", key = "a.key", ca = "ca.pem" })')
+  end,
+  cure = function(w) issue_certificate(w, "365") end,
+}
+
+-- --------------------------------------------------------------------------------------------------------- workers and processes --
+
+local function block_worker(w, max_turn_ms)
+  w.shell "mkfifo gate"
+  w.start("a", [[join()
+    local child = { id = "pump", behavior = "pump", name = "pump", restart = "temporary" }
+    dozor.supervisor.start { name = "plant", children = { child } }
+    dozor.cast("pump", "gate")]], "--max-turn-ms", max_turn_ms)
+end
+
+row "worker_blocked" {
+  severity = "degraded", ready = true, needs = "nodes",
+  shows = { "^plant/pump$", "^has been blocking a worker on a ", "^dozor dump$" },
+  cause = function(w) block_worker(w, "600000") end,
+  cure = function(w) w.shell ": >gate" end,
+}
+
+row "worker_lost" {
+  severity = "degraded", ready = true, needs = "nodes",
+  shows = { "^a$", "^abandoned 1 stuck worker.*plant/pump", "^dozor logs worker$" },
+  cause = function(w) block_worker(w, "3000") end,
+  cure = function(w) w.start("a", "join()") end,
+}
+
+row "heap_near_limit" {
+  severity = "degraded", ready = true, needs = "nodes",
+  shows = { "^a$", "32", "^dozor ps" },
+  cause = function(w)
+    w.start("a", [[join()
+      dozor.spawn(function()
+        local hoard = {}
+        repeat
+          table.insert(hoard, ("x"):rep(200000) .. #hoard)
+          collectgarbage()
+        until collectgarbage "count" > 28 * 1024
+        dozor.sleep "infinity"
+        return hoard
+      end, {}, { name = "hoarder" })]], "--worker-memory-mb", "32")
+  end,
+  cure = function(w) w.run("kill", "hoarder") end,
+}
+
+row "server_full" {
+  severity = "degraded", ready = true, needs = "nodes",
+  shows = { "^a$", "max_connections has been reached; 1 connection is open", "^dozor ps$" },
+  cause = function(w)
+    w.start("a", [[join() dozor.behaviors.register("quiet", { init = function() return {} end })
+      dozor.spawn("tcp_server", { { host = "127.0.0.1", port = PORT, behavior = "quiet", max_connections = 1 } })]])
+    w.client = dozor.uv.new_tcp()
+    w.client:connect("127.0.0.1", w.port + 3, function() end)
+  end,
+  cure = function(w) w.client:close() end,
+}
+
+row "mailbox_long" {
+  severity = "info", ready = true,
+  shows = { "^sink$", "^10,000 messages waiting$", "^dozor ps$" },
+  cause = function()
+    dozor.spawn(function() dozor.sleep "infinity" end, {}, { name = "sink" })
+    for i = 1, 10000 do dozor.send("sink", i) end
+  end,
+  cure = function() dozor.kill "sink" end,
+}
+
+row "process_overloaded" {
+  severity = "degraded", ready = true,
+  shows = { "^devices/d$", "^is overloaded", "^dozor ps$" },
+  cause = function(w)
+    start_devices()
+    for _ = 1, 50 do
+      dozor.spawn(function()
+        while not w.is_calm do
+          pcall(dozor.call, DEVICE, { sleep_ms = 20 }, 400)
+          dozor.sleep(10)
+        end
+      end)
+    end
+  end,
+  cure = function(w) w.is_calm = true end,
+}
+
+-- ---------------------------------------------------------------------------------------------- messages, alarms and saved state --
+
+local function send_failing_message(retry_ms)
+  start_devices { first_ms = retry_ms, max_ms = retry_ms }
+  damage "cast"
+  dozor.enqueue(DEVICE, {})
+end
+
+row "message_retrying" {
+  severity = "info", ready = true,
+  shows = { "^devices/d$", "out of order", "^dozor queue ls devices/d$" },
+  cause = function() send_failing_message(15000) end,
+  cure = repair,
+}
+
+row "message_retrying: a slow second attempt is still the first retry" {
+  lasts_ms = 20000,
+  shows = { "^devices/d$", "^a message ", "^dozor queue ls devices/d$" },
+  cause = function()
+    send_failing_message(2000)
+    dozor.sleep(1000)
+    damage "slow cast"
+    dozor.sleep(10000)
+  end,
+}
+
+row "messages_stuck" {
+  severity = "degraded", ready = true,
+  shows = { "^devices/d$", "2 times.*out of order", "^dozor queue ls devices/d$" },
+  cause = function() send_failing_message(12000) end,
+  cure = repair,
+}
+
+row "messages_stuck: the handler does not return" {
+  shows = { "^devices/d$", "^a message has waited for ", "^dozor queue ls devices/d$" },
+  cause = function()
+    start_devices()
+    damage "slow cast"
+    dozor.enqueue(DEVICE, {})
+    dozor.sleep(60000)
+  end,
+}
+
+row "alarms_failing" {
+  severity = "degraded", ready = true,
+  shows = { "^devices/d$", "^alarm ring has failed .*out of order", "^dozor why devices/d$" },
+  cause = function()
+    start_devices()
+    damage "alarm"
+    dozor.call(DEVICE, { alarm_ms = 0 })
+  end,
+  cure = repair,
+}
+
+row "alarms_overdue" {
+  severity = "degraded", ready = true,
+  shows = { "^devices/d$", "no node runs its supervisor", "^dozor state show devices/d$" },
+  cause = function()
+    start_devices()
+    dozor.call(DEVICE, { alarm_ms = 1000 })
+    S.stop "devices"
+  end,
+  cure = function() start_devices() end,
+}
+
+row "record_near_limit" {
+  severity = "degraded", ready = true, lasts_ms = OVER_A_DAY_MS,
+  shows = { "^devices/d$", "the limit is 1 MiB", "^dozor state show devices/d$" },
+  cause = function()
+    start_devices()
+    dozor.call(DEVICE, { bytes = 950000 })
+  end,
+  cure = function() dozor.call(DEVICE, { bytes = 10 }) end,
+}
+
+-- --------------------------------------------------------------------------------------------------------------------- workflows --
+
+local function start_jobs(count, input)
+  S.start_shared { name = "jobs", child_template = { behavior = "job" } }
+  damage "job"
+  for i = 1, count do dozor.ref("jobs", "j" .. i):start(input) end
+end
+
+row "workflows_stuck" {
+  severity = "degraded", ready = true,
+  shows = { "^jobs/j1$", "^the workflow is stuck .*out of order", "^dozor why jobs/j1$" },
+  cause = function() start_jobs(1, {}) end,
+  cure = repair,
+}
+
+row "workflow_steps_failing" {
+  severity = "degraded", ready = true, lasts_ms = OVER_A_DAY_MS,
+  shows = { "^jobs$", "^3 workflows have failed.*out of order", "^dozor workflows$" },
+  cause = function() start_jobs(3, { attempts = 1 }) end,
+  cure = function(w)
+    repair()
+    w.run("workflows", "retry", "jobs", "--failed")
+  end,
+}
+
+row "workflow_steps_failing: the workflows catch the error" {
+  shows = { "^jobs$", "^the last 10 attempts of the step work have failed$", "^dozor workflows$" },
+  cause = function() start_jobs(10, { compensates = true }) end,
+  cure = function()
+    repair()
+    dozor.ref("jobs", "next"):start {}
+  end,
+}
+
+row "workflows_failed" {
+  severity = "info", ready = true,
+  shows = { "^jobs$", "^5 workflows have failed.*sold_out", "^dozor workflows$" },
+  cause = function() start_jobs(5, { rejects = true }) end,
+  cure = function()
+    for i = 1, 5 do S.forget_child("jobs", "j" .. i) end
+  end,
+}
+
+row "workflow_child_lost" {
+  severity = "degraded", ready = true,
+  shows = { "^jobs/j1$", "has no unfinished record", "^dozor why jobs/j1$" },
+  cause = function(w)
+    start_jobs(1, { has_child = true })
+    w.await(function() assert(dozor.count "jobs" == 2) end)
+    for _, job in ipairs((dozor.query "jobs")) do
+      if job.id ~= "j1" then S.forget_child("jobs", job.id) end
+    end
+  end,
+  cure = function() S.forget_child("jobs", "j1") end,
+}
+
+-- -------------------------------------------------------------------------------------------------------------------- PostgreSQL --
+
+local DISCONNECT = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = '$ROLE'"
+
+--- The script of a node that keeps saving. Only a failed commit shows that the store is locked or unavailable.
+local WRITER = [[join() share()
+  local function save(bytes) dozor.call(dozor.address("devices", "d"), { bytes = bytes }, "infinity") end
+  save(1)
+  dozor.spawn(function()
+    for bytes = 2, math.huge do
+      pcall(save, bytes)
+      dozor.sleep(200)
+    end
+  end)]]
+
+--- Returns a cause that starts a healthy node, and then runs the statements.
+local function after_start(...)
+  local statements = { ... }
+  return function(w)
+    w.start("a", WRITER)
+    w.await_health()
+    w.sql(unpack(statements))
+  end
+end
+
+local function sql(statement)
+  return function(w) w.sql(statement) end
+end
+
+row "store_unavailable" {
+  severity = "degraded", ready = false, needs = "postgres", with = { "lease_invalid", "no_node_ready" },
+  shows = { "^a$", "^cannot save state: ", "^dozor logs store_unavailable$" },
+  cause = after_start("ALTER ROLE $ROLE NOLOGIN", DISCONNECT),
+  cure = sql "ALTER ROLE $ROLE LOGIN",
+}
+
+row "lease_invalid" {
+  severity = "degraded", ready = false, needs = "postgres", with = { "store_unavailable", "no_node_ready" },
+  shows = { "^a$", "lease", "^dozor logs lease$" },
+  cause = function(w)
+    w.freeze = w.add_proxy()
+    w.start("a", WRITER)
+    w.await(function() -- each measurement comes before the node has noticed the outage
+      w.freeze(false)
+      w.await_health()
+      w.freeze(true)
+      w.check_promptness()
+    end)
+  end,
+  cure = function(w)
+    w.await(w.check_promptness)
+    w.freeze(false)
+  end,
+}
+
+row "store_locked" {
+  severity = "degraded", ready = true, needs = "postgres",
+  shows = { "^store$", "on dozor_record by session %d+", "^dozor logs store$" },
+  cause = function(w)
+    w.start("a", WRITER)
+    w.sql("BEGIN", "SELECT FROM dozor_record WHERE key = 'devices/d' FOR UPDATE")
+  end,
+  cure = sql "COMMIT",
+}
+
+row "snapshot_old" {
+  severity = "info", ready = true, needs = "postgres",
+  shows = { "^store$", "has kept an old snapshot open", "^psql " },
+  cause = after_start( -- with this many dead rows, a snapshot is old after 5 s
+    "ALTER TABLE dozor_record SET (autovacuum_enabled = false)",
+    "BEGIN", "INSERT INTO dozor_record (key, token) SELECT int4send(n), 0 FROM generate_series(1, 12000) n",
+    "SELECT pg_stat_force_next_flush()", "ROLLBACK",
+    "BEGIN ISOLATION LEVEL REPEATABLE READ", "SELECT 1"
+  ),
+  cure = sql "COMMIT",
+}
+
+row "store_login_failing" {
+  severity = "degraded", ready = true, needs = "postgres",
+  shows = { "^a$", "not permitted to log in", "^dozor logs connections$" },
+  cause = after_start "ALTER ROLE $ROLE NOLOGIN",
+  cure = sql "ALTER ROLE $ROLE LOGIN",
+}
+
+row "scan_failing" {
+  severity = "degraded", ready = false, needs = "postgres", with = { "check_failed", "no_node_ready" },
+  shows = { "^a$", "^cannot scan the store .*retry_at", "^dozor logs scan$" },
+  cause = function(w)
+    w.start("a", "join() share()")
+    w.await_health()
+    w.sql "ALTER TABLE dozor_message RENAME retry_at TO other"
+  end,
+  cure = sql "ALTER TABLE dozor_message RENAME other TO retry_at",
+}
+
+row "check_failed" {
+  severity = "degraded", ready = true, needs = "postgres",
+  shows = { "^a$", "^cannot check records: .*flag", "^dozor logs$" },
+  cause = after_start "ALTER TABLE dozor_record RENAME flag TO other",
+  cure = sql "ALTER TABLE dozor_record RENAME other TO flag",
+}
+
+row "stores_differ" {
+  severity = "degraded", ready = true, needs = "postgres", with = { "stores_differ", "lease_invalid" }, is_on_peer = true,
+  shows = { "^[ab]$", "^does not use the same store as ", "^dozor logs store$" },
+  cause = function(w)
+    w.start("a", "join() share()")
+    w.start("b", "join(A) dozor.spawn(share)", "--store-prefix", "other")
+  end,
+  cure = function(w) w.start("b", "join(A) share()") end,
+}
+
+local CLOCK = "CREATE OR REPLACE FUNCTION public.now() RETURNS timestamptz STABLE LANGUAGE sql AS $$ SELECT pg_catalog.now() + '%d s' $$"
+
+row "clock_skew" {
+  severity = "degraded", ready = true, needs = "postgres",
+  shows = { "^a$", "^its clock is .* behind the database's$", "^dozor logs clock$" },
+  cause = function(w)
+    w.sql(CLOCK:format(10), "ALTER ROLE $ROLE SET search_path = public, pg_catalog")
+    w.start("a", "join() share()")
+  end,
+  cure = sql(CLOCK:format(0)),
+}
+
+local function start_statement(w, statement)
+  w.start("a", ([[join()
+    local db = dozor.spawn("postgres", { { url = URL, size = 1, timeout_ms = 200000 } }, { name = "db" })
+    dozor.spawn(function() pcall(dozor.behaviors.get("postgres").query, db, %q) end)]]):format(statement), "--store", "memory")
+end
+
+row "sql_slow" {
+  severity = "info", ready = true, needs = "postgres",
+  shows = { "^db$", "pg_sleep", "^dozor why db %-%-node a$" },
+  cause = function(w) start_statement(w, "SELECT pg_sleep(200)") end,
+  cure = sql(DISCONNECT),
+}
+
+row "sql_blocked" {
+  severity = "degraded", ready = true, needs = "postgres",
+  shows = { "^db$", "waiting for a lock", "^dozor why db %-%-node a$" },
+  cause = function(w)
+    w.sql "SELECT pg_advisory_lock(1)"
+    start_statement(w, "SELECT pg_advisory_xact_lock(1)")
+  end,
+  cure = sql "SELECT pg_advisory_unlock(1)",
+}
+
+return M

@@ -1,0 +1,34 @@
+--- simulated.lua - plays the row whose name is in the variable ROW under `dozor test`. A node remembers its events, so each row
+--- needs a new program.
+
+local rows = require "rows"
+local serve = require "dozor.operate.serve"
+local test = require "dozor.test"
+local text = require "dozor.operate.text"
+local views = require "views"
+
+local world = { await = views.waiter(2000, 30000) }
+
+function world.get(path) return test.request("dashboard", "GET " .. path, { args = { { key = "key" } } }) end
+
+--- Runs the node's side of a command. Returns its exit code and its output.
+function world.command(command, ...)
+  local client, output = { command = command, words = {}, options = {}, silent = {}, audit = function() end }, {}
+  for _, word in ipairs { ... } do
+    if word:find "^%-%-" then client.options[word:sub(3)] = true else table.insert(client.words, word) end
+  end
+  function client.out(...) table.insert(output, text.format(...)) end
+  function client.json(value) client.out(text.json(value)) end
+  client.err = client.out
+  return serve.run(client), table.concat(output)
+end
+
+function world.prepare() world.await_health() end
+
+local row = rows.by_name[os.getenv "ROW"]
+
+test(row.name, function()
+  test.expect_crash "out of order"
+  local ok, err = pcall(views.play, world, row)
+  if not ok then error(("%s\n%s"):format(serve.error_text(err), select(2, world.command "status")), 0) end
+end)

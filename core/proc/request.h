@@ -62,7 +62,7 @@ enum request {
     REQ_UNSUBSCRIBE, /* nil -> nil */
     REQ_HISTORY,     /* { types = list or nil, since = ms since 1970 } -> the stored events;
                       * { counts = true, since } -> restarts and moves per quarter of an hour */
-    REQ_ROOT_ENDED,  /* NOTICE: [{ path, named, at, reason, gave_up, again }, spec or nil];
+    REQ_ROOT_ENDED,  /* NOTICE: [{ path, named, at, reason, gave_up, again, is_dynamic }, spec or nil];
                       * from another node's hub: that record alone -> nil */
     /* nil -> list of the records of ended root supervisors (host/ended_roots.h); path -> that root's spec, or
      * nil */

@@ -577,8 +577,9 @@ void info_report_end(struct thread *t, struct supervisor *s, const struct sup_ex
     buf_init(&buf);
     build_init(&b, &buf);
     build_array(&b, 2);
-    build_map(&b, 6);
+    build_map(&b, 7);
     build_kint(&b, "at", (int64_t)rt_wall_ms(t->rt));
+    build_kbool(&b, "is_dynamic", s->is_dynamic);
     build_kbool(&b, "named", spec->name != NULL);
     build_kbool(&b, "again", again);
     put_path(&b, &s->path, NULL);

@@ -28,11 +28,11 @@ static int spawn_with_spec(lua_State *L, struct pid coordinator, uint32_t flags)
     return start_on_this_worker(L, m);
 }
 
-/* spawn_supervisor(spec), then result() -> the supervisor's pid */
+/* spawn_supervisor(spec, is_dynamic), then result() -> the supervisor's pid */
 static int spawn_supervisor(lua_State *L)
 {
     vm_check_wait(L, "supervisor.start");
-    return spawn_with_spec(L, PID_NONE, 0);
+    return spawn_with_spec(L, PID_NONE, lua_toboolean(L, 2) ? SPAWN_DYNAMIC : 0);
 }
 
 /* spawn_local_supervisor(spec, coordinator, "units" | "tree"), then result() -> pid; see sup/units.h */

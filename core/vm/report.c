@@ -256,8 +256,9 @@ static void store_event(struct vm *vm, const struct proc *p, const struct log_fi
         return;
     buf_init(&buf);
     build_init(&b, &buf);
-    build_map(&b, 2 + (uint32_t)count);
+    build_map(&b, 3 + (uint32_t)count);
     build_kstring(&b, "type", "process_crashed");
+    build_kint(&b, "handled", p->handled);
     build_key(&b, "pid");
     build_pid_of(&b, &rt->nodes, p->pid);
     for (size_t i = 0; i < count; i++) {

@@ -147,11 +147,13 @@ function M.start(spec, args)
     errors.raise("name_taken", text, { name = global })
   end
   if core.is_clustered() then require("dozor.failover.caller.expected_nodes").await(spec) end
-  core.spawn_supervisor(spec)
+  core.spawn_supervisor(spec, not global and core.own_path() ~= nil)
   local ok, reply = pcall(core.result)
   local is_taken = not ok and reply.code == "name_taken" and reply.name == global
   if is_taken and core.node_of(reply.owner) ~= core.node() then
-    reply.message = reply.message .. "; to run one supervisor on several nodes, use supervisor.start_shared"
+    reply.message = reply.message
+      .. "; to run one supervisor on several nodes, use supervisor.start_shared"
+      .. ", and for one on each node, omit the name"
   end
   if not ok then raise(reply) end
   return reply

@@ -165,7 +165,7 @@ row "tree_down" {
 }
 
 row "start_failing" {
-  severity = "degraded", ready = true,
+  severity = "degraded", ready = true, lasts_ms = OVER_A_DAY_MS,
   shows = { "^devices/d$", "^its start has failed .*out of order", "^dozor why devices/d$" },
   cause = function()
     start_devices()
@@ -187,6 +187,64 @@ row "calls_crashing" {
     for i = 1, 5 do test.raises("out of order", dozor.call, dozor.address("devices", "d" .. i), {}) end
   end,
   cure = repair,
+}
+
+row "calls_crashing: slowly, but each one" {
+  cause = function()
+    start_devices()
+    damage "call"
+    for i = 1, 5 do
+      dozor.sleep(16000)
+      test.raises("out of order", dozor.call, dozor.address("devices", "d" .. i), {})
+    end
+  end,
+  cure = function() dozor.sleep(3 * 16000) end,
+}
+
+row "calls_crashing: by exits" {
+  shows = { "^devices$", "^its children have exited 5 times .*unplugged", "^dozor why devices$" },
+  cause = function()
+    start_devices()
+    for i = 1, 5 do test.raises("unplugged", dozor.call, dozor.address("devices", "d" .. i), { exit = "unplugged" }) end
+  end,
+}
+
+row "child_flapping: one bad entity, but not a busy one with rare crashes" {
+  shows = { "^devices/d$", "^has restarted 5 times .*out of order", "^dozor why devices/d$" },
+  cause = function()
+    local busy = dozor.address("devices", "busy")
+    start_devices()
+    for _ = 1, 5 do
+      dozor.sleep(6000)
+      for _ = 1, 500 do dozor.call(busy, {}) end
+      damage "call"
+      for _, address in ipairs { busy, DEVICE } do test.raises("out of order", dozor.call, address, {}) end
+      repair()
+    end
+  end,
+}
+
+row "children_down: an entity's helper leaves the node ready" {
+  shows = { "^sup_", "^gave up at ", "^dozor start " },
+  cause = function()
+    local helper = plant(0)
+    helper.name = nil
+    start_devices()
+    dozor.call(DEVICE, { helper = helper })
+    kill_pump(1)
+  end,
+  ignores_command = true,
+  cure = function(w) w.run("dismiss", require("dozor.operate.queries").readiness().missed_roots[1].path) end,
+}
+
+row "handler_stuck" {
+  severity = "degraded", ready = true,
+  shows = { "^devices/d$", "^has been in handle_call for .* waiting$", "^dozor why devices/d$" },
+  cause = function()
+    start_devices()
+    for _ = 1, 5 do test.raises("timeout", dozor.call, DEVICE, { sleep_ms = "infinity" }) end
+  end,
+  cure = function(w) w.run("kill", "devices/d") end,
 }
 
 row "supervisor_conflict" {

@@ -628,7 +628,8 @@ function core.next_setting(after, applied) end
 
 ---Starts a supervisor. Parks until its children have started; the result is its pid.
 ---@param spec table prepared by runtime/spec.lua
-function core.spawn_supervisor(spec) end
+---@param is_dynamic? boolean the supervisor is only a helper of a child, so the node can serve without it
+function core.spawn_supervisor(spec, is_dynamic) end
 
 ---Like `spawn_supervisor`, for the local supervisor of a shared supervisor (core/sup/units.h).
 ---@param spec table

@@ -358,7 +358,7 @@ function M.text(node_id, plain)
     "dozor_fullest_mailbox_messages",
     "gauge",
     "Messages waiting in the fullest mailbox.",
-    { { facts.fullest and facts.fullest.mailbox or 0 } }
+    { { facts.backlogs[1] and facts.backlogs[1].mailbox or 0 } }
   )
   add(
     "dozor_messages_received",

@@ -4,6 +4,7 @@ local core = require "dozor.core"
 local alarms = require "dozor.operate.alarms"
 local child_path = require("dozor.runtime.path").join
 local coordinator = require "dozor.failover.caller.coordinator"
+local deadlock = require "dozor.runtime.deadlock"
 local escape = require("dozor.runtime.path").escape
 local find = require "dozor.operate.find"
 local flagged = require "dozor.operate.flagged"
@@ -239,13 +240,18 @@ end
 
 local function is_forgotten(event) return settings.get("forgotten " .. event.node_id) == event.timestamp end
 
---- Lists the nodes that this node has lost, and that have neither returned nor been forgotten.
+--- Lists the nodes that this node has lost, and that have neither returned nor been forgotten. One that
+--- has been replaced is listed for a day.
 local function lost_nodes()
   local list = losses.find(history { "node_up", "node_down" }, is_forgotten)
+  local reported = {}
   for _, loss in ipairs(list) do
-    loss.moved, loss.moved_ms, loss.more = moved_from(loss.node, loss.at)
+    if not loss.is_replaced or loss.at > core.wall_ms() - DAY_MS then
+      loss.moved, loss.moved_ms, loss.more = moved_from(loss.node, loss.at)
+      table.insert(reported, loss)
+    end
   end
-  return list
+  return reported
 end
 
 --- Returns how many nodes the cluster lacks, as far as this node knows.
@@ -415,6 +421,7 @@ end
 
 local RECURRENCE_MS = 1800000 -- how far back restarts and crashes are read
 
+local FEW_MESSAGES = 10
 local IS_OPERATION = util.set_of { "handle_call", "handle_cast", "an alarm" }
 
 --- A supervisor or an operator has stopped a child whose reason is "shutdown".
@@ -422,32 +429,44 @@ local function restarted_child(event) return event.reason ~= "shutdown" and even
 
 local function crashed_behavior(event) return event["in"] == "handle_call" and event.behavior end
 
---- Returns the recent restarts by child, and the crashed calls by behaviour.
+--- Returns the recent restarts by child, and the crashed calls by behaviour. `exits` has the restarts without
+--- a crash report, by root supervisor.
 local function read_recurrences()
-  local since, has_crashed_in_operation = core.wall_ms() - RECURRENCE_MS, {}
+  local since, crash_of = core.wall_ms() - RECURRENCE_MS, {}
   local crashes, restarts = history({ "process_crashed" }, since), history({ "child_restarted" }, since)
   for _, crash in ipairs(crashes) do
-    has_crashed_in_operation[crash.pid] = IS_OPERATION[crash["in"]]
+    crash.path = crash.child
+    crash_of[crash.pid] = crash
   end
   for _, restart in ipairs(restarts) do
-    restart.is_from_operation = has_crashed_in_operation[restart.ended]
+    local crash = crash_of[restart.ended]
+    restart.follows_work = crash and IS_OPERATION[crash["in"]] and crash.handled > FEW_MESSAGES
+  end
+  local function root_of_exit(event)
+    return restarted_child(event) and not crash_of[event.ended] and event.path:match "^[^/]*"
   end
   return {
     restarts = recurrence.group(restarts, restarted_child),
     crashed_calls = recurrence.group(crashes, crashed_behavior),
+    exits = recurrence.group(restarts, root_of_exit),
   }
 end
 
---- Returns the process with the longest mailbox. Only a local supervisor is asked for its path.
-local function fullest_mailbox()
-  local fullest
-  for _, info in ipairs(rank({ by = "mailbox", limit = 1 }).list) do
-    if not fullest or info.score > fullest.score then fullest = info end
+local BACKLOGS = 10
+
+--- Returns the processes with the longest mailboxes, longest first, and what each is doing.
+local function longest_backlogs()
+  local list = {}
+  for _, info in ipairs(rank({ by = "mailbox", limit = BACKLOGS }).list) do
+    if info.mailbox > 0 then table.insert(list, info) end
   end
-  if fullest and fullest.supervisor and core.alive_local(fullest.supervisor) then
-    name_children { fullest }
-  end
-  return fullest
+  table.sort(list, function(a, b) return a.mailbox > b.mailbox end)
+  list = util.first(list, BACKLOGS)
+  nodes.at_once(list, function(info)
+    info.activity = deadlock.activity(info.pid, nil, NAME_MS)
+    info.child = info.activity and info.activity.path
+  end, NAME_MS)
+  return list
 end
 
 --- Returns the worker with the largest live heap, or nil if there is no limit.
@@ -486,7 +505,7 @@ function M.local_summary()
   elseif has_coordinator and not found.coordinator.lease then
     found.local_failure = "cannot check its lease: the coordinator is not responding"
   end
-  found.fullest = fullest_mailbox()
+  found.backlogs = longest_backlogs()
   found.overloads = history({ "child_overloaded" }, core.wall_ms() - OVERLOAD_MS)
   local types = { "process_crashed", "child_restarted" }
   util.merge(found, cached("recurrences", types, function() return true end, read_recurrences))

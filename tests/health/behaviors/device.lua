@@ -16,6 +16,8 @@ end
 function M.handle_call(request, state)
   use "call"
   if request.alarm_ms then dozor.set_alarm("ring", request.alarm_ms) end
+  if request.exit then dozor.exit(request.exit) end
+  if request.helper then dozor.supervisor.start(request.helper) end
   if request.bytes then state.data = ("x"):rep(request.bytes) end
   if request.sleep_ms then dozor.sleep(request.sleep_ms) end
   return true

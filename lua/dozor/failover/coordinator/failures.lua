@@ -13,7 +13,7 @@ local util = require "dozor.runtime.util"
 local M = {}
 
 local MAX_ENTRIES = 1000
-local START_KEPT_MS = 300000 -- how long a failed start is reported after its last attempt
+local START_KEPT_MS = 300000 -- indirect evidence of a recovery counts only this long after the last attempt
 local MAX_LOG_LINES, LOG_WINDOW_MS = 20, 5000
 
 ---@class dozor.failover.Failure
@@ -22,9 +22,13 @@ local MAX_LOG_LINES, LOG_WINDOW_MS = 20, 5000
 ---@field cause? any the cause of the last failure, if it is known
 ---@field since number when this node saw the first failure, in milliseconds since 1970
 ---@field last_at number when this node saw the last failure, on the clock of `core.now`
+---@field token? integer of the record, at the first report after that
 
 local entries = {} ---@type table<string, dozor.failover.Failure>
 local entry_count = 0
+local started_at = {} -- a supervisor's path -> when one of its children last started during a failure
+
+local function root_of(path) return path:match "^[^/]*" end
 
 local function remove(path)
   if not entries[path] then return end
@@ -41,6 +45,7 @@ local function note(path, cause)
   end
   entry.cause = cause or entry.cause
   entry.last_at = core.now()
+  entry.token = nil
   return entry
 end
 
@@ -70,19 +75,36 @@ end
 
 --- Records that a unit is running, or no longer has to be started.
 ---@param path string
-function M.clear_start(path) remove(path) end
+function M.clear_start(path)
+  remove(path)
+  if entry_count > 0 then started_at[root_of(path)] = core.now() end
+end
+
+--- Forgets the failures of a supervisor that this node has stopped.
+---@param root string its path
+function M.clear_supervisor(root)
+  for path in pairs(entries) do
+    if root_of(path) == root then remove(path) end
+  end
+  started_at[root] = nil
+end
 
 --- Returns the last failed start of a unit, unless the unit has started since.
 ---@param path string
 ---@return dozor.failover.Failure?
 function M.start_of(path) return entries[path] end
 
---- Whether the failure is resolved, by a success or a stop. False while the store is unavailable.
+--- Whether the failure is resolved, by a success or a stop. False while the store is unavailable. A child
+--- that has been claimed again has either started, or has a newer entry on some node. One without a record
+--- may be a client's mistake, so the start of a sibling resolves it.
 local function is_over(entry, is_running)
-  if core.now() - entry.last_at > START_KEPT_MS then return true end
   local seen = client.try("look_up", entry.path)
   if not seen then return false end
-  return seen.mark == "stopped" or seen.lease and is_running(entry.path)
+  if seen.mark == "stopped" or seen.lease and is_running(entry.path) then return true end
+  entry.token = entry.token or seen.token
+  if core.now() - entry.last_at <= START_KEPT_MS then return false end
+  return seen.token ~= entry.token
+    or seen.token == 0 and (started_at[root_of(entry.path)] or 0) > entry.last_at
 end
 
 --- Returns the starts that keep failing, sorted by path, and removes the entries that are resolved.

@@ -68,6 +68,7 @@ function M.stop(name)
   end
   M.refused[name] = nil
   restart_counts.forget(name)
+  failures.clear_supervisor(units.key(name, false))
   peers.kinds[name] = me.registrations[name] and peers.kinds[name]
 end
 

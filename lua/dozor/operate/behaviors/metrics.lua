@@ -12,17 +12,18 @@ local dozor = require "dozor"
 local core = require "dozor.core"
 local metrics = require "dozor.operate.metrics"
 local monitor = require "dozor.operate.health.monitor"
+local redaction = require "dozor.runtime.redaction"
 
 local M = { version = 1 }
 
 local TYPE = "application/openmetrics-text; version=1.0.0; charset=utf-8"
 local PLAIN = "text/plain; version=0.0.4; charset=utf-8"
 
---- The endpoint needs no key, and a cause may quote a URL with its password.
+--- The endpoint needs no key, and a cause may quote a password or a field of `history.redact`.
 local function readiness()
-  local lines = {}
+  local lines, names = {}, table.concat(redaction.published_names(), "\0") .. "\0"
   for i, problem in ipairs(monitor.unready_problems()) do
-    lines[i] = ("%s: %s %s\n"):format(problem.code, problem.subject, core.redact(problem.cause))
+    lines[i] = ("%s: %s %s\n"):format(problem.code, problem.subject, core.redact(problem.cause, names))
   end
   return lines[1] and dozor.http.response { status = 503, body = table.concat(lines) } or "ready\n"
 end

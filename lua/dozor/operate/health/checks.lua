@@ -48,6 +48,7 @@ M.ALL = {
   { code = "alarms_failing", severity = "degraded" },
   { code = "worker_blocked", severity = "degraded" },
   { code = "worker_lost", severity = "degraded" },
+  { code = "handler_stuck", severity = "degraded" },
   { code = "process_overloaded", severity = "degraded" },
   { code = "server_full", severity = "degraded" },
   { code = "sql_blocked", severity = "degraded" },

@@ -38,7 +38,7 @@ local function last_heartbeat(id)
 end
 
 --- Reports a node that did not respond to the client, and returns its name. `seen` is "NAME PROCESS STATE".
-local function check_unresponsive(add, seen)
+local function check_unresponsive(add, seen, is_lost)
   local name, pid, state = seen:match "^(%S+) (%d+) (.*)$"
   if not name then return end
   if state == "stopping" then
@@ -48,7 +48,8 @@ local function check_unresponsive(add, seen)
   local next_command = state == "stopped" and "kill -CONT " .. pid or "dozor dump --node " .. text.short(name)
   local process = pid == "0" and "it" or "its process " .. pid
   local what = ("is not responding; %s is %s"):format(process, state)
-  add("node_not_responding", text.short(name), what, next_command, last_heartbeat(name))
+  local code = is_lost[name] and "node_lost" or "node_not_responding"
+  add(code, text.short(name), what, next_command, last_heartbeat(name))
   return name
 end
 
@@ -129,8 +130,12 @@ end
 ---@return integer size
 function M.check(add, replies, silent, unresponsive)
   local absent, expected = {}, expected_nodes(replies)
+  local losses, is_lost = M.losses(replies), {}
+  for _, lost in ipairs(losses) do
+    is_lost[lost.node] = true
+  end
   for _, line in ipairs(unresponsive) do
-    local name = check_unresponsive(add, line)
+    local name = check_unresponsive(add, line, is_lost)
     if name then absent[name] = true end
   end
   for _, node in ipairs(silent) do
@@ -140,7 +145,7 @@ function M.check(add, replies, silent, unresponsive)
     end
     absent[node.node] = true
   end
-  for _, lost in ipairs(M.losses(replies)) do
+  for _, lost in ipairs(losses) do
     if not absent[lost.node] then check_lost(add, lost, expected) end
     absent[lost.node] = true
   end

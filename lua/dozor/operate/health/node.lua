@@ -12,6 +12,7 @@ local M = {}
 M.STARTING_MS = 60000 -- a start that takes longer needs a person
 
 local ASSUMED_READY_MS = 2000
+local STUCK_MS = 60000
 local LONG_MAILBOX, OVERLOADED_MAILBOX = 10000, 100000
 local FULL_HEAP = 0.8 -- of worker_memory_mb; core/vm/vm.c measures the live heap from this size on
 local RENEWAL_MS = 14 * 24 * 3600000
@@ -58,20 +59,23 @@ local function check_store(add, node, facts)
   add(code, node, text.line(cause, 280), "dozor logs lease", lease.last_valid_at or facts.started_at)
 end
 
-local function check_ended_root(add, root)
+--- A node can serve without an unnamed supervisor that a child has started as its helper.
+local function check_ended_root(add, node, root)
   local command = checks.command(root.again and "start" or "dismiss", root.path)
   if root.by_hand then
+    local cause = "stopped manually at " .. text.clock(root.at)
     return add(
-      "supervisor_stopped",
+      root.is_dynamic and "child_stopped" or "supervisor_stopped",
       root.path,
-      "stopped manually at " .. text.clock(root.at),
+      cause,
       command,
       root.at
     )
   end
   local verb = root.gave_up and "gave up" or "exited"
   local cause = ("%s at %s: %s"):format(verb, text.clock(root.at), text.line(text.reason(root.reason), 80))
-  add("supervisor_failed", root.path, cause, command, root.at)
+  if core.is_clustered() then cause = ("%s (on %s)"):format(cause, node) end
+  add(root.is_dynamic and "children_down" or "supervisor_failed", root.path, cause, command, root.at)
 end
 
 --- Runs the checks that make a node unready. They need only the facts of the query `readiness`.
@@ -94,7 +98,7 @@ function M.check_readiness(add, node, facts)
   end
   check_store(add, node, facts)
   for _, root in ipairs(facts.missed_roots) do
-    check_ended_root(add, root)
+    if not root.is_dynamic then check_ended_root(add, node, root) end
   end
   check_script(add, node, facts)
 end
@@ -181,7 +185,7 @@ local function check_slow_pool(add, node, slow)
 end
 
 local function check_mailboxes(add, facts)
-  local fullest, seen = facts.fullest, {}
+  local fullest, seen = facts.backlogs[1], {}
   if fullest and fullest.mailbox >= LONG_MAILBOX then
     local code = fullest.mailbox >= OVERLOADED_MAILBOX and "process_overloaded" or "mailbox_long"
     local subject = fullest.child or fullest.name or fullest.behavior or fullest.pid
@@ -191,6 +195,28 @@ local function check_mailboxes(add, facts)
     local who = event.who or event.pid
     if not seen[who] then add("process_overloaded", who, "is overloaded, and refuses calls", "dozor ps") end
     seen[who] = true
+  end
+end
+
+--- A wait for the store has its own checks.
+local function check_handlers(add, backlogs)
+  for _, info in ipairs(backlogs) do
+    local activity = info.activity or {}
+    if activity.callback and activity.callback_ms >= STUCK_MS and activity.waits_for ~= "store" then
+      local subject, waiting = info.child or info.name or info.pid, text.plural(info.mailbox, "message")
+      local cause = ("has been in %s for %s, with %s waiting"):format(
+        activity.callback,
+        text.duration(activity.callback_ms),
+        waiting
+      )
+      add(
+        "handler_stuck",
+        subject,
+        cause,
+        checks.command("why", subject),
+        core.wall_ms() - activity.callback_ms
+      )
+    end
   end
 end
 
@@ -208,6 +234,10 @@ function M.check(add, node, facts)
     check_certificate(add, node, certificate)
   end
   check_mailboxes(add, facts)
+  check_handlers(add, facts.backlogs)
+  for _, root in ipairs(facts.missed_roots) do
+    if root.is_dynamic then check_ended_root(add, node, root) end
+  end
   for _, slow in ipairs(facts.slow_pools or {}) do
     check_slow_pool(add, node, slow)
   end

@@ -14,7 +14,8 @@ local MAX_SERIES = 100
 ---@field since number Unix ms
 ---@field times number[] of the last COUNT events
 ---@field reason string of the last event
----@field is_from_operation? true likewise: a call, a message or an alarm has crashed the child
+---@field path string likewise; may be empty
+---@field worked_at number of the last crash in an operation that has followed successful ones, or 0
 
 local function most_frequent(by_subject)
   local list = util.sorted_values(by_subject, "subject")
@@ -39,7 +40,8 @@ function M.group(events, subject_of)
       by_subject[subject] = series
       series.count = series.count + 1
       series.reason = event.reason
-      series.is_from_operation = event.is_from_operation
+      series.path = event.path or ""
+      series.worked_at = event.follows_work and event.timestamp or series.worked_at or 0
       table.insert(series.times, event.timestamp)
       if #series.times > COUNT then table.remove(series.times, 1) end
     end
@@ -56,6 +58,7 @@ function M.merge(list)
     local all = by_subject[series.subject] or util.merge(util.merge({}, series), { count = 0, times = {} })
     by_subject[series.subject] = all
     all.count = all.count + series.count
+    all.worked_at = math.max(all.worked_at, series.worked_at)
     all.since = math.min(all.since, series.since)
     table.sort(util.append(all.times, series.times))
     all.times = util.last(all.times, COUNT)

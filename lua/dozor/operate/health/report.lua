@@ -23,7 +23,7 @@ local STOPS_CHILDREN =
 ---@class dozor.health.Report also has the totals of `add_up`
 ---@field state "healthy"|"degraded"|"down"
 ---@field problems dozor.health.Problem[] worst first
----@field since? number of the oldest problem that needs a person
+---@field since? number of the oldest problem with the worst severity, unless that is `info`
 ---@field [string] any
 
 -- ------------------------------------------------------------------------------------------------- totals --
@@ -100,13 +100,7 @@ local function check_any_ready(add, replies, problems)
     if not outage then return end
     if not last or (outage.since or 0) > (last.since or 0) then last = outage end
   end
-  add(
-    "no_node_ready",
-    "cluster",
-    "no node is ready",
-    last and last.command or "dozor nodes",
-    last and last.since
-  )
+  add("no_node_ready", "cluster", "no node is ready", last.command, last.since)
 end
 
 --- A supervisor of entities answers without a running child, and a node that is starting is about to.
@@ -162,7 +156,8 @@ function M.build(replies, silent, unresponsive)
   supervision.check(add, replies, notable, all_shared)
   work.check(add, replies)
   local report = add_up(replies, absent, all_shared)
-  if #replies + #silent >= #cluster.nodes() then -- some of the nodes cannot show that the service is down
+  local covers_cluster = replies[1] and #replies + #silent >= #cluster.nodes()
+  if covers_cluster then
     local count = #problems
     check_any_ready(add, replies, problems)
     if #problems == count and report.running == 0 then check_any_running(add, replies, problems) end
@@ -170,7 +165,8 @@ function M.build(replies, silent, unresponsive)
   checks.sort(problems)
   fill_in_times(problems)
   for _, problem in ipairs(problems) do
-    if problem.severity ~= "info" then report.since = math.min(report.since or math.huge, problem.since) end
+    local sets_state = problem.severity ~= "info" and problem.severity == problems[1].severity
+    if sets_state then report.since = math.min(report.since or math.huge, problem.since) end
   end
   local state = STATE_OF[problems[1] and problems[1].severity or "info"]
   return util.merge(report, { nodes = size, problems = problems, state = state }), notable

@@ -14,7 +14,7 @@ local M = {}
 
 local PROMPT_RESTART_MS = 1000
 local OFTEN_MS, REPEATEDLY_MS = 60000, 600000 -- the spans of a recurrence
-local RARE = 0.05 -- of a supervisor's operations
+local RARE, FREQUENT = 0.01, 0.05 -- shares of a supervisor's operations
 local NAMED = 5 -- how many flapping children are named
 
 --- Returns the child's last start failure or exit reason as one line, or nil.
@@ -134,8 +134,8 @@ function M.merge_notable(replies)
   return list
 end
 
---- Returns the root supervisors of which fewer than RARE of the recent operations have crashed.
-local function mostly_successful(replies)
+--- Returns the root supervisors with recent operations, and the share of those that have failed.
+local function failure_rates(replies)
   local counts, failures, roots = {}, {}, {}
   for _, timing in ipairs(nodes.concat_replies(replies, "outcomes")) do
     if timing.kind == "operation" then
@@ -144,7 +144,7 @@ local function mostly_successful(replies)
     end
   end
   for root, count in pairs(counts) do
-    roots[root] = failures[root] < RARE * count
+    roots[root] = failures[root] / count
   end
   return roots
 end
@@ -157,11 +157,11 @@ end
 
 --- A busy entity meets even a rare bug again and again, so such restarts are left to the checks of calls,
 --- messages and alarms.
-local function check_flapping(add, replies)
-  local is_rare, named = mostly_successful(replies), 0
+local function check_flapping(add, replies, rates)
+  local named = 0
   for _, series in ipairs(recurrence.merge(nodes.concat_replies(replies, "restarts"))) do
     local path = series.subject
-    local is_usual = series.is_from_operation and is_rare[root_label(path)]
+    local is_usual = series.worked_at >= series.times[1] and (rates[root_label(path)] or 1) < FREQUENT
     if named < NAMED and not is_usual and recurrence.is_ongoing(series, REPEATEDLY_MS, core.wall_ms()) then
       named = named + 1
       add(
@@ -175,11 +175,23 @@ local function check_flapping(add, replies)
   end
 end
 
-local function check_crashes(add, replies)
+--- Where the operations are counted, their failure rate decides how dense the crashes must be.
+local function check_crashes(add, replies, rates)
   for _, series in ipairs(recurrence.merge(nodes.concat_replies(replies, "crashed_calls"))) do
-    if recurrence.is_ongoing(series, OFTEN_MS, core.wall_ms()) then
+    local rate = rates[root_label(series.path)] or RARE
+    if
+      rate >= RARE
+      and recurrence.is_ongoing(series, rate >= FREQUENT and REPEATEDLY_MS or OFTEN_MS, core.wall_ms())
+    then
       local cause = recurrence_text("has crashed in a call", series)
       add("calls_crashing", series.subject, cause, "dozor logs crashed", series.since)
+    end
+  end
+  for _, series in ipairs(recurrence.merge(nodes.concat_replies(replies, "exits"))) do
+    local is_frequent = (rates[root_label(series.subject)] or 0) >= FREQUENT
+    if is_frequent and recurrence.is_ongoing(series, REPEATEDLY_MS, core.wall_ms()) then
+      local cause = recurrence_text("its children have exited", series)
+      add("calls_crashing", series.subject, cause, command("why", series.subject), series.since)
     end
   end
 end
@@ -203,8 +215,9 @@ function M.check(add, replies, notable, all_shared)
   for _, failure in ipairs(shared_view.merge_failing(replies)) do
     if not is_reported[failure.path] then check_failing(add, failure) end
   end
-  check_flapping(add, replies)
-  check_crashes(add, replies)
+  local rates = failure_rates(replies)
+  check_flapping(add, replies, rates)
+  check_crashes(add, replies, rates)
 end
 
 return M

@@ -139,7 +139,7 @@ local function check_flagged(add, group, is_reported)
   end
   local needs_person = group.flag == "step" and group.count >= FAILED_WORKFLOWS
   local what = bound .. text.plural(group.count, "workflow has failed", "workflows have failed")
-  if group.cause then what = ("%s, most recently with %s"):format(what, group.cause) end
+  if group.cause then what = ("%s; the last cause: %s"):format(what, group.cause) end
   if needs_person then is_reported[group.supervisor] = true end
   local code = needs_person and "workflow_steps_failing" or "workflows_failed"
   add(code, group.supervisor, what, workflows_command(group.supervisor), group.since)

@@ -73,8 +73,8 @@ failing_messages_are_reported_and_managed_through_another_node() {
   wait_until 20 reports_failures || fail "the failures are not reported"
   grep -q '^dozor_queue_messages{.*} 3$' "$work/out.log" || fail "the first node does not report the depth"
   grep -q '^dozor_queue_oldest_age_seconds{.*} [0-9]*\.[0-9]' "$work/out.log" || fail "the age is not reported"
-  metrics_of 3
-  says out dozor_uptime && ! says out dozor_queue_ || fail "the second node reports the shared store too"
+  leaves_it_to_the_first() { metrics_of 3 && says out dozor_uptime && ! says out dozor_queue_; }
+  wait_until 20 leaves_it_to_the_first || fail "the second node reports the shared store too"
   lua 'require("dozor.operate.dashboard.server").now().queue.count'
   prints 3
 

@@ -216,6 +216,7 @@ one_of_four_connections_hangs_and_fails_alone() {
   write four.lua <<'LUA'
 local dozor = require "dozor"
 require("dozor.store.client").await_available() -- so that the four agents are the oldest
+dozor.spawn("http_server", { { host = "127.0.0.1", port = tonumber(arg[2]), behavior = "metrics" } }) -- --metrics would start a fifth earlier
 local function add(_, state)
   state.n = state.n + 1
   return state.n
@@ -244,7 +245,7 @@ LUA
   others_go_on() { wait_until 4 have_advanced $(($(count_of counting "c[0-9]*") + 100)); } # a silent agent is replaced after 5 s
   ln -s "$socket" "$work/four"
   start counting "$dozor" run --store "postgres://dozor@/postgres?host=$work/four" --store-prefix four --store-connections 4 \
-    --metrics "127.0.0.1:$port" "$work/four.lua" "$work/stop"
+    "$work/four.lua" "$work/stop" "$port"
   wait_until 20 all_count || fail "it does not count"
   mapfile -t agents < <(ps -o pid:1= --ppid "$started" --sort start_time,pid)
 
@@ -360,6 +361,8 @@ dozor.behaviors.register("bell", {
   handle_info = function(_, bell) bell.rings = 1 end,
 })
 dozor.supervisor.start_shared { name = "bells", child_template = { behavior = "bell" }, idle_timeout_ms = 1 }
+-- With --metrics, the health checks would have connections that look like the one for scans.
+if arg[1] then dozor.spawn("http_server", { { host = "127.0.0.1", port = tonumber(arg[1]), behavior = "metrics" } }) end
 LUA
   local port
   port="$(free_port 3)"
@@ -367,8 +370,8 @@ LUA
   readyz() { curl -s "http://127.0.0.1:$((port + 2))/readyz" | grep -q "^$1"; }
   returns() { [ "$(ask "$2")" = "$1" ]; }
   ask "$("$dozor" state schema --store-prefix scans) CREATE ROLE scanner LOGIN; GRANT dozor TO scanner" >/dev/null
-  start a "$dozor" run --node "a@127.0.0.1:$port" --metrics "127.0.0.1:$((port + 2))" --store "${POSTGRES/dozor@/scanner@}" \
-    --store-prefix scans "$work/scanner.lua"
+  start a "$dozor" run --node "a@127.0.0.1:$port" --store "${POSTGRES/dozor@/scanner@}" \
+    --store-prefix scans "$work/scanner.lua" $((port + 2))
   wait_until 20 readyz ready && wait_until 20 returns 1 "SELECT count(*) $scans" || fail "a does not scan"
   start b "$dozor" run --node "b@127.0.0.1:$((port + 1))" --seeds "a@127.0.0.1:$port" --store "$POSTGRES" --store-prefix scans \
     "$work/scanner.lua"

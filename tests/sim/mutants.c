@@ -218,12 +218,23 @@ static const struct replacement {
      "if false then"},
     /* A first attempt is delayed, and is handled after its repeat. */
     {"auto_id_overtaken", "dozor.failover.caller.address",
-     "return call_address(address, request, timeout_ms, true, true)",
+     "local ok, reply = pcall(call_address, address, request, timeout_ms, true, true)",
      "local first = core.unpack(core.pack(request))"
      " process.spawn(function() process.sleep(300) pcall(call_address, address, first, 1000, true, false) "
      "end)"
-     " request.id, request.new_id = request.new_id, nil"
-     " return call_address(address, request, timeout_ms, true, true)"},
+     " request.id, request.slot = automatic_id(slot, request.number), nil"
+     " local ok, reply = pcall(call_address, address, request, timeout_ms, true, true)"},
+    /* The next eight each break one rule of receipts.lua or known_ids.lua. */
+    {"receipt_slot_reused", "dozor.failover.caller.address", "if not was_repeated then", "if true then"},
+    {"receipt_any_proof", "dozor.failover.child.receipts", "latest[slot] = number",
+     "latest[slot] = number for other in pairs(latest) do latest[other] = number end"},
+    {"receipt_fixed_window", "dozor.failover.child.receipts", "elseif is_needed(list, i) then",
+     "elseif false then"},
+    {"receipt_in_blank_record", "dozor.failover.child.receipts", " or not owner.saved_value", ""},
+    {"receipt_not_searched", "dozor.failover.child.request_ids", "record_receipts.find(owner, id)", "nil"},
+    {"receipt_stale_look_ahead", "dozor.failover.child.receipts", "owner.look_ahead = nil", ""},
+    {"receipt_unbounded", "dozor.failover.child.receipts", "bytes > MAX_COLUMN_BYTES", "false"},
+    {"receipt_rows_unknown", "dozor.failover.child.commit", "if grant.has_requests then", "if false then"},
     /* A repeat of a deferred call runs the handler again. */
     {"deferred_no_join", "dozor.failover.child.request_ids", "if pending then return true, join(",
      "if false then return true, join("},

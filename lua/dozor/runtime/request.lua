@@ -12,6 +12,12 @@ local M = core.request_codes()
 ---@type table<dozor.From, dozor.failover.IdentifiedCall>
 M.identified_calls = setmetatable({}, { __mode = "v" })
 
+--- Returns an automatic request id as one string; see failover/child/receipts.lua.
+---@param slot string
+---@param number integer
+---@return string
+function M.automatic_id(slot, number) return slot .. ("%d"):format(number) end
+
 --- The attempts of workflow steps that are running on this worker, keyed by the pid of their process.
 ---@type table<dozor.Pid, dozor.workflow.Attempt>
 M.attempts = setmetatable({}, { __mode = "v" })

@@ -15,7 +15,7 @@ local FIELDS = {}
 for name in
   ([[key lease token version value alarms alarm_at failing_alarms requests sent handled at mark args
   has_messages has_postponed ready retries seq id sender body is_json enqueued_at attempts cause retry_at
-  is_behind]]):gmatch "%S+"
+  is_behind receipts has_requests]]):gmatch "%S+"
 do
   FIELDS[#FIELDS + 1] = name
 end

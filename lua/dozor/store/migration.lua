@@ -27,6 +27,7 @@ end
 ---@return integer
 function M.convert(run, apply_schema)
   M.check(run)
+  run "ALTER TABLE dozor_record ADD COLUMN $RECEIPTS_COLUMN"
   run "ALTER TABLE dozor_record ADD COLUMN $FLAG_COLUMN"
   apply_schema()
   run "UPDATE dozor_store SET format = $FORMAT"

@@ -141,6 +141,8 @@ local M = {}
 ---@field failing_alarms integer|false
 ---@field mark dozor.store.Mark
 ---@field args string|false
+---@field receipts? string see failover/child/receipts.lua; absent if no save has had any
+---@field has_requests? true the record has rows of request ids
 ---@field has_messages boolean ready or parked
 ---@field has_postponed boolean some lane is postponed
 ---@field interrupted_at? integer when the oldest interrupted message was enqueued; absent if there is none
@@ -157,6 +159,7 @@ local M = {}
 ---@field alarms? string|false
 ---@field alarm_at? integer|false
 ---@field failing_alarms? integer|false
+---@field receipts? string without it, the record keeps its receipts
 ---@field requests? any[] distinct request ids to add or replace, each with its reply and its lifetime in ms
 ---@field sent? string[] the messages to add, each as its receiver, its id and its body
 ---@field handled? any[] the messages to delete, each as its seq and its id

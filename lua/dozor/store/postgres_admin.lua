@@ -68,7 +68,7 @@ function M.migrate(settings) return in_transaction(settings, migrate) end
 local COLUMNS = {
   record = "key:bytes lease:integer token:integer version:integer mark:text alarm_at:integer alarms:bytes "
     .. "args:bytes purge_at:integer supervisor:text id:text updated_at:integer size:integer header:text "
-    .. "state:text failing_alarms:integer history_id:bytes history_seq:integer",
+    .. "state:text failing_alarms:integer history_id:bytes history_seq:integer receipts:bytes",
   request = "key:bytes id:bytes expires_at:integer reply:bytes",
   message = "is_parked:integer receiver:bytes seq:integer sender:bytes id:bytes created_at:integer "
     .. "attempts:integer retry_at:integer cause:text body:bytes",

@@ -39,6 +39,8 @@ end
 function M.with_value(row)
   row.value = row.state and core.record_from_json(row.header, row.state)
   row.is_deferred = row.is_deferred or nil
+  if row.receipts == false then row.receipts = nil end
+  if row.has_requests == false then row.has_requests = nil end
   if row.interrupted_at == false then row.interrupted_at = nil end
   row.header = nil
   row.state = nil

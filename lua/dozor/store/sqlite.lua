@@ -204,6 +204,7 @@ function operations.read(self, key)
   local record = query(self, "read", key)[1]
   if not record then return false end
   record.has_messages = record.has_messages == 1
+  record.has_requests = record.has_requests == 1
   record.has_postponed = record.has_postponed == 1
   self.read_bytes = self.read_bytes + counted_bytes(record)
   return query_sql.with_value(record)
@@ -320,6 +321,7 @@ local function run_save(self, save)
   if alarms then lib.sqlite3_bind_blob(statement, 9, alarms, #alarms, STATIC) end
   if save.alarm_at then lib.sqlite3_bind_int64(statement, 10, save.alarm_at) end
   if save.failing_alarms then lib.sqlite3_bind_int64(statement, 11, save.failing_alarms) end
+  if save.receipts then lib.sqlite3_bind_blob(statement, 12, save.receipts, #save.receipts, STATIC) end
   finish(self, statement, lib.sqlite3_step(statement))
   if lib.sqlite3_changes(self.db) == 0 then return is_repeat(self, save) end
   local adds_rows = save.requests or save.sent or save.history

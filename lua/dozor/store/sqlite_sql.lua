@@ -17,7 +17,7 @@ CREATE TABLE IF NOT EXISTS dozor_record (
   key BLOB NOT NULL PRIMARY KEY, lease INTEGER, token INTEGER NOT NULL,
   version INTEGER NOT NULL DEFAULT 0, mark TEXT, alarm_at INTEGER, purge_at INTEGER NOT NULL DEFAULT 0,
   supervisor TEXT, id TEXT, updated_at INTEGER, size INTEGER, header TEXT, alarms BLOB, args BLOB,
-  state TEXT, failing_alarms INTEGER, history_id BLOB, history_seq INTEGER, $FLAG_COLUMN);
+  state TEXT, failing_alarms INTEGER, history_id BLOB, history_seq INTEGER, $RECEIPTS_COLUMN, $FLAG_COLUMN);
 CREATE TABLE IF NOT EXISTS dozor_request (key BLOB, id BLOB, expires_at INTEGER NOT NULL, reply BLOB NOT NULL,
   PRIMARY KEY (key, id)) WITHOUT ROWID;
 CREATE TABLE IF NOT EXISTS dozor_message (
@@ -74,6 +74,7 @@ M.FRAGMENTS = {
   HAS_FAILING = "failing_alarms IS NOT NULL AND $NOT_STOPPED",
   FAILING_RECORDS = [[dozor_record INDEXED BY dozor_record_failing WHERE $HAS_FAILING
     ORDER BY failing_alarms, key]],
+  RECEIPTS_COLUMN = "receipts BLOB",
   -- The name of the workflow's field is split, because it does not take the prefix of the tables.
   FLAG_COLUMN = [[flag TEXT AS (coalesce(CASE WHEN state GLOB '*"failure":*' AND json_valid(state)
       THEN json_extract(state, '$.workflow.dozor' || '_run.failure') END,
@@ -117,14 +118,15 @@ M.STATEMENTS = {
   claim_blindly = [[UPDATE dozor_record SET lease = ?2, token = ?3
     WHERE key = ?1 AND token <= ?4 AND lease IS NULL AND mark IS NOT 'stopped']],
   read = [[SELECT lease, token, version, header, state, alarms, alarm_at, failing_alarms, mark, args,
-    history_id, history_seq,
+    history_id, history_seq, receipts, EXISTS (SELECT 1 FROM dozor_request WHERE key = ?1) AS has_requests,
     EXISTS (SELECT 1 FROM dozor_message WHERE is_parked IN (0, 1) AND receiver = ?1) AS has_messages,
     EXISTS (SELECT 1 FROM $POSTPONED WHERE receiver = ?1 AND $IS_POSTPONED) AS has_postponed,
     (SELECT min(created_at) FROM dozor_message INDEXED BY dozor_message_interrupted
       WHERE receiver = ?1 AND $IS_INTERRUPTED) AS interrupted_at
     FROM dozor_record WHERE key = ?1]],
   save = [[UPDATE dozor_record SET version = ?4, updated_at = ?5, header = ?6, state = ?7, size = ?8,
-    alarms = ?9, alarm_at = ?10, failing_alarms = ?11 WHERE $HELD AND version = ?4 - 1]],
+    alarms = ?9, alarm_at = ?10, failing_alarms = ?11, receipts = coalesce(?12, receipts)
+    WHERE $HELD AND version = ?4 - 1]],
   has_version = "SELECT 1 FROM dozor_record WHERE $HELD AND version = ?4",
   add_request = [[INSERT INTO dozor_request (key, id, expires_at, reply) VALUES (?1, ?2, ?3, ?4)
     ON CONFLICT DO NOTHING]],

@@ -42,11 +42,14 @@ end
 
 local function saved_id(id) return store.call("find_request", "wallets/a", id) end
 
---- Returns the id of the next call that this worker makes through a reference.
-local function next_id()
-  local prefix, count = dozor.unique_id():match "^(.*%-)(%d+)$"
-  return prefix .. count + 1
+--- Saves the wallet until the receipts in its record have become rows. An automatic id could make them unnecessary instead.
+local function age_receipts()
+  for _ = 1, 4 do
+    for _, message in ipairs { { deposit = 1 }, { withdraw = 1 } } do dozor.call(ADDRESS, message) end
+  end
 end
+
+local function count_rows() return #store.call("list_requests", "wallets/a", "", 10) end
 
 local function await_waiters(count) test.eventually(function() return wallet:count_waiters() == count end) end
 
@@ -134,17 +137,16 @@ end)
 test("an automatic id is saved only with a change, until 10 minutes after the timeout", function()
   wallets()
   wallet:get()
-  local id = next_id()
-  wallet:get()
-  test.equal(saved_id(id), false)
+  age_receipts()
+  test.equal(count_rows(), 0)
   for keep_ms, timeout_ms in pairs { [10 * MINUTE + 2000] = 2000, [24 * 60 * MINUTE] = "infinity" } do
     local before = dozor.wall_ms()
-    id = next_id()
     dozor.ref("wallets", "a", timeout_ms):deposit(1)
+    age_receipts()
     store.call("purge_requests", before + keep_ms - 1, 0)
-    assert(saved_id(id))
+    test.equal(count_rows(), 1)
     store.call("purge_requests", dozor.wall_ms() + keep_ms + 1, 0)
-    test.equal(saved_id(id), false)
+    test.equal(count_rows(), 0)
   end
 end)
 
@@ -152,9 +154,9 @@ test("only a repeat is looked up, and one that may have outlived its id is not h
   wallets()
   wallet:get()
   local now = dozor.wall_ms()
-  test.equal(attempt { new_id = "x", message = { deposit = 5 } }, 5)
-  test.equal(attempt { id = "x", first_sent_at = now, message = { deposit = 5 } }, 5)
-  test.equal(attempt { id = "x", first_sent_at = now - 10 * MINUTE, message = { deposit = 5 } }, 5)
+  test.equal(attempt { slot = "x", number = 1, message = { deposit = 5 } }, 5)
+  test.equal(attempt { id = "x1", first_sent_at = now, message = { deposit = 5 } }, 5)
+  test.equal(attempt { id = "x1", first_sent_at = now - 10 * MINUTE, message = { deposit = 5 } }, 5)
   test.raises("outcome_unknown", attempt, { id = "y", first_sent_at = now - 10 * MINUTE, message = { deposit = 5 } })
   test.equal(attempt { id = "y", first_sent_at = now, message = { deposit = 5 } }, 10)
 end)
@@ -164,7 +166,8 @@ test("a repeat checks its age after the look-up, during which its id may expire"
   S.start_shared { name = "wallets", child_template = { behavior = "wallet_on_this_worker" } }
   wallet:get()
   local first_sent_at, call = dozor.wall_ms(), store.call
-  attempt { new_id = "x", message = { deposit = 5 } }
+  attempt { slot = "x", number = 1, message = { deposit = 5 } }
+  age_receipts()
   function store.call(name, ...)
     if name == "find_request" then
       dozor.sleep(11 * MINUTE)
@@ -172,7 +175,7 @@ test("a repeat checks its age after the look-up, during which its id may expire"
     end
     return call(name, ...)
   end
-  local _, err = pcall(attempt, { id = "x", first_sent_at = first_sent_at, message = { deposit = 5 } }, 20 * MINUTE)
+  local _, err = pcall(attempt, { id = "x1", first_sent_at = first_sent_at, message = { deposit = 5 } }, 20 * MINUTE)
   store.call = call
   test.equal({ err.code, wallet:get().balance }, { "outcome_unknown", 5 })
 end)
@@ -181,7 +184,7 @@ test("a repeat that waits behind its first attempt gets the same reply", functio
   wallets()
   wallet:get()
   local now, outcomes = dozor.wall_ms(), {}
-  for i, request in ipairs { { id = "other" }, { new_id = "x" }, { id = "x" } } do
+  for i, request in ipairs { { id = "other" }, { slot = "x", number = 1 }, { id = "x1" } } do
     request.first_sent_at = request.id and now
     request.message = { deposit = 5 }
     outcomes[i] = in_background(function() return attempt(request) end)
@@ -238,32 +241,32 @@ end)
 test("a repeat joins a deferred call, whose id is saved by the turn that replies", function()
   wallets()
   wallet:get()
-  test.raises("timeout", attempt, { new_id = "x", message = "await_deposit" }, 100)
-  local outcome = in_background(function() return attempt { id = "x", message = "await_deposit" } end)
+  test.raises("timeout", attempt, { slot = "x", number = 1, message = "await_deposit" }, 100)
+  local outcome = in_background(function() return attempt { id = "x1", message = "await_deposit" } end)
   dozor.sleep(100)
-  test.equal({ wallet:count_waiters(), saved_id "x" }, { 1, false })
+  test.equal({ wallet:count_waiters(), saved_id "x1" }, { 1, false })
   wallet:deposit(5)
   test.equal(outcome(), 5)
   dozor.kill(dozor.whereis(ADDRESS))
   wallet:deposit(5)
-  test.equal(attempt { id = "x", message = "await_deposit" }, 5)
+  test.equal(attempt { id = "x1", message = "await_deposit" }, 5)
 end)
 
 test("the reply to a deferred call is saved even if neither turn has changed the state", function()
   wallets()
   wallet:get()
-  local outcome = in_background(function() return attempt { new_id = "x", message = "await_deposit" } end)
+  local outcome = in_background(function() return attempt { slot = "x", number = 1, message = "await_deposit" } end)
   await_waiters(1)
   wallet:wake()
-  test.equal({ outcome(), saved_id "x" ~= false }, { 0, true })
+  test.equal({ outcome(), saved_id "x1" ~= false }, { 0, true })
 end)
 
 test("a repeat does not join a call that the entity has found abandoned", function()
   wallets()
   wallet:get()
-  test.raises("timeout", attempt, { new_id = "x", message = "await_deposit" }, 100)
+  test.raises("timeout", attempt, { slot = "x", number = 1, message = "await_deposit" }, 100)
   wallet:wake()
-  local outcome = in_background(function() return attempt { id = "x", message = "await_deposit" } end)
+  local outcome = in_background(function() return attempt { id = "x1", message = "await_deposit" } end)
   await_waiters(1)
   wallet:deposit(5)
   test.equal(outcome(), 5)

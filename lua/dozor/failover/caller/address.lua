@@ -2,6 +2,7 @@
 --- options, calls whose route is not known, and calls that must be retried.
 
 local core = require "dozor.core"
+local automatic_id = require("dozor.runtime.request").automatic_id
 local check = require "dozor.check"
 local cluster = require "dozor.cluster"
 local coordinator = require "dozor.failover.caller.coordinator"
@@ -115,9 +116,10 @@ end
 local function mark_as_repeat(call, err)
   local request, began_at = call.message, core.wall_ms() - (now() - call.began)
   if not call.has_id then return end
-  if request.new_id then
-    request.id = request.new_id
-    request.new_id = nil
+  if request.slot then
+    request.id = automatic_id(request.slot, request.number)
+    request.slot = nil
+    request.number = nil
     request.first_sent_at = began_at
   elseif request.is_step then
     request.saves_refusal = true
@@ -237,7 +239,12 @@ function M.call(dest, message, options)
   return call_address(dest, message, limit(options.timeout_ms, TIMEOUT_MS), has_id, is_repeatable)
 end
 
---- Calls an address with an automatic request id; see failover/child/request_ids.lua.
+local free_slots, last_number = {}, 0
+
+--- Returns a slot with 104 random bits.
+local function new_slot() return core.pack { core.random_id(), core.random_id() } end
+
+--- Calls an address with an automatic request id; see request_ids.lua and receipts.lua in failover/child.
 ---@param address dozor.Address
 ---@param timeout_ms? dozor.Time
 ---@param sender? string see dozor.failover.IdentifiedRequest
@@ -245,10 +252,17 @@ end
 function M.call_once(address, message, timeout_ms, sender, caller)
   timeout_ms = limit(timeout_ms, TIMEOUT_MS)
   local keep_ms = timeout_ms < 2 ^ 40 and math.ceil(timeout_ms) + M.ID_MARGIN_MS or UNLIMITED_ID_MS
-  local request = { new_id = process.unique_id(), keep_ms = keep_ms, message = message, sender = sender }
+  local slot = table.remove(free_slots) or new_slot()
+  last_number = last_number + 1
+  local request = { slot = slot, number = last_number, keep_ms = keep_ms, message = message }
+  if sender then request.sender = sender end
   caller = caller or core.own_path()
   if caller then request.caller = caller end
-  return call_address(address, request, timeout_ms, true, true)
+  local ok, reply = pcall(call_address, address, request, timeout_ms, true, true)
+  local was_repeated = request.id ~= nil -- the repeat may still be on its way
+  if not was_repeated then free_slots[#free_slots + 1] = slot end
+  if not ok then error(reply, 0) end
+  return reply
 end
 
 --- Makes the call of a workflow's step, which has no timeout, because its reply may be deferred for days.

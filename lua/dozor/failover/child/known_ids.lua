@@ -1,8 +1,8 @@
 --- known_ids.lua - lets a new request id skip its look-up (request_ids.lua). Only a record's owner adds ids
 --- to it, so an owner that has read them all and has noted each of its own saves knows which ids are new.
 ---
---- The ids are kept in a Bloom filter, whose false positives only cost a look-up. A record that has never
---- been saved has no ids. Otherwise each look-up also reads a page of them, until the filter is *complete*.
+--- The ids are kept in a Bloom filter, whose false positives only cost a look-up. The claim shows whether
+--- a record has any. If so, each look-up also reads a page of them, until the filter is *complete*.
 --- A full filter is replaced and read again, which also removes the ids that have expired.
 
 local core = require "dozor.core"
@@ -60,7 +60,7 @@ local function is_full(filter) return filter.count > filter.capacity end
 function M.prepare(owner, keep_ms)
   local filter = owner.known_ids
   if not filter then
-    owner.known_ids = new_filter(FIRST_CAPACITY, owner.version > 0 and "")
+    owner.known_ids = new_filter(FIRST_CAPACITY, owner.has_requests and "" or false)
   elseif is_full(filter) and core.now() - filter.began > keep_ms then
     owner.known_ids = new_filter(filter.capacity, "")
   elseif is_full(filter) and filter.capacity < MAX_CAPACITY then

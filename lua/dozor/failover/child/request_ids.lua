@@ -4,7 +4,8 @@
 --- An *automatic* id, which a reference makes (failover/caller/address.lua), is saved only with a change. Its
 --- first attempt needs no look-up, because no other attempt can have been handled before it: an attempt goes
 --- to one process, whose mailbox keeps the order, and that process cannot save once it has a successor.
---- Any other id is looked up unless known_ids.lua shows that it is new.
+--- Any other id is looked up unless known_ids.lua shows that it is new. The receipt of a first attempt
+--- usually stays in the record (receipts.lua); any other is a row.
 ---
 --- A call whose reply is deferred has no receipt if its turn has changed nothing, so its caller repeats it
 --- after the process has exited. Otherwise its receipt contains an error at first. The turn that replies
@@ -14,6 +15,7 @@
 --- sends it. Such a turn can pass a job from one caller to the other, and leave the state as it was.
 
 local core = require "dozor.core"
+local automatic_id = require("dozor.runtime.request").automatic_id
 local client = require "dozor.store.client"
 local commit = require "dozor.failover.child.commit"
 local identified_calls = require("dozor.runtime.request").identified_calls
@@ -21,6 +23,7 @@ local known_ids = require "dozor.failover.child.known_ids"
 local mistakes = require "dozor.runtime.mistakes"
 local operations = require "dozor.failover.child.operations"
 local process = require "dozor.process"
+local record_receipts = require "dozor.failover.child.receipts"
 local refusals = require "dozor.failover.child.refusals"
 
 local M = {}
@@ -52,7 +55,8 @@ local NOT_APPLIED, KEEP_NOT_APPLIED_MS = "\192", 366 * 24 * 3600 * 1000
 ---@class dozor.failover.IdentifiedRequest a call with a request id, as its caller sends it
 ---@field message any
 ---@field id? string
----@field new_id? string replaces `id` in the first attempt with an automatic id
+---@field slot? string with `number`, replaces `id` in the first attempt with an automatic id
+---@field number? integer
 ---@field keep_ms? integer the lifetime of an automatic id
 ---@field first_sent_at? number Unix ms
 ---@field caller? string the caller's path, for the history
@@ -63,7 +67,7 @@ local NOT_APPLIED, KEEP_NOT_APPLIED_MS = "\192", 366 * 24 * 3600 * 1000
 
 ---@class dozor.failover.IdentifiedCall
 ---@field owner dozor.failover.Owner
----@field id string
+---@field id string set for a first attempt only if it needs a row, or is deferred
 ---@field digest? integer the message's digest; nil if the id is automatic
 ---@field keep_ms integer
 ---@field from dozor.From
@@ -250,7 +254,7 @@ end
 local function answer_repeat(call, request)
   local owner, id = call.owner, call.id
   if owner.key and call.digest then known_ids.prepare(owner, call.keep_ms) end
-  local receipt = owner.key and find_receipt(owner, id)
+  local receipt = not call.digest and record_receipts.find(owner, id) or owner.key and find_receipt(owner, id)
   core.hold_outgoing()
   local pending = owner.deferred and owner.deferred.calls[id]
   if pending and pending.digest ~= call.digest then return true, refuse_conflict(call) end
@@ -271,10 +275,13 @@ local function report_nested_change(owner, request)
   mistakes.report(text:format(request.sender, operations.name_of(request.message), owner.class.name))
 end
 
-local function finish_refused(call)
+local function id_of(request) return request.id or automatic_id(request.slot, request.number) end
+
+local function finish_refused(call, request)
   local owner = call.owner
   local reply = process.reply_error(call.from, refusals.take(owner))
   if not (call.uses_id or owner.turn.has_replied) then return commit.end_unhandled_turn(owner, reply) end
+  call.id = id_of(request)
   update_look_ahead(owner, call.id, call.receipt)
   return commit.end_unhandled_turn(owner, reply, { call.id, call.receipt, call.keep_ms })
 end
@@ -288,7 +295,7 @@ local function finish(call, request, ...)
   local owner = call.owner
   local reply, state = ...
   if state ~= nil then commit.take_state(owner, state, "handle_call") end
-  if owner.turn and owner.turn.refusal then return finish_refused(call) end
+  if owner.turn and owner.turn.refusal then return finish_refused(call, request) end
   if call.receipt then
     reply = NOREPLY
   elseif select("#", ...) == 0 then
@@ -302,6 +309,7 @@ local function finish(call, request, ...)
   local receipt, has_replied = call.receipt, owner.turn and owner.turn.has_replied
   if reply == NOREPLY and not receipt then
     has_changed = has_replied or has_changed and commit.has_changed(owner, value)
+    call.id = id_of(request)
     defer(call, has_changed)
     if not has_changed then
       local marker = request.is_step and not call.is_read and { call.id, NOT_APPLIED, KEEP_NOT_APPLIED_MS }
@@ -314,6 +322,10 @@ local function finish(call, request, ...)
     local needs_receipt = has_changed or has_replied or uses_explicit_id
     if not needs_receipt then return commit.end_turn(owner, reply, value) end
     receipt = receipt or pack({ true, reply, call.digest }, "reply")
+    if request.slot and #receipt <= record_receipts.MAX_BYTES then
+      return commit.end_turn(owner, reply, value, nil, record_receipts.new_entry(request, receipt))
+    end
+    call.id = id_of(request)
   end
   update_look_ahead(owner, call.id, receipt)
   return commit.end_turn(owner, reply, value, { call.id, receipt, call.keep_ms })
@@ -343,14 +355,16 @@ function M.handle_call(owner, request, from)
   if not owner.layout then return refuse_volatile(request, from) end
   local handler = owner.class.handlers.call
   if not handler then return refuse(from, M.UNHANDLED_CALL) end
-  local call = { owner = owner, id = request.id or request.new_id, from = from, keep_ms = request.keep_ms }
+  local call = { owner = owner, id = request.id, from = from, keep_ms = request.keep_ms }
   if not request.keep_ms then
     call.keep_ms = owner.keep_ids_ms or KEEP_IDS_MS
     call.digest = core.digest(request.message)
     call.saves_refusal = request.saves_refusal
     call.fits_schema = request.fits_schema
   end
-  if not request.new_id then
+  if request.slot then
+    record_receipts.note_call(request.slot, request.number)
+  else
     local is_answered, reply = answer_repeat(call, request)
     if is_answered then return commit.end_unhandled_turn(owner, reply) end
   end

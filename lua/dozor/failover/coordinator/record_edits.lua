@@ -7,6 +7,7 @@ local client = require "dozor.store.client"
 local durable = require "dozor.store.durable"
 local peers = require "dozor.failover.coordinator.peers"
 local process_claims = require "dozor.failover.coordinator.process_claims"
+local receipts = require "dozor.failover.child.receipts"
 local scan = require "dozor.failover.coordinator.scan"
 local tasks = require "dozor.failover.coordinator.tasks"
 
@@ -26,6 +27,7 @@ local function edit(key, fn)
       save.alarm_at = new.alarm_at
       save.failing_alarms = new.failing_alarms
       save.history = history
+      if record.receipts and not new.value then receipts.move_to_rows(save, record.receipts) end
       save.at = core.wall_ms()
       if not client.run(save) then fail("fenced", "this node has lost its lease; %s was not changed", key) end
     end)

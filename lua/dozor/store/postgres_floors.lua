@@ -26,7 +26,8 @@ local PREPARED = "prepared"
 
 local SETTINGS =
   [[SELECT set_config('lock_timeout', '250', true), set_config('enable_indexscan', 'off', true),
-  set_config('enable_bitmapscan', 'off', true), set_config('jit', 'off', true)]]
+  set_config('enable_seqscan', 'on', true), set_config('enable_bitmapscan', 'off', true),
+  set_config('jit', 'off', true)]]
 
 --- `writers` refers to `drawn`, so that the locks are read after the sequence.
 ---

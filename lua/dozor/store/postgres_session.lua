@@ -87,6 +87,14 @@ function M.array(kind, rows, column)
   return out:get()
 end
 
+--- Like `array`, but encodes the first row's value as a plain parameter.
+---@return string|false
+function M.first_value(kind, rows, column)
+  local item = rows[1][column] or false
+  if kind == "integer" then return M.integer(item) end
+  return item == true and "\1" or item
+end
+
 local function value_at(result, row, column, kind)
   if lib.PQgetisnull(result, row, column) == 1 then return false end
   local bytes = lib.PQgetvalue(result, row, column)

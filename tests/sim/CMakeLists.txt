@@ -204,7 +204,10 @@ dz_entity_mutant(auto_id_unsaved "${twice}" ${losses} reference,refused_message)
 dz_entity_mutant(auto_id_always_saved "a read has left a record" none reference)
 dz_entity_mutant(auto_id_short_life "a call fails.*outcome_unknown" ${losses} reference)
 dz_entity_mutant(auto_id_no_look_up "${twice}" ${losses} reference,refused_message)
-dz_entity_mutant(auto_id_no_age_check "${twice}|a refused call is applied" ${losses} expired_ids)
+# A receipt expires only once it has become a row, which a random schedule hardly ever combines with a late repeat.
+dz_sim_test(failover_mutant_auto_id_no_age_check ENVIRONMENT MISTAKE=auto_id_no_age_check
+  PASS_REGULAR_EXPRESSION "FAIL a repeat checks its age"
+  COMMAND dozor-mutant-17 test ${PROJECT_SOURCE_DIR}/tests/failover/tests/reference_test.lua)
 dz_entity_mutant(auto_id_overtaken "${twice}|a refused call is applied" none reference)
 dz_entity_mutant(deferred_no_join "${twice}" none long_poll)
 dz_entity_mutant(deferred_id_unsaved "${twice}" ${losses} long_poll)

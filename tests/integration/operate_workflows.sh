@@ -180,6 +180,24 @@ a_reload_applies_keep_ms_to_finished_workflows() {
   expect out orders/o2 && lacks keep_ms
 }
 
+# Such a child has usually exited before the command can monitor it.
+a_reload_tells_an_immediate_exit_from_a_crash() {
+  brief() { write behaviors/brief.lua <<<"local dozor = require 'dozor'
+    return { init = function() dozor.send(dozor.self(), 1) end, handle_info = function() $1 end }"; }
+  brief ""
+  start_shop
+  lua 'local children = {} for i = 1, 30 do children[i] = { id = "b" .. i, behavior = "brief", restart = "transient" } end dozor.supervisor.start { name = "briefs", children = children }'
+  brief 'dozor.exit "normal"'
+  run 0 "$dozor" reload brief
+  expect out "30 children restarted"
+  brief ""
+  run 0 "$dozor" reload brief
+  run 0 "$dozor" start briefs/b1
+  brief 'error "a typo"'
+  run 1 "$dozor" reload brief
+  expect err "a typo"
+}
+
 why_explains_a_workflow_and_status_finds_a_lost_child() {
   start_shop
   begin rollouts r 1
@@ -267,6 +285,7 @@ run_tests \
   failed_and_stuck_workflows_are_listed_and_retried \
   new_code_is_replayed_before_it_is_loaded \
   a_reload_applies_keep_ms_to_finished_workflows \
+  a_reload_tells_an_immediate_exit_from_a_crash \
   no_child_is_missed_while_others_leave \
   why_explains_a_workflow_and_status_finds_a_lost_child
 [ "${2:-}" != long ] || run_tests a_run_that_never_returns_ends_the_check many_workflows_are_counted_checked_and_retried

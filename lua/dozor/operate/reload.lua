@@ -130,13 +130,25 @@ local function strands_workflows(client, name)
   return true
 end
 
+--- Returns the exit reason of a `down` message. If the process exited before it was monitored, only its node
+--- knows whether it crashed.
+local function exit_reason(down)
+  if down.reason ~= "noproc" then return down.reason end
+  local ok, crashes = pcall(nodes.query_one, "crashes", { down.pid }, process.node_of(down.pid))
+  if not ok then return "noconnection" end
+  return crashes[1] and crashes[1].reason or "normal"
+end
+
 --- Waits up to `ms` for a restarted child to crash. Returns its path and the reason, or nil.
 local function crashed(watched, ms)
-  local message = process.receive(ms, function(msg)
-    if type(msg) ~= "table" or msg.type ~= "down" then return false end
-    return watched[msg.ref] ~= nil and not GRACEFUL[msg.reason]
-  end)
-  if message then return watched[message.ref], message.reason end
+  local deadline = core.now() + ms
+  local function is_exit(msg) return type(msg) == "table" and msg.type == "down" and watched[msg.ref] ~= nil end
+  while true do
+    local down = process.receive(math.max(deadline - core.now(), 0), is_exit)
+    if not down then return nil end
+    local reason = exit_reason(down)
+    if not GRACEFUL[reason] then return watched[down.ref], reason end
+  end
 end
 
 --- Whether a child has failed because of a node. `before` has an entry for each node with new code.

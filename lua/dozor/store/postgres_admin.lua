@@ -105,8 +105,9 @@ end
 
 local function copy_table(db, backup, name, on_progress)
   local total = backup:rows("SELECT count(*) AS count FROM dozor_" .. name)[1].count
-  local columns = backup:rows(("SELECT name FROM pragma_table_info('dozor_%s')"):format(name))
-  assert(#columns == select(2, COLUMNS[name]:gsub(":", "")), "a restore must copy every column")
+  for _, column in ipairs(backup:rows(("SELECT name FROM pragma_table_info('dozor_%s')"):format(name))) do
+    assert(COLUMNS[name]:find("%f[%w_]" .. column.name .. ":"), "a restore must copy every column")
+  end
   local page, bytes, done = {}, 0, 0
   backup:each_row("SELECT * FROM dozor_" .. name, function(row)
     table.insert(page, row)

@@ -33,6 +33,7 @@ PATH="$PATH:/usr/sbin"
 command -v pgbouncer >/dev/null || { echo "skipped: there is no pgbouncer"; exit 77; }
 cat >"$work/pool.ini" <<END
 [databases]
+single = host=${POSTGRES#*host=} user=dozor dbname=postgres pool_size=1
 * = host=${POSTGRES#*host=} user=dozor
 [pgbouncer]
 unix_socket_dir = $work
@@ -47,3 +48,11 @@ pooler=$!
 url="postgres://dozor@/postgres?host=$work&port=6432"
 until psql "$url" -qc "" 2>/dev/null; do kill -0 "$pooler"; sleep 0.02; done
 against "$url" --store-prefix shop # the first run's records must not show
+
+echo "== no setting reaches the pooler's next client"
+psql "${url/@\/postgres/@/pgbouncer}" -qc "SET server_reset_query_always = 0"
+url="${url/@\/postgres/@/single}"
+settings() { psql "$url" -XAtc "SELECT pg_backend_pid(), name, setting FROM pg_settings ORDER BY name"; }
+before="$(settings)"
+"$dozor" run --log-level off --store "$url" --store-prefix single "$here/run.lua" "$here/saved_values_spec.lua"
+diff <(echo "$before") <(settings)

@@ -1,6 +1,6 @@
 --- postgres_session.lua - the agent's connection to PostgreSQL. A list of transactions takes one round trip,
---- with parameters and results in binary. The module changes no session settings, and prepares statements
---- only on a direct connection to the server, so it works behind a pooler in transaction mode.
+--- with parameters and results in binary. The module prepares statements only on a direct connection to the
+--- server, so it works behind a pooler in transaction mode.
 --- Every function raises { message =, fatal = }.
 
 local ffi = require "ffi"

@@ -194,7 +194,7 @@ end
 
 --- Returns the size of a row, or 0 if it is too small to count towards a limit.
 local function counted_bytes(row)
-  local bytes = #(row.state or "") + #(row.alarms or "") + #(row.args or "")
+  local bytes = #(row.state or "") + #(row.alarms or "") + #(row.args or "") + #(row.receipts or "")
   return bytes > common.INLINE_BYTES and bytes or 0
 end
 

@@ -120,6 +120,16 @@ locked_table_is_reported_as_the_cause_of_an_outage() {
   counted_without_gaps count
 }
 
+a_claim_waits_for_a_table_that_it_only_reads() {
+  run 0 "$dozor" run "$work/operate.lua" "$POSTGRES" brief '{ "look_up", "k" }'
+  hold "LOCK brief_request"
+  start claim "$dozor" run "$work/operate.lua" "$POSTGRES" brief '{ "claim", "k", 1, 0 }' 9>&-
+  has_waited() { [ "$(ask "SELECT count(*) FROM pg_locks WHERE waitstart < now() - interval '0.6 s'")" = 1 ]; }
+  wait_until 20 has_waited || fail "the claim does not wait"
+  commit
+  wait_until 20 says claim "result: table" || fail "the claim has failed"
+}
+
 a_blocked_statement_of_a_pool_is_logged_and_explained_while_it_waits() {
   write pooled.lua <<'LUA'
 local dozor = require "dozor"
@@ -698,6 +708,7 @@ run_tests \
   locked_row_blocks_only_its_own_process_even_with_a_new_agent \
   a_blind_claim_does_not_wait_for_a_session_that_is_changing_an_owned_record \
   locked_table_is_reported_as_the_cause_of_an_outage \
+  a_claim_waits_for_a_table_that_it_only_reads \
   a_blocked_statement_of_a_pool_is_logged_and_explained_while_it_waits \
   a_slow_statement_gets_through \
   a_query_waits_through_an_outage_but_not_after_a_permanent_error \

@@ -63,6 +63,7 @@ local function one_line(text) return (text:gsub("%s+", " "):gsub(" $", "")) end
 ---@field private statement? dozor.pg.Statement the one that is running
 ---@field private handle? ffi.cdata* the PGconn; nil while the connection is closed
 ---@field private result? ffi.cdata* the PGresult that is being read
+---@field keeps_settings? true the session is not configured, because a pooler may pass it on
 ---@field private setup string the statements that configure a new or reset session
 ---@field private types table<integer, dozor.pg.Type> a cache of the server's types, by OID
 ---@field private is_demoted? boolean the server has refused a write, so another server may now be the primary
@@ -364,6 +365,7 @@ end
 
 local function set_up(self, deadline)
   self.types = setmetatable({}, { __index = values.TYPES })
+  if self.keeps_settings then return end
   self.setup = SETUP .. CANCEL_ON_CLOSE
   if configure(self, self.setup, deadline) then return end
   self.setup = SETUP

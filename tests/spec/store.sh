@@ -55,4 +55,6 @@ url="${url/@\/postgres/@/single}"
 settings() { psql "$url" -XAtc "SELECT pg_backend_pid(), name, setting FROM pg_settings ORDER BY name"; }
 before="$(settings)"
 "$dozor" run --log-level off --store "$url" --store-prefix single "$here/run.lua" "$here/saved_values_spec.lua"
+echo 'require("dozor.pg.locks").store_blocker()' >"$work/locks.lua"
+"$dozor" run --store "$url" --store-prefix single "$work/locks.lua"
 diff <(echo "$before") <(settings)

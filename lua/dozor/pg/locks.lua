@@ -51,6 +51,7 @@ local STORE_BLOCKER = ([[SELECT %s, mode || ' on ' || relname AS lock
 local function open_and_ask(url, sql, parameter, must_be_primary)
   local connection = pg.new(url) ---@cast connection dozor.pg.ConnectionImpl
   connection.source = nil
+  connection.keeps_settings = true
   if must_be_primary then connection.settings.target_session_attrs = "read-write" end
   local ok, rows = pcall(connection.query, connection, sql, { parameter }, TIMEOUT_MS)
   connection:close()

@@ -142,7 +142,7 @@ end
 --- Waits up to `ms` for a restarted child to crash. Returns its path and the reason, or nil.
 local function crashed(watched, ms)
   local deadline = core.now() + ms
-  local function is_exit(msg) return type(msg) == "table" and msg.type == "down" and watched[msg.ref] ~= nil end
+  local function is_exit(msg) return type(msg) == "table" and msg.type == "down" and watched[msg.ref] end
   while true do
     local down = process.receive(math.max(deadline - core.now(), 0), is_exit)
     if not down then return nil end

@@ -150,8 +150,8 @@ function dozor.entity(class, options) end
 ---`dozor.call`.
 ---
 ---Such a call survives the loss of a node, and changes the called entity at most once, because dozor gives it
----a request id. That id is saved only if the operation changes something, and is kept for 10 minutes after
----the call's timeout (24 hours without a timeout). With `retry = true` the call is repeated without an id,
+---a request id. That id is saved only if the operation changes something, and is kept for as long as the
+---call may be repeated. With `retry = true` the call is repeated without an id,
 ---with `retry = false` it is never repeated, and `id` replaces dozor's id for every call through the
 ---reference. A durable handler or a workflow's step may itself run again, with new ids. If it changes another
 ---entity through a reference without `id` or `retry`, a test fails, and production logs a warning.

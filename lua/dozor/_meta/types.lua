@@ -479,7 +479,7 @@ function Flow.queue(supervisor, id) end
 ---goes to sleep to make room, if it is durable or `idle_timeout_ms` is set. Valid only for
 ---`supervisor.start_shared` with a `child_template`. The default is 100000.
 ---@field max_children? integer
----How long the children remember a request id, from 1000 ms to the default of 86400000 (24 hours). A call
+---How long the children remember a call's `id`, from 1000 ms to the default of 86400000 (24 hours). A call
 ---that is repeated later may be handled again. Valid only for `supervisor.start_shared`.
 ---@field keep_ids_ms? integer
 ---Redistributes the children across the nodes 10 s after the set of nodes last changed. Valid only for

@@ -34,7 +34,7 @@ enum spawn_flag {
     SPAWN_GUARDED = 512,
     SPAWN_GENERATED_ID = 1024, /* the supervisor generated the child's id */
     /* The child, or a supervisor above it, was added at run time, and nothing will start it again after the
-     * loss of that supervisor. */
+     * loss of that supervisor. For a root supervisor: a child has started it. */
     SPAWN_DYNAMIC = 2048,
     SPAWN_GUEST = 4096, /* used with SPAWN_GUARDED: sets ROLE_GUEST */
     SPAWN_SERVICE = 8192,

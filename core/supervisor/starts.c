@@ -172,7 +172,8 @@ static uint32_t flags_of(const struct supervisor *s, const struct sup_start *sta
         flags |= SPAWN_OWN_WORKER;
     if (start->has_generated_id)
         flags |= SPAWN_GENERATED_ID;
-    if (start->is_dynamic || s->is_dynamic)
+    /* A root does not pass the flag on, because its starter may start it again under the same name. */
+    if (start->is_dynamic || (s->is_dynamic && s->child_id))
         flags |= SPAWN_DYNAMIC;
     return flags;
 }

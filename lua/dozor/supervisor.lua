@@ -147,7 +147,7 @@ function M.start(spec, args)
     errors.raise("name_taken", text, { name = global })
   end
   if core.is_clustered() then require("dozor.failover.caller.expected_nodes").await(spec) end
-  core.spawn_supervisor(spec, not global and core.own_path() ~= nil)
+  core.spawn_supervisor(spec, core.own_path() ~= nil)
   local ok, reply = pcall(core.result)
   local is_taken = not ok and reply.code == "name_taken" and reply.name == global
   if is_taken and core.node_of(reply.owner) ~= core.node() then

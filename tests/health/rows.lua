@@ -237,6 +237,19 @@ row "children_down: an entity's helper leaves the node ready" {
   cure = function(w) w.run("dismiss", require("dozor.operate.queries").readiness().missed_roots[1].path) end,
 }
 
+row "children_down: so does a named helper, whose children can have alarms" {
+  shows = { "^plant$", "^gave up at ", "^dozor start plant$" },
+  cause = function()
+    local helper = plant(0)
+    table.insert(helper.children, { id = "meter", behavior = "device", name = "meter" })
+    start_devices()
+    dozor.call(DEVICE, { helper = helper })
+    dozor.call("meter", { alarm_ms = OVER_A_DAY_MS })
+    kill_pump(1)
+  end,
+  cure = "command",
+}
+
 row "handler_stuck" {
   severity = "degraded", ready = true,
   shows = { "^devices/d$", "^has been in handle_call for .* waiting$", "^dozor why devices/d$" },

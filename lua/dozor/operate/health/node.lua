@@ -59,7 +59,7 @@ local function check_store(add, node, facts)
   add(code, node, text.line(cause, 280), "dozor logs lease", lease.last_valid_at or facts.started_at)
 end
 
---- A node can serve without an unnamed supervisor that a child has started as its helper.
+--- A node can serve without a supervisor that a child has started as its helper.
 local function check_ended_root(add, node, root)
   local command = checks.command(root.again and "start" or "dismiss", root.path)
   if root.by_hand then

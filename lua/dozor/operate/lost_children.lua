@@ -22,6 +22,7 @@ local HAS_CHILDREN = { "workflow.dozor_run.step.supervisor", ">", "" }
 
 local suspects = {} -- the results of `find`, by the parent's path
 local cursors = {} -- where the search of each supervisor continues
+local failure -- the error of the last search, if it has failed
 local ended_at, took_ms = 0, 0 -- of the last search, on the clock of `core.now`; infinite during a search
 
 --- Returns the paths of the children that a workflow is waiting for.
@@ -77,7 +78,7 @@ local function search_supervisor(path)
     end
   end
   for from = 1, #families, AT_ONCE do
-    nodes.at_once(table.move(families, from, from + AT_ONCE - 1, 1, {}), examine, "infinity")
+    nodes.run_all(table.move(families, from, from + AT_ONCE - 1, 1, {}), examine)
   end
   cursors[path] = after
 end
@@ -88,21 +89,24 @@ local function search_all()
   end
 end
 
---- `dozor status` reports an unavailable store by other means.
+--- No pause follows a failure, so that it is reported only while its cause lasts.
 local function search()
   local began = core.now()
   ended_at = math.huge
-  pcall(search_all)
+  local ok, err = pcall(search_all)
+  failure = not ok and err
   ended_at = core.now()
-  took_ms = math.min(ended_at - began, QUERY_MS)
+  took_ms = ok and math.min(ended_at - began, QUERY_MS) or 0
 end
 
 --- Returns up to REMEMBERED parents whose child has a problem now. This node's store must be open.
+--- Raises if the last search has failed.
 ---@param is_polled? boolean the caller asks every few seconds, so it causes fewer searches
 ---@return { parent: string, child: string, problem: "stopped"|"lost" }[]
 function M.find(is_polled)
   local pause_ms = took_ms * (is_polled and POLLED_PAUSE_FACTOR or PAUSE_FACTOR)
   if core.now() >= ended_at + pause_ms then nodes.try(search, true, WAIT_MS) end
+  if failure then error(failure, 0) end
   local list, found = util.sorted_values(suspects, "parent"), {}
   local function reexamine(pair) pair.problem = M.problem_of(pair.parent, pair.child) end
   nodes.at_once(list, reexamine, WAIT_MS)

@@ -69,6 +69,13 @@ function M.at_once(items, work, timeout_ms)
   return results
 end
 
+--- Like `at_once` without a timeout, but raises the first error.
+function M.run_all(items, work)
+  for _, result in ipairs(M.at_once(items, work, "infinity")) do
+    if not result.ok then error(result.value, 0) end
+  end
+end
+
 --- Returns work(item), or nil if that raises or times out. The second result is true after a timeout.
 function M.try(work, item, timeout_ms)
   local result = M.at_once({ item }, work, timeout_ms)[1]

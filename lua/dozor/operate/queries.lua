@@ -363,9 +363,7 @@ local function reads_totals(reader)
 end
 
 local function in_parallel(functions)
-  for _, result in ipairs(nodes.at_once(functions, function(run) run() end, "infinity")) do
-    if not result.ok then error(result.value, 0) end
-  end
+  nodes.run_all(functions, function(run) run() end)
 end
 
 --- Returns the facts that decide whether this node is ready. Its cost does not depend on the children.

@@ -212,3 +212,13 @@ test("a script that starts a shared supervisor after its first minute is startin
   start_shared()
   test.equal(monitor.unready_problems()[1].code, "node_starting")
 end)
+
+test("a failed search for lost child workflows is reported until one succeeds", function()
+  local workflow_records = require "dozor.operate.workflow_records"
+  local supervisors = workflow_records.supervisors
+  start_shared()
+  function workflow_records.supervisors() error("broken", 0) end
+  local failure = queries.summary().read_failure
+  workflow_records.supervisors = supervisors
+  test.equal({ failure, queries.summary().read_failure }, { "cannot check child workflows: broken" })
+end)

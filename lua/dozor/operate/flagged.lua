@@ -7,8 +7,6 @@ local workflow_records = require "dozor.operate.workflow_records"
 
 local M = {}
 
-local MAX_GROUPS = 30
-
 ---@class dozor.operate.Flagged the records of one root supervisor that have the same flag
 ---@field flag "large"|"step"|"other" see `list_flagged` in store/operations.lua
 ---@field supervisor string
@@ -44,14 +42,13 @@ end
 ---@return { groups: dozor.operate.Flagged[], is_shared: boolean }
 function M.totals()
   local groups, flag, after = {}, "", ""
-  while #groups < MAX_GROUPS do
+  while true do
     local rows, err = client.inspect("list_flagged", flag, after)
     if err then error(err, 0) end
-    if not rows[1] then break end
+    if not rows[1] then return { groups = groups, is_shared = client.shared() } end
     table.insert(groups, first_group(rows))
     flag, after = rows[1].flag, root_of(rows[1].key) .. "0" -- "0" is the byte after "/"
   end
-  return { groups = groups, is_shared = client.shared() }
 end
 
 return M

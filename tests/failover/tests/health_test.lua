@@ -222,3 +222,16 @@ test("a failed search for lost child workflows is reported until one succeeds", 
   workflow_records.supervisors = supervisors
   test.equal({ failure, queries.summary().read_failure }, { "cannot check child workflows: broken" })
 end)
+
+test("many supervisors with rejected workflows do not hide a failed step", function()
+  local function fail() error { code = "down", final = true } end
+  local function run(flow) return flow.id == "31" and flow.step("work", fail) or flow.fail "sold_out" end
+  dozor.behaviors.register("order", dozor.workflow { run = run })
+  for i = 1, 31 do
+    local order = dozor.ref(S.start_shared { name = "shop" .. i, child_template = { behavior = "order" } }, tostring(i))
+    order:start()
+    test.equal(pcall(order.result, order), false)
+  end
+  local groups = queries.summary().flagged.groups
+  test.equal({ #groups, groups[#groups].flag }, { 31, "step" })
+end)

@@ -281,6 +281,19 @@ row "node_starting" {
   cure = become_ready,
 }
 
+for _, strategy in ipairs { "one_for_one", "one_for_all" } do
+  row("node_starting: its always-on children are not down under " .. strategy) {
+    shows = { "^local", "still starting the service$", "^dozor logs$" },
+    cause = function()
+      damage "slow init"
+      local children = { { id = "d", behavior = "device", start_timeout_ms = 60000 } }
+      dozor.spawn(function() S.start_shared { name = "devices", strategy = strategy, children = children } end)
+      dozor.sleep(5000) -- the monitor's facts are up to 4 s old
+    end,
+    cure = repair,
+  }
+end
+
 row "node_not_ready" {
   severity = "degraded", ready = false, with = { "no_node_ready" },
   shows = { "^local", "^is not ready: warming up$", "^dozor logs$" },

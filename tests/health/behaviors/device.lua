@@ -10,6 +10,7 @@ end
 
 function M.init()
   use "init"
+  while os.getenv "BROKEN" == "slow init" do dozor.sleep(100) end
   return { data = "" }
 end
 

@@ -103,19 +103,19 @@ local function check_any_ready(add, replies, problems)
   add("no_node_ready", "cluster", "no node is ready", last.command, last.since)
 end
 
---- A supervisor of entities answers without a running child, and a node that is starting is about to.
-local function may_start_children(reply, problems)
-  for _, registration in pairs(reply.value.coordinator.registrations or {}) do
-    if registration.has_template then return true end
-  end
+local function has_starting_node(problems)
   for _, problem in ipairs(problems) do
     if problem.code == "node_starting" then return true end
   end
 end
 
+--- A supervisor of entities answers without a running child, and a node that is starting is about to.
 local function check_any_running(add, replies, problems)
+  if has_starting_node(problems) then return end
   for _, reply in ipairs(replies) do
-    if may_start_children(reply, problems) then return end
+    for _, registration in pairs(reply.value.coordinator.registrations or {}) do
+      if registration.has_template then return end
+    end
   end
   for _, problem in ipairs(problems) do
     if STOPS_CHILDREN[problem.code] then
@@ -153,7 +153,7 @@ function M.build(replies, silent, unresponsive)
   for _, reply in ipairs(replies) do
     node_checks.check(checks.adder(problems, reply.node), text.short(reply.node), reply.value)
   end
-  supervision.check(add, replies, notable, all_shared)
+  supervision.check(add, replies, notable, all_shared, has_starting_node(problems))
   work.check(add, replies)
   local report = add_up(replies, absent, all_shared)
   local covers_cluster = replies[1] and #replies + #silent >= #cluster.nodes()

@@ -64,7 +64,7 @@ local function check_limit(add, sup)
 end
 
 --- Reports a shared tree that is not running.
-local function check_tree(add, all)
+local function check_tree(add, all, awaits_start)
   local tree, next_command = all.tree, command("why", all.path)
   if all.is_running and not tree then return end
   if all.is_stopped then return add("child_stopped", all.path, "stopped", command("start", all.path)) end
@@ -77,6 +77,8 @@ local function check_tree(add, all)
       text.line(text.cause(gave_up and reason.cause or reason), 80)
     )
     add("tree_down", all.path, what, next_command, tree.down_since)
+  elseif awaits_start then
+    return
   elseif not tree then
     local cause = all.first_missing and all.first_missing.cause
     local detail = cause and ": " .. text.line(text.cause(cause), 80) or ""
@@ -87,10 +89,11 @@ local function check_tree(add, all)
 end
 
 ---@param all dozor.operate.Shared
-local function check_shared(add, all)
-  if all.kind ~= "units" then return check_tree(add, all) end
-  if all.missing > 0 then
-    local first = all.first_missing or { path = all.path }
+local function check_shared(add, all, is_starting)
+  local first = all.first_missing or { path = all.path }
+  local awaits_start = is_starting and not first.cause
+  if all.kind ~= "units" then return check_tree(add, all, awaits_start) end
+  if all.missing > 0 and not awaits_start then
     local cause = first.cause and text.line(text.cause(first.cause), 80) or "always on, but not running yet"
     local what = ("%s missing: %s"):format(text.number(all.missing), cause)
     add("children_down", all.path, what, command("why", first.path))
@@ -200,7 +203,8 @@ end
 ---@param replies { value: table }[]
 ---@param notable table[] the result of `merge_notable`
 ---@param all_shared dozor.operate.Shared[]
-function M.check(add, replies, notable, all_shared)
+---@param is_starting? boolean a node has the problem `node_starting`, which covers starts in progress
+function M.check(add, replies, notable, all_shared, is_starting)
   for _, sup in ipairs(notable) do
     check_group(add, sup, "pending")
     check_group(add, sup, "restarting")
@@ -209,8 +213,8 @@ function M.check(add, replies, notable, all_shared)
   end
   local is_reported = {}
   for _, all in ipairs(all_shared) do
-    check_shared(add, all)
-    if all.first_missing then is_reported[all.first_missing.path] = true end
+    check_shared(add, all, is_starting)
+    if all.first_missing and all.first_missing.cause then is_reported[all.first_missing.path] = true end
   end
   for _, failure in ipairs(shared_view.merge_failing(replies)) do
     if not is_reported[failure.path] then check_failing(add, failure) end

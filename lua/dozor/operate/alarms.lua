@@ -44,14 +44,12 @@ local function inspect(...)
   return rows
 end
 
-local function root_of(path) return path:match "^[^/]*" end
-
 --- Returns the merged replies to the query `root_states`, for the roots of these rows. A node that does not
 --- reply in time may run any supervisor, so `is_complete` is then false.
 local function root_states(rows)
   local roots, all = {}, { running = {}, stopped = {}, is_complete = true }
   for _, row in ipairs(rows) do
-    roots[root_of(row.key)] = true
+    roots[paths.root_of(row.key)] = true
   end
   for name, registration in pairs(rows[1] and shared_view.registrations() or {}) do
     if registration.kind == "units" then -- the usual case, for which no node has to be asked
@@ -110,7 +108,7 @@ end
 local function group_overdue(rows, states)
   local groups, by_root = {}, {}
   for _, row in ipairs(rows) do
-    local root = root_of(row.key)
+    local root = paths.root_of(row.key)
     if not is_stopped(states, row.key) then
       if not by_root[root] then
         by_root[root] = { path = row.key, at = row.at, count = 0 }

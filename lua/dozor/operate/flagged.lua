@@ -3,6 +3,7 @@
 
 local client = require "dozor.store.client"
 local operations = require "dozor.store.operations"
+local root_of = require("dozor.runtime.path").root_of
 local workflow_records = require "dozor.operate.workflow_records"
 
 local M = {}
@@ -16,8 +17,6 @@ local M = {}
 ---@field example string the path of the newest
 ---@field size integer of the example, in bytes
 ---@field cause? string why the example has failed
-
-local function root_of(path) return path:match "^[^/]*" end
 
 --- Describes the group with which a page begins.
 ---@return dozor.operate.Flagged

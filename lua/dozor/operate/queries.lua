@@ -17,6 +17,7 @@ local process = require "dozor.process"
 local records = require "dozor.operate.records"
 local recurrence = require "dozor.operate.health.recurrence"
 local request = require "dozor.runtime.request"
+local root_of = require("dozor.runtime.path").root_of
 local settings = require "dozor.runtime.settings"
 local shared_view = require "dozor.operate.shared_view"
 local sql = require "dozor.operate.sql"
@@ -342,7 +343,7 @@ function M.root_states(roots)
     end
   end
   each_supervisor(core.now() + QUERY_MS, function(stats, pid)
-    local root = stats.path:match "^[^/]*"
+    local root = root_of(stats.path)
     running[root] = roots[root]
     if not roots[root] or not stats.children_by_status.stopped then return end
     for _, child in ipairs(supervisor.children(pid, { status = "stopped", limit = MAX_STOPPED })) do
@@ -441,7 +442,7 @@ local function read_recurrences()
     restart.follows_work = crash and IS_OPERATION[crash["in"]] and crash.handled > FEW_MESSAGES
   end
   local function root_of_exit(event)
-    return restarted_child(event) and not crash_of[event.ended] and event.path:match "^[^/]*"
+    return restarted_child(event) and not crash_of[event.ended] and root_of(event.path)
   end
   return {
     restarts = recurrence.group(restarts, restarted_child),
@@ -667,7 +668,7 @@ end
 function M.roots_reaching_out()
   local roots, reaches_out = {}, {}
   each_supervisor(core.now() + QUERY_MS, function(stats)
-    local root = stats.path:match "^[^/]*"
+    local root = root_of(stats.path)
     if root == stats.path then roots[#roots + 1] = root end
     for node in pairs(stats.children_by_node) do
       if node ~= core.node() then reaches_out[root] = true end
@@ -947,7 +948,7 @@ function M.departed(args)
       events[#events + 1] = past
     end
   end
-  if not ended and #events > 0 then ended = M.ended(events[#events].path:match "^[^/]*") end
+  if not ended and #events > 0 then ended = M.ended(root_of(events[#events].path)) end
   return { events = util.last(events, args.limit), ended = ended }
 end
 

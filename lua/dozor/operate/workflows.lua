@@ -8,6 +8,7 @@ local json = require "dozor.json"
 local machine = require "dozor.workflow.machine"
 local nodes = require "dozor.operate.nodes"
 local records = require "dozor.operate.records"
+local root_of = require("dozor.runtime.path").root_of
 local serve = require "dozor.operate.serve"
 local text = require "dozor.operate.text"
 local util = require "dozor.runtime.util"
@@ -170,7 +171,7 @@ local function print_summaries(out, summaries)
     out 'counting took too long, so some may be missing; add indexes = { { "workflow.status" } }\n'
   end
   if not example then return end
-  local supervisor = text.quoted(example.example:match "^[^/]*")
+  local supervisor = text.quoted(root_of(example.example))
   out("to see one: dozor why %s\n", text.quoted(example.example))
   if example.can_retry then
     out("after a fix: dozor workflows retry %s --%s\n", supervisor, example.problem)

@@ -57,10 +57,15 @@ end
 ---@return boolean
 function M.is_named(path) return not path:find "^sup_%d+@" end
 
+--- The path of the root supervisor.
+---@param path string
+---@return string
+function M.root_of(path) return path:match "^[^/]*" end
+
 --- Returns a path's root as a metric's label: "billing" for "billing/in". A generated id loses its "@node".
 ---@param path string
 ---@return string
-function M.root_label(path) return path:match "^(sup_%d+)@" or path:match "^[^/]*" end
+function M.root_label(path) return path:match "^(sup_%d+)@" or M.root_of(path) end
 
 --- Whether a value can be the id of a child in an address.
 ---@return boolean

@@ -7,6 +7,7 @@ local core = require "dozor.core"
 local client = require "dozor.store.client"
 local errors = require "dozor.runtime.errors"
 local log = require "dozor.log"
+local root_of = require("dozor.runtime.path").root_of
 local tasks = require "dozor.failover.coordinator.tasks"
 local util = require "dozor.runtime.util"
 
@@ -27,8 +28,6 @@ local MAX_LOG_LINES, LOG_WINDOW_MS = 20, 5000
 local entries = {} ---@type table<string, dozor.failover.Failure>
 local entry_count = 0
 local started_at = {} -- a supervisor's path -> when one of its children last started during a failure
-
-local function root_of(path) return path:match "^[^/]*" end
 
 local function remove(path)
   if not entries[path] then return end

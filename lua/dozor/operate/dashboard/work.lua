@@ -4,6 +4,7 @@
 local health_work = require "dozor.operate.health.work"
 local messages = require "dozor.operate.messages"
 local nodes = require "dozor.operate.nodes"
+local root_of = require("dozor.runtime.path").root_of
 local serve = require "dozor.operate.serve"
 local timings = require "dozor.operate.timings"
 local util = require "dozor.runtime.util"
@@ -31,11 +32,11 @@ end
 
 local function add_alarms(by_path, totals)
   for _, overdue in ipairs(totals.overdue) do
-    local entry = by_path[overdue.path:match "^[^/]*"]
+    local entry = by_path[root_of(overdue.path)]
     if entry then entry.overdue = { count = overdue.count, is_partial = totals.is_partial } end
   end
   for _, alarm in ipairs(totals.examples) do
-    local entry = by_path[alarm.path:match "^[^/]*"]
+    local entry = by_path[root_of(alarm.path)]
     if entry and alarm.is_workflow then
       util.add_counts(workflows_of(entry), { stuck = 1 })
     elseif entry then

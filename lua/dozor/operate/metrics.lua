@@ -333,7 +333,7 @@ function M.text(node_id, plain)
   for _, status in ipairs { "up", "suspect", "draining" } do
     states[#states + 1] = { nodes[status] or 0, "status", status }
   end
-  local report, facts = monitor.report()
+  local report, facts = monitor.report(host)
   local function add(...) write_family(out, { ... }, node_id, plain) end
   add(
     "dozor_build_info",

@@ -490,9 +490,9 @@ local function code_hashes()
 end
 
 --- Returns the part of `summary` that needs neither the store nor another node.
-function M.local_summary()
-  local host, has_coordinator = request.call(core.system(), request.STATS_HOST), coordinator.runs()
-  local found = M.readiness(host)
+function M.local_summary(host)
+  host = host or request.call(core.system(), request.STATS_HOST)
+  local has_coordinator, found = coordinator.runs(), M.readiness(host)
   for _, field in ipairs { "processes", "workers_lost", "memory_bytes", "expect_nodes", "servers" } do
     found[field] = host[field]
   end
@@ -508,7 +508,7 @@ function M.local_summary()
   found.overloads = history({ "child_overloaded" }, core.wall_ms() - OVERLOAD_MS)
   local types = { "process_crashed", "child_restarted" }
   util.merge(found, cached("recurrences", types, function() return true end, read_recurrences))
-  found.outcomes = timings.outcomes()
+  found.outcomes = timings.outcomes(host)
   found.lost = lost_nodes()
   found.clock_offset_ms = settings.get "wall_offset_ms" or 0
   found.worker_lost = host.workers_lost > 0 and last_event "worker_stuck" or nil

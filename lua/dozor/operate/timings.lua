@@ -43,9 +43,10 @@ local SHOWN_ROWS, SHOWN_CHILDREN = 12, 3
 
 --- Returns this node's series that have had work recently.
 ---@param supervisor? string only those of this root supervisor
+---@param host? table the reply to STATS_HOST
 ---@return dozor.operate.RecentSeries[]
-function M.of_node(supervisor)
-  local list, uptime_ms = {}, request.call(core.system(), request.STATS_HOST).uptime_ms
+function M.of_node(supervisor, host)
+  local list, uptime_ms = {}, (host or request.call(core.system(), request.STATS_HOST)).uptime_ms
   local function add(kind, labels)
     local series = core.metric_series(assert(timings.metric(kind)), table.concat(labels, "\0"))
     local cells, slowest, window_ms = core.recent_timings(series)
@@ -66,9 +67,9 @@ end
 
 --- Returns how often each of this node's recent operations and steps has run and failed.
 ---@return { kind: string, supervisor: string, name: string, count: integer, failures: integer }[]
-function M.outcomes()
+function M.outcomes(host)
   local list = {}
-  for i, series in ipairs(M.of_node()) do
+  for i, series in ipairs(M.of_node(nil, host)) do
     list[i] = { kind = series.kind, supervisor = series.supervisor, name = series.name }
     list[i].count = timings.count(series.cells, DURATION)
     list[i].failures = series.cells[FAILURES]

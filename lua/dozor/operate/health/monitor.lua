@@ -107,10 +107,11 @@ end
 
 --- Returns the report on the cluster, and this node's facts. What this node knows by itself is current, and
 --- the rest is a few seconds old.
+---@param host? table the reply to STATS_HOST
 ---@return dozor.health.Report
 ---@return table facts
-function M.report()
-  local own, ok, gathered = queries.local_summary(), pcall(read_gathered)
+function M.report(host)
+  local own, ok, gathered = queries.local_summary(host), pcall(read_gathered)
   local replies, silent = { { node = core.node(), value = own } }, {}
   if not ok then
     own.local_failure = "cannot check the store and the other nodes: " .. text.reason(gathered)

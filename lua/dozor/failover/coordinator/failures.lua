@@ -99,11 +99,13 @@ function M.start_of(path) return entries[path] end
 local function is_over(entry, is_running)
   local seen = client.try("look_up", entry.path)
   if not seen then return false end
-  if seen.mark == "stopped" or seen.lease and is_running(entry.path) then return true end
+  if seen.mark == "stopped" then return true end
+  if seen.lease and is_running(entry.path) then return true end
   entry.token = entry.token or seen.token
   if core.now() - entry.last_at <= START_KEPT_MS then return false end
-  return seen.token ~= entry.token
-    or seen.token == 0 and (started_at[root_of(entry.path)] or 0) > entry.last_at
+  local was_claimed_again, has_record = seen.token ~= entry.token, seen.token ~= 0
+  local has_sibling_started = (started_at[root_of(entry.path)] or 0) > entry.last_at
+  return was_claimed_again or (not has_record and has_sibling_started)
 end
 
 --- Returns the starts that keep failing, sorted by path, and removes the entries that are resolved.

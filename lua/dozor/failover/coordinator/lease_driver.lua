@@ -212,10 +212,12 @@ end
 
 --- An outage has its own log line.
 local function note_login(cause)
-  if cause and not login_failure and not outage then
+  local is_logged = login_failure or outage
+  if cause and not is_logged then
     log.warn("this node cannot open new connections to the store", { cause = cause })
   end
-  login_failure = cause and { cause = cause, since = login_failure and login_failure.since or core.wall_ms() }
+  local since = login_failure and login_failure.since or core.wall_ms()
+  login_failure = cause and { cause = cause, since = since }
 end
 
 --- Looks for a later timeline on the servers of this node's own URL. A peer that has started on a promoted

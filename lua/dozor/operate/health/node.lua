@@ -43,9 +43,11 @@ end
 
 local function check_store(add, node, facts)
   local lease, outage = facts.coordinator.lease, facts.coordinator.scan_outage
-  local is_start = facts.uptime_ms < M.STARTING_MS and not (lease and lease.last_valid_at)
+  local has_had_lease = lease and lease.last_valid_at
+  local is_start = facts.uptime_ms < M.STARTING_MS and not has_had_lease
+  local has_failed = facts.store_error and facts.store_error ~= client.OPENING
   if facts.store_error then
-    local code = is_start and facts.store_error == client.OPENING and "node_starting" or "store_unavailable"
+    local code = is_start and not has_failed and "node_starting" or "store_unavailable"
     local cause = "cannot save state: " .. text.line(facts.store_error, 240)
     add(code, node, cause, "dozor logs store_unavailable", facts.store_since)
   elseif outage then
@@ -54,7 +56,7 @@ local function check_store(add, node, facts)
   end
   local cause = lease and shared_view.lease_problem(shared_view.lease(facts.coordinator))
   if not cause then return end
-  local is_obstructed = facts.store_error and facts.store_error ~= client.OPENING or lease.other_stores[1]
+  local is_obstructed = has_failed or lease.other_stores[1]
   local code = is_start and not is_obstructed and "node_starting" or "lease_invalid"
   add(code, node, text.line(cause, 280), "dozor logs lease", lease.last_valid_at or facts.started_at)
 end
@@ -185,16 +187,19 @@ local function check_slow_pool(add, node, slow)
 end
 
 local function check_mailboxes(add, facts)
-  local fullest, seen = facts.backlogs[1], {}
+  local fullest, is_reported = facts.backlogs[1], {}
   if fullest and fullest.mailbox >= LONG_MAILBOX then
-    local code = fullest.mailbox >= OVERLOADED_MAILBOX and "process_overloaded" or "mailbox_long"
+    local is_overloaded = fullest.mailbox >= OVERLOADED_MAILBOX
+    local code = is_overloaded and "process_overloaded" or "mailbox_long"
     local subject = fullest.child or fullest.name or fullest.behavior or fullest.pid
     add(code, subject, text.plural(fullest.mailbox, "message") .. " waiting", "dozor ps")
   end
   for _, event in ipairs(facts.overloads) do
     local who = event.who or event.pid
-    if not seen[who] then add("process_overloaded", who, "is overloaded, and refuses calls", "dozor ps") end
-    seen[who] = true
+    if not is_reported[who] then
+      add("process_overloaded", who, "is overloaded, and refuses calls", "dozor ps")
+    end
+    is_reported[who] = true
   end
 end
 

@@ -36,12 +36,12 @@ function M.group(events, subject_of)
     local subject = subject_of(event)
     if subject then
       local series = by_subject[subject]
-        or { subject = subject, count = 0, since = event.timestamp, times = {} }
+        or { subject = subject, count = 0, since = event.timestamp, times = {}, worked_at = 0 }
       by_subject[subject] = series
       series.count = series.count + 1
       series.reason = event.reason
       series.path = event.path or ""
-      series.worked_at = event.follows_work and event.timestamp or series.worked_at or 0
+      if event.follows_work then series.worked_at = event.timestamp end
       table.insert(series.times, event.timestamp)
       if #series.times > COUNT then table.remove(series.times, 1) end
     end

@@ -98,7 +98,8 @@ local function check_any_ready(add, replies, problems)
   for _, reply in ipairs(replies) do
     local outage = outage_of(reply, problems)
     if not outage then return end
-    if not last or (outage.since or 0) > (last.since or 0) then last = outage end
+    local is_latest = not last or (outage.since or 0) > (last.since or 0)
+    if is_latest then last = outage end
   end
   add("no_node_ready", "cluster", "no node is ready", last.command, last.since)
 end

@@ -38,7 +38,8 @@ local function check_group(add, sup, status)
   local child = group.children[1]
   local cause = cause_of(child)
   local what = ("%s %s%s"):format(text.number(group.count), status, cause and ": " .. cause or "")
-  local code = status == "restarting" and is_prompt(group) and "child_restarted" or "children_down"
+  local is_brief = status == "restarting" and is_prompt(group)
+  local code = is_brief and "child_restarted" or "children_down"
   add(code, sup.path, what, command("why", child_path(sup.path, child.id)), child.since)
 end
 

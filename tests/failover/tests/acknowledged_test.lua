@@ -385,8 +385,12 @@ end
 --- Makes orders/1 miss its deadline, and restarts it. Returns a function that delivers a call which was made before the deadline.
 local function delay_a_call(message)
   local made_at = dozor.now()
-  after_next("read_messages", stall_and_be_killed)
-  dozor.sleep(3000)
+  local victim
+  after_next("read_messages", function()
+    victim = dozor.self()
+    stall_and_be_killed()
+  end)
+  test.eventually(function() return victim and dozor.whereis(W.address()) ~= victim end)
   W.ref():get() -- finds the route
   return function()
     local reply, has_reply = core.call_with(W.address(), message, 15000, false, true, dozor.now() - made_at)
@@ -424,8 +428,7 @@ test("overdue waits do not keep their places at max_children", function()
   dozor.sleep(120000)
   W.start_again "orders"
   test.equal(W.ref("new"):start(), true)
-  dozor.sleep(10000)
-  test.equal(expired, 50)
+  test.eventually(function() return expired == 50 end, 10000)
 end)
 
 test("a called signal keeps its time when it is repeated after a crash", function()

@@ -235,3 +235,17 @@ test("many supervisors with rejected workflows do not hide a failed step", funct
   local groups = queries.summary().flagged.groups
   test.equal({ #groups, groups[#groups].flag }, { 31, "step" })
 end)
+
+test("a monitor whose first gather never finishes is a problem", function()
+  local nodes = require "dozor.operate.nodes"
+  local query = nodes.query
+  function nodes.query()
+    nodes.query = query
+    dozor.sleep "infinity"
+  end
+  local pid = require("dozor.runtime.spawn").hidden(function() monitor.run(true) end, nil, { name = "$health" })
+  dozor.sleep(30000)
+  local _, facts = monitor.report()
+  dozor.kill(pid)
+  test.equal(facts.local_failure, "cannot check the store and the other nodes: its facts are 30 s old")
+end)

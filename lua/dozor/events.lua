@@ -7,6 +7,7 @@ local check = require "dozor.check"
 local log = require "dozor.log"
 local process = require "dozor.process"
 local request = require "dozor.runtime.request"
+local settings = require "dozor.runtime.settings"
 local spawn = require "dozor.runtime.spawn"
 local util = require "dozor.runtime.util"
 
@@ -86,14 +87,24 @@ function M.on_event(handler, opts)
   end
 end
 
+M.ASSUMED_READY_MS = 2000
+
+local function was_assumed_ready() return core.now() >= (settings.get "assumed_ready_at" or math.huge) end
+
+--- Records when a script that states nothing first counts as ready, because `set_ready` cannot wait to ask.
+---@param delay_ms? number by default ASSUMED_READY_MS
+function M.assume_ready(delay_ms)
+  if was_assumed_ready() then return end
+  settings.set("assumed_ready_at", core.now() + (delay_ms or M.ASSUMED_READY_MS))
+end
+
 --- States whether the node is ready; see operate/health/node.lua.
 ---@param is_ready boolean
 ---@param reason? string
 function M.set_ready(is_ready, reason)
   if type(is_ready) ~= "boolean" then check.fail("is_ready", "true or false", is_ready) end
   if reason ~= nil then check.text("reason", reason) end
-  local settings = require "dozor.runtime.settings"
-  local before = settings.get "readiness" or {}
+  local before = settings.get "readiness" or { has_been_ready = was_assumed_ready() }
   if before.is_ready == is_ready and before.reason == reason then return end
   local stated = { is_ready = is_ready, reason = reason, has_been_ready = is_ready or before.has_been_ready }
   stated.since = before.is_ready == is_ready and before.since or core.wall_ms()

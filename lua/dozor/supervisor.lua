@@ -4,6 +4,7 @@
 local core = require "dozor.core"
 local check = require "dozor.check"
 local path = require "dozor.runtime.path"
+local events = require "dozor.events"
 local process = require "dozor.process"
 local behaviors = require "dozor.runtime.behaviors"
 local errors = require "dozor.runtime.errors"
@@ -176,7 +177,9 @@ function M.start_shared(spec, args)
   if type(spec) ~= "table" then
     check.fail("spec", "a supervisor spec or the name of a registered one", spec)
   end
+  events.assume_ready(math.huge)
   local ok, result = pcall(require("dozor.failover.caller.shared_supervisor").start_shared, spec, name)
+  events.assume_ready()
   if not ok then raise(result) end
   return result
 end

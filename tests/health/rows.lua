@@ -5,6 +5,7 @@
 ---   shows              patterns for the problem's subject, cause and command
 ---   with               the codes of all other problems that the same cause brings
 ---   is_on_peer         only another node is unready, so /readyz must succeed
+---   is_at_launch       the cause comes before the simulated node has been ready
 ---   lasts_ms           the problem must still be there after this time
 ---   needs              "nodes" or "postgres" for the world of real.lua; by default that of simulated.lua
 ---   cause, cure        functions of the world. The problem's command runs between them, and must succeed; the cure "command" adds nothing
@@ -275,9 +276,15 @@ row "supervisor_conflict" {
 local function become_ready() dozor.set_ready(true) end
 
 row "node_starting" {
-  severity = "info", ready = false, lasts_ms = 50000,
+  severity = "info", ready = false, lasts_ms = 40000,
   shows = { "^local", "^is not ready: warming up$", "^dozor logs$" },
-  cause = function() dozor.set_ready(false, "warming up") end,
+  is_at_launch = true,
+  cause = function()
+    damage "slow init"
+    S.start_shared { name = "devices", children = { { id = "d", behavior = "device", start_timeout_ms = 60000 } } } -- takes 10 s
+    dozor.set_ready(false, "warming up")
+    repair()
+  end,
   cure = become_ready,
 }
 
@@ -297,6 +304,7 @@ end
 row "node_not_ready" {
   severity = "degraded", ready = false, with = { "no_node_ready" },
   shows = { "^local", "^is not ready: warming up$", "^dozor logs$" },
+  is_at_launch = true,
   cause = function()
     dozor.set_ready(false, "warming up")
     dozor.sleep(60000)
@@ -311,6 +319,11 @@ row "node_not_ready: the service is not down while another node is ready" {
     dozor.set_ready(true)
     dozor.set_ready(false, "no cache")
   end,
+}
+
+row "node_not_ready: in the first minute, after it was ready without saying so" {
+  with = { "no_node_ready" }, is_at_launch = false,
+  cause = function() dozor.set_ready(false, "warming up") end,
 }
 
 row "no_node_ready" {

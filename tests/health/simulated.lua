@@ -23,7 +23,9 @@ function world.command(command, ...)
   return serve.run(client), table.concat(output)
 end
 
-function world.prepare() world.await_health() end
+function world.prepare(row)
+  if not row.is_at_launch then world.await_health() end
+end
 
 local row = rows.by_name[os.getenv "ROW"]
 

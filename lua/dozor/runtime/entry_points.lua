@@ -98,7 +98,9 @@ return function(internals)
     open_store()
     start_sim_checks()
     if not start_configured() then return end
+    require("dozor.events").assume_ready()
     warn_if_only_a_definition(chunk(...))
+    require("dozor.events").assume_ready(0)
     wait_for_handles()
   end
 

@@ -11,7 +11,7 @@ local M = {}
 
 M.STARTING_MS = 60000 -- a start that takes longer needs a person
 
-local ASSUMED_READY_MS = 2000
+local ASSUMED_READY_MS = require("dozor.events").ASSUMED_READY_MS
 local STUCK_MS = 60000
 local LONG_MAILBOX, OVERLOADED_MAILBOX = 10000, 100000
 local FULL_HEAP = 0.8 -- of worker_memory_mb; core/vm/vm.c measures the live heap from this size on

@@ -87,7 +87,7 @@ local function entity_parts(row)
 end
 
 --- Returns the texts of a row for the dashboard.
----@param row dozor.HistoryRow
+---@param row table of an entity's history or a workflow's journal
 function M.describe(row)
   local entry = { seq = row.seq, at = row.at, sender = row.sender, trace_id = row.trace_id }
   if records.is_of_workflow(row) then

@@ -38,6 +38,7 @@ single = host=${POSTGRES#*host=} user=dozor dbname=postgres pool_size=1
 [pgbouncer]
 unix_socket_dir = $work
 auth_type = any
+admin_users = dozor
 pool_mode = transaction
 server_reset_query_always = 1
 END

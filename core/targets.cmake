@@ -1,5 +1,5 @@
 # The targets made of the layers, and their installation: dozor_core (static), dozor and dozor-lua (shared), dozor-bin (the program).
-set(layers base term proc sched sup supervisor net cluster serve vm host api)
+set(layers base term proc sched machine supervisor net cluster serve vm host api)
 set(objects)
 foreach(layer IN LISTS layers)
   list(APPEND objects $<TARGET_OBJECTS:dz_${layer}>)

@@ -12,7 +12,7 @@ local PAGE = "docs/reference.md"
 
 --- The C files that contain field tables, and the classes that must document all of their fields.
 local FIELD_TABLES = {
-  ["core/sup/spec.c"] = { "SupervisorSpec", "ChildSpec", "RestartIntensity", "RestartBackoff", "Selector" },
+  ["core/supervisor/machine/spec.c"] = { "SupervisorSpec", "ChildSpec", "RestartIntensity", "RestartBackoff", "Selector" },
   ["core/host/config.c"] = { "ClusterConfig", "TlsFiles" },
   ["core/cli/config_up.c"] = { "UpConfig", "UpNode" },
 }

@@ -19,9 +19,9 @@
 #include "proc/crash_rate.h"
 #include "proc/dependent.h"
 #include "proc/send.h"
-#include "sup/strategy.h"
+#include "supervisor/machine/strategy.h"
 #include "term/digest.h"
-#include "vm/interrupt.h"
+#include "vm/hooks/interrupt.h"
 
 struct c_process {
     struct proc proc;

@@ -11,8 +11,8 @@
 #include "base/err.h"
 #include "proc/links.h"
 #include "proc/send.h"
-#include "vm/lib_io.h"
-#include "vm/unsent.h"
+#include "vm/lib/io.h"
+#include "vm/process/unsent.h"
 
 /* A callback must enter the core's section before it uses the core. If the worker has been lost in the
  * meantime, the thread blocks here forever. */

@@ -8,7 +8,7 @@
 #include "api/api.h"
 #include "base/buf.h"
 #include "proc/crash_rate.h"
-#include "vm/shared.h"
+#include "vm/state/shared.h"
 
 /* A registered C behaviour. */
 struct c_behavior {
@@ -43,7 +43,7 @@ struct instance {
     struct c_behavior *behavior;
     void *state;
     struct map timers;   /* number -> struct later */
-    struct list watches; /* see vm/lib_io.h */
+    struct list watches; /* see vm/lib/io.h */
     struct owner *owner; /* NULL in a plain C process */
 };
 

@@ -3,7 +3,7 @@
 #include "api/values.h"
 #include "base/alloc.h"
 #include "base/err.h"
-#include "vm/restrictions.h"
+#include "vm/state/restrictions.h"
 
 /* A registered module. Either `open` creates the module, or the module is the single `function`. */
 struct c_module {

@@ -9,9 +9,9 @@
 #include "base/assert.h"
 #include "base/err.h"
 #include "proc/send.h"
-#include "vm/exit.h"
-#include "vm/interrupt.h"
-#include "vm/lib_trace.h"
+#include "vm/process/exit.h"
+#include "vm/hooks/interrupt.h"
+#include "vm/process/lib_trace.h"
 
 struct owned_instance {
     struct instance instance;

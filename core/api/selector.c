@@ -15,8 +15,8 @@
 #include "supervisor/selectors.h"
 #include "term/build.h"
 #include "term/read.h"
-#include "vm/function.h"
-#include "vm/interrupt.h"
+#include "vm/codec/function.h"
+#include "vm/hooks/interrupt.h"
 
 /* No Lua state ever has this generation. */
 #define C_GENERATION  UINT32_MAX

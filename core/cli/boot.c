@@ -10,7 +10,7 @@
 #include "api/request.h"
 #include "term/build.h"
 #include "term/read.h"
-#include "vm/shared.h"
+#include "vm/state/shared.h"
 
 /* --- the launcher's side --- */
 

@@ -12,7 +12,7 @@
 #include "base/err.h"
 #include "base/near.h"
 #include "cli/cli.h"
-#include "sup/spec.h"
+#include "supervisor/machine/spec.h"
 #include "term/read.h"
 #include "vm/eval.h"
 

@@ -16,7 +16,7 @@
 #include "sim/sim_disk.h"
 #include "sim/sim_env.h"
 #include "sim/sim_faults.h"
-#include "vm/crashes.h"
+#include "vm/hooks/crashes.h"
 
 /* The default length of the calm phase. This is long enough to detect failures, to reconnect (attempts are up
  * to 30 s apart), and to stop superseded copies. */

@@ -13,7 +13,7 @@
 #include "cli/cli.h"
 #include "api/host.h"
 #include "cli/sim_run.h"
-#include "vm/coverage.h"
+#include "vm/hooks/coverage.h"
 #include "vm/eval.h"
 
 #define PATH_BYTES 4096

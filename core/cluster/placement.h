@@ -8,7 +8,7 @@
  * compared with its supervisor's epoch. A copy with a newer epoch supersedes all older copies at the same
  * path and at the paths below it.
  *
- * A shared supervisor (sup/units.h) has no entry of its own in the table. Each failover unit of a shared
+ * A shared supervisor (supervisor/machine/units.h) has no entry of its own in the table. Each failover unit of a shared
  * supervisor derives its first epoch number from its own fencing token. A unit therefore supersedes only
  * older copies of itself.
  *

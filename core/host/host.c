@@ -20,10 +20,10 @@
 #include "serve/connection.h"
 #include "serve/listener.h"
 #include "term/build.h"
-#include "vm/function.h"
-#include "vm/interrupt.h"
-#include "vm/lib_timer.h"
-#include "vm/start.h"
+#include "vm/codec/function.h"
+#include "vm/hooks/interrupt.h"
+#include "vm/process/lib_timer.h"
+#include "vm/process/start.h"
 
 #define RESTART_MS        1000u /* the pause before a failed resident process starts again */
 #define EXIT_INTERRUPTED  130

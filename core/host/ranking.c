@@ -8,7 +8,7 @@
 #include "sched/round.h"
 #include "term/build.h"
 #include "term/read.h"
-#include "vm/weigh.h"
+#include "vm/hooks/weigh.h"
 
 enum key { BY_MAILBOX, BY_MEMORY, BY_HANDLED, BY_BEHAVIOR };
 

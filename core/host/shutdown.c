@@ -13,7 +13,7 @@
 #include "serve/listener.h"
 #include "supervisor/driver.h"
 #include "term/read.h"
-#include "vm/report.h"
+#include "vm/hooks/report.h"
 
 #define NAMES_LOGGED 5u
 

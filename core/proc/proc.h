@@ -59,15 +59,16 @@ enum proc_flag {
 #define PROC_MAX_ATTEMPT 0x7fffu
 
 enum proc_role {
-    ROLE_GUARDED = 1,   /* runs only while the host's lease is valid (lease.h) */
-    ROLE_PAUSED = 2,    /* the process is READY, but is listed in thread.paused instead of the run queue */
-    ROLE_GUEST = 4,     /* guarded, and part of a unit that another node holds (lease.h) */
-    ROLE_LEAVING = 8,   /* `handover` is set (handover.h) */
-    ROLE_HELPER = 16,   /* makes one of the calls of a callback's `call_all` (vm/activity.h) */
-    ROLE_FINDABLE = 32, /* is stalled in `init`, and has a name for the deadlock detector (vm/activity.h) */
+    ROLE_GUARDED = 1, /* runs only while the host's lease is valid (lease.h) */
+    ROLE_PAUSED = 2,  /* the process is READY, but is listed in thread.paused instead of the run queue */
+    ROLE_GUEST = 4,   /* guarded, and part of a unit that another node holds (lease.h) */
+    ROLE_LEAVING = 8, /* `handover` is set (handover.h) */
+    ROLE_HELPER = 16, /* makes one of the calls of a callback's `call_all` (vm/hooks/activity.h) */
+    ROLE_FINDABLE =
+        32, /* is stalled in `init`, and has a name for the deadlock detector (vm/hooks/activity.h) */
     /* When a caller stops waiting for its reply, the process gets the INFO { type = "abandoned", from = }. */
     ROLE_WATCHES_CALLERS = 64,
-    ROLE_UNSAVED = 128, /* has finished turns that must be saved before it can wait (vm/lib_group.c) */
+    ROLE_UNSAVED = 128, /* has finished turns that must be saved before it can wait (vm/lib/group.c) */
 };
 
 /* The kinds of wait. A process has at most one wait at a time. The code that runs the process fills
@@ -147,7 +148,7 @@ struct proc {
     uint32_t kind_index;
     uint8_t exit_how : 6;     /* enum exit_how */
     bool may_sleep : 1;       /* the process has saved its state, and a message would start it again */
-    bool is_in_reserve : 1;   /* its Lua stack has grown into the reserve (vm/interrupt.c) */
+    bool is_in_reserve : 1;   /* its Lua stack has grown into the reserve (vm/hooks/interrupt.c) */
     uint8_t lease_generation; /* with ROLE_GUARDED: the only lease under which the process may run */
     uint16_t attempt : 15;    /* the attempt number from struct spawn, capped at PROC_MAX_ATTEMPT */
     bool has_hint : 1;        /* OWNER_DELIVER is in the mailbox */

@@ -68,7 +68,7 @@ enum request {
      * nil */
     REQ_ENDED_ROOTS,
 
-    /* Requests to a Lua process, which are answered even while it waits (vm/activity.h). */
+    /* Requests to a Lua process, which are answered even while it waits (vm/hooks/activity.h). */
     REQ_ACTIVITY =
         88,          /* nil or { call= } -> its callback, its wait, and how far it has come with that call */
     REQ_REFUSE_CALL, /* { call=, error= } -> true if the unhandled call was failed with that error */

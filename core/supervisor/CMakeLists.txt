@@ -1,1 +1,1 @@
-dz_layer(supervisor SOURCES choice.c driver.c info.c process.c selectors.c starts.c USES dz_sup)
+dz_layer(supervisor SOURCES choice.c driver.c info.c process.c selectors.c starts.c USES dz_machine)

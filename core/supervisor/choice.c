@@ -8,7 +8,7 @@
 #include "proc/delay.h"
 #include "proc/request.h"
 #include "proc/send.h"
-#include "sup/requests.h"
+#include "supervisor/machine/requests.h"
 #include "supervisor/starts.h"
 
 /* The maximum number of nodes in one request. */

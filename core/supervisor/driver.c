@@ -8,7 +8,7 @@
 #include "proc/links.h"
 #include "proc/request.h"
 #include "proc/send.h"
-#include "sup/children.h"
+#include "supervisor/machine/children.h"
 #include "supervisor/choice.h"
 #include "supervisor/info.h"
 #include "supervisor/process.h"

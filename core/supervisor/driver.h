@@ -25,9 +25,9 @@ void driver_spawn(struct driver *d, struct thread *t, struct slot *slot, struct 
 
 /* Writes up to `cap` pids of this host's supervisors to `out`, in start order, and returns the total number.
  * If `roots` is true, lists only supervisors that have no parent supervisor. A ROLE_TREE_UNIT supervisor
- * (sup/spec.h) is listed only if `roots` is true. Any thread. */
+ * (supervisor/machine/spec.h) is listed only if `roots` is true. Any thread. */
 size_t driver_list(struct driver *d, bool roots, struct pid *out, size_t cap);
-/* True if `pid` is a running local supervisor on this host (see sup/units.h). Any thread. */
+/* True if `pid` is a running local supervisor on this host (see supervisor/machine/units.h). Any thread. */
 bool driver_is_local_supervisor(struct rt *rt, struct pid pid);
 /* True if no root supervisor remains and the last root to exit gave up. That root's children will not be
  * restarted. Any thread. */

@@ -7,7 +7,7 @@
 #include "base/metrics.h"
 #include "proc/request.h"
 #include "proc/send.h"
-#include "sup/place.h"
+#include "supervisor/machine/place.h"
 #include "supervisor/starts.h"
 
 #define TEXT_MAX 1024

@@ -7,7 +7,7 @@
 /* Replies to a query. Returns false if the request is not a query. */
 bool info_reply(struct thread *t, struct supervisor *s, const struct msg *m);
 void info_emit(struct thread *t, struct supervisor *s, const struct sup_event *event);
-/* Sends { type = "unit", name =, id =, status =, ... } to the node's coordinator (see sup/units.h). */
+/* Sends { type = "unit", name =, id =, status =, ... } to the node's coordinator (see supervisor/machine/units.h). */
 void info_notify_coordinator(struct thread *t, struct supervisor *s, const struct sup_unit *unit);
 /* Reports a root supervisor's exit to the event hub. The report includes the spec, so that an operator can
  * restart the supervisor. */

@@ -7,8 +7,8 @@
 #include <stdatomic.h>
 #include "proc/rt.h"
 #include "proc/spawn.h"
-#include "sup/machine.h"
-#include "sup/selector.h"
+#include "supervisor/machine/machine.h"
+#include "supervisor/machine/selector.h"
 #include "supervisor/selectors.h"
 #include "term/build.h"
 

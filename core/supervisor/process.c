@@ -8,7 +8,7 @@
 #include "proc/delay.h"
 #include "proc/request.h"
 #include "proc/send.h"
-#include "sup/check.h"
+#include "supervisor/machine/check.h"
 #include "supervisor/choice.h"
 #include "supervisor/info.h"
 #include "supervisor/starts.h"

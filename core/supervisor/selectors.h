@@ -9,7 +9,7 @@
 #include <stdbool.h>
 #include <stddef.h>
 #include "base/map.h"
-#include "sup/selector.h"
+#include "supervisor/machine/selector.h"
 
 struct selectors {
     pthread_mutex_t lock;

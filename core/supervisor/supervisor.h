@@ -7,8 +7,8 @@
 
 #include "proc/crash_rate.h"
 #include "proc/system_process.h"
-#include "sup/children.h"
-#include "sup/machine.h"
+#include "supervisor/machine/children.h"
+#include "supervisor/machine/machine.h"
 #include "supervisor/ports.h"
 #include "term/read.h"
 
@@ -30,9 +30,10 @@ struct supervisor {
     struct system_process *process;
     struct sup *sup;
     enum supervisor_phase phase;
-    struct pid starter;     /* the process that sent this supervisor's SPAWN */
-    struct pid coordinator; /* the coordinator of a local supervisor (sup/units.h), or PID_NONE */
-    /* True if the supervisor is a failover unit (sup/units.h), or a descendant of one. The children of such a
+    struct pid starter; /* the process that sent this supervisor's SPAWN */
+    struct pid
+        coordinator; /* the coordinator of a local supervisor (supervisor/machine/units.h), or PID_NONE */
+    /* True if the supervisor is a failover unit (supervisor/machine/units.h), or a descendant of one. The children of such a
      * supervisor are paused while their node's lease is invalid (proc/lease.h). */
     bool guarded;
     bool is_guest;   /* the supervisor was started with SPAWN_GUEST */

@@ -12,10 +12,10 @@
 #include "base/metrics.h"
 #include "sched/sched.h"
 #include "term/read.h"
-#include "vm/encode.h"
-#include "vm/lib_error.h"
-#include "vm/lib_record.h"
-#include "vm/restrictions.h"
+#include "vm/codec/encode.h"
+#include "vm/lib/error.h"
+#include "vm/lib/record.h"
+#include "vm/state/restrictions.h"
 #include "vm/vm.h"
 
 /* A minimal host that has one worker and no threads. Only the worker's Lua state is used. */

@@ -1,15 +1,9 @@
 #include "vm/open.h"
 
-#include "vm/interrupt.h"
-#include "vm/lib.h"
-#include "vm/lib_record.h"
-#include "vm/wait.h"
-
-void *vm_noreply(void)
-{
-    static const char token = 'n';
-    return (void *)(uintptr_t)&token;
-}
+#include "vm/hooks/interrupt.h"
+#include "vm/state/lib.h"
+#include "vm/lib/record.h"
+#include "vm/process/wait.h"
 
 static void set_token(lua_State *L, const char *name, void *token)
 {

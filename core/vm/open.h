@@ -4,8 +4,6 @@
 
 #include <lua.h>
 
-/* Returns the value of dozor.NOREPLY. */
-void *vm_noreply(void);
 /* Pushes the dozor.core table. */
 void vm_open_core(lua_State *L);
 

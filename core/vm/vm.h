@@ -10,7 +10,7 @@
 #include <lua.h>
 #include "proc/rt.h"
 #include "proc/spawn.h"
-#include "vm/shared.h"
+#include "vm/state/shared.h"
 
 struct vm;
 

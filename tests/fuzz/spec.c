@@ -2,8 +2,8 @@
 #include <string.h>
 #include "base/err.h"
 #include "fuzz.h"
-#include "sup/args.h"
-#include "sup/spec.h"
+#include "supervisor/machine/args.h"
+#include "supervisor/machine/spec.h"
 #include "term/build.h"
 #include "term/read.h"
 

@@ -7,9 +7,9 @@
 #include <string.h>
 
 #include "sched/sched.h"
-#include "vm/ident.h"
-#include "vm/interrupt.h"
-#include "vm/memory.h"
+#include "vm/codec/ident.h"
+#include "vm/hooks/interrupt.h"
+#include "vm/hooks/memory.h"
 
 enum fault { FAULT_NONE, FAULT_LIST, FAULT_KILL, FAULT_ABRUPT, FAULT_NOMEM };
 

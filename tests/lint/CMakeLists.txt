@@ -13,7 +13,7 @@ if(TARGET dozor-bin)
 endif()
 
 set(archives "")
-foreach(layer base term proc sched sup supervisor net cluster serve vm host api)
+foreach(layer base term proc sched machine supervisor net cluster serve vm host api)
   if(TARGET dz_${layer})
     list(APPEND archives $<TARGET_FILE:dz_${layer}>)
   endif()

@@ -23,7 +23,7 @@ for name in boot:gmatch 'lua_setfield%(L, %-2, "([%w_]+)"%)' do
   real[name] = true
 end
 -- Only Lua states without a host have these functions.
-for name in read("core/vm/lib_record.c"):gmatch '{"([%w_]+)", %1}' do
+for name in read("core/vm/lib/record.c"):gmatch '{"([%w_]+)", %1}' do
   real[name] = true
 end
 

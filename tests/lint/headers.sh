@@ -6,7 +6,7 @@ src=$2
 shift 2
 bad=0
 count=0
-for header in "$src"/core/*/*.h; do
+for header in "$src"/core/*/*.h "$src"/core/*/*/*.h; do
     name=${header#"$src"/core/}
     if ! printf '#include "%s"\n' "$name" | "$cc" -std=c11 -D_GNU_SOURCE -I"$src/core" -I"$src/core/include" "$@" \
         -Wall -Wextra -Werror -fsyntax-only -x c -; then

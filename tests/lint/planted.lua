@@ -107,7 +107,12 @@ local CASES = {
   {
     name = "a C layer that includes a higher one",
     finds = "core/base/a.h: base may not include vm",
-    ["core/base/a.h"] = '#include "vm/state.h"\n',
+    ["core/base/a.h"] = '#include "vm/state/state.h"\n',
+  },
+  {
+    name = "a folder of core/vm that includes a higher one",
+    finds = "vm/codec may not include vm/process",
+    ["core/vm/codec/a.h"] = '#include "vm/process/turn.h"\n',
   },
   { name = "a core file without tests", finds = "has no tests/unit/vm/test_a.c", ["core/vm/a.c"] = "" },
   {

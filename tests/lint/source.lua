@@ -57,36 +57,56 @@ local function split_comments(text)
   return code, comments
 end
 
---- The other folders whose headers each folder may include.
+--- The folders on which each folder builds. It may include their headers, and whatever they may include.
 local LAYERS = {
-  base = "", term = "base", proc = "base term", sched = "base term proc", sup = "base term proc", net = "base term proc",
-  supervisor = "base term proc sup",
-  cluster = "base term proc sched sup supervisor net", sim = "base term proc sched net", serve = "base term proc sched",
-  vm = "base term proc sched sup supervisor net cluster serve",
-  host = "base term proc sched sup supervisor net cluster serve vm", api = "base term proc sched sup supervisor net cluster vm host",
-  cli = "base term proc sched sup supervisor net cluster sim vm host api", include = "",
+  include = "",
+  base = "",
+  term = "base",
+  proc = "term",
+  sched = "proc",
+  net = "proc",
+  ["supervisor/machine"] = "proc",
+  supervisor = "supervisor/machine",
+  cluster = "sched supervisor net",
+  sim = "sched net",
+  serve = "sched",
+  ["vm/state"] = "cluster serve",
+  ["vm/codec"] = "vm/state",
+  ["vm/hooks"] = "vm/codec",
+  ["vm/process"] = "vm/hooks",
+  ["vm/lib"] = "vm/process",
+  vm = "vm/lib",
+  tools = "vm",
+  host = "vm",
+  api = "host",
+  cli = "api sim",
 }
 --- Third-party headers, and the only files that may include them.
-local GUESTS = {
-  { "^lua", "^vm/" }, { "^lauxlib", "^vm/" }, { "^luv", "^vm/" },
-  { "^uv%.h", "^sched/", "^net/transport_uv", "^vm/lib_uv%.", "^serve/", "^host/", "^api/", "^cli/" },
-  { "^openssl", "^net/tls%.", "^net/bytes%.", "^serve/websocket%.", "^vm/behavior", "^vm/lib_crypto%." },
+local THIRD_PARTY = {
+  { "^lua", "^vm/", "^tools/" }, { "^lauxlib", "^vm/", "^tools/" }, { "^luv", "^vm/" },
+  { "^uv%.h", "^sched/", "^net/transport_uv", "^vm/lib/uv%.", "^serve/", "^host/", "^api/", "^cli/" },
+  { "^openssl", "^net/tls%.", "^serve/websocket%.", "^vm/state/behavior", "^vm/lib/crypto%." },
 }
 
+local function may_include(folder, other)
+  if folder == other then return true end
+  for lower in LAYERS[folder]:gmatch("%S+") do
+    if may_include(lower, other) then return true end
+  end
+  return false
+end
+
 local function check_includes(path, code)
-  local folder = path:match("^core/([%w_]+)/")
-  local allowed = LAYERS[folder]
-  if not allowed then return problem("core/%s: a folder that no layer is known for", folder) end
-  for other in code:gmatch('#include "([%w_]+)/') do
-    if other ~= folder and not (" " .. allowed .. " "):find(" " .. other .. " ", 1, true) then
-      problem("%s: %s may not include %s", path, folder, other)
-    end
+  local folder = path:match("^core/(.*)/")
+  if not LAYERS[folder] then return problem("core/%s is in no layer; add it to tests/lint/source.lua", folder) end
+  for other in code:gmatch('#include "([%w_/]+)/') do
+    if not may_include(folder, other) then problem("%s: %s may not include %s", path, folder, other) end
   end
   for header in code:gmatch("#include <([^>]+)>") do
-    for _, guest in ipairs(GUESTS) do
-      local welcome = not header:find(guest[1])
-      for i = 2, #guest do welcome = welcome or path:sub(6):find(guest[i]) ~= nil end
-      if not welcome then problem("%s: <%s> is not let in here", path, header) end
+    for _, rule in ipairs(THIRD_PARTY) do
+      local is_allowed = not header:find(rule[1])
+      for i = 2, #rule do is_allowed = is_allowed or path:sub(6):find(rule[i]) ~= nil end
+      if not is_allowed then problem("%s: <%s> is not allowed here", path, header) end
     end
   end
 end
@@ -163,7 +183,9 @@ end
 --- main.c contains only main(), and test_vm.c checks the output of the build tool embed.c. assumptions.c is
 --- itself a test, which every build runs. coverage.c and profile.c serve only a command each, which the
 --- script of the same name in tests/integration runs.
-local UNTESTED = { ["cli/main"] = true, ["vm/embed"] = true, ["vm/assumptions"] = true, ["vm/coverage"] = true, ["vm/profile"] = true }
+local UNTESTED = {
+  ["cli/main"] = true, ["tools/embed"] = true, ["tools/assumptions"] = true, ["vm/hooks/coverage"] = true, ["vm/hooks/profile"] = true,
+}
 
 --- True if `word` occurs in the tests.cmake of a folder below tests/.
 local function is_registered(folder, word)
@@ -190,13 +212,13 @@ local function covered_by_specs(sources, exists)
 end
 
 local function check_tests(path, exists, covered)
-  local folder, name = path:match("^core/([%w_]+)/([%w_]+)%.c$")
+  local folder, name = path:match("^core/(.*)/([%w_]+)%.c$")
   if not folder or UNTESTED[folder .. "/" .. name] then return end
   local test = ("tests/unit/%s/test_%s.c"):format(folder, name)
   if not exists[test] then
     if not covered[path] then problem("%s has no %s", path, test) end
-  elseif not is_registered("unit/" .. folder, name) then
-    problem("%s is not registered in tests.cmake beside it", test)
+  elseif not is_registered("unit/" .. folder:match("^[^/]+"), name) then
+    problem("%s is not registered in its layer's tests.cmake", test)
   end
 end
 

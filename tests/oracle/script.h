@@ -31,7 +31,7 @@
 #include <stddef.h>
 #include <stdint.h>
 #include "base/buf.h"
-#include "sup/spec.h"
+#include "supervisor/machine/spec.h"
 
 #define SCRIPT_PATH     32
 #define SCRIPT_DECLS    32

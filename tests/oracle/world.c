@@ -8,8 +8,8 @@
 #include <string.h>
 #include "base/assert.h"
 #include "base/err.h"
-#include "sup/children.h"
-#include "sup/machine.h"
+#include "supervisor/machine/children.h"
+#include "supervisor/machine/machine.h"
 #include "world_term.h"
 
 #define ACTORS     128

@@ -4,7 +4,7 @@
 #include <string.h>
 #include "base/assert.h"
 #include "base/err.h"
-#include "sup/strategy.h"
+#include "supervisor/machine/strategy.h"
 #include "term/build.h"
 #include "term/read.h"
 

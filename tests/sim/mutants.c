@@ -11,9 +11,9 @@
 #include "proc/process.h"
 #include "proc/send.h"
 #include "supervisor/starts.h"
-#include "sup/intensity.h"
-#include "sup/children.h"
-#include "sup/machine.h"
+#include "supervisor/machine/intensity.h"
+#include "supervisor/machine/children.h"
+#include "supervisor/machine/machine.h"
 
 /* Begins the definition of a replacement function. The function's body follows the macro. */
 #define MISTAKE(type, name, ...)                                                                             \
@@ -134,7 +134,7 @@ MISTAKE(void, children_kill, struct sup *s, struct sup_child *c)
 #include <string.h>
 #include <lauxlib.h>
 #include "base/assert.h"
-#include "vm/embed.h"
+#include "vm/state/embed.h"
 
 static const struct replacement {
     const char *mistake, *module, *right, *wrong;

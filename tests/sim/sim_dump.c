@@ -4,7 +4,7 @@
 #include "cluster/state.h"
 #include "proc/system_process.h"
 #include "sim_life.h"
-#include "sup/state.h"
+#include "supervisor/machine/state.h"
 #include "supervisor/supervisor.h"
 
 #define SUPS_MAX 256u

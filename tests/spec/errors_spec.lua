@@ -1,5 +1,5 @@
 --- errors_spec.lua - error tables, the errors for invalid arguments, and tracebacks.
---- Covers: core/vm/lib_error.c core/vm/traceback.c
+--- Covers: core/vm/lib/error.c core/vm/state/traceback.c
 
 local dozor = require "dozor"
 local core = require "dozor.core"

@@ -1,6 +1,6 @@
 --- export_spec.lua - the spans that a node sends over OTLP/HTTP. The node is export/service.lua, and this host is its
 --- collector. The field numbers are those of OpenTelemetry's trace.proto.
---- Covers: core/vm/lib_trace.c
+--- Covers: core/vm/process/lib_trace.c
 
 local dozor = require "dozor"
 local ffi = require "ffi"

@@ -1,5 +1,5 @@
 --- group_commit_spec.lua - a durable child with a backlog, on a store that the test controls. Run with `--store memory`.
---- Covers: core/vm/lib_group.c
+--- Covers: core/vm/lib/group.c
 
 local core = require "dozor.core"
 local dozor = require "dozor"

@@ -1,5 +1,5 @@
 --- http_routes_spec.lua - what dozor.http.routes does around a route: `before`, `errors` and the validation of bodies.
---- Covers: core/vm/lib_http.c
+--- Covers: core/vm/lib/http.c
 
 local dozor = require "dozor"
 

@@ -1,5 +1,5 @@
 --- One process cannot hurt another. Run with --max-turn-ms 300, one worker and the memory store. tests/inject goes further.
---- Covers: core/vm/frames.c
+--- Covers: core/vm/hooks/frames.c
 
 local dozor = require "dozor"
 local client = require "dozor.store.client"

@@ -1,5 +1,5 @@
 --- json_spec.lua - dozor.json: encoding, decoding, and invalid input.
---- Covers: core/vm/lib_json.c
+--- Covers: core/vm/lib/json.c
 
 local dozor = require "dozor"
 local json = dozor.json

@@ -1,5 +1,5 @@
 --- links_spec.lua - links, monitors, names, timers and await.
---- Covers: core/vm/lib_link.c core/vm/lib_name.c
+--- Covers: core/vm/lib/link.c core/vm/lib/name.c
 
 local dozor = require "dozor"
 

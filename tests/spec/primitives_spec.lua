@@ -1,5 +1,5 @@
 --- primitives_spec.lua - the functions of `dozor.core` that lua/dozor builds on, called directly.
---- Covers: core/vm/lib_address.c core/vm/lib_durable.c core/vm/lib_metrics.c
+--- Covers: core/vm/process/lib_address.c core/vm/lib/durable.c core/vm/lib/metrics.c
 
 local dozor = require "dozor"
 local core = require "dozor.core"

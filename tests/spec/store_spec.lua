@@ -1,5 +1,5 @@
 -- The operations of the store (lua/dozor/store/operations.lua). The same tests run against every engine: see store.sh.
---- Covers: core/vm/lib_record.c
+--- Covers: core/vm/lib/record.c
 
 local dozor = require "dozor"
 local core = require "dozor.core"

@@ -1,5 +1,5 @@
 --- values_spec.lua - which values a message can carry, and how they arrive.
---- Covers: core/vm/table_copy.c
+--- Covers: core/vm/codec/table_copy.c
 
 local dozor = require "dozor"
 local ffi = require "ffi"

@@ -5,7 +5,7 @@
 #ifndef TESTS_HOSTED_H
 #define TESTS_HOSTED_H
 
-#include "../unit/sup/literal.h"
+#include "../unit/supervisor/machine/literal.h"
 
 #include <semaphore.h>
 #include "base/err.h"

@@ -31,7 +31,7 @@
 ---@field agent? string the program that provides the `agent` command; if nil, `dozor` on the PATH
 local core = {}
 
--- ------------------------------------------------------------------------------- processes: lib_process.c --
+-- ------------------------------------------------------------------------------- processes: lib/process.c --
 
 ---Starts a process. If its `init` returns within the caller's turn, the pid is returned directly. Otherwise
 ---the function returns nothing, possibly after parking, and `spawn_result` must follow. The arguments are
@@ -168,7 +168,7 @@ function core.start_other(worker, spec) end
 ---@return boolean
 function core.awaits_start(pid) end
 
--- -------------------------------------------------------------------------------- messages: lib_message.c --
+-- -------------------------------------------------------------------------------- messages: lib/message.c --
 
 ---`dozor.send`. May yield.
 ---@param dest dozor.Dest|dozor.Address
@@ -257,7 +257,7 @@ function core.retain_outgoing(is_on) end
 ---@return number? now
 function core.flush_outgoing() end
 
--- ------------------------------------------------------------------------------ group commit: lib_group.c --
+-- ------------------------------------------------------------------------------ group commit: lib/group.c --
 
 ---Whether this process will take another message right after this turn, instead of stopping or moving.
 ---@return boolean
@@ -433,7 +433,7 @@ function core.describe_wait(about, target) end
 ---@return string
 function core.starting_name(path) end
 
--- ------------------------------------------------------------------------- links and monitors: lib_link.c --
+-- ------------------------------------------------------------------------- links and monitors: lib/link.c --
 
 ---Links this process to another one. This may end the caller, so `check_exiting` must follow.
 ---@param pid dozor.Pid
@@ -463,7 +463,7 @@ function core.trap_exit(is_on) end
 ---@param dest dozor.Dest
 function core.kill(dest) end
 
--- -------------------------------------------------------------------------------- local names: lib_name.c --
+-- -------------------------------------------------------------------------------- local names: lib/name.c --
 
 ---`dozor.register`. Raises `name_taken` or `noproc`.
 ---@param name string
@@ -540,7 +540,7 @@ function core.allow_sleep(is_allowed) end
 ---@param delay_ms? dozor.Time nil only cancels the earlier timer
 function core.set_owner_timer(code, delay_ms) end
 
--- ----------------------------------------------------------------------------- behaviours: lib_behavior.c --
+-- ----------------------------------------------------------------------------- behaviours: lib/behavior.c --
 
 ---Looks up a Lua behaviour. Returns nothing if there is none. The results are either "file", the source and
 ---the path; or "table", the worker that has registered it, and whether this Lua state has the table.
@@ -624,14 +624,14 @@ function core.set_everywhere(name, value) end
 ---@return any value
 function core.next_setting(after, applied) end
 
--- -------------------------------------------------------------------------- supervisors: lib_supervisor.c --
+-- -------------------------------------------------------------------------- supervisors: lib/supervisor.c --
 
 ---Starts a supervisor. Parks until its children have started; the result is its pid.
 ---@param spec table prepared by runtime/spec.lua
 ---@param is_dynamic? boolean the supervisor is only a helper of a child, so the node can serve without it
 function core.spawn_supervisor(spec, is_dynamic) end
 
----Like `spawn_supervisor`, for the local supervisor of a shared supervisor (core/sup/units.h).
+---Like `spawn_supervisor`, for the local supervisor of a shared supervisor (core/supervisor/machine/units.h).
 ---@param spec table
 ---@param coordinator dozor.Pid
 ---@param mode "units"|"tree" whether each child or the whole tree is a unit
@@ -654,7 +654,7 @@ function core.register_selector(name, fn) end
 ---@return string? node_id nil if the list is empty
 function core.rendezvous(key, node_ids) end
 
--- ------------------------------------------------------------------------- system processes: lib_events.c --
+-- ------------------------------------------------------------------------- system processes: lib/events.c --
 
 ---The process that handles the requests to the host.
 ---@return dozor.Pid
@@ -677,7 +677,7 @@ function core.spawn_hidden(what) end
 ---@return dozor.runtime.Rank?
 function core.rank() end
 
--- --------------------------------------------------------------------------------- cluster: lib_cluster.c --
+-- --------------------------------------------------------------------------------- cluster: lib/cluster.c --
 
 ---The id of this node.
 ---@return string
@@ -792,7 +792,7 @@ function core.called_at() end
 ---@return dozor.Pid
 function core.last_callee() end
 
--- ---------------------------------------------------------------- durable state and leases: lib_durable.c --
+-- ---------------------------------------------------------------- durable state and leases: lib/durable.c --
 
 ---Serializes a value as a message. Raises `bad_message` if the value cannot be sent.
 ---@param value any
@@ -897,7 +897,7 @@ function core.excuse_delay() end
 ---@return boolean
 function core.is_stopping() end
 
--- ------------------------------------------------------------------- the embedding program: lib_program.c --
+-- ------------------------------------------------------------------- the embedding program: lib/program.c --
 
 ---A new table of the C constants that Lua code uses, by their C names: values of `enum spawn_flag`,
 ---`enum owner_code`, `enum vm_native_step` and `enum vm_native_result`.
@@ -931,7 +931,7 @@ function core.run_native(step, argument, fencing_token, detail) end
 ---@return dozor.Pid?
 function core.gateway() end
 
--- ------------------------------------------------------------------------------------ errors: lib_error.c --
+-- ------------------------------------------------------------------------------------ errors: lib/error.c --
 
 ---Creates an error table like those of the core, with the line of the user's code in `where`. The code need
 ---not be in core/base/err.h.
@@ -950,7 +950,7 @@ function core.raise(text) end
 ---@return string?
 function core.embedded(name) end
 
--- ------------------------------------------------------------------------- JSON: lib_json.c and lib_log.c --
+-- ------------------------------------------------------------------------- JSON: lib/json.c and lib/log.c --
 
 ---`dozor.json.encode`.
 ---@param value any
@@ -998,7 +998,7 @@ function core.open_cjson() end
 ---@return table
 function core.open_cjson_safe() end
 
--- ------------------------------------------------------------------- the HTTP server in tests: lib_http.c --
+-- ------------------------------------------------------------------- the HTTP server in tests: lib/http.c --
 
 ---Parses a whole request as `http_server` does, and puts the running code into the request's trace.
 ---@param request string
@@ -1016,7 +1016,7 @@ function core.http_parse(request, skips_json) end
 ---@return boolean is_open a stream or a WebSocket follows
 function core.http_respond(request, skips_json, reply, has_failed) end
 
--- ----------------------------------------------------------------------------- cryptography: lib_crypto.c --
+-- ----------------------------------------------------------------------------- cryptography: lib/crypto.c --
 
 ---`dozor.crypto.sha256`.
 ---@param data string
@@ -1040,7 +1040,7 @@ function core.random_bytes(count) end
 ---@return boolean
 function core.secrets_equal(a, b) end
 
--- --------------------------------------------------------------------- output: lib_log.c and lib_output.c --
+-- --------------------------------------------------------------------- output: lib/log.c and lib/output.c --
 
 ---Writes a line to the host's log, with at most 32 fields. Without `text`, it only tests the level.
 ---@param level "debug"|"info"|"warn"|"error"
@@ -1079,7 +1079,7 @@ function core.ferror_address() end
 ---@return boolean has_begun false if the host was already stopping
 function core.shutdown(exit_code, reason) end
 
--- --------------------------------------------------------------------------------- metrics: lib_metrics.c --
+-- --------------------------------------------------------------------------------- metrics: lib/metrics.c --
 
 ---Defines a metric, or finds the existing one that has this name or whose series names would clash with it.
 ---Returns nothing if the host has reached its limit on metrics.
@@ -1136,7 +1136,7 @@ function core.name_route(route) end
 ---@return dozor.Pid
 function core.caller_of(from) end
 
--- -------------------------------------------------------------------- descriptors and transfers: lib_io.c --
+-- -------------------------------------------------------------------- descriptors and transfers: lib/io.c --
 
 ---Calls `await_wake` for this process once, when the descriptor has one of the events.
 ---@param token number from `await_token`
@@ -1188,7 +1188,7 @@ function core.job_delete(job) end
 ---@param fn fun(pid: dozor.Pid)
 function core.at_end(fn) end
 
--- -------------------------------------------------------------------- luv and the store's agent: lib_uv.c --
+-- -------------------------------------------------------------------- luv and the store's agent: lib/uv.c --
 
 ---Opens luv on this worker's event loop. Only runtime/handles.lua calls it, once for each Lua state.
 ---@param run fun(callback: function, ...): ... runs a callback, as the process that owns it
@@ -1238,7 +1238,7 @@ function core.collections() end
 ---@return lightuserdata
 function core.cdata_flag() end
 
--- ------------------------------------------------------------------------ simulation and tests: lib_sim.c --
+-- ------------------------------------------------------------------------ simulation and tests: lib/sim.c --
 
 -- Outside a simulation, the sim_* functions do nothing and return nothing.
 
@@ -1300,7 +1300,7 @@ function core.sim_skew_wall_clock(offset_ms) end
 function core.coverage() end
 
 ---Sends the calling process a sample for each period of a worker's CPU time, until that process exits.
----A sample is { periods, pid, child, behavior, message, stack }; see core/vm/profile.c.
+---A sample is { periods, pid, child, behavior, message, stack }; see core/vm/hooks/profile.c.
 ---@return number period_ms
 ---@return integer missed how many workers cannot be sampled
 function core.profile() end
@@ -1356,7 +1356,7 @@ function core.crash_count() end
 ---@return string report of the first crash
 function core.take_crashes() end
 
---- Converts a record's value to the JSON columns of an SQL store; see core/vm/lib_record.c.
+--- Converts a record's value to the JSON columns of an SQL store; see core/vm/lib/record.c.
 ---@param value string
 ---@return string|false header
 ---@return string state

@@ -14,7 +14,7 @@ local workflow_records = require "dozor.operate.workflow_records"
 
 local M = {}
 
---- The event that core/vm/report.c stores with a child's crash report.
+--- The event that core/vm/hooks/report.c stores with a child's crash report.
 ---@class dozor.operate.CrashedTurn
 ---@field timestamp number Unix ms
 ---@field behavior? string

@@ -1,5 +1,5 @@
---- profiler.lua - the process "@profiler", which adds up one node's samples (core/vm/profile.h) for `dozor
---- profile`. Sampling ends when this process exits.
+--- profiler.lua - the process "@profiler", which adds up one node's samples (core/vm/hooks/profile.h) for
+--- `dozor profile`. Sampling ends when this process exits.
 
 local core = require "dozor.core"
 local process = require "dozor.process"

@@ -1,5 +1,5 @@
 --- deadlock.lua - finds and breaks cycles of calls. The core starts the detector for calls that have
---- waited for 250 to 500 ms inside a callback (core/vm/activity.h). Examining each call once is enough,
+--- waited for 250 to 500 ms inside a callback (core/vm/hooks/activity.h). Examining each call once is enough,
 --- because the call that closes a cycle is the newest call in that cycle.
 ---
 --- The first pass follows the waits from process to process, on any node, and builds a wait-for graph. The

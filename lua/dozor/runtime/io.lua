@@ -198,7 +198,7 @@ local function finish(resources, job, ...)
   return ...
 end
 
---- Runs a job of core/vm/lib_io.c and waits for it. Returns "done" followed by the job's results, or
+--- Runs a job of core/vm/lib/io.c and waits for it. Returns "done" followed by the job's results, or
 --- "timeout", or "cannot_wait". The job is cancelled if the process ends.
 ---@param start function core.lookup_start or core.http_start, which gets the remaining arguments
 ---@param read function core.lookup_result or core.http_result

@@ -1,5 +1,5 @@
 --- timings.lua - the metrics that time operations, steps and outgoing HTTP requests. The core records them
---- (core/vm/lib_trace.c), and also makes a span of each measurement whose trace is sampled.
+--- (core/vm/process/lib_trace.c), and also makes a span of each measurement whose trace is sampled.
 
 local core = require "dozor.core"
 local path = require "dozor.runtime.path"

@@ -7,7 +7,7 @@
 --- the whole store, also when records are deleted. A record is *blank* if it has no value, alarms or mark,
 --- and *empty* if it has no request ids either. Leases, tokens, versions and times are integers below 2^53.
 --- `failing_alarms` is the number of the record's alarms that keep failing, or false if there are none.
---- The engines store a value as JSON (core/vm/lib_record.c), so its maps may come back in another order.
+--- The engines store a value as JSON (core/vm/lib/record.c), so its maps may come back in another order.
 ---
 ---   store_id()                        the store's random id
 ---   wall_ms()                         the server's time. Only for PostgreSQL

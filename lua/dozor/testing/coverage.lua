@@ -1,4 +1,4 @@
---- coverage.lua - `dozor test --coverage`: writes the counts of core/vm/coverage.c in LCOV's tracefile
+--- coverage.lua - `dozor test --coverage`: writes the counts of core/vm/hooks/coverage.c in LCOV's tracefile
 --- format, as geninfo(1) describes it.
 
 local core = require "dozor.core"

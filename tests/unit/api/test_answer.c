@@ -1,5 +1,5 @@
 /* test_answer.c - dz_answer, the object on which a thread waits for one reply. */
-#include "../sup/literal.h"
+#include "../supervisor/machine/literal.h"
 #include "base/err.h"
 #include "dozor.h"
 #include "fault_alloc.h"

@@ -4,7 +4,7 @@
 #ifndef TESTS_HOST_SIMULATED_H
 #define TESTS_HOST_SIMULATED_H
 
-#include "../sup/literal.h"
+#include "../supervisor/machine/literal.h"
 #include "files.h"
 #include "base/err.h"
 #include "cli/sim_run.h"

@@ -1,5 +1,5 @@
 /* test_config_up.c - valid and invalid configs for a local cluster. */
-#include "../sup/literal.h"
+#include "../supervisor/machine/literal.h"
 
 #include <stdio.h>
 #include <string.h>

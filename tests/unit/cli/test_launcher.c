@@ -1,5 +1,5 @@
 /* test_launcher.c - the launcher of `dozor up`, with shell scripts as nodes: output, exits, restarts and graceful stops. */
-#include "../sup/literal.h"
+#include "../supervisor/machine/literal.h"
 
 #include <signal.h>
 #include "files.h"

@@ -2,7 +2,7 @@
 #include "host/ended_roots.h"
 
 #include <stdio.h>
-#include "../sup/literal.h"
+#include "../supervisor/machine/literal.h"
 #include "base/err.h"
 #include "term/term.h"
 

@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 #include "../base/check.h"
-#include "../sup/literal.h"
+#include "../supervisor/machine/literal.h"
 #include "base/err.h"
 #include "term/term.h"
 

@@ -15,7 +15,7 @@
 #define TESTS_SUP_TREE_H
 
 #include "../proc/stepped_runtime.h"
-#include "../sup/literal.h"
+#include "machine/literal.h"
 #include "proc/dependent.h"
 #include "proc/request.h"
 #include "supervisor/driver.h"

@@ -1,6 +1,6 @@
 /* test_fields.c - the values that each type of field accepts, and the message and path of each error. */
 #include <stdio.h>
-#include "../sup/literal.h"
+#include "../supervisor/machine/literal.h"
 #include "base/alloc.h"
 #include "base/err.h"
 #include "term/fields.h"

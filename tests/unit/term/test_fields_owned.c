@@ -1,5 +1,5 @@
 /* test_fields_owned.c - fields whose values the record owns: strings, lists and terms, including allocation failures. */
-#include "../sup/literal.h"
+#include "../supervisor/machine/literal.h"
 
 #include <stdio.h>
 

@@ -4,7 +4,7 @@
 #include "machine.h"
 
 #include "fault_alloc.h"
-#include "vm/state.h"
+#include "vm/state/state.h"
 
 static int fail_at(lua_State *L)
 {

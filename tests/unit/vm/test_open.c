@@ -1,6 +1,6 @@
 /* test_open.c - the table of primitives: all that lua/dozor calls is in it, and nothing is there twice. */
 #include "machine.h"
-#include "vm/embed.h"
+#include "vm/state/embed.h"
 #include "vm/open.h"
 
 static void every_primitive_that_the_library_calls_exists(void **state)

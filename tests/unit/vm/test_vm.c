@@ -3,9 +3,9 @@
 #include <unistd.h>
 #include "machine.h"
 #include "term/read.h"
-#include "vm/embed.h"
-#include "vm/memory.h"
-#include "vm/state.h"
+#include "vm/state/embed.h"
+#include "vm/hooks/memory.h"
+#include "vm/state/state.h"
 
 static void idle_lua_state_collects_its_garbage(void **state)
 {

@@ -1,7 +1,9 @@
-dz_unit_test(vm
-  activity behavior coroutine crashes decode encode error eval exit fault function handlers ident interrupt
-  lib_behavior lib_cluster lib_events lib_io lib_log lib_message lib_output lib_process lib_program lib_sim
-  lib_supervisor lib_timer lib_uv lib_wait memory named_dest open pack pages release report restrictions stack
-  start start_spawns turn unsent vm wait)
-dz_fault_test(vm fault pages)
+dz_unit_test(vm/state behavior error named_dest pack pages restrictions stack)
+dz_unit_test(vm/codec decode encode function ident)
+dz_unit_test(vm/hooks activity crashes interrupt memory report)
+dz_unit_test(vm/process coroutine exit handlers lib_timer lib_wait release start start_spawns turn unsent wait)
+dz_unit_test(vm/lib behavior cluster events io log message output process program sim supervisor uv)
+dz_unit_test(vm eval fault open vm)
+dz_fault_test(vm fault)
+dz_fault_test(vm/state pages)
 target_compile_definitions(test_vm_lib_cluster PRIVATE EXAMPLE_BEHAVIORS="${PROJECT_SOURCE_DIR}/examples/supervision/behaviors")

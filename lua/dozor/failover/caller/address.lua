@@ -1,5 +1,5 @@
---- address.lua - the calls to addresses that cannot take the fast path of core/vm/lib_address.c: calls with
---- options, calls whose route is not known, and calls that must be retried.
+--- address.lua - the calls to addresses that cannot take the fast path of core/vm/process/lib_address.c:
+--- calls with options, calls whose route is not known, and calls that must be retried.
 
 local core = require "dozor.core"
 local automatic_id = require("dozor.runtime.request").automatic_id

@@ -1,0 +1,101 @@
+#include "supervisor/machine/check.h"
+
+#include <string.h>
+#include "base/assert.h"
+#include "supervisor/machine/children.h"
+
+struct tally {
+    uint32_t by_status[CHILD_STATUSES];
+    uint32_t active;
+    uint32_t supervisors;
+    uint32_t tokens;
+    uint32_t timers;
+    uint32_t starts; /* number of outstanding START actions */
+};
+
+static const char *check_indexes(const struct sup *s, const struct sup_child *c)
+{
+    const struct sup_child *next = children_next(s, c);
+    INVARIANT(next == NULL || c->seq < next->seq);
+    INVARIANT(children_find(s, c->id, strlen(c->id)) == c);
+    INVARIANT(!child_has_process(c) || children_by_pid(s, c->by_pid.pid) == c);
+    INVARIANT(child_is_starting(c) == (map_get(&s->by_token, c->token) == c));
+    INVARIANT((c->phase == IS_RUNNING) == (c->status == CHILD_RUNNING));
+    INVARIANT(c->phase != IS_STOPPING || c->status == CHILD_STOPPING);
+    INVARIANT(c->queued == NULL || (c->phase == IS_ENDED && c->queued->child == c));
+    INVARIANT((c->unit != NULL) == sup_is_local_supervisor(s));
+    return NULL;
+}
+
+/* Checks that the child cannot be forgotten: any work ahead of it has a timer, a queue entry or an
+ * operation. */
+static const char *check_progress(const struct sup *s, const struct sup_child *c)
+{
+    bool is_queued = !list_empty(&s->queue), is_busy = child_is_starting(c) || c->status == CHILD_STOPPING;
+    INVARIANT(c->phase != IS_ENDED || is_queued || s->op.kind == OP_RESTART_GROUP);
+    INVARIANT(c->phase != IS_RETRYING || is_queued);
+    INVARIANT((c->phase != IS_DELAYED && c->phase != IS_UNPLACED) || heap_holds(&c->timer) || is_queued);
+    INVARIANT(c->stop_reason == STOP_OWN || is_busy);
+    if (c->unit == NULL) {
+        INVARIANT(s->op.kind != OP_NONE || !is_busy);
+        INVARIANT(s->op.kind != OP_NONE || c->phase != IS_IDLE || c->status == CHILD_STOPPED);
+        return NULL;
+    }
+    INVARIANT(is_busy || c->phase == IS_RUNNING || c->phase == IS_DELAYED);
+    INVARIANT(is_busy || (c->unit->job == JOB_NONE && list_empty(&c->unit->waiting)));
+    return NULL;
+}
+
+static const char *check_totals(const struct sup *s, const struct tally *t)
+{
+    uint32_t it = 0, on_nodes = 0, starts = 0;
+    uint64_t key;
+    void *value;
+    while (map_next(&s->nodes, &it, &key, &value)) {
+        const struct sup_node *n = value;
+        INVARIANT(sup_is_local_supervisor(s) || n->starting <= SUP_STARTS_PER_NODE);
+        on_nodes += n->count;
+        starts += n->starting;
+    }
+    INVARIANT(memcmp(t->by_status, s->by_status, sizeof s->by_status) == 0);
+    INVARIANT(t->active == s->active && on_nodes == s->active);
+    INVARIANT(t->supervisors == s->supervisors);
+    INVARIANT(t->tokens == s->by_token.count && t->starts == starts);
+    INVARIANT(t->timers + heap_holds(&s->target_timer) == s->timers.count);
+    return NULL;
+}
+
+static const char *check_children(const struct sup *s)
+{
+    struct tally t = {.active = 0};
+    for (const struct sup_child *c = children_first(s); c != NULL; c = children_next(s, c)) {
+        const char *broken = check_indexes(s, c);
+        if (broken == NULL && s->phase == PHASE_READY)
+            broken = check_progress(s, c);
+        if (broken != NULL)
+            return broken;
+        t.by_status[c->status]++;
+        t.active += child_has_process(c);
+        t.supervisors += c->is_supervisor;
+        t.tokens += child_is_starting(c);
+        t.timers += heap_holds(&c->timer);
+        t.starts += c->phase == IS_STARTING || c->phase == IS_CANCELLED;
+    }
+    return check_totals(s, &t);
+}
+
+const char *sup_check(struct sup *s)
+{
+    bool is_free = s->phase == PHASE_READY && s->op.kind == OP_NONE;
+    INVARIANT(s->by_id.count == s->child_count && s->by_pid.count == s->active);
+    INVARIANT(list_empty(&s->selecting) && list_empty(&s->removed));
+    INVARIANT(!is_free || list_empty(&s->queue));
+    INVARIANT(is_free || s->phase != PHASE_READY || !sup_is_local_supervisor(s));
+    INVARIANT((s->op.target.token != 0) == heap_holds(&s->target_timer));
+    INVARIANT(s->phase != PHASE_ENDED || s->child_count == 0);
+    s->check_credit += CHECK_CHILDREN_PER_STEP;
+    if (s->check_credit < s->child_count)
+        return NULL;
+    s->check_credit = 0;
+    return check_children(s);
+}

@@ -1,0 +1,165 @@
+#include "supervisor/machine/loss.h"
+
+#include <string.h>
+#include "base/assert.h"
+#include "supervisor/machine/children.h"
+#include "supervisor/machine/place.h"
+#include "supervisor/machine/report.h"
+#include "supervisor/machine/restart.h"
+#include "supervisor/machine/shutdown.h"
+
+/* The exit reason "node_down", encoded as a term. */
+static const uint8_t node_down[] = {0xa9, 'n', 'o', 'd', 'e', '_', 'd', 'o', 'w', 'n'};
+
+static struct sup_child *child_at(struct list *group)
+{
+    return list_entry(group, struct sup_child, group);
+}
+
+/* Records that the child's process was lost with its node or worker. The caller queues the restart. */
+static void mark_dead(struct sup *s, struct sup_child *c, const uint8_t *reason, size_t len)
+{
+    children_detach(s, c, IS_ENDED, reason, len);
+    bool again = c->spec->restart != TEMPORARY;
+    children_set_status(s, c, again ? CHILD_RESTARTING : CHILD_STOPPED);
+}
+
+/* Records the exits of all `victims` before any of them is handled, because one group restart may cover
+ * several. */
+static void mark_all_dead(struct sup *s, struct list *victims, enum sup_entry_type type,
+                          struct sup_child *culprit, const uint8_t *reason, size_t len, struct list *stopped)
+{
+    struct list dead, *node;
+    list_init(&dead);
+    while ((node = list_pop_front(victims)) != NULL) {
+        struct sup_child *c = child_at(node);
+        bool was_stopping = c->status == CHILD_STOPPING;
+        if (was_stopping)
+            children_detach(s, c, IS_IDLE, reason, len);
+        else
+            mark_dead(s, c, reason, len);
+        c->lost = type == ENTRY_NODE_LOSS;
+        list_push_back(was_stopping ? stopped : &dead, &c->group);
+    }
+    if (s->phase == PHASE_STOPPING) {
+        list_each_safe(&dead, it) children_forget_plans(s, child_at(it));
+    } else if (!list_empty(&dead)) {
+        struct sup_entry *e = sup_enqueue(s, type);
+        e->child = culprit;
+        list_splice_back(&e->lost, &dead);
+    }
+}
+
+static void find_starting(const struct sup *s, uint32_t node, struct list *starting)
+{
+    uint32_t it = 0;
+    uint64_t token;
+    void *value;
+    while (map_next(&s->by_token, &it, &token, &value)) {
+        struct sup_child *c = value;
+        if (c->phase >= IS_STARTING && c->target.node == node)
+            list_push_back(starting, &c->group);
+    }
+}
+
+void loss_node(struct sup *s, uint32_t node, struct list *stopped, struct list *starting)
+{
+    struct sup_node *n = map_get(&s->nodes, node);
+    struct list victims;
+    if (n == NULL)
+        return;
+    find_starting(s, node, starting);
+    place_release_throttled(s, n);
+    if (n->count == 0) {
+        children_release_node(s, n);
+        return;
+    }
+    list_init(&victims);
+    children_sort(&n->children);
+    report_node_failure(s, node, &n->children, n->count);
+    list_splice_back(&victims, &n->children);
+    list_each(&victims, it) child_at(it)->excluded = node;
+    mark_all_dead(s, &victims, ENTRY_NODE_LOSS, NULL, node_down, sizeof node_down, stopped);
+}
+
+void loss_worker(struct sup *s, const struct pid *pids, size_t count, const struct pid *running,
+                 const uint8_t *reason, size_t len, struct list *stopped)
+{
+    struct list victims;
+    list_init(&victims);
+    struct sup_child *culprit = NULL;
+    for (size_t i = 0; i < count; i++) {
+        struct sup_child *c = children_by_pid(s, pids[i]);
+        if (c == NULL)
+            continue;
+        c->at.worker = SUP_ANY_WORKER;
+        list_remove(&c->group);
+        list_push_back(&victims, &c->group);
+        if (running != NULL && pid_eq(*running, pids[i]) && c->status != CHILD_STOPPING)
+            culprit = c;
+    }
+    children_sort(&victims);
+    mark_all_dead(s, &victims, ENTRY_WORKER_LOSS, culprit, reason, len, stopped);
+}
+
+/* --- handling a queued loss --- */
+
+/* Removes the temporary children among `lost`. Returns true if that triggers an auto-shutdown. */
+static bool drop_temporary(struct sup *s, struct list *lost)
+{
+    list_each_safe(lost, node)
+    {
+        struct sup_child *c = child_at(node);
+        if (c->spec->restart != TEMPORARY)
+            continue;
+        children_forget_plans(s, c);
+        report_child_stopped(s, c);
+        children_remove(s, c);
+        shutdown_check_auto(s, c->spec, true);
+        if (s->phase != PHASE_READY)
+            return true;
+    }
+    return false;
+}
+
+static void restart_all(struct sup *s, struct list *lost, bool node_loss)
+{
+    struct list *node;
+    sup_op_begin(s, OP_RESTART);
+    while ((node = list_pop_front(lost)) != NULL) {
+        struct sup_child *c = child_at(node);
+        children_forget_plans(s, c);
+        list_push_back(&s->op.todo, &c->todo);
+        s->total_restarts += !node_loss;
+    }
+    restart_begin(s, false);
+}
+
+void loss_handle(struct sup *s, struct sup_entry *e)
+{
+    bool node_loss = e->type == ENTRY_NODE_LOSS;
+    /* Since the loss was queued, a group restart may have restarted some of the children, including the
+     * culprit. */
+    bool crashed = false;
+    list_each(&e->lost, node) crashed = crashed || child_at(node) == e->child;
+    crashed = crashed && e->child->spec->restart != TEMPORARY;
+    if (drop_temporary(s, &e->lost) || list_empty(&e->lost))
+        return;
+    uint64_t pause_ms = 0;
+    if (crashed && !restart_count(s, e->child, &e->child->end, &pause_ms))
+        return;
+    if (pause_ms > 0) {
+        children_forget_plans(s, e->child);
+        s->total_restarts++;
+        restart_after(s, e->child, pause_ms);
+        if (list_empty(&e->lost))
+            return;
+    }
+    struct sup_child *first = child_at(e->lost.next);
+    if (strategy_scope_of(s->spec->strategy) == SCOPE_SELF) {
+        restart_all(s, &e->lost, node_loss);
+        return;
+    }
+    s->total_restarts += !node_loss;
+    restart_group(s, first, 0);
+}

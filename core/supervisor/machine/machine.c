@@ -1,0 +1,588 @@
+#include "supervisor/machine/machine.h"
+
+#include <string.h>
+#include "base/alloc.h"
+#include "base/assert.h"
+#include "base/err.h"
+#include "supervisor/machine/children.h"
+#include "supervisor/machine/loss.h"
+#include "supervisor/machine/place.h"
+#include "supervisor/machine/report.h"
+#include "supervisor/machine/requests.h"
+#include "supervisor/machine/restart.h"
+#include "supervisor/machine/shutdown.h"
+#include "supervisor/machine/target.h"
+#include "supervisor/machine/units.h"
+
+/* --- creation and deletion --- */
+
+void sup_new(struct sup **out, struct sup_spec **spec, const struct sup_options *options)
+{
+    struct sup *s = zalloc_must(1, sizeof *s);
+    s->id = strndup_must(options->id, strlen(options->id));
+    s->spec = *spec;
+    *spec = NULL;
+    s->random = options->seed;
+    s->is_shared = options->is_shared;
+    s->now_ms = s->born_ms = options->now_ms;
+    s->born_wall_ms = options->wall_ms;
+    s->announced_deadline = TIME_INFINITY;
+    list_init(&s->children);
+    list_init(&s->removed);
+    list_init(&s->unplaced);
+    list_init(&s->selecting);
+    s->candidates = options->nodes;
+    list_init(&s->queue);
+    list_init(&s->op.todo);
+    smap_init(&s->by_id);
+    map_init(&s->by_token);
+    atomic_init(&s->own_tokens, 1);
+    s->tokens = options->tokens ? options->tokens : &s->own_tokens;
+    map_init(&s->nodes);
+    heap_init(&s->timers);
+    heap_node_init(&s->target_timer);
+    intensity_init(&s->intensity, s->spec->max_restarts, s->spec->within_ms);
+    *out = s;
+}
+
+static void free_children(struct list *list)
+{
+    struct list *node;
+    while ((node = list_pop_front(list)) != NULL)
+        children_free(list_entry(node, struct sup_child, order));
+}
+
+void sup_delete(struct sup *s)
+{
+    struct list *node;
+    uint32_t it = 0;
+    uint64_t key;
+    void *value;
+    while ((node = list_pop_front(&s->queue)) != NULL)
+        sup_entry_delete(list_entry(node, struct sup_entry, node));
+    /* The heap must be finalized first, because its nodes are embedded in the children. */
+    heap_fini(&s->timers);
+    free_children(&s->children);
+    free_children(&s->removed);
+    while (map_next(&s->nodes, &it, &key, &value))
+        mem_free(value);
+    smap_fini(&s->by_id);
+    pid_map_fini(&s->by_pid);
+    map_fini(&s->by_token);
+    map_fini(&s->nodes);
+    intensity_fini(&s->intensity);
+    sup_declines_clear(&s->target_declines);
+    sup_blob_clear(&s->exit_reason);
+    sup_blob_clear(&s->start_error);
+    report_free_actions(s);
+    mem_free(s->actions);
+    sup_spec_delete(s->spec);
+    mem_free(s->id);
+    mem_free(s);
+}
+
+/* --- the queue --- */
+
+static void handle_entry(struct sup *s, struct sup_entry *e)
+{
+    switch (e->type) {
+    case ENTRY_START_CHILD:
+        if (sup_is_local_supervisor(s))
+            units_handle_start(s, e);
+        else
+            requests_handle_start(s, e);
+        break;
+    case ENTRY_TERMINATE_CHILD:
+    case ENTRY_STOP_CHILD:
+        if (sup_is_local_supervisor(s))
+            units_handle_terminate(s, e);
+        else
+            requests_handle_terminate(s, e);
+        break;
+    case ENTRY_RESTART_CHILD:
+        if (sup_is_local_supervisor(s))
+            units_handle_restart(s, e);
+        else
+            requests_handle_restart(s, e);
+        break;
+    case ENTRY_EXIT:
+        e->child->queued = NULL;
+        restart_handle_exit(s, e->child, e->how);
+        break;
+    case ENTRY_RETRY:
+        restart_handle_retry(s, e->id);
+        break;
+    case ENTRY_NODE_LOSS:
+    case ENTRY_WORKER_LOSS:
+        loss_handle(s, e);
+        break;
+    case ENTRY_NODE_UP:
+        s->node_up_queued = false;
+        restart_handle_node_up(s);
+        break;
+    case ENTRY_GIVE_UP:
+        units_handle_give_up(s, e);
+        break;
+    case ENTRY_STOP:
+        ASSERT(!"ENTRY_STOP is queued only during shutdown, when the queue is not processed");
+    }
+}
+
+/* Called at the end of every event. Handles queued entries until an operation has to wait. */
+static void pump(struct sup *s)
+{
+    while (s->phase == PHASE_READY && s->op.kind == OP_NONE && !list_empty(&s->queue)) {
+        struct sup_entry *e = list_entry(list_pop_front(&s->queue), struct sup_entry, node);
+        if (sup_is_local_supervisor(s) && units_defer(s, e))
+            continue;
+        handle_entry(s, e);
+        sup_entry_delete(e);
+    }
+}
+
+/* Called at the start of every event. Returns false if the supervisor has ended. */
+static bool enter(struct sup *s, uint64_t now_ms)
+{
+    if (now_ms > s->now_ms)
+        s->now_ms = now_ms;
+    return s->phase != PHASE_ENDED;
+}
+
+/* --- start --- */
+
+static void boot_next(struct sup *s)
+{
+    const struct sup_spec *spec = s->spec;
+    if (s->op.boot_index < spec->child_count && !sup_is_local_supervisor(s)) {
+        const struct child_spec *child = &spec->children[s->op.boot_index++];
+        struct sup_child *c = children_add(s, child->id, child);
+        if (c == NULL) {
+            shutdown_boot_failed(s, NULL, &(struct sup_failure){.code = ERR_NOMEM});
+            return;
+        }
+        children_set_status(s, c, CHILD_STARTING);
+        place_launch(s, c, PLACE_SELECT);
+        return;
+    }
+    sup_op_end(s);
+    s->phase = PHASE_READY;
+    s->was_ready = true;
+    report_supervisor(s, EVENT_SUPERVISOR_STARTED);
+    report_action(s, SUP_READY);
+}
+
+static void boot_outcome(struct sup *s, struct sup_child *c, enum sup_outcome outcome,
+                         const struct sup_failure *failure)
+{
+    if (outcome == OUTCOME_UP)
+        boot_next(s);
+    else
+        shutdown_boot_failed(s, c, outcome == OUTCOME_BROKEN ? report_broken_off() : failure);
+}
+
+void sup_start(struct sup *s, uint64_t now_ms)
+{
+    enter(s, now_ms);
+    ASSERT(s->phase == PHASE_NEW);
+    s->phase = PHASE_BOOTING;
+    sup_op_begin(s, OP_BOOT);
+    boot_next(s);
+    pump(s);
+}
+
+/* --- results of starts and stops, by operation --- */
+
+/* Passes the result of a start to the operation that requested the start. */
+static void outcome_of(struct sup *s, struct sup_child *c, enum sup_outcome outcome,
+                       const struct sup_failure *failure)
+{
+    if (s->phase == PHASE_STOPPING) {
+        shutdown_child_gone(s, c);
+        return;
+    }
+    if (c->unit != NULL) {
+        units_outcome(s, c, outcome, failure);
+        return;
+    }
+    switch (s->op.kind) {
+    case OP_BOOT:
+        boot_outcome(s, c, outcome, failure);
+        return;
+    case OP_START_CHILD:
+    case OP_RESTART_CHILD:
+    case OP_TERMINATE_CHILD:
+        requests_outcome(s, c, outcome, failure);
+        return;
+    case OP_RESTART:
+        restart_child_outcome(s, c, outcome, failure);
+        return;
+    case OP_RESTART_GROUP:
+        restart_group_outcome(s, c, outcome, failure);
+        return;
+    case OP_NONE:
+    case OP_SHUTDOWN:
+        break;
+    }
+    ASSERT(!"the current operation does not start children");
+}
+
+static void on_start_result(struct sup *s, struct start_result r)
+{
+    if (r.child)
+        outcome_of(s, r.child, r.outcome, r.failure);
+}
+
+/* Continues the current operation after a stopped process has exited. The child is already detached. */
+static void stopped(struct sup *s, struct sup_child *c)
+{
+    if (s->phase == PHASE_STOPPING) {
+        shutdown_child_gone(s, c);
+        return;
+    }
+    if (s->op.waiting == c)
+        s->op.waiting = NULL;
+    if (c->stop_reason != STOP_OWN)
+        outcome_of(s, c, OUTCOME_BROKEN, NULL);
+    else if (c->late != NULL)
+        on_start_result(s, place_late_gone(s, c));
+    else if (s->op.kind == OP_RESTART_GROUP)
+        restart_stopped(s, c);
+    else
+        requests_start_again(s, c); /* the operation is restart_child */
+}
+
+/* --- events --- */
+
+void sup_exit_signal(struct sup *s, uint64_t now_ms, const uint8_t *reason, size_t len)
+{
+    if (enter(s, now_ms))
+        shutdown_begin(s, reason, len);
+}
+
+void sup_abandon(struct sup *s, uint64_t now_ms, const uint8_t *reason, size_t len)
+{
+    if (enter(s, now_ms))
+        shutdown_abandon(s, reason, len);
+}
+
+static void time_is_over(struct sup *s, struct sup_child *c)
+{
+    if (child_has_process(c))
+        children_kill(s, c);
+    else if (child_is_starting(c))
+        on_start_result(s, place_overdue(s, c));
+    else if (s->phase != PHASE_STOPPING)
+        sup_enqueue_retry(s, c);
+}
+
+void sup_tick(struct sup *s, uint64_t now_ms)
+{
+    struct heap_node *due;
+    if (!enter(s, now_ms))
+        return;
+    while ((due = heap_top(&s->timers)) != NULL && due->key <= s->now_ms) {
+        heap_pop(&s->timers);
+        if (due == &s->target_timer)
+            requests_target_found(s, target_overdue(s));
+        else
+            time_is_over(s, container_of(due, struct sup_child, timer));
+    }
+    s->announced_deadline = TIME_INFINITY;
+    pump(s);
+}
+
+/* Returns false, and replies with an error, if the supervisor is stopping or has ended. */
+static bool takes_requests(struct sup *s, uint64_t now_ms, uint64_t requester)
+{
+    if (enter(s, now_ms) && s->phase != PHASE_STOPPING)
+        return true;
+    report_error(s, requester, ERR_NOSUPERVISOR, NULL);
+    return false;
+}
+
+static struct sup_entry *request(struct sup *s, enum sup_entry_type type, uint64_t requester)
+{
+    struct sup_entry *e = sup_enqueue(s, type);
+    e->requester = requester;
+    return e;
+}
+
+void sup_start_child(struct sup *s, uint64_t now_ms, uint64_t requester, const uint8_t *term, size_t len)
+{
+    struct sup_blob copy = {NULL, 0};
+    if (!takes_requests(s, now_ms, requester))
+        return;
+    if (!sup_blob_set(&copy, term, len)) {
+        report_error(s, requester, ERR_NOMEM, NULL);
+        return;
+    }
+    request(s, ENTRY_START_CHILD, requester)->term = copy;
+    pump(s);
+}
+
+/* Queues a request for the child `id`. When out of memory, replies with an error and returns NULL. */
+static struct sup_entry *request_by_id(struct sup *s, enum sup_entry_type type, uint64_t requester,
+                                       const char *id, size_t len)
+{
+    char *copy = mem_strndup(id, len);
+    if (copy == NULL) {
+        report_error(s, requester, ERR_NOMEM, NULL);
+        return NULL;
+    }
+    struct sup_entry *e = request(s, type, requester);
+    e->id = copy;
+    return e;
+}
+
+static void end_child(struct sup *s, uint64_t requester, const char *id, size_t id_len, bool hold,
+                      const uint8_t *reason, size_t len)
+{
+    struct sup_child *c = children_find(s, id, id_len);
+    bool starts = c != NULL && (child_is_starting(c) || c->late != NULL);
+    if (!starts || c->stop_reason != STOP_OWN || sup_is_local_supervisor(s)) {
+        struct sup_entry *e =
+            request_by_id(s, hold ? ENTRY_STOP_CHILD : ENTRY_TERMINATE_CHILD, requester, id, id_len);
+        if (e != NULL && reason != NULL)
+            sup_reason_set(&e->term, reason, len);
+        return;
+    }
+    /* A request to end a starting child bypasses the queue, and aborts the start immediately. */
+    c->stop_reason = hold ? STOP_AND_HOLD : STOP_AND_REMOVE;
+    c->stop_requester = requester;
+    if (reason != NULL)
+        sup_reason_set(&c->stop_with, reason, len);
+    if (!place_break_off(s, c))
+        outcome_of(s, c, OUTCOME_BROKEN, NULL);
+}
+
+void sup_end_child(struct sup *s, uint64_t now_ms, uint64_t requester, const char *id, size_t id_len,
+                   bool hold)
+{
+    if (takes_requests(s, now_ms, requester))
+        end_child(s, requester, id, id_len, hold, NULL, 0);
+    pump(s);
+}
+
+void sup_end_child_with(struct sup *s, uint64_t now_ms, uint64_t requester, const char *id, size_t id_len,
+                        const uint8_t *reason, size_t len)
+{
+    if (takes_requests(s, now_ms, requester))
+        end_child(s, requester, id, id_len, false, reason, len);
+    pump(s);
+}
+
+void sup_restart_child(struct sup *s, uint64_t now_ms, uint64_t requester, const char *id, size_t id_len,
+                       const char *node, size_t node_len)
+{
+    if (!takes_requests(s, now_ms, requester))
+        return;
+    struct sup_entry *e = request_by_id(s, ENTRY_RESTART_CHILD, requester, id, id_len);
+    if (e != NULL && node != NULL)
+        e->to = selector_hash(node, node_len);
+    pump(s);
+}
+
+void sup_stop(struct sup *s, uint64_t now_ms, uint64_t requester, const uint8_t *reason, size_t len)
+{
+    if (enter(s, now_ms))
+        shutdown_begin(s, reason, len);
+    if (s->phase == PHASE_ENDED)
+        report_ok(s, requester);
+    else
+        request(s, ENTRY_STOP, requester);
+}
+
+void sup_check_restart(struct sup *s, uint64_t now_ms, uint64_t requester, const char *id, size_t id_len)
+{
+    if (!takes_requests(s, now_ms, requester))
+        return;
+    struct sup_entry *e = request_by_id(s, ENTRY_RESTART_CHILD, requester, id, id_len);
+    if (e != NULL)
+        e->dry_run = true;
+    pump(s);
+}
+
+void sup_pin_child(struct sup *s, const char *id, size_t len)
+{
+    struct sup_child *c = children_find(s, id, len);
+    if (c != NULL && c->phase >= IS_STARTING)
+        c->pinned_to = c->target.local ? SELECTOR_HERE : c->target.node_hash;
+}
+
+static bool is_target_token(const struct sup *s, uint64_t token)
+{
+    return token != 0 && token == s->op.target.token;
+}
+
+enum sup_wait sup_waits_for(const struct sup *s, uint64_t token)
+{
+    if (is_target_token(s, token))
+        return s->op.target.probing ? WAITS_FOR_PROBE : WAITS_FOR_SELECTOR;
+    const struct sup_child *c = map_get(&s->by_token, token);
+    return c == NULL                          ? WAITS_FOR_NOTHING
+           : c->phase == IS_AWAITING_SELECTOR ? WAITS_FOR_SELECTOR
+                                              : WAITS_FOR_START;
+}
+
+bool sup_select_query(const struct sup *s, uint64_t token, struct selector_query *query)
+{
+    const struct sup_child *c = map_get(&s->by_token, token);
+    if (is_target_token(s, token))
+        *query = place_query(s, s->op.child, &s->target_declines);
+    else if (c != NULL)
+        *query = place_query(s, c, &c->declines);
+    return is_target_token(s, token) || c != NULL;
+}
+
+void sup_probed(struct sup *s, uint64_t now_ms, uint64_t token, const struct sup_failure *failure)
+{
+    if (!enter(s, now_ms) || sup_waits_for(s, token) != WAITS_FOR_PROBE)
+        return;
+    requests_target_found(s, target_probed(s, failure));
+    pump(s);
+}
+
+void sup_sent(struct sup *s, uint64_t token, struct pid starter)
+{
+    struct sup_child *c = is_target_token(s, token) ? s->op.child : map_get(&s->by_token, token);
+    if (c != NULL)
+        c->starter = starter;
+}
+
+void sup_selected(struct sup *s, uint64_t now_ms, uint64_t token, const char *node_id, const uint8_t *failure,
+                  size_t failure_len)
+{
+    if (!enter(s, now_ms))
+        return;
+    if (is_target_token(s, token) && !s->op.target.probing)
+        requests_target_found(s, target_selected(s, node_id, failure, failure_len));
+    else
+        on_start_result(s, place_selected(s, token, node_id, failure, failure_len));
+    pump(s);
+}
+
+void sup_starts_tree(struct sup *s, uint64_t now_ms, const char *id, size_t len)
+{
+    struct sup_child *c = enter(s, now_ms) ? children_find(s, id, len) : NULL;
+    if (c != NULL && c->phase == IS_STARTING && !(c->spec->given & GIVEN_START_TIMEOUT))
+        heap_remove(&s->timers, &c->timer);
+}
+
+void sup_started(struct sup *s, uint64_t now_ms, uint64_t token, const struct sup_started *started)
+{
+    if (!enter(s, now_ms))
+        return;
+    on_start_result(s, place_started(s, token, started));
+    pump(s);
+}
+
+void sup_start_failed(struct sup *s, uint64_t now_ms, uint64_t token, const struct sup_failure *failure)
+{
+    if (!enter(s, now_ms))
+        return;
+    ASSERT(failure->code != OK);
+    on_start_result(s, place_failed(s, token, failure));
+    pump(s);
+}
+
+/* Queues the exit of a child. Until the exit is handled, the child's status shows the expected outcome. */
+static void queue_exit(struct sup *s, struct sup_child *c, unsigned how)
+{
+    bool again = how & SUP_SUPERSEDED ? c->spec->restart != TEMPORARY
+                                      : strategy_restarts(c->spec->restart, c->end.data, c->end.len);
+    children_set_status(s, c, again ? CHILD_RESTARTING : CHILD_STOPPED);
+    c->queued = sup_enqueue(s, ENTRY_EXIT);
+    c->queued->child = c;
+    c->queued->how = how;
+}
+
+void sup_exited(struct sup *s, uint64_t now_ms, struct pid pid, const uint8_t *reason, size_t len,
+                unsigned how)
+{
+    if (!enter(s, now_ms))
+        return;
+    struct sup_child *c = children_by_pid(s, pid);
+    if (c == NULL)
+        return;
+    bool was_stopping = c->status == CHILD_STOPPING;
+    children_detach(s, c, was_stopping || s->phase == PHASE_STOPPING ? IS_IDLE : IS_ENDED, reason, len);
+    if (s->phase == PHASE_STOPPING)
+        children_set_status(s, c, CHILD_STOPPED);
+    if (was_stopping || s->phase == PHASE_STOPPING)
+        stopped(s, c);
+    else
+        queue_exit(s, c, how);
+    pump(s);
+}
+
+void sup_node_lost(struct sup *s, uint64_t now_ms, uint32_t node)
+{
+    struct list gone, starting, *it;
+    if (!enter(s, now_ms))
+        return;
+    list_init(&gone);
+    list_init(&starting);
+    loss_node(s, node, &gone, &starting);
+    while ((it = list_pop_front(&gone)) != NULL)
+        stopped(s, list_entry(it, struct sup_child, group));
+    while ((it = list_pop_front(&starting)) != NULL)
+        on_start_result(s, place_lost(s, list_entry(it, struct sup_child, group)));
+    pump(s);
+}
+
+bool sup_hold_starts(struct sup *s, uint32_t node)
+{
+    if (map_get(&s->nodes, node) == NULL)
+        return false;
+    s->holds_starts = true;
+    return true;
+}
+
+void sup_resume_starts(struct sup *s, uint64_t now_ms)
+{
+    if (!enter(s, now_ms))
+        return;
+    place_resume(s);
+    pump(s);
+}
+
+void sup_node_up(struct sup *s, uint64_t now_ms)
+{
+    if (!enter(s, now_ms) || s->phase == PHASE_STOPPING || s->node_up_queued)
+        return;
+    s->node_up_queued = true;
+    sup_enqueue(s, ENTRY_NODE_UP);
+    pump(s);
+}
+
+void sup_worker_lost(struct sup *s, uint64_t now_ms, const struct pid *pids, size_t count,
+                     const struct pid *running, const uint8_t *reason, size_t len)
+{
+    struct list gone, *it;
+    if (!enter(s, now_ms))
+        return;
+    list_init(&gone);
+    loss_worker(s, pids, count, running, reason, len, &gone);
+    while ((it = list_pop_front(&gone)) != NULL)
+        stopped(s, list_entry(it, struct sup_child, group));
+    pump(s);
+}
+
+const struct sup_action *sup_next_action(struct sup *s)
+{
+    /* Nodes are selected for one child at a time, so that each selection sees the load of the previous
+     * start. */
+    while (!report_has_action(s) && !list_empty(&s->selecting)) {
+        on_start_result(s, place_select(s));
+        pump(s);
+    }
+    const struct sup_action *a = report_next_action(s);
+    if (a == NULL)
+        free_children(&s->removed);
+    return a;
+}
+
+const struct sup_child *sup_starting(const struct sup *s, uint64_t token)
+{
+    return map_get(&s->by_token, token);
+}

@@ -1,0 +1,31 @@
+/* requests.h - handles queued start_child, terminate_child, stop_child and restart_child requests.
+ * Owns:    the operations that serve these requests. Each operation ends with exactly one reply. */
+#ifndef SUPERVISOR_MACHINE_REQUESTS_H
+#define SUPERVISOR_MACHINE_REQUESTS_H
+
+#include "supervisor/machine/state.h"
+
+/* True if `id` has 1 to FIELD_MAX_NAME bytes, none of them zero. */
+bool requests_is_id(const char *id, size_t len);
+/* Gives the child the args in `term` for its later starts, and replies. `term` is as for requests_add. */
+void requests_replace_args(struct sup *s, uint64_t requester, struct sup_child *c, const uint8_t *term,
+                           size_t len);
+/* Adds a child record. `term` is a child spec or an argument list. For an argument list, `id` is the child's
+ * id; if `id` is NULL, an id is generated. On failure, replies to the requester with the error and returns
+ * NULL. */
+struct sup_child *requests_add(struct sup *s, uint64_t requester, const char *id, const uint8_t *term,
+                               size_t len);
+/* Finds the functions and behaviour tables in the term. Each value is kept alive by its owning Lua state
+ * until the supervisor emits SUP_RELEASE. The caller frees the result. */
+struct sup_blob requests_functions_in(const uint8_t *term, size_t len);
+/* Starts a child that has no process, in response to an explicit request. */
+void requests_start_again(struct sup *s, struct sup_child *c);
+void requests_handle_start(struct sup *s, struct sup_entry *e);
+void requests_handle_terminate(struct sup *s, struct sup_entry *e);
+void requests_handle_restart(struct sup *s, struct sup_entry *e);
+/* Continues restart_child after one step of its search for a node (target.h). */
+void requests_target_found(struct sup *s, struct start_result r);
+void requests_outcome(struct sup *s, struct sup_child *c, enum sup_outcome outcome,
+                      const struct sup_failure *failure);
+
+#endif

@@ -1,0 +1,38 @@
+/* restart.h - handles the exit of a child: restarts, group restarts, retries, and waiting for a node.
+ * Owns:    the operations RESTART (starts children again) and RESTART_GROUP (stops a group of children, then
+ *          starts them again).
+ *
+ * A child that fails to start prevents a group restart from finishing. While that child waits for its next
+ * attempt, the later children stay in the IS_IN_GROUP state. Meanwhile, the supervisor can run other
+ * operations. The next attempt begins a new group restart, which includes the later children. */
+#ifndef SUPERVISOR_MACHINE_RESTART_H
+#define SUPERVISOR_MACHINE_RESTART_H
+
+#include "supervisor/machine/state.h"
+
+void restart_handle_exit(struct sup *s, struct sup_child *c, unsigned how);
+/* Counts a restart of the child. A child that exceeds its own restart limit is paused: *delay_ms is raised to
+ * at least the length of the pause. Returns false if the supervisor's limit is exceeded; the supervisor then
+ * gives up. */
+bool restart_count(struct sup *s, struct sup_child *c, const struct sup_blob *cause, uint64_t *delay_ms);
+/* Applies the restart strategy to an idle child whose restart has been counted. */
+void restart_after(struct sup *s, struct sup_child *c, uint64_t delay_ms);
+void restart_handle_retry(struct sup *s, const char *id);
+void restart_handle_node_up(struct sup *s);
+void restart_group(struct sup *s, struct sup_child *from, uint64_t delay_ms);
+/* Starts the children that are in the IS_IN_GROUP state, beginning at `cursor`. Under one_for_all, starts
+ * every child in that state. */
+void restart_resume_group(struct sup *s, struct sup_child *cursor);
+void restart_stopped(struct sup *s, struct sup_child *c);
+void restart_group_outcome(struct sup *s, struct sup_child *c, enum sup_outcome outcome,
+                           const struct sup_failure *failure);
+/* Starts the children that the caller has put into op.todo. */
+void restart_begin(struct sup *s, bool serial);
+void restart_child_outcome(struct sup *s, struct sup_child *c, enum sup_outcome outcome,
+                           const struct sup_failure *failure);
+
+/* Marks a child that has no process as pending. Placement is retried with backoff, and also whenever a node
+ * comes up. */
+void restart_wait_for_node(struct sup *s, struct sup_child *c, const struct sup_failure *failure);
+
+#endif

@@ -1,0 +1,228 @@
+#include "supervisor/machine/selector.h"
+
+#include <stdio.h>
+#include <string.h>
+#include "base/assert.h"
+#include "base/err.h"
+
+#define NOBODY SIZE_MAX
+
+static bool has_declined(const struct selector_query *q, const struct candidate *c)
+{
+    for (uint32_t i = 0; q->declined != NULL && i < q->declined->count; i++)
+        if (q->declined->nodes[i] == c->node)
+            return true;
+    return false;
+}
+
+static bool lacks_state(const struct selector_query *q, const struct candidate *c)
+{
+    return q->pinned_to != 0 &&
+           q->pinned_to != (c->local ? SELECTOR_HERE : selector_hash(c->id, strlen(c->id)));
+}
+
+bool selector_fits(const struct selector_query *q, size_t i)
+{
+    const struct candidate *c = &q->nodes[i];
+    return c->connected && !c->draining && c->node != q->excluded && (c->local || !q->local_only) &&
+           !has_declined(q, c) && !lacks_state(q, c);
+}
+
+static size_t local_node(const struct selector_query *q)
+{
+    for (size_t i = 0; i < q->count; i++)
+        if (q->nodes[i].local)
+            return selector_fits(q, i) ? i : NOBODY;
+    return NOBODY;
+}
+
+static size_t count_fitting(const struct selector_query *q)
+{
+    size_t n = 0;
+    for (size_t i = 0; i < q->count; i++)
+        n += selector_fits(q, i);
+    return n;
+}
+
+static size_t nth_fitting(const struct selector_query *q, uint64_t n)
+{
+    for (size_t i = 0; i < q->count; i++)
+        if (selector_fits(q, i) && n-- == 0)
+            return i;
+    return NOBODY;
+}
+
+static size_t least_loaded(const struct selector_query *q)
+{
+    size_t best = NOBODY;
+    uint64_t best_load = UINT64_MAX;
+    for (size_t i = 0; i < q->count; i++) {
+        uint64_t load = (uint64_t)q->nodes[i].process_count + q->nodes[i].placed_since;
+        if (selector_fits(q, i) && load < best_load) {
+            best = i;
+            best_load = load;
+        }
+    }
+    return best;
+}
+
+static size_t find_id(const struct selector_query *q, const char *id)
+{
+    for (size_t i = 0; i < q->count; i++)
+        if (strcmp(q->nodes[i].id, id) == 0)
+            return i;
+    return NOBODY;
+}
+
+static const char stays_here[] =
+    "the spec contains functions, so it can run only on the node that created it";
+
+static const char *why_not(const struct selector_query *q, size_t i)
+{
+    const struct candidate *c = &q->nodes[i];
+    if (selector_fits(q, i))
+        return "the selector did not choose this node";
+    if (c->down)
+        return "the node is down";
+    if (!c->connected)
+        return "the node is not connected";
+    if (c->node == q->excluded)
+        return "the node is excluded";
+    if (c->draining)
+        return "the node is draining";
+    if (has_declined(q, c))
+        return "the node cannot run this child";
+    return lacks_state(q, c) ? "the child has saved state or a server on another node" : stays_here;
+}
+
+static int verdict(size_t found, const char *cause_if_none, size_t *chosen, const char **cause)
+{
+    if (found == NOBODY) {
+        *cause = cause_if_none;
+        return ERR_NONODE;
+    }
+    *chosen = found;
+    return OK;
+}
+
+static int choose_node(const struct selector_query *q, const char *id, size_t *chosen, const char **cause)
+{
+    size_t i = find_id(q, id);
+    if (i == NOBODY)
+        return verdict(NOBODY, "the node is unknown", chosen, cause);
+    if (selector_fits(q, i))
+        return verdict(i, NULL, chosen, cause);
+    bool stays = q->local_only && !q->nodes[i].local;
+    *cause = stays ? stays_here : why_not(q, i);
+    return stays ? ERR_SPEC : ERR_NONODE;
+}
+
+static size_t round_robin(const struct selector_query *q, uint64_t *counter)
+{
+    size_t n = count_fitting(q);
+    return n == 0 ? NOBODY : nth_fitting(q, (*counter)++ % n);
+}
+
+static size_t any(const struct selector_query *q, uint64_t random)
+{
+    size_t n = count_fitting(q);
+    return n == 0 ? NOBODY : nth_fitting(q, random % n);
+}
+
+const char *const selector_builtins[SELECTOR_BUILTINS] = {"local_first",  "local",  "round_robin",
+                                                          "least_loaded", "random", "hash"};
+
+bool selector_is_builtin(const char *name, size_t len)
+{
+    for (size_t i = 0; i < SELECTOR_BUILTINS; i++)
+        if (strlen(selector_builtins[i]) == len && memcmp(selector_builtins[i], name, len) == 0)
+            return true;
+    return false;
+}
+
+uint64_t selector_hash(const char *id, size_t len)
+{
+    uint64_t h = UINT64_C(0xcbf29ce484222325);
+    for (size_t i = 0; i < len; i++)
+        h = (h ^ (uint8_t)id[i]) * UINT64_C(0x100000001b3);
+    return h;
+}
+
+/* The finalizer of splitmix64. FNV-1a alone spreads similar ids poorly. */
+static uint64_t mix(uint64_t z)
+{
+    z = (z ^ (z >> 30)) * UINT64_C(0xBF58476D1CE4E5B9);
+    z = (z ^ (z >> 27)) * UINT64_C(0x94D049BB133111EB);
+    return z ^ (z >> 31);
+}
+
+uint64_t selector_score(uint64_t key_hash, uint64_t node_hash)
+{
+    return mix(key_hash ^ mix(node_hash));
+}
+
+static size_t highest_score(const struct selector_query *q)
+{
+    size_t best = NOBODY;
+    uint64_t best_score = 0, key = selector_hash(q->child_id, strlen(q->child_id));
+    for (size_t i = 0; i < q->count; i++) {
+        uint64_t score = selector_score(key, selector_hash(q->nodes[i].id, strlen(q->nodes[i].id)));
+        if (selector_fits(q, i) && (best == NOBODY || score > best_score)) {
+            best = i;
+            best_score = score;
+        }
+    }
+    return best;
+}
+
+static size_t local_first(const struct selector_query *q)
+{
+    size_t i = local_node(q);
+    return i != NOBODY ? i : least_loaded(q);
+}
+
+int selector_choose(const struct dz_selector *selector, const struct selector_query *query, uint64_t *counter,
+                    uint64_t random, size_t *chosen, const char **cause)
+{
+    const char *none = "no connected node is accepting new processes";
+    switch (selector->kind) {
+    case SELECT_LOCAL_FIRST:
+        return verdict(local_first(query), none, chosen, cause);
+    case SELECT_LOCAL:
+        return verdict(local_node(query), "the local node is excluded or draining", chosen, cause);
+    case SELECT_ROUND_ROBIN:
+        return verdict(round_robin(query, counter), none, chosen, cause);
+    case SELECT_LEAST_LOADED:
+        return verdict(least_loaded(query), none, chosen, cause);
+    case SELECT_RANDOM:
+        return verdict(any(query, random), none, chosen, cause);
+    case SELECT_HASH:
+        return verdict(highest_score(query), none, chosen, cause);
+    case SELECT_NODE:
+        return choose_node(query, selector->name, chosen, cause);
+    case SELECT_NAMED:
+    case SELECT_FUNCTION:
+        break;
+    }
+    return count_fitting(query) == 0 ? verdict(NOBODY, none, chosen, cause) : SELECTOR_MUST_CALL;
+}
+
+int selector_check_result(const struct selector_query *query, const char *result, size_t *chosen,
+                          const char **cause)
+{
+    ASSERT(chosen != NULL && cause != NULL);
+    if (result == NULL)
+        return verdict(NOBODY, "the selector returned nil", chosen, cause);
+    return choose_node(query, result, chosen, cause);
+}
+
+void selector_explain(const struct selector_query *query, char *out, size_t size)
+{
+    size_t len = 0;
+    out[0] = '\0';
+    for (size_t i = 0; i < query->count && len < size - 1; i++) {
+        int n =
+            snprintf(out + len, size - len, "%s%s: %s", i ? "; " : "", query->nodes[i].id, why_not(query, i));
+        len += n > 0 ? (size_t)n : 0;
+    }
+}

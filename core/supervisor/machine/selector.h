@@ -1,0 +1,109 @@
+/* selector.h - chooses the node on which a child is placed.
+ * Threads: any; everything here is pure. */
+#ifndef SUPERVISOR_MACHINE_SELECTOR_H
+#define SUPERVISOR_MACHINE_SELECTOR_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+#include "base/buf.h"
+#include "supervisor/machine/types.h"
+
+/* The built-in selectors come first, in the order of selector_builtins. */
+enum selector_kind {
+    SELECT_LOCAL_FIRST,
+    SELECT_LOCAL,
+    SELECT_ROUND_ROBIN,
+    SELECT_LEAST_LOADED,
+    SELECT_RANDOM,
+    SELECT_HASH,
+    SELECT_NODE,     /* `name` is the node id */
+    SELECT_NAMED,    /* `name` identifies a registered selector function */
+    SELECT_FUNCTION, /* `function` is the selector function */
+};
+
+#define SELECTOR_BUILTINS ((size_t)SELECT_NODE)
+extern const char *const selector_builtins[SELECTOR_BUILTINS];
+bool selector_is_builtin(const char *name, size_t len);
+
+/* The names of the registered selectors, against which a spec is validated. */
+struct selector_names {
+    bool (*has)(void *ctx, const char *name);
+    void (*print)(void *ctx, struct buf *out); /* appends `"name", ` for each one; may be NULL */
+    void *ctx;
+};
+
+struct dz_selector {
+    enum selector_kind kind;
+    char *name;
+    struct sup_function function;
+};
+
+/* A node as a selector sees it. In a list of candidates, the local node comes first, followed by the other
+ * nodes sorted by id. */
+struct candidate {
+    uint32_t node; /* the node's index */
+    const char *id;
+    bool local;
+    bool connected; /* always true for the local node */
+    bool draining;
+    uint32_t process_count; /* as last reported by the node */
+    uint32_t placed_since;  /* processes placed on the node since that report */
+    bool down;              /* the node is lost, not merely unresponsive; such nodes are listed last */
+};
+
+/* The interface through which the state machine gets the list of nodes. */
+struct sup_nodes {
+    /* Sets *out to the current nodes and returns their count. The array stays valid until the next call. */
+    size_t (*get)(struct sup_nodes *nodes, const struct candidate **out);
+};
+
+/* The value of `pinned_to` that means the local node. A hash of the node's id would not work, because the id
+ * changes when the node joins or leaves a cluster. */
+#define SELECTOR_HERE 1u
+
+struct node_set {
+    uint32_t count;
+    uint32_t nodes[]; /* node indexes */
+};
+
+struct selector_query {
+    const struct candidate *nodes;
+    size_t count;
+    const char *child_id;            /* for SELECT_HASH */
+    uint32_t excluded;               /* index of a node that must not be chosen, or SUP_NO_NODE */
+    const struct node_set *declined; /* nodes that cannot run this child; may be NULL */
+    /* selector_hash of the only node that has the child's saved state, or 0 if not pinned. */
+    uint64_t pinned_to;
+    bool local_only; /* the spec contains functions, so only this host can run the child */
+};
+
+/* Returns the FNV-1a hash of an id. */
+uint64_t selector_hash(const char *id, size_t len);
+/* Rendezvous hashing (Thaler and Ravishankar, 1996): a key belongs to the node with the highest score. Both
+ * arguments come from selector_hash. All nodes of a cluster must compute the same scores. */
+uint64_t selector_score(uint64_t key_hash, uint64_t node_hash);
+/* True if nodes[i] is eligible to run the child. */
+bool selector_fits(const struct selector_query *query, size_t i);
+
+/* An additional return value of selector_choose. */
+#define SELECTOR_MUST_CALL 1 /* a selector function must choose; see selector_check_result */
+
+/* Chooses a node. `counter` is the state of round_robin; `random` is 64 unpredictable bits. Returns:
+ *  - OK: the chosen node is nodes[*chosen].
+ *  - SELECTOR_MUST_CALL: a selector function must choose.
+ *  - ERR_NONODE: no node is eligible; *cause is the reason, as a static string.
+ *  - ERR_SPEC: the chosen node is remote, but the spec contains functions, which cannot leave this host.
+ *    *cause is set. */
+int selector_choose(const struct dz_selector *selector, const struct selector_query *query, uint64_t *counter,
+                    uint64_t random, size_t *chosen, const char **cause);
+
+/* Like selector_choose, but checks the node id that a selector function returned (NULL for nil). */
+int selector_check_result(const struct selector_query *query, const char *result, size_t *chosen,
+                          const char **cause);
+
+/* Writes a string that explains why each node cannot run the child. The string is truncated to `size` bytes.
+ * For example: "a@h:1: the node is draining; b@h:2: ...". */
+void selector_explain(const struct selector_query *query, char *out, size_t size);
+
+#endif

@@ -1,0 +1,127 @@
+#include "supervisor/machine/state.h"
+
+#include <string.h>
+#include "base/alloc.h"
+#include "base/assert.h"
+#include "base/err.h"
+#include "proc/message.h"
+
+void sup_blob_clear(struct sup_blob *b)
+{
+    mem_free(b->data);
+    *b = (struct sup_blob){NULL, 0};
+}
+
+bool sup_blob_set(struct sup_blob *b, const uint8_t *data, size_t len)
+{
+    uint8_t *copy = mem_alloc(len);
+    if (copy != NULL)
+        memcpy(copy, data, len);
+    sup_blob_clear(b);
+    *b = (struct sup_blob){copy, copy ? len : 0};
+    return copy != NULL;
+}
+
+bool sup_blob_is(const struct sup_blob *b, const char *text)
+{
+    return b->data != NULL && reason_is(b->data, b->len, text);
+}
+
+void sup_reason_text(struct sup_blob *b, const char *text)
+{
+    size_t len = strlen(text);
+    ASSERT(len < 32);
+    uint8_t *data = alloc_must(len + 1);
+    data[0] = (uint8_t)(0xa0 | len);
+    memcpy(data + 1, text, len);
+    sup_blob_clear(b);
+    *b = (struct sup_blob){data, len + 1};
+}
+
+void sup_reason_set(struct sup_blob *b, const uint8_t *data, size_t len)
+{
+    if (len == 0)
+        sup_reason_text(b, "normal");
+    else if (!sup_blob_set(b, data, len))
+        sup_reason_text(b, err_name(ERR_NOMEM));
+}
+
+void sup_reason_failure(struct sup_blob *b, const struct sup_failure *failure)
+{
+    if (failure->detail != NULL)
+        sup_reason_set(b, failure->detail, failure->detail_len);
+    else
+        sup_reason_text(b, err_name(failure->code));
+}
+
+void sup_declines_add(struct declines *d, uint32_t node, const struct sup_failure *failure)
+{
+    uint32_t count = d->set ? d->set->count : 0;
+    struct node_set *set = alloc_must(sizeof *set + (count + 1) * sizeof set->nodes[0]);
+    if (count > 0) {
+        memcpy(set->nodes, d->set->nodes, count * sizeof set->nodes[0]);
+    } else {
+        d->code = failure->code;
+        sup_reason_failure(&d->detail, failure);
+    }
+    set->nodes[count] = node;
+    set->count = count + 1;
+    mem_free(d->set);
+    d->set = set;
+}
+
+void sup_declines_clear(struct declines *d)
+{
+    if (d->set == NULL)
+        return;
+    mem_free(d->set);
+    d->set = NULL;
+    sup_blob_clear(&d->detail);
+}
+
+/* The SplitMix64 generator. */
+uint64_t sup_random(struct sup *s)
+{
+    uint64_t z = s->random += UINT64_C(0x9E3779B97F4A7C15);
+    z = (z ^ (z >> 30)) * UINT64_C(0xBF58476D1CE4E5B9);
+    z = (z ^ (z >> 27)) * UINT64_C(0x94D049BB133111EB);
+    return z ^ (z >> 31);
+}
+
+void sup_op_begin(struct sup *s, enum sup_op_kind kind)
+{
+    ASSERT(s->op.kind == OP_NONE || list_empty(&s->op.todo));
+    memset(&s->op, 0, sizeof s->op);
+    list_init(&s->op.todo);
+    s->op.kind = kind;
+}
+
+void sup_op_end(struct sup *s)
+{
+    ASSERT(list_empty(&s->op.todo) && s->op.under_way == 0);
+    s->op.kind = OP_NONE;
+}
+
+struct sup_entry *sup_enqueue(struct sup *s, enum sup_entry_type type)
+{
+    struct sup_entry *e = zalloc_must(1, sizeof *e);
+    e->type = type;
+    list_init(&e->lost);
+    list_push_back(&s->queue, &e->node);
+    return e;
+}
+
+void sup_enqueue_retry(struct sup *s, const struct sup_child *c)
+{
+    struct sup_entry *e = sup_enqueue(s, ENTRY_RETRY);
+    e->id = strndup_must(c->id, strlen(c->id));
+}
+
+void sup_entry_delete(struct sup_entry *e)
+{
+    while (list_pop_front(&e->lost) != NULL) {
+    }
+    mem_free(e->id);
+    sup_blob_clear(&e->term);
+    mem_free(e);
+}

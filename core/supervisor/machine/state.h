@@ -1,0 +1,340 @@
+/* state.h - the data of a supervisor's state machine, shared by its modules: machine, units, requests,
+ * target, loss, restart, shutdown, place, children, report. Each module depends only on later modules in this
+ * list.
+ * Owns:    see each struct.
+ * Threads: one at a time.
+ *
+ * One operation is in progress at a time (`op`); all other work waits in `queue`, in order of arrival. A
+ * function that completes the operation just calls sup_op_end. The state machine itself then takes the next
+ * entry from the queue. */
+#ifndef SUPERVISOR_MACHINE_STATE_H
+#define SUPERVISOR_MACHINE_STATE_H
+
+#include "base/heap.h"
+#include "base/list.h"
+#include "base/map.h"
+#include "proc/pid_map.h"
+#include "supervisor/machine/actions.h"
+#include "supervisor/machine/intensity.h"
+
+struct sup_blob {
+    uint8_t *data; /* NULL: none */
+    size_t len;
+};
+
+/* The phase of a child. children.c has the table of allowed transitions. */
+enum child_phase {
+    IS_IDLE,      /* the child has no process, and nothing is scheduled */
+    IS_HELD,      /* stopped by stop_child; only restart_child starts the child again */
+    IS_IN_GROUP,  /* stopped by a group restart, which has not started it again yet */
+    IS_ENDED,     /* the child's process has exited, and the exit is queued for handling */
+    IS_DELAYED,   /* the restart has been counted, and the child is waiting for the restart delay to expire */
+    IS_RETRYING,  /* another attempt to start the child is queued */
+    IS_UNPLACED,  /* no node can run the child; placement will be retried */
+    IS_SELECTING, /* queued for node selection */
+    IS_AWAITING_SELECTOR, /* waiting for the selector function */
+    IS_THROTTLED, /* waiting, because the chosen node has SUP_STARTS_PER_NODE starts, or starts are held */
+    IS_STARTING,  /* a START is outstanding */
+    IS_CANCELLED, /* a START is outstanding, and a CANCEL has been sent */
+    IS_RUNNING,
+    IS_STOPPING, /* a STOP is outstanding */
+    IS_UNWANTED, /* a process started despite the CANCEL and is being stopped; no events are emitted */
+};
+
+/* Why a child's process is being stopped, or its start aborted. */
+enum stop_reason {
+    STOP_OWN,        /* the supervisor's own decision: a group restart, restart_child, or shutdown */
+    STOP_AND_REMOVE, /* terminate_child */
+    STOP_AND_HOLD,   /* stop_child */
+    STOP_GIVEN_UP,   /* a local supervisor exceeded its restart intensity; the reason is in `failure` */
+};
+
+/* The nodes that cannot run a child, and the reason given by the first such node. */
+struct declines {
+    struct node_set *set; /* NULL: none */
+    int code;
+    struct sup_blob detail;
+};
+
+/* The request that a local supervisor is currently serving for a child. */
+enum child_job {
+    JOB_NONE,
+    JOB_START_CHILD,
+    JOB_RESTART_CHILD,
+};
+
+/* A child's own restart limit (see per_child). Time that the child spends paused does not count towards the
+ * limit's time window. */
+struct child_limit {
+    struct intensity intensity;
+    uint64_t paused_ms;     /* the total length of the child's pauses */
+    uint64_t last_crash_ms; /* the time of the last counted crash, with paused time subtracted */
+    uint32_t pause_step;
+};
+
+/* The additional state that a local supervisor stores for each child (see units.h). */
+struct child_unit {
+    enum child_job job;
+    uint64_t requester;  /* the sender of the current request */
+    struct list waiting; /* requests (sup_entry) that arrived while this child was busy */
+    bool is_always_on; /* the store remembers the child, so it is started again after the loss of its node */
+    uint64_t root_epoch; /* derived from the child's fencing token; 0 if it has no token */
+    char *from_node; /* the node that the child moved from, or NULL; cleared when the child first starts */
+    char *cause;     /* why the child moved */
+    struct sup_blob grant; /* see spawn.grant; cleared when the first process is requested */
+};
+
+/* Where a process runs. */
+struct child_place {
+    uint32_t node;
+    uint32_t worker; /* SUP_ANY_WORKER if the worker is unknown or does not matter */
+    /* The hash of the node's id; unlike the index, it stays valid after the node is lost. */
+    uint64_t node_hash;
+    bool local;
+};
+
+enum sup_outcome {
+    OUTCOME_UP,
+    OUTCOME_FAILED,
+    OUTCOME_NO_NODE,
+    OUTCOME_BROKEN, /* terminate_child aborted the start; no process remains */
+};
+
+struct sup_entry;
+struct sup_child;
+
+struct start_result {
+    struct sup_child *child; /* NULL if the outcome is not known yet */
+    enum sup_outcome outcome;
+    const struct sup_failure *failure; /* for FAILED and NO_NODE; valid until the next event */
+};
+
+struct sup_child {
+    struct list order;      /* linked into sup.children, or into sup.removed after removal */
+    struct list group;      /* linked into sup_node.children, sup_entry.lost or sup.unplaced */
+    struct list todo;       /* linked into op.todo, sup.selecting or sup_node.throttled */
+    struct pid_node by_pid; /* in sup.by_pid while the child has a process */
+    struct heap_node timer; /* in sup.timers; the deadline of the current phase */
+    uint64_t seq;           /* the child's position in the start order */
+    char *id;
+    const struct child_spec *spec;
+    struct child_spec *own_spec; /* the spec, if the child was added by start_child */
+    struct sup_blob args;        /* if empty, the spec's args are used */
+    enum child_phase phase;
+    enum sup_status status; /* as shown to users */
+    enum stop_reason stop_reason;
+    uint64_t stop_requester;   /* gets a reply when the stop completes; unused for STOP_OWN */
+    struct sup_blob stop_with; /* the reason given to terminate_child; if empty, "shutdown" */
+    bool is_supervisor;
+    bool has_generated_id;
+    bool durable;              /* the child's last process was durable */
+    struct child_limit *limit; /* NULL until the first crash that counts towards the child's own limit */
+    struct child_unit *unit;   /* set only in a local supervisor; allocated directly after this struct */
+
+    struct pid pid;        /* the current or last process; in state IS_UNWANTED, the pid is only in by_pid */
+    struct child_place at; /* where the child is running, or where it last ran */
+    struct sup_entry *queued; /* the queue entry for the child's exit */
+
+    uint64_t token;     /* identifies the start in progress */
+    struct pid starter; /* the process to notify if the start in progress is cancelled */
+    struct child_place target;
+    const struct sup_failure *late; /* a start failure to report once the late process has exited, or NULL */
+    uint32_t excluded;              /* a node that must not be selected */
+    uint32_t refusals;              /* number of times that a node has refused the child since place_launch */
+
+    struct declines declines;
+    uint64_t pinned_to; /* as in selector_query */
+
+    /* The child's saved state is too new for the code on its last node, so that node is avoided. */
+    bool too_old;
+    bool end_reported; /* the outcome of the last exit has already been reported in an event */
+    bool lost;         /* the last exit was caused by the loss of the child's node */
+    bool superseded;   /* a newer copy is running elsewhere; the start is retried on the child's old node */
+    uint32_t backoff_step;
+    uint32_t unplaced_step; /* backoff step while pending; 0 until child_pending has been reported */
+    /* Backoff step while `superseded` or `too_old` is set; not reset by a short run. */
+    uint32_t superseded_step;
+    uint32_t restart_count;
+    uint64_t started_ms;
+    uint64_t down_ms; /* when the child last went down */
+    bool ever_started;
+    uint64_t epoch;
+    struct sup_blob functions; /* the functions passed to start_child, as in sup_release */
+    struct sup_blob end;       /* the last exit reason */
+    struct sup_blob failure;   /* why the last restart attempt failed */
+};
+
+/* The supervisor's children and starts on one node. */
+struct sup_node {
+    uint32_t node;
+    uint32_t count; /* number of children that have a process on this node */
+    uint32_t starting;
+    struct list children;  /* linked through sup_child.group */
+    struct list throttled; /* linked through sup_child.todo */
+};
+
+enum sup_entry_type {
+    ENTRY_START_CHILD,
+    ENTRY_TERMINATE_CHILD,
+    ENTRY_STOP_CHILD,
+    ENTRY_RESTART_CHILD,
+    ENTRY_EXIT,
+    ENTRY_RETRY, /* applies to whichever child has this id when the entry is handled */
+    ENTRY_NODE_LOSS,
+    ENTRY_WORKER_LOSS,
+    ENTRY_NODE_UP,
+    ENTRY_GIVE_UP, /* a local supervisor has exceeded its restart intensity and stops all its children */
+    ENTRY_STOP,    /* a stop request that waits for the supervisor to exit */
+};
+
+struct sup_entry {
+    struct list node;
+    enum sup_entry_type type;
+    uint64_t requester;
+    char *id; /* the child's id, for TERMINATE_CHILD, RESTART_CHILD and RETRY */
+    /* For START_CHILD, this is a spec or an argument list. As in OTP, it is parsed only when the entry is
+     * handled. For TERMINATE_CHILD and GIVE_UP, this is the exit reason. */
+    struct sup_blob term;
+    struct sup_child *child; /* EXIT: the child; WORKER_LOSS: the child that was executing, or NULL */
+    unsigned how;            /* EXIT: enum sup_how */
+    struct list lost;        /* NODE_LOSS, WORKER_LOSS: the affected children, linked through `group` */
+    uint64_t to;             /* RESTART_CHILD: as in sup_target */
+    bool dry_run;            /* RESTART_CHILD: only check whether a node is available */
+};
+
+enum sup_op_kind {
+    OP_NONE,
+    OP_BOOT,
+    OP_START_CHILD,
+    OP_TERMINATE_CHILD,
+    OP_RESTART_CHILD,
+    OP_RESTART, /* starts the children in `todo` */
+    OP_RESTART_GROUP,
+    OP_SHUTDOWN,
+};
+
+/* The state of the search for a node during restart_child (see target.c). */
+struct sup_target {
+    uint64_t to;    /* the hash of the requested node's id, or 0 to let the selector choose */
+    uint64_t found; /* the hash of the chosen node */
+    uint32_t node;  /* the node that is being probed */
+    uint64_t token; /* identifies the outstanding SELECT or PROBE; 0 if there is none */
+    bool probing;
+    bool dry_run;
+    uint64_t round_robin; /* the round-robin counter before the search */
+};
+
+struct sup_op {
+    enum sup_op_kind kind;
+    uint64_t requester;
+    struct sup_child *child;   /* the target of the request; for RESTART_GROUP, the child that crashed */
+    struct sup_child *waiting; /* the child whose STOP is outstanding */
+    struct sup_child *cursor;  /* RESTART_GROUP: the next child to stop (in reverse order) or start */
+    struct sup_child *last;    /* RESTART_GROUP: the last child to stop, or NULL to stop all */
+    bool starting;             /* RESTART_GROUP: stopping is complete, and starting has begun */
+    uint64_t delay_ms;         /* RESTART_GROUP: the delay between stopping and starting */
+    struct sup_target target;  /* RESTART_CHILD */
+    bool resume;               /* when done, resume the group restart that this child was blocking */
+    bool was_active;           /* RESTART_CHILD: the child was not stopped before the request */
+    struct list todo;          /* RESTART: the children to start */
+    uint32_t under_way;        /* RESTART: the number of starts in progress */
+    bool serial;               /* RESTART: start the children one at a time */
+    size_t boot_index;
+};
+
+enum sup_phase { PHASE_NEW, PHASE_BOOTING, PHASE_READY, PHASE_STOPPING, PHASE_ENDED };
+
+struct sup_scratch; /* memory that actions point to */
+
+struct sup {
+    struct sup_spec *spec;
+    char *id;
+    enum sup_phase phase;
+    bool was_ready;
+    uint64_t now_ms;
+    uint64_t born_ms;
+    uint64_t born_wall_ms;
+    uint64_t random;
+
+    struct list children; /* in start order */
+    struct list removed;  /* removed children; kept while queued actions may still point to them */
+    struct list unplaced;
+    struct list selecting;
+    struct smap by_id;
+    struct pid_map by_pid;
+    struct map by_token; /* starts in progress */
+    struct map nodes;
+    struct heap timers;
+    struct intensity intensity;
+
+    struct list queue;
+    bool is_shared; /* see sup_options */
+    bool node_up_queued;
+    bool holds_starts; /* see sup_hold_starts */
+    struct sup_op op;
+    struct heap_node target_timer; /* in `timers`; the deadline of the outstanding SELECT or PROBE */
+    struct declines target_declines;
+
+    uint64_t next_seq;
+    _Atomic uint64_t *tokens; /* the next token */
+    _Atomic uint64_t own_tokens;
+    uint64_t next_generated; /* the counter for generated child ids (simple_one_for_one) */
+    uint64_t epoch_floor;    /* an upper bound on the epochs of removed children */
+    uint64_t round_robin;
+    uint32_t child_count;
+    uint32_t by_status[CHILD_STATUSES]; /* the number of children in each status */
+    uint32_t active;
+    uint32_t supervisors;
+    uint32_t significant_active;
+    uint64_t total_restarts;
+    uint64_t node_failure_restarts;
+
+    bool gave_up;            /* the supervisor is exiting because of too many restarts */
+    bool is_auto_shutdown;   /* the supervisor is exiting because of auto_shutdown */
+    bool significant_failed; /* a significant child has failed, and was not restarted */
+    struct sup_blob exit_reason;
+    int start_error_code; /* the code of the error that supervisor.start raises if startup fails */
+    struct sup_blob start_error;
+
+    struct sup_nodes *candidates;
+    struct sup_action current; /* last result of sup_next_action */
+    struct sup_action *actions;
+    uint32_t action_first;
+    uint32_t action_count;
+    uint32_t action_cap;
+    uint64_t announced_deadline;
+    uint32_t check_credit; /* how many children sup_check may visit */
+    struct sup_scratch *scratch;
+};
+
+static inline bool sup_is_local_supervisor(const struct sup *s)
+{
+    return sup_spec_is_local_supervisor(s->spec);
+}
+/* True if the child has a restart limit of its own. */
+static inline bool sup_counts_alone(const struct sup *s, const struct sup_child *c)
+{
+    if (s->spec->per_child != PER_CHILD_IF_DURABLE)
+        return s->spec->per_child == PER_CHILD_ALWAYS;
+    return c->durable && strategy_scope_of(s->spec->strategy) == SCOPE_SELF;
+}
+struct sup_entry *sup_enqueue(struct sup *s, enum sup_entry_type type);
+void sup_enqueue_retry(struct sup *s, const struct sup_child *c);
+void sup_entry_delete(struct sup_entry *e);
+void sup_op_begin(struct sup *s, enum sup_op_kind kind);
+void sup_op_end(struct sup *s);
+uint64_t sup_random(struct sup *s);
+/* Returns false, leaving `b` empty, when out of memory. */
+bool sup_blob_set(struct sup_blob *b, const uint8_t *data, size_t len);
+void sup_blob_clear(struct sup_blob *b);
+/* True if the blob encodes the string `text`. */
+bool sup_blob_is(const struct sup_blob *b, const char *text);
+/* Sets an exit reason. If memory runs out, the reason becomes "out_of_memory". */
+void sup_reason_set(struct sup_blob *b, const uint8_t *data, size_t len);
+void sup_reason_text(struct sup_blob *b, const char *text);
+void sup_declines_add(struct declines *d, uint32_t node, const struct sup_failure *failure);
+void sup_declines_clear(struct declines *d);
+/* Sets `b` to the reason why a start failed. */
+void sup_reason_failure(struct sup_blob *b, const struct sup_failure *failure);
+
+#endif

@@ -1,0 +1,117 @@
+#include "supervisor/machine/target.h"
+
+#include <string.h>
+#include "base/err.h"
+#include "supervisor/machine/children.h"
+#include "supervisor/machine/place.h"
+#include "supervisor/machine/report.h"
+
+static const struct start_result undecided;
+
+static uint64_t await_selection(struct sup *s, bool probing, uint64_t timeout_ms)
+{
+    s->op.target.probing = probing;
+    s->op.target.token = atomic_fetch_add_explicit(s->tokens, 1, memory_order_relaxed);
+    heap_push_must(&s->timers, &s->target_timer, s->now_ms + timeout_ms);
+    return s->op.target.token;
+}
+
+static void end_wait(struct sup *s)
+{
+    heap_remove(&s->timers, &s->target_timer);
+    s->op.target.token = 0;
+}
+
+void target_cancel(struct sup *s)
+{
+    const struct sup_target *target = &s->op.target;
+    if (target->token != 0 && !target->probing)
+        report_action(s, SUP_CANCEL)->as.cancel = (struct sup_cancel){target->token, s->op.child};
+    end_wait(s);
+}
+
+static struct selector_query query_of(const struct sup *s)
+{
+    return place_query(s, s->op.child, &s->target_declines);
+}
+
+/* If any nodes declined the child, the first node's reason is the cause. */
+static struct start_result no_node(struct sup *s, const char *text, const uint8_t *term, size_t len)
+{
+    struct selector_query q = query_of(s);
+    const struct declines *d = &s->target_declines;
+    struct sup_child *c = s->op.child;
+    if (d->set != NULL) {
+        term = d->detail.data;
+        len = d->detail.len;
+    }
+    return (struct start_result){c, OUTCOME_NO_NODE, place_no_node(s, c, &q, ERR_NONODE, text, term, len)};
+}
+
+static struct start_result chosen(struct sup *s, const struct candidate *node)
+{
+    struct sup_child *c = s->op.child;
+    struct sup_target *target = &s->op.target;
+    target->found = selector_hash(node->id, strlen(node->id));
+    target->node = node->node;
+    if (!child_has_process(c) || c->spec->what == NULL || target->found == c->at.node_hash)
+        return (struct start_result){c, OUTCOME_UP, NULL};
+    uint64_t token = await_selection(s, true, SUP_PROBE_MS);
+    report_action(s, SUP_PROBE)->as.start = (struct sup_start){
+        .token = token, .child_id = c->id, .spec = c->spec, .node = node->node, .timeout_ms = SUP_PROBE_MS};
+    return undecided;
+}
+
+static struct start_result choose(struct sup *s)
+{
+    const struct sup_child *c = s->op.child;
+    const struct dz_selector *selector = sup_spec_selector(s->spec, c->spec);
+    struct selector_query q = query_of(s);
+    const char *cause = NULL;
+    size_t at = 0;
+    int verdict = s->op.target.to
+                      ? place_check_node(&q, s->op.target.to, &at, &cause)
+                      : selector_choose(selector, &q, &s->round_robin, sup_random(s), &at, &cause);
+    if (verdict != SELECTOR_MUST_CALL)
+        return verdict == OK ? chosen(s, &q.nodes[at]) : no_node(s, cause, NULL, 0);
+    uint64_t token = await_selection(s, false, SUP_SELECT_MS);
+    report_action(s, SUP_SELECT)->as.select = (struct sup_select){token, c->id, selector};
+    return undecided;
+}
+
+struct start_result target_begin(struct sup *s)
+{
+    sup_declines_clear(&s->target_declines);
+    return choose(s);
+}
+
+struct start_result target_selected(struct sup *s, const char *node_id, const uint8_t *failure,
+                                    size_t failure_len)
+{
+    struct selector_query q = query_of(s);
+    const char *cause = NULL;
+    size_t at = 0;
+    end_wait(s);
+    if (node_id == NULL && failure != NULL)
+        return no_node(s, NULL, failure, failure_len);
+    if (selector_check_result(&q, node_id, &at, &cause) != OK)
+        return no_node(s, cause, NULL, 0);
+    return chosen(s, &q.nodes[at]);
+}
+
+struct start_result target_probed(struct sup *s, const struct sup_failure *failure)
+{
+    end_wait(s);
+    if (failure == NULL)
+        return (struct start_result){s->op.child, OUTCOME_UP, NULL};
+    sup_declines_add(&s->target_declines, s->op.target.node, failure);
+    return choose(s);
+}
+
+struct start_result target_overdue(struct sup *s)
+{
+    if (s->op.target.probing)
+        return target_probed(s, &(struct sup_failure){.code = ERR_TIMEOUT});
+    target_cancel(s);
+    return no_node(s, SUP_SELECT_OVERDUE, NULL, 0);
+}

@@ -1,0 +1,207 @@
+/* assumptions.c - a build tool that runs assumptions.lua, read from stdin, in the Lua state of a worker. The
+ * script gets a table of probes, which use LuaJIT's internals in the same way as the files of this folder.
+ * Fails:   with exit code 1 if an assumption is false. */
+#include <lauxlib.h>
+#include <lj_cdata.h>
+#include <lj_gc.h>
+#include <lj_str.h>
+#include <lj_tab.h>
+#include <lualib.h>
+#include <stdio.h>
+
+#include "vm/codec/decode.h"
+#include "vm/codec/encode.h"
+#include "vm/eval.h"
+#include "vm/state/stack.h"
+#include "vm/state/state.h"
+#include "vm/codec/table_copy.h"
+#include "vm/vm.h"
+
+/* --- values --- */
+
+/* copy(table) -> the copy that a direct call makes, or nothing */
+static int copy(lua_State *L)
+{
+    return table_copy(L, 1);
+}
+
+/* recode(value) -> the value after encoding and decoding */
+static int recode(lua_State *L)
+{
+    struct buf *bytes = encode_scratch(vm_state(L));
+    encode_value(L, 1, "value", 0, bytes);
+    decode_value(L, bytes->data, bytes->len, 0);
+    return 1;
+}
+
+/* through_registry(value) -> the value, as stack_reference reads it */
+static int through_registry(lua_State *L)
+{
+    int reference = luaL_ref(L, LUA_REGISTRYINDEX);
+    stack_push(L, stack_reference(vm_state(L)->registry, reference));
+    luaL_unref(L, LUA_REGISTRYINDEX, reference);
+    return 1;
+}
+
+/* is_at_pointer(value) -> true if lua_topointer returns the address of the value's object */
+static int is_at_pointer(lua_State *L)
+{
+    lua_pushboolean(L, lua_topointer(L, 1) == tvalue_address(stack_get(L, 1)));
+    return 1;
+}
+
+/* has_globals(coroutine) -> true if the coroutine's environment is the original one */
+static int has_globals(lua_State *L)
+{
+    lua_pushboolean(L, gcrefp(lua_tothread(L, 1)->env, const void) == vm_state(L)->globals);
+    return 1;
+}
+
+/* --- memory --- */
+
+/* live_bytes() -> the collector's estimate of the live heap, or nothing during a cycle */
+static int live_bytes(lua_State *L)
+{
+    lua_pushnumber(L, (lua_Number)G(L)->gc.estimate);
+    return G(L)->gc.state == GCSpause;
+}
+
+/* constructors_collect() -> true if creating objects runs a garbage collection step that is due */
+static int constructors_collect(lua_State *L)
+{
+    TValue key = {.u64 = tvalue_of_number(0.5)};
+    lua_gc(L, LUA_GCCOLLECT, 0);
+    G(L)->gc.threshold = 0; /* a step would raise the threshold */
+    GCtab *t = lj_tab_new_ah(L, 1, 1);
+    lj_tab_setstr(L, t, lj_str_newlit(L, "a string that is new"))->u64 = key.u64;
+    lj_tab_set(L, t, &key)->u64 = key.u64;
+    lj_tab_dup(L, t);
+    lj_cdata_new_(L, CTID_INT64, sizeof(int64_t));
+    lua_pushboolean(L, G(L)->gc.threshold != 0);
+    return 1;
+}
+
+/* is_listed(userdata, position) -> true if the userdata is at this position of the list that release.c reads,
+ * and whether it is a string buffer */
+static int is_listed(lua_State *L)
+{
+    const GCudata *u = gcrefp(vm_state(L)->L->nextgc, const GCudata);
+    for (lua_Integer position = lua_tointeger(L, 2); u && position > 1; position--)
+        u = gcrefp(u->nextgc, const GCudata);
+    lua_pushboolean(L, u == tvalue_address(stack_get(L, 1)));
+    lua_pushboolean(L, u && u->udtype == UDTYPE_BUFFER);
+    return 2;
+}
+
+struct audit {
+    lua_Alloc alloc;
+    void *ctx;
+    lua_Integer wrong_sizes;
+};
+
+/* An allocator that stores each block's size before the block, and compares it with the size that Lua
+ * passes. */
+static void *alloc_audited(void *ctx, void *p, size_t old_size, size_t new_size)
+{
+    struct audit *audit = ctx;
+    size_t *block = p ? (size_t *)p - 1 : NULL;
+    size_t size = block ? *block : 0;
+    audit->wrong_sizes += size != old_size;
+    block = audit->alloc(audit->ctx, block, block ? size + sizeof size : 0,
+                         new_size ? new_size + sizeof size : 0);
+    if (!block)
+        return NULL;
+    *block = new_size;
+    return block + 1;
+}
+
+/* run_seeded(seed, code) -> the string that the code returns in a new state, and the number of blocks for
+ * which that state passed a wrong size to its allocator */
+static int run_seeded(lua_State *L)
+{
+    struct audit audit = {0};
+    audit.alloc = lua_getallocf(L, &audit.ctx);
+    lua_State *other = vm_new_seeded_state(alloc_audited, &audit, (uint64_t)lua_tointeger(L, 1));
+    if (!other)
+        return luaL_error(L, "cannot create a Lua state");
+    luaL_openlibs(other);
+    int failed = luaL_dostring(other, lua_tostring(L, 2));
+    lua_pushstring(L, lua_tostring(other, -1));
+    lua_close(other);
+    if (failed)
+        return lua_error(L);
+    lua_pushinteger(L, audit.wrong_sizes);
+    return 2;
+}
+
+/* --- hooks --- */
+
+static void raise_interrupted(lua_State *L, lua_Debug *ar)
+{
+    (void)ar;
+    lua_sethook(L, NULL, 0, 0);
+    lua_pushliteral(L, "interrupted");
+    lua_error(L);
+}
+
+/* Does what the signal handler of interrupt.c does. The script calls this function through the FFI, which,
+ * like a signal, does not leave compiled code. */
+static void interrupt(lua_State *L)
+{
+    hook_leave(G(L));
+    lua_sethook(L, raise_interrupted, LUA_MASKCOUNT, 1);
+}
+
+static void ignore(lua_State *L)
+{
+    (void)L;
+}
+
+/* call_interrupted(function, ...): calls a function with the hook already set */
+static int call_interrupted(lua_State *L)
+{
+    interrupt(L);
+    lua_call(L, lua_gettop(L) - 1, 0);
+    lua_sethook(L, NULL, 0, 0);
+    return 0;
+}
+
+static int run_script(lua_State *L)
+{
+    static const luaL_Reg probes[] = {{"copy", copy},
+                                      {"recode", recode},
+                                      {"through_registry", through_registry},
+                                      {"is_at_pointer", is_at_pointer},
+                                      {"has_globals", has_globals},
+                                      {"constructors_collect", constructors_collect},
+                                      {"live_bytes", live_bytes},
+                                      {"is_listed", is_listed},
+                                      {"run_seeded", run_seeded},
+                                      {"call_interrupted", call_interrupted},
+                                      {NULL, NULL}};
+    if (luaL_loadfile(L, NULL))
+        return lua_error(L);
+    lua_newtable(L);
+    luaL_register(L, NULL, probes);
+    lua_pushlightuserdata(L, (void *)(uintptr_t)interrupt);
+    lua_setfield(L, -2, "interrupt");
+    lua_pushlightuserdata(L, (void *)(uintptr_t)ignore);
+    lua_setfield(L, -2, "ignore");
+    lua_pushlightuserdata(L, L);
+    lua_setfield(L, -2, "state");
+    lua_call(L, 1, 0);
+    return 0;
+}
+
+int main(void)
+{
+    struct buf message;
+    buf_init(&message);
+    int err = eval_function(run_script, &message);
+    if (err)
+        fprintf(stderr,
+                "error: dozor cannot use this LuaJIT; docs/deploying.md lists the tested versions\n%.*s\n",
+                (int)message.len, message.len ? (const char *)message.data : "");
+    buf_fini(&message);
+    return err ? 1 : 0;
+}

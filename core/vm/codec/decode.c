@@ -1,0 +1,323 @@
+/* decode.c - builds tables directly in LuaJIT's memory. The garbage collector does not run during decoding,
+ * so new objects are safe even though they are not on the stack yet. */
+#include "vm/codec/decode.h"
+
+#include <lj_cdata.h>
+#include <lj_gc.h>
+#include <lj_str.h>
+#include <lj_tab.h>
+#include <lualib.h> /* for ctype_loadffi */
+#include <string.h>
+
+#include "base/err.h"
+#include "term/read.h"
+#include "vm/codec/encode.h"
+#include "vm/state/error.h"
+#include "vm/codec/function.h"
+#include "vm/state/state.h"
+
+#define AS_ARGS 0x8000u /* a private flag; must not overlap enum encode_flag */
+
+struct decoder {
+    lua_State *L;
+    const struct vm *vm;
+    struct read r;
+    unsigned flags;
+};
+
+static tvalue value(struct decoder *d, int depth);
+
+static int malformed(lua_State *L)
+{
+    return vm_raise(L, ERR_FORMAT, "malformed message");
+}
+
+static tvalue pop(lua_State *L)
+{
+    return (--L->top)->u64;
+}
+
+/* Rejects an element count that the remaining input cannot contain. Each value takes at least one byte. */
+static void check_count(const struct decoder *d, uint32_t count, uint32_t values)
+{
+    if (count > (size_t)(d->r.end - d->r.at) / values)
+        malformed(d->L);
+}
+
+static tvalue list(struct decoder *d, uint32_t count, bool marked, int depth)
+{
+    check_count(d, count, 1);
+    GCtab *t = lj_tab_new_ah(d->L, (int32_t)count, 0);
+    for (uint32_t i = 1; i <= count; i++)
+        tvref(t->array)[i].u64 = value(d, depth + 1);
+    if (marked)
+        setgcref(t->metatable, obj2gco(d->vm->list_meta));
+    return tvalue_of_table(t);
+}
+
+static tvalue map(struct decoder *d, uint32_t count, int depth)
+{
+    check_count(d, count, 2);
+    GCtab *t = lj_tab_new_ah(d->L, 0, (int32_t)count);
+    for (uint32_t i = 0; i < count; i++) {
+        TValue key = {.u64 = value(d, depth + 1)};
+        if (tvisnil(&key) || (tvisnum(&key) && tvisnan(&key)))
+            malformed(d->L);
+        tvalue v = value(d, depth + 1);
+        TValue *slot = tvisstr(&key) ? lj_tab_setstr(d->L, t, strV(&key)) : lj_tab_set(d->L, t, &key);
+        slot->u64 = v;
+    }
+    t->nomm = 0; /* a new table is marked as having no metamethods, and lj_tab_setstr keeps that mark */
+    return tvalue_of_table(t);
+}
+
+static tvalue json_null(lua_State *L)
+{
+    lua_pushlightuserdata(L, NULL);
+    return pop(L);
+}
+
+static tvalue boxed(lua_State *L, CTypeID type, uint64_t bits)
+{
+    TValue v;
+    ctype_loadffi(L);
+    GCcdata *cd = lj_cdata_new_(L, type, sizeof bits);
+    *(uint64_t *)cdataptr(cd) = bits;
+    setcdataV(L, &v, cd);
+    return v.u64;
+}
+
+/* A reference that belongs to another Lua state decodes as nil. In the arguments of a process, such a
+ * reference raises an error. */
+static tvalue function(struct decoder *d, const struct value *v)
+{
+    bool found = (d->flags & ENCODE_FUNCTIONS) &&
+                 vm_function_push(d->L, (const uint8_t *)v->as.str.bytes, v->as.str.len);
+    if (!found && (d->flags & AS_ARGS))
+        vm_raise(d->L, ERR_MESSAGE, "args: a function cannot be sent to another worker");
+    return found ? pop(d->L) : TVALUE_NIL;
+}
+
+/* Converts an integer or a float to a Lua number. Returns false for other types. */
+static inline bool number(const struct value *v, tvalue *out)
+{
+    if (v->type == TERM_INT)
+        *out = tvalue_of_number((double)v->as.integer);
+    else if (v->type == TERM_UINT)
+        *out = tvalue_of_number((double)v->as.uinteger);
+    else if (v->type == TERM_FLOAT)
+        *out = v->as.number == v->as.number ? tvalue_of_number(v->as.number) : TVALUE_NAN;
+    return v->type == TERM_INT || v->type == TERM_UINT || v->type == TERM_FLOAT;
+}
+
+static bool is_marked(const struct decoder *d, const uint8_t *at, const struct value *array)
+{
+    if (array->as.count == 0)
+        return read_is_empty_list(at, array);
+    return *at == TERM_MARKED_LIST || (d->flags & ENCODE_RECORD);
+}
+
+static tvalue other(struct decoder *d, int depth)
+{
+    struct value v;
+    tvalue n;
+    const uint8_t *from = d->r.at;
+    if (depth > TERM_MAX_DEPTH + 1 || read_next(&d->r, &v))
+        malformed(d->L);
+    if (number(&v, &n))
+        return n;
+    switch (v.type) {
+    case TERM_BOOL:
+        return tvalue_of_boolean(v.as.boolean);
+    case TERM_STRING:
+    case TERM_PID:
+    case TERM_REF:
+        return tvalue_of_string(lj_str_new(d->L, v.as.str.bytes, v.as.str.len));
+    case TERM_ARRAY:
+        return list(d, v.as.count, is_marked(d, from, &v), depth);
+    case TERM_MAP:
+        return map(d, v.as.count, depth);
+    case TERM_INT64:
+        return boxed(d->L, CTID_INT64, (uint64_t)v.as.integer);
+    case TERM_UINT64:
+        return boxed(d->L, CTID_UINT64, v.as.uinteger);
+    case TERM_FUNCTION:
+        return function(d, &v);
+    default:
+        return v.as.boolean ? json_null(d->L) : TVALUE_NIL;
+    }
+}
+
+/* Decodes an unsigned integer of 8, 16 or 32 bits, which is the usual form of a counter or an id. Returns the
+ * number of bytes consumed, or 0 if the value has another type. */
+static inline size_t unsigned_number(const uint8_t *p, size_t left, uint8_t tag, tvalue *out)
+{
+    size_t size = tag == 0xce ? 5 : tag == 0xcd ? 3 : tag == 0xcc ? 2 : 0;
+    if (!size || left < size)
+        return 0;
+    uint32_t n = p[1];
+    if (size >= 3)
+        n = n << 8 | p[2];
+    if (size == 5)
+        n = n << 16 | (uint32_t)p[3] << 8 | p[4];
+    *out = tvalue_of_number(n);
+    return size;
+}
+
+/* Decodes one value. The common types are recognised by their first byte, without calling read_next. */
+static inline tvalue value(struct decoder *d, int depth)
+{
+    const uint8_t *p = d->r.at;
+    size_t left = (size_t)(d->r.end - p);
+    uint8_t tag = left ? *p : 0xc1;
+    if (tag <= 0x7f || tag >= 0xe0) {
+        d->r.at++;
+        return tvalue_of_number((int8_t)tag);
+    }
+    if (tag >= 0xa0 && tag <= 0xbf && left > (tag & 31u)) {
+        d->r.at += 1 + (tag & 31u);
+        return tvalue_of_string(lj_str_new(d->L, (const char *)p + 1, tag & 31u));
+    }
+    tvalue n;
+    size_t size = unsigned_number(p, left, tag, &n);
+    if (size) {
+        d->r.at += size;
+        return n;
+    }
+    return other(d, depth);
+}
+
+/* --- the cache of frequent strings --- */
+
+static inline uint32_t load32(const char *s)
+{
+    uint32_t v;
+    memcpy(&v, s, sizeof v);
+    return v;
+}
+
+static inline uint64_t load64(const char *s)
+{
+    uint64_t v;
+    memcpy(&v, s, sizeof v);
+    return v;
+}
+
+/* Returns the string's index in the cache, which is a hash of its first and last 8 bytes. */
+static inline uint32_t place_of(const char *s, uint32_t len)
+{
+    uint64_t first = 0, last = 0;
+    if (len >= 8) {
+        first = load64(s);
+        last = load64(s + len - 8);
+    } else if (len >= 4) {
+        first = load32(s);
+        last = load32(s + len - 4);
+    } else if (len) {
+        first = (uint8_t)s[0] | (uint32_t)(uint8_t)s[len / 2] << 8;
+        last = (uint8_t)s[len - 1];
+    }
+    return (uint32_t)((first + last * 31 + len) * 0x9e3779b97f4a7c15ull >> (64 - KNOWN_TEXT_BITS));
+}
+
+/* Returns the cached Lua string with these bytes, or NULL. `len` must not exceed KNOWN_TEXT_MAX. */
+static const GCstr *text_find(const struct known_texts *k, const char *bytes, uint32_t len)
+{
+    const GCstr *s = k->at[place_of(bytes, len)];
+    return s && s->len == len && memcmp(strdata(s), bytes, len) == 0 ? s : NULL;
+}
+
+/* Records a cache miss for the string on top of the stack, and leaves the string there. One miss in
+ * KNOWN_PATIENCE adds its string to the cache. */
+static void text_missed(lua_State *L, struct vm *vm)
+{
+    struct known_texts *k = &vm->known_texts;
+    size_t len;
+    const char *bytes = lua_tolstring(L, -1, &len);
+    if (++k->missed % KNOWN_PATIENCE || len > KNOWN_TEXT_MAX)
+        return;
+    uint32_t place = place_of(bytes, (uint32_t)len);
+    k->at[place] = NULL;
+    lua_rawgeti(L, LUA_REGISTRYINDEX, vm->pinned);
+    lua_pushvalue(L, -2);
+    lua_rawseti(L, -2, (int)(VM_DESTS + place) + 1); /* ident.c uses the first VM_DESTS entries */
+    lua_pop(L, 1);
+    k->at[place] = tvalue_address(stack_get(L, lua_gettop(L)));
+}
+
+/* --- entry points --- */
+
+/* Decodes a value that needs no Lua allocation. Returns false for any other value. */
+static inline bool fixed(const struct vm *vm, const uint8_t *data, size_t len, tvalue *out)
+{
+    struct read r = {data, data + len};
+    struct value v;
+    uint8_t tag = len ? data[0] : 0xc1;
+    if (tag >= 0xa0 && tag <= 0xbf && len == 1 + (tag & 31u)) {
+        const GCstr *s = text_find(&vm->known_texts, (const char *)data + 1, tag & 31u);
+        *out = tvalue_of_string(s);
+        return s;
+    }
+    if (tag <= 0x7f || tag >= 0xe0) {
+        *out = tvalue_of_number((int8_t)tag);
+        return true;
+    }
+    if (tag == 0xc0 || tag == 0xc2 || tag == 0xc3) {
+        *out = tag == 0xc0 ? TVALUE_NIL : tvalue_of_boolean(tag == 0xc3);
+        return true;
+    }
+    return tag >= 0xca && tag <= 0xd3 && read_next(&r, &v) == OK && number(&v, out);
+}
+
+/* Not inlined, so that decode_fixed needs no stack frame for the common numbers. */
+static __attribute__((noinline)) bool push_fixed(lua_State *L, struct vm *vm, const uint8_t *data, size_t len)
+{
+    tvalue v;
+    if (!fixed(vm, data, len, &v))
+        return false;
+    stack_push(L, v);
+    return true;
+}
+
+bool decode_fixed(lua_State *L, struct vm *vm, const uint8_t *data, size_t len)
+{
+    tvalue v;
+    if (len == 1 && data[0] <= 0x7f)
+        v = tvalue_of_number(data[0]);
+    else if (len == 0 || !unsigned_number(data, len, data[0], &v))
+        return push_fixed(L, vm, data, len);
+    stack_push(L, v);
+    return true;
+}
+
+void decode_value(lua_State *L, const uint8_t *data, size_t len, unsigned flags)
+{
+    struct decoder d = {L, vm_state(L), {data, data + len}, flags};
+    lj_gc_check(L);
+    stack_push(L, len ? value(&d, 0) : TVALUE_NIL);
+}
+
+void decode_message(lua_State *L, struct vm *vm, const uint8_t *data, size_t len)
+{
+    if (decode_fixed(L, vm, data, len))
+        return;
+    decode_value(L, data, len, 0);
+    if (len && data[0] >= 0xa0 && data[0] <= 0xbf)
+        text_missed(L, vm);
+}
+
+int decode_args(lua_State *L, const uint8_t *data, size_t len, unsigned flags)
+{
+    struct decoder d = {L, vm_state(L), {data, data + len}, flags | AS_ARGS};
+    uint32_t count;
+    if (len == 0)
+        return 0;
+    if (read_array(&d.r, &count))
+        malformed(L);
+    if (count > (size_t)(d.r.end - d.r.at) || !lua_checkstack(L, (int)count + 4))
+        vm_raise(L, ERR_TOOLARGE, "too many arguments: %d", (int)count);
+    lj_gc_check(L);
+    for (uint32_t i = 0; i < count; i++)
+        stack_push(L, value(&d, 0));
+    return (int)count;
+}

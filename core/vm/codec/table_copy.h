@@ -1,0 +1,19 @@
+/* table_copy.h - copies tables between processes of the same Lua state without encoding them.
+ * Owns:    nothing.
+ * Threads: the thread of the Lua state only.
+ * Fails:   returns false and pushes nothing; the codec then encodes or rejects the value. Raises when out of
+ *          memory.
+ * When a process calls an idle process on the same worker, neither the request nor the reply needs encoding,
+ * because only those two processes see the values. The copy equals the result of encoding and decoding. */
+#ifndef VM_CODEC_TABLE_COPY_H
+#define VM_CODEC_TABLE_COPY_H
+
+#include <lua.h>
+#include <stdbool.h>
+
+#define COPY_STRING 65536u /* maximum string length; longer strings go to the codec, which enforces limits */
+
+/* Pushes a copy of the table at idx (a positive index). */
+bool table_copy(lua_State *L, int idx);
+
+#endif

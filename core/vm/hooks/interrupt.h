@@ -1,0 +1,68 @@
+/* interrupt.h - interrupts user code in order to stop it or to report where it is executing. Also marks the
+ * boundary between user code and the core.
+ * Owns:    struct interrupt of each vm; one real-time signal of the program.
+ * Threads: the owning worker, with two exceptions. The system thread calls interrupt_signal and
+ *          interrupt_is_in_debugger, but only while the worker's thread is known to be running its scheduler
+ *          loop. The thread that takes over a lost worker's processes also calls interrupt_c_process.
+ * Fails:   if no signal is available, code is never interrupted.
+ *
+ * The signal handler runs on the worker's thread and sets a hook. In interpreted code, LuaJIT calls the hook
+ * before the next instruction. In compiled code, LuaJIT calls it at the next loop iteration. The hook does
+ * what the watchdog has requested (watched.requests). Setting a hook from another thread would corrupt the
+ * Lua state.
+ *
+ * The hook marks a process as exiting at once, but unwinds its stack only in the user's code (frames.h). A
+ * process that reaches a wait before that is never resumed. Stack overflows and the errors of the user's debug
+ * hook are kept out of dozor's own code in the same way.
+ *
+ * Core functions called from Lua run inside the core's section (sched/section.h) and leave the section on
+ * every exit path. The gate_* functions leave the section to run Lua or foreign code. At that point all core
+ * structures must be consistent, and no lock may be held. */
+#ifndef VM_HOOKS_INTERRUPT_H
+#define VM_HOOKS_INTERRUPT_H
+
+#include <lua.h>
+#include <stdbool.h>
+
+struct proc;
+struct vm;
+
+/* Call both functions on the worker's thread: interrupt_open after the vm is created, and interrupt_close
+ * before any part of the vm is freed. */
+void interrupt_open(struct vm *vm);
+void interrupt_close(struct vm *vm);
+/* Sends the signal, whose handler will run on the vm's thread. */
+void interrupt_signal(struct vm *vm);
+
+/* Replaces the functions of the library `debug` that interruptions must know about. */
+void interrupt_wrap_debug(lua_State *L);
+/* True if the thread is in debug.debug or in a debug hook. */
+bool interrupt_is_in_debugger(struct vm *vm);
+
+/* Sets the Lua hook, which checks the memory and the stack, and unwinds the running process if it is exiting. */
+void interrupt_arm(struct vm *vm);
+/* Restores the user's own debug hook when the process stops running. */
+void interrupt_disarm(struct vm *vm);
+/* Unwinds the stack of the running process, which must be exiting. */
+int interrupt_unwind(lua_State *L);
+
+/* Wraps every function in the table on top of the stack so that each function runs inside the core's
+ * section. */
+void interrupt_wrap(lua_State *L);
+
+/* Like lua_resume and lua_pcall, but the thread leaves the core's section (sched/section.h) while the Lua
+ * code runs. */
+int gate_resume(struct vm *vm, lua_State *L, int values);
+int gate_pcall(struct vm *vm, lua_State *L, int nargs, int nresults, int handler);
+
+/* True if the worker has been abandoned: its thread runs no more core code. */
+bool vm_is_lost(const struct vm *vm);
+
+/* Call these around a process's C code. On a lost worker's thread, interrupt_c_end does not return. The
+ * process may have exited by then, but the process's memory remains valid. */
+void interrupt_c_begin(struct vm *vm, const struct proc *p);
+void interrupt_c_end(struct vm *vm);
+/* Returns the process whose C code the thread is running, or NULL. */
+const struct proc *interrupt_c_process(const struct vm *vm);
+
+#endif

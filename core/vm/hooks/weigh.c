@@ -1,0 +1,227 @@
+#include "vm/hooks/weigh.h"
+
+#include <lj_buf.h>
+#include <lj_ctype.h>
+#include <lj_gc.h>
+
+#include "base/alloc.h"
+#include "sched/sched.h"
+
+/* The collector reads this bit only when the state is closed, and sets it only in the main coroutine. */
+#define SEEN LJ_GC_SFIXED
+
+#define SLOTS_ALWAYS 64u      /* table slots that may be visited in every sample */
+#define SLOTS_SHARED 1000000u /* extra slots for all samples; each may use a quarter of the remainder */
+
+/* --- the walk --- */
+
+/* Marks an object and queues it, unless it has been seen or is NULL. */
+static void see(struct weighing *w, GCobj *o)
+{
+    if (!o || (o->gch.marked & SEEN))
+        return;
+    if (w->count == w->cap) {
+        size_t cap = 2 * w->cap + 1024;
+        GCobj **seen = mem_realloc(w->seen, cap * sizeof(GCobj *));
+        if (!seen)
+            return;
+        w->seen = seen;
+        w->cap = cap;
+    }
+    o->gch.marked |= SEEN;
+    w->seen[w->count++] = o;
+}
+
+void weighing_fini(struct weighing *w)
+{
+    for (size_t i = 0; i < w->count; i++)
+        w->seen[i]->gch.marked &= (uint8_t)~SEEN;
+    mem_free(w->seen);
+}
+
+static GCobj *object_in_scope(const struct weighing *w, const TValue *v)
+{
+    bool counts = w->scope == WEIGH_ALL ? tvisgcv(v) : tvisstr(v) || tvistab(v);
+    return counts ? gcV(v) : NULL;
+}
+
+static void see_value(struct weighing *w, const TValue *v)
+{
+    see(w, object_in_scope(w, v));
+}
+
+/* Each visit_ function returns the size of its object, and queues the objects to which that refers. */
+static size_t visit_table(struct weighing *w, const GCtab *t)
+{
+    size_t bytes = sizeof *t + t->asize * sizeof(TValue) + (t->hmask ? t->hmask + 1 : 0) * sizeof(Node);
+    bool keeps_keys = !(t->marked & LJ_GC_WEAKKEY), keeps_values = !(t->marked & LJ_GC_WEAKVAL);
+    if (w->scope == WEIGH_ALL)
+        see(w, gcref(t->metatable));
+    for (uint32_t i = 0; keeps_values && i < t->asize && w->slots_left > 0; i++, w->slots_left--)
+        see_value(w, &tab_array(t)[i]);
+    for (uint32_t i = 0; i <= t->hmask && w->slots_left > 0; i++, w->slots_left--) {
+        const Node *n = &tab_nodes(t)[i];
+        if (tvisnil(&n->val))
+            continue;
+        if (keeps_keys || tvisstr(&n->key))
+            see_value(w, &n->key);
+        if (keeps_values || tvisstr(&n->val))
+            see_value(w, &n->val);
+    }
+    return bytes;
+}
+
+static size_t visit_function(struct weighing *w, const GCfunc *fn)
+{
+    see(w, gcref(fn->c.env));
+    if (isluafunc(fn))
+        see(w, obj2gco(funcproto(fn)));
+    for (uint32_t i = 0; i < fn->c.nupvalues; i++) {
+        if (isluafunc(fn))
+            see(w, gcref(fn->l.uvptr[i]));
+        else
+            see_value(w, &fn->c.upvalue[i]);
+    }
+    return isluafunc(fn) ? sizeLfunc(fn->l.nupvalues) : sizeCfunc(fn->c.nupvalues);
+}
+
+static size_t visit_prototype(struct weighing *w, const GCproto *prototype)
+{
+    see(w, gcref(prototype->chunkname));
+    for (ptrdiff_t i = -(ptrdiff_t)prototype->sizekgc; i < 0; i++)
+        see(w, proto_kgc(prototype, i));
+    return prototype->sizept;
+}
+
+static size_t visit_coroutine(struct weighing *w, const lua_State *L)
+{
+    for (const TValue *v = tvref(L->stack) + 1 + LJ_FR2; v < L->top; v++)
+        see_value(w, v);
+    return sizeof *L + L->stacksize * sizeof(TValue);
+}
+
+static size_t visit_userdata(struct weighing *w, GCudata *u)
+{
+    SBufExt *buffer = u->udtype == UDTYPE_BUFFER ? uddata(u) : NULL;
+    see(w, gcref(u->env));
+    see(w, gcref(u->metatable));
+    return sizeudata(u) + (buffer ? sbufsz(buffer) : 0);
+}
+
+static size_t size_of_cdata(struct vm *vm, GCcdata *cd)
+{
+    if (cdataisv(cd))
+        return sizecdatav(cd);
+    const CType *type = ctype_raw(ctype_ctsG(G(vm->L)), cd->ctypeid);
+    return sizeof *cd + (ctype_hassize(type->info) ? type->size : sizeof(void *));
+}
+
+static size_t visit(struct weighing *w, struct vm *vm, GCobj *o)
+{
+    switch (o ? ~(uint32_t)o->gch.gct : LJ_TNIL) {
+    case LJ_TSTR:
+        return sizeof o->str + o->str.len;
+    case LJ_TTAB:
+        return visit_table(w, &o->tab);
+    case LJ_TFUNC:
+        return visit_function(w, &o->fn);
+    case LJ_TPROTO:
+        return visit_prototype(w, &o->pt);
+    case LJ_TUPVAL:
+        see_value(w, uvval(&o->uv));
+        return sizeof o->uv;
+    case LJ_TTHREAD:
+        return visit_coroutine(w, &o->th);
+    case LJ_TUDATA:
+        return visit_userdata(w, &o->ud);
+    case LJ_TCDATA:
+        return size_of_cdata(vm, &o->cd);
+    default:
+        return 0;
+    }
+}
+
+/* Returns the size of `root`, even if it has been seen, and of all the unseen objects below it. */
+static size_t walk(struct weighing *w, struct vm *vm, GCobj *root)
+{
+    see(w, root);
+    size_t next = w->count, bytes = visit(w, vm, root);
+    while (next < w->count)
+        bytes += visit(w, vm, w->seen[next++]);
+    return bytes;
+}
+
+/* --- processes --- */
+
+static GCobj *state_of(const struct weighing *w, struct vm *vm, const struct proc *p)
+{
+    if (p->kind != &vm_kind || !p->kind_index)
+        return NULL;
+    pages_push(vm->L, &vm->states, p->kind_index);
+    GCobj *state = object_in_scope(w, vm->L->top - 1);
+    lua_pop(vm->L, 1);
+    return state;
+}
+
+static GCobj *stack_of(const struct weighing *w, const struct proc *p)
+{
+    const struct co *co = p->kind == &vm_kind ? p->kind_data : NULL;
+    return co && w->scope == WEIGH_ALL ? obj2gco(co->L) : NULL;
+}
+
+size_t weigh_process(struct weighing *w, struct vm *vm, const struct proc *p)
+{
+    size_t extra = (SLOTS_SHARED - w->slots_used) / 4;
+    w->slots_left = w->scope == WEIGH_SAMPLE ? SLOTS_ALWAYS + extra : SIZE_MAX;
+    size_t bytes = walk(w, vm, state_of(w, vm, p)) + walk(w, vm, stack_of(w, p));
+    w->slots_used += w->slots_left < extra ? extra - w->slots_left : 0;
+    return bytes;
+}
+
+struct search {
+    struct weighing weighing;
+    const struct proc *skipped;
+    struct proc *largest;
+    size_t bytes;
+};
+
+static void see_roots(void *ctx, struct thread *t, struct proc *p)
+{
+    struct weighing *w = ctx;
+    see(w, state_of(w, t->vm, p));
+    see(w, stack_of(w, p));
+}
+
+static void compare(void *ctx, struct thread *t, struct proc *p)
+{
+    struct search *s = ctx;
+    size_t bytes = p == s->skipped ? 0 : weigh_process(&s->weighing, t->vm, p);
+    if (bytes > s->bytes) {
+        s->largest = p;
+        s->bytes = bytes;
+    }
+}
+
+/* Walks the modules, and then every process except `skipped`. The roots of the processes are marked first,
+ * because the registry refers to them too. */
+static struct search search(struct vm *vm, const struct proc *skipped)
+{
+    struct search s = {.weighing = {.scope = WEIGH_ALL, .slots_left = SIZE_MAX}, .skipped = skipped};
+    sched_each_process(worker_of_thread(vm->thread), see_roots, &s.weighing);
+    walk(&s.weighing, vm, gcV(registry(vm->L)));
+    sched_each_process(worker_of_thread(vm->thread), compare, &s);
+    return s;
+}
+
+/* The second pass weighs the largest process last, so that what it shares with others does not count. */
+struct proc *weigh_find_keeper(struct vm *vm, size_t bytes)
+{
+    struct search first = search(vm, NULL);
+    weighing_fini(&first.weighing);
+    if (first.bytes <= bytes)
+        return NULL;
+    struct search second = search(vm, first.largest);
+    size_t kept = weigh_process(&second.weighing, vm, first.largest);
+    weighing_fini(&second.weighing);
+    return kept > bytes ? first.largest : NULL;
+}

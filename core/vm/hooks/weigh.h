@@ -1,0 +1,36 @@
+/* weigh.h - measures the Lua memory that processes keep, by walking their objects.
+ * Owns:    a mark in each object that a weighing has seen. No Lua code or garbage collection may run until
+ *          weighing_fini has removed the marks.
+ * Threads: the owning worker only.
+ * Fails:   when out of memory, the sizes are too small. */
+#ifndef VM_HOOKS_WEIGH_H
+#define VM_HOOKS_WEIGH_H
+
+#include "vm/state/state.h"
+
+enum weighing_scope {
+    WEIGH_SAMPLE, /* like WEIGH_DATA, but the work is limited, so huge states are only partly counted */
+    WEIGH_DATA,   /* the tables and strings of a behaviour's state */
+    WEIGH_ALL,    /* also a process's stack, and metatables, upvalues, userdata and cdata */
+};
+
+/* One pass over the processes of a worker. Zero the struct, and set `scope`. */
+struct weighing {
+    enum weighing_scope scope;
+    GCobj **seen; /* the marked objects; also the queue of the breadth-first walk */
+    size_t count, cap;
+    size_t slots_left; /* table slots that may still be visited for this process */
+    size_t slots_used; /* of those that all samples share */
+};
+
+void weighing_fini(struct weighing *w);
+
+/* Returns the bytes that a Lua process refers to, and 0 for any other process. An object counts only for the
+ * first process of the weighing that refers to it. */
+size_t weigh_process(struct weighing *w, struct vm *vm, const struct proc *p);
+
+/* Returns the largest process, if it keeps more than `bytes` to which no module and no other process refers.
+ * Otherwise returns NULL. Call it just after a full garbage collection. */
+struct proc *weigh_find_keeper(struct vm *vm, size_t bytes);
+
+#endif

@@ -1,0 +1,260 @@
+/* durable.c - Lua functions that support durable processes and leases (lua/dozor/failover). */
+#include "base/err.h"
+#include "proc/deadline.h"
+#include "proc/lease.h"
+#include "proc/links.h"
+#include "sched/round.h"
+#include "term/digest.h"
+#include "term/state_json.h"
+#include "vm/codec/decode.h"
+#include "vm/codec/encode.h"
+#include "vm/state/error.h"
+#include "vm/codec/ident.h"
+#include "vm/state/lib.h"
+#include "vm/process/start.h"
+#include "vm/state/state.h"
+
+/* pack(value, what, head) -> the string `head` followed by the encoded value. A value that cannot be encoded
+ * raises bad_message, with a path that begins with `what`. */
+static int pack(lua_State *L)
+{
+    struct buf *b = encode_scratch(vm_state(L));
+    size_t len;
+    const char *head = luaL_optlstring(L, 3, "", &len);
+    if (buf_append(b, head, len))
+        return vm_raise(L, ERR_NOMEM, "out of memory");
+    encode_value(L, 1, luaL_optstring(L, 2, "value"), len > 0 ? ENCODE_ITEM | ENCODE_RECORD : 0, b);
+    lua_pushlstring(L, (const char *)b->data, b->len);
+    return 1;
+}
+
+/* pack_state(state, head) -> the result of pack(state, "state", head), and the fields of encode_losses */
+static int pack_state(lua_State *L)
+{
+    struct buf *b = encode_scratch(vm_state(L));
+    const GCstr *head = stack_string(L, 2);
+    if (!head)
+        return luaL_typerror(L, 2, "string");
+    if (buf_append(b, strdata(head), head->len))
+        return vm_raise(L, ERR_NOMEM, "out of memory");
+    struct encode_losses losses = encode_state(L, 1, b);
+    lua_pushlstring(L, (const char *)b->data, b->len);
+    stack_push(L, tvalue_of_number(losses.metatables));
+    stack_push(L, tvalue_of_boolean(losses.has_repeated_table));
+    return 3;
+}
+
+/* unpack(bytes, is_record) -> the value */
+static int unpack(lua_State *L)
+{
+    size_t len;
+    const char *bytes = luaL_checklstring(L, 1, &len);
+    if (term_check((const uint8_t *)bytes, len, 0))
+        return vm_raise(L, ERR_FORMAT, "malformed data");
+    decode_value(L, (const uint8_t *)bytes, len, lua_toboolean(L, 2) ? ENCODE_RECORD : 0);
+    return 1;
+}
+
+/* stored_size(bytes) -> the size of an encoded value in the store; see term/state_json.h */
+static int stored_size(lua_State *L)
+{
+    size_t len;
+    const char *bytes = luaL_checklstring(L, 1, &len);
+    lua_pushnumber(L, (lua_Number)state_json_size((const uint8_t *)bytes, len));
+    return 1;
+}
+
+/* digest(value) -> a 53-bit hash of the value; see term/digest.h */
+static int digest(lua_State *L)
+{
+    struct buf *b = encode_scratch(vm_state(L));
+    lua_settop(L, 1);
+    encode_value(L, 1, "value", 0, b);
+    lua_pushnumber(L, (lua_Number)(digest_of(b->data, b->len) >> 11));
+    return 1;
+}
+
+/* start_path() -> the path of the starting process (such as "root/child"), whether its id was generated, and
+ * whether it has SPAWN_DYNAMIC. Returns nothing if the process has no path. */
+static int start_path(lua_State *L)
+{
+    struct vm *vm = vm_state(L);
+    const struct msg *m = vm->current ? start_spawn_of(vm->current) : NULL;
+    struct spawn s;
+    if (!m || spawn_unpack(&vm->shared->rt->nodes, m, &s) || !s.path.s)
+        return 0;
+    lua_pushlstring(L, s.path.s, s.path.len);
+    lua_pushboolean(L, s.flags & SPAWN_GENERATED_ID);
+    lua_pushboolean(L, s.flags & SPAWN_DYNAMIC);
+    return 3;
+}
+
+/* own_path() -> the path of the running process, if it is a child */
+static int own_path(lua_State *L)
+{
+    const struct proc *p = vm_current(L);
+    lua_pushstring(L, p ? p->path : NULL);
+    return 1;
+}
+
+/* start_grant() -> the record that has come with the starting process's spawn, if any */
+static int start_grant(lua_State *L)
+{
+    struct vm *vm = vm_state(L);
+    const struct msg *m = vm->current ? start_spawn_of(vm->current) : NULL;
+    struct spawn s;
+    if (!m || spawn_unpack(&vm->shared->rt->nodes, m, &s) || !s.grant.s)
+        return 0;
+    if (term_check((const uint8_t *)s.grant.s, s.grant.len, 0))
+        return vm_raise(L, ERR_FORMAT, "malformed spawn request");
+    decode_value(L, (const uint8_t *)s.grant.s, s.grant.len, 0);
+    return 1;
+}
+
+static int set_flag(lua_State *L, enum proc_flag flag)
+{
+    struct proc *p = vm_self(L);
+    bool was_on = p->flags & flag;
+    p->flags = (uint16_t)(lua_toboolean(L, 1) ? p->flags | flag : p->flags & ~flag);
+    lua_pushboolean(L, was_on);
+    return 1;
+}
+
+/* set_interruptible(on) -> the previous setting. While this is on, a STOP ends the process even if a handler
+ * is still waiting. */
+static int set_interruptible(lua_State *L)
+{
+    return set_flag(L, PROC_INTERRUPTIBLE);
+}
+
+/* pause_after_crash(on): while this is on, the supervisor restarts this process after a delay if it crashes,
+ * and does not count the crash towards the restart limit. */
+static int pause_after_crash(lua_State *L)
+{
+    return set_flag(L, PROC_PAUSES);
+}
+
+/* mark_durable(): marks this process as durable, which gives it its own restart limit by default. */
+static int mark_durable(lua_State *L)
+{
+    vm_self(L)->flags |= PROC_DURABLE;
+    return 0;
+}
+
+/* guard(generation): from now on this process runs only while the lease of that generation is valid. */
+static int guard(lua_State *L)
+{
+    struct proc *p = vm_self(L);
+    p->lease_generation = (uint8_t)luaL_checkint(L, 1);
+    p->role |= ROLE_GUARDED;
+    return 0;
+}
+
+/* lease_generation() -> the generation of the current lease, to be passed to guard() */
+static int current_generation(lua_State *L)
+{
+    lua_pushinteger(L, lease_generation(vm_rt(L)));
+    return 1;
+}
+
+static void end_if_guest(void *ctx, struct thread *t, struct proc *p)
+{
+    (void)ctx;
+    if ((p->role & ROLE_GUEST) && lease_is_lost(t->rt, p))
+        process_end_orphan(t, p, t->rt->reasons[REASON_FENCED], 0);
+}
+
+static void end_guests(struct thread *t, void *arg)
+{
+    (void)arg;
+    sched_each_process(worker_of_thread(t), end_if_guest, NULL);
+}
+
+/* fence(): called when the lease is lost. Processes that depend on the lease never run again. Guests exit
+ * automatically, and the caller must stop the other processes. */
+static int fence(lua_State *L)
+{
+    struct thread *t = vm_thread(L);
+    lease_fence(t);
+    for (uint32_t i = THREAD_WORKER; i < rt_thread_count(t->rt); i++)
+        thread_post_must(t, i, end_guests, NULL);
+    return 0;
+}
+
+/* boot_ms() -> the time on the clock that leases use */
+static int boot_ms(lua_State *L)
+{
+    lua_pushnumber(L, (lua_Number)env_boot_ns(vm_rt(L)->env) / 1e6);
+    return 1;
+}
+
+/* set_lease(until_ms): sets the lease's expiry time, as in boot_ms(). 0 means that there is no lease, and
+ * "infinity" that the lease never expires. */
+static int set_lease(lua_State *L)
+{
+    lease_set(vm_thread(L), vm_check_time(L, 1, "until_ms", 0));
+    return 0;
+}
+
+/* extend_lease(generation, until_ms) */
+static int extend_lease(lua_State *L)
+{
+    lease_extend(vm_thread(L), (uint8_t)luaL_checkint(L, 1), vm_check_time(L, 2, "until_ms", 0));
+    return 0;
+}
+
+/* is_quiet() -> true if this process has no unread messages or links, and no pending call other than the one
+ * that it is handling */
+static int is_quiet(lua_State *L)
+{
+    struct proc *p = vm_self(L);
+    const struct co *co = vm_state(L)->running;
+    uint32_t own_calls = co && co->phase == PHASE_CALL && calls_find(&p->calls, co->from, co->ref);
+    bool has_links = p->links && p->links->link_count > 0;
+    lua_pushboolean(L, !mailbox_peek(&p->mail) && p->calls.count == own_calls && !has_links);
+    return 1;
+}
+
+/* excuse_delay(): see deadline_excuse in proc/deadline.h */
+static int excuse_delay(lua_State *L)
+{
+    deadline_excuse(vm_self(L));
+    return 0;
+}
+
+static int is_stopping(lua_State *L)
+{
+    /* relaxed: the flag may change right after it is read, so ordering would not help. */
+    lua_pushboolean(L, atomic_load_explicit(&vm_rt(L)->is_stopping, memory_order_relaxed));
+    return 1;
+}
+
+/* random_id() -> a random integer from 2 to 2^53 - 1, independent of math.randomseed */
+static int random_id(lua_State *L)
+{
+    lua_pushnumber(L, (lua_Number)(env_random(vm_rt(L)->env) >> 11 | 2));
+    return 1;
+}
+
+const luaL_Reg lib_durable[] = {{"guard", guard},
+                                {"lease_generation", current_generation},
+                                {"fence", fence},
+                                {"boot_ms", boot_ms},
+                                {"set_lease", set_lease},
+                                {"extend_lease", extend_lease},
+                                {"is_quiet", is_quiet},
+                                {"excuse_delay", excuse_delay},
+                                {"is_stopping", is_stopping},
+                                {"random_id", random_id},
+                                {"pack", pack},
+                                {"pack_state", pack_state},
+                                {"unpack", unpack},
+                                {"stored_size", stored_size},
+                                {"digest", digest},
+                                {"start_path", start_path},
+                                {"own_path", own_path},
+                                {"start_grant", start_grant},
+                                {"set_interruptible", set_interruptible},
+                                {"pause_after_crash", pause_after_crash},
+                                {"mark_durable", mark_durable},
+                                {NULL, NULL}};

@@ -1,0 +1,80 @@
+/* http.c - lets `test.request` use the HTTP server's own parser and writer, without a connection. */
+#include "base/err.h"
+#include "proc/tracer.h"
+#include "serve/http.h"
+#include "serve/response.h"
+#include "serve/websocket.h"
+#include "vm/codec/decode.h"
+#include "vm/codec/encode.h"
+#include "vm/state/error.h"
+#include "vm/state/lib.h"
+#include "vm/process/lib_trace.h"
+#include "vm/state/state.h"
+
+/* Parses the request in argument 1, and leaves its message in the scratch buffer. Argument 2 is `skips_json`.
+ * The caller frees *upgrade and parsed->parent. */
+static struct buf *parse(lua_State *L, struct parsed *parsed, struct websocket **upgrade)
+{
+    size_t len;
+    const uint8_t *bytes = (const uint8_t *)luaL_checklstring(L, 1, &len);
+    struct serve_options options = {.max_message_bytes = len};
+    struct http *unfinished = NULL;
+    struct build b;
+    build_init(&b, encode_scratch(vm_state(L)));
+    bool is_whole = http_read(&unfinished, &options, lua_toboolean(L, 2), bytes, len, &b, parsed, upgrade);
+    http_free(unfinished);
+    int err = is_whole ? build_done(&b) : ERR_ARGUMENT;
+    if (err) {
+        websocket_free(*upgrade);
+        trace_unref(parsed->parent);
+        vm_raise(L, err, "cannot parse the request: %s", is_whole ? err_text(err) : "it is incomplete");
+    }
+    return b.buf;
+}
+
+/* http_parse(request, skips_json) -> the handler's message and false, or the server's own reply and true.
+ * The running code enters the request's trace. */
+static int http_parse(lua_State *L)
+{
+    struct parsed parsed = {0};
+    struct websocket *upgrade = NULL;
+    const struct buf *message = parse(L, &parsed, &upgrade);
+    struct vm *vm = vm_state(L);
+    websocket_free(upgrade);
+    if (vm->running)
+        trace_replace(vm->running, tracer_begin_request(vm->thread, parsed.parent, false));
+    trace_unref(parsed.parent);
+    decode_value(L, message->data, message->len, 0);
+    lua_pushboolean(L, parsed.is_reply);
+    return 2;
+}
+
+/* http_respond(request, skips_json, packed reply, has_failed) -> the response's bytes, and whether the
+ * connection goes on with a stream or a WebSocket */
+static int http_respond(lua_State *L)
+{
+    size_t len;
+    const char *reply = luaL_checklstring(L, 3, &len);
+    struct parsed parsed = {0};
+    struct response_to to = {.now_s = env_wall_ms(vm_rt(L)->env) / 1000u};
+    struct body body = {.framing = BODY_NONE};
+    struct written written = {0};
+    (void)parse(L, &parsed, &to.upgrade);
+    trace_unref(parsed.parent);
+    to.flags = parsed.flags | PARSED_OLD; /* so that a streamed body is not chunked */
+    struct buf *out = encode_scratch(vm_state(L));
+    struct msg *m = msg_new_copy(MSG_REPLY, (const uint8_t *)reply, len);
+    if (m) {
+        m->flags |= lua_toboolean(L, 4) ? MSG_FAILED : 0;
+        (void)response_write(m, &to, &body, out, &written); /* if it fails, it writes a 500 */
+        msg_free(m);
+    }
+    websocket_free(to.upgrade);
+    if (out->len == 0)
+        return vm_raise(L, ERR_NOMEM, "out of memory");
+    lua_pushlstring(L, (const char *)out->data, out->len);
+    lua_pushboolean(L, body.framing != BODY_NONE || written.status == 101);
+    return 2;
+}
+
+const luaL_Reg lib_http[] = {{"http_parse", http_parse}, {"http_respond", http_respond}, {NULL, NULL}};

@@ -1,0 +1,118 @@
+/* json.c - `dozor.json`. Values are converted to and from JSON through their term encoding. */
+#include "base/err.h"
+#include "base/utf8.h"
+#include "term/json.h"
+#include "vm/codec/decode.h"
+#include "vm/codec/encode.h"
+#include "vm/state/error.h"
+#include "vm/state/lib.h"
+
+struct conversion {
+    struct buf bytes;
+    struct buf text;
+    unsigned flags; /* enum encode_flag */
+    enum json_nulls nulls;
+};
+
+static int write_text(lua_State *L)
+{
+    struct conversion *c = lua_touserdata(L, 1);
+    encode_value(L, 2, "value", c->flags, &c->bytes);
+    int err = json_write(&c->text, c->bytes.data, c->bytes.len);
+    if (err)
+        return vm_raise(L, err, "%s", err_text(err));
+    lua_pushlstring(L, (const char *)c->text.data, c->text.len);
+    return 1;
+}
+
+static int raise_syntax_error(lua_State *L, const char *text, size_t len, size_t at, const char *why)
+{
+    int line = 1;
+    size_t from = 0;
+    for (size_t i = 0; i < at; i++) {
+        if (text[i] == '\n') {
+            line++;
+            from = i + 1;
+        }
+    }
+    return vm_raise(L, ERR_ARGUMENT, "invalid JSON at line %d, column %d%s: %s", line, (int)(at - from) + 1,
+                    at == len ? " (end of input)" : "", why);
+}
+
+static int read_text(lua_State *L)
+{
+    struct conversion *c = lua_touserdata(L, 1);
+    struct build b;
+    const char *why;
+    size_t len, at;
+    const char *text = lua_tolstring(L, 2, &len);
+    build_init(&b, &c->bytes);
+    int err = json_read(&b, text, len, c->nulls, &why, &at);
+    if (err && why)
+        return raise_syntax_error(L, text, len, at, why);
+    if (err)
+        return vm_raise(L, err, "%s", err_text(err));
+    decode_value(L, c->bytes.data, c->bytes.len, 0);
+    return 1;
+}
+
+/* Calls convert(conversion, first argument), which may raise, and frees the conversion's buffers. */
+static int run(lua_State *L, lua_CFunction convert, struct conversion c)
+{
+    buf_init(&c.bytes);
+    buf_init(&c.text);
+    lua_pushcfunction(L, convert);
+    lua_pushlightuserdata(L, &c);
+    lua_pushvalue(L, 1);
+    int status = lua_pcall(L, 2, 1, 0);
+    buf_fini(&c.bytes);
+    buf_fini(&c.text);
+    return status ? lua_error(L) : 1;
+}
+
+static int encode(lua_State *L)
+{
+    luaL_checkany(L, 1);
+    return run(L, write_text, (struct conversion){.flags = ENCODE_JSON | ENCODE_UTF8});
+}
+
+/* json_encode_lossy(value) -> text, in which U+FFFD replaces bytes that are not UTF-8 */
+static int encode_lossy(lua_State *L)
+{
+    luaL_checkany(L, 1);
+    return run(L, write_text, (struct conversion){.flags = ENCODE_JSON});
+}
+
+static int decode(lua_State *L)
+{
+    if (lua_type(L, 1) != LUA_TSTRING)
+        return vm_raise_argument(L, "text", "a string", 1);
+    return run(L, read_text, (struct conversion){.nulls = JSON_KEEP_NULLS});
+}
+
+/* json_decode_omitting_nulls(text) -> the value, without the null fields of its objects */
+static int decode_omitting_nulls(lua_State *L)
+{
+    luaL_checktype(L, 1, LUA_TSTRING);
+    return run(L, read_text, (struct conversion){.nulls = JSON_OMIT_NULLS});
+}
+
+/* utf8_length(text) -> the number of characters, or nothing if the text is not valid UTF-8 */
+static int count_characters(lua_State *L)
+{
+    size_t len, count = 0;
+    const uint8_t *text = (const uint8_t *)luaL_checklstring(L, 1, &len);
+    for (size_t at = 0; at < len; count++) {
+        size_t size = utf8_len(text + at, len - at);
+        if (size == 0)
+            return 0;
+        at += size;
+    }
+    lua_pushnumber(L, (lua_Number)count);
+    return 1;
+}
+
+const luaL_Reg lib_json[] = {
+    {"json_encode", encode},           {"json_encode_lossy", encode_lossy},
+    {"json_decode", decode},           {"json_decode_omitting_nulls", decode_omitting_nulls},
+    {"utf8_length", count_characters}, {NULL, NULL}};

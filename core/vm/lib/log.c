@@ -1,0 +1,172 @@
+/* log.c - Lua functions for the host's log and the output of commands, and the loader of lua-cjson. */
+#include <lauxlib.h>
+#include <string.h>
+
+#include "base/log.h"
+#include "base/utf8.h"
+#include "term/secret.h"
+#include "vm/state/lib.h"
+#include "vm/process/lib_trace.h"
+#include "vm/process/release.h"
+#include "vm/state/state.h"
+
+#define MAX_FIELDS 32
+
+/* Reads the fields from arguments 3 to 5: the lists of names, values and is_json flags. The strings are left
+ * on the stack so that the pointers to them stay valid. */
+static size_t read_fields(lua_State *L, struct log_field *fields)
+{
+    size_t count = lua_istable(L, 3) && lua_istable(L, 4) ? lua_objlen(L, 3) : 0;
+    if (count > MAX_FIELDS)
+        count = MAX_FIELDS;
+    luaL_checkstack(L, (int)count * 2 + 4, "log");
+    for (size_t i = 0; i < count; i++) {
+        lua_rawgeti(L, 3, (int)i + 1);
+        lua_rawgeti(L, 4, (int)i + 1);
+        fields[i].name = luaL_checkstring(L, -2);
+        fields[i].value = luaL_checkstring(L, -1);
+        fields[i].is_json = false;
+        if (lua_istable(L, 5)) {
+            lua_rawgeti(L, 5, (int)i + 1);
+            fields[i].is_json = lua_toboolean(L, -1);
+            lua_pop(L, 1);
+        }
+    }
+    return count;
+}
+
+/* Adds a field unless a field with that name already exists. Returns the new count. */
+static size_t add_field(struct log_field *fields, size_t count, const char *name, const char *value)
+{
+    for (size_t i = 0; i < count; i++)
+        if (strcmp(fields[i].name, name) == 0)
+            return count;
+    fields[count] = (struct log_field){.name = name, .value = value};
+    return count + 1;
+}
+
+/* If the running process is supervised, adds its path and pid to the fields. Returns the new count. */
+static size_t add_process(lua_State *L, struct log_field *fields, size_t count, char text[PID_TEXT_MAX])
+{
+    const struct proc *p = vm_current(L);
+    if (!p || (!p->path && pid_is_none(p->parent)))
+        return count;
+    if (p->path)
+        count = add_field(fields, count, "child", p->path);
+    text[pid_format(&vm_rt(L)->nodes, p->pid, text)] = '\0';
+    return add_field(fields, count, "process", text);
+}
+
+/* log(level, text [, names, values [, json]]) -> true if this level is enabled. `names` and `values` are
+ * lists of strings. If `text` is nil, nothing is logged. */
+static int log_line(lua_State *L)
+{
+    static const char *const levels[] = {"debug", "info", "warn", "error", NULL}; /* enum log_level */
+    const struct log *log = vm_rt(L)->log;
+    int level = luaL_checkoption(L, 1, NULL, levels);
+    bool wanted = level >= (int)log->level;
+    if (wanted && !lua_isnoneornil(L, 2)) {
+        struct log_field fields[MAX_FIELDS + 3];
+        char pid[PID_TEXT_MAX], trace_id[TRACE_ID_TEXT];
+        size_t count = add_process(L, fields, read_fields(L, fields), pid);
+        if (trace_format_id(trace_current(vm_state(L)), trace_id))
+            count = add_field(fields, count, "trace_id", trace_id);
+        log_write(log, (enum log_level)level, luaL_checkstring(L, 2), fields, count);
+    }
+    lua_pushboolean(L, wanted);
+    return 1;
+}
+
+/* redact(text [, names]) -> the text without its credentials; see secret_find */
+static int redact(lua_State *L)
+{
+    size_t len, names_len, from, to;
+    const char *text = luaL_checklstring(L, 1, &len), *names = luaL_optlstring(L, 2, "", &names_len);
+    luaL_argcheck(L, names_len == 0 || names[names_len - 1] == 0, 2, "must end with a zero byte");
+    luaL_Buffer out;
+    luaL_buffinit(L, &out);
+    for (; secret_find(text, len, names, &from, &to); text += to, len -= to) {
+        luaL_addlstring(&out, text, from);
+        luaL_addstring(&out, SECRET_MARK);
+    }
+    luaL_addlstring(&out, text, len);
+    luaL_pushresult(&out);
+    return 1;
+}
+
+/* is_secret(name [, "headers" or "query"]) -> true if such a field holds a credential */
+static int is_secret(lua_State *L)
+{
+    static const char *const places[] = {"field", "headers", "query", NULL};
+    static bool (*const tests[])(const char *, size_t) = {secret_is_field, secret_is_header,
+                                                          secret_is_parameter};
+    size_t len;
+    const char *name = luaL_checklstring(L, 1, &len);
+    lua_pushboolean(L, tests[luaL_checkoption(L, 2, "field", places)](name, len));
+    return 1;
+}
+
+static void add_escape(luaL_Buffer *b, const char *prefix, uint32_t value, int digits)
+{
+    luaL_addstring(b, prefix);
+    while (digits-- > 0)
+        luaL_addchar(b, "0123456789abcdef"[value >> 4 * digits & 15]);
+}
+
+/* printable(text, is_json) -> the text, with invalid UTF-8 and all control characters but tab and newline
+ * escaped */
+static int printable(lua_State *L)
+{
+    size_t len;
+    const uint8_t *s = (const uint8_t *)luaL_checklstring(L, 1, &len);
+    bool is_json = lua_toboolean(L, 2);
+    luaL_Buffer b;
+    luaL_buffinit(L, &b);
+    for (size_t at = 0; at < len;) {
+        size_t n = s[at] == '\t' || s[at] == '\n' ? 1 : utf8_printable_len(s + at, len - at);
+        if (n > 0) {
+            for (; n > 0; n--)
+                luaL_addchar(&b, s[at++]);
+        } else if (is_json && (n = utf8_len(s + at, len - at)) > 0) {
+            add_escape(&b, "\\u", utf8_code_point(s + at, n), 4);
+            at += n;
+        } else {
+            add_escape(&b, "\\x", s[at++], 2);
+        }
+    }
+    luaL_pushresult(&b);
+    return 1;
+}
+
+/* lua-cjson has no header. */
+int luaopen_cjson(lua_State *L);
+int luaopen_cjson_safe(lua_State *L);
+
+/* Each instance of cjson has its own userdata, which release.c must ignore. Its function `new` is therefore
+ * replaced with `again`. */
+static int new_cjson(lua_State *L, lua_CFunction open, lua_CFunction again)
+{
+    open(L);
+    release_know_newest(L);
+    lua_pushcfunction(L, again);
+    lua_setfield(L, -2, "new");
+    return 1;
+}
+
+static int open_cjson(lua_State *L)
+{
+    return new_cjson(L, luaopen_cjson, open_cjson);
+}
+
+static int open_cjson_safe(lua_State *L)
+{
+    return new_cjson(L, luaopen_cjson_safe, open_cjson_safe);
+}
+
+const luaL_Reg lib_log[] = {{"log", log_line},
+                            {"redact", redact},
+                            {"is_secret", is_secret},
+                            {"printable", printable},
+                            {"open_cjson", open_cjson},
+                            {"open_cjson_safe", open_cjson_safe},
+                            {NULL, NULL}};

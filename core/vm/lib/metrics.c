@@ -1,0 +1,149 @@
+/* metrics.c - Lua functions for the host's metrics, and for the connection data that dozor.http needs.
+ * Metrics and series live as long as the host, so they are passed to Lua as light userdata. */
+#include <lauxlib.h>
+#include <math.h>
+
+#include "base/metrics.h"
+#include "serve/connection.h"
+#include "vm/codec/ident.h"
+#include "vm/state/lib.h"
+#include "vm/state/state.h"
+
+static void *check_pointer(lua_State *L, int idx)
+{
+    luaL_checktype(L, idx, LUA_TLIGHTUSERDATA);
+    return lua_touserdata(L, idx);
+}
+
+/* metric_define(name, about, cells, max_series [, type]) -> the metric, and the `about` and `name` with which
+ * it was first defined. Returns nothing if there are too many metrics. */
+static int metric_define(lua_State *L)
+{
+    struct metric_spec spec = {luaL_checkstring(L, 1), luaL_checkstring(L, 2),
+                               (uint32_t)luaL_checkinteger(L, 3), (uint32_t)luaL_checkinteger(L, 4),
+                               metrics_suffixes(luaL_optstring(L, 5, "gauge"))};
+    struct metric *m = metrics_define(vm_state(L)->shared->metrics, &spec);
+    if (!m)
+        return 0;
+    lua_pushlightuserdata(L, m);
+    lua_pushstring(L, m->spec.about);
+    lua_pushstring(L, m->spec.name);
+    return 3;
+}
+
+/* metric_series(metric, key) -> the series, or nil and the number of series that this metric has dropped */
+static int metric_series(lua_State *L)
+{
+    size_t len;
+    struct metric *m = check_pointer(L, 1);
+    const char *key = luaL_checklstring(L, 2, &len);
+    struct series *s = metrics_series(m, key, len);
+    if (s) {
+        lua_pushlightuserdata(L, s);
+        return 1;
+    }
+    lua_pushnil(L);
+    lua_pushnumber(L, (lua_Number)atomic_load_explicit(&m->dropped, memory_order_relaxed));
+    return 2;
+}
+
+/* series_add(series, cell, amount [, settable]): adds to a cell. Cells are numbered from 0. */
+static int series_add(lua_State *L)
+{
+    uint32_t thread = lua_toboolean(L, 4) ? 0 : vm_state(L)->thread->index;
+    metrics_add(check_pointer(L, 1), thread, (uint32_t)luaL_checkinteger(L, 2), luaL_checknumber(L, 3));
+    return 0;
+}
+
+/* series_observe(series, cell, value): adds the value to a histogram's sum, and counts it in that cell. */
+static int series_observe(lua_State *L)
+{
+    struct series *series = check_pointer(L, 1);
+    uint32_t thread = vm_state(L)->thread->index, cell = (uint32_t)luaL_checkinteger(L, 2);
+    metrics_add(series, thread, 0, luaL_checknumber(L, 3));
+    metrics_add(series, thread, cell, 1);
+    return 0;
+}
+
+static int series_set(lua_State *L)
+{
+    metrics_set(check_pointer(L, 1), 0, luaL_checknumber(L, 2));
+    return 0;
+}
+
+static void push_series(lua_State *L, const struct metric *m)
+{
+    lua_newtable(L);
+    for (size_t i = 0; i < METRIC_BUCKETS; i++) {
+        /* acquire: see base/metrics.c */
+        for (const struct series *s = atomic_load_explicit(&m->series[i], memory_order_acquire); s;
+             s = s->next) {
+            lua_pushlstring(L, s->key, s->key_len);
+            lua_createtable(L, (int)m->spec.cells, 0);
+            for (uint32_t cell = 0; cell < m->spec.cells; cell++) {
+                lua_pushnumber(L, metrics_get(s, cell));
+                lua_rawseti(L, -2, (int)cell + 1);
+            }
+            lua_rawset(L, -3);
+        }
+    }
+}
+
+/* metrics_read() -> { [name] = { about =, dropped =, series = { [key] = cells } } } */
+static int metrics_read(lua_State *L)
+{
+    struct metrics *all = vm_state(L)->shared->metrics;
+    lua_newtable(L);
+    for (const struct metric *m = atomic_load_explicit(&all->first, memory_order_acquire); m; m = m->next) {
+        lua_createtable(L, 0, 3);
+        lua_pushstring(L, m->spec.about);
+        lua_setfield(L, -2, "about");
+        lua_pushnumber(L, (lua_Number)atomic_load_explicit(&m->dropped, memory_order_relaxed));
+        lua_setfield(L, -2, "dropped");
+        push_series(L, m);
+        lua_setfield(L, -2, "series");
+        lua_setfield(L, -2, m->spec.name);
+    }
+    return 1;
+}
+
+/* lease_left_ms() -> how long the host's lease stays valid: 0 without one, math.huge if it never expires */
+static int lease_left_ms(lua_State *L)
+{
+    struct rt *rt = vm_rt(L);
+    /* relaxed: the value is used only as a metric. */
+    uint64_t until_ns = atomic_load_explicit(&rt->lease_until_ns, memory_order_relaxed);
+    uint64_t now_ns = env_boot_ns(rt->env), left_ns = until_ns > now_ns ? until_ns - now_ns : 0;
+    lua_pushnumber(L, until_ns == TIME_FOREVER ? HUGE_VAL : (lua_Number)left_ns / 1e6);
+    return 1;
+}
+
+/* name_route(route): sets the route label of the HTTP request that is being handled. Does nothing unless the
+ * request came from a connection on this worker. */
+static int name_route(lua_State *L)
+{
+    size_t len;
+    const struct vm *vm = vm_state(L);
+    const char *route = luaL_checklstring(L, 1, &len);
+    if (vm->running && vm->running->phase == PHASE_CALL)
+        connection_name_route(vm->thread, vm->running->from, vm->running->ref, route, len);
+    return 0;
+}
+
+/* caller_of(from) -> the caller's pid, or nothing if `from` does not identify a call */
+static int caller_of(lua_State *L)
+{
+    struct ref from;
+    if (!vm_to_ref(L, 1, &from))
+        return 0;
+    vm_push_pid(L, from.owner);
+    return 1;
+}
+
+const luaL_Reg lib_metrics[] = {
+    {"metric_define", metric_define}, {"metric_series", metric_series},
+    {"series_add", series_add},       {"series_observe", series_observe},
+    {"series_set", series_set},       {"metrics_read", metrics_read},
+    {"name_route", name_route},       {"caller_of", caller_of},
+    {"lease_left_ms", lease_left_ms}, {NULL, NULL},
+};

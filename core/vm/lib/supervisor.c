@@ -1,0 +1,102 @@
+/* supervisor.c - Lua functions for supervisors and node selectors. A spec is encoded as plain data,
+ * except that its functions are encoded as references. */
+
+#include "base/err.h"
+#include "supervisor/machine/selector.h"
+#include "supervisor/selectors.h"
+#include "vm/codec/encode.h"
+#include "vm/state/error.h"
+#include "vm/codec/function.h"
+#include "vm/codec/ident.h"
+#include "vm/state/lib.h"
+#include "vm/process/lib_wait.h"
+#include "vm/process/start.h"
+#include "vm/state/state.h"
+
+/* Spawns a supervisor with the spec at index 1. */
+static int spawn_with_spec(lua_State *L, struct pid coordinator, uint32_t flags)
+{
+    struct msg *spec = encode_message(L, vm_thread(L), 1, "spec", ENCODE_FUNCTIONS, MSG_SEND);
+    struct spawn s = {.what = SPAWN_SUPERVISOR,
+                      .flags = flags,
+                      .timeout_ms = TIME_FOREVER,
+                      .spec = spec->data,
+                      .spec_len = spec->len,
+                      .coordinator = coordinator};
+    struct msg *m = spawn_hold(&s);
+    msg_free(spec);
+    return start_on_this_worker(L, m);
+}
+
+/* spawn_supervisor(spec, is_dynamic), then result() -> the supervisor's pid */
+static int spawn_supervisor(lua_State *L)
+{
+    vm_check_wait(L, "supervisor.start");
+    return spawn_with_spec(L, PID_NONE, lua_toboolean(L, 2) ? SPAWN_DYNAMIC : 0);
+}
+
+/* spawn_local_supervisor(spec, coordinator, "units" | "tree"), then result() -> pid; see supervisor/machine/units.h */
+static int spawn_local_supervisor(lua_State *L)
+{
+    static const char *const modes[] = {"units", "tree", NULL};
+    struct pid coordinator;
+    vm_check_wait(L, "supervisor.start_shared");
+    if (!vm_to_pid(L, 2, &coordinator))
+        return vm_raise_argument(L, "coordinator", "a pid", 2);
+    return spawn_with_spec(L, coordinator, luaL_checkoption(L, 3, NULL, modes) == 1 ? SPAWN_TREE_AS_UNIT : 0);
+}
+
+/* rendezvous(key, nodes) -> the id that the selector "hash" chooses for the key; nil for an empty list. */
+static int rendezvous(lua_State *L)
+{
+    size_t len;
+    const char *text = luaL_checklstring(L, 1, &len);
+    uint64_t key = selector_hash(text, len), best_score = 0;
+    luaL_checktype(L, 2, LUA_TTABLE);
+    lua_settop(L, 2);
+    lua_pushnil(L);
+    for (int i = 1, count = (int)lua_objlen(L, 2); i <= count; i++) {
+        lua_rawgeti(L, 2, i);
+        if (lua_type(L, -1) != LUA_TSTRING)
+            return vm_raise_argument(L, "nodes", "a list of node ids", 2);
+        text = lua_tolstring(L, -1, &len);
+        uint64_t score = selector_score(key, selector_hash(text, len));
+        if (i == 1 || score > best_score) {
+            best_score = score;
+            lua_replace(L, 3);
+        } else {
+            lua_pop(L, 1);
+        }
+    }
+    return 1;
+}
+
+/* register_selector(name, fn) -> true, or false when the name is taken by another function. */
+static int register_selector(lua_State *L)
+{
+    size_t len;
+    uint8_t bytes[VM_FUNCTION_BYTES];
+    const char *name = luaL_checklstring(L, 1, &len);
+    struct selectors *selectors = vm_shared_of(L)->selectors;
+    luaL_checktype(L, 2, LUA_TFUNCTION);
+    vm_function_ref(L, 2, bytes);
+    struct sup_function function = function_parse(bytes);
+    int err = selectors ? selectors_register(selectors, name, len, &function) : OK;
+    if (err && err != ERR_EXIST)
+        return vm_raise(L, err, "%s", err_text(err));
+    if (!err) { /* a selector is never unregistered, so keep its function alive forever */
+        lua_pushvalue(L, 2);
+        luaL_ref(L, LUA_REGISTRYINDEX);
+    }
+    lua_pushboolean(L, err == OK);
+    return 1;
+}
+
+const luaL_Reg lib_supervisor[] = {
+    {"spawn_supervisor", spawn_supervisor},
+    {"spawn_local_supervisor", spawn_local_supervisor},
+    {"rendezvous", rendezvous},
+    {"behavior_reference", function_for_table},
+    {"register_selector", register_selector},
+    {NULL, NULL},
+};

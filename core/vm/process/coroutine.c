@@ -1,0 +1,132 @@
+#include "vm/process/coroutine.h"
+
+#include <lj_ctype.h>
+
+#include "base/alloc.h"
+#include "base/assert.h"
+#include "base/err.h"
+#include "vm/state/error.h"
+#include "vm/process/lib_trace.h"
+#include "vm/process/unsent.h"
+
+static int make(lua_State *L)
+{
+    struct co *co = lua_touserdata(L, 1);
+    struct vm *vm = vm_state(L);
+    co->L = lua_newthread(L);
+    lua_rawgeti(L, LUA_REGISTRYINDEX, vm->body);
+    lua_xmove(L, co->L, 1);
+    if ((co->anchor = pages_reserve(L, &vm->threads)) == 0)
+        return vm_raise(L, ERR_NOMEM, "out of memory");
+    pages_set(L, &vm->threads, co->anchor);
+    return 0;
+}
+
+static struct co *create(struct vm *vm)
+{
+    struct co *co = mem_zalloc(1, sizeof *co);
+    if (!co)
+        return NULL;
+    if (lua_cpcall(vm->L, make, co)) {
+        lua_pop(vm->L, 1);
+        mem_free(co);
+        return NULL;
+    }
+    list_init(&co->output.timers);
+    list_init(&co->watched);
+    list_push_back(&vm->cos, &co->all);
+    return co;
+}
+
+struct co *co_get(struct vm *vm, struct proc *p)
+{
+    struct co *co = vm->pool;
+    if (co) {
+        vm->pool = co->next;
+        vm->pooled--;
+        co->next = NULL;
+    } else {
+        co = create(vm);
+        if (!co)
+            return NULL;
+    }
+    ASSERT(co->phase == PHASE_NONE && !co->proc);
+    co->proc = p;
+    p->kind_data = co;
+    return co;
+}
+
+void co_clear(struct co *co)
+{
+    if (co->msg || co->held) {
+        msg_free(co->msg);
+        msg_free(co->held);
+        co->msg = co->held = NULL;
+    }
+    if (co->unsent)
+        unsent_free(co);
+    co->holds_outgoing = false;
+    co->must_flush = false;
+    co->retains = false;
+    co->checks_effects = false;
+    if (co->spawns) {
+        mem_free(co->spawns);
+        co->spawns = NULL;
+    }
+    co->seen = NULL;
+    co->sent = 0;
+    co->phase = PHASE_NONE;
+    co->stage = 0;
+    co->self_ending = co->refused = co->given = co->ended = false;
+    co->resume_with = RESUME_WITH_NOTHING;
+}
+
+void co_put(struct vm *vm, struct co *co)
+{
+    ASSERT(!co->proc);
+    if (co->output.first)
+        output_free(vm, &co->output);
+    co_clear(co);
+    if (vm->pooled >= VM_POOL || !co_is_reusable(vm, co)) {
+        co_drop(vm, co);
+        return;
+    }
+    co->next = vm->pool;
+    vm->pool = co;
+    vm->pooled++;
+}
+
+void co_empty_pool(struct vm *vm)
+{
+    struct co *co;
+    while ((co = vm->pool) != NULL) {
+        vm->pool = co->next;
+        vm->pooled--;
+        co_drop(vm, co);
+    }
+}
+
+/* The FFI keeps the coroutine that has used it last alive, and with it all the locals of an ended process. */
+static void release_from_ffi(struct vm *vm)
+{
+    CTState *ffi = ctype_ctsG(G(vm->L));
+    if (ffi)
+        ffi->L = vm->L;
+}
+
+void co_drop(struct vm *vm, struct co *co)
+{
+    release_from_ffi(vm);
+    output_free(vm, &co->output);
+    measurements_abandon(vm, co);
+    trace_unref(co->trace);
+    if (co->proc)
+        co->proc->kind_data = NULL;
+    co_clear(co);
+    if (co->anchor)
+        pages_give(vm->L, &vm->threads, co->anchor);
+    blob_unref(co->detail);
+    list_remove(&co->watched);
+    list_remove(&co->all);
+    mem_free(co);
+}

@@ -1,0 +1,29 @@
+/* coroutine.h - the pool of coroutines that run Lua processes. Each coroutine runs the loop in
+ * lua/dozor/runtime/boot.lua, which calls turn_next.
+ * Owns:    every struct co, whether in the pool or assigned to a process.
+ * Threads: the thread of the Lua state only.
+ * Fails:   only co_get, when out of memory. */
+#ifndef VM_PROCESS_COROUTINE_H
+#define VM_PROCESS_COROUTINE_H
+
+#include "vm/state/state.h"
+
+/* Returns a coroutine for the process; NULL when out of memory. */
+struct co *co_get(struct vm *vm, struct proc *p);
+/* True if another process may reuse the coroutine. False if the previous process's code may still refer to
+ * the coroutine or has replaced the coroutine's global environment. */
+static inline bool co_is_reusable(const struct vm *vm, const struct co *co)
+{
+    return !co->known && gcrefp(co->L->env, const void) == vm->globals;
+}
+/* Returns an idle coroutine to the pool. The coroutine stays suspended in turn_next. */
+void co_put(struct vm *vm, struct co *co);
+/* Frees a coroutine that will not be resumed, because it has raised an error or its process is exiting. */
+void co_drop(struct vm *vm, struct co *co);
+/* Drops the idle coroutines. Their stacks still hold their last handler's arguments, which would keep the
+ * objects of dead processes from being collected. */
+void co_empty_pool(struct vm *vm);
+/* Frees the data that the coroutine held while it handled its last message. */
+void co_clear(struct co *co);
+
+#endif

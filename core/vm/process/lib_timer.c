@@ -1,0 +1,396 @@
+#include "vm/process/lib_timer.h"
+
+#include <string.h>
+
+#include "base/alloc.h"
+#include "base/err.h"
+#include "vm/codec/encode.h"
+#include "vm/state/error.h"
+#include "vm/codec/ident.h"
+#include "vm/state/lib.h"
+#include "vm/process/lib_address.h"
+#include "vm/state/state.h"
+
+#define SWEEP_BYTES (64u << 10) /* the least size of the new timers between two sweeps */
+
+struct send_timer {
+    struct timer timer;
+    struct list held; /* entry in output.timers while the timer is held back */
+    uint64_t due_ns;
+    struct map *owner;  /* the map that contains this timer: vm.timers or inherited_timers */
+    struct map *counts; /* vm.own_timer_counts, if the timer is counted there under `count_key` */
+    uint64_t count_key;
+    uint64_t num;
+    struct msg *msg;
+    /* If name_len is 0, msg->to is the destination. If only node_len is 0, the name is looked up locally and
+     * then cluster-wide. */
+    struct named_dest to;
+    char text[]; /* storage for the strings of `to` */
+};
+
+static void change_count(const struct send_timer *timer, intptr_t change)
+{
+    intptr_t count = (intptr_t)map_remove(timer->counts, timer->count_key) + change;
+    if (count > 0)
+        map_put_must(timer->counts, timer->count_key, (void *)count);
+}
+
+/* `t` is the thread that started the timer, or that inherited it from a lost worker. */
+static void delete (struct thread *t, struct send_timer *timer)
+{
+    timer_stop(t, &timer->timer);
+    if (timer->counts)
+        change_count(timer, -1);
+    list_remove(&timer->held);
+    map_remove(timer->owner, timer->num);
+    msg_free(timer->msg);
+    mem_free(timer);
+}
+
+static bool is_here(const struct send_timer *timer, const struct rt *rt)
+{
+    if (timer->to.node_len == 0)
+        return nodes_is_self(&rt->nodes, timer->msg->to.node);
+    return named_dest_is_local(&timer->to, rt);
+}
+
+/* As with any send, the message is dropped if the receiver's mailbox is full. */
+static int send_due(struct send_timer *timer, struct thread *t)
+{
+    if (timer->to.node_len)
+        return named_dest_send(&timer->to, t, &timer->msg);
+    if (timer->to.name_len)
+        timer->msg->to = rt_whereis(t->rt, timer->to.name, timer->to.name_len);
+    return pid_is_none(timer->msg->to) ? OK : proc_send(t, &timer->msg);
+}
+
+/* Sends the timer's message. If the link to the destination node is full, retries after a delay. */
+static void fire(struct thread *t, struct timer *base)
+{
+    struct send_timer *timer = container_of(base, struct send_timer, timer);
+    if (send_due(timer, t) == ERR_OVERLOADED && !is_here(timer, t->rt) &&
+        timer_start(t, base, env_now_ns(t->rt->env) + VM_UNSENT_RETRY_NS) == 0)
+        return;
+    delete (t, timer);
+}
+
+/* Encodes the value at idx + 1 as a message for the destination at idx. If the destination is a name, it is
+ * stored in *n and resolved when the timer fires. */
+static struct msg *message_for(lua_State *L, int idx, struct named_dest *n)
+{
+    struct pid to = PID_NONE;
+    if (address_is(L, idx))
+        return address_forward(L, vm_state(L), idx, MSG_SEND);
+    if (!vm_check_named(L, idx, "dest", n) && !vm_to_pid(L, idx, &to))
+        n->name = lua_type(L, idx) == LUA_TSTRING ? lua_tolstring(L, idx, &n->name_len) : NULL;
+    if (pid_is_none(to) && n->name_len == 0)
+        vm_raise_argument(L, "dest", "a pid, a registered name or { name =, node = }", idx);
+    struct msg *m = encode_message(L, vm_thread(L), idx + 1, "message", 0, MSG_SEND);
+    m->to = to;
+    m->from = vm_current(L)->pid;
+    return m;
+}
+
+/* Allocates a timer with a copy of the destination. Takes ownership of the message, even if it raises. */
+static struct send_timer *make(lua_State *L, struct msg *m, struct named_dest n)
+{
+    struct send_timer *timer = mem_zalloc(1, sizeof *timer + n.name_len + n.node_len);
+    if (!timer) {
+        msg_free(m);
+        vm_raise(L, ERR_NOMEM, "out of memory");
+        return NULL;
+    }
+    timer->msg = m;
+    timer->to = named_dest_copy(&n, timer->text);
+    return timer;
+}
+
+void timers_start_held(struct vm *vm, struct output *output)
+{
+    struct list *node;
+    while ((node = list_pop_front(&output->timers)) != NULL) {
+        struct send_timer *timer = list_entry(node, struct send_timer, held);
+        if (timer_start(vm->thread, &timer->timer, timer->due_ns))
+            delete (vm->thread, timer); /* out of memory: the message is dropped */
+    }
+}
+
+void timers_forget(struct vm *vm, struct output *output)
+{
+    while (!list_empty(&output->timers))
+        delete (vm->thread, list_entry(output->timers.next, struct send_timer, held));
+}
+
+/* True if the destination is the pid of a local process that has ended. */
+static bool is_void(const struct send_timer *timer, struct rt *rt)
+{
+    return timer->to.name_len == 0 && is_here(timer, rt) && !table_find(&rt->table, timer->msg->to);
+}
+
+/* Frees the timers of ended processes whenever the size of all timers may have doubled. An exit cannot free
+ * them itself, because they may belong to any worker. */
+static void sweep(struct vm *vm, const struct send_timer *added)
+{
+    uint32_t it = 0;
+    uint64_t num;
+    void *value;
+    vm->timer_credit -= (int64_t)(sizeof *added + added->msg->len);
+    if (vm->timer_credit > 0)
+        return;
+    vm->timer_credit = SWEEP_BYTES;
+    while (map_next(&vm->timers, &it, &num, &value)) {
+        struct send_timer *timer = value;
+        if (is_void(timer, vm->shared->rt))
+            delete (vm->thread, timer);
+        else
+            vm->timer_credit += (int64_t)(sizeof *timer + timer->msg->len);
+    }
+}
+
+/* Starts the timer, or holds it back until the state change is saved. Pushes the timer's ref. */
+static int begin(lua_State *L, struct send_timer *timer, uint64_t delay, bool holds_outgoing)
+{
+    struct vm *vm = vm_state(L);
+    struct rt *rt = vm->shared->rt;
+    sweep(vm, timer);
+    timer->owner = &vm->timers;
+    timer->num = rt_next_ref(rt);
+    timer_init(&timer->timer, fire);
+    list_init(&timer->held);
+    timer->due_ns = delay == TIME_FOREVER ? TIME_FOREVER : env_now_ns(rt->env) + delay;
+    if (map_put(&vm->timers, timer->num, timer) ||
+        (!holds_outgoing && timer_start(vm->thread, &timer->timer, timer->due_ns))) {
+        delete (vm->thread, timer);
+        return vm_raise(L, ERR_NOMEM, "out of memory");
+    }
+    if ((vm->current->role & ROLE_GUARDED) && pid_eq(timer->msg->to, vm->current->pid)) {
+        timer->counts = &vm->own_timer_counts;
+        timer->count_key = table_key(vm->current->pid);
+        change_count(timer, 1);
+    }
+    if (holds_outgoing) {
+        list_push_back(&vm->running->output.timers, &timer->held);
+        vm->running->must_flush = !vm->running->retains;
+    }
+    vm_push_ref(L, (struct ref){vm->current->pid, timer->num});
+    return 1;
+}
+
+static int send_after(lua_State *L)
+{
+    const struct co *co = vm_state(L)->running;
+    struct named_dest n = {0};
+    (void)vm_self(L);
+    vm_check_count(L, "send_after(ms, dest, msg)", 3);
+    vm_check_effect(L, vm_state(L), "dozor.send_after");
+    uint64_t delay = vm_check_delay(L, 1, "ms");
+    struct msg *m = message_for(L, 2, &n);
+    return begin(L, make(L, m, n), delay, co && co->holds_outgoing);
+}
+
+/* check_delay(argument, ms): raises like send_after for an invalid delay */
+static int check_delay(lua_State *L)
+{
+    (void)vm_check_delay(L, 2, luaL_checkstring(L, 1));
+    return 0;
+}
+
+/* cancel_timer(timer) -> true if the timer had not fired yet, and had not ended with its destination */
+static int cancel_timer(lua_State *L)
+{
+    struct vm *vm = vm_state(L);
+    struct ref ref;
+    if (!vm_to_ref(L, 1, &ref))
+        return vm_raise_argument(L, "timer", "a timer returned by send_after", 1);
+    struct send_timer *timer = map_get(&vm->timers, ref.num);
+    lua_pushboolean(L, timer && !is_void(timer, vm->shared->rt));
+    if (timer)
+        delete (vm->thread, timer);
+    return 1;
+}
+
+/* has_own_timer() -> true if this guarded process has a timer to its own pid that has yet to fire */
+static int has_own_timer(lua_State *L)
+{
+    lua_pushboolean(L, map_get(&vm_state(L)->own_timer_counts, table_key(vm_self(L)->pid)) != NULL);
+    return 1;
+}
+
+static int now(lua_State *L)
+{
+    lua_pushnumber(L, (lua_Number)env_now_ms(vm_rt(L)->env));
+    return 1;
+}
+
+/* wall_ms() -> milliseconds since 1970 */
+static int wall_ms(lua_State *L)
+{
+    lua_pushnumber(L, (lua_Number)rt_wall_ms(vm_rt(L)));
+    return 1;
+}
+
+/* set_wall_offset(ms): see rt_set_wall_offset */
+static int set_wall_offset(lua_State *L)
+{
+    rt_set_wall_offset(vm_rt(L), (int64_t)luaL_checknumber(L, 1));
+    return 0;
+}
+
+/* local_wall_ms() -> the time of the system's clock, without that offset */
+static int local_wall_ms(lua_State *L)
+{
+    lua_pushnumber(L, (lua_Number)env_wall_ms(vm_rt(L)->env));
+    return 1;
+}
+
+/* --- casts to owners --- */
+
+/* allow_sleep(is_allowed): sets whether the memory limit may send OWNER_SLEEP to the running process. */
+static int allow_sleep(lua_State *L)
+{
+    vm_self(L)->may_sleep = lua_toboolean(L, 1);
+    return 0;
+}
+
+/* notify_owner(pid, code) */
+static int notify_owner(lua_State *L)
+{
+    (void)vm_self(L);
+    proc_send_to_owner(vm_thread(L), vm_check_pid(L, 1), (uint16_t)luaL_checkint(L, 2));
+    return 0;
+}
+
+/* Nearly every awake child has one of these, so it is much smaller than a send_timer and needs no handle. */
+struct owner_timer {
+    struct timer timer;
+    struct map *timers; /* vm.owner_timers */
+    struct pid pid;
+    uint16_t code;
+};
+
+static uint64_t owner_timer_key(struct pid pid, uint16_t code)
+{
+    return (uint64_t)pid.slot << 16 | code;
+}
+
+static void delete_owner_timer(struct thread *t, struct owner_timer *timer)
+{
+    timer_stop(t, &timer->timer);
+    map_remove(timer->timers, owner_timer_key(timer->pid, timer->code));
+    mem_free(timer);
+}
+
+static void fire_owner_timer(struct thread *t, struct timer *base)
+{
+    struct owner_timer *timer = container_of(base, struct owner_timer, timer);
+    proc_send_to_owner(t, timer->pid, timer->code);
+    delete_owner_timer(t, timer);
+}
+
+static void free_owner_timers(struct vm *vm)
+{
+    uint32_t it = 0;
+    uint64_t key;
+    void *timer;
+    while (map_next(&vm->owner_timers, &it, &key, &timer))
+        delete_owner_timer(vm->thread, timer);
+    map_fini(&vm->owner_timers);
+}
+
+/* set_owner_timer(code, delay_ms): replaces this process's timer for the code; nil only cancels it. */
+static int set_owner_timer(lua_State *L)
+{
+    struct vm *vm = vm_state(L);
+    struct pid pid = vm_self(L)->pid;
+    uint16_t code = (uint16_t)luaL_checkint(L, 1);
+    uint64_t delay = vm_check_time(L, 2, "delay_ms", TIME_FOREVER);
+    struct owner_timer *timer = map_get(&vm->owner_timers, owner_timer_key(pid, code));
+    if (timer)
+        delete_owner_timer(vm->thread, timer);
+    if (delay == TIME_FOREVER)
+        return 0;
+    timer = mem_alloc(sizeof *timer);
+    if (!timer)
+        return vm_raise(L, ERR_NOMEM, "out of memory");
+    *timer = (struct owner_timer){.timers = &vm->owner_timers, .pid = pid, .code = code};
+    timer_init(&timer->timer, fire_owner_timer);
+    if (map_put(&vm->owner_timers, owner_timer_key(pid, code), timer) ||
+        timer_start(vm->thread, &timer->timer, env_now_ns(vm->shared->rt->env) + delay)) {
+        delete_owner_timer(vm->thread, timer);
+        return vm_raise(L, ERR_NOMEM, "out of memory");
+    }
+    return 0;
+}
+
+/* --- the end of a Lua state --- */
+
+static void free_all(struct thread *t, struct map *timers)
+{
+    uint32_t it = 0;
+    uint64_t num;
+    void *timer;
+    while (map_next(timers, &it, &num, &timer))
+        delete (t, timer);
+    map_fini(timers);
+}
+
+void lib_timer_free(struct vm *vm)
+{
+    free_all(vm->thread, &vm->timers);
+    map_fini(&vm->own_timer_counts);
+    free_owner_timers(vm);
+}
+
+/* --- timers of lost workers --- */
+
+/* True if the timer's destination is a process on thread `t`, which exits when that worker is lost. */
+static bool is_for_own(const struct thread *t, const struct send_timer *timer)
+{
+    struct slot *slot = timer->to.name_len == 0 && nodes_is_self(&t->rt->nodes, timer->msg->to.node)
+                            ? table_find(&t->rt->table, timer->msg->to)
+                            : NULL;
+    return slot && atomic_load_explicit(&slot->thread, memory_order_relaxed) == t->index;
+}
+
+static void inherit(struct thread *from, struct thread *system, struct send_timer *timer, struct map *timers)
+{
+    uint64_t due = timer->timer.node.key;
+    bool wanted = heap_holds(&timer->timer.node) && !timer->counts && !is_for_own(from, timer);
+    if (!wanted || map_put(timers, timer->num, timer)) {
+        delete (from, timer);
+        return;
+    }
+    timer_stop(from, &timer->timer);
+    map_remove(timer->owner, timer->num);
+    timer->owner = timers;
+    if (timer_start(system, &timer->timer, due))
+        delete (system, timer); /* out of memory: the message is dropped */
+}
+
+void vm_inherit_timers(struct vm *lost, struct thread *system)
+{
+    uint32_t it = 0;
+    uint64_t num;
+    void *timer;
+    while (map_next(&lost->timers, &it, &num, &timer))
+        inherit(lost->thread, system, timer, &lost->shared->inherited_timers);
+    free_owner_timers(lost);
+}
+
+void vm_free_inherited_timers(struct vm_shared *shared, struct thread *system)
+{
+    free_all(system, &shared->inherited_timers);
+}
+
+const luaL_Reg lib_timer[] = {{"send_after", send_after},
+                              {"check_delay", check_delay},
+                              {"notify_owner", notify_owner},
+                              {"set_owner_timer", set_owner_timer},
+                              {"cancel_timer", cancel_timer},
+                              {"has_own_timer", has_own_timer},
+                              {"now", now},
+                              {"wall_ms", wall_ms},
+                              {"set_wall_offset", set_wall_offset},
+                              {"local_wall_ms", local_wall_ms},
+                              {"allow_sleep", allow_sleep},
+                              {NULL, NULL}};

@@ -1,0 +1,587 @@
+/* lib_wait.c - Lua functions that wait (receive, sleep, await) or that fetch the result of a wait. */
+#include "vm/process/lib_wait.h"
+
+#include "base/assert.h"
+#include "base/err.h"
+#include "proc/deadline.h"
+#include "proc/relay.h"
+#include "sched/sched.h"
+#include "vm/codec/decode.h"
+#include "vm/state/error.h"
+#include "vm/codec/function.h"
+#include "vm/codec/ident.h"
+#include "vm/state/lib.h"
+#include "vm/process/lib_trace.h"
+#include "vm/process/start_spawns.h"
+#include "vm/process/unsent.h"
+#include "vm/process/wait.h"
+
+/* --- requests --- */
+
+void vm_check_wait(lua_State *L, const char *call)
+{
+    struct vm *vm = vm_state(L);
+    if (vm->current && !(vm->current->role & ROLE_UNSAVED))
+        held_flush_before_wait(L, vm);
+    if (wait_allowed(L, vm))
+        return;
+    vm_push_error(L, ERR_CANNOTWAIT, "%s needs to wait, but %s", call,
+                  vm->current ? "cannot do so inside table.sort, string.gsub, a finaliser or a luv callback"
+                              : "was not called from a process");
+    lua_pushstring(L, call);
+    lua_setfield(L, -2, "call");
+    lua_error(L);
+}
+
+int vm_request(lua_State *L, struct msg **take, uint64_t timeout_ns)
+{
+    struct msg *m = *take;
+    m->from = vm_current(L)->pid;
+    m->ref = vm_wait_reply(L, m->to, timeout_ns);
+    int err = proc_send(vm_thread(L), take);
+    return err ? wait_not_sent(L, take, err) : wait_park(L);
+}
+
+int vm_request_spawn(lua_State *L, uint32_t thread, struct msg **take, uint64_t timeout_ns)
+{
+    struct vm *vm = vm_state(L);
+    struct pid slot = PID_NONE;
+    (*take)->from = vm->current->pid;
+    (*take)->ref = vm_wait_reply(L, PID_NONE, timeout_ns);
+    start_spawns_expect(vm->running, (*take)->ref);
+    int err = spawn_send(vm->thread, thread, take, &slot);
+    if (err)
+        return wait_not_sent(L, take, err);
+    vm->current->wait->target = slot; /* if the wait is abandoned, this cancels the start */
+    if (vm->running->stage == STAGE_PASSED_ON && vm->running->phase == PHASE_START)
+        relay_begin(vm->current);
+    function_hold(L, slot);
+    return wait_park(L);
+}
+
+/* --- results --- */
+
+/* True if result() was given the request's destination as its first argument. */
+static bool has_dest(lua_State *L)
+{
+    return lua_type(L, 1) == LUA_TSTRING || lua_type(L, 1) == LUA_TTABLE;
+}
+
+/* Raises a timeout error, which includes `dest` and `timeout_ms` if result() was given a destination. */
+static int raise_timeout(lua_State *L)
+{
+    if (!has_dest(L))
+        return vm_raise(L, ERR_TIMEOUT, "%s", err_text(ERR_TIMEOUT));
+    lua_settop(L, 2);
+    if (lua_isnil(L, 2)) {
+        lua_pushnumber(L, 5000);
+        lua_replace(L, 2);
+    }
+    lua_Number ms = lua_tonumber(L, 2);
+    vm_push_error(L, ERR_TIMEOUT, "no reply within %f ms", ms);
+    lua_pushvalue(L, 1);
+    lua_setfield(L, -2, "dest");
+    lua_pushvalue(L, 2);
+    lua_setfield(L, -2, "timeout_ms");
+    return lua_error(L);
+}
+
+static int refused(lua_State *L)
+{
+    return vm_raise(L, ERR_CANNOTWAIT,
+                    "cannot wait here: the coroutine was resumed inside table.sort, string.gsub, a finaliser "
+                    "or a callback");
+}
+
+/* The registry entry for the last error that a callee has sent with reply_error. */
+static const char last_refusal[] = "dozor.last_refusal";
+
+/* Raises the error in a failed REPLY. If `dest` is not 0, it is the stack index of the error's `dest`. */
+static int raise_reply(lua_State *L, const struct msg *m, int dest)
+{
+    luaL_checkstack(L, 8, "error");
+    decode_value(L, m->data, m->len, 0);
+    if (lua_istable(L, -1)) {
+        if (dest) {
+            lua_pushvalue(L, dest);
+            lua_setfield(L, -2, "dest");
+        }
+        error_complete(L);
+    }
+    if (m->code == REPLY_REFUSAL) {
+        lua_pushvalue(L, -1);
+        lua_setfield(L, LUA_REGISTRYINDEX, last_refusal);
+    }
+    return lua_error(L);
+}
+
+/* is_refusal(err) -> true if the error came from the callee's reply_error rather than from the core. Only the
+ * most recent such error is recognised, so call this before the next wait. */
+static int is_refusal(lua_State *L)
+{
+    lua_settop(L, 1);
+    lua_getfield(L, LUA_REGISTRYINDEX, last_refusal);
+    lua_pushboolean(L, lua_rawequal(L, 1, 2));
+    return 1;
+}
+
+/* Ends the wait and pushes its reply. co->held owns the message during decoding, which may raise an error. */
+static int take_reply(lua_State *L, struct vm *vm, struct co *co, struct proc *p)
+{
+    struct msg *m = co->wait.reply;
+    int dest = has_dest(L) ? 1 : 0;
+    co->wait.reply = NULL;
+    process_unwait(vm->thread, p);
+    if (!m)
+        return raise_timeout(L);
+    if (co->spawns)
+        start_spawns_on_reply(vm, co, m);
+    msg_free(co->held);
+    co->held = m;
+    if (m->flags & MSG_FAILED)
+        return raise_reply(L, m, dest);
+    decode_message(L, vm, m->data, m->len);
+    co->held = NULL;
+    thread_free_message(vm->thread, m);
+    return 1;
+}
+
+int wait_take_reply(lua_State *L, struct vm *vm)
+{
+    struct co *co = vm->running;
+    if (co->given) {
+        co->given = false;
+        process_unwait(vm->thread, vm->current);
+    } else {
+        ASSERT(co->wait.reply);
+        if (co->wait.reply->flags & MSG_FAILED)
+            return 0;
+        take_reply(L, vm, co, vm->current);
+    }
+    lua_pushboolean(L, true);
+    return 2;
+}
+
+/* result([dest, timeout_ms]) -> the reply to a request, or nothing after other waits. Raises if the request
+ * failed or the wait timed out. The optional arguments are included in the error. */
+int wait_result(lua_State *L)
+{
+    struct vm *vm = vm_state(L);
+    struct proc *p = vm_self(L);
+    struct co *co = vm->running;
+    if (!p->wait || !co) /* a luv callback must not consume the wait of its process */
+        return co && co->refused ? refused(L) : 0;
+    if (p->wait->kind == WAIT_REPLY)
+        return take_reply(L, vm, co, p);
+    bool late = p->wait->timed_out && p->wait->kind == WAIT_EVENT;
+    process_unwait(vm->thread, p);
+    return late ? raise_timeout(L) : 0;
+}
+
+static bool give_reply(struct vm *vm, struct co *co, struct proc *p)
+{
+    struct msg *m = p->wait->reply;
+    if (!m || (m->flags & MSG_FAILED) || !decode_fixed(co->L, vm, m->data, m->len))
+        return false;
+    p->wait->reply = NULL;
+    process_unwait(vm->thread, p);
+    thread_free_message(vm->thread, m);
+    return true;
+}
+
+/* A handler keeps the trace of its own message, and a signal interrupts no trace. */
+static inline void follow_trace(struct co *co, struct msg *m)
+{
+    if (co->phase == PHASE_PLAIN && m->kind <= MSG_INFO)
+        trace_adopt(co, m);
+}
+
+static bool give_message(struct vm *vm, struct co *co, struct proc *p)
+{
+    struct msg *m = mailbox_peek(&p->mail);
+    if (!m || m->kind != MSG_SEND || !decode_fixed(co->L, vm, m->data, m->len))
+        return false;
+    process_unwait(vm->thread, p);
+    follow_trace(co, m);
+    thread_free_message(vm->thread, process_take(p));
+    return true;
+}
+
+int wait_give(struct vm *vm, struct co *co, struct proc *p)
+{
+    enum resume_with resume_with = co->resume_with;
+    co->resume_with = RESUME_WITH_NOTHING;
+    if (resume_with == RESUME_WITH_VALUES)
+        return lua_gettop(co->L);
+    if (!p->wait || !(resume_with == RESUME_WITH_REPLY ? give_reply(vm, co, p) : give_message(vm, co, p)))
+        return 0;
+    stack_push(co->L, tvalue_of_boolean(true));
+    return 2;
+}
+
+/* result_sender() -> the pid of the process that replied, or nil if the reply was nil */
+static int result_sender(lua_State *L)
+{
+    const struct proc *p = vm_self(L);
+    const struct msg *m = p->wait ? p->wait->reply : NULL;
+    struct pid from = m ? m->from : PID_NONE;
+    wait_result(L);
+    if (lua_isnil(L, -1))
+        return 1;
+    vm_push_pid(L, from);
+    return 1;
+}
+
+static bool is_one_way(const struct unsent *unsent)
+{
+    return unsent && (unsent->msg->kind == MSG_SEND || unsent->msg->kind == MSG_CAST);
+}
+
+/* refuse_wait(): cancels the wait when its token reaches a coroutine.resume that cannot yield. The next
+ * result() then raises cannot_wait. send and cast never call result(), so their error is returned instead. */
+static int refuse_wait(lua_State *L)
+{
+    struct vm *vm = vm_state(L);
+    struct proc *p = vm_self(L);
+    if (p->flags & PROC_EXITING)
+        return wait_interrupt(L);
+    bool handover = vm->running->self_ending;
+    if (p->wait)
+        process_unwait(vm->thread, p);
+    const struct unsent *unsent = vm->running->unsent;
+    vm->running->refused = !handover || (unsent && unsent->msg->kind == MSG_CALL);
+    bool lost = is_one_way(unsent);
+    unsent_give_up(vm, vm->running);
+    vm->running->resume_with = RESUME_WITH_NOTHING;
+    if (lost)
+        unsent_push_refused(L);
+    return lost;
+}
+
+/* --- receive --- */
+
+static void push_notice(lua_State *L, struct proc *p, const struct msg *m)
+{
+    bool down = m->kind == MSG_DOWN;
+    lua_createtable(L, 0, 4);
+    lua_pushstring(L, down ? "down" : "exit");
+    lua_setfield(L, -2, "type");
+    vm_push_pid(L, m->from);
+    lua_setfield(L, -2, "pid");
+    decode_value(L, m->data, m->len, 0);
+    lua_setfield(L, -2, "reason");
+    if (down) {
+        vm_push_ref(L, (struct ref){p->pid, m->ref});
+        lua_setfield(L, -2, "ref");
+    }
+}
+
+static void push_request(lua_State *L, const struct msg *m)
+{
+    lua_createtable(L, 0, 3);
+    lua_pushliteral(L, "call");
+    lua_setfield(L, -2, "type");
+    vm_push_ref(L, (struct ref){m->from, m->ref});
+    lua_setfield(L, -2, "from");
+    decode_value(L, m->data, m->len, 0);
+    lua_setfield(L, -2, "message");
+}
+
+/* Pushes a message that was sent to an address and returned unhandled. For a marker, `number` is 0. */
+static void push_returned(lua_State *L, const struct msg *m)
+{
+    lua_createtable(L, 0, 5);
+    lua_pushliteral(L, "returned");
+    lua_setfield(L, -2, "type");
+    vm_push_pid(L, m->from);
+    lua_setfield(L, -2, "pid");
+    lua_pushnumber(L, (lua_Number)m->ref);
+    lua_setfield(L, -2, "number");
+    lua_pushboolean(L, m->code == MSG_CAST);
+    lua_setfield(L, -2, "is_cast");
+    if (m->code == OWNER_DELIVER) {
+        decode_value(L, m->data, m->len, 0);
+        lua_setfield(L, -2, "hinted");
+        return;
+    }
+    lua_pushlstring(L, (const char *)m->data, m->len);
+    lua_setfield(L, -2, "bytes");
+}
+
+void wait_push_message(lua_State *L, struct vm *vm, struct proc *p, struct msg *m)
+{
+    if (m->kind == MSG_SEND || m->kind == MSG_CAST) {
+        decode_message(L, vm, m->data, m->len);
+        return;
+    }
+    luaL_checkstack(L, 8, "message");
+    if (m->kind == MSG_DOWN || m->kind == MSG_EXIT)
+        push_notice(L, p, m);
+    else if (m->kind == MSG_CALL)
+        push_request(L, m);
+    else if (m->flags & MSG_ADDRESSED)
+        push_returned(L, m);
+    else
+        decode_value(L, m->data, m->len, 0);
+}
+
+/* Returns the next receivable message after co->seen, and sets *prev to its predecessor in the mailbox. A
+ * plain process receives no message that arrived after a STOP. */
+static struct msg *next_receivable(struct co *co, struct proc *p, struct msg **prev)
+{
+    *prev = co->seen;
+    struct msg *m = co->seen ? msg_next(co->seen) : mailbox_peek(&p->mail);
+    if (m && process_must_heed_stop(p) && m->kind == MSG_STOP)
+        return NULL;
+    while (m && !process_receives(p, m)) {
+        *prev = m;
+        m = msg_next(m);
+    }
+    return m;
+}
+
+static void take_out(struct co *co, struct proc *p, struct msg *prev, struct msg *m)
+{
+    mailbox_take(&p->mail, prev, m);
+    process_taken(p, m);
+    follow_trace(co, m);
+    co->seen = NULL;
+}
+
+/* Pushes the value of a received message. A call stays pending, and other messages are freed. Returns false
+ * and pushes nothing if the message is not for Lua code. */
+static bool deliver(lua_State *L, struct vm *vm, struct co *co, struct proc *p, struct msg *m)
+{
+    if (m->kind == MSG_CALL && m->code) {
+        process_refuse_request_id(vm->thread, p, m);
+        return false;
+    }
+    if (m->kind == MSG_CALL) {
+        if (deadline_shed(vm->thread, p, m))
+            return false;
+        calls_add(&p->calls, m);
+        wait_push_message(L, vm, p, m);
+        return true;
+    }
+    msg_free(co->held);
+    co->held = m;
+    if (m->kind == MSG_NOTICE || m->kind == MSG_CHILD_EXIT)
+        return false;
+    wait_push_message(L, vm, p, m);
+    co->held = NULL;
+    thread_free_message(vm->thread, m);
+    return true;
+}
+
+/* Receives the oldest message and pushes it, followed by true. Pushes nil and false if there is none. */
+static int take_next(lua_State *L, struct vm *vm, struct co *co, struct proc *p)
+{
+    struct msg *prev;
+    struct msg *m;
+    bool found = false;
+    co->seen = NULL;
+    while (!found && (m = next_receivable(co, p, &prev)) != NULL) {
+        take_out(co, p, prev, m);
+        found = deliver(L, vm, co, p, m);
+    }
+    if (!found)
+        lua_pushnil(L);
+    lua_pushboolean(L, found);
+    return 2;
+}
+
+/* take() -> the oldest message, true; or nil, false. */
+static int take(lua_State *L)
+{
+    struct vm *vm = vm_state(L);
+    vm_check_wait(L, "receive");
+    return take_next(L, vm, vm->running, vm->current);
+}
+
+/* Identifies a message that a selective receive has examined. The address alone is not enough, because a
+ * later message may reuse the same memory. */
+struct looked {
+    const struct msg *at;
+    lua_Number number;
+};
+
+/* Pushes the message's address and number (struct looked). Assigns a number if the message has none. */
+static void push_looked(lua_State *L, struct thread *t, struct msg *m)
+{
+    bool may_get_one =
+        m->kind == MSG_SEND || m->kind == MSG_CAST || m->kind == MSG_INFO || m->kind == MSG_EXIT;
+    if (may_get_one && m->ref == 0)
+        m->ref = thread_next_ref(t);
+    lua_pushlightuserdata(L, m);
+    lua_pushnumber(L, (lua_Number)m->ref);
+}
+
+static struct looked looked_at(lua_State *L, int idx)
+{
+    return (struct looked){lua_touserdata(L, idx), lua_tonumber(L, idx + 1)};
+}
+
+static bool is_same_message(const struct msg *m, const struct looked *last)
+{
+    return m == last->at && (!m || (lua_Number)m->ref == last->number);
+}
+
+/* Restores co->seen to the message `last`, because a nested receive in a `match` function may have moved it.
+ * If that message has been removed, the scan restarts at the oldest message. */
+static void restore_position(struct co *co, const struct proc *p, const struct looked *last)
+{
+    if (is_same_message(co->seen, last))
+        return;
+    co->seen = last->at ? mailbox_peek(&p->mail) : NULL;
+    while (co->seen && !is_same_message(co->seen, last))
+        co->seen = msg_next(co->seen);
+}
+
+/* look([last, number]) -> true, the next message after `last`, and that message's address and number; or
+ * false if there is no such message. The message stays in the mailbox until take_seen removes it. */
+static int look(lua_State *L)
+{
+    struct vm *vm = vm_state(L);
+    struct proc *p = vm_self(L);
+    struct co *co = vm->running;
+    struct msg *prev;
+    vm_check_wait(L, "receive");
+    lua_settop(L, 2);
+    struct looked last = looked_at(L, 1);
+    restore_position(co, p, &last);
+    struct msg *m = next_receivable(co, p, &prev);
+    if (!m) {
+        lua_pushboolean(L, false);
+        return 1;
+    }
+    co->seen = m;
+    lua_pushboolean(L, true);
+    wait_push_message(L, vm, p, m);
+    push_looked(L, vm->thread, m);
+    return 4;
+}
+
+/* take_seen(last, number) -> true, or false if the message is no longer in the mailbox. Removes a message
+ * that look() returned. If the message is a call, the call becomes pending. */
+static int take_seen(lua_State *L)
+{
+    struct proc *p = vm_self(L);
+    struct co *co = vm_state(L)->running;
+    struct looked last = looked_at(L, 1);
+    struct msg *prev = NULL;
+    struct msg *m = mailbox_peek(&p->mail);
+    while (m && !is_same_message(m, &last)) {
+        prev = m;
+        m = msg_next(m);
+    }
+    lua_pushboolean(L, m != NULL);
+    if (!m)
+        return 1;
+    take_out(co, p, prev, m);
+    if (m->kind == MSG_CALL)
+        calls_add(&p->calls, m);
+    else
+        msg_free(m);
+    return 1;
+}
+
+/* wait_message(timeout_ms), then received(). Suspends the process until a receivable message arrives. */
+static int wait_message(lua_State *L)
+{
+    vm_check_wait(L, "receive");
+    uint64_t timeout = vm_check_time(L, 1, "timeout_ms", TIME_FOREVER);
+    wait_begin(vm_state(L), WAIT_MESSAGE, 0, PID_NONE, timeout);
+    return wait_park(L);
+}
+
+/* receive(timeout_ms) -> the oldest message and true; or nil and false if there is none and the timeout is 0.
+ * After a wait it may return nothing, and the caller must then use received() and take(). */
+static int receive(lua_State *L)
+{
+    struct vm *vm = vm_state(L);
+    if (!wait_allowed(L, vm)) {
+        if (wait_needs_commit(L, vm))
+            return wait_not_begun(L);
+        vm_check_wait(L, "receive");
+    }
+    struct proc *p = vm->current;
+    bool for_ever = stack_string(L, 1) == vm->infinity;
+    uint64_t timeout = for_ever ? TIME_FOREVER : vm_check_time(L, 1, "timeout_ms", TIME_FOREVER);
+    if (mailbox_peek(&p->mail)) {
+        take_next(L, vm, vm->running, p);
+        if (lua_toboolean(L, -1))
+            return 2;
+    }
+    if (timeout == 0 && !process_must_heed_stop(p))
+        return wait_not_begun(L);
+    wait_begin(vm, WAIT_MESSAGE, 0, PID_NONE, timeout)->resume_with = RESUME_WITH_MESSAGE;
+    return wait_park(L);
+}
+
+/* received() -> true if a message has arrived, or false if the wait timed out */
+static int received(lua_State *L)
+{
+    struct vm *vm = vm_state(L);
+    struct proc *p = vm_self(L);
+    if (!p->wait || !vm->running)
+        return vm->running && vm->running->refused ? refused(L) : 0;
+    lua_pushboolean(L, !p->wait->timed_out);
+    process_unwait(vm->thread, p);
+    return 1;
+}
+
+/* --- time and events --- */
+
+static int sleep_(lua_State *L)
+{
+    vm_check_wait(L, "sleep");
+    uint64_t time = vm_check_delay(L, 1, "ms");
+    wait_begin(vm_state(L), WAIT_TIME, 0, PID_NONE, time);
+    return wait_park(L);
+}
+
+void vm_wake(struct vm *vm, struct pid pid, uint64_t token)
+{
+    struct proc *p = vm_process(vm, pid);
+    const struct co *co = p && p->wait && p->wait->kind == WAIT_EVENT ? p->kind_data : NULL;
+    if (co && co->token == token && !co->self_ending)
+        process_wake(vm->thread, p);
+}
+
+/* await_token() -> a number, unique within this worker, that identifies one wait */
+static int await_token(lua_State *L)
+{
+    vm_check_wait(L, "await");
+    lua_pushnumber(L, (lua_Number)++vm_state(L)->next_token);
+    return 1;
+}
+
+static int await_park(lua_State *L)
+{
+    vm_check_wait(L, "await");
+    uint64_t timeout = vm_check_time(L, 2, "timeout_ms", TIME_FOREVER);
+    wait_begin(vm_state(L), WAIT_EVENT, 0, PID_NONE, timeout)->token = (uint64_t)lua_tonumber(L, 1);
+    return wait_park(L);
+}
+
+static int await_wake(lua_State *L)
+{
+    struct pid pid;
+    if (vm_to_pid(L, 1, &pid))
+        vm_wake(vm_state(L), pid, (uint64_t)lua_tonumber(L, 2));
+    return 0;
+}
+
+const luaL_Reg lib_wait[] = {
+    {"result", wait_result},          {"is_refusal", is_refusal},
+    {"refuse_wait", refuse_wait},     {"take", take},
+    {"result_sender", result_sender}, {"look", look},
+    {"take_seen", take_seen},         {"wait_message", wait_message},
+    {"received", received},           {"sleep", sleep_},
+    {"await_token", await_token},     {"await_park", await_park},
+    {"await_wake", await_wake},       {NULL, NULL},
+};
+
+INSIDE_FUNCTION(receive)
+
+const luaL_Reg lib_wait_inside[] = {{"receive", inside_receive}, {NULL, NULL}};

@@ -1,0 +1,726 @@
+/* turn.c - a coroutine handles one message after another, and moves from one ready process to the next. The
+ * coroutine yields when no process is ready, or when `run` must deal with the next process. It also yields
+ * when its process waits, and then stays assigned to that process. */
+#include "vm/process/turn.h"
+
+#include <string.h>
+
+#include "base/assert.h"
+#include "base/err.h"
+#include "proc/deadline.h"
+#include "proc/handover.h"
+#include "proc/lease.h"
+#include "sched/sched.h"
+#include "vm/hooks/activity.h"
+#include "vm/process/coroutine.h"
+#include "vm/codec/decode.h"
+#include "vm/codec/encode.h"
+#include "vm/process/exit.h"
+#include "vm/state/error.h"
+#include "vm/codec/ident.h"
+#include "vm/hooks/interrupt.h"
+#include "vm/process/lib_trace.h"
+#include "vm/process/lib_wait.h"
+#include "vm/hooks/memory.h"
+#include "vm/hooks/report.h"
+#include "vm/process/start.h"
+#include "vm/codec/table_copy.h"
+#include "vm/process/unsent.h"
+#include "vm/process/wait.h"
+
+/* --- the state of a process --- */
+
+static void push_state(lua_State *L, const struct vm *vm, const struct proc *p)
+{
+    ASSERT(p->kind_index);
+    tvalue state = pages_get(vm->registry, &vm->states, p->kind_index);
+    if (state != TVALUE_NIL)
+        stack_push(L, state);
+    else
+        pages_push(L, &vm->states, p->kind_index);
+}
+
+/* Stores the value at idx as the process's new state, unless the value is nil or absent. Replacing a table
+ * with a non-table is logged, because it is usually a mistake: `return text:gsub(...)` also returns a
+ * count. */
+static void store_state(lua_State *L, struct vm *vm, struct co *co, int idx)
+{
+    struct proc *p = co->proc;
+    if (stack_get(L, idx) == TVALUE_NIL)
+        return;
+    if (!lua_istable(L, idx)) {
+        push_state(L, vm, p);
+        bool lost = lua_istable(L, -1);
+        lua_pop(L, 1);
+        if (lost)
+            report_lost_state(vm, co, luaL_typename(L, idx));
+    }
+    lua_pushvalue(L, idx);
+    pages_set(L, &vm->states, p->kind_index);
+}
+
+/* --- after a handler returns --- */
+
+/* Sends these bytes as the reply to the current call. The call's message is reused if it is large enough. */
+static void reply_bytes(lua_State *L, struct vm *vm, struct co *co, const uint8_t *data, size_t len)
+{
+    struct proc *p = co->proc;
+    struct msg *m = calls_remove(&p->calls, co->from, co->ref);
+    if (!m)
+        return; /* the caller has stopped waiting, or the reply was already sent */
+    size_t room = m->flags & MSG_SMALL ? MSG_SMALL_ROOM : m->len;
+    if (m->blob || len > room) {
+        struct msg *reply = msg_new_copy(MSG_REPLY, data, len);
+        if (!reply) {
+            proc_send_error(vm->thread, p->pid, m->from, m->ref, ERR_NOMEM, NULL);
+            msg_free(m);
+            vm_raise(L, ERR_NOMEM, "out of memory");
+            return;
+        }
+        reply->from = m->from;
+        reply->ref = m->ref;
+        msg_free(m);
+        m = reply;
+    } else {
+        memcpy(m->bytes, data, len);
+        m->data = m->bytes;
+        m->len = (uint32_t)len;
+        m->kind = MSG_REPLY;
+        m->flags &= MSG_SMALL;
+        m->code = 0;
+    }
+    m->to = m->from;
+    m->from = p->pid;
+    (void)unsent_reply(vm, co, m);
+}
+
+static void reply(lua_State *L, struct vm *vm, struct co *co, int idx)
+{
+    uint8_t scalar[ENCODE_SCALAR];
+    size_t len = encode_scalar(L, idx, scalar);
+    if (len) {
+        reply_bytes(L, vm, co, scalar, len);
+        return;
+    }
+    struct buf *b = encode_scratch(vm);
+    encode_value(L, idx, "reply", 0, b);
+    reply_bytes(L, vm, co, b->data, b->len);
+}
+
+static void refuse_call(struct vm *vm, struct proc *p, struct pid from, uint64_t ref)
+{
+    struct msg *m = calls_remove(&p->calls, from, ref);
+    if (m)
+        proc_send_error(vm->thread, p->pid, m->from, m->ref, ERR_UNHANDLED, NULL);
+    msg_free(m);
+}
+
+/* A string longer than COPY_STRING is left to the codec, which enforces the size limit. */
+bool turn_share(lua_State *L, int idx)
+{
+    switch (lua_type(L, idx)) {
+    case LUA_TTABLE:
+        return table_copy(L, idx);
+    case LUA_TSTRING:
+        if (lua_objlen(L, idx) > COPY_STRING)
+            return false;
+        break;
+    case LUA_TNIL:
+    case LUA_TBOOLEAN:
+    case LUA_TNUMBER:
+        break;
+    default:
+        return false;
+    }
+    lua_pushvalue(L, idx);
+    return true;
+}
+
+/* If this turn is nested in the caller's turn, moves the reply directly to the caller's stack. Returns false
+ * if the turn is not nested, the caller is no longer waiting, or the value must be encoded. */
+static bool reply_to_caller(lua_State *L, struct vm *vm, struct co *co)
+{
+    struct co *caller = vm->caller;
+    if (!caller || caller->wait.ref != co->ref || !process_awaits(caller->proc, co->ref) || !turn_share(L, 1))
+        return false;
+    thread_free_message(vm->thread, calls_remove(&co->proc->calls, co->from, co->ref));
+    lua_xmove(L, caller->L, 1);
+    caller->given = true;
+    process_mark_replied(caller->proc);
+    return true;
+}
+
+static void call_returned(lua_State *L, struct vm *vm, struct co *co)
+{
+    if (lua_gettop(L) == 0) {
+        refuse_call(vm, co->proc, co->from, co->ref);
+        return;
+    }
+    if (!reply_to_caller(L, vm, co) && lua_touserdata(L, 1) != vm_noreply())
+        reply(L, vm, co, 1);
+    store_state(L, vm, co, 2);
+}
+
+static void end_normally(struct vm *vm, struct co *co)
+{
+    struct proc *p = co->proc;
+    co->proc = NULL;
+    p->kind_data = NULL;
+    vm->current = NULL;
+    process_begin_exit(vm->thread, p, vm->shared->rt->reasons[REASON_NORMAL], 0);
+    process_finish(vm->thread, p);
+}
+
+static void returned(lua_State *L, struct vm *vm, struct co *co)
+{
+    /* A wait is left over if it began in a coroutine that a C library resumed, since the library does not
+     * pass the wait token on. */
+    if (co->proc->wait)
+        process_unwait(vm->thread, co->proc);
+    switch (co->phase) {
+    case PHASE_CALL:
+        call_returned(L, vm, co);
+        break;
+    case PHASE_CAST:
+    case PHASE_INFO:
+        store_state(L, vm, co, 1);
+        break;
+    case PHASE_INIT:
+        start_init_returned(L, vm, co);
+        break;
+    case PHASE_START:
+        start_function_returned(L, vm, co);
+        end_normally(vm, co);
+        break;
+    case PHASE_PLAIN:
+    case PHASE_TERMINATE:
+        end_normally(vm, co);
+        break;
+    default:
+        ASSERT(!"a process cannot return in this phase");
+    }
+    struct msg *msg = co->msg;
+    co->msg = NULL;
+    co->phase = PHASE_NONE;
+    co->sent = 0;
+    thread_free_message(vm->thread, msg);
+}
+
+/* --- the next turn --- */
+
+static inline void push_function(lua_State *L, const struct vm *vm, int reference)
+{
+    tvalue v = stack_reference(vm->registry, reference);
+    if (v != TVALUE_NIL)
+        stack_push(L, v);
+    else
+        lua_rawgeti(L, LUA_REGISTRYINDEX, reference);
+}
+
+/* handle_owner receives (code, state) for a cast, and (message, state, from) for a call. */
+static int push_for_owner(lua_State *L, struct vm *vm, struct co *co, const struct msg *m, int handler)
+{
+    if (m->code == OWNER_DELIVER)
+        co->proc->has_hint = false;
+    push_function(L, vm, handler);
+    if (m->kind == MSG_CALL)
+        decode_message(L, vm, m->data, m->len);
+    else
+        lua_pushinteger(L, m->code);
+    push_state(L, vm, co->proc);
+    if (m->kind != MSG_CALL)
+        return 3;
+    vm_push_ref(L, (struct ref){m->from, m->ref});
+    return 4;
+}
+
+static int push_call(lua_State *L, struct vm *vm, struct co *co, struct msg *m, const struct handlers *h)
+{
+    struct proc *p = co->proc;
+    struct ref from = {m->from, m->ref};
+    if (deadline_shed(vm->thread, p, m))
+        return 0;
+    if (!process_may_take_call(p)) {
+        process_refuse_call(vm->thread, p, m);
+        return 0;
+    }
+    if (m->code && h->handle_owner == LUA_NOREF) {
+        process_refuse_request_id(vm->thread, p, m);
+        return 0;
+    }
+    calls_add(&p->calls, m);
+    if (h->handle_call == LUA_NOREF && !m->code) {
+        refuse_call(vm, p, m->from, m->ref);
+        return 0;
+    }
+    co->phase = PHASE_CALL;
+    co->from = m->from;
+    co->ref = m->ref;
+    if (m->code)
+        return push_for_owner(L, vm, co, m, h->handle_owner);
+    push_function(L, vm, h->handle_call);
+    decode_message(L, vm, m->data, m->len);
+    push_state(L, vm, p);
+    if (!h->takes_from)
+        return 3;
+    vm_push_ref(L, from);
+    return 4;
+}
+
+static int push_one_way(lua_State *L, struct vm *vm, struct co *co, struct msg *m, int handler,
+                        enum phase phase)
+{
+    if (handler == LUA_NOREF) {
+        report_dropped(vm, co->proc, m);
+        msg_free(m);
+        return 0;
+    }
+    co->phase = (uint8_t)phase;
+    co->msg = m;
+    if (phase == PHASE_CAST && m->code)
+        return push_for_owner(L, vm, co, m, handler);
+    push_function(L, vm, handler);
+    if (phase == PHASE_CAST)
+        decode_message(L, vm, m->data, m->len);
+    else
+        wait_push_message(L, vm, co->proc, m);
+    push_state(L, vm, co->proc);
+    return 3;
+}
+
+/* Pushes the message's handler and arguments, and returns their count, or 0 if no handler is to run. */
+static int push_turn(lua_State *L, struct vm *vm, struct co *co, struct msg *m)
+{
+    struct proc *p = co->proc;
+    const struct handlers *h = p->kind_state;
+    switch (m->kind) {
+    case MSG_CALL:
+        return push_call(L, vm, co, m, h);
+    case MSG_CAST:
+        return push_one_way(L, vm, co, m, m->code ? h->handle_owner : h->handle_cast, PHASE_CAST);
+    case MSG_SEND:
+    case MSG_INFO:
+    case MSG_DOWN:
+    case MSG_EXIT:
+        return push_one_way(L, vm, co, m, h->handle_info, PHASE_INFO);
+    case MSG_STOP:
+        process_stop(vm->thread, p, m);
+        return 0;
+    default:
+        msg_free(m);
+        return 0;
+    }
+}
+
+static inline void begin_turn(struct vm *vm, struct co *co, struct msg *m)
+{
+    trace_adopt(co, m);
+    co->turns_left--;
+    co->began_ns = vm->thread->now_ns;
+    /* The watchdog times each message separately, even if the coroutine does not yield between messages. */
+    sched_turn_begin(worker_of_thread(vm->thread), co->proc);
+    memory_note_turn(&vm->memory, co->proc);
+}
+
+static void detach(struct co *co)
+{
+    co->proc->kind_data = NULL;
+    co->proc = NULL;
+}
+
+/* Ends the turn of a process whose lease is not valid. A stop request takes effect even without a lease. */
+static void pause_for_lease(struct vm *vm, struct proc *p)
+{
+    if (p->flags & PROC_STOP_MAILED)
+        process_heed_stop(vm->thread, p);
+    if (p->flags & PROC_EXITING)
+        process_end_turn(vm->thread, p);
+    else
+        lease_pause(vm->thread, p);
+}
+
+/* Pushes the handler and arguments for the next turn of the coroutine's process. If the process has no
+ * further turn, detaches it from the coroutine and returns 0. */
+static int next_of_process(lua_State *L, struct vm *vm, struct co *co)
+{
+    struct proc *p = co->proc;
+    for (;;) {
+        if (p->flags & PROC_EXITING) {
+            detach(co);
+            vm->pending = p;
+            return 0;
+        }
+        bool is_new = !(p->flags & PROC_STARTED);
+        if ((p->role & ROLE_LEAVING) && !is_new)
+            handover_sift(vm->thread, p);
+        bool goes_on = is_new || (co->turns_left && mailbox_peek(&p->mail) &&
+                                  !sched_must_pause(worker_of_thread(vm->thread), co->turns_left));
+        if (goes_on && !lease_allows(vm->thread->rt, p)) {
+            detach(co);
+            pause_for_lease(vm, p);
+            return 0;
+        }
+        if (is_new)
+            return start_first(L, vm, co);
+        struct msg *m = goes_on ? process_take(p) : NULL;
+        if (!m) {
+            detach(co);
+            process_end_turn(vm->thread, p);
+            return 0;
+        }
+        begin_turn(vm, co, m);
+        int n = push_turn(L, vm, co, m);
+        if (n)
+            return n;
+    }
+}
+
+/* Assigns the next ready process to this coroutine. Returns false if the coroutine must yield instead. */
+static bool take_next_process(struct vm *vm, struct co *co)
+{
+    struct worker *w = worker_of_thread(vm->thread);
+    if (vm->pending || vm->nested || !co_is_reusable(vm, co) || sched_should_yield(w))
+        return false;
+    struct proc *p = sched_next_of(w, &vm_kind);
+    if (!p)
+        return false;
+    if (p->kind_data || (p->flags & PROC_EXITING)) {
+        vm->pending = p;
+        return false;
+    }
+    co->proc = p;
+    co->turns_left = SLICE_TURNS;
+    p->kind_data = co;
+    memory_note_turn(&vm->memory, NULL);
+    vm->current = p;
+    return true;
+}
+
+static int push_terminate(lua_State *L, struct vm *vm, struct co *co)
+{
+    const struct handlers *h = co->proc->kind_state;
+    co->phase = PHASE_TERMINATE;
+    co->began_ns = vm->thread->now_ns;
+    lua_rawgeti(L, LUA_REGISTRYINDEX, h->terminate);
+    decode_value(L, co->proc->exit->data, co->proc->exit->len, 0);
+    push_state(L, vm, co->proc);
+    return 3;
+}
+
+int turn_next(lua_State *L)
+{
+    struct vm *vm = vm_state(L);
+    struct co *co = vm->running;
+    if (!co || co->L != L)
+        return luaL_error(L, "this function is internal to dozor and cannot be called directly");
+    INSIDE(&worker_of_thread(vm->thread)->section);
+    if (co->phase == PHASE_END)
+        return push_terminate(L, vm, co);
+    if (co->phase != PHASE_NONE)
+        returned(L, vm, co);
+    if (co->unsent) { /* the reply is waiting for a full link and must be sent before the next turn */
+        unsent_wait(vm);
+        return lua_yield(L, 0);
+    }
+    for (;;) {
+        int n = co->proc ? next_of_process(L, vm, co) : 0;
+        if (n)
+            return n;
+        if (!take_next_process(vm, co)) {
+            vm->current = NULL;
+            return lua_yield(L, 0);
+        }
+    }
+}
+
+/* Returns the handler for this kind of message, or LUA_NOREF if there is no handler or the handler needs more
+ * arguments than the message and the state. */
+static int plain_handler(const struct handlers *h, uint8_t kind)
+{
+    if (kind == MSG_CALL)
+        return h->takes_from ? LUA_NOREF : h->handle_call;
+    switch (kind) {
+    case MSG_CAST:
+        return h->handle_cast;
+    case MSG_SEND:
+        return h->handle_info;
+    default:
+        return LUA_NOREF;
+    }
+}
+
+/* Begins a turn whose handler and message are on the coroutine's stack, and pushes the state. Returns the
+ * number of values. */
+static inline int begin_given(struct vm *vm, struct co *co, struct proc *p, struct msg *m)
+{
+    push_state(co->L, vm, p);
+    begin_turn(vm, co, m);
+    if (m->kind == MSG_CALL) {
+        calls_add(&p->calls, m);
+        co->phase = PHASE_CALL;
+        co->from = m->from;
+        co->ref = m->ref;
+    } else {
+        co->phase = m->kind == MSG_CAST ? PHASE_CAST : PHASE_INFO;
+        co->msg = m;
+    }
+    return 3;
+}
+
+/* False if the process's next turn must begin in next_of_process. */
+static inline bool takes_any_message(const struct rt *rt, const struct proc *p)
+{
+    return !p->role || (!(p->role & ROLE_LEAVING) && lease_allows(rt, p));
+}
+
+/* Pushes the handler for the next message, and its arguments, before the coroutine is resumed. This avoids a
+ * call to turn_next. No error may be raised here, so this works only for messages that decode without
+ * allocating. Returns the number of values pushed, or 0. */
+static int give_turn(struct vm *vm, struct co *co, struct proc *p)
+{
+    struct msg *m = mailbox_peek(&p->mail);
+    bool ready = m && (p->flags & PROC_STARTED) && p->kind_state && process_may_take_call(p) && !m->code &&
+                 !m->expires_ms && takes_any_message(vm->thread->rt, p);
+    int handler = ready ? plain_handler(p->kind_state, m->kind) : LUA_NOREF;
+    if (handler == LUA_NOREF)
+        return 0;
+    push_function(co->L, vm, handler);
+    if (!decode_fixed(co->L, vm, m->data, m->len)) {
+        lua_pop(co->L, 1);
+        return 0;
+    }
+    return begin_given(vm, co, p, process_take(p));
+}
+
+/* --- running processes --- */
+
+/* Called when a coroutine has yielded and is still assigned to its process. If the process made a direct
+ * call, begin_nested has already ended its turn. */
+static void parked(struct vm *vm, struct co *co)
+{
+    struct proc *p = co->proc;
+    if (co->phase == PHASE_TERMINATE && !p->wait) { /* `terminate` called dozor.exit */
+        co_drop(vm, co);
+        process_finish(vm->thread, p);
+        return;
+    }
+    ASSERT(p->wait || co->ended);
+    if (p->state == PROC_RUNNING)
+        process_end_turn(vm->thread, p);
+}
+
+static inline void set_running(struct vm *vm, struct co *co)
+{
+    vm->running = co;
+    vm->current = co->proc;
+    if (co->proc->is_in_reserve)
+        interrupt_arm(vm);
+}
+
+static void resume(struct vm *vm, struct co *co, int values)
+{
+    set_running(vm, co);
+    int status = gate_resume(vm, co->L, values);
+    if (status == LUA_YIELD && co->proc && !co->proc->wait && !co->ended && !yield_wait(vm, co))
+        status = LUA_ERRRUN;
+    memory_note_turn(&vm->memory, vm->current);
+    vm->running = NULL;
+    vm->current = NULL;
+    if (vm->interrupt.hooked)
+        interrupt_disarm(vm);
+    /* relaxed: other threads read this value only for statistics. */
+    atomic_store_explicit(&vm->thread->lua_bytes, vm->memory.used, memory_order_relaxed);
+    ASSERT(status != 0);
+    if (status != LUA_YIELD) {
+        if (vm->caller && co->phase == PHASE_CALL)
+            report_keep_request(vm->L, vm, co->proc, co->from, co->ref);
+        vm_exit_crash(vm, co);
+        return;
+    }
+    if (co->proc)
+        parked(vm, co);
+    else
+        co_put(vm, co);
+}
+
+static void out_of_memory(struct vm *vm, struct proc *p)
+{
+    process_begin_exit(vm->thread, p, vm->shared->rt->reasons[REASON_OUT_OF_MEMORY], PROC_NO_TERMINATE);
+    process_finish(vm->thread, p);
+}
+
+static void turn(struct vm *vm, struct proc *p)
+{
+    struct co *co = p->kind_data;
+    bool idle = false; /* the coroutine comes from the pool and is ready for a handler */
+    bool terminating = (p->flags & PROC_TERMINATING) && !(p->flags & PROC_NO_TERMINATE);
+    if ((p->flags & PROC_EXITING) && !terminating) {
+        co = vm_exit_begin(vm, p);
+        if (!co)
+            return;
+    } else if (!co) {
+        co = co_get(vm, p);
+        if (!co) {
+            out_of_memory(vm, p);
+            return;
+        }
+        idle = true;
+    } else if (!lease_allows(vm->thread->rt, p)) {
+        pause_for_lease(vm, p);
+        return;
+    } else if (co->self_ending && p->wait) {
+        co->self_ending = false;
+        process_unwait(vm->thread, p);
+        if (co->unsent && !unsent_retry(vm, co))
+            return;
+    }
+    co->turns_left = SLICE_TURNS;
+    resume(vm, co, co->resume_with ? wait_give(vm, co, p) : idle ? give_turn(vm, co, p) : 0);
+}
+
+static void run(struct thread *t, struct proc *p)
+{
+    struct vm *vm = t->vm;
+    struct worker *w = worker_of_thread(t);
+    while (p) {
+        vm->pending = NULL;
+        turn(vm, p);
+        p = vm->pending;
+        if (!p && !sched_should_yield(w))
+            p = sched_next_of(w, &vm_kind);
+    }
+}
+
+/* --- nested turns --- */
+
+static bool may_nest(const struct vm *vm)
+{
+    return vm->nested < VM_NESTED && vm->running->turns_left &&
+           !(vm->current->flags & (PROC_EXITING | PROC_STOP_MAILED));
+}
+
+struct proc *turn_idle(struct vm *vm, struct pid to)
+{
+    struct rt *rt = vm->shared->rt;
+    if (!may_nest(vm))
+        return NULL;
+    struct proc *p = nodes_is_self(&rt->nodes, to.node) ? vm_process(vm, to) : NULL;
+    if (!p || p->state != PROC_IDLE || (p->flags & (PROC_EXITING | PROC_TERMINATING)) ||
+        !process_may_take_call(p) || !takes_any_message(rt, p))
+        return NULL;
+    return sched_should_yield(worker_of_thread(vm->thread)) ? NULL : p;
+}
+
+bool turn_takes_shared(const struct proc *p)
+{
+    return plain_handler(p->kind_state, MSG_CALL) != LUA_NOREF;
+}
+
+/* Passes a call to the nested turn, either directly between the two Lua stacks or through the mailbox. */
+static int give_request(struct vm *vm, struct co *co, struct proc *p, struct msg *m, bool shared)
+{
+    if (!shared) {
+        mailbox_push(&p->mail, m);
+        return 0;
+    }
+    p->handled++;
+    push_function(co->L, vm, plain_handler(p->kind_state, MSG_CALL));
+    lua_xmove(vm->caller->L, co->L, 1);
+    return begin_given(vm, co, p, m);
+}
+
+/* Suspends the running turn for a nested turn of `p`. Returns a coroutine for `p`, or NULL if out of
+ * memory. */
+static struct co *begin_nested(struct vm *vm, struct proc *p)
+{
+    struct co *caller = vm->running;
+    caller->turns_left--;
+    caller->given = false;
+    caller->request_idx = 0;
+    process_end_turn(vm->thread, caller->proc);
+    memory_note_turn(&vm->memory, caller->proc);
+    process_begin(p);
+    vm->caller = caller;
+    vm->nested++;
+    return co_get(vm, p);
+}
+
+/* Ends a nested turn. Returns true if the outer process's wait is over and its turn continues. */
+static bool end_nested(struct vm *vm, struct co *caller, struct co *around)
+{
+    vm->nested--;
+    vm->caller = around;
+    set_running(vm, caller);
+    if (vm->pending) /* the nested process is exiting, and finishes its exit in a separate turn */
+        process_end_turn(vm->thread, vm->pending);
+    vm->pending = NULL;
+    sched_turn_begin(worker_of_thread(vm->thread), caller->proc);
+    return process_go_on(caller->proc);
+}
+
+bool turn_call_direct(struct vm *vm, struct proc *p, struct msg *call, bool shared, int idx)
+{
+    struct co *caller = vm->running, *around = vm->caller;
+    struct proc *self = caller->proc;
+    struct co *co = begin_nested(vm, p);
+    caller->request_idx = shared ? idx : 0;
+    if (co) {
+        co->turns_left = 1;
+        resume(vm, co, give_request(vm, co, p, call, shared));
+    } else {
+        calls_add(&p->calls, call);
+        out_of_memory(vm, p);
+    }
+    if (!self->wait->woken)
+        report_keep_request(vm->L, vm, vm_process(vm, self->wait->target), self->pid, self->wait->ref);
+    return end_nested(vm, caller, around);
+}
+
+bool turn_may_start(const struct vm *vm)
+{
+    return may_nest(vm) && !sched_should_yield(worker_of_thread(vm->thread));
+}
+
+bool turn_start(struct vm *vm, struct proc *p)
+{
+    struct co *caller = vm->running, *around = vm->caller;
+    struct co *co = begin_nested(vm, p);
+    sched_turn_begin(worker_of_thread(vm->thread), p);
+    if (co) {
+        co->turns_left = 0; /* run only `init`; messages are handled later, from the run queue */
+        resume(vm, co, 0);
+    } else {
+        out_of_memory(vm, p);
+    }
+    /* If `init` raised, finish the exit now, so that the name is free when the spawner sees the error. */
+    struct proc *failed = vm->pending;
+    if (failed && !(failed->flags & PROC_STARTED)) {
+        vm->pending = NULL;
+        struct co *ending = vm_exit_begin(vm, failed);
+        ASSERT(!ending);
+    }
+    return end_nested(vm, caller, around);
+}
+
+static void describe(struct thread *t, struct proc *p, const char **behavior, size_t *memory)
+{
+    const struct handlers *h = p->kind_state;
+    (void)t;
+    *behavior = h ? h->name : NULL;
+    if (p->kind_data)
+        *memory += sizeof(struct co);
+}
+
+static bool decodes_json(const struct proc *p)
+{
+    const struct handlers *h = p->kind_state;
+    return h && h->routes;
+}
+
+const struct proc_kind vm_kind = {"lua",
+                                  run,
+                                  vm_exit_dispose,
+                                  describe,
+                                  .no_requests = true,
+                                  .handle_at_once = activity_reply,
+                                  .decodes_json = decodes_json};

@@ -1,0 +1,288 @@
+#include "vm/process/unsent.h"
+
+#include "base/alloc.h"
+#include "base/assert.h"
+#include "base/err.h"
+#include "vm/state/error.h"
+#include "vm/process/lib_timer.h"
+#include "vm/process/wait.h"
+
+void unsent_free(struct co *co)
+{
+    if (co->unsent)
+        msg_free(co->unsent->msg);
+    mem_free(co->unsent);
+    co->unsent = NULL;
+}
+
+/* Takes ownership of the message, even if it raises an error. */
+static struct unsent *new_unsent(lua_State *L, struct msg **take, const struct named_dest *n)
+{
+    struct unsent *u = mem_alloc(sizeof *u + (n ? n->node_len + n->name_len : 0));
+    if (!u) {
+        msg_free(*take);
+        vm_raise(L, ERR_NOMEM, "out of memory");
+        return NULL;
+    }
+    *u = (struct unsent){.msg = *take};
+    if (n)
+        u->to = named_dest_copy(n, u->text);
+    *take = NULL;
+    return u;
+}
+
+static int park(lua_State *L, struct msg **take, const struct named_dest *n, uint64_t until_ns)
+{
+    struct vm *vm = vm_state(L);
+    vm->running->unsent = new_unsent(L, take, n);
+    vm->running->unsent->until_ns = until_ns;
+    unsent_wait(vm);
+    return wait_park(L);
+}
+
+int unsent_park(lua_State *L, struct msg **take, const struct named_dest *to)
+{
+    return park(L, take, to, TIME_FOREVER);
+}
+
+/* The call stays pending until the reply is sent, so the caller gets call_failed if this process exits. */
+static bool park_reply(struct co *co, struct msg *m)
+{
+    struct unsent *u = mem_zalloc(1, sizeof *u);
+    struct msg *request = u ? msg_new(MSG_CALL, 0) : NULL;
+    if (!request) {
+        mem_free(u);
+        return false;
+    }
+    request->from = m->to;
+    request->to = m->from;
+    request->ref = m->ref;
+    calls_add(&co->proc->calls, request);
+    u->msg = m;
+    co->unsent = u;
+    return true;
+}
+
+bool unsent_reply(struct vm *vm, struct co *co, struct msg *m)
+{
+    ASSERT(!co->unsent);
+    if (proc_send_patiently(vm->thread, &m) == 0)
+        return false;
+    if (park_reply(co, m))
+        return true;
+    proc_send_must(vm->thread, m);
+    return false;
+}
+
+static int resend_reply(struct vm *vm, struct co *co, struct unsent *u)
+{
+    struct msg *request = calls_remove(&co->proc->calls, u->msg->to, u->msg->ref);
+    if (!request && !u->of_another)
+        return 0; /* the caller has stopped waiting */
+    int err = proc_send_patiently(vm->thread, &u->msg);
+    if (err && request)
+        calls_add(&co->proc->calls, request);
+    else
+        msg_free(request);
+    return err;
+}
+
+void unsent_give_up(struct vm *vm, struct co *co)
+{
+    struct unsent *u = co->unsent;
+    if (u && u->msg->kind == MSG_REPLY) {
+        msg_free(calls_remove(&co->proc->calls, u->msg->to, u->msg->ref));
+        proc_send_must(vm->thread, u->msg);
+        u->msg = NULL;
+    }
+    unsent_free(co);
+}
+
+int unsent_park_request(lua_State *L, struct msg **take, const struct named_dest *to, uint64_t timeout_ns)
+{
+    uint64_t now = env_now_ns(vm_rt(L)->env);
+    vm_wait_abandon(L);
+    return park(L, take, to, timeout_ns < TIME_FOREVER - now ? now + timeout_ns : TIME_FOREVER);
+}
+
+static int send_unsent(struct vm *vm, struct unsent *u)
+{
+    return u->to.node_len ? named_dest_send(&u->to, vm->thread, &u->msg) : proc_send(vm->thread, &u->msg);
+}
+
+/* Retries sending a call. The wait begins before the send, because the reply may arrive immediately. Any
+ * error other than a full link is delivered to the process as the reply. */
+static void resend_request(struct vm *vm, struct co *co)
+{
+    struct unsent *u = co->unsent;
+    struct proc *p = co->proc;
+    struct rt *rt = vm->shared->rt;
+    struct pid target = u->to.node_len ? named_dest_placeholder(&u->to, &rt->nodes) : u->msg->to;
+    uint64_t ref = u->msg->ref, now = env_now_ns(rt->env);
+    uint64_t left = u->until_ns == TIME_FOREVER ? TIME_FOREVER : u->until_ns > now ? u->until_ns - now : 0;
+    wait_begin(vm, WAIT_REPLY, ref, left ? target : PID_NONE, left)->resume_with = RESUME_WITH_REPLY;
+    int err = left ? send_unsent(vm, u) : 0;
+    if (err == ERR_OVERLOADED) {
+        p->wait->replied = true; /* the call was not sent, so there is nothing to cancel */
+        unsent_wait(vm);
+        return;
+    }
+    if (err)
+        process_deliver(vm->thread, p, proc_send_make_error(target, p->pid, ref, err, NULL));
+    unsent_free(co);
+}
+
+static int resend(struct vm *vm, struct co *co, struct unsent *u)
+{
+    return u->msg->kind == MSG_REPLY ? resend_reply(vm, co, u) : send_unsent(vm, u);
+}
+
+void unsent_push_refused(lua_State *L)
+{
+    vm_push_error(L, ERR_OVERLOADED,
+                  "the link to the destination node is full, and the sender cannot wait inside table.sort, "
+                  "string.gsub, a finaliser or a luv callback");
+}
+
+void unsent_wait(struct vm *vm)
+{
+    wait_pause(vm, VM_UNSENT_RETRY_NS);
+}
+
+bool unsent_retry(struct vm *vm, struct co *co)
+{
+    bool is_call = co->unsent->msg->kind == MSG_CALL;
+    if (!is_call && resend(vm, co, co->unsent) != ERR_OVERLOADED) {
+        unsent_free(co);
+        return true;
+    }
+    vm->running = co;
+    vm->current = co->proc;
+    if (is_call)
+        resend_request(vm, co);
+    else
+        unsent_wait(vm);
+    vm->running = NULL;
+    vm->current = NULL;
+    process_end_turn(vm->thread, co->proc);
+    return false;
+}
+
+void output_free(struct vm *vm, struct output *output)
+{
+    struct unsent *u;
+    while ((u = output->first) != NULL) {
+        output->first = u->next;
+        msg_free(u->msg);
+        mem_free(u);
+    }
+    timers_forget(vm, output);
+}
+
+void output_append(struct output *output, struct unsent *first, struct unsent *last)
+{
+    if (output->first)
+        output->last->next = first;
+    else
+        output->first = first;
+    output->last = last;
+}
+
+/* A call stays pending while its reply is held back, so the caller is notified if this process exits. */
+static void append_held(struct co *co, struct unsent *u)
+{
+    const struct msg *m = u->msg;
+    u->of_another = m->kind == MSG_REPLY && !calls_find(&co->proc->calls, m->to, m->ref);
+    output_append(&co->output, u, u);
+    co->must_flush = !co->retains;
+}
+
+void held_retain(struct co *co, bool on)
+{
+    co->retains = on;
+    co->must_flush = !on && (co->output.first || !list_empty(&co->output.timers));
+}
+
+void held_begin(struct co *co)
+{
+    co->holds_outgoing = true;
+    held_retain(co, false);
+}
+
+int held_add(lua_State *L, struct co *co, struct msg **take, const struct named_dest *n)
+{
+    append_held(co, new_unsent(L, take, n));
+    return 0;
+}
+
+int held_try_add(struct vm *vm, struct msg **take)
+{
+    struct unsent *u = mem_zalloc(1, sizeof *u);
+    if (!u)
+        return ERR_NOMEM;
+    u->msg = *take;
+    *take = NULL;
+    append_held(vm->running, u);
+    return OK;
+}
+
+static bool is_remote(const struct vm *vm, const struct unsent *u)
+{
+    return u->to.node_len || !nodes_is_self(&vm->shared->rt->nodes, u->msg->to.node);
+}
+
+/* Returns false if the message's link is full. A full local mailbox drops the message, as usual. */
+static bool send_held(struct vm *vm, struct co *co, struct unsent *u)
+{
+    bool remote = is_remote(vm, u);
+    int err = resend(vm, co, u);
+    if (u->msg && err && u->msg->kind == MSG_CALL) {
+        proc_send_error(vm->thread, u->msg->to, u->msg->from, u->msg->ref, err, NULL);
+        return true;
+    }
+    return err != ERR_OVERLOADED || !remote;
+}
+
+bool output_flush(struct vm *vm, struct output *output)
+{
+    struct co *co = vm->running;
+    struct unsent *u;
+    while ((u = output->first) != NULL) {
+        output->first = u->next;
+        if (!send_held(vm, co, u)) {
+            co->unsent = u;
+            unsent_wait(vm);
+            return false;
+        }
+        msg_free(u->msg);
+        mem_free(u);
+    }
+    if (!list_empty(&output->timers))
+        timers_start_held(vm, output);
+    return true;
+}
+
+void held_flush_before_wait(lua_State *L, struct vm *vm)
+{
+    struct co *co = vm->running;
+    if (!co || !co->must_flush)
+        return;
+    co->must_flush = false;
+    bool has_room = true;
+    for (struct unsent **at = &co->output.first, *u; (u = *at) != NULL;) {
+        if (u->msg->kind == MSG_REPLY) {
+            co->output.last = u;
+            at = &u->next;
+            continue;
+        }
+        has_room = has_room && send_held(vm, co, u);
+        *at = u->next;
+        msg_free(u->msg);
+        mem_free(u);
+    }
+    if (!has_room) {
+        unsent_push_refused(L);
+        lua_error(L);
+    }
+    timers_start_held(vm, &co->output);
+}

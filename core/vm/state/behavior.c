@@ -1,0 +1,417 @@
+#include "vm/state/behavior.h"
+
+#include <openssl/evp.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/alloc.h"
+#include "base/err.h"
+#include "vm/state/embed.h"
+
+#define FILE_MAX     (16u * 1024u * 1024u)
+#define PATH_ROOM    1024
+#define NAME_MAX_LEN 255
+
+int behaviors_init(struct behaviors *b)
+{
+    memset(b, 0, sizeof *b);
+    smap_init(&b->by_name);
+    smap_init(&b->dirs);
+    smap_init(&b->settings);
+    return pthread_mutex_init(&b->lock, NULL) ? ERR_NOMEM : 0;
+}
+
+static void delete (struct behavior *e)
+{
+    while (e) {
+        struct behavior *replaced = e->replaced;
+        mem_free(e->path);
+        mem_free(e->source);
+        mem_free(e);
+        e = replaced;
+    }
+}
+
+void behaviors_fini(struct behaviors *b)
+{
+    uint32_t it = 0;
+    const char *name;
+    void *value;
+    while (smap_next(&b->by_name, &it, &name, &value))
+        delete (value);
+    smap_fini(&b->by_name);
+    smap_fini(&b->dirs);
+    it = 0;
+    while (smap_next(&b->settings, &it, &name, &value)) {
+        blob_unref(((struct setting *)value)->value);
+        mem_free(value);
+    }
+    smap_fini(&b->settings);
+    pthread_mutex_destroy(&b->lock);
+}
+
+int behaviors_add_dir(struct behaviors *b, const char *dir)
+{
+    pthread_mutex_lock(&b->lock);
+    int err = smap_get(&b->dirs, dir, strlen(dir)) ? 0 : smap_put(&b->dirs, dir, strlen(dir), b);
+    pthread_mutex_unlock(&b->lock);
+    return err;
+}
+
+/* --- sources --- */
+
+/* Reads a whole file. Returns ERR_NOBEHAVIOR if the file cannot be opened or read. */
+static int read_file(const char *path, uint8_t **data, size_t *len)
+{
+    struct buf buf;
+    uint8_t block[8192];
+    size_t n;
+    int err = 0;
+    FILE *f = fopen(path, "rb");
+    if (!f)
+        return ERR_NOBEHAVIOR;
+    buf_init(&buf);
+    buf.limit = FILE_MAX;
+    while (!err && (n = fread(block, 1, sizeof block, f)) > 0)
+        err = buf_append(&buf, block, n);
+    if (!err && ferror(f))
+        err = ERR_NOBEHAVIOR; /* for example, the path is a directory */
+    if (!err)
+        err = buf_reserve(&buf, 1); /* *data must not be NULL, even for an empty file */
+    fclose(f);
+    if (err)
+        buf_fini(&buf);
+    else
+        *data = buf_detach(&buf, len);
+    return err;
+}
+
+/* Creates the registry entry for a file. The entry takes ownership of *source. */
+static int make(const char *path, uint8_t **source, size_t len, struct behavior **out)
+{
+    struct behavior *e = mem_zalloc(1, sizeof *e);
+    if (!e)
+        return ERR_NOMEM;
+    e->kind = BEHAVIOR_FILE;
+    e->path = mem_strndup(path, strlen(path));
+    e->source = *source;
+    e->source_len = len;
+    *source = NULL;
+    if (!e->path) {
+        delete (e);
+        return ERR_NOMEM;
+    }
+    *out = e;
+    return 0;
+}
+
+static int load(const char *path, struct behavior **out)
+{
+    uint8_t *source = NULL;
+    size_t len;
+    int err = read_file(path, &source, &len);
+    if (!err)
+        err = make(path, &source, len, out);
+    mem_free(source);
+    return err;
+}
+
+static int load_embedded(const char *name, struct behavior **out)
+{
+    char key[NAME_MAX_LEN + 16];
+    if (strncmp(name, "dozor/", 6) == 0) /* a built-in behaviour, even if the user has one of that name */
+        name += 6;
+    bool module = strncmp(name, "dozor.", 6) == 0; /* one of dozor's own modules, run as a behaviour */
+    snprintf(key, sizeof key, "%s%s", module ? "" : "behaviors/", name);
+    const struct embedded *found = embedded_find(embedded_sources, key);
+    if (!found)
+        return ERR_NOBEHAVIOR;
+    char path[PATH_ROOM];
+    snprintf(path, sizeof path, "=%s", found->path);
+    uint8_t *source = mem_alloc(found->len + 1);
+    if (!source)
+        return ERR_NOMEM;
+    memcpy(source, found->data, found->len);
+    int err = make(path, &source, found->len, out);
+    mem_free(source);
+    return err;
+}
+
+/* True if the name is safe to use in a file path: it cannot refer to a file outside the search path. */
+static bool is_searchable(const char *name, size_t len)
+{
+    if (len == 0 || len > NAME_MAX_LEN || name[0] == '/' || name[0] == '.' || memchr(name, '\0', len))
+        return false;
+    for (size_t i = 0; i + 1 < len; i++) {
+        if (name[i] == '.' && name[i + 1] == '.')
+            return false;
+    }
+    return true;
+}
+
+static int search(struct behaviors *b, const char *name, struct behavior **out)
+{
+    char path[PATH_ROOM];
+    uint32_t it = 0;
+    const char *dir;
+    void *value;
+    while (smap_next(&b->dirs, &it, &dir, &value)) {
+        for (size_t i = 0; i < 2; i++) {
+            if (snprintf(path, sizeof path, i ? "%s/%s/init.lua" : "%s/%s.lua", dir, name) >=
+                (int)sizeof path)
+                continue;
+            int err = load(path, out);
+            if (err != ERR_NOBEHAVIOR)
+                return err;
+        }
+    }
+    return load_embedded(name, out);
+}
+
+static int find_locked(struct behaviors *b, const char *name, size_t len, struct behavior **out)
+{
+    char text[NAME_MAX_LEN + 1];
+    *out = smap_get(&b->by_name, name, len);
+    if (*out)
+        return 0;
+    if (!is_searchable(name, len))
+        return ERR_NOBEHAVIOR;
+    memcpy(text, name, len);
+    text[len] = '\0';
+    int err = search(b, text, out);
+    if (!err && (err = smap_put(&b->by_name, name, len, *out)) != 0)
+        delete (*out);
+    return err;
+}
+
+int behaviors_find(struct behaviors *b, const char *name, size_t len, const struct behavior **out)
+{
+    struct behavior *e = NULL;
+    pthread_mutex_lock(&b->lock);
+    int err = find_locked(b, name, len, &e);
+    pthread_mutex_unlock(&b->lock);
+    *out = err ? NULL : e;
+    return err;
+}
+
+void behaviors_each_dir(struct behaviors *b, void (*visit)(void *ctx, const char *dir, size_t len), void *ctx)
+{
+    uint32_t it = 0;
+    const char *dir;
+    void *value;
+    pthread_mutex_lock(&b->lock);
+    while (smap_next(&b->dirs, &it, &dir, &value))
+        visit(ctx, dir, strlen(dir));
+    pthread_mutex_unlock(&b->lock);
+}
+
+/* --- registering --- */
+
+static bool same_source(const struct behavior *a, const struct behavior *e)
+{
+    return a->kind == BEHAVIOR_FILE && a->source_len == e->source_len &&
+           memcmp(a->source, e->source, e->source_len) == 0;
+}
+
+int behaviors_register_file(struct behaviors *b, const char *name, size_t len, const char *path)
+{
+    struct behavior *e = NULL;
+    int err = load(path, &e);
+    if (err)
+        return err;
+    pthread_mutex_lock(&b->lock);
+    struct behavior *old = smap_get(&b->by_name, name, len);
+    if (old) {
+        err = same_source(old, e) ? 0 : ERR_EXIST;
+        if (!err)
+            old->registered = true;
+        delete (e);
+    } else {
+        e->registered = true;
+        err = smap_put(&b->by_name, name, len, e);
+        if (err)
+            delete (e);
+    }
+    pthread_mutex_unlock(&b->lock);
+    return err;
+}
+
+int behaviors_read_again(struct behaviors *b, const char *name, size_t len, uint8_t **source,
+                         size_t *source_len)
+{
+    const struct behavior *e;
+    *source = NULL;
+    int err = behaviors_find(b, name, len, &e);
+    if (err || e->kind != BEHAVIOR_FILE || e->path[0] == '=')
+        return err;
+    err = read_file(e->path, source, source_len);
+    if (!err && *source_len == e->source_len && memcmp(*source, e->source, *source_len) == 0) {
+        mem_free(*source);
+        *source = NULL;
+    }
+    return err;
+}
+
+int behaviors_replace(struct behaviors *b, const char *name, size_t len, const char *source,
+                      size_t source_len)
+{
+    struct behavior *e = NULL;
+    uint8_t *copy = mem_alloc(source_len + 1);
+    if (!copy)
+        return ERR_NOMEM;
+    memcpy(copy, source, source_len);
+    pthread_mutex_lock(&b->lock);
+    struct behavior *old = smap_get(&b->by_name, name, len);
+    bool is_file = old && old->kind == BEHAVIOR_FILE;
+    int err = is_file ? make(old->path, &copy, source_len, &e) : ERR_NOBEHAVIOR;
+    if (!err) {
+        e->registered = old->registered;
+        err = smap_put(&b->by_name, name, len, e);
+    }
+    if (err)
+        delete (e);
+    else
+        e->replaced = old;
+    pthread_mutex_unlock(&b->lock);
+    mem_free(copy);
+    return err;
+}
+
+static int put_table(struct behaviors *b, const char *name, size_t len, uint32_t thread, uint32_t generation)
+{
+    struct behavior *e = mem_zalloc(1, sizeof *e);
+    if (!e)
+        return ERR_NOMEM;
+    e->kind = BEHAVIOR_TABLE;
+    e->thread = thread;
+    e->generation = generation;
+    e->registered = true;
+    int err = smap_put(&b->by_name, name, len, e);
+    if (err)
+        delete (e);
+    return err;
+}
+
+int behaviors_register_table(struct behaviors *b, const char *name, size_t len, uint32_t thread,
+                             uint32_t generation)
+{
+    int err = 0;
+    pthread_mutex_lock(&b->lock);
+    struct behavior *old = smap_get(&b->by_name, name, len);
+    if (!old)
+        err = put_table(b, name, len, thread, generation);
+    else if (old->kind == BEHAVIOR_TABLE && old->thread == thread)
+        old->generation = generation; /* the worker was lost and has a new Lua state */
+    else
+        err = ERR_EXIST;
+    pthread_mutex_unlock(&b->lock);
+    return err;
+}
+
+/* --- settings --- */
+
+int behaviors_set(struct behaviors *b, const char *name, size_t len, struct blob *value)
+{
+    int err = 0;
+    pthread_mutex_lock(&b->lock);
+    struct setting *s = smap_get(&b->settings, name, len);
+    if (!s) {
+        s = mem_zalloc(1, sizeof *s);
+        err = s ? smap_put(&b->settings, name, len, s) : ERR_NOMEM;
+    }
+    if (err) {
+        mem_free(s);
+    } else {
+        blob_unref(s->value);
+        s->value = blob_ref(value);
+        /* relaxed: readers take the lock before they read the value. */
+        s->number = atomic_fetch_add_explicit(&b->last_setting, 1, memory_order_relaxed) + 1;
+    }
+    pthread_mutex_unlock(&b->lock);
+    return err;
+}
+
+struct blob *behaviors_next_setting(struct behaviors *b, uint32_t *number, const char **name)
+{
+    uint32_t it = 0;
+    const char *key;
+    void *value;
+    struct setting *next = NULL;
+    if (!behaviors_has_setting_above(b, *number))
+        return NULL;
+    pthread_mutex_lock(&b->lock);
+    while (smap_next(&b->settings, &it, &key, &value)) {
+        struct setting *s = value;
+        if (s->number > *number && (!next || s->number < next->number)) {
+            next = s;
+            *name = key;
+        }
+    }
+    struct blob *found = next ? blob_ref(next->value) : NULL;
+    if (next)
+        *number = next->number;
+    pthread_mutex_unlock(&b->lock);
+    return found;
+}
+
+/* --- queries --- */
+
+uint32_t behaviors_thread(struct behaviors *b, const char *name, size_t len)
+{
+    pthread_mutex_lock(&b->lock);
+    const struct behavior *e = smap_get(&b->by_name, name, len);
+    uint32_t thread = e && e->kind == BEHAVIOR_TABLE ? e->thread : 0;
+    pthread_mutex_unlock(&b->lock);
+    return thread;
+}
+
+/* Computes the hash on first use. Only other nodes request it, so a standalone node avoids the cost of
+ * initialising OpenSSL. */
+static bool has_hash(struct behavior *e)
+{
+    unsigned len = sizeof e->hash;
+    if (e->kind == BEHAVIOR_FILE && !e->hashed)
+        e->hashed = EVP_Digest(e->source, e->source_len, e->hash, &len, EVP_sha256(), NULL) == 1;
+    return e->hashed;
+}
+
+bool behaviors_hash(struct behaviors *b, const char *name, size_t len, uint8_t out[BEHAVIOR_HASH])
+{
+    struct behavior *e = NULL;
+    if (!name)
+        return false;
+    pthread_mutex_lock(&b->lock);
+    bool found = find_locked(b, name, len, &e) == 0 && has_hash(e);
+    if (found)
+        memcpy(out, e->hash, BEHAVIOR_HASH);
+    pthread_mutex_unlock(&b->lock);
+    return found;
+}
+
+bool behaviors_is_loaded_file(struct behaviors *b, const char *name, size_t len)
+{
+    pthread_mutex_lock(&b->lock);
+    const struct behavior *e = smap_get(&b->by_name, name, len);
+    bool is_loaded = e && e->kind == BEHAVIOR_FILE && e->path[0] != '=';
+    pthread_mutex_unlock(&b->lock);
+    return is_loaded;
+}
+
+void behaviors_each(struct behaviors *b, void (*visit)(void *ctx, const char *name, size_t len), void *ctx)
+{
+    static const char prefix[] = "behaviors/";
+    uint32_t it = 0;
+    const char *name;
+    void *value;
+    pthread_mutex_lock(&b->lock);
+    while (smap_next(&b->by_name, &it, &name, &value))
+        visit(ctx, name, strlen(name));
+    for (const struct embedded *e = embedded_sources; e->name; e++) {
+        if (strncmp(e->name, prefix, sizeof prefix - 1) != 0)
+            continue;
+        name = e->name + sizeof prefix - 1;
+        if (!smap_get(&b->by_name, name, strlen(name)))
+            visit(ctx, name, strlen(name));
+    }
+    pthread_mutex_unlock(&b->lock);
+}

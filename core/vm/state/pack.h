@@ -1,0 +1,57 @@
+/* pack.h - the allocator of a Lua state: small blocks are packed by size, without headers or gaps.
+ * Owns:    the pages; LuaJIT's allocator owns the larger blocks. Under a simulator, an arena owns all
+ *          blocks.
+ * Threads: the thread of the Lua state only.
+ * Fails:   an allocation returns NULL when the heap or LuaJIT's allocator is out of memory.
+ * Lua passes the size of a block when it frees the block, so sizes are not stored. */
+#ifndef VM_STATE_PACK_H
+#define VM_STATE_PACK_H
+
+#include <lua.h>
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+#include "base/slab.h"
+
+#define ARENA_BYTES   ((size_t)1 << 32)
+#define ARENA_CLASSES 32u
+
+/* Memory that has the same addresses in every run of the program. Lua states use this allocator under the
+ * simulator, because the order of `pairs` depends on the addresses of the tables and functions used as
+ * keys. */
+struct arena {
+    char *from, *next;
+    void *free[ARENA_CLASSES]; /* lists of freed blocks, one for each power of two */
+};
+
+/* Reserves the first address range that no other arena is using. Returns false if no range is free. */
+bool arena_open(struct arena *a);
+void arena_close(struct arena *a);
+/* Implements lua_Alloc for an arena. */
+void *arena_alloc(void *arena, void *p, size_t old_size, size_t new_size);
+
+#define PACK_MAX  128u /* bytes; larger blocks go to LuaJIT's allocator */
+#define PACK_STEP 8u
+
+struct pack {
+    lua_Alloc large; /* allocates the blocks that are not packed */
+    void *ctx;       /* the context of `large`; NULL: none */
+    size_t max;      /* the largest packed block size; 0: packing is off */
+    /* PRNG state of LuaJIT's allocator, which probes for free addresses on some platforms */
+    uint64_t random[4];
+    struct slab slabs[PACK_MAX / PACK_STEP];
+    struct arena arena;
+};
+
+/* Returns an address near the top of the program's address space. The heap is below this address. */
+uintptr_t pack_top_address(void);
+/* Returns false when out of memory; pack_close must still be called. A Lua value stores 47 bits of an
+ * address. If `top_address` needs more bits, as on ARM64 kernels with 48-bit addresses, packing is disabled.
+ * LuaJIT's allocator can find low addresses on such systems, but the C heap cannot. */
+bool pack_open(struct pack *h, struct slab_pool *pool, bool simulated, uintptr_t top_address);
+/* Like a lua_Alloc, except for the type of the context. */
+void *pack_alloc(struct pack *h, void *p, size_t old_size, size_t new_size);
+/* Call after the Lua state has been closed. */
+void pack_close(struct pack *h);
+
+#endif

@@ -1,0 +1,164 @@
+/* test_selector.c - choosing a child's node, and the cause that is reported if no node is eligible. */
+#include "literal.h"
+
+#include "base/err.h"
+#include "supervisor/machine/selector.h"
+
+struct fixture {
+    struct candidate nodes[3];
+    struct selector_query query;
+    uint64_t counter;
+};
+
+static struct fixture three(void)
+{
+    struct fixture f = {.nodes = {{0, "a@h:1", true, true, false, 5, 0},
+                                  {1, "b@h:2", false, true, false, 3, 0},
+                                  {2, "c@h:3", false, true, false, 3, 0}}};
+    f.query = (struct selector_query){.count = 3, .child_id = "a", .excluded = SUP_NO_NODE};
+    return f;
+}
+
+/* Returns the index of the chosen node, or returns -1 and sets `cause`. */
+static int choose(struct fixture *f, enum selector_kind kind, const char *name, uint64_t random,
+                  const char **cause)
+{
+    char copy[32];
+    struct dz_selector s = {.kind = kind, .name = copy};
+    size_t at = 0;
+    strcpy(copy, name);
+    f->query.nodes = f->nodes;
+    int err = selector_choose(&s, &f->query, &f->counter, random, &at, cause);
+    return err == OK ? (int)at : err == ERR_NONODE ? -1 : -2;
+}
+
+static void local_first_uses_another_node_only_when_necessary(void **state)
+{
+    (void)state;
+    struct fixture f = three();
+    const char *why;
+    assert_int_equal(choose(&f, SELECT_LOCAL_FIRST, "", 0, &why), 0);
+    f.nodes[0].draining = true;
+    assert_int_equal(choose(&f, SELECT_LOCAL_FIRST, "", 0, &why), 1);
+    assert_int_equal(choose(&f, SELECT_LOCAL, "", 0, &why), -1);
+    f.nodes[0].draining = false;
+    f.query.excluded = 0;
+    f.nodes[1].placed_since = 1;
+    assert_int_equal(choose(&f, SELECT_LOCAL_FIRST, "", 0, &why), 2);
+}
+
+static void least_loaded_counts_recent_placements_and_breaks_ties_by_order(void **state)
+{
+    (void)state;
+    struct fixture f = three();
+    const char *why;
+    assert_int_equal(choose(&f, SELECT_LEAST_LOADED, "", 0, &why), 1);
+    f.nodes[1].placed_since = 1;
+    assert_int_equal(choose(&f, SELECT_LEAST_LOADED, "", 0, &why), 2);
+    f.nodes[2].placed_since = 2;
+    f.nodes[1].placed_since = 2;
+    assert_int_equal(choose(&f, SELECT_LEAST_LOADED, "", 0, &why), 0);
+}
+
+static void round_robin_cycles_through_eligible_nodes(void **state)
+{
+    (void)state;
+    struct fixture f = three();
+    const char *why;
+    static const int all[] = {0, 1, 2, 0};
+    for (int i = 0; i < 4; i++)
+        assert_int_equal(choose(&f, SELECT_ROUND_ROBIN, "", 0, &why), all[i]);
+    f.nodes[1].connected = false;
+    assert_int_equal(choose(&f, SELECT_ROUND_ROBIN, "", 0, &why), 0);
+    assert_int_equal(choose(&f, SELECT_ROUND_ROBIN, "", 0, &why), 2);
+}
+
+static void random_selects_every_eligible_node_and_no_other(void **state)
+{
+    (void)state;
+    struct fixture f = three();
+    const char *why;
+    f.query.excluded = 0;
+    assert_int_equal(choose(&f, SELECT_RANDOM, "", 6, &why), 1);
+    assert_int_equal(choose(&f, SELECT_RANDOM, "", 7, &why), 2);
+    f.nodes[1].connected = f.nodes[2].connected = false;
+    assert_int_equal(choose(&f, SELECT_RANDOM, "", 7, &why), -1);
+}
+
+static void named_node_is_selected_or_the_cause_is_reported(void **state)
+{
+    (void)state;
+    struct fixture f = three();
+    const char *why;
+    assert_int_equal(choose(&f, SELECT_NODE, "b@h:2", 0, &why), 1);
+    assert_int_equal(choose(&f, SELECT_NODE, "x@h:2", 0, &why), -1);
+    assert_string_equal(why, "the node is unknown");
+    f.nodes[1].draining = true;
+    assert_int_equal(choose(&f, SELECT_NODE, "b@h:2", 0, &why), -1);
+    assert_string_equal(why, "the node is draining");
+    f.nodes[1].connected = false;
+    assert_int_equal(choose(&f, SELECT_NODE, "b@h:2", 0, &why), -1);
+    assert_string_equal(why, "the node is not connected");
+    f.nodes[1].down = true;
+    assert_int_equal(choose(&f, SELECT_NODE, "b@h:2", 0, &why), -1);
+    assert_string_equal(why, "the node is down");
+}
+
+static void specs_with_functions_stay_on_the_local_node(void **state)
+{
+    (void)state;
+    struct fixture f = three();
+    const char *why;
+    f.query.local_only = true;
+    assert_int_equal(choose(&f, SELECT_LEAST_LOADED, "", 0, &why), 0);
+    assert_int_equal(choose(&f, SELECT_NODE, "b@h:2", 0, &why), -2);
+    assert_string_equal(why, "the spec contains functions, so it can run only on the node that created it");
+}
+
+static void selector_functions_are_called_and_their_results_validated(void **state)
+{
+    (void)state;
+    struct fixture f = three();
+    const char *why;
+    size_t at = 9;
+    assert_int_equal(choose(&f, SELECT_FUNCTION, "", 0, &why), -2);
+    assert_int_equal(choose(&f, SELECT_NAMED, "mine", 0, &why), -2);
+    assert_int_equal(selector_check_result(&f.query, "c@h:3", &at, &why), OK);
+    assert_int_equal(at, 2);
+    f.query.excluded = 2;
+    assert_int_equal(selector_check_result(&f.query, "c@h:3", &at, &why), ERR_NONODE);
+    assert_string_equal(why, "the node is excluded");
+    assert_int_equal(selector_check_result(&f.query, NULL, &at, &why), ERR_NONODE);
+    assert_string_equal(why, "the selector returned nil");
+}
+
+static void each_ineligible_node_has_a_reason(void **state)
+{
+    (void)state;
+    struct fixture f = three();
+    char text[256], few[20];
+    f.query.nodes = f.nodes;
+    f.query.excluded = 0;
+    f.nodes[1].draining = true;
+    selector_explain(&f.query, text, sizeof text);
+    assert_string_equal(text, "a@h:1: the node is excluded; b@h:2: the node is draining; "
+                              "c@h:3: the selector did not choose this node");
+    selector_explain(&f.query, few, sizeof few);
+    assert_memory_equal(few, text, sizeof few - 1);
+    assert_int_equal(few[sizeof few - 1], 0);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(local_first_uses_another_node_only_when_necessary),
+        cmocka_unit_test(least_loaded_counts_recent_placements_and_breaks_ties_by_order),
+        cmocka_unit_test(round_robin_cycles_through_eligible_nodes),
+        cmocka_unit_test(random_selects_every_eligible_node_and_no_other),
+        cmocka_unit_test(named_node_is_selected_or_the_cause_is_reported),
+        cmocka_unit_test(specs_with_functions_stay_on_the_local_node),
+        cmocka_unit_test(selector_functions_are_called_and_their_results_validated),
+        cmocka_unit_test(each_ineligible_node_has_a_reason),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

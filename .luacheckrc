@@ -12,9 +12,9 @@ files["behaviors"] = { max_line_length = 110 }
 files["lua/dozor/_meta"] = { unused_args = false }
 
 -- These replace standard functions with ones that allow waiting, and pass `arg` on to every worker.
-files["lua/dozor/runtime/boot.lua"] = { globals = { "coroutine", "dofile", "io", "os", "print", "require" } }
-files["lua/dozor/runtime/output.lua"] = { globals = { "io", "os", "print" } }
-files["lua/dozor/runtime/entry_points.lua"] = { globals = { "arg" } }
+files["lua/dozor/boot/boot.lua"] = { globals = { "coroutine", "dofile", "io", "os", "print", "require" } }
+files["lua/dozor/boot/output.lua"] = { globals = { "io", "os", "print" } }
+files["lua/dozor/boot/entry_points.lua"] = { globals = { "arg" } }
 files["lua/dozor/runtime/settings.lua"] = { globals = { "arg" } }
 
 -- Tests fill tables and clear variables only to control what the collector may free.

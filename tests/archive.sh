@@ -130,7 +130,7 @@ openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=other -keyout /dev/null -out
 fails_with "self-signed certificate" request
 
 step "time zones: the archive's, unless the system has the zone"
-offset() { lua <<<'local zones = require "dozor.runtime.zones"
+offset() { lua <<<'local zones = require "dozor.durable.zones"
   print("offset " .. zones.offset_at(zones.get("zone", "Europe/Prague"), 1814400000) / 3600)'; }
 prints "offset 2$" offset
 install -D "$unpacked/share/dozor/zoneinfo/UTC" "$root/usr/share/zoneinfo/Europe/London"

@@ -401,7 +401,7 @@ int dz_context_count(dz_context *context, const char *supervisor, const dz_build
     return through_gateway(context, &request, number);
 }
 
-/* --- actions: what failover/child/native.lua does for a callback that has returned successfully --- */
+/* --- actions: what durable/native.lua does for a callback that has returned successfully --- */
 
 struct action {
     struct build b;
@@ -515,7 +515,7 @@ int dz_context_reply_error(dz_context *context, dz_from from, const char *code, 
 
 /* --- durable messages --- */
 
-/* These repeat the limit of failover/child/outgoing.lua, so that the call can fail instead of the whole
+/* These repeat the limit of durable/outgoing.lua, so that the call can fail instead of the whole
  * turn. */
 #define TURN_MAX_BYTES         (16u << 20)
 #define MESSAGE_OVERHEAD_BYTES 64u

@@ -113,7 +113,7 @@ static void reject_connection(struct control *c)
     c->spare = open("/dev/null", O_RDONLY | O_CLOEXEC);
 }
 
-/* Sends the "node is stopping" frame (lua/dozor/operate/frames.lua), and closes the connection. */
+/* Sends the "node is stopping" frame (lua/dozor/control/frames.lua), and closes the connection. */
 static void reply_stopping(int fd)
 {
     (void)!write(fd, "b0\n", 3);

@@ -5,7 +5,7 @@
  * Fails:   ERR_EXIST if a running node uses the socket's name, else ERR_IO; the cause is logged at `debug`.
  *
  * Each connection is handed to a `@control` process on the node. The `@control` processes share a worker,
- * which is started when the first connection arrives. See lua/dozor/operate/serve.lua, and frames.lua for the
+ * which is started when the first connection arrives. See lua/dozor/control/serve.lua, and frames.lua for the
  * wire format. */
 #ifndef API_CONTROL_H
 #define API_CONTROL_H

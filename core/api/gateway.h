@@ -1,5 +1,5 @@
 /* gateway.h - gives C code access to addresses, shared supervisors and queries. Requests are sent as messages
- * to a hidden Lua process, lua/dozor/failover/caller/gateway.lua, which calls the Lua API. The gateway
+ * to a hidden Lua process, lua/dozor/routing/gateway.lua, which calls the Lua API. The gateway
  * process has a dedicated worker and starts on first use.
  * Owns:    the gateway's pid, and the supervisor names for which dz_host_supervisor has returned handles.
  * Threads: any.

@@ -1,5 +1,5 @@
 /* owner.h - C behaviours that are durable or are placed by a shared supervisor (owners). Each owner runs as a
- * Lua process whose behaviour, lua/dozor/failover/child/native.lua, calls the C callbacks through these functions.
+ * Lua process whose behaviour, lua/dozor/durable/native.lua, calls the C callbacks through these functions.
  * Saved state, request ids, alarms, leases and idle sleep therefore work as they do for Lua behaviours.
  * Owns:    the instance of each such process, until the process exits.
  * Threads: the worker of the process.

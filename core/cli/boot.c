@@ -134,7 +134,7 @@ void boot_fini(struct boot *boot)
 
 /* --- the node's side: starting --- */
 
-/* The behaviours "@store" and "@boot" are defined in lua/dozor/runtime/entry_points.lua. */
+/* The behaviours "@store" and "@boot" are defined in lua/dozor/boot/entry_points.lua. */
 int boot_open_store(struct dz_host *host)
 {
     struct spawn s = {

@@ -103,7 +103,7 @@ static void read_node_change(struct history_event *e)
 
 /* Returns the position of the event that undoes event `n`, or 0. A return undoes a node_down. A graceful leave
  * undoes a join, unless a node was lost in between: the leave then decides whether that node has been replaced
- * (lua/dozor/operate/losses.lua). */
+ * (lua/dozor/inspect/losses.lua). */
 static uint32_t find_undoing(const struct history_ring *r, uint32_t n)
 {
     const struct history_event *e = nth(r, n);

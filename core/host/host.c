@@ -773,7 +773,7 @@ int host_spawn_apart(struct host *host, int *worker, const char *name, enum rank
     return OK;
 }
 
-/* Starts the process that serves the metrics and the dashboard (lua/dozor/operate/dashboard/server.lua). */
+/* Starts the process that serves the metrics and the dashboard (lua/dozor/dashboard/server.lua). */
 static int serve_pages(struct host *host, int *worker, struct pid *pid)
 {
     struct buf args;
@@ -792,7 +792,7 @@ static int serve_pages(struct host *host, int *worker, struct pid *pid)
     return err;
 }
 
-/* Starts the process that exports spans (lua/dozor/operate/exporter.lua). It is a shutdown hook from the start,
+/* Starts the process that exports spans (lua/dozor/telemetry/exporter.lua). It is a shutdown hook from the start,
  * so that even the shortest script has its spans exported. */
 static int start_exporter(struct host *host, int *worker, struct pid *pid)
 {

@@ -96,7 +96,7 @@ enum msg_flag {
 };
 
 /* The `code` of a CALL or CAST that is handled by the failover wrapper around a behaviour's callbacks
- * (lua/dozor/failover/child/owner.lua). */
+ * (lua/dozor/durable/owner.lua). */
 enum owner_code {
     /* CALL; data: { id, message }, with named fields because crash reports show the data. */
     OWNER_REQUEST = 1,

@@ -1,5 +1,5 @@
 /* tracer.h - begins traces, and queues the spans of the sampled ones for the exporter
- * (lua/dozor/operate/exporter.lua). Spans are encoded at once, as in OpenTelemetry's trace.proto.
+ * (lua/dozor/telemetry/exporter.lua). Spans are encoded at once, as in OpenTelemetry's trace.proto.
  * Owns:    the queue, which holds at most TRACER_BATCHES batches.
  * Threads: any; a span belongs to the thread that has begun it.
  * Fails:   never. Without memory there is no context or no span, and a full queue drops and counts spans.

@@ -598,7 +598,7 @@ void info_report_end(struct thread *t, struct supervisor *s, const struct sup_ex
 
 #define MAX_COUNTED_ROOTS 1000u
 
-enum { CELL_RESTARTS, CELL_MOVES, CELLS }; /* read by lua/dozor/operate/metrics.lua */
+enum { CELL_RESTARTS, CELL_MOVES, CELLS }; /* read by lua/dozor/telemetry/metrics.lua */
 
 /* Returns the length of the path's root, without the "@node" of a generated id. */
 static size_t root_label_len(const char *path, size_t len)

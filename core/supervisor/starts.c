@@ -485,7 +485,7 @@ static bool is_declined(const uint8_t *error, size_t len)
     return declined;
 }
 
-/* Calls the node's coordinator (lua/dozor/failover/coordinator/coordinator_process.lua), which replies when every node
+/* Calls the node's coordinator (lua/dozor/coordinator/coordinator_process.lua), which replies when every node
  * that still has a lease is connected. */
 static void await_lost_leases(struct thread *t, struct supervisor *s, struct pid coordinator)
 {

@@ -7,9 +7,9 @@ local out_path, root = ...
 local function describe(file)
   local text = file:match "^lua/dozor/cli/(new/.+)"
     or file:match "^lua/dozor/(_meta/.+)"
-    or file:match "^lua/dozor/operate/(dashboard/assets/.+)"
+    or file:match "^lua/dozor/(dashboard/assets/.+)"
   if text then return text, text, false end
-  local behavior = file:match "^behaviors/(.+)%.lua$" or file:match "^lua/dozor/operate/behaviors/(.+)%.lua$"
+  local behavior = file:match "^behaviors/(.+)%.lua$" or file:match "^lua/dozor/%l+/behaviors/(.+)%.lua$"
   if behavior then return "behaviors/" .. behavior, "[builtin]/" .. behavior .. ".lua", false end
   local module = file:match "^lua/(.+)%.lua$"
   return (module:gsub("/init$", ""):gsub("/", ".")), "[dozor]/" .. file:match "^lua/dozor/(.+)", true
@@ -45,7 +45,9 @@ out:write '#include "vm/state/embed.h"\n\n'
 local files = { select(3, ...) }
 -- The kernel also maps the neighbours of each page that is read. To save memory, the data that every host
 -- reads is kept together: the common modules come first, and all bytecode precedes the rarely read sources.
-local function is_common(file) return file:find "^lua/dozor/[^/]+$" or file:find "^lua/dozor/runtime/" end
+local function is_common(file)
+  return file:find "^lua/dozor/[^/]+$" or file:find "^lua/dozor/runtime/" or file:find "^lua/dozor/boot/"
+end
 table.sort(files, function(a, b)
   if not is_common(a) ~= not is_common(b) then return not is_common(b) end
   return a < b

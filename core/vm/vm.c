@@ -34,7 +34,7 @@
  * as LuaJIT's own pace, and on a busy machine other threads need that CPU time. */
 #define IDLE_AFTER_NS 200000000u
 
-#define NEAR_LIMIT_PERCENT 80u /* as in the check heap_near_limit (lua/dozor/operate/health/node.lua) */
+#define NEAR_LIMIT_PERCENT 80u /* as in the check heap_near_limit (lua/dozor/health/node.lua) */
 /* The pause between two measurements grows with the heap, so that they take a few percent of the time. */
 #define PAUSE_NS_PER_BYTE 60u
 
@@ -209,7 +209,7 @@ static void boot(lua_State *L, struct vm *vm)
     lua_setfield(L, -2, "dozor.core");
     lua_pop(L, 2);
     lua_getglobal(L, "require");
-    lua_pushliteral(L, "dozor.runtime.boot");
+    lua_pushliteral(L, "dozor.boot.boot");
     lua_call(L, 1, 1);
     vm->body = take_reference(L, "body");
     vm->start = take_reference(L, "start");

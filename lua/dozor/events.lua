@@ -98,7 +98,7 @@ function M.assume_ready(delay_ms)
   settings.set("assumed_ready_at", core.now() + (delay_ms or M.ASSUMED_READY_MS))
 end
 
---- States whether the node is ready; see operate/health/node.lua.
+--- States whether the node is ready; see health/node.lua.
 ---@param is_ready boolean
 ---@param reason? string
 function M.set_ready(is_ready, reason)

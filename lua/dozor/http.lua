@@ -383,6 +383,6 @@ end
 --- Sends a request to another server and waits for the response. See `_meta/dozor.lua`.
 ---@param request string|dozor.ClientRequest
 ---@return dozor.ClientResponse
-function M.request(request) return require("dozor.runtime.http_client").request(request) end
+function M.request(request) return require("dozor.http.client").request(request) end
 
 return M

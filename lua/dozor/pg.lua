@@ -12,7 +12,7 @@ local ffi = require "ffi"
 local gate = require "dozor.runtime.gate"
 local io = require "dozor.runtime.io"
 local json = require "dozor.json"
-local libpq = require "dozor.runtime.libpq"
+local libpq = require "dozor.store.postgres.libpq"
 local statements = require "dozor.pg.statements"
 local values = require "dozor.pg.values"
 

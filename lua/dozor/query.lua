@@ -1,18 +1,19 @@
 --- query.lua - `dozor.query`, `dozor.count` and `dozor.history`: checks their arguments, and converts rows
---- and cursors. _meta/dozor.lua documents them, and store/query_sql.lua writes the SQL of the first two.
+--- and cursors. _meta/dozor.lua documents them, and store/common/query_sql.lua writes the SQL of the first
+--- two.
 
 local core = require "dozor.core"
 local check = require "dozor.check"
 local client = require "dozor.store.client"
 local crypto = require "dozor.crypto"
 local durable = require "dozor.store.durable"
-local shared_specs = require "dozor.failover.caller.shared_specs"
+local shared_specs = require "dozor.routing.shared_specs"
 local errors = require "dozor.runtime.errors"
-local history_pages = require "dozor.store.history_pages"
+local history_pages = require "dozor.store.common.history_pages"
 local json = require "dozor.json"
-local operations = require "dozor.store.operations"
+local operations = require "dozor.store.common.operations"
 local path = require "dozor.runtime.path"
-local query_fields = require "dozor.failover.caller.query_fields"
+local query_fields = require "dozor.routing.query_fields"
 local request = require "dozor.runtime.request"
 local util = require "dozor.runtime.util"
 
@@ -135,7 +136,7 @@ end
 
 local function is_known(name, query)
   if shared_specs.get(name) or core.whereis_dest(name) then return true end
-  if require("dozor.failover.caller.shared_supervisor").find(name) then return true end
+  if require("dozor.routing.shared_supervisor").find(name) then return true end
   local any_record = { supervisor = query.supervisor, where = {}, limit = 1, timeout_ms = query.timeout_ms }
   local page = client.query("query", any_record)
   return not page or page.rows[1] ~= nil

@@ -56,7 +56,7 @@ end
 
 local function not_found(sup)
   local shown = type(sup) == "table" and tostring(sup.name) or sup
-  local hint = type(sup) == "string" and require("dozor.failover.caller.shared_specs").hint(sup) or ""
+  local hint = type(sup) == "string" and require("dozor.routing.shared_specs").hint(sup) or ""
   errors.raise(
     "supervisor_not_found",
     "no such supervisor: " .. tostring(shown) .. hint,
@@ -110,7 +110,7 @@ end
 --- first.
 local function as_shared(sup)
   if type(sup) ~= "string" or core.is_pid(sup) or core.whereis_dest(sup) then return end
-  local module = require "dozor.failover.caller.shared_supervisor"
+  local module = require "dozor.routing.shared_supervisor"
   local found = module.find(sup)
   if found and found.kind == "units" then return module, found end
 end
@@ -119,7 +119,7 @@ end
 ---@return any, any
 local function as_any_shared(sup)
   if type(sup) ~= "string" or not core.whereis_dest "$coordinator" then return as_shared(sup) end
-  local module = require "dozor.failover.caller.shared_supervisor"
+  local module = require "dozor.routing.shared_supervisor"
   local found = module.find(sup)
   if found then return module, found end
 end
@@ -147,7 +147,7 @@ function M.start(spec, args)
     )
     errors.raise("name_taken", text, { name = global })
   end
-  if core.is_clustered() then require("dozor.failover.caller.expected_nodes").await(spec) end
+  if core.is_clustered() then require("dozor.routing.expected_nodes").await(spec) end
   core.spawn_supervisor(spec, core.own_path() ~= nil)
   local ok, reply = pcall(core.result)
   local is_taken = not ok and reply.code == "name_taken" and reply.name == global
@@ -178,7 +178,7 @@ function M.start_shared(spec, args)
     check.fail("spec", "a supervisor spec or the name of a registered one", spec)
   end
   events.assume_ready(math.huge)
-  local ok, result = pcall(require("dozor.failover.caller.shared_supervisor").start_shared, spec, name)
+  local ok, result = pcall(require("dozor.routing.shared_supervisor").start_shared, spec, name)
   events.assume_ready()
   if not ok then raise(result) end
   return result
@@ -208,9 +208,8 @@ function M.stop(sup, reason)
   if is_other_process(sup) then not_found(sup) end
   if type(sup) == "string" and not core.is_pid(sup) then
     local info = process.info(sup)
-    local found = (not info or info.supervisor)
-      and require("dozor.failover.caller.shared_supervisor").find(sup)
-    if found then return require("dozor.failover.caller.shared_supervisor").stop(found) end
+    local found = (not info or info.supervisor) and require("dozor.routing.shared_supervisor").find(sup)
+    if found then return require("dozor.routing.shared_supervisor").stop(found) end
   end
   process.stop(sup, reason, "infinity")
 end
@@ -310,7 +309,7 @@ local function check_record(sup, id, pid)
   local behavior = type(name) == "string" and (core.describe_native(name) or behaviors.get(name))
   if type(behavior) ~= "table" or not behavior.durable then return end
   local key = path.join(M.stats(sup).path, id)
-  local ok, refusal = pcall(require("dozor.failover.child.owner").refusal_of, pid, key, name, behavior)
+  local ok, refusal = pcall(require("dozor.durable.owner").refusal_of, pid, key, name, behavior)
   if ok and refusal then error(not_running(id, refusal), 0) end
 end
 
@@ -377,7 +376,7 @@ function M.forget_child(sup, id)
     if not info then return not_found(sup) end
     node = info.node_id
   end
-  require("dozor.failover.caller.shared_supervisor").erase(path.join(stats.path, id), node)
+  require("dozor.routing.shared_supervisor").erase(path.join(stats.path, id), node)
 end
 
 local STATUSES = { "running", "starting", "restarting", "stopping", "stopped", "pending" }

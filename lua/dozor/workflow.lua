@@ -11,16 +11,16 @@ local journals = require "dozor.workflow.journal"
 local log = require "dozor.log"
 local machine = require "dozor.workflow.machine"
 local mistakes = require "dozor.runtime.mistakes"
-local operations = require "dozor.failover.child.operations"
-local owners = require "dozor.failover.child.owner"
+local operations = require "dozor.durable.operations"
+local owners = require "dozor.durable.owner"
 local path = require "dozor.runtime.path"
 local process = require "dozor.process"
-local refusals = require "dozor.failover.child.refusals"
+local refusals = require "dozor.durable.refusals"
 local replays = require "dozor.workflow.replay"
-local request_ids = require "dozor.failover.child.request_ids"
+local request_ids = require "dozor.durable.request_ids"
 local retention = require "dozor.workflow.retention"
 local steps = require "dozor.workflow.steps"
-local turns = require "dozor.failover.child.turn"
+local turns = require "dozor.durable.turn"
 local util = require "dozor.runtime.util"
 local values = require "dozor.workflow.values"
 
@@ -82,7 +82,7 @@ end
 
 function handle.forget(turn) turn.run.forgets_at_end = true end
 
---- The end of the turn applies a changed `keep_ms`; see failover/coordinator/expiry.lua.
+--- The end of the turn applies a changed `keep_ms`; see coordinator/expiry.lua.
 function handle.expire() end
 
 --- Returns the task of the current step that has started this child.

@@ -1,4 +1,4 @@
---- rows.lua - how to cause each problem of lua/dozor/operate/health/checks.lua, what it looks like, and how to remove it.
+--- rows.lua - how to cause each problem of lua/dozor/health/checks.lua, what it looks like, and how to remove it.
 ---
 ---   row "CODE" or "CODE: VARIANT"   a variant inherits the fields of the code's first row, except `with` and `lasts_ms`
 ---   severity, ready    the expected severity, and whether /readyz succeeds on a node that has only this problem
@@ -235,7 +235,7 @@ row "children_down: an entity's helper leaves the node ready" {
     kill_pump(1)
   end,
   ignores_command = true,
-  cure = function(w) w.run("dismiss", require("dozor.operate.queries").readiness().missed_roots[1].path) end,
+  cure = function(w) w.run("dismiss", require("dozor.inspect.queries").readiness().missed_roots[1].path) end,
 }
 
 row "children_down: so does a named helper, whose children can have alarms" {

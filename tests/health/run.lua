@@ -5,7 +5,7 @@
 --- With patterns, it plays only the rows whose names match one.
 
 local dozor = require "dozor"
-local checks = require "dozor.operate.health.checks"
+local checks = require "dozor.health.checks"
 local real = require "real"
 local rows = require "rows"
 

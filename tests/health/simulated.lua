@@ -2,9 +2,9 @@
 --- needs a new program.
 
 local rows = require "rows"
-local serve = require "dozor.operate.serve"
+local serve = require "dozor.control.serve"
 local test = require "dozor.test"
-local text = require "dozor.operate.text"
+local text = require "dozor.control.text"
 local views = require "views"
 
 local world = { await = views.waiter(2000, 30000) }

@@ -36,7 +36,7 @@ local function use_everything(round)
   await("the metrics are not served", function() return get(0, "/metrics") end)
   local before = exports
   await("no spans are exported", function() return get(1, "/traced") and exports > before + 1 end)
-  require("dozor.operate.pulse").keep(dozor.self())
+  require("dozor.inspect.pulse").keep(dozor.self())
 end
 
 dozor.supervisor.start_shared { name = "accounts", child_template = { behavior = "account" } }

@@ -576,7 +576,7 @@ a_failed_node_is_lost_until_it_is_replaced_or_forgotten() {
   fails() { run 1 "$dozor" run --node "$1@127.0.0.1:$((port + 1))" --seeds "$seed" --store memory "$work/failing.lua"; }
   sees() { wait_until 20 tells "$@" || fail "dozor ${*:2} does not print: $1"; }
   misses() { # misses NODE COUNT
-    run 0 "$dozor" shell --node "$1" <<<'require("dozor.operate.metrics").text("n"):match "\ndozor_missing_nodes{.-} (%d+)"'
+    run 0 "$dozor" shell --node "$1" <<<'require("dozor.telemetry.metrics").text("n"):match "\ndozor_missing_nodes{.-} (%d+)"'
     expect out "\"$2\""
   }
   start a "$dozor" run --node "$seed" --store memory "$work/idle.lua"

@@ -75,7 +75,7 @@ failing_messages_are_reported_and_managed_through_another_node() {
   grep -q '^dozor_queue_oldest_age_seconds{.*} [0-9]*\.[0-9]' "$work/out.log" || fail "the age is not reported"
   leaves_it_to_the_first() { metrics_of 3 && says out dozor_uptime && ! says out dozor_queue_; }
   wait_until 20 leaves_it_to_the_first || fail "the second node reports the shared store too"
-  lua 'require("dozor.operate.dashboard.server").now().queue.count'
+  lua 'require("dozor.dashboard.server").now().queue.count'
   prints 3
 
   local id
@@ -122,7 +122,7 @@ failing_messages_are_reported_and_managed_through_another_node() {
 # Sets the next attempt of every failed message to the far future, so that only `queue retry` can deliver it.
 postpone() { sql "UPDATE dozor_message SET retry_at = 9e12 WHERE retry_at IS NOT NULL"; }
 write sql.lua <<'LUA'
-local sqlite = require "dozor.store.sqlite"
+local sqlite = require "dozor.store.sqlite.engine"
 local db, ffi = sqlite.open { path = arg[1] }, require "ffi"
 ffi.cdef "int sqlite3_exec(void *, const char *, void *, void *, char **);"
 local function print_row(_, count, values)
@@ -183,7 +183,7 @@ a_host_without_a_store_does_not_get_one() {
   run 0 "$dozor" queue retry boxes
   run 2 "$dozor" queue show boxes/ann
   run 0 "$dozor" state ls boxes --where a=1
-  lua 'assert(not require("dozor.operate.metrics").text("a"):find "dozor_queue")'
+  lua 'assert(not require("dozor.telemetry.metrics").text("a"):find "dozor_queue")'
   [ ! -e "$work/none/dozor-state" ] || fail "a store was created"
   source "$root/packaging/completion.bash"
   COMP_WORDS=("$dozor" queue "") COMP_CWORD=2

@@ -242,7 +242,7 @@ local dozor = require "dozor"
 local specs = {}
 for i = 1, 1002 do specs[i] = { id = "c" .. i, start = function() return dozor.spawn(dozor.receive, nil, { link = true }) end } end
 local sup, has_left = dozor.supervisor.start { children = specs }, false
-local ids = require("dozor.operate.find").select_children(sup, function(child)
+local ids = require("dozor.inspect.find").select_children(sup, function(child)
   if not has_left then dozor.supervisor.terminate_child(sup, "c1") end
   has_left = true
   return child.id

@@ -50,6 +50,6 @@ query_sql() { # query_sql ENGINE PREFIX
   "$dozor" run --store memory /dev/stdin <<LUA
 local where = { { field = { "status" }, operator = "=", values = { "held" } } }
 local query = { supervisor = "boxes", where = where, order_by = { "cents" }, limit = 10 }
-print(require("dozor.store.query_sql").select(require("dozor.store.$1_sql").DIALECT, "$2", query))
+print(require("dozor.store.common.query_sql").select(require("dozor.store.$1.sql").DIALECT, "$2", query))
 LUA
 }

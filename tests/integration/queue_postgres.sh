@@ -267,7 +267,7 @@ an_old_snapshot_is_reported_and_handled_messages_are_not_read_again() {
   write floors.lua <<'LUA'
 local dozor = require "dozor"
 local admin = require("dozor.pg").new(arg[1])
-local engine = require("dozor.store.postgres").open { url = arg[1], prefix = "old" }
+local engine = require("dozor.store.postgres.engine").open { url = arg[1], prefix = "old" }
 local function churn()
   admin:query "INSERT INTO old_message (receiver, sender, id, body) SELECT 's/a', '', '', '' FROM generate_series(1, 10000)"
   admin:query "DELETE FROM old_message"
@@ -338,7 +338,7 @@ dozor.behaviors.register("order", {
 dozor.supervisor.start_shared { name = "boxes", child_template = { behavior = "order" } }
 io.stderr:write "ready\n"
 for _ = 1, math.huge do -- SQL sends no hints
-  require("dozor.failover.caller.router").hint { dozor.address("boxes", "ann") }
+  require("dozor.routing.router").hint { dozor.address("boxes", "ann") }
   dozor.sleep(10)
 end
 LUA

@@ -34,7 +34,7 @@ commit() { echo "COMMIT;" >&9; exec 9>&-; }
 
 # operate.lua URL PREFIX OPERATIONS: commits one batch, and prints its first result.
 write operate.lua <<'LUA'
-local engine = require("dozor.store.postgres").open { url = arg[1], prefix = arg[2] }
+local engine = require("dozor.store.postgres.engine").open { url = arg[1], prefix = arg[2] }
 io.stderr:write "connected\n"
 print("result: " .. tostring(engine:commit(assert(loadstring("return {" .. arg[3] .. "}"))())[1]))
 LUA
@@ -113,7 +113,7 @@ locked_table_is_reported_as_the_cause_of_an_outage() {
   wait_until 20 says counting "lock timeout" || fail "the log does not name the cause"
   wait_until 20 says counting '"lock":"AccessExclusiveLock on whole_record"' || fail "the log does not name the lock"
   wait_until 20 prints "AccessExclusiveLock on whole_record by session" status || fail "status does not name the lock"
-  run 0 "$dozor" shell <<<'require("dozor.operate.metrics").text("n"):match "\ndozor_store_available[^\n]*"'
+  run 0 "$dozor" shell <<<'require("dozor.telemetry.metrics").text("n"):match "\ndozor_store_available[^\n]*"'
   expect out "} 0"
   commit
   goes_on counting || fail "it does not go on"

@@ -30,7 +30,7 @@ a_renewal_does_not_wait_for_the_saves_of_a_shared_file() {
   start renews "$dozor" run --store "shared:$work/busy" "$work/lease.lua" 1
   wait_until 10 says renews "renewed=true" || fail "it has no lease"
   write writer.lua <<'LUA'
-local db = require("dozor.store.sqlite").open { path = arg[1] }
+local db = require("dozor.store.sqlite.engine").open { path = arg[1] }
 db:each_row("BEGIN IMMEDIATE", error)
 print "writing"
 require("dozor").receive()
@@ -192,8 +192,8 @@ a_host_with_a_new_name_does_not_silently_start_from_zero() {
 a_store_of_an_unknown_format_is_refused() {
   mkdir "$work/format"
   write future.lua <<'LUA'
-require("dozor.store.operations").FORMAT = 5
-local db = require("dozor.store.sqlite").open { path = arg[1] }
+require("dozor.store.common.operations").FORMAT = 5
+local db = require("dozor.store.sqlite.engine").open { path = arg[1] }
 db:set_up()
 db:close()
 LUA

@@ -43,10 +43,10 @@ while true do
 end
 LUA
 
-# sqlite.lua FILE SQL: runs the statements, and prints their rows.
-write sqlite.lua <<'LUA'
+# sqlite/engine.lua FILE SQL: runs the statements, and prints their rows.
+write sqlite/engine.lua <<'LUA'
 local ffi = require "ffi"
-local db = require("dozor.store.sqlite").open { path = arg[1] }
+local db = require("dozor.store.sqlite.engine").open { path = arg[1] }
 ffi.cdef "int sqlite3_exec(void *, const char *, void *, void *, char **); const char *sqlite3_errmsg(void *);"
 local lib = ffi.load "libsqlite3.so.0"
 local print_row = ffi.cast("int (*)(void *, int, char **)", function(_, count, values)
@@ -58,7 +58,7 @@ end)
 if lib.sqlite3_exec(db.db, arg[2], print_row, nil, nil) ~= 0 then error(ffi.string(lib.sqlite3_errmsg(db.db))) end
 db:close()
 LUA
-ask_sqlite() { "$dozor" run --log-level error "$work/sqlite.lua" "$@"; }
+ask_sqlite() { "$dozor" run --log-level error "$work/sqlite/engine.lua" "$@"; }
 
 count_of() { grep -c "^${2:-count} " "$work/$1.log"; }
 has_counted() { [ "$(count_of "$1" "${3:-count}")" -ge "$2" ]; }

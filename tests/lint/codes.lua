@@ -75,7 +75,7 @@ end
 
 --- The health checks have codes of their own.
 local function with_checks(known)
-  return setmetatable({}, { __index = function(_, code) return known[code] or require("dozor.operate.health.checks").BY_CODE[code] end })
+  return setmetatable({}, { __index = function(_, code) return known[code] or require("dozor.health.checks").BY_CODE[code] end })
 end
 
 local function check_lua(file, shared, known, problem)

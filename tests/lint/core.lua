@@ -13,7 +13,7 @@ local function read(path)
   return text
 end
 
-local real = { prepare = true } -- runtime/boot.lua has removed it from the table
+local real = { prepare = true } -- boot/boot.lua has removed it from the table
 for name in pairs(core) do
   real[name] = true
 end

@@ -13,8 +13,8 @@ local TIMEOUT_ONLY = '#define ERRORS(X) X(ERR_TIMEOUT, -6, "timeout", "timed out
 local CASES = {
   {
     name = "a tree without faults passes, whatever its strings and comments say",
-    ["lua/dozor/operate/a.lua"] = requiring "dozor.store.b",
-    ["lua/dozor/store/b.lua"] = '-- require "dozor.operate.a"\nreturn [[require "dozor.cli.c"]], "require(x)\\""\n',
+    ["lua/dozor/commands/a.lua"] = requiring "dozor.store.b",
+    ["lua/dozor/store/b.lua"] = '-- require "dozor.commands.a"\nreturn [[require "dozor.cli.c"]], "require(x)\\""\n',
     ["behaviors/c.lua"] = 'return require "dozor", require "dozor.check", require "ffi"\n',
     ["behaviors/wide.lua"] = ("-"):rep(110) .. "\n",
   },
@@ -38,8 +38,8 @@ local CASES = {
   },
   {
     name = "a module that requires the composition root",
-    finds = "may not require dozor.runtime.boot",
-    ["lua/dozor/cli/a.lua"] = requiring "dozor.runtime.boot",
+    finds = "may not require dozor.boot.boot",
+    ["lua/dozor/cli/a.lua"] = requiring "dozor.boot.boot",
   },
   {
     name = "a require of a computed name",
@@ -146,6 +146,10 @@ local CASES = {
     ["core/base/b.h"] = '#include "base/a.h"\n',
   },
 }
+
+local crowded = { name = "a folder with too many modules", finds = "lua/dozor/store has 33 modules" }
+for i = 1, 33 do crowded["lua/dozor/store/m" .. i .. ".lua"] = "return {}\n" end
+table.insert(CASES, crowded)
 
 local function shell(command, ...)
   local pipe = assert(io.popen(command:format(...) .. ' 2>&1; echo "exit $?"'))

@@ -12,15 +12,23 @@ local tokens_of = require "tokens"
 local LAYERS = {
   { name = "runtime", "runtime/", "check" },
   { name = "process", "process", "cluster", "crypto", "events", "global", "groups", "json", "log", "uv" },
+  { name = "store/common", "store/common/" },
+  { name = "store/sqlite", "store/sqlite/" },
+  { name = "store/postgres", "store/postgres/" },
   { name = "store", "store/" },
-  { name = "failover/caller", "failover/caller/" },
-  { name = "failover/child", "failover/child/" },
-  { name = "failover/coordinator", "failover/coordinator/" },
+  { name = "routing", "routing/" },
+  { name = "durable", "durable/" },
+  { name = "coordinator", "coordinator/" },
   { name = "api", "entity/", "http/", "pg/", "workflow/" },
   { name = "testing", "testing/" },
-  { name = "operate", "operate/" },
+  { name = "control", "control/" },
+  { name = "inspect", "inspect/" },
+  { name = "health", "health/" },
+  { name = "telemetry", "telemetry/" },
+  { name = "commands", "commands/" },
+  { name = "dashboard", "dashboard/" },
   { name = "cli", "cli/" },
-  { name = "boot", "runtime/boot", "runtime/entry_points" }, -- the composition root
+  { name = "boot", "boot/" }, -- the composition root
 }
 
 --- The files that may require a computed name, and what they load.
@@ -28,8 +36,8 @@ local COMPUTED = {
   ["lua/dozor/runtime/ports.lua"] = "the providers that boot.lua names",
   ["lua/dozor/runtime/settings.lua"] = "the user's modules",
   ["lua/dozor/testing/stubs.lua"] = "the user's modules",
-  ["lua/dozor/operate/workflow_replayer.lua"] = "the user's modules",
-  ["lua/dozor/operate/serve.lua"] = "the files that commands.lua names",
+  ["lua/dozor/inspect/workflow_replayer.lua"] = "the user's modules",
+  ["lua/dozor/control/serve.lua"] = "the files that commands.lua names",
 }
 
 local RANK, API = {}, nil

@@ -1,5 +1,6 @@
 --- source.lua - checks the whole source tree: `dozor run tests/lint/source.lua SOURCE_DIR`. Fails when
 ---   - a file includes a header from a layer that it may not use, or a third-party header where that is not allowed;
+---   - a folder of the product has too many modules;
 ---   - the includes within a folder form a cycle, or a file is named x_parts.h;
 ---   - x.h declares a function that is defined outside x.c, which could hide a cycle;
 ---   - a file of the core has no unit tests: core/LAYER/FILE.c is mirrored by tests/unit/LAYER/test_FILE.c;
@@ -20,6 +21,7 @@ local root = ...
 assert(root, "usage: dozor run tests/lint/source.lua SOURCE_DIR")
 
 local FOLDERS = { "core", "tests", "lua", "behaviors", "examples", "scripts" }
+local MAX_MODULES = 32
 --- External identifiers that comments may mention.
 local FOREIGN = {
   acq_rel = true, seq_cst = true, lj_obj = true, LUA_MINSTACK = true, luv_CFpcall = true, close_notify = true, sin6_port = true,
@@ -250,6 +252,23 @@ local function check_heads(comments)
   end
 end
 
+--- x.c and x.h count as one module.
+local function check_folder_sizes(exists)
+  local modules = {}
+  for path in pairs(exists) do
+    local folder, name = path:match("^(core/.*)/(.*)%.[ch]$")
+    if not folder then folder, name = path:match("^(lua/.*)/(.*)%.lua$") end
+    if folder then
+      modules[folder] = modules[folder] or {}
+      modules[folder][name] = true
+    end
+  end
+  for folder, names in pairs(modules) do
+    local count = #sorted_keys(names)
+    if count > MAX_MODULES then problem("%s has %d modules; split a folder that has over %d", folder, count, MAX_MODULES) end
+  end
+end
+
 local function run_luacheck()
   local command = "cd '%s' && luacheck --formatter plain --codes lua behaviors examples tests 2>&1; echo $?"
   local pipe = assert(io.popen(command:format(root)))
@@ -275,6 +294,7 @@ for path, code in pairs(files) do
   check_includes(path, code)
   check_tests(path, exists, covered)
 end
+check_folder_sizes(exists)
 check_circles(files)
 check_declarations(files)
 check_comments(comments, known)

@@ -152,7 +152,7 @@ dz_failover_mutant(known_ids_not_noted "an id is applied twice" crash ${busy})
 
 function(dz_receipt_mutant mistake failing_test)
   dz_sim_test(receipt_mutant_${mistake} ENVIRONMENT MISTAKE=receipt_${mistake} PASS_REGULAR_EXPRESSION "FAIL ${failing_test}"
-    COMMAND dozor-mutant-17 test ${PROJECT_SOURCE_DIR}/tests/failover/tests/receipts_test.lua)
+    COMMAND dozor-mutant-17 test ${PROJECT_SOURCE_DIR}/tests/durable/tests/receipts_test.lua)
 endfunction()
 dz_receipt_mutant(slot_reused "a slot is not used again")
 dz_receipt_mutant(any_proof "a receipt survives its process")
@@ -207,7 +207,7 @@ dz_entity_mutant(auto_id_no_look_up "${twice}" ${losses} reference,refused_messa
 # A receipt expires only once it has become a row, which a random schedule hardly ever combines with a late repeat.
 dz_sim_test(failover_mutant_auto_id_no_age_check ENVIRONMENT MISTAKE=auto_id_no_age_check
   PASS_REGULAR_EXPRESSION "FAIL a repeat checks its age"
-  COMMAND dozor-mutant-17 test ${PROJECT_SOURCE_DIR}/tests/failover/tests/reference_test.lua)
+  COMMAND dozor-mutant-17 test ${PROJECT_SOURCE_DIR}/tests/durable/tests/reference_test.lua)
 dz_entity_mutant(auto_id_overtaken "${twice}|a refused call is applied" none reference)
 dz_entity_mutant(deferred_no_join "${twice}" none long_poll)
 dz_entity_mutant(deferred_id_unsaved "${twice}" ${losses} long_poll)

@@ -146,78 +146,74 @@ static const struct replacement {
      "   send_results(host, sizes, early)"
      "   host = { write = function() return true end, pause = host.pause }"
      " end"},
-    {"old_record", "dozor.store.sqlite", "save.key, save.value, save.alarms",
+    {"old_record", "dozor.store.sqlite.engine", "save.key, save.value, save.alarms",
      "save.key, self[save.key] or save.value, save.alarms self[key] = save.value"},
     /* A lease's validity is measured from the reply to its renewal, however late that reply is. */
-    {"valid_from_reply", "dozor.failover.coordinator.lease", "sent.at + M.VALID_MS", "now + M.VALID_MS"},
+    {"valid_from_reply", "dozor.coordinator.lease", "sent.at + M.VALID_MS", "now + M.VALID_MS"},
     /* A lease is expired while its holder still considers it valid. */
-    {"early_expiry", "dozor.failover.coordinator.lease", "or M.EXPIRE_MS", "or 1500"},
+    {"early_expiry", "dozor.coordinator.lease", "or M.EXPIRE_MS", "or 1500"},
     /* A claim does not compare the token. */
-    {"blind_claim", "dozor.store.sqlite_sql", "key = ?1 AND token = ?4", "key = ?1"},
+    {"blind_claim", "dozor.store.sqlite.sql", "key = ?1 AND token = ?4", "key = ?1"},
     /* A claim without a look-up takes a record that another node owns. */
-    {"claim_of_owned", "dozor.store.sqlite_sql", "token <= ?4 AND lease IS NULL", "token <= ?4"},
+    {"claim_of_owned", "dozor.store.sqlite.sql", "token <= ?4 AND lease IS NULL", "token <= ?4"},
     /* A save compares neither lease, token nor version. */
-    {"blind_save", "dozor.store.sqlite_sql", "$HELD AND version = ?4 - 1", "key = ?1"},
+    {"blind_save", "dozor.store.sqlite.sql", "$HELD AND version = ?4 - 1", "key = ?1"},
     /* Owners keep running after the lease has lapsed. */
-    {"no_guard", "dozor.failover.coordinator.lease_driver", "\"infinity\" or state.valid_until)",
+    {"no_guard", "dozor.coordinator.lease_driver", "\"infinity\" or state.valid_until)",
      "\"infinity\" or state.id and \"infinity\" or 0)"},
     /* Request ids do not outlive the process that saved them. */
-    {"lost_ids", "dozor.store.sqlite", "local token = new_token(self, key)",
+    {"lost_ids", "dozor.store.sqlite.engine", "local token = new_token(self, key)",
      "local token = new_token(self, key) change(self, 'erase_requests', key)"},
     /* A request id skips its look-up before the owner has read all earlier ids. */
-    {"known_ids_incomplete", "dozor.failover.child.known_ids", "not filter or filter.after or",
-     "not filter or"},
+    {"known_ids_incomplete", "dozor.durable.known_ids", "not filter or filter.after or", "not filter or"},
     /* An owner forgets the request ids that it has saved itself. */
-    {"known_ids_not_noted", "dozor.failover.child.commit", "if requests and owner.known_ids then",
-     "if false then"},
+    {"known_ids_not_noted", "dozor.durable.commit", "if requests and owner.known_ids then", "if false then"},
     /* A request id counts as new while its turn is waiting for the save. */
-    {"known_ids_unsaved", "dozor.failover.child.known_ids", "unsaved and unsaved[id]", "false"},
+    {"known_ids_unsaved", "dozor.durable.known_ids", "unsaved and unsaved[id]", "false"},
     /* The output of a group leaves before its save. */
-    {"group_early_output", "dozor.failover.child.commit", "group.state = \"saving\"",
+    {"group_early_output", "dozor.durable.commit", "group.state = \"saving\"",
      "group.state = \"saving\" core.flush_sealed()"},
     /* A handler waits although earlier turns are unsaved. */
-    {"group_open_gate", "dozor.failover.child.commit", "core.set_unsaved(true)", ""},
+    {"group_open_gate", "dozor.durable.commit", "core.set_unsaved(true)", ""},
     /* A turn that raises takes the earlier turns of its group with it. */
-    {"group_lost_at_exit", "dozor.failover.child.commit", "not core.is_fenced()", "false"},
+    {"group_lost_at_exit", "dozor.durable.commit", "not core.is_fenced()", "false"},
     /* The result of a look-up is not updated when its id is saved. */
-    {"group_stale_look_up", "dozor.failover.child.request_ids", "update_look_ahead(owner, call.id, receipt)",
-     ""},
+    {"group_stale_look_up", "dozor.durable.request_ids", "update_look_ahead(owner, call.id, receipt)", ""},
     /* The output of a group leaves although its save was rejected. */
-    {"group_rejected_output", "dozor.failover.child.commit", "group.state = \"rejected\"",
+    {"group_rejected_output", "dozor.durable.commit", "group.state = \"rejected\"",
      "group.state = \"rejected\" core.flush_sealed()"},
     /* A save that is repeated after a lost acknowledgement inserts its messages again. */
-    {"queue_repeated_save", "dozor.store.sqlite", "== 0 then return is_repeat(self, save) end",
+    {"queue_repeated_save", "dozor.store.sqlite.engine", "== 0 then return is_repeat(self, save) end",
      "== 0 and not is_repeat(self, save) then return false end"},
     /* The save of a turn does not delete the message that the turn has handled. */
-    {"queue_kept_message", "dozor.store.sqlite", "change(self, \"delete_message\", key, handled[i])", ""},
+    {"queue_kept_message", "dozor.store.sqlite.engine", "change(self, \"delete_message\", key, handled[i])",
+     ""},
     /* After a hint, a receiver does not skip the messages that it has already handled. */
-    {"queue_no_skip", "dozor.failover.child.inbox", "owner.inbox.has_hint = true", "owner.inbox.next = 1"},
+    {"queue_no_skip", "dozor.durable.inbox", "owner.inbox.has_hint = true", "owner.inbox.next = 1"},
     /* No scan repeats a lost hint. */
-    {"queue_no_scan", "dozor.failover.coordinator.scan", "new_source(\"due_messages\", 400, true),", ""},
+    {"queue_no_scan", "dozor.coordinator.scan", "new_source(\"due_messages\", 400, true),", ""},
     /* A message overtakes an earlier one of its sender that has failed. */
-    {"queue_overtaking", "dozor.failover.child.inbox", "if message.is_behind then", "if false then"},
+    {"queue_overtaking", "dozor.durable.inbox", "if message.is_behind then", "if false then"},
     /* A message that has failed is not tried again. */
-    {"queue_no_retry", "dozor.failover.coordinator.scan", "  RETRIES,\n", ""},
+    {"queue_no_retry", "dozor.coordinator.scan", "  RETRIES,\n", ""},
     /* An alarm fires without a look at the messages that were enqueued before its time. */
-    {"alarm_overtaking", "dozor.failover.child.agenda", "choice and after or NEVER",
-     "choice and -NEVER or NEVER"},
+    {"alarm_overtaking", "dozor.durable.agenda", "choice and after or NEVER", "choice and -NEVER or NEVER"},
     /* A stale hint starts a child that has no messages. */
-    {"needless_start", "dozor.failover.coordinator.units", "if not request.only_for_work or", "if true or"},
+    {"needless_start", "dozor.coordinator.units", "if not request.only_for_work or", "if true or"},
     /* An automatic request id is not saved with its change. */
-    {"auto_id_unsaved", "dozor.failover.child.request_ids", "needs_receipt = has_changed or",
-     "needs_receipt ="},
+    {"auto_id_unsaved", "dozor.durable.request_ids", "needs_receipt = has_changed or", "needs_receipt ="},
     /* It is saved even by a read. */
-    {"auto_id_always_saved", "dozor.failover.child.request_ids", "needs_receipt = has_changed or",
+    {"auto_id_always_saved", "dozor.durable.request_ids", "needs_receipt = has_changed or",
      "needs_receipt = true or"},
     /* It expires before its call does. */
-    {"auto_id_short_life", "dozor.failover.caller.address", "math.ceil(timeout_ms) + M.ID_MARGIN_MS", "1"},
+    {"auto_id_short_life", "dozor.routing.address", "math.ceil(timeout_ms) + M.ID_MARGIN_MS", "1"},
     /* A repeat is not looked up. */
-    {"auto_id_no_look_up", "dozor.failover.caller.address", "return mark_as_repeat(call, err)", "return"},
+    {"auto_id_no_look_up", "dozor.routing.address", "return mark_as_repeat(call, err)", "return"},
     /* A repeat is handled although its id may have expired. */
-    {"auto_id_no_age_check", "dozor.failover.child.request_ids", "if may_have_expired(call, request) then",
+    {"auto_id_no_age_check", "dozor.durable.request_ids", "if may_have_expired(call, request) then",
      "if false then"},
     /* A first attempt is delayed, and is handled after its repeat. */
-    {"auto_id_overtaken", "dozor.failover.caller.address",
+    {"auto_id_overtaken", "dozor.routing.address",
      "local ok, reply = pcall(call_address, address, request, timeout_ms, true, true)",
      "local first = core.unpack(core.pack(request))"
      " process.spawn(function() process.sleep(300) pcall(call_address, address, first, 1000, true, false) "
@@ -225,39 +221,36 @@ static const struct replacement {
      " request.id, request.slot = automatic_id(slot, request.number), nil"
      " local ok, reply = pcall(call_address, address, request, timeout_ms, true, true)"},
     /* The next eight each break one rule of receipts.lua or known_ids.lua. */
-    {"receipt_slot_reused", "dozor.failover.caller.address", "if not was_repeated then", "if true then"},
-    {"receipt_any_proof", "dozor.failover.child.receipts", "latest[slot] = number",
+    {"receipt_slot_reused", "dozor.routing.address", "if not was_repeated then", "if true then"},
+    {"receipt_any_proof", "dozor.durable.receipts", "latest[slot] = number",
      "latest[slot] = number for other in pairs(latest) do latest[other] = number end"},
-    {"receipt_fixed_window", "dozor.failover.child.receipts", "elseif is_needed(list, i) then",
-     "elseif false then"},
-    {"receipt_in_blank_record", "dozor.failover.child.receipts", " or not owner.saved_value", ""},
-    {"receipt_not_searched", "dozor.failover.child.request_ids", "record_receipts.find(owner, id)", "nil"},
-    {"receipt_stale_look_ahead", "dozor.failover.child.receipts", "owner.look_ahead = nil", ""},
-    {"receipt_unbounded", "dozor.failover.child.receipts", "bytes > MAX_COLUMN_BYTES", "false"},
-    {"receipt_rows_unknown", "dozor.failover.child.commit", "if grant.has_requests then", "if false then"},
+    {"receipt_fixed_window", "dozor.durable.receipts", "elseif is_needed(list, i) then", "elseif false then"},
+    {"receipt_in_blank_record", "dozor.durable.receipts", " or not owner.saved_value", ""},
+    {"receipt_not_searched", "dozor.durable.request_ids", "record_receipts.find(owner, id)", "nil"},
+    {"receipt_stale_look_ahead", "dozor.durable.receipts", "owner.look_ahead = nil", ""},
+    {"receipt_unbounded", "dozor.durable.receipts", "bytes > MAX_COLUMN_BYTES", "false"},
+    {"receipt_rows_unknown", "dozor.durable.commit", "if grant.has_requests then", "if false then"},
     /* A repeat of a deferred call runs the handler again. */
-    {"deferred_no_join", "dozor.failover.child.request_ids", "if pending then return true, join(",
+    {"deferred_no_join", "dozor.durable.request_ids", "if pending then return true, join(",
      "if false then return true, join("},
     /* The turn that replies to a deferred call does not save its automatic id. */
-    {"deferred_id_unsaved", "dozor.failover.child.commit", "if has_changed or call.needs_receipt",
-     "if false"},
+    {"deferred_id_unsaved", "dozor.durable.commit", "if has_changed or call.needs_receipt", "if false"},
     /* That id is not saved if the turn leaves the state as it was. */
-    {"deferred_same_state", "dozor.failover.child.request_ids", "ok or self.has_changed", "self.has_changed"},
+    {"deferred_same_state", "dozor.durable.request_ids", "ok or self.has_changed", "self.has_changed"},
     /* A deferred call fails when its process exits. */
-    {"deferred_not_repeated", "dozor.failover.child.request_ids",
+    {"deferred_not_repeated", "dozor.durable.request_ids",
      "if not has_changed then core.mark_repeatable(call.from) end", ""},
     /* A durable message that has been refused counts as handled. */
-    {"refusal_drops_message", "dozor.failover.child.inbox", "if owner.turn.refusal then", "if false then"},
+    {"refusal_drops_message", "dozor.durable.inbox", "if owner.turn.refusal then", "if false then"},
     /* A new process numbers its history rows from the beginning. */
-    {"history_restarted", "dozor.failover.child.history", "last_seq = grant.history_seq", "last_seq = 0"},
+    {"history_restarted", "dozor.durable.history", "last_seq = grant.history_seq", "last_seq = 0"},
     /* A group saves only the history rows of its last turn. */
-    {"history_last_turn", "dozor.failover.child.history", "util.append(unsaved.rows, change.rows)",
+    {"history_last_turn", "dozor.durable.history", "util.append(unsaved.rows, change.rows)",
      "unsaved.rows = change.rows"},
     /* A new process runs its failing work before the calls that the crash has returned. */
-    {"progress_no_pause", "dozor.failover.coordinator.pauses", "if streak.resumes_at > now then",
-     "if false then"},
+    {"progress_no_pause", "dozor.coordinator.pauses", "if streak.resumes_at > now then", "if false then"},
     /* Retries go before the fresh work that is waiting. */
-    {"progress_retries_first", "dozor.failover.child.agenda", "agenda.cutoff or time, time", "0, time"},
+    {"progress_retries_first", "dozor.durable.agenda", "agenda.cutoff or time, time", "0, time"},
     /* An enqueued signal counts from the time at which it is handled. */
     {"workflow_signal_when_handled", "dozor.workflow", "sent_at = delivery and", "sent_at = nil and"},
     /* A wait takes a signal that was enqueued after its deadline. */
@@ -278,18 +271,17 @@ static const struct replacement {
     {"workflow_code_version", "dozor.workflow.replay", "replay.journal.start.version",
      "replay.definition.version"},
     /* A called signal does not wait for the earlier messages. */
-    {"workflow_call_overtakes", "dozor.failover.child.agenda", "inbox.catch_up(owner)", ""},
+    {"workflow_call_overtakes", "dozor.durable.agenda", "inbox.catch_up(owner)", ""},
     /* A called signal counts from the time at which it is handled. */
-    {"workflow_call_when_handled", "dozor.failover.child.agenda", ".called_at = called_at",
-     ".called_at = nil"},
+    {"workflow_call_when_handled", "dozor.durable.agenda", ".called_at = called_at", ".called_at = nil"},
     /* An alarm does not wait for a message that a crash has interrupted. */
-    {"workflow_interrupted", "dozor.failover.child.inbox", "if grant.interrupted_at then", "if false then"},
+    {"workflow_interrupted", "dozor.durable.inbox", "if grant.interrupted_at then", "if false then"},
     /* A node follows its own wall clock. */
-    {"workflow_own_clock", "dozor.failover.coordinator.lease_driver", "if reply and reply.wall_ms then",
+    {"workflow_own_clock", "dozor.coordinator.lease_driver", "if reply and reply.wall_ms then",
      "if false then"},
     /* A node believes a peer whose lease it has not seen advance. */
-    {"workflow_trusted_copy", "dozor.failover.coordinator.lease",
-     "state.verified[M.node_of(holder)] == holder", "true"},
+    {"workflow_trusted_copy", "dozor.coordinator.lease", "state.verified[M.node_of(holder)] == holder",
+     "true"},
     /* The remaining mistakes are for tests/inject. A batch includes bytes that no counted operation has written. */
     {"torn_batch", "dozor.store.client", " and size == #queue.bytes", ""},
     /* A histogram's sum and count change in two steps. */
@@ -298,9 +290,9 @@ static const struct replacement {
     /* The first of several metrics shows that all are defined. */
     {"torn_pool_metrics", "dozor.pool", "if not refusals then", "if not waits then"},
     /* A module that is loaded again does not get its new methods adapted. */
-    {"torn_sockets", "dozor.runtime.sockets", "meta.__index.settimeout ~= settimeout", "not originals[meta]"},
+    {"torn_sockets", "dozor.boot.sockets", "meta.__index.settimeout ~= settimeout", "not originals[meta]"},
     /* One counter has the depth of all coroutines. */
-    {"shared_depth", "dozor.runtime.boot", "  return raw_resume(co, ...)",
+    {"shared_depth", "dozor.boot.boot", "  return raw_resume(co, ...)",
      "MAX_DEPTH, depths[co] = MAX_DEPTH - 1, 0"
      " return (function(...) MAX_DEPTH = MAX_DEPTH + 1 return ... end)(raw_resume(co, ...))"},
 };

@@ -100,7 +100,7 @@ describe("an alarm", function()
       equal(diary.await(2).log, { "healthy", "expire" })
       for _, message in ipairs(diary.parked()) do
         local edit = { action = "discard", seq = message.seq, id = message.id }
-        require("dozor.failover.caller.coordinator").call("edit_messages", { key = diary.key, edit = edit })
+        require("dozor.routing.coordinator").call("edit_messages", { key = diary.key, edit = edit })
       end
     end)
   end)

@@ -34,7 +34,7 @@ local function busy_page()
   dozor.http.request { url = "http://127.0.0.1:" .. dozor.behaviors.get("http_server").port(site) }
   raises("connect_failed", dozor.http.request, { url = "http://127.0.0.1:" .. closed })
   raises("connect_failed", dozor.behaviors.get("postgres").query, db, "SELECT 1")
-  local page = require("dozor.operate.metrics").text "n"
+  local page = require("dozor.telemetry.metrics").text "n"
 
   dozor.stop(db)
   dozor.stop(site)
@@ -82,7 +82,7 @@ describe("the alert rules", function()
 
   it("link each problem to a section that states its severity and its effect on readiness", function()
     local expected, found = {}, {}
-    for _, check in ipairs(require("dozor.operate.health.checks").ALL) do
+    for _, check in ipairs(require("dozor.health.checks").ALL) do
       expected[check.code] = check.severity .. (check.is_unready and ", unready" or "")
     end
     for code, label in read("docs/runbooks.md"):gmatch "\n### ([%l_]+)\n\n%*%*([^.]+)" do

@@ -1,8 +1,8 @@
 --- cron_spec.lua - cron expressions, time zones, and what happens when the clocks change.
 
-local calendar = require "dozor.runtime.calendar"
-local cron = require "dozor.runtime.cron"
-local zones = require "dozor.runtime.zones"
+local calendar = require "dozor.durable.calendar"
+local cron = require "dozor.durable.cron"
+local zones = require "dozor.durable.zones"
 
 --- Converts "2026-03-29 01:00", in UTC, to milliseconds.
 local function ms_of(text)

@@ -79,14 +79,14 @@ describe("dashboard", function()
   end)
 
   it("shows the text of an error that is a table", function()
-    local _, silent = require("dozor.operate.nodes").on_each(nil, 5000, function() error { message = { status = 503 } } end)
+    local _, silent = require("dozor.control.nodes").on_each(nil, 5000, function() error { message = { status = 503 } } end)
     equal(silent[1].why, 'replied with an error: {"status":503}')
-    equal(require("dozor.operate.serve").error_text { code = "closed" }, "closed")
+    equal(require("dozor.control.serve").error_text { code = "closed" }, "closed")
   end)
 
   it("reads a child's history again only after a new event", function()
     local sup = S.start { name = "watched", children = { { id = "c", behavior = "counter" } } }
-    local function past() return require("dozor.operate.queries").past { supervisor = "watched", child = "c", limit = 9 } end
+    local function past() return require("dozor.inspect.queries").past { supervisor = "watched", child = "c", limit = 9 } end
     wait_until(function() return rawequal(past(), past()) end)
     dozor.kill(S.child(sup, "c").pid)
     wait_until(function() return #past() == 1 end)
@@ -108,7 +108,7 @@ describe("dashboard", function()
 
   it("keeps the worst value of each 15-minute interval for a day", function()
     local ring = {}
-    for minute = 0, 25 * 60 - 1 do require("dozor.operate.pulse").note(ring, minute * 60000, minute, 15 - minute % 15) end
+    for minute = 0, 25 * 60 - 1 do require("dozor.inspect.pulse").note(ring, minute * 60000, minute, 15 - minute % 15) end
     equal({ #ring, ring[1] }, { 96, { at = 3600000, mailbox = 74, response_ms = 15 } })
   end)
 
@@ -164,7 +164,7 @@ end
 --- Runs a test with a shared supervisor, whose records are deleted afterwards. The dashboard runs on the test's worker, so both have
 --- the same modules.
 local function with_supervisor(spec, test)
-  local address, server = require("dozor.operate.dashboard.server").listen("127.0.0.1:0", "dashboard", { { key = "k", read_key = "r" } })
+  local address, server = require("dozor.dashboard.server").listen("127.0.0.1:0", "dashboard", { { key = "k", read_key = "r" } })
   local port = tonumber(address:match "%d+$")
   local page = { port = port }
   function page.get(name, params) return (select(3, ask(port, "GET " .. url_of("/query/" .. name, params)))) end
@@ -266,7 +266,7 @@ describe("the dashboard's first screen", function()
       equal(queries, {})
       local id = page.get("why", { of = "accounts/bob" }).found.queue.messages[1].id
       equal(page.get("message", { of = "accounts/bob", id = id }).body, '"crash"')
-      truthy(require("dozor.operate.dashboard.commands").change("queue", { "discard", "accounts/bob", id }).ok)
+      truthy(require("dozor.dashboard.commands").change("queue", { "discard", "accounts/bob", id }).ok)
     end)
   end)
 
@@ -274,7 +274,7 @@ describe("the dashboard's first screen", function()
     with_accounts(function(page)
       local socket = page.live()
       for n = 1, 3 do dozor.ref("accounts", "a" .. n):deposit(1) end
-      require("dozor.operate.serve").audit("ann", "shell")
+      require("dozor.control.serve").audit("ann", "shell")
       local seen = { starts = 0, sleeps = 0, rows = {} }
       repeat
         local news = dozor.json.decode(socket:receive("}\n"):match '{".*')
@@ -306,7 +306,7 @@ describe("the dashboard's page of an entity", function()
       equal({ older.rows[1].title, older.after }, { "deposit 5", nil })
       contains(page.get("history", { of = "accounts/ann", after = "nan" }).text, "seq")
       for _, of in ipairs { "accounts/ann", "ann", dozor.address("accounts", "ann") } do
-        for name in pairs(require("dozor.operate.dashboard.server").queries) do
+        for name in pairs(require("dozor.dashboard.server").queries) do
           if name ~= "pulse" then page.get(name, { of = of, text = of }) end
         end
       end
@@ -368,7 +368,7 @@ describe("the dashboard's redaction", function()
       check(page.get "events")
       wait_until(function() return page.get("why", { of = "accounts/ann" }).found.past[1] end)
       check(page.get("why", { of = "accounts/ann" }))
-      local queries = require "dozor.operate.queries"
+      local queries = require "dozor.inspect.queries"
       local log = queries.log -- the specs run without a log
       function queries.log() return { lines = { "cannot reach smtp://shop:HIDDEN@mail card=HIDDEN" }, times = { dozor.wall_ms() } } end
       check(page.get("log", { of = "smtp://shop:" }))
@@ -462,7 +462,7 @@ describe("the dashboard's read-only key", function()
     with_refunds(function(page)
       fail_refunds(1, 1)
       is_bank_open = true
-      local queries = require("dozor.operate.dashboard.server").queries
+      local queries = require("dozor.dashboard.server").queries
       for name in pairs(queries) do
         if name ~= "pulse" then equal({ name, (ask(page.port, ("GET /query/%s?of=refunds"):format(name), READER)) }, { name, 200 }) end
       end
@@ -480,7 +480,7 @@ describe("the dashboard's read-only key", function()
   it("cannot change anything through a query that runs a command", function()
     with_refunds(function()
       fail_refunds(1, 1)
-      local reply = require("dozor.operate.dashboard.commands").read("workflows", { "retry", "refunds/r1" })
+      local reply = require("dozor.dashboard.commands").read("workflows", { "retry", "refunds/r1" })
       equal({ reply.ok, reply.text, count "failed" }, { false, "a query of the dashboard cannot run workflows retry\n", 1 })
     end)
   end)

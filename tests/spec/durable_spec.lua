@@ -2,9 +2,9 @@
 
 local dozor = require "dozor"
 dozor.groups.members "warm up" -- starts the groups' process now, so that no test counts it as a leak
-local frame = require "dozor.store.frame"
+local frame = require "dozor.store.common.frame"
 local store = require "held_store"
-local timings = require "dozor.operate.timings"
+local timings = require "dozor.inspect.timings"
 
 local S, release = dozor.supervisor, store.release
 

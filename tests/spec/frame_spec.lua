@@ -1,7 +1,7 @@
 --- frame_spec.lua - the frames between a host and its agents, whose encoder and decoder are reused.
 
 local buffer = require "string.buffer"
-local frame = require "dozor.store.frame"
+local frame = require "dozor.store.common.frame"
 
 local function bytes_of(value) return assert(frame.next(buffer.new():put(frame.encode(value)))) end
 

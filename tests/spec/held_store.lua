@@ -6,9 +6,9 @@
 local dozor = require "dozor"
 local connection = require "dozor.store.connection"
 local durable = require "dozor.store.durable"
-local frame = require "dozor.store.frame"
+local frame = require "dozor.store.common.frame"
 
-local store = { memory = require("dozor.store.sqlite").open_in_memory "held", held = {}, saves = 0, look_ups = 0 }
+local store = { memory = require("dozor.store.sqlite.engine").open_in_memory "held", held = {}, saves = 0, look_ups = 0 }
 
 --- Lists the names of the operations by key, once a test has set `store.log = {}`.
 local function note(operation)

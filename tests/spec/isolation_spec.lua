@@ -170,7 +170,7 @@ describe("an essential process", function()
 
   local function essential_pids()
     client.store_id()
-    local coordinator = require("dozor.failover.caller.coordinator").pid()
+    local coordinator = require("dozor.routing.coordinator").pid()
     return { coordinator, dozor.whereis "dozor.groups", dozor.whereis "$store", require("dozor.core").router() }
   end
 

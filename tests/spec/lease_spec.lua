@@ -1,6 +1,6 @@
 --- lease_spec.lua - the rules of leases, on the pure state machine.
 
-local lease = require "dozor.failover.coordinator.lease"
+local lease = require "dozor.coordinator.lease"
 
 local function everyone() return true end
 local function nobody() return false end

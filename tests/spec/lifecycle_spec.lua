@@ -1,6 +1,6 @@
 --- lifecycle_spec.lua - the life of a child on one node, on the pure state machine.
 
-local lifecycle = require "dozor.failover.coordinator.lifecycle"
+local lifecycle = require "dozor.coordinator.lifecycle"
 
 local VALUES = { claim = 7, grant = "pid 1", start = "pid 1", restart = "pid 2", crash = { reason = "boom", retry_at = 100 }, exit = "idle" }
 local EVENTS = { "claim", "submit", "grant", "start", "restart", "crash", "stop", "exit", "release", "released", "fence" }

@@ -1,7 +1,7 @@
 --- losses_spec.lua - which nodes `dozor status` counts as lost, given the order in which nodes have come and gone.
 
 local expect = require "expect"
-local losses = require "dozor.operate.losses"
+local losses = require "dozor.inspect.losses"
 
 local EVENTS = { ["+"] = { "node_up", "joined" }, ["-"] = { "node_down", "goodbye" }, ["!"] = { "node_down", "failed" } }
 

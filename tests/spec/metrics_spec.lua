@@ -85,7 +85,7 @@ describe("metrics", function()
         { id = "in", supervisor = { children = { { id = "b", behavior = "counter" } } } },
       } }
       local series = ('dozor_restarts_total{node="n",supervisor="%s"}'):format(S.stats(sup).path:match "^[^@]*")
-      local function restarts() return parse(require("dozor.operate.metrics").text "n")[series] end
+      local function restarts() return parse(require("dozor.telemetry.metrics").text "n")[series] end
       equal(restarts(), 0)
       for count = 1, 2 do
         dozor.kill(S.child(S.child(sup, "in").pid, "b").pid)
@@ -99,7 +99,7 @@ describe("metrics", function()
   end)
 
   it("describe the OS process and the version", function()
-    local function read(name) return parse(require("dozor.operate.metrics").text "n")[name .. '{node="n"}'] end
+    local function read(name) return parse(require("dozor.telemetry.metrics").text "n")[name .. '{node="n"}'] end
     local seconds, files = read "process_cpu_seconds_total", read "process_open_fds"
     local opened = {}
     for i = 1, 50 do opened[i] = assert(io.open "/dev/null") end
@@ -108,11 +108,11 @@ describe("metrics", function()
     truthy(read "process_max_fds" > files + 50, "the limit")
     truthy(seconds > 0 and read "process_cpu_seconds_total" > seconds, "the CPU time grows")
     truthy(math.abs(read "process_cpu_seconds_total" - os.clock()) < 0.5, "in seconds")
-    truthy(require("dozor.operate.metrics").text("n"):find 'dozor_build_info{node="n",version="%d+%.%d+%.%d+"} 1\n', "the version")
+    truthy(require("dozor.telemetry.metrics").text("n"):find 'dozor_build_info{node="n",version="%d+%.%d+%.%d+"} 1\n', "the version")
   end)
 
   it("report the open files and their limit when no descriptor is free", function()
-    local ffi, text = require "ffi", require("dozor.operate.metrics").text
+    local ffi, text = require "ffi", require("dozor.telemetry.metrics").text
     ffi.cdef "int getrlimit(int, uint64_t *); int setrlimit(int, const uint64_t *);"
     local RLIMIT_NOFILE, limits = 7, ffi.new "uint64_t[2]"
     text "n" -- starts the health monitor, whose worker needs descriptors
@@ -129,7 +129,7 @@ describe("metrics", function()
     dozor.behaviors.register("spec_crashing", server { handle_call = error })
     for _ = 1, 30 do raises("call_failed", dozor.call, dozor.spawn "spec_crashing", "boom") end
     dozor.stop(dozor.spawn "spec_crashing")
-    equal(parse(require("dozor.operate.metrics").text "n")['dozor_crashes_total{node="n",behavior="spec_crashing"}'], 30)
+    equal(parse(require("dozor.telemetry.metrics").text "n")['dozor_crashes_total{node="n",behavior="spec_crashing"}'], 30)
   end)
 
   it("are served together with the health and readiness checks", function()
@@ -146,7 +146,7 @@ describe("the service's metrics", function()
   local metrics = dozor.metrics
 
   --- Returns the text of /metrics without the `node` label.
-  local function page() return (require("dozor.operate.metrics").text("n"):gsub('node="n",?', "")) end
+  local function page() return (require("dozor.telemetry.metrics").text("n"):gsub('node="n",?', "")) end
 
   it("count and time requests by server, route pattern and status", function()
     dozor.behaviors.register("spec_timed", { init = function() return {} end, handle_call = dozor.http.routes {

@@ -46,7 +46,7 @@ describe("dozor.reply_error", function()
 end)
 
 describe("a pool's metrics", function()
-  local function page() return (require("dozor.operate.metrics").text("n"):gsub('node="n",', "")) end
+  local function page() return (require("dozor.telemetry.metrics").text("n"):gsub('node="n",', "")) end
 
   it("show the calls that wait and those that are refused, until the pool is killed", function()
     local options = { behavior = "pool_member", args = { dozor.self() }, size = 1, max_queue = 2 }

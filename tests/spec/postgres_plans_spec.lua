@@ -2,9 +2,9 @@
 
 local agent = require "dozor.store.agent"
 local buffer = require "string.buffer"
-local frame = require "dozor.store.frame"
-local posix = require "dozor.store.posix"
-local postgres = require "dozor.store.postgres"
+local frame = require "dozor.store.common.frame"
+local posix = require "dozor.store.common.posix"
+local postgres = require "dozor.store.postgres.engine"
 
 local url = assert(os.getenv "POSTGRES")
 

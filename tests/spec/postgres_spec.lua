@@ -315,7 +315,7 @@ describe("a transaction", function()
 end)
 
 describe("the metrics", function()
-  local function page() return (require("dozor.operate.metrics").text("n"):gsub('node="n",', "")) end
+  local function page() return (require("dozor.telemetry.metrics").text("n"):gsub('node="n",', "")) end
 
   it("count a pool's statements and failures, also those of a caller that has ended", function()
     local db = dozor.spawn("postgres", { { url = URL .. "&application_name=spec" } }, { name = "measured" })
@@ -325,7 +325,7 @@ describe("the metrics", function()
     contains(page(), 'dozor_sql_failures_total{pool="measured",code="sql_error"} 1\n')
     local caller = dozor.spawn(function() query(db, "SELECT pg_sleep(60)") end)
     wait_until(function() return page():find 'dozor_sql_slow_statements{pool="measured"} 1\n' end)
-    local slow_pools = require("dozor.operate.sql").slow_pools
+    local slow_pools = require("dozor.inspect.sql").slow_pools
     wait_until(function() return slow_pools(db)[1] end)
     equal(slow_pools(db)[1].statements[1].blocker, nil)
     dozor.kill(caller)

@@ -350,7 +350,7 @@ end)
 
 it("a script cannot call the turn loop", function()
   equal(core.next, nil)
-  local ok, err = pcall(coroutine.wrap(require("dozor.runtime.boot").body))
+  local ok, err = pcall(coroutine.wrap(require("dozor.boot.boot").body))
   equal(ok, false)
   contains(err, "this function is internal to dozor and cannot be called directly")
 end)

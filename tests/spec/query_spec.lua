@@ -40,7 +40,7 @@ local function count_postgres_indexes(settings, pattern)
 end
 
 local function count_sqlite_indexes(settings, pattern)
-  local file = require("dozor.store.sqlite").open { path = settings.path, read_only = true }
+  local file = require("dozor.store.sqlite.engine").open { path = settings.path, read_only = true }
   local sql, count = ("SELECT count(*) AS count FROM sqlite_master WHERE name LIKE '%s'"):format(pattern), nil
   file:each_row(sql, function(row) count = row.count end)
   file:close()

@@ -261,7 +261,7 @@ describe("a loop that can be interrupted", function()
 
   it("in init fails the start, and is counted as a crash", function()
     local function crashes()
-      return tonumber(require("dozor.operate.metrics").text("n"):match 'dozor_crashes_total{node="n",behavior="victim"} (%d+)')
+      return tonumber(require("dozor.telemetry.metrics").text("n"):match 'dozor_crashes_total{node="n",behavior="victim"} (%d+)')
     end
     local before = crashes() or 0
     local err = raises("init_failed", dozor.spawn, "victim", { { harm = "interpreted" } })

@@ -1,8 +1,8 @@
 --- start_shared_spec.lua - supervisor.start_shared on one host, which is a cluster of one. Run with `--store memory`.
---- tests/failover has the tests with several nodes.
+--- tests/durable has the tests with several nodes.
 
 local dozor = require "dozor"
-local coordinator = require "dozor.failover.caller.coordinator"
+local coordinator = require "dozor.routing.coordinator"
 local store = require "held_store"
 
 local S = dozor.supervisor

@@ -1,4 +1,4 @@
--- The operations of the store (lua/dozor/store/operations.lua). The same tests run against every engine: see store.sh.
+-- The operations of the store (lua/dozor/store/common/operations.lua). The same tests run against every engine: see store.sh.
 --- Covers: core/vm/lib/record.c
 
 local dozor = require "dozor"
@@ -730,7 +730,7 @@ describe("messages", function()
 end)
 
 describe("a history", function()
-  local common = require "dozor.store.operations"
+  local common = require "dozor.store.common.operations"
 
   local function body(value) return core.pack(value, "row", common.ROW_HEAD) end
 

@@ -6,7 +6,7 @@ local specs = require "dozor.runtime.spec"
 local supervisor = dozor.supervisor
 
 -- A unit's behaviour asks the coordinator for its record and runs only under a lease. These stubs provide both immediately.
-require("dozor.failover.caller.coordinator").call = function() return { lease = 1, token = 1, version = 0 } end
+require("dozor.routing.coordinator").call = function() return { lease = 1, token = 1, version = 0 } end
 core.set_lease "infinity"
 
 local function call(dest, code, value)

@@ -49,12 +49,12 @@ dz_spec(start_shared LABELS release_only COST 50 OPTIONS --store memory --worker
 dz_test(spec/store LABELS release_only TIMEOUT 240 COST 100 COMMAND bash ${specs}/store.sh ${dozor})
 dz_test(spec/store_postgres LABELS release_only TIMEOUT 240 COST 100 COMMAND ${with_postgres} bash ${specs}/store.sh ${dozor})
 
-file(GLOB failover_tests CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/tests/failover/tests/*_test.lua)
-foreach(file IN LISTS failover_tests)
+file(GLOB durable_tests CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/tests/durable/tests/*_test.lua)
+foreach(file IN LISTS durable_tests)
   string(REGEX REPLACE ".*/|_test.lua$" "" name ${file})
-  dz_test(spec/failover_${name} LABELS release_only TIMEOUT 400 COMMAND ${dozor} test ${file})
+  dz_test(spec/durable_${name} LABELS release_only TIMEOUT 400 COMMAND ${dozor} test ${file})
 endforeach()
-dz_test(spec/greeting TIMEOUT 400 COMMAND ${dozor} test ${PROJECT_SOURCE_DIR}/tests/failover/greeting.lua)
+dz_test(spec/greeting TIMEOUT 400 COMMAND ${dozor} test ${PROJECT_SOURCE_DIR}/tests/durable/greeting.lua)
 
 dz_test(spec/halt_order COMMAND ${CMAKE_COMMAND} -DPROGRAM=${dozor} -DSCRIPT=${specs}/halt_order.lua
   -DEXPECTED=${specs}/expected/halt_order.txt -P ${specs}/compare.cmake)

@@ -8,7 +8,7 @@
 enum running_code {
     CODE_USER, /* also a built-in behaviour, which uses only the public API */
     CODE_DOZOR,
-    CODE_MAIN_LOOP, /* `body` in runtime/boot.lua, just before or after a handler */
+    CODE_MAIN_LOOP, /* `body` in boot/boot.lua, just before or after a handler */
 };
 
 /* Classifies the innermost Lua function. A C function or a standard function counts as a part of its caller.

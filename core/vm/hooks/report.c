@@ -181,7 +181,7 @@ static void keep_event(struct vm *vm, const struct build *b)
     proc_send_must(vm->thread, m);
 }
 
-/* Writes the field `saved_value` of a durable process's owner (failover/child/owner.lua): the record's value
+/* Writes the field `saved_value` of a durable process's owner (durable/owner.lua): the record's value
  * before the running turn. Writes false if the record has no value, and nil if that is not known. */
 static void build_saved_value(struct build *b, struct vm *vm, const struct proc *p)
 {

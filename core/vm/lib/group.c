@@ -1,4 +1,4 @@
-/* group.c - the core's part of group commit (lua/dozor/failover/child/commit.lua). It keeps the output of a
+/* group.c - the core's part of group commit (lua/dozor/durable/commit.lua). It keeps the output of a
  * durable process's finished turns until they are saved. That output belongs to the process, not to a
  * coroutine, so it survives the crash of a later turn. */
 #include "base/alloc.h"

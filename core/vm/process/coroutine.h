@@ -1,5 +1,5 @@
 /* coroutine.h - the pool of coroutines that run Lua processes. Each coroutine runs the loop in
- * lua/dozor/runtime/boot.lua, which calls turn_next.
+ * lua/dozor/boot/boot.lua, which calls turn_next.
  * Owns:    every struct co, whether in the pool or assigned to a process.
  * Threads: the thread of the Lua state only.
  * Fails:   only co_get, when out of memory. */

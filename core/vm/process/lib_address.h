@@ -6,7 +6,7 @@
  *
  * If that table has a pid for the address, the message is sent directly. If it does not list the address at
  * all, a call uses the host's table (proc/addresses.h). Otherwise the message is sent to the router
- * (lua/dozor/failover/caller/router.lua), which also receives the messages that are returned unhandled. */
+ * (lua/dozor/routing/router.lua), which also receives the messages that are returned unhandled. */
 #ifndef VM_PROCESS_LIB_ADDRESS_H
 #define VM_PROCESS_LIB_ADDRESS_H
 

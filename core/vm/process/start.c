@@ -1,4 +1,4 @@
-/* start.c - the first turn of a process. lua/dozor/runtime/boot.lua calls core.prepare() repeatedly, until
+/* start.c - the first turn of a process. lua/dozor/boot/boot.lua calls core.prepare() repeatedly, until
  * that function returns `init`. Each earlier call returns a step that is written in Lua or has to wait, such
  * as compiling the behaviour, registering a cluster-wide name or starting a supervisor spec. */
 #include "vm/process/start.h"

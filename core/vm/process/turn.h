@@ -9,7 +9,7 @@
 #include "vm/state/state.h"
 
 /* Implements core.next, which returns the next handler and its arguments to the loop in
- * lua/dozor/runtime/boot.lua. */
+ * lua/dozor/boot/boot.lua. */
 int turn_next(lua_State *L);
 /* Returns the process `to` if the running process may call it directly, otherwise NULL. A direct call
  * requires that `to` is idle and on this worker, and that the time slices are not used up. */

@@ -140,13 +140,13 @@ function core.handled_from() end
 -- ------------------------------------------------------------- a process's first turn: start.c and turn.c --
 
 ---Passes a handler's results to the core, and returns the next handler with its arguments. Only the loop in
----runtime/boot.lua calls it, and boot.lua removes it from this table.
+---boot/boot.lua calls it, and boot.lua removes it from this table.
 ---@param ... any
 ---@return function? handler
 ---@return any, any, any
 function core.next(...) end
 
----Returns the next step of a process's start, with its arguments: a function of `steps` in runtime/boot.lua,
+---Returns the next step of a process's start, with its arguments: a function of `steps` in boot/boot.lua,
 ---or finally `init` or the process's function. boot.lua removes it from this table.
 ---@return function step
 ---@return any ...
@@ -195,7 +195,7 @@ function core.call(dest, msg, timeout_ms) end
 ---@param dest dozor.Dest|dozor.Address
 ---@param msg any
 ---@param timeout_ms? dozor.Time default 5000
----@param has_request_id? boolean `msg` is `{ id =, message = }`, for the wrapper in failover/child/owner.lua
+---@param has_request_id? boolean `msg` is `{ id =, message = }`, for the wrapper in durable/owner.lua
 ---@param is_addressed? boolean `dest` is an address, or the pid that an address has led to
 ---@param age_ms? number how long a call to an address has already waited; `timeout_ms` is what remains
 ---@return any reply
@@ -526,7 +526,7 @@ function core.check_delay(argument, ms) end
 ---@return boolean was_pending
 function core.cancel_timer(timer) end
 
----Sends a cast that the wrapper in failover/child/owner.lua handles. `hold_outgoing` does not hold it back.
+---Sends a cast that the wrapper in durable/owner.lua handles. `hold_outgoing` does not hold it back.
 ---@param pid dozor.Pid
 ---@param code integer an `enum owner_code` of core/proc/message.h
 function core.notify_owner(pid, code) end
@@ -840,7 +840,7 @@ function core.own_path() end
 function core.start_path() end
 
 ---Returns the record that the coordinator has sent along with the start of this unit, if it has sent one.
----@return dozor.failover.Grant?
+---@return dozor.coordinator.Grant?
 function core.start_grant() end
 
 ---While this setting is on, a stop request ends this process during a wait, before its handler has returned.
@@ -924,10 +924,10 @@ function core.describe_native(name) end
 ---@param detail? any
 ---@return integer? result the callback's return code
 ---@return any value the value that the callback has built
----@return any[][]? actions each is a key of ACTIONS in failover/child/native.lua, and its arguments
+---@return any[][]? actions each is a key of ACTIONS in durable/native.lua, and its arguments
 function core.run_native(step, argument, fencing_token, detail) end
 
----The process that uses addresses on behalf of C code (failover/caller/gateway.lua), if there is one.
+---The process that uses addresses on behalf of C code (routing/gateway.lua), if there is one.
 ---@return dozor.Pid?
 function core.gateway() end
 
@@ -1437,7 +1437,7 @@ function core.timing_layout() end
 ---Returns what a series of timings has recorded in the last one to two minutes.
 ---@param series lightuserdata?
 ---@return number[] cells
----@return dozor.operate.SlowWork[] slowest
+---@return dozor.inspect.SlowWork[] slowest
 ---@return number window_ms
 function core.recent_timings(series) end
 

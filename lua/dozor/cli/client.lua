@@ -15,7 +15,7 @@ local EPIPE, UNREAD = 32, 141 -- UNREAD is the exit code for a closed output pip
 local START_MS = 5000 -- how long the host of a standalone shell may take to start
 
 ---@class dozor.cli.Request
----@field command dozor.operate.Command
+---@field command dozor.control.Command
 ---@field node? string the value of --node; nil means any node
 ---@field options table<string, any> the options that are sent to the node
 ---@field words string[]
@@ -27,7 +27,7 @@ function M.print_error(text, ...)
   io.stderr:write("dozor: ", select("#", ...) > 0 and text:format(...) or text, "\n")
 end
 
----@param command dozor.operate.Command
+---@param command dozor.control.Command
 function M.misuse_code(command) return command.name == "status" and STATUS_MISUSE or MISUSE end
 
 -- ---------------------------------------------------------------------------------------- choosing a node --
@@ -250,7 +250,7 @@ end
 -- --------------------------------------------------------------------------------------- standalone shell --
 
 --- Starts an idle host, runs a shell in it, and then stops the host.
----@param shell dozor.operate.Command
+---@param shell dozor.control.Command
 ---@param folder string
 ---@return integer
 function M.shell_alone(shell, folder)

@@ -3,14 +3,14 @@
 
 local uv = require "luv"
 local client = require "dozor.cli.client"
-local commands = require "dozor.operate.commands"
+local commands = require "dozor.control.commands"
 
 local M = {}
 
 local FAILED, MISUSE = 1, 2
 
 --- Commands that need no running node.
----@type dozor.operate.Command[]
+---@type dozor.control.Command[]
 local LOCAL = {
   {
     name = "new",
@@ -68,7 +68,7 @@ end
 
 --- Parses a command line into options and positional arguments. Options may appear anywhere before "--".
 --- Returns nil if help was requested.
----@param command dozor.operate.Command
+---@param command dozor.control.Command
 ---@param typed string[]
 ---@return table<string, any>? options
 ---@return string[]? words

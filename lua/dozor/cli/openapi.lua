@@ -3,7 +3,7 @@
 
 local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
-local shared_specs = require "dozor.failover.caller.shared_specs"
+local shared_specs = require "dozor.routing.shared_specs"
 local http_json = require "dozor.runtime.http_json"
 local openapi = require "dozor.http.openapi"
 local process = require "dozor.process"

@@ -3,7 +3,7 @@
 
 local ffi = require "ffi"
 local uv = require "luv"
-local frames = require "dozor.operate.frames"
+local frames = require "dozor.control.frames"
 
 ffi.cdef [[
 int getsockopt(int, int, int, void *, unsigned *);

@@ -2,10 +2,10 @@
 --- function takes the command's words and options, and returns the exit code.
 
 local uv = require "luv"
-local files = require "dozor.store.files"
-local operations = require "dozor.store.operations"
-local postgres = require "dozor.store.postgres"
-local postgres_admin = require "dozor.store.postgres_admin"
+local files = require "dozor.store.sqlite.files"
+local operations = require "dozor.store.common.operations"
+local postgres = require "dozor.store.postgres.engine"
+local postgres_admin = require "dozor.store.postgres.admin"
 
 local M = {}
 

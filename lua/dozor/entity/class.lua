@@ -10,13 +10,13 @@ local check = require "dozor.check"
 local durable = require "dozor.store.durable"
 local errors = require "dozor.runtime.errors"
 local mistakes = require "dozor.runtime.mistakes"
-local operations = require "dozor.failover.child.operations"
-local owner = require "dozor.failover.child.owner"
+local operations = require "dozor.durable.operations"
+local owner = require "dozor.durable.owner"
 local redaction = require "dozor.runtime.redaction"
-local refusals = require "dozor.failover.child.refusals"
+local refusals = require "dozor.durable.refusals"
 local schema = require "dozor.runtime.schema"
 local spelling = require "dozor.runtime.spelling"
-local turn = require "dozor.failover.child.turn"
+local turn = require "dozor.durable.turn"
 local util = require "dozor.runtime.util"
 
 local M = {}
@@ -282,7 +282,7 @@ local function refuse_missing(self)
 end
 
 --- Runs the operation that a message names, and returns its reply.
----@param entity dozor.failover.Entity
+---@param entity dozor.durable.Entity
 ---@param context any the call's `from`, the delivery or the alarm
 local function dispatch(entity, self, message, context)
   local name, argument = parse(message)

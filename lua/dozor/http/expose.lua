@@ -5,11 +5,11 @@ local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
 local check = require "dozor.check"
 local crypto = require "dozor.crypto"
-local shared_specs = require "dozor.failover.caller.shared_specs"
+local shared_specs = require "dozor.routing.shared_specs"
 local entities = require "dozor.entity.class"
 local http_errors = require "dozor.http.errors"
 local mistakes = require "dozor.runtime.mistakes"
-local operations = require "dozor.failover.child.operations"
+local operations = require "dozor.durable.operations"
 local references = require "dozor.entity.references"
 local schema = require "dozor.runtime.schema"
 local util = require "dozor.runtime.util"
@@ -100,7 +100,7 @@ end
 
 --- Returns what clients can reach of a supervisor, and a text for each operation that no child can expose.
 ---@param supervisor string
----@param spec dozor.failover.SharedSpec
+---@param spec dozor.routing.SharedSpec
 ---@param names table<string, true> the exposed operations
 ---@return dozor.http.Target[] targets, string[] problems
 function M.survey(supervisor, spec, names)

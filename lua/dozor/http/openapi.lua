@@ -127,7 +127,7 @@ end
 ---@param title string
 ---@param version any
 ---@param router dozor.http.RouterSummary
----@param spec_of fun(supervisor: string): dozor.failover.SharedSpec
+---@param spec_of fun(supervisor: string): dozor.routing.SharedSpec
 ---@return table document, string[] problems, string[] omitted
 function M.document(title, version, router, spec_of)
   local items, problems, omitted = {}, {}, {}

@@ -1,5 +1,5 @@
 --- gate.lua - makes an operation that may wait commit the process's finished turns first. A durable process
---- with a backlog saves several turns together (failover/child/commit.lua), and nothing outside the process
+--- with a backlog saves several turns together (durable/commit.lua), and nothing outside the process
 --- may act on a turn that could still be lost.
 ---
 --- This module replaces the functions of `dozor.core` that begin a wait, so boot.lua loads it first. Code

@@ -9,10 +9,10 @@ local M = core.request_codes()
 
 --- The unanswered calls that have a request id, keyed by `from`. `dozor.reply` and `dozor.reply_error` pass
 --- their value to the entry's `on_reply`, so that the reply can be saved with the id.
----@type table<dozor.From, dozor.failover.IdentifiedCall>
+---@type table<dozor.From, dozor.durable.IdentifiedCall>
 M.identified_calls = setmetatable({}, { __mode = "v" })
 
---- Returns an automatic request id as one string; see failover/child/receipts.lua.
+--- Returns an automatic request id as one string; see durable/receipts.lua.
 ---@param slot string
 ---@param number integer
 ---@return string

@@ -15,8 +15,8 @@
 
 local ffi = require "ffi"
 local buffer = require "string.buffer"
-local frame = require "dozor.store.frame"
-local posix = require "dozor.store.posix"
+local frame = require "dozor.store.common.frame"
+local posix = require "dozor.store.common.posix"
 local util = require "dozor.runtime.util"
 
 local C = ffi.C
@@ -292,12 +292,12 @@ end
 -- ------------------------------------------------------------------------------------------------ process --
 
 local function open(settings)
-  if settings.url then return require("dozor.store.postgres").open(settings) end
-  return require("dozor.store.files").open(settings)
+  if settings.url then return require("dozor.store.postgres.engine").open(settings) end
+  return require("dozor.store.sqlite.files").open(settings)
 end
 
 local function back_up(settings)
-  require("dozor.store.files").back_up(settings, function()
+  require("dozor.store.sqlite.files").back_up(settings, function()
     poll(0)
     return host_is_gone
   end)

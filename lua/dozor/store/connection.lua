@@ -4,7 +4,7 @@
 
 local core = require "dozor.core"
 local buffer = require "string.buffer"
-local frame = require "dozor.store.frame"
+local frame = require "dozor.store.common.frame"
 local process = require "dozor.process"
 
 local PIECE_BYTES = 4 * 1024 * 1024

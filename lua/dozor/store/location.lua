@@ -1,7 +1,7 @@
 --- location.lua - where this host's store is, and how an agent for it is started.
 
 local core = require "dozor.core"
-local frame = require "dozor.store.frame"
+local frame = require "dozor.store.common.frame"
 local log = require "dozor.log"
 local runtime_settings = require "dozor.runtime.settings"
 

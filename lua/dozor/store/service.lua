@@ -13,7 +13,7 @@ local buffer = require "string.buffer"
 local client = require "dozor.store.client"
 local connection = require "dozor.store.connection"
 local errors = require "dozor.runtime.errors"
-local frame = require "dozor.store.frame"
+local frame = require "dozor.store.common.frame"
 local location = require "dozor.store.location"
 local log = require "dozor.log"
 local process = require "dozor.process"
@@ -136,7 +136,7 @@ function M.init(number)
   if lost then error({ code = "store_unavailable", message = lost }, 0) end
   if core.store == "memory" then
     local id = core.self():match "/(%d+)" -- the host's random id
-    return { memory = require("dozor.store.sqlite").open_in_memory(id), parts = {} }
+    return { memory = require("dozor.store.sqlite.engine").open_in_memory(id), parts = {} }
   end
   local state = { me = core.self(), number = number, connections = {} }
   if core.simulated then -- a simulated host has only one worker

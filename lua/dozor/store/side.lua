@@ -8,7 +8,7 @@
 local core = require "dozor.core"
 local buffer = require "string.buffer"
 local connection = require "dozor.store.connection"
-local frame = require "dozor.store.frame"
+local frame = require "dozor.store.common.frame"
 local location = require "dozor.store.location"
 local process = require "dozor.process"
 

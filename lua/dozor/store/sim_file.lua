@@ -3,7 +3,7 @@
 
 local core = require "dozor.core"
 local buffer = require "string.buffer"
-local frame = require "dozor.store.frame"
+local frame = require "dozor.store.common.frame"
 
 local M = {}
 M.__index = M

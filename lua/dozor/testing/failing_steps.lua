@@ -5,7 +5,7 @@ local core = require "dozor.core"
 local client = require "dozor.store.client"
 local durable = require "dozor.store.durable"
 local errors = require "dozor.runtime.errors"
-local operations = require "dozor.store.operations"
+local operations = require "dozor.store.common.operations"
 local process = require "dozor.process"
 
 local M = {}

@@ -3,10 +3,10 @@
 
 local core = require "dozor.core"
 local cluster = require "dozor.cluster"
-local coordinator = require "dozor.failover.caller.coordinator"
+local coordinator = require "dozor.routing.coordinator"
 local errors = require "dozor.runtime.errors"
 local failing_steps = require "dozor.testing.failing_steps"
-local expected_nodes = require "dozor.failover.caller.expected_nodes"
+local expected_nodes = require "dozor.routing.expected_nodes"
 local log = require "dozor.log"
 local paths = require "dozor.runtime.path"
 local process = require "dozor.process"
@@ -15,7 +15,7 @@ local spawn = require "dozor.runtime.spawn"
 local store = require "dozor.store.client"
 local stubs = require "dozor.testing.stubs"
 local supervisor = require "dozor.supervisor"
-local supervisor_hint = require("dozor.failover.caller.shared_specs").hint
+local supervisor_hint = require("dozor.routing.shared_specs").hint
 local util = require "dozor.runtime.util"
 
 local CHECK_MS = 60000

@@ -8,7 +8,7 @@
 local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
 local cluster = require "dozor.cluster"
-local http_client = require "dozor.runtime.http_client"
+local http_client = require "dozor.http.client"
 local process = require "dozor.process"
 local request = require "dozor.runtime.request"
 local settings = require "dozor.runtime.settings"

@@ -2,7 +2,7 @@
 --- makes a call to an address fail, even if the caller catches the error.
 
 local core = require "dozor.core"
-local address = require "dozor.failover.caller.address"
+local address = require "dozor.routing.address"
 local path = require "dozor.runtime.path"
 local sim = require "dozor.sim"
 

@@ -5,10 +5,10 @@ local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
 local client = require "dozor.store.client"
 local cluster = require "dozor.cluster"
-local operations = require "dozor.store.operations"
+local operations = require "dozor.store.common.operations"
 local path = require "dozor.runtime.path"
 local process = require "dozor.process"
-local shared = require "dozor.failover.caller.shared_supervisor"
+local shared = require "dozor.routing.shared_supervisor"
 local sim = require "dozor.sim"
 
 local M = {}

@@ -3,7 +3,7 @@
 --- its outcome there, and its exit gives the workflow a turn.
 
 local core = require "dozor.core"
-local address = require "dozor.failover.caller.address"
+local address = require "dozor.routing.address"
 local client = require "dozor.store.client"
 local commands = require "dozor.workflow.commands"
 local errors = require "dozor.runtime.errors"

@@ -10,11 +10,11 @@ local backoff = require "dozor.runtime.backoff"
 local behaviors = require "dozor.runtime.behaviors"
 local check = require "dozor.check"
 local definitions = require "dozor.workflow.definition"
-local shared_specs = require "dozor.failover.caller.shared_specs"
+local shared_specs = require "dozor.routing.shared_specs"
 local errors = require "dozor.runtime.errors"
 local mistakes = require "dozor.runtime.mistakes"
-local operations = require "dozor.failover.child.operations"
-local outgoing = require "dozor.failover.child.outgoing"
+local operations = require "dozor.durable.operations"
+local outgoing = require "dozor.durable.outgoing"
 local path = require "dozor.runtime.path"
 local process = require "dozor.process"
 local times = require "dozor.runtime.times"
@@ -162,7 +162,7 @@ local function prepare_message(command) measure(command.message, "the message", 
 --- so only a name that is close to a known one is a mistake.
 ---@param id? string nil for the supervisor's template
 ---@return table? behavior
----@return dozor.failover.SharedChild? child
+---@return dozor.routing.SharedChild? child
 local function receiver_of(name, id)
   local supervisor = shared_specs.get(name)
   if not supervisor then

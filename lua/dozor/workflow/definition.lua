@@ -4,8 +4,8 @@ local backoff = require "dozor.runtime.backoff"
 local check = require "dozor.check"
 local class = require "dozor.entity.class"
 local errors = require "dozor.runtime.errors"
-local operations = require "dozor.failover.child.operations"
-local query_fields = require "dozor.failover.caller.query_fields"
+local operations = require "dozor.durable.operations"
+local query_fields = require "dozor.routing.query_fields"
 local redaction = require "dozor.runtime.redaction"
 local schema = require "dozor.runtime.schema"
 local util = require "dozor.runtime.util"
@@ -35,7 +35,7 @@ M.INTERNAL = true
 ---@field initial table the declared fields of the state that have a value
 ---@field fields? table<string, true> all fields of the state; nil if they are not declared
 ---@field signals? table<string, true|fun(value: any): dozor.Error?> nil if any name is accepted
----@field operations table<string, { error_of: function }> as in dozor.failover.Entity, like `names`
+---@field operations table<string, { error_of: function }> as in dozor.durable.Entity, like `names`
 ---@field names string[]
 
 ---@class dozor.workflow.Request a message that has been checked

@@ -7,19 +7,19 @@
 --- workflow's process lives. One alarm ends waits and pauses, and continues the workflow after a crash.
 
 local core = require "dozor.core"
-local alarm_failures = require "dozor.failover.child.alarm_failures"
-local alarms = require "dozor.failover.child.alarms"
+local alarm_failures = require "dozor.durable.alarm_failures"
+local alarms = require "dozor.durable.alarms"
 local attempts = require "dozor.workflow.attempt"
 local backoff = require "dozor.runtime.backoff"
 local definitions = require "dozor.workflow.definition"
 local errors = require "dozor.runtime.errors"
-local history = require "dozor.failover.child.history"
-local inbox = require "dozor.failover.child.inbox"
+local history = require "dozor.durable.history"
+local inbox = require "dozor.durable.inbox"
 local journals = require "dozor.workflow.journal"
 local log = require "dozor.log"
 local machine = require "dozor.workflow.machine"
 local metrics = require "dozor.runtime.metrics"
-local owners = require "dozor.failover.child.owner"
+local owners = require "dozor.durable.owner"
 local path = require "dozor.runtime.path"
 local process = require "dozor.process"
 local rehearsal = require "dozor.workflow.rehearsal"
@@ -61,7 +61,7 @@ local INTERRUPTED = "the process or its node has stopped during the attempt"
 ---@field definition dozor.workflow.Definition
 ---@field state table
 ---@field runtime dozor.workflow.Runtime
----@field owner dozor.failover.Owner
+---@field owner dozor.durable.Owner
 ---@field rows dozor.workflow.Row[] those that the turn has appended
 ---@field bytes integer of its rows and messages
 
@@ -474,7 +474,7 @@ end
 -- ---------------------------------------------------------------------------------------- ending the turn --
 
 --- Sets the alarm. If the workflow is failing, the alarm says so, which makes `dozor status` report it.
----@param owner dozor.failover.Owner
+---@param owner dozor.durable.Owner
 ---@param workflow dozor.workflow.Saved
 function M.set_alarm(owner, workflow)
   local at, old = workflow.dozor_run.wake_at, owner.alarms and owner.alarms[M.ALARM]

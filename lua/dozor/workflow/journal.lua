@@ -1,7 +1,7 @@
 --- journal.lua - the rows of a workflow's current run, in the form that a replay needs. The same function
 --- adds a row that has been read from the history and one that a turn has just appended.
 
-local history = require "dozor.failover.child.history"
+local history = require "dozor.durable.history"
 
 local M = {}
 

@@ -1,10 +1,10 @@
 --- retention.lua - decides how long a workflow's record, its history and its children are kept.
 
 local client = require "dozor.store.client"
-local coordinator = require "dozor.failover.caller.coordinator"
-local history = require "dozor.failover.child.history"
+local coordinator = require "dozor.routing.coordinator"
+local history = require "dozor.durable.history"
 local machine = require "dozor.workflow.machine"
-local operations = require "dozor.store.operations"
+local operations = require "dozor.store.common.operations"
 local path = require "dozor.runtime.path"
 local process = require "dozor.process"
 local request = require "dozor.runtime.request"

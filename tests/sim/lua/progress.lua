@@ -13,7 +13,7 @@ local BOUND_MS = 3500 -- an attempt, a pause, a restart, and the 2 s after which
 local RESTART_MS = 300
 local ATTEMPTS = 6 -- the failing work then succeeds, so that the run can settle
 local PROBES = 5
-local MAX_INTERRUPTIONS = require("dozor.store.operations").MAX_INTERRUPTIONS
+local MAX_INTERRUPTIONS = require("dozor.store.common.operations").MAX_INTERRUPTIONS
 
 local function pick(list) return list[random(#list)] end
 

@@ -6,7 +6,7 @@
 local clients = require "swarm.clients"
 local clocks = require "clocks"
 local dozor = require "dozor"
-local coordinator = require "dozor.failover.caller.coordinator"
+local coordinator = require "dozor.routing.coordinator"
 local mix = require "swarm.mix"
 local orders = require "swarm.orders"
 local specs = require "swarm.specs"

@@ -2,7 +2,7 @@
 --- Usage: service.lua SCENARIO
 
 local dozor = require "dozor"
-local metrics = require "dozor.operate.metrics"
+local metrics = require "dozor.telemetry.metrics"
 
 local S = dozor.supervisor
 local PARENT = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-0"

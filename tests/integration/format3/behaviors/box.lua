@@ -8,7 +8,7 @@ function M.init(_, label) return { label = label, changes = 0, rings = 0 } end
 function M.handle_call(message, box)
   if message == "state" then return box end
   if message == "token" then return dozor.fencing_token() end
-  if message.failures then message.when = require("dozor.failover.child.alarm_failures").retry(2 ^ 42, message.failures) end
+  if message.failures then message.when = require("dozor.durable.alarm_failures").retry(2 ^ 42, message.failures) end
   if message.alarm then dozor.set_alarm(message.alarm, message.when) end
   box.value = message.value
   box.changes = box.changes + 1

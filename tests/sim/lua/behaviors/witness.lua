@@ -201,7 +201,7 @@ function M.handle_cast(message, state, delivery)
   if message.crash then error "a planned crash in a cast" end
 end
 
-local MESSAGE_PAGE = require("dozor.store.operations").MESSAGE_PAGE
+local MESSAGE_PAGE = require("dozor.store.common.operations").MESSAGE_PAGE
 
 --- A message that has failed holds up no alarm. One that crashes have only interrupted counts as failed after five attempts.
 local function has_failed_message(key)

@@ -2,7 +2,7 @@
 
 local core = require "dozor.core"
 local dozor = require "dozor"
-local coordinator = require "dozor.failover.caller.coordinator"
+local coordinator = require "dozor.routing.coordinator"
 local mix = require "swarm.mix"
 local orders = require "swarm.orders"
 local request = require "dozor.runtime.request"

@@ -107,7 +107,7 @@ end
 
 --- Makes every automatic request id expire at once, and deletes those ids. A repeat must then never be handled.
 function M.expire_ids()
-  require("dozor.failover.caller.address").ID_MARGIN_MS = -3600000
+  require("dozor.routing.address").ID_MARGIN_MS = -3600000
   while dozor.sim.phase() == "storm" do
     pcall(store.call, "purge_requests", dozor.wall_ms() - 600000, 0)
     dozor.sleep(500)

@@ -1,0 +1,274 @@
+--- drain.lua - `dozor drain`, `undrain`, `move` and `rebalance`: the commands that move children between
+--- nodes.
+
+local core = require "dozor.core"
+local change = require "dozor.commands.restart"
+local child_path = require("dozor.runtime.path").join
+local find = require "dozor.inspect.find"
+local handover = require "dozor.coordinator.handover"
+local nodes = require "dozor.control.nodes"
+local process = require "dozor.process"
+local serve = require "dozor.control.serve"
+local shared_view = require "dozor.inspect.shared_view"
+local supervisor = require "dozor.supervisor"
+local text = require "dozor.control.text"
+
+local M = {}
+
+local PROGRESS_MS = 1000
+
+--- Returns the record of the node with this id or name, or refuses the command if that node is not up.
+local function node_named(word)
+  local known = {}
+  for _, node in ipairs(require("dozor.cluster").nodes()) do
+    if node.id == word or node.name == word then return node end
+    known[#known + 1] = node.name
+  end
+  table.sort(known)
+  serve.refuse("node '%s' is unknown or not up; available nodes: %s", word, table.concat(known, ", "))
+end
+
+local function count_children(count) return text.plural(count, "child", "children") end
+
+--- Runs an operation in a node's coordinator, and waits however long it takes.
+local function call_coordinator(pid, operation, argument)
+  return process.call(pid, { operation, argument }, "infinity")
+end
+
+--- Groups the moves that have the same supervisor, kind and `field`, in the order of their first moves.
+---@param moves dozor.coordinator.Move[]
+---@param field string
+---@return dozor.coordinator.Move[][]
+local function group(moves, field)
+  local groups, by_key = {}, {}
+  for _, move in ipairs(moves) do
+    local key = ("%s %s %s"):format(move.supervisor, move.kind, move[field])
+    if not by_key[key] then
+      by_key[key] = {}
+      groups[#groups + 1] = by_key[key]
+    end
+    table.insert(by_key[key], move)
+  end
+  return groups
+end
+
+local function subject_of(moves)
+  if moves[1].path == moves[1].supervisor then return "the whole tree" end
+  return count_children(#moves)
+end
+
+local function print_failed(client, moves)
+  local first = moves[1]
+  local cause = text.line(text.cause(first.cause), 160)
+  client.err(
+    "dozor: %s: %s stopped and did not start again: %s\n",
+    first.supervisor,
+    subject_of(moves),
+    cause
+  )
+  client.err("  for details: dozor why %s\n", text.quoted(first.path))
+end
+
+--- Prints the result of draining some children, and counts them in `totals` as "moved", "pinned" or "left".
+local function print_drained(client, all, began, totals)
+  for _, moves in ipairs(group(all, "from")) do
+    local first = moves[1]
+    local subject = ("  %s  %s"):format(first.supervisor, subject_of(moves))
+    if first.kind == "moved" then
+      client.out(
+        "%s moved off %s in %s\n",
+        subject,
+        text.short(first.from),
+        text.duration(core.now() - began)
+      )
+    elseif first.kind == "pinned" then
+      client.out("%s can run only on that node\n", subject)
+    elseif first.kind == "no_node" then
+      client.out("%s left running: %s\n", subject, change.why_no_node(first.cause))
+    else
+      print_failed(client, moves)
+    end
+    local total = totals[first.kind] and first.kind or "left"
+    totals[total] = totals[total] + #moves
+  end
+end
+
+local function drain_units(client, pid, node, totals)
+  local began = core.now()
+  local function drain() return call_coordinator(pid, "drain", true) end
+  print_drained(client, change.patiently(client, node.name, drain, "dozor status"), began, totals)
+end
+
+local function pid_of(sup, id)
+  local ok, child = pcall(supervisor.child, sup.pid, id)
+  if ok and child then return child.pid end
+end
+
+--- Has a supervisor that is not shared restart its child, which moves the child off a draining node.
+---@return dozor.coordinator.MoveKind, dozor.Error? cause
+local function move_child(sup, id, path)
+  local ok, err = handover.restart_child(sup.pid, id, pid_of(sup, id), path)
+  if ok or err.code == "child_not_found" then return "moved" end -- or it has exited in the meantime
+  if err.pinned then return "pinned" end
+  if err.code == "no_available_node" and pid_of(sup, id) then return "no_node", err end
+  return "failed", err
+end
+
+--- Moves the children of a supervisor that is not shared, one at a time. If one fails to start on its new
+--- node, the next might too, so the rest stay. This runs in the command's process, so that it ends with the
+--- command and survives the drained node.
+local function drain_children(client, sup, node, totals)
+  local began, ids, moves = core.now(), {}, {}
+  pcall(find.each_child, sup.pid, function(child) -- the supervisor may have moved with its parent
+    if child.node_id == node.id and child.pid then ids[#ids + 1] = child.id end
+  end)
+  local reported_at = began
+  for i, id in ipairs(ids) do
+    local path = child_path(sup.path, id)
+    local kind, cause = move_child(sup, id, path)
+    if kind == "failed" then
+      client.err("dozor: %s is now stopped: %s\n", path, text.line(text.reason(cause)))
+      client.err("  to start it again: dozor undrain %s; dozor start %s\n", node.name, text.quoted(path))
+      totals.left = totals.left + 1
+      break
+    end
+    moves[i] = { kind = kind, supervisor = sup.path, path = path, from = node.id, cause = cause }
+    if core.now() - reported_at > PROGRESS_MS then
+      reported_at = core.now()
+      client.out("  %s  %s of %s\n", sup.path, text.number(i), text.number(#ids))
+    end
+  end
+  print_drained(client, moves, began, totals)
+end
+
+--- Exits with 0 if stopping the node would stop only children that are pinned to it.
+---@param client dozor.control.Client
+function M.drain(client)
+  local node = node_named(client.words[1])
+  local totals = { moved = 0, pinned = 0, left = 0 }
+  local pid = nodes.query_one("drain", true, node.id)
+  client.audit("drain", node.id)
+  client.out("%s  no longer accepting new children\n", node.name)
+  if pid then drain_units(client, pid, node, totals) end
+  local replies, silent = nodes.query("supervisors_of", node.id)
+  for _, reply in ipairs(replies) do
+    for _, sup in ipairs(reply.value) do
+      drain_children(client, sup, node, totals)
+    end
+  end
+  for _, path in ipairs(nodes.query_one("roots_reaching_out", nil, node.id)) do
+    totals.left = totals.left + 1
+    client.out("  %s  not moved: this supervisor was started by a script on %s\n", path, node.name)
+  end
+  if #silent > 0 then
+    nodes.print_silent(client.err, silent)
+    local form = "%s  may still be running children whose supervisors are on the nodes that did not respond; "
+    client.out(form .. "retry: dozor drain %s\n", node.name, node.name)
+    return 1
+  end
+  if totals.left > 0 then
+    local form = "%s  is not empty (see dozor tree); to cancel the drain: dozor undrain %s\n"
+    client.out(form, node.name, node.name)
+    return 1
+  end
+  local state = totals.pinned > 0 and "is running only pinned children" or "is empty"
+  client.out("%s  %s and can be stopped\n", node.name, state)
+  return 0
+end
+
+---@param client dozor.control.Client
+function M.undrain(client)
+  local node = node_named(client.words[1])
+  local pid = nodes.query_one("drain", false, node.id)
+  if pid then call_coordinator(pid, "drain", false) end
+  client.audit("undrain", node.id)
+  client.out("%s  accepting new children again; children that were moved will not move back\n", node.name)
+  return 0
+end
+
+---@param client dozor.control.Client
+function M.move(client)
+  local target, node = find.one(client.words[1], client.options.node), node_named(client.words[2])
+  if target.local_supervisors then
+    local form = "%s is a shared supervisor; move its children individually, or run dozor rebalance"
+    serve.refuse(form, target.path)
+  end
+  if not target.child then
+    serve.refuse("%s is not a child of a supervisor; only children can be moved", target.path)
+  end
+  if target.child.status == "stopped" then
+    serve.refuse("%s is stopped; start it first: dozor start %s", target.path, text.quoted(target.path))
+  end
+  if shared_view.is_at_rest(target.child) then
+    serve.refuse("%s is %s, so there is nothing to move", target.path, target.child.status)
+  end
+  if node.status ~= "up" then serve.refuse("%s is %s and cannot accept children", node.name, node.status) end
+  if target.child.node == node.id and target.pid then
+    client.out("%s  running on %s (no move needed)\n", target.path, node.name)
+    return 0
+  end
+  client.audit("move", target.path .. " to " .. node.name)
+  local function move() return change.restart_child(client, target, node.id) end
+  return change.patiently(client, target.path, move) and 0 or 1
+end
+
+--- Refuses a name that no node has started.
+local function must_be_shared(name)
+  local names = {}
+  for i, all in ipairs(shared_view.merge((nodes.query "shared"))) do
+    if all.name == name then return end
+    names[i] = all.name
+  end
+  local hint = "start one with supervisor.start_shared"
+  if #names > 0 then hint = "shared supervisors: " .. table.concat(names, ", ") end
+  serve.refuse("there is no shared supervisor '%s'; %s", name, hint)
+end
+
+--- Prints one node's moves, and counts them in `totals` by kind.
+local function print_rebalanced(client, all, verb, totals)
+  for _, moves in ipairs(group(all, "to")) do
+    local first = moves[1]
+    local subject, from = ("%s  %s"):format(first.supervisor, subject_of(moves)), text.short(first.from)
+    if first.kind == "moved" then
+      client.out("%s %s from %s to %s\n", subject, verb, from, text.short(first.to))
+    elseif first.kind == "busy" then
+      client.out("%s left on %s: too busy to move\n", subject, from)
+    elseif first.kind == "failed" then
+      print_failed(client, moves)
+    end
+    totals[first.kind] = (totals[first.kind] or 0) + #moves
+  end
+end
+
+--- The nodes take turns, and each skips the units that earlier nodes have just moved to it. No unit therefore
+--- moves twice, even if its selector picks another node each time.
+---@param client dozor.control.Client
+function M.rebalance(client)
+  local name, dry_run = client.words[1], client.options["dry-run"]
+  if name then must_be_shared(name) end
+  local replies, silent = nodes.query "coordinator"
+  if not dry_run then client.audit("rebalance", name) end
+  local verb = dry_run and "would move" or "moved"
+  local arrived, totals = {}, {}
+  for _, reply in ipairs(replies) do
+    local options = { name = name, dry_run = dry_run, except = arrived[reply.node] }
+    local moves = reply.value and call_coordinator(reply.value, "rebalance", options) or {}
+    for _, move in ipairs(moves) do
+      if move.to then
+        arrived[move.to] = arrived[move.to] or {}
+        arrived[move.to][move.path] = true
+      end
+    end
+    print_rebalanced(client, moves, verb, totals)
+  end
+  nodes.print_silent(client.err, silent)
+  if totals.moved then
+    client.out("%s %s in total\n", count_children(totals.moved), verb)
+  else
+    client.out("nothing %s\n", verb)
+  end
+  if totals.failed or #silent > 0 then return 1 end
+  return 0
+end
+
+return M

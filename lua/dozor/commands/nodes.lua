@@ -1,0 +1,101 @@
+--- nodes.lua - `dozor nodes`: lists the members of the cluster, and the lost nodes.
+--- `dozor nodes forget` dismisses a lost node.
+
+local cluster = require "dozor.cluster"
+local json = require "dozor.json"
+local nodes = require "dozor.control.nodes"
+local refuse = require("dozor.control.serve").refuse
+local shared_view = require "dozor.inspect.shared_view"
+local text = require "dozor.control.text"
+local timeline = require "dozor.control.timeline"
+local util = require "dozor.runtime.util"
+
+local M = {}
+
+---@param lost dozor.inspect.Loss
+local function loss_text(lost)
+  local replaced = lost.is_replaced and "; a new node has replaced it" or ""
+  return ("lost at %s (%s)%s"):format(text.clock(lost.at), timeline.loss(lost.reason), replaced)
+end
+
+--- Returns a record for each node, sorted by id. Only the nodes that replied have statistics.
+local function collect()
+  local by_id, list = {}, json.list {}
+  local function record(id, status)
+    if not by_id[id] then
+      by_id[id] = { id = id, name = text.short(id), status = status }
+      list[#list + 1] = by_id[id]
+    end
+    return by_id[id]
+  end
+  local replies, silent = nodes.query "node"
+  for _, member in ipairs(cluster.nodes()) do
+    record(member.id, member.status).attributes = member.attributes
+  end
+  for _, reply in ipairs(replies) do
+    local node, found = record(reply.node, "up"), reply.value
+    node.processes = found.processes
+    node.memory_bytes = found.memory_bytes
+    node.uptime_ms = found.uptime_ms
+    node.lease = found.lease and found.lease.state
+    node.detail = shared_view.lease_problem(found.lease)
+  end
+  for _, one in ipairs(silent) do
+    local node = record(one.node, "down")
+    if node.status == "up" then node.status = "silent" end
+    node.detail = one.why
+  end
+  for _, reply in ipairs(replies) do
+    for _, lost in ipairs(reply.value.lost) do
+      if not by_id[lost.node] then record(lost.node, "down").detail = loss_text(lost) end
+    end
+  end
+  table.sort(list, function(a, b) return a.id < b.id end)
+  return list
+end
+
+--- Each node remembers the losses that it has seen, so all must forget.
+local function forget(client, word)
+  local replies, silent = nodes.query("forget_node", word)
+  local is_forgotten = {}
+  for _, id in ipairs(nodes.concat_replies(replies)) do
+    is_forgotten[id] = true
+  end
+  local ids = json.list(util.sorted_keys(is_forgotten))
+  if not ids[1] and not silent[1] then refuse("%s is not a lost node; see dozor nodes", word) end
+  for _, id in ipairs(ids) do
+    client.audit("nodes forget", id)
+    if not client.options.json then client.out("%s  forgotten\n", id) end
+  end
+  if client.options.json then client.json { forgotten = ids } end
+  for _, node in ipairs(silent) do
+    client.err("dozor: %s %s, and may still remember %s; try again later\n", node.node, node.why, word)
+  end
+  return silent[1] and 1 or 0
+end
+
+---@param client dozor.control.Client
+function M.nodes(client)
+  local action, word = unpack(client.words)
+  if action == "forget" then
+    return forget(client, word or refuse "missing NODE; usage: dozor nodes forget NODE")
+  end
+  if action then refuse("unexpected argument '%s'; usage: dozor nodes [forget NODE]", action) end
+  local list = collect()
+  if client.options.json then return client.json(list) end
+  local rows = { { "NODE", "STATUS", "PROCESSES", "MEMORY", "UPTIME", "LEASE" } }
+  for _, node in ipairs(list) do
+    rows[#rows + 1] = {
+      node.id,
+      node.status,
+      node.processes and text.number(node.processes) or "-",
+      node.memory_bytes and text.bytes(node.memory_bytes) or "-",
+      node.uptime_ms and text.duration(node.uptime_ms) or "-",
+      node.lease or "-",
+      node.detail,
+    }
+  end
+  client.out(text.columns(rows, { [3] = true, [4] = true, [5] = true }))
+end
+
+return M

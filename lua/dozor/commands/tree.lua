@@ -1,0 +1,93 @@
+--- tree.lua - `dozor tree`: shows the supervisors and their children on all nodes.
+
+local child_path = require("dozor.runtime.path").join
+local find = require "dozor.inspect.find"
+local nodes = require "dozor.control.nodes"
+local serve = require "dozor.control.serve"
+local shared_view = require "dozor.inspect.shared_view"
+local text = require "dozor.control.text"
+
+local M = {}
+
+local FOLD = 50
+
+local function show(out, trees, tree, indent)
+  for _, child in ipairs(tree.children) do
+    local below = trees[child_path(tree.path, child.id)]
+    local node = child.node ~= tree.node and text.place(child) or ""
+    local restarts = child.restarts > 0 and ", restarted " .. text.plural(child.restarts, "time") or ""
+    out("%s%s  %s%s%s\n", indent, text.name(child.id), child.status, node, restarts)
+    if below then show(out, trees, below, indent .. "  ") end
+  end
+  if tree.count > #tree.children then
+    out("%s... %s more\n", indent, text.number(tree.count - #tree.children))
+  end
+  local all = tree.local_supervisors and tree.shared
+  if not all then return end
+  for _, id in ipairs(all.stopped_ids) do
+    out("%s%s  stopped\n", indent, text.name(id))
+  end
+  local rest = { shared_view.sleeping_text(all) }
+  local unnamed = all.stopped - #all.stopped_ids
+  rest[#rest + 1] = unnamed > 0 and text.number(unnamed) .. " more stopped" or nil
+  rest[#rest + 1] = all.unlisted > 0 and text.number(all.unlisted) .. " missing" or nil
+  if #rest > 0 then out("%s... %s\n", indent, table.concat(rest, ", ")) end
+end
+
+--- Returns " on a", ", shared by a, b", or both.
+local function place_of(root)
+  local names = {}
+  for i, node in ipairs(root.shared and root.shared.nodes or {}) do
+    names[i] = text.short(node)
+  end
+  return (root.node and " on " .. text.short(root.node) or "")
+    .. (#names > 0 and ", shared by " .. table.concat(names, ", ") or "")
+end
+
+---@param client dozor.control.Client
+function M.tree(client)
+  local target = client.words[1] and find.one(client.words[1], client.options.node)
+  local only = target and target.path
+  if target and not target.inner then
+    local what = "is not a supervisor"
+    if target.unit and not target.pid then what = "is not running" end
+    serve.refuse("%s %s; see dozor why %s", only, what, text.quoted(only))
+  end
+  local replies, silent = nodes.query("trees", { fold = FOLD }, client.options.node)
+  local trees, roots = {}, {}
+  local list, all_shared = shared_view.merge_trees(replies, FOLD)
+  for _, tree in ipairs(list) do
+    trees[tree.path] = tree
+  end
+  for path, tree in pairs(trees) do
+    local is_root = path == only
+    if not only then is_root = not trees[path:match "^(.*)/[^/]*$"] end
+    if is_root then roots[#roots + 1] = tree end
+  end
+  table.sort(roots, function(a, b) return a.path < b.path end)
+  nodes.print_silent(client.err, silent)
+  if client.options.json then
+    for _, tree in pairs(trees) do
+      tree.parts = tree.local_supervisors -- the key in the output of --json
+      tree.local_supervisors = nil
+      for _, child in ipairs(tree.children) do
+        child.supervisor = trees[child_path(tree.path, child.id)]
+      end
+    end
+    client.json(require("dozor.json").list(roots))
+    return 0
+  end
+  for _, root in ipairs(roots) do
+    client.out("%s  %s%s\n", root.path, root.strategy, place_of(root))
+    show(client.out, trees, root, "  ")
+  end
+  for _, all in ipairs(only and {} or all_shared) do
+    if not trees[all.path] and not all.is_running then
+      client.out("%s  is not running    dozor why %s\n", all.path, text.quoted(all.path))
+    end
+  end
+  if #roots + #all_shared == 0 then client.out "no supervisors\n" end
+  return 0
+end
+
+return M

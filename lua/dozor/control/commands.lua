@@ -1,0 +1,527 @@
+--- commands.lua - the commands that run in a node: their arguments, options and help, and the module
+--- that implements each. Both the client (cli/main.lua) and the node (serve.lua) read this table.
+
+---@class dozor.control.Option
+---@field [1] string the option as it is typed
+---@field [2] string the help text
+---@field value? string the name of the option's value in the help; nil if the option takes no value
+---@field name? string the key in `client.options`, if it differs from the typed name
+---@field repeats? boolean the option may be given several times, and its value is a list
+
+---@class dozor.control.Command
+---@field name string
+---@field usage string
+---@field summary? string one line for the list of all commands; nil hides the command from that list
+---@field help string
+---@field options dozor.control.Option[]
+---@field least? integer the minimum number of positional arguments (default 0)
+---@field most? integer the maximum number of positional arguments (default 0)
+---@field missing? string the error message for too few arguments
+---@field takes_path? boolean if true, the help explains how ids are escaped
+---@field acts? boolean the command changes something or keeps running, so the client sets no timeout
+---@field steps? boolean the command prints only text, which serve.lua wraps in an object for --json
+---@field prepare? fun(words: string[], options: table) runs in the client, and may add options
+---@field module? string the module that implements the command, in a function of the same name
+---@field run? fun(...: string): integer? runs the command in the client instead (see cli/main.lua)
+
+local JSON = { "--json", "print the result as JSON" }
+local NODE = { "--node", "limit the command to NODE; `a` is short for a@HOST:PORT", value = "NODE" }
+local ANY_NODE = { "--node", "select the cluster by any of its nodes", value = "NODE" }
+local FOLLOW = { "-f", "follow: print new entries as they arrive", name = "follow" }
+local FRESH = { "--fresh", "start without the saved state; the old state is kept as a copy" }
+local SINCE =
+  { "--since", "show only entries since TIME: an age (90s, 15m, 2h, 1d) or HH:MM", value = "TIME" }
+local BY = { "--by", "sort by mailbox (default), cpu, handled, memory or restarts", value = "KEY" }
+local WHERE =
+  { "--where", "list only states that match, as in status=held (ls)", value = "CONDITION", repeats = true }
+
+local MISSING_CHILD = "missing CHILD (supervisor/child, a name or a pid)"
+
+--- Sends the device and inode of the backup's directory, so that the node can check that it sees the same
+--- directory. A systemd service may have a private /tmp, which is deleted when the service stops.
+local function add_folder(words, options)
+  if words[1] ~= "backup" or not words[2] then return end
+  local folder = require("luv").fs_stat(words[2]:match "^.*/" or ".")
+  if folder then options.folder = ("%d:%d"):format(folder.dev, folder.ino) end
+end
+
+--- The node has another working directory than the client.
+local function resolve_directory(words)
+  if words[1] ~= "check" or not words[2] then return end
+  local uv = require "luv"
+  local path = uv.fs_realpath(words[2])
+  if not path or uv.fs_stat(path).type ~= "directory" then
+    error({ misuse = ("%s is not a directory"):format(words[2]) }, 0)
+  end
+  words[2] = path
+end
+
+--- Names the data file of `why --test`. It goes beside the file to which standard output is redirected, or
+--- else into tests/, if that exists.
+local function add_data_file(_, options)
+  if not options.test then return end
+  if options.json then error({ misuse = "--json and --test cannot be combined" }, 0) end
+  local uv = require "luv"
+  local output = uv.guess_handle(1) == "file" and uv.fs_realpath "/proc/self/fd/1"
+  local directory = (uv.fs_stat "tests" or {}).type == "directory" and "tests/" or ""
+  if output and output:find "%.lua$" then directory = output:match "^.*/" end
+  options.file = ("%scrash_%02x%02x%02x%02x.json"):format(directory, uv.random(4):byte(1, 4))
+end
+
+---@type dozor.control.Command[]
+return {
+  {
+    name = "status",
+    usage = "status [--json]",
+    module = "commands.status",
+    options = {
+      JSON,
+      NODE,
+      { "--expect-nodes", "require N nodes, whichever were lost; overrides the hosts' option", value = "N" },
+    },
+    summary = "show the health of the cluster",
+    help = [[
+Lists the problems in the whole cluster, worst first, each with its severity, code,
+subject and cause, and the next command to run. The runbooks describe the codes.
+Exit code 0: healthy, 1: degraded, 2: down or no node responds, 3: usage error.]],
+  },
+
+  {
+    name = "dismiss",
+    usage = "dismiss SUPERVISOR",
+    module = "commands.status",
+    options = { JSON, NODE },
+    acts = true,
+    steps = true,
+    least = 1,
+    most = 1,
+    missing = "missing SUPERVISOR",
+    summary = "stop reporting a supervisor that has given up",
+    help = [[
+A root supervisor that has given up, or was killed or stopped, keeps its node unready until it runs
+again. Dismiss it if the node should serve without it. `dozor start` can still start it.]],
+  },
+
+  {
+    name = "nodes",
+    usage = "nodes [forget NODE]",
+    module = "commands.nodes",
+    options = { JSON, ANY_NODE },
+    most = 2,
+    summary = "list the nodes of the cluster",
+    help = [[
+Lists the nodes of the cluster, including those that were lost. The status is up, draining, suspect
+(its heartbeats are missing), silent (it did not reply to this command in time), refused or down. The lease
+is valid, lapsed (not renewed in time) or waiting; a node without durable or shared children needs none.
+  nodes forget NODE      dismisses a lost node, so that `dozor status` stops reporting it]],
+  },
+
+  {
+    name = "why",
+    usage = "why CHILD [--test]",
+    takes_path = true,
+    module = "commands.why",
+    options = { { "--test", "print a test that repeats the child's failure" }, JSON, NODE },
+    prepare = add_data_file,
+    least = 1,
+    most = 1,
+    missing = MISSING_CHILD,
+    summary = "explain why a child is down, or where it is running",
+    help = [[
+Explains why a child is down, or where it is running and what it is waiting for. CHILD is supervisor/child, a
+name or a pid.
+With --test, prints a test that repeats the child's last crash, or its failing alarm, message or workflow. The
+state and the message go into a JSON file beside the test, which contains production data:
+  dozor why accounts/ann --test > tests/ann_test.lua]],
+  },
+
+  {
+    name = "ps",
+    usage = "ps [COUNT]",
+    module = "commands.ps",
+    options = { BY, JSON, NODE },
+    most = 1,
+    summary = "list the busiest processes",
+    help = "Lists the top COUNT (default 20) processes by mailbox length, or by the key given with --by.",
+  },
+
+  {
+    name = "top",
+    usage = "top [COUNT]",
+    module = "commands.ps",
+    options = { BY, JSON, NODE },
+    most = 1,
+    acts = true,
+    summary = "like ps, refreshed every second",
+    help = [[
+Lists the busiest processes, refreshed every second. `--by cpu` and `--by handled` show current activity;
+`--by restarts` covers the last hour.]],
+  },
+
+  {
+    name = "profile",
+    usage = "profile [--seconds 10]",
+    module = "commands.profile",
+    options = {
+      { "--seconds", "how long to sample: 0.1 to 600 (default 10)", value = "N" },
+      { "--folded", "print folded stacks with their CPU time in ms, for a flame graph" },
+      JSON,
+      NODE,
+    },
+    acts = true,
+    summary = "find the Lua code that uses the CPU",
+    help = [[
+Samples the Lua code of all workers on all nodes, once for every 10 ms of CPU time. Prints the hottest lines,
+supervisors and children, and the message on which each child has spent the most time.]],
+  },
+
+  {
+    name = "tree",
+    usage = "tree [SUPERVISOR]",
+    module = "commands.tree",
+    options = { JSON, NODE },
+    most = 1,
+    summary = "show supervisors and their children",
+    help = "Shows all supervisors and their children, or only the tree of SUPERVISOR.",
+  },
+
+  {
+    name = "logs",
+    usage = "logs [-f] [TEXT]",
+    module = "commands.logs",
+    options = { FOLLOW, SINCE, JSON, NODE },
+    most = 1,
+    summary = "show recent log lines",
+    help = "Shows recent log lines from all nodes, or only those containing TEXT as whole words.\n"
+      .. "If TEXT names a child, its own lines and its crashes are included.\n"
+      .. "A trace id, or its first 8 digits, selects the lines of that trace.",
+  },
+
+  {
+    name = "events",
+    usage = "events [-f] [--since 1h]",
+    module = "commands.logs",
+    options = { FOLLOW, SINCE, JSON, NODE },
+    summary = "show a timeline of recent events",
+    help = "Shows node changes, crashes, moves and operator actions on one timeline.",
+  },
+
+  {
+    name = "restart",
+    usage = "restart CHILD",
+    takes_path = true,
+    module = "commands.restart",
+    options = { FRESH, JSON, NODE },
+    acts = true,
+    steps = true,
+    least = 1,
+    most = 1,
+    missing = MISSING_CHILD,
+    summary = "stop a child and start it again",
+    help = [[
+Stops a child and starts it again on the node that its selector chooses. For a root supervisor, restarts
+its children one at a time, except those stopped manually. These restarts do not count towards the
+restart intensity.]],
+  },
+
+  {
+    name = "stop",
+    usage = "stop CHILD",
+    takes_path = true,
+    module = "commands.restart",
+    options = { JSON, NODE },
+    acts = true,
+    steps = true,
+    least = 1,
+    most = 1,
+    missing = MISSING_CHILD,
+    summary = "stop a child and keep it stopped",
+    help = [[
+Stops a child, even one that is waiting to restart. It stays stopped until `dozor start`, whatever happens
+to its siblings. A child of a shared supervisor also stays stopped across node restarts.]],
+  },
+
+  {
+    name = "start",
+    usage = "start CHILD",
+    takes_path = true,
+    module = "commands.restart",
+    options = { JSON, NODE },
+    acts = true,
+    steps = true,
+    least = 1,
+    most = 1,
+    missing = "missing CHILD (supervisor/child)",
+    summary = "start a stopped child or supervisor",
+    help = "Starts a child that was stopped, or a supervisor that gave up or was stopped.",
+  },
+
+  {
+    name = "kill",
+    usage = "kill CHILD",
+    takes_path = true,
+    module = "commands.restart",
+    options = { JSON, NODE },
+    acts = true,
+    steps = true,
+    least = 1,
+    most = 1,
+    missing = MISSING_CHILD,
+    summary = "kill a process; its supervisor restarts it",
+    help = "Kills a process immediately: `terminate` is not called. "
+      .. "If it is a child, it is restarted; the restart does not count towards the restart intensity.",
+  },
+
+  {
+    name = "drain",
+    usage = "drain NODE",
+    module = "commands.drain",
+    options = { JSON, NODE },
+    acts = true,
+    steps = true,
+    least = 1,
+    most = 1,
+    missing = "missing NODE",
+    summary = "move everything off a node",
+    help = [[
+Moves the node's children to other nodes and stops placing new children on it. Exits with code 1 if
+anything that is not pinned to the node is still running there.]],
+  },
+
+  {
+    name = "undrain",
+    usage = "undrain NODE",
+    module = "commands.drain",
+    options = { JSON, NODE },
+    acts = true,
+    steps = true,
+    least = 1,
+    most = 1,
+    missing = "missing NODE",
+    summary = "let a drained node accept children again",
+    help = "Lets a drained node accept new children again. Children that were moved away do not move back.",
+  },
+
+  {
+    name = "move",
+    usage = "move CHILD NODE",
+    takes_path = true,
+    module = "commands.drain",
+    options = { JSON, NODE },
+    acts = true,
+    steps = true,
+    least = 2,
+    most = 2,
+    missing = "missing CHILD or NODE",
+    summary = "move a child to another node",
+    help = "Stops a child and starts it on NODE, regardless of its selector.",
+  },
+
+  {
+    name = "rebalance",
+    usage = "rebalance [SUPERVISOR]",
+    module = "commands.drain",
+    options = { { "--dry-run", "only show what would move" }, JSON, ANY_NODE },
+    acts = true,
+    steps = true,
+    most = 1,
+    summary = "redistribute children after a node joins or returns",
+    help = [[
+Runs the selector again for each running child of SUPERVISOR (default: all shared supervisors), and moves
+the children for which it picks another node. Messages to their addresses are queued during the move.
+Exits with code 1 if a child fails to start on its new node or a node does not respond.]],
+  },
+
+  {
+    name = "call",
+    usage = "call CHILD MESSAGE",
+    takes_path = true,
+    module = "commands.call",
+    options = { JSON, NODE },
+    acts = true,
+    least = 2,
+    most = 2,
+    missing = "missing CHILD or MESSAGE",
+    summary = "call a process and print its reply",
+    help = [[
+Calls a process, waking it if it is sleeping. MESSAGE is a Lua value: `read`, '{ op = "close", id = 7 }'.]],
+  },
+
+  {
+    name = "reload",
+    usage = "reload BEHAVIOR",
+    module = "commands.reload",
+    options = { { "--force", "load a workflow's code without replaying its workflows" }, JSON, ANY_NODE },
+    acts = true,
+    steps = true,
+    least = 1,
+    most = 1,
+    missing = "missing BEHAVIOR",
+    summary = "reload a behaviour and restart its children",
+    help = [[
+Loads and checks a behaviour's changed file on every node, then restarts its children with the new code,
+one at a time. Stops at the first child that crashes. Modules loaded with `require` are not reloaded;
+the command lists those that have changed. A workflow's new code is refused, with exit code 1, if it would
+stop an unfinished workflow that the running code does not stop.]],
+  },
+
+  {
+    name = "dump",
+    usage = "dump [--node NODE]",
+    module = "commands.dump",
+    options = { JSON, NODE },
+    summary = "show what every thread is doing",
+    help = [[
+Shows what every thread is doing, with a traceback of each running process. If a node on this machine
+does not respond, it is sent SIGQUIT and writes the dump to its own standard error.]],
+  },
+
+  {
+    name = "state",
+    usage = "state ls|show|mv|forget|backup|...",
+    takes_path = true,
+    module = "commands.state",
+    options = {
+      JSON,
+      NODE,
+      WHERE,
+      { "--store", "the store's directory, file or URL (restore, migrate)", value = "WHERE" },
+      {
+        "--store-prefix",
+        "the prefix of the store's tables (restore, migrate, schema)",
+        value = "NAME",
+        name = "prefix",
+      },
+    },
+    acts = true,
+    prepare = add_folder,
+    least = 1,
+    most = 3,
+    missing = "missing subcommand",
+    summary = "inspect and manage saved state",
+    help = [[
+Inspects and manages the state saved in the shared store or, if there is none, in each node's own store.
+  state ls [PATH]        lists saved states with their size, mark (always on or stopped) and next alarm
+  state ls SUPERVISOR --where CONDITION
+                         lists the states that match every condition: a field, one of = < <= > >=, and
+                         a value. 17 is a number, true is a boolean, and held and "17" are strings
+  state show CHILD       shows the child's live state, or its saved state if it is not running
+  state forget PATH      deletes a saved state; stop the child first
+  state mv PATH PATH     moves a saved state to another path; neither child may be running
+  state adopt PATH BEHAVIOR
+                         assigns a saved state to a renamed behaviour
+  state upgrade SUPERVISOR
+                         upgrades the states that older versions have saved, while the service runs;
+                         exits with code 1 if any may remain
+  state backup FILE      copies the whole store to an absolute path while it is in use (SQLite)
+  state restore FILE     replaces the records of a stopped host with a backup; --store is dozor-state
+                         by default. With a PostgreSQL URL, fills an empty store from the backup
+  state migrate          converts a store that dozor 0.3 has written; stop all nodes first
+  state schema           prints the SQL that creates PostgreSQL's tables, for an administrator]],
+  },
+
+  {
+    name = "history",
+    usage = "history CHILD [--since 1d]",
+    takes_path = true,
+    module = "commands.history",
+    options = { SINCE, JSON, NODE },
+    acts = true,
+    least = 1,
+    most = 1,
+    missing = MISSING_CHILD,
+    summary = "show what has happened to an entity or a workflow",
+    help = [[
+Prints the saved history of an entity or a workflow, oldest first, without waking it. An entity has one if it
+has the option `history`. Credentials are redacted. Long values are shortened, except with --json.]],
+  },
+
+  {
+    name = "queue",
+    usage = "queue ls|show|retry|discard ...",
+    takes_path = true,
+    module = "commands.queue",
+    options = { JSON, ANY_NODE },
+    acts = true,
+    least = 1,
+    most = 3,
+    missing = "missing subcommand",
+    summary = "inspect and manage durable messages",
+    help = [[
+Inspects and manages the messages that have been enqueued and not yet handled. CHILD is supervisor/child,
+and PATH is a child or a supervisor.
+  queue ls [PATH]        lists up to 100 messages, failing ones first
+  queue show CHILD [ID]  shows a message with its body and its last error; by default the first one listed
+  queue retry PATH       retries failed messages now, instead of after their delay
+  queue discard CHILD ID
+                         deletes a message without handling it, and prints it]],
+  },
+
+  {
+    name = "workflows",
+    usage = "workflows [retry|cancel|check|...]",
+    takes_path = true,
+    module = "commands.workflows",
+    options = {
+      { "--failed", "select the workflows that have failed (retry)" },
+      { "--stuck", "select the unfinished workflows that have failed twice in a row" },
+      {
+        "--where",
+        "select the workflows that match, as in dozor state ls",
+        value = "CONDITION",
+        repeats = true,
+      },
+      { "--all", "select every workflow that the action would change" },
+      { "--rate", "change at most N workflows per second", value = "N" },
+      { "--dry-run", "only show which workflows are selected" },
+      JSON,
+      ANY_NODE,
+    },
+    acts = true,
+    prepare = resolve_directory,
+    most = 3,
+    summary = "inspect, retry and cancel workflows",
+    help = [[
+Counts each supervisor's workflows by status, and shows why some are stuck or have failed. An action needs
+an ID or an option that selects workflows. It can be interrupted and run again, and exits with code 1 if a
+workflow has refused it. SUPERVISOR/ID may also be written as one path.
+  workflows retry SUPERVISOR [ID]
+                         repeats the failed last step, or makes the next attempt of a stuck one now
+  workflows cancel SUPERVISOR [ID]
+                         raises `cancelled` in the workflow, which can then compensate
+  workflows pause SUPERVISOR [ID]
+                         lets the workflow start no further step, attempt or child
+  workflows resume SUPERVISOR [ID]
+                         lets a paused workflow continue
+  workflows abort SUPERVISOR [ID]
+                         ends the workflow as failed without running more of it; this is final
+  workflows check [DIR]  replays the unfinished workflows against the project in DIR, or against the
+                         node's files as they are now; runs no step, and exits with code 1 on a mismatch]],
+  },
+
+  {
+    name = "dashboard",
+    usage = "dashboard [--port PORT]",
+    module = "dashboard.command",
+    acts = true,
+    options = { { "--port", "port on 127.0.0.1 (default: any free port)", value = "PORT" }, NODE },
+    summary = "show the cluster in a browser",
+    help = [[
+Serves a dashboard of the whole cluster on this machine and prints its URL, and a second URL for read-only
+access. Runs until interrupted.
+To open it from another machine:
+  ssh -L 8080:127.0.0.1:8080 MACHINE dozor dashboard --port 8080]],
+  },
+
+  {
+    name = "shell",
+    usage = "shell [--node NODE]",
+    module = "commands.shell",
+    options = { NODE },
+    acts = true,
+    summary = "run Lua interactively in a running node",
+    help = [[
+Runs Lua interactively in a running node. The value of an expression is printed, and `dozor` is predefined.
+Ctrl-C cancels a line; Ctrl-D exits. If input is a pipe or a file, the exit code is 1 if any line fails.]],
+  },
+}

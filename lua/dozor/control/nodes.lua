@@ -1,0 +1,202 @@
+--- nodes.lua - runs a function of queries.lua on the nodes of the cluster in parallel, over the existing
+--- connections. On a remote node, the query runs in the process "@query", which has a dedicated worker.
+
+local core = require "dozor.core"
+local ports = require "dozor.runtime.ports"
+local process = require "dozor.process"
+local spawn = require "dozor.runtime.spawn"
+local text = require "dozor.control.text"
+local util = require "dozor.runtime.util"
+
+local M = {}
+
+--- The timeout of a query. It is shorter than the 2 s within which a command should reply.
+M.LIMIT_MS = 1700
+
+--- Idle "@query" processes by node. They are reused, because starting one takes 20 ms.
+local idle_runners = {}
+
+local function start_runner(node, timeout_ms)
+  local pid = spawn.hidden("@query", {}, { node = node, own_worker = true, timeout_ms = timeout_ms })
+  if not pid then error({ code = "timeout", message = node .. " is not responding" }, 0) end
+  return pid
+end
+
+local function call_or_kill(pid, request, timeout_ms)
+  local ok, reply = pcall(process.call, pid, request, timeout_ms)
+  if ok then return reply end
+  process.kill(pid) -- the query may be in an endless loop
+  error(reply, 0)
+end
+
+--- Runs a query in a "@query" process on `node`, and returns its result.
+local function call_runner(node, query, args, timeout_ms, again)
+  local deadline = core.now() + timeout_ms
+  local idle = idle_runners[node] or {}
+  idle_runners[node] = idle
+  local pid = again and table.remove(idle)
+  if not pid or not process.alive(pid) then pid = start_runner(node, timeout_ms) end
+  local request = { query = query, args = args, again = again }
+  local reply = call_or_kill(pid, request, math.max(1, deadline - core.now()))
+  if again then idle[#idle + 1] = pid end
+  if reply.error then error(reply.error, 0) end
+  return reply.value
+end
+
+local function run_query(node, query, args, timeout_ms, again)
+  if node == core.node() then return ports.queries[query](args) end
+  return call_runner(node, query, args, timeout_ms, again)
+end
+
+--- Runs work(item) for all items concurrently. Returns when all have finished or the timeout expires.
+---@return table<integer, { ok: boolean, value: any }> results by index; unfinished items have no entry
+function M.at_once(items, work, timeout_ms)
+  local results, left, finish = {}, #items, nil
+  if left == 0 then return results end
+  local function run(i)
+    local ok, value = pcall(work, items[i])
+    results[i] = { ok = ok, value = value }
+    left = left - 1
+    if left == 0 and finish then finish() end
+  end
+  pcall(process.await, function(done)
+    finish = done
+    for i = 1, #items do
+      spawn.hidden(function() run(i) end)
+    end
+    if left == 0 then done() end
+  end, timeout_ms)
+  return results
+end
+
+--- Like `at_once` without a timeout, but raises the first error.
+function M.run_all(items, work)
+  for _, result in ipairs(M.at_once(items, work, "infinity")) do
+    if not result.ok then error(result.value, 0) end
+  end
+end
+
+--- Returns work(item), or nil if that raises or times out. The second result is true after a timeout.
+function M.try(work, item, timeout_ms)
+  local result = M.at_once({ item }, work, timeout_ms)[1]
+  if not result then return nil, true end
+  if result.ok then return result.value end
+end
+
+local function is_selected(node, only)
+  if type(only) == "table" then return only[node.id] end
+  return not only or node.id == only or node.name == only
+end
+
+local WHY = {
+  timeout = "is not responding",
+  noconnection = "is not reachable",
+  behavior_not_found = "is running a different version of dozor",
+  no_available_node = "is stopping", -- a stopping node refuses remote spawns
+}
+
+--- Runs `run(node)` concurrently for every node, or only for the nodes that `only` selects.
+---@param only? string|table<string, boolean> a node's name or id, or a set of ids
+---@param timeout_ms number
+---@param run fun(node: string): any
+---@return { node: string, value: any }[] replies this node's reply first, then the others by node id
+---@return { node: string, why: string, stopping?: boolean }[] silent the nodes that did not reply, and why
+function M.on_each(only, timeout_ms, run)
+  local wanted, replies, silent = {}, {}, {}
+  for _, node in ipairs(require("dozor.cluster").nodes()) do
+    if is_selected(node, only) then
+      if node.status == "suspect" then
+        silent[#silent + 1] = { node = node.id, why = "is not responding (suspect)" }
+      else
+        wanted[#wanted + 1] = node.id
+      end
+    end
+  end
+  local results = M.at_once(wanted, run, timeout_ms)
+  for i, node in ipairs(wanted) do
+    local result = results[i]
+    if result and result.ok then
+      replies[#replies + 1] = { node = node, value = result.value }
+    else
+      local err = result and result.value or { code = "timeout" }
+      local code = type(err) == "table" and err.code or nil
+      silent[#silent + 1] = {
+        node = node,
+        why = WHY[code] or ("replied with an error: " .. text.reason(err)),
+        stopping = code == "no_available_node",
+      }
+    end
+  end
+  return replies, silent
+end
+
+--- Runs a query on the nodes. See `on_each` for `only` and the results.
+---@param query string the name of a function in queries.lua
+---@param args any plain data
+---@param only? string|table<string, boolean>
+---@param again? boolean keep the "@query" processes, because another query will follow soon
+---@return { node: string, value: any }[] replies
+---@return { node: string, why: string, stopping?: boolean }[] silent
+function M.query(query, args, only, again)
+  local function run(node) return run_query(node, query, args, M.LIMIT_MS, again) end
+  return M.on_each(only, M.LIMIT_MS + 100, run)
+end
+
+--- Prints a warning for each node that did not reply.
+---@param write fun(template: string, ...: any)
+---@param silent { node: string, why: string }[]
+function M.print_silent(write, silent)
+  for _, node in ipairs(silent) do
+    write("dozor: %s %s, so it is omitted from the results\n", node.node, node.why)
+  end
+end
+
+--- Runs a query on one node, and returns its result. Raises on failure.
+---@param node string the node's id
+function M.query_one(query, args, node) return run_query(node, query, args, M.LIMIT_MS) end
+
+--- Runs a query on a dedicated worker of this node, so that an endless loop only causes a timeout.
+function M.query_isolated(query, args) return call_runner(core.node(), query, args, M.LIMIT_MS) end
+
+--- Starts a "@query" process that no other command uses. `query` raises on failure, and after
+--- a timeout the process is gone. A helper waits for the reply, so that a query which never ends is killed
+--- even if the command has been interrupted.
+---@param node string
+---@return { query: (fun(query: string, args: any, timeout_ms: number): any), close: fun() }
+function M.new_runner(node)
+  local pid = start_runner(node, M.LIMIT_MS)
+  local function query(name, args, timeout_ms)
+    local function call(request) return call_or_kill(pid, request, timeout_ms) end
+    local result = M.at_once({ { query = name, args = args, again = true } }, call, "infinity")[1]
+    if not result.ok then error(result.value, 0) end
+    if result.value.error then error(result.value.error, 0) end
+    return result.value.value
+  end
+  return { query = query, close = function() process.kill(pid) end }
+end
+
+local IDLE_MS = 5000 -- a "@query" process exits after being idle for this long
+
+--- The body of the process "@query".
+function M.run_queries()
+  repeat
+    local call = process.receive(IDLE_MS)
+    if type(call) ~= "table" or not call.from then return end
+    local request = call.message
+    local ok, value = pcall(function() return ports.queries[request.query](request.args) end)
+    process.reply(call.from, ok and { value = value } or { error = value })
+  until not request.again
+end
+
+--- Concatenates the lists in the nodes' replies: each reply's value or, with `field`, that field of it.
+---@param replies { value: table }[]
+---@param field? string
+function M.concat_replies(replies, field)
+  local list = {}
+  for _, reply in ipairs(replies) do
+    util.append(list, field and reply.value[field] or reply.value)
+  end
+  return list
+end
+
+return M

@@ -1,0 +1,215 @@
+--- serve.lua - the node's side of a command. Each command runs in its own process, on a worker that all
+--- commands share. The connection is closed when that process exits.
+
+local core = require "dozor.core"
+local frames = require "dozor.control.frames"
+local request = require "dozor.runtime.request"
+local format = require("dozor.control.text").format
+local json_line = require("dozor.control.text").json
+local mark_lines = require("dozor.control.text").lines
+local printable = require("dozor.control.text").printable
+
+local REQUEST_MS, WRITE_MS = 10000, 5000
+local FRAME_BYTES, CHUNK_BYTES = 65536, 32768
+local INPUT_BYTES = 2000
+local CLEAR = "\27[H\27[2J"
+
+local M = {}
+
+-- --------------------------------------------------------------------------------------------- connection --
+
+local function connect(fd)
+  local uv, await = require "dozor.uv", require("dozor.process").await
+  local pipe, text, waiting = uv.new_pipe(false), "", nil
+  local connection = {}
+  pipe:open(fd)
+
+  local function deliver_frame()
+    if not waiting then return end
+    local kind, bytes, rest = frames.first(text, FRAME_BYTES)
+    if kind == false then core.exit "normal" end
+    if not rest then return end
+    local done = waiting
+    text = rest
+    waiting = nil
+    done(kind, bytes)
+  end
+
+  pipe:read_start(function(err, part)
+    if err or not part or #text > 2 * FRAME_BYTES then core.exit "normal" end -- disconnected, or flooding
+    text = text .. part
+    deliver_frame()
+  end)
+
+  --- Waits for the client's next frame.
+  function connection.read(timeout_ms)
+    return await(function(done)
+      waiting = done
+      deliver_frame()
+    end, timeout_ms)
+  end
+
+  function connection.write(kind, bytes)
+    for from = 1, math.max(#bytes, 1), CHUNK_BYTES do
+      local part = bytes:sub(from, from + CHUNK_BYTES - 1)
+      local err = await(function(done) pipe:write(frames.pack(kind, part), done) end, WRITE_MS)
+      if err then core.exit "normal" end
+    end
+  end
+  return connection
+end
+
+--- Returns the ids of the cluster's nodes, this node first, each followed by a space.
+local function cluster_ids()
+  local cluster = require "dozor.cluster"
+  if cluster.status() ~= "running" then return ("local-%d "):format(require("dozor.uv").os_getpid()) end
+  local ids = {}
+  for _, node in ipairs(cluster.nodes()) do
+    ids[#ids + 1] = node.id .. " "
+  end
+  return table.concat(ids)
+end
+
+-- ----------------------------------------------------------------------------------------------- commands --
+
+---@class dozor.control.Client
+---@field command string
+---@field words string[] the positional arguments
+---@field options table<string, any> an option's value, a list if it repeats, or true for a flag
+---@field silent string[] the unresponsive nodes on the client's machine, each as "NAME PROCESS STATE"
+---@field out fun(template: string, ...: any) prints to standard output; see text.format
+---@field err fun(template: string, ...: any) prints to standard error
+---@field screen fun(text: string) replaces the contents of the terminal
+---@field file fun(bytes: string) writes the file that the client has named in the option `file`
+---@field json fun(value: any) prints a value as one line of JSON
+---@field audit fun(command: string, target: string, input: string?) see M.audit
+---@field prompt fun(text: string) prompts the user for a line
+---@field complete fun(text: string) replies to a completion request (frame `c`)
+---@field read fun(timeout_ms?: number|"infinity"): string, string waits for the client's next frame
+
+--- Parses a request such as "status\0--json\0--\0...".
+local function parse(bytes)
+  local client, is_after_options = { words = {}, options = {}, silent = {} }, false
+  for word in (bytes:sub(1, -2) .. "\0"):gmatch "(%Z*)%z" do
+    if not client.command then
+      client.command = word
+    elseif is_after_options then
+      client.words[#client.words + 1] = word
+    elseif word == "--" then
+      is_after_options = true
+    else
+      local name, value = word:match "^%-%-([%w-]+)=(.*)$"
+      if name == "silent" then
+        client.silent[#client.silent + 1] = value
+      elseif name == "where" then
+        client.options.where = client.options.where or {}
+        table.insert(client.options.where, value)
+      else
+        client.options[name or word:sub(3)] = value or true
+      end
+    end
+  end
+  return client
+end
+
+local function command_of(client)
+  for _, command in ipairs(require "dozor.control.commands") do
+    if command.name == client.command then return command end
+  end
+end
+
+--- Runs the client's command. Raises on failure.
+---@param client dozor.control.Client
+---@return integer exit_code
+function M.run(client)
+  local command = command_of(client)
+  if command then return require("dozor." .. command.module)[command.name](client) or 0 end
+  client.err(
+    "dozor: %s does not support the command %s: it is running a different version of dozor\n",
+    core.node(),
+    tostring(client.command)
+  )
+  return 2
+end
+
+--- Records an operator's command as an event. Call it before the change, because the command's process ends
+--- when its client disconnects.
+---@param user string
+---@param command string
+---@param target? string
+---@param input? string the Lua source that the operator has typed; it is recorded without its credentials
+function M.audit(user, command, target, input)
+  input = input and core.redact(input)
+  if input and #input > INPUT_BYTES then input = input:sub(1, INPUT_BYTES) .. "..." end
+  local event = { type = "operator", user = user, command = command, target = target, input = input }
+  request.call(core.events(), request.EVENT, event)
+end
+
+M.error_text = require("dozor.control.text").reason
+
+--- Converts the result of pcall(M.run) to an exit code, and prints the error if there is one.
+local function exit_code(client, ok, result)
+  if ok then return result end
+  local is_usage = type(result) == "table" and result.is_usage -- `refuse` has formatted its message
+  client.err("dozor: %s\n", is_usage and mark_lines(result.message) or M.error_text(result))
+  if client.command == "status" then return 3 end
+  return is_usage and 2 or 1
+end
+
+local function collector(lines)
+  return function(...)
+    for line in format(...):gmatch "%S[^\n]*" do
+      lines[#lines + 1] = line:gsub("^dozor: ", "")
+    end
+  end
+end
+
+--- Runs the command and returns its exit code. With --json, the text of a command that has `steps` is
+--- collected and printed as one object at the end.
+local function execute(client)
+  local command = command_of(client)
+  if not (client.options.json and command and command.steps) then
+    return exit_code(client, pcall(M.run, client))
+  end
+  local json = require "dozor.json"
+  local out, steps, errors = client.out, json.list {}, json.list {}
+  client.out = collector(steps)
+  client.err = collector(errors)
+  local code = exit_code(client, pcall(M.run, client))
+  out(json_line {
+    command = client.command,
+    args = client.words,
+    ok = code == 0,
+    code = code,
+    steps = steps,
+    errors = errors,
+  })
+  return code
+end
+
+--- Raises a usage error, which is printed without a traceback.
+---@return any ... it never returns, so `return refuse(...)` may end any function
+function M.refuse(template, ...)
+  error({ code = "bad_argument", message = format(template, ...), is_usage = true }, 0)
+end
+
+---@param fd integer
+function M.serve(fd)
+  local connection = connect(fd)
+  connection.write("n", cluster_ids())
+  local kind, bytes = connection.read(REQUEST_MS)
+  if kind ~= "q" then return end
+  local client = parse(bytes)
+  client.read = connection.read
+  function client.out(...) connection.write("o", printable(format(...))) end
+  function client.err(...) connection.write("e", printable(format(...))) end
+  function client.screen(text) connection.write("o", CLEAR .. printable(text)) end
+  function client.file(contents) connection.write("f", contents) end
+  function client.prompt(text) connection.write("p", text) end
+  function client.complete(text) connection.write("c", printable(text)) end
+  function client.json(value) client.out(json_line(value)) end
+  function client.audit(...) M.audit(client.options.user or "somebody", ...) end
+  connection.write("x", tostring(execute(client)))
+end
+
+return M

@@ -1,0 +1,205 @@
+--- timeline.lua - formats events as human-readable rows: time, node, subject and description.
+
+local core = require "dozor.core"
+local text = require "dozor.control.text"
+
+local M = {}
+
+--- Orders events by time, for table.sort.
+function M.by_time(a, b)
+  if a.timestamp ~= b.timestamp then return a.timestamp < b.timestamp end
+  return a.seq < b.seq
+end
+
+--- Returns the supervisor's path for the child that the event is about.
+local function above(event) return (event.path:gsub("/[^/]*$", "")) end
+
+local function reason(value) return text.line(text.reason(value), 120) end
+
+local function nonempty(value) return value ~= "" and value end
+
+local LOSSES = {
+  failed = "it exited with an error",
+  refused = "connection refused",
+  timeout = "it stopped responding",
+  reported = "another node reported it down",
+}
+
+--- Describes the reason of a `node_down` event.
+---@param code string
+function M.loss(code) return LOSSES[code] or tostring(code) end
+
+local MOVES = {
+  node_down = "its node was lost",
+  shutdown = "its node was shut down",
+  drain = "drain",
+  rebalance = "rebalance",
+  restart_child = "restart or move",
+}
+
+--- Describes a move, such as "moved from a to b (drain)". Only the move of a unit has a cause.
+---@param event table a `child_migrated` event
+function M.move(event)
+  local from, to = text.short(event.from_node or "?"), text.short(event.to_node or "?")
+  local cause = MOVES[event.reason]
+  return ("moved from %s to %s%s"):format(from, to, cause and " (" .. cause .. ")" or "")
+end
+
+--- For each event type, a function that returns the subject and the description.
+local FORMATS = {
+  node_up = function(e)
+    return text.short(e.node_id),
+      e.reason == "joined" and "joined the cluster" or "is back (" .. e.reason .. ")"
+  end,
+  node_down = function(e)
+    return text.short(e.node_id),
+      e.reason == "goodbye" and "left the cluster" or "lost (" .. M.loss(e.reason) .. ")"
+  end,
+  supervisor_started = function(e) return e.path, "started" end,
+  supervisor_stopped = function(e)
+    return e.path,
+      e.reason == "max_restarts_exceeded" and "gave up: too many restarts"
+        or "stopped (" .. reason(e.reason) .. ")"
+  end,
+  child_started = function(e) return e.path, "started on " .. text.short(e.node_id) end,
+  child_stopped = function(e) return e.path, "stopped: " .. reason(e.reason) end,
+  child_restarted = function(e)
+    return e.path, ("restart %d on %s: %s"):format(e.attempt, text.short(e.node_id or "?"), reason(e.reason))
+  end,
+  child_migrated = function(e) return e.path, M.move(e) end,
+  child_pending = function(e) return e.path, "is pending: " .. reason(e.cause) end,
+  process_crashed = function(e)
+    local subject = nonempty(e.name) or nonempty(e.behavior) or e.pid
+    return subject, ("crashed in %s: %s"):format(e["in"] or "?", reason(e.reason))
+  end,
+  mailbox_overflow = function(e)
+    return e.pid,
+      ("mailbox full at %s, %s dropped"):format(text.plural(e.messages, "message"), text.number(e.dropped))
+  end,
+  child_overloaded = function(e) return e.who or e.pid, "is overloaded, and refuses calls" end,
+  long_turn = function(e) return e.who or e.pid or "?", "is blocking its worker in a slow callback" end,
+  worker_stuck = function(e)
+    return "worker " .. tostring(e.worker),
+      "abandoned because it was stuck" .. (e.who and " in " .. e.who or "")
+  end,
+  store_unavailable = function(e) return text.short(e.node_id), "cannot save state: " .. e.cause end,
+  operator = function(e)
+    local input = e.input and " " .. text.line((e.input:gsub("%s+", " ")), 200) or ""
+    return e.user, "ran: " .. e.command .. (e.target and " " .. e.target or "") .. input
+  end,
+}
+
+--- Event types that are not shown, because another event reports the same fact.
+local SILENT = { node_failure_detected = true }
+
+---@return string? subject, string? what
+local function describe(event)
+  if SILENT[event.type] then return end
+  local format = FORMATS[event.type]
+  if not format then return event.type, text.line(core.json_encode_lossy(event), 120) end
+  return format(event)
+end
+
+--- For the event types that are grouped, the field that must be equal as well as the supervisor.
+local GROUPED_BY = {
+  child_started = "type",
+  child_stopped = "reason",
+  child_migrated = "from_node",
+  child_pending = "cause",
+  child_restarted = "reason",
+}
+
+--- Returns the event's grouping key, if any. Consecutive events with the same key are shown as one row.
+local function group_of(event)
+  local field = GROUPED_BY[event.type]
+  return field and ("%s %s %s"):format(event.type, event.supervisor_id, tostring(event[field]))
+end
+
+local function children_text(count) return text.plural(count, "child", "children") end
+
+local MANY = {
+  child_started = function(e, count) return above(e), children_text(count) .. " started" end,
+  child_stopped = function(e, count)
+    return above(e), ("%s stopped: %s"):format(children_text(count), reason(e.reason))
+  end,
+  child_migrated = function(e, count)
+    return above(e), ("%s moved from %s"):format(children_text(count), text.short(e.from_node or "?"))
+  end,
+  child_pending = function(e, count)
+    return above(e), ("%s are pending: %s"):format(children_text(count), reason(e.cause))
+  end,
+  child_restarted = function(e, count, children)
+    if children == 1 then return e.path, ("restarted %d times: %s"):format(count, reason(e.reason)) end
+    return above(e), ("%d restarts of %s: %s"):format(count, children_text(children), reason(e.reason))
+  end,
+}
+
+local function count_children(events, first, count)
+  local seen, children = {}, 0
+  for i = first, first + count - 1 do
+    local id = events[i].child_id
+    if id and not seen[id] then
+      seen[id] = true
+      children = children + 1
+    end
+  end
+  return children
+end
+
+--- Converts sorted events to rows { time, node, subject, description }, merging consecutive similar events.
+--- Each row also has the fields `type`, `count`, `at` (the time of its last event) and, if it describes a
+--- single event of a child, `path`.
+---@param events table[] each has the `node` that recorded it
+---@return table[]
+function M.rows(events)
+  local rows, i = {}, 1
+  while i <= #events do
+    local first, count = events[i], 1
+    local group = group_of(first)
+    while group and events[i + count] and group_of(events[i + count]) == group do
+      count = count + 1
+    end
+    local subject, what
+    if count > 1 then
+      subject, what = MANY[first.type](first, count, count_children(events, i, count))
+    else
+      subject, what = describe(first)
+    end
+    local is_one_child = count == 1 and first.child_id
+    if subject then
+      rows[#rows + 1] = {
+        text.clock(first.timestamp),
+        text.short(first.node or ""),
+        subject,
+        what,
+        type = first.type,
+        count = count,
+        at = events[i + count - 1].timestamp,
+        path = is_one_child and first.path or nil,
+      }
+    end
+    i = i + count
+  end
+  return rows
+end
+
+--- Drops redundant events: a crash that the child's restart already reports, and repeated reports of the same
+--- node joining or leaving.
+---@param events table[] oldest first
+---@return table[]
+function M.without_duplicates(events)
+  local reported, seen, kept = {}, {}, {}
+  for _, event in ipairs(events) do
+    if event.ended then reported[event.ended] = true end
+  end
+  for _, event in ipairs(events) do
+    local key = event.node_id and event.incarnation and event.node_id .. "/" .. event.incarnation
+    local is_reported = event.type == "process_crashed" and reported[event.pid]
+    local is_repeated = key and seen[key] == event.type
+    if not is_reported and not is_repeated then kept[#kept + 1] = event end
+    if key then seen[key] = event.type end
+  end
+  return kept
+end
+
+return M

@@ -1,0 +1,516 @@
+--- coordinator_process.lua - the coordinator's process, and the operations that it serves for this node and
+--- for other coordinators. A message is { operation, argument }. The operations in `immediate` run in the
+--- coordinator's own process and never wait. Each operation in `waiting` runs in its own task.
+
+local core = require "dozor.core"
+local claims = require "dozor.coordinator.claims"
+local client = require "dozor.store.client"
+local cluster = require "dozor.cluster"
+local core_request = require "dozor.runtime.request"
+local delivery = require "dozor.coordinator.delivery"
+local directory = require "dozor.coordinator.directory"
+local errors = require "dozor.runtime.errors"
+local events = require "dozor.events"
+local expiry = require "dozor.coordinator.expiry"
+local failures = require "dozor.coordinator.failures"
+local handover = require "dozor.coordinator.handover"
+local lease_driver = require "dozor.coordinator.lease_driver"
+local log = require "dozor.log"
+local losses = require "dozor.coordinator.losses"
+local mover = require "dozor.coordinator.mover"
+local path = require "dozor.runtime.path"
+local pauses = require "dozor.coordinator.pauses"
+local peers = require "dozor.coordinator.peers"
+local process = require "dozor.process"
+local process_claims = require "dozor.coordinator.process_claims"
+local record_edits = require "dozor.coordinator.record_edits"
+local registrations = require "dozor.coordinator.registrations"
+local restart_counts = require "dozor.coordinator.restart_counts"
+local routes = require "dozor.coordinator.routes"
+local scan = require "dozor.coordinator.scan"
+local tasks = require "dozor.coordinator.tasks"
+local units = require "dozor.coordinator.units"
+
+local M = {}
+
+local REQUEST_MS = 15000
+local FLUSH_MS = 3000
+local me = peers.me
+
+local immediate, waiting = {}, {}
+local has_greeted, greeted = false, {}
+
+local function await_greeting()
+  while not has_greeted do
+    tasks.wait(greeted)
+  end
+end
+
+-- ------------------------------------------------------------------------------------------------ routers --
+
+local routers = {} -- pids
+
+function immediate.add_router(pid) routers[#routers + 1] = pid end
+
+immediate.watch_route = routes.watch
+immediate.list_idle = routes.list_idle
+waiting.probe_routes = routes.probe
+
+local function notify_routers(message)
+  for i = #routers, 1, -1 do
+    if not core.alive_local(routers[i]) then table.remove(routers, i) end
+  end
+  for _, router in ipairs(routers) do
+    process.send(router, message)
+  end
+end
+
+--- Waits until this node's routers have delivered their queued messages. If a lease is given, waits until
+--- every message that they sent to that lease's units has been handled or returned.
+function waiting.flush(lease)
+  local holder = lease and peers.holder_of(lease)
+  if holder then core.drop_routes_to(holder.node) end
+  local gateway = not lease and core.gateway()
+  if gateway then pcall(process.call, gateway, { "flush" }, FLUSH_MS) end
+  tasks.each(routers, function(router) pcall(process.call, router, { flush = lease or true }, FLUSH_MS) end)
+end
+
+--- Waits until this node's routers have stopped sending to `node`. The reply therefore reaches `node` after
+--- their last messages.
+function waiting.leaving(node)
+  core.drop_routes_to(node)
+  tasks.each(routers, function(router) pcall(process.call, router, { leaving = node }, FLUSH_MS) end)
+end
+
+--- The start errors that a retry cannot fix. `noproc` means that the child is stopped.
+local NO_SUCH_CHILD = { supervisor_not_found = true, child_not_found = true, noproc = true }
+
+--- Handles a router's request for a route, which is { address, router, is_only_hint }.
+--- See router.lua for the reply.
+function waiting.route(route)
+  local address, router = route[1], route[2]
+  local name, id = path.parse_address(address) ---@type any, any the router has validated the address
+  await_greeting()
+  local request = { name = name, id = id, origin = me.node, only_for_work = route[3], token = nil }
+  local ok, outcome = pcall(directory.locate, "start", request) ---@type boolean, table
+  if not ok then
+    outcome = { kind = NO_SUCH_CHILD[outcome.code] and "no_child" or "failed", cause = outcome }
+  end
+  if outcome.kind == "running" then
+    failures.clear_start(units.key(name, id))
+    routes.add(address, outcome)
+  elseif outcome.kind == "unplaced" or outcome.kind == "failed" then
+    failures.note_start(units.key(name, id), outcome.cause)
+  end
+  outcome.type = "route"
+  outcome.address = address
+  process.send(router, outcome)
+end
+
+-- -------------------------------------------------------------------------------------------------- peers --
+
+function immediate.profile(profile)
+  local before = peers.others[profile.node]
+  peers.learn(profile)
+  losses.note_profile(profile)
+  registrations.compare_kinds()
+  lease_driver.on_profile(profile)
+  local has_news = not before or before.is_ready ~= profile.is_ready or before.is_closed ~= profile.is_closed
+  for name in pairs(profile.registrations) do
+    has_news = has_news or not before.registrations[name]
+  end
+  if has_news and me.lease then scan.wake() end
+  if has_news and profile.is_ready then tasks.start(process_claims.retry_pending) end
+end
+
+function immediate.greet(profile)
+  immediate.profile(profile)
+  return peers.own_profile()
+end
+
+immediate.lease_ended = lease_driver.on_reported_end
+immediate.found_abandoned = losses.found
+waiting.report_loss = losses.report
+
+function immediate.forget_registration(name)
+  if not me.registrations[name] then peers.kinds[name] = nil end
+end
+
+function waiting.refusal(request) return { cause = units.refusal_of_move(request) } end
+
+waiting.place_listed = directory.place_listed
+waiting.start = units.start
+waiting.change = units.change
+waiting.restart = mover.restart
+waiting.await_release = process_claims.await_release
+waiting.stop_registration = registrations.stop
+
+function waiting.locate(job)
+  local outcome = directory.locate(job[1], job[2])
+  outcome.is_move = job[2].is_move
+  return outcome
+end
+
+function waiting.supersede(older)
+  core_request.call(core.system(), core_request.SUPERSEDE, older)
+  return true
+end
+
+--- core/supervisor/process.c calls this before it replaces the children of a lost node.
+waiting.await_lost_leases = lease_driver.await_lost_leases
+
+--- A child of another node's shared tree calls this before it starts, if this node has no lease yet.
+function waiting.hold_lease()
+  await_greeting()
+  if client.shared() then process_claims.await_lease() end
+end
+
+-- ------------------------------------------------------------------------------------------------- owners --
+
+immediate.watch_owner = process_claims.watch
+immediate.watch_supervisor = registrations.watch
+
+--- Handles the report of an owner that exits with alarms or messages to handle, or after `dozor.forget`.
+---@param report dozor.durable.ExitReport
+function immediate.owner_exits(report)
+  pauses.note_report(report.key)
+  if not (report.has_failed or report.is_forgetting) then return end
+  if report.has_failed or report.has_work then pauses.note_failure(report.key, report.has_mail) end
+  units.note_exit(report)
+end
+
+---@class dozor.coordinator.Grant: dozor.coordinator.ClaimedRecord a claimed record, as it is given to its
+---   process
+---@field keep_ids_ms? number
+---@field is_listed? boolean
+---@field was_stopped? boolean the unit is started by hand, so its messages need not wait for a retry
+---@field generation? integer the lease's generation, for `core.guard`; nil for a unit
+---@field idle_ms? number an on-demand unit's idle timeout, which may be infinite
+---@field pause_ms? number how long the alarms and the durable messages must wait; see pauses.lua
+---@field is_durable? boolean with `has_before_move`: the traits that a grant with the start has assumed
+---@field has_before_move? true
+
+--- Gives a unit's process its record, unless that has come with its start.
+waiting.grant_unit = units.grant
+
+--- Gives a durable process that is not a unit its record. Raises `store_unavailable` and `owned_elsewhere`.
+function waiting.grant(claim)
+  await_greeting()
+  scan.wake()
+  return process_claims.grant(claim)
+end
+
+--- Returns a record's value without claiming the record.
+function waiting.peek(key)
+  local record = client.try("read", key)
+  return record and record.value
+end
+
+--- Deletes the records below a path, and the record at the path unless it belongs to a unit. The processes of
+--- these records must have exited.
+function waiting.erase(job)
+  await_greeting()
+  local keys, after = { not job.is_unit and job.path or nil }, job.path .. "/"
+  repeat
+    local rows = client.scan("list", after, job.path .. "0") -- "0" is the character after "/"
+    for _, row in ipairs(rows) do
+      table.insert(keys, row.key)
+      after = row.key
+    end
+  until #rows == 0
+  local failure
+  tasks.each(keys, function(key)
+    local ok, err = pcall(process_claims.edit, key, claims.erase)
+    if not ok then failure = failure or err end
+  end, 1000)
+  if failure then error(failure, 0) end
+end
+
+-- -------------------------------------------------------------------------------------------- supervisors --
+
+function waiting.start_shared(registration)
+  await_greeting()
+  return registrations.start_shared(registration)
+end
+
+function immediate.is_registered(name) return me.registrations[name] ~= nil end
+
+immediate.is_starting_shared = registrations.is_starting_shared
+
+function waiting.describe(name)
+  await_greeting()
+  return registrations.describe(name)
+end
+
+immediate.keep_ms = expiry.keep_ms
+immediate.note_reload = expiry.note_reload
+immediate.count_restarts = restart_counts.update
+waiting.stop = registrations.stop_everywhere
+
+--- Runs an operation on a unit for a function of `dozor.supervisor`. `job` is { operation, request }.
+function waiting.unit(job)
+  job[2].origin = core.node()
+  return directory.locate_until(job[1], job[2], REQUEST_MS)
+end
+
+function waiting.whereis(request)
+  await_greeting()
+  request.only_if_running = true
+  return directory.locate("start", request).pid
+end
+
+-- ---------------------------------------------------------------------------------------------- operators --
+
+--- Turns draining on or off. A draining node accepts no new units, and moves the units that can run
+--- elsewhere.
+function waiting.drain(is_on)
+  me.is_draining = is_on or nil
+  peers.announce()
+  if not is_on then return {} end
+  return mover.drain()
+end
+
+waiting.rebalance = mover.rebalance
+waiting.missing = scan.missing
+waiting.failing = scan.failing
+immediate.retry_starts = record_edits.retry_starts
+
+immediate.expect_messages = scan.expect_work
+waiting.edit_messages_here = delivery.edit_here
+
+function waiting.edit_messages(job)
+  await_greeting()
+  process_claims.await_lease()
+  scan.expect_work()
+  return delivery.edit(job)
+end
+
+function waiting.move_record(job)
+  await_greeting()
+  return record_edits.move(job)
+end
+
+function waiting.create_record(job)
+  await_greeting()
+  return record_edits.create(job)
+end
+
+function waiting.adopt(job)
+  await_greeting()
+  return record_edits.adopt(job)
+end
+
+--- Raises if an invariant of this node's units or routes does not hold. Simulations call it.
+function waiting.check()
+  claims.check()
+  for _, router in ipairs { unpack(routers) } do
+    local count_or_violation = process.call(router, { check = true }, "infinity")
+    if type(count_or_violation) ~= "number" then error(count_or_violation, 0) end
+  end
+end
+
+--- Returns the status of this node's lease and registrations. `is_first` is true if no connected node with a
+--- lower id shares the supervisor. Every readiness probe calls this, so it must not visit the children.
+function immediate.status()
+  local status = { lease = lease_driver.status(), registrations = {}, refused = registrations.refused }
+  status.scan_outage = me.scan_outage
+  status.starting_ms = registrations.starting_ms()
+  for name, registration in pairs(me.registrations) do
+    status.registrations[name] = {
+      kind = registration.kind,
+      supervisor = registration.supervisor,
+      has_template = registration.template ~= nil,
+      is_first = peers.nodes_with(name)[1] == core.node(),
+      units = claims.count_units(name),
+    }
+  end
+  return status
+end
+
+--- Like `status`, and each registration also has `starting` and `queued`; see `units.count_starting`.
+function immediate.detailed_status()
+  local status, starting, queued = immediate.status(), units.count_starting()
+  for name, registration in pairs(status.registrations) do
+    registration.starting = starting[name] or 0
+    registration.queued = queued[name] or 0
+  end
+  return status
+end
+
+--- Describes a unit: its entry in this node's spec and its last failed start. `holders` maps each known lease
+--- to its node.
+function immediate.describe_unit(request)
+  local registration = me.registrations[request.name]
+    or units.fail(request, "supervisor_not_found", "has no supervisor on this node")
+  local child, holders = registration.children[request.id], { [me.lease or 0] = core.node() }
+  for node, peer in pairs(peers.others) do
+    holders[peer.lease or 0] = node
+  end
+  return {
+    name = request.name,
+    id = request.id,
+    kind = registration.kind,
+    is_listed = not request.id or child ~= nil,
+    is_temporary = child and child.is_temporary,
+    has_template = registration.template ~= nil,
+    failure = scan.failure(units.key(request.name, request.id)),
+    holders = holders,
+  }
+end
+
+-- ----------------------------------------------------------------------------------------------- shutdown --
+
+--- The fraction of a shutdown step's time that is spent waiting for busy children. The rest is for stopping
+--- them.
+local WAIT_FRACTION = 0.8
+
+--- Runs `fn(deadline)` at a stage of the host's shutdown, which waits until `fn` returns. See
+--- core/host/shutdown.h.
+local function at_shutdown(stage, fn)
+  tasks.start(function()
+    if not pcall(core_request.call, core.system(), core_request.ON_SHUTDOWN, stage) then return end
+    local time_left_ms = process.receive().time_left_ms or 0
+    local ok, err = pcall(fn, core.now() + WAIT_FRACTION * time_left_ms)
+    if not ok then log.error("a shutdown step failed", { cause = tostring(err) }) end
+    core.exit "normal" -- the host waits for this process to end
+  end)
+end
+
+local function announce_stopping()
+  me.is_stopping = true
+  peers.announce()
+end
+
+--- Prepares the handover of the *guests*: this node's children of other nodes' supervisors. They stop when
+--- this node leaves the cluster.
+local function prepare_guests(deadline)
+  tasks.each(core_request.call(core.system(), core_request.GUESTS), function(pid)
+    local _, is_ready = handover.prepare(pid, deadline, true)
+    if not is_ready then handover.report_interruption { process = pid } end
+  end)
+end
+
+local function evacuate(deadline)
+  local level = next(peers.others) and log.info or log.debug
+  waiting.flush()
+  me.is_stopping = true
+  me.is_closed = true
+  peers.announce()
+  local count = claims.count_units()
+  local began = core.now()
+  local moves = mover.evacuate(deadline)
+  if count > 0 then
+    local fields = { ended = count, moved = #moves, ms = core.now() - began }
+    level("shutdown: stopped this node's children of shared supervisors", fields)
+  end
+  waiting.flush()
+  if me.lease then
+    tasks.each(peers.list(), function(peer) peers.call(peer, "flush", me.lease) end, nil, FLUSH_MS)
+    level "shutdown: no more messages are in flight to this node"
+  end
+end
+
+--- The last shutdown step. The guests exit after it, so if any guest is durable, the lease is left for the
+--- lease agent to end.
+local function end_lease(deadline)
+  prepare_guests(deadline)
+  waiting.flush()
+  me.is_leaving = true
+  peers.announce()
+  tasks.each(peers.list(), function(peer) peers.call(peer, "leaving", core.node()) end, nil, FLUSH_MS)
+  tasks.each(routers, function(router) pcall(process.call, router, { stop = true }, FLUSH_MS) end)
+  if not process_claims.are_in_use() then lease_driver.stop() end
+end
+
+-- ------------------------------------------------------------------------------------------------ process --
+
+function lease_driver.hooks.fence()
+  units.fence()
+  process_claims.fence()
+end
+
+function lease_driver.hooks.verified()
+  peers.notify()
+  if me.lease then scan.wake() end
+  tasks.start(process_claims.retry_pending)
+end
+
+function lease_driver.hooks.copy_found(node)
+  core.drop_routes_to(node)
+  notify_routers { type = "copy_found", node = node }
+end
+
+function lease_driver.hooks.ended(lease, node)
+  local peer = peers.others[node]
+  if peer and peer.lease == lease then core.abandon_calls(peer.pid) end
+  losses.on_ended(lease, node)
+  core.drop_routes_to(node)
+  notify_routers { type = "lease_ended", lease = lease, holder = peer and peer.pid }
+  scan.wake()
+  tasks.start(process_claims.retry_pending)
+end
+
+local function on_event(event)
+  if event.type == "store_unavailable" then return lease_driver.on_store_unavailable() end
+  if event.type == "node_up" then return tasks.start(peers.greet, event.node_id) end
+  notify_routers { type = "node_down", node = event.node_id }
+  lease_driver.on_node_down(event)
+  -- An earlier scan may have left the node's share of the work to it. Its lease's end also starts a scan.
+  if me.lease and not lease_driver.has_lease(event.node_id) then scan.wake() end
+end
+
+local function serve(operation, argument, from)
+  local ok, result = pcall(operation, argument)
+  if from and ok then return process.reply(from, result) end
+  if from then return core.reply_error(from, errors.as_table(result)) end
+  if not ok then log.error("a failover operation failed", { cause = tostring(result) }) end
+end
+
+local function dispatch(message, from)
+  local name, argument = message[1], message[2]
+  if name == "grant_unit" and units.has_record(argument[1]) then return serve(units.grant, argument, from) end
+  if waiting[name] then return tasks.start(serve, waiting[name], argument, from) end
+  serve(immediate[name] or function() error("unknown operation " .. tostring(name), 0) end, argument, from)
+end
+
+local function start()
+  local node = cluster.node(core.node())
+  if node and node.status == "draining" and not core.is_stopping() then me.is_draining = true end
+  peers.announce()
+  local types = { "node_up", "node_down", "store_unavailable" }
+  events.on_event(function(event) errors.contain(on_event, event) end, { types = types })
+  at_shutdown(nil, announce_stopping)
+  at_shutdown("units", evacuate)
+  at_shutdown("last", end_lease)
+  tasks.start(function()
+    peers.greet_all()
+    has_greeted = true
+    tasks.wake(greeted)
+  end)
+end
+
+local function on_message(message)
+  local kind = message.type
+  if kind == "call" then
+    dispatch(message.message, message.from)
+  elseif kind == "unit" then
+    units.on_report(message)
+  elseif kind == "down" then
+    process_claims.on_down(message.ref, message.reason)
+    routes.on_down(message.ref, message.pid)
+    peers.on_down(message.ref)
+    registrations.on_down(message.ref)
+  else
+    dispatch(message)
+  end
+end
+
+--- The body of the coordinator's process.
+function M.run()
+  start()
+  while true do
+    errors.contain(on_message, process.receive())
+  end
+end
+
+return M

@@ -1,0 +1,158 @@
+--- delivery.lua - the coordinator's part of durable messages. It starts a receiver that the scan has found,
+--- and postpones the messages that no process can take. It also applies the edits of `dozor queue`.
+
+local core = require "dozor.core"
+local claims = require "dozor.coordinator.claims"
+local client = require "dozor.store.client"
+local coordinator = require "dozor.routing.coordinator"
+local directory = require "dozor.coordinator.directory"
+local log = require "dozor.log"
+local outgoing = require "dozor.durable.outgoing"
+local parking = require "dozor.durable.parking"
+local path = require "dozor.runtime.path"
+local peers = require "dozor.coordinator.peers"
+local process_claims = require "dozor.coordinator.process_claims"
+local spelling = require "dozor.runtime.spelling"
+local tasks = require "dozor.coordinator.tasks"
+local util = require "dozor.runtime.util"
+
+local M = {}
+
+local DELIVER = core.constants().OWNER_DELIVER
+local OWNER_MS = 10000 -- how long an edit waits for the receiver's running handler
+local MAX_PAGES = 50 -- for one claim, during which the receiver cannot start
+
+local function fail_busy(key, why)
+  error({ code = "owned_elsewhere", message = ("%s %s"):format(key, why) }, 0)
+end
+
+--- Applies an edit to a record whose token no process has. Returns false if there was nothing to change.
+local function edit_record(key, record, edit)
+  local save = { "save", key = key, lease = record.lease, token = record.token, version = record.version }
+  save.value = record.value
+  save.alarms = record.alarms
+  save.alarm_at = record.alarm_at
+  save.failing_alarms = record.failing_alarms
+  for page = 1, MAX_PAGES do
+    local change, has_more = parking.change_for(key, edit)
+    if not change then return page > 1 end
+    save.version = save.version + 1
+    save.handled = change.handled
+    save.parked = change.parked
+    save.discards = change.discards
+    save.retries_now = change.retries_now
+    if not client.run(save) then fail_busy(key, "has been started meanwhile") end
+    if not has_more then break end
+  end
+  return true
+end
+
+--- Returns nil if the child is between two processes, so that nothing may use its claim right now.
+local function edit_claimed(claim, edit)
+  if claim.pid and claim.has_owner then
+    local ok, result = pcall(peers.call_owner, claim.pid, { edit = edit }, OWNER_MS)
+    if ok then return result end
+    if result.code == "timeout" then fail_busy(claim.key, "is busy with another message") end
+    return nil
+  end
+  -- The child saves nothing, or is waiting for its restart. A new token keeps its next process out.
+  local record = not claim.job and claims.owns(claim) and claims.acquire(claim, claim.token)
+  if record then return edit_record(claim.key, record, edit) end
+end
+
+--- Applies an edit on this node, which holds the record's claim unless no node does.
+---@param job { key: string, edit: dozor.durable.Edit }
+---@return boolean has_changed
+function M.edit_here(job)
+  local key, edit, deadline = job.key, job.edit, core.now() + OWNER_MS
+  while claims.get(key) do
+    local claim = assert(claims.get(key))
+    local pid = claim.pid
+    local has_changed = edit_claimed(claim, edit)
+    if has_changed ~= nil then return has_changed end
+    if core.now() >= deadline then fail_busy(key, "is starting or stopping") end
+    if claim.pid == pid and claim.state ~= "gone" then
+      tasks.wait(claims.changed(claim), deadline - core.now())
+    end
+  end
+  return process_claims.edit(key, function(_, record) return edit_record(key, record, edit) end)
+end
+
+--- Applies an edit on the node that owns the receiver's record. Raises `owned_elsewhere` and `timeout`.
+---@param job { key: string, edit: dozor.durable.Edit }
+---@return boolean has_changed
+function M.edit(job)
+  local lease = client.call("look_up", job.key).lease
+  if not lease or lease == peers.me.lease then return M.edit_here(job) end
+  local holder = peers.holder_of(lease)
+  local has_changed = holder and peers.call(holder, "edit_messages_here", job)
+  if has_changed == nil then fail_busy(job.key, "is owned by a node that is not connected") end
+  return has_changed --[[@as boolean]]
+end
+
+---@return dozor.durable.Edit
+local function misdirected(cause) return { action = "postpone", cause = cause, is_misdirected = true } end
+
+local has_warned = {} -- by hint, because there are only as many hints as supervisors
+
+--- A supervisor may be started later, so only a name that is close to a known one deserves a warning. A node
+--- that is starting may be about to run it, and postpones nothing.
+local function without_supervisor(key)
+  if coordinator.call "is_starting_shared" then return nil end
+  local name = path.split(key)[1]
+  local is_valid, pid = pcall(core.whereis_dest, name) -- another program may have enqueued for any name
+  if peers.kinds[name] == "tree" or is_valid and pid then return misdirected(outgoing.UNFIT) end
+  local hint = spelling.hint(name, util.sorted_keys(peers.kinds))
+  local cause = ("unknown receiver: no connected node has the shared supervisor '%s'%s"):format(name, hint)
+  if hint ~= "" and not has_warned[hint] then
+    has_warned[hint] = true
+    log.warn("durable messages were postponed", { cause = cause })
+  end
+  return misdirected(cause)
+end
+
+--- The errors of a start that say nothing about the child.
+local PASSING = { overloaded = true, fenced = true, no_available_node = true }
+
+--- False if a start has failed only because no node could take the child.
+---@param cause any
+---@return boolean
+function M.is_own_failure(cause) return not (type(cause) == "table" and PASSING[cause.code]) end
+
+local function not_started(cause)
+  local code = type(cause) == "table" and cause.code
+  if code == "child_not_found" then return misdirected("unknown receiver: " .. cause.message) end
+  if not M.is_own_failure(cause) then return nil end
+  return { action = "postpone", cause = cause or "the receiver has crashed" }
+end
+
+--- Starts the receiver, and gives it a hint. Returns an edit if its messages must be postponed instead.
+---@return dozor.durable.Edit?
+local function start(key, request)
+  if not request then return without_supervisor(key) end
+  local ok, outcome = pcall(directory.locate, "start", request) ---@type boolean, table
+  if not ok then return not_started(outcome) end
+  if outcome.retry_in_ms then return not_started(outcome.cause) end
+  if outcome.kind ~= "running" then return nil end
+  if not outcome.is_durable then return misdirected(outgoing.UNFIT) end
+  core.notify_owner(outcome.pid, DELIVER)
+end
+
+--- Gives a receiver a hint if it is running on this node. Does not wait.
+---@param key string
+function M.hint_if_running(key)
+  local claim = claims.get(key) --[[@as dozor.coordinator.Unit?]]
+  if claim and claim.pid and claim.has_owner and claim.is_durable then
+    core.notify_owner(claim.pid, DELIVER)
+  end
+end
+
+--- Makes one attempt to get a receiver's due messages handled or postponed. The next scan makes another.
+---@param key string
+---@param request? dozor.coordinator.Request nil if no connected node runs such a unit
+function M.deliver(key, request)
+  local edit = start(key, request)
+  if edit and not core.is_stopping() then pcall(M.edit, { key = key, edit = edit }) end
+end
+
+return M

@@ -1,0 +1,435 @@
+--- directory.lua - finds the process of an address, and has a node start it if necessary.
+---
+--- The store records which node owns a unit, so a node with a valid lease looks the owner up itself. Any
+--- other node passes the request to the unit's *directory node*, which is chosen by rendezvous hash among the
+--- nodes that have started the supervisor. A selector only proposes where a unit starts: if two nodes choose
+--- differently, the claim decides. A node that the hash of the child's id would choose therefore claims the
+--- record at once, and looks it up only if that fails. After a restart or the loss of a node, most of those
+--- *blind* claims would fail, so they are made only while the last look-up has found a released record.
+
+local core = require "dozor.core"
+local client = require "dozor.store.client"
+local core_request = require "dozor.runtime.request"
+local errors = require "dozor.runtime.errors"
+local first_placement = require "dozor.coordinator.first_placement"
+local losses = require "dozor.coordinator.losses"
+local peers = require "dozor.coordinator.peers"
+local process = require "dozor.process"
+local spelling = require "dozor.runtime.spelling"
+local tasks = require "dozor.coordinator.tasks"
+local units = require "dozor.coordinator.units"
+local util = require "dozor.runtime.util"
+
+local M = {}
+
+--- How long `locate` keeps trying before it returns to its caller.
+M.ROUND_MS = 1000
+local RECHECK_MS = 250 -- no event reports that a node has stopped being suspect
+local SUPERVISOR_RECHECK_MS = 5
+local NOBODY = {}
+local me = peers.me
+
+local expects_released = false
+local placing = {} -- key -> a condition that is signalled when `place_listed` has finished with the unit
+
+--- The operations that run on the node that owns a unit. mover.lua adds `restart`.
+---@type table<string, fun(request: dozor.coordinator.Request): dozor.coordinator.Outcome>
+M.at_holder = { start = units.start, change = units.change }
+
+---@return dozor.coordinator.Outcome
+local function run_on(profile, operation, request)
+  if request.to and request.to ~= profile.node then request.is_move = true end
+  if profile == me then return M.at_holder[operation](request) end
+  return peers.call(profile, operation, request) or { kind = "retry_later" }
+end
+
+--- Returns the outcome for a child whose process cannot be found at the moment.
+local function not_found(request) return { kind = request.only_if_running and "absent" or "retry_later" } end
+
+local function fail_unknown(request)
+  local text = "is not a child of its supervisor"
+  if not peers.nodes_with(request.name)[1] then
+    text = text .. "; only supervisor.start_shared with a child_template starts children on demand"
+  end
+  units.fail(request, "child_not_found", text)
+end
+
+-- ---------------------------------------------------------------------------------------- choosing a node --
+
+--- Whether the node's spec lists the requested unit.
+local function is_listed(registration, request) return not request.id or registration.children[request.id] end
+
+local function nodes_listing(request)
+  return peers.nodes_with(request.name, function(_, theirs) return is_listed(theirs, request) end)
+end
+
+--- Whether a node with this registration has a spec from which it can start the unit.
+local function has_spec(registration, request)
+  return is_listed(registration, request) or registration.template or request.is_dynamic
+end
+
+--- Returns the nodes that can start the unit.
+local function candidates(request, excluded, includes_stopping)
+  return peers.nodes_with(request.name, function(profile, registration)
+    if not profile.is_ready or profile.is_closed or profile.is_draining then return false end
+    if profile.is_stopping and not includes_stopping then return false end
+    if request.to and request.to ~= profile.node then return false end
+    return not excluded[profile.node] and has_spec(registration, request)
+  end)
+end
+
+--- Returns the node that the unit's selector picks, or nil and the selector's error.
+local function select_among(nodes, request)
+  if request.to or #nodes == 0 then return nodes[1] end
+  if not request.id then return core.rendezvous(request.name, nodes) end
+  local registration = me.registrations[request.name]
+  local child = registration.children[request.id] or registration.template
+  if child and child.is_hashed then return core.rendezvous(request.id, nodes) end
+  local query = { id = request.id, nodes = nodes, origin = request.origin }
+  if not child then query.with = request.with end
+  local ok, result = pcall(core_request.call, registration.supervisor, core_request.SELECT_NODE, query)
+  if ok then return result end
+  if result.code == "invalid_spec" then error(result, 0) end
+  return nil, result
+end
+
+--- Runs the unit's selector over the nodes that can take the unit. A node that is shutting down is chosen
+--- only if no other node fits.
+---@param request dozor.coordinator.Request
+---@param excluded table<string, any> by node id
+---@return string? node
+---@return dozor.Error? cause
+function M.choose(request, excluded)
+  local open = candidates(request, excluded, false)
+  local node, cause = select_among(open, request)
+  request.is_last_resort = nil
+  if node then return node end
+  local all = candidates(request, excluded, true)
+  if #all == #open then return nil, cause end
+  request.is_last_resort = true
+  return select_among(all, request)
+end
+
+--- Whether the selector would choose this node. Other selectors than "hash" may have effects, so they run
+--- only for a record that is free.
+local function is_hashed_here(registration, request)
+  if registration.first_placement == "waiting" then return false end
+  local child = request.id and (registration.children[request.id] or registration.template)
+  return child and child.is_hashed and M.choose(request, NOBODY) == me.node
+end
+
+--- Offers a free unit to one node after another, until a node does not decline it.
+---@param own_refusal? dozor.coordinator.Outcome this node has already declined the unit
+---@return dozor.coordinator.Outcome
+local function place(request, own_refusal)
+  local declined, expects_room = {}, false
+  local cause, load_error
+  while me.registrations[request.name] do
+    local node, selector_error = M.choose(request, declined)
+    local profile = node and peers.get(node)
+    if not profile then
+      cause = cause or selector_error
+      break
+    end
+    local outcome = profile == me and own_refusal or run_on(profile, "start", request)
+    if outcome.kind ~= "declined" then return outcome end
+    declined[profile.node] = true
+    load_error = load_error or outcome.load_error
+    if outcome.expects_room then expects_room = true end
+    request.token = nil -- the node may have claimed the record before it declined
+    if outcome.cause.code ~= "no_available_node" then cause = outcome.cause end
+  end
+  if expects_room then return { kind = "retry_later" } end
+  if cause and cause.code == "overloaded" then error(cause, 0) end
+  if load_error then error(load_error, 0) end
+  if me.is_closed and not next(peers.others) then
+    units.fail(request, "noproc", "cannot start: the host is shutting down")
+  end
+  if cause then return { kind = "unplaced", retry_in_ms = M.ROUND_MS, cause = cause } end
+  cause = { code = "no_available_node", message = "no connected node can start the child" }
+  return { kind = "retry_later", cause = cause }
+end
+
+--- Returns the node that runs the selector in the first placement of the listed children. Every node requests
+--- their start, but a selector such as "round_robin" spreads them only if it sees each child, and only once.
+local function placer_of(request)
+  local nodes = peers.nodes_with(
+    request.name,
+    function(profile, registration) return peers.can_serve(profile) and is_listed(registration, request) end
+  )
+  return nodes[1] and peers.get(nodes[1]) or me
+end
+
+local function place_if_still_free(key, request)
+  if client.call("look_up", key).token ~= request.token then return { kind = "retry_now" } end
+  return place(request)
+end
+
+--- Places a listed child whose record the requesting node has found free. Runs on the node of `placer_of`.
+---@param request dozor.coordinator.Request
+---@return dozor.coordinator.Outcome
+function M.place_listed(request)
+  local key, registration = units.key(request.name, request.id), me.registrations[request.name]
+  if not registration or not is_listed(registration, request) then return { kind = "retry_later" } end
+  local obstacle = first_placement.obstacle(registration, request.id)
+  if obstacle then return { kind = "retry_later", cause = obstacle } end
+  if placing[key] then
+    tasks.wait(placing[key], M.ROUND_MS)
+    return { kind = "retry_now" }
+  end
+  placing[key] = {}
+  local ok, outcome = pcall(place_if_still_free, key, request)
+  tasks.wake(placing[key])
+  placing[key] = nil
+  if not ok then error(outcome, 0) end
+  return outcome
+end
+
+-- -------------------------------------------------------------------------------------------------- units --
+
+--- Passes the request to the unit's directory node among `nodes`.
+local function delegate(operation, request, nodes)
+  if request.is_delegated or #nodes == 0 then return { kind = "retry_later" } end
+  local peer = peers.get(assert(core.rendezvous(request.id or request.name, nodes)))
+  request.is_delegated = true
+  local ok, outcome = pcall(peers.call, peer, "locate", { operation, request })
+  request.is_delegated = nil
+  if not ok then error(outcome, 0) end
+  if not outcome then return { kind = "retry_later" } end
+  request.is_move = outcome.is_move
+  return outcome
+end
+
+--- Returns the nodes to which a node that cannot look the unit up passes its request. If some specs list the
+--- child, a node with an older spec may not have heard of them yet, and would deny that the child exists.
+local function directory_nodes(request)
+  local needs_spec = not request.only_if_running and nodes_listing(request)[1]
+  return peers.nodes_with(request.name, function(profile, registration)
+    if needs_spec and not has_spec(registration, request) then return false end
+    return profile ~= me and profile.is_ready
+  end)
+end
+
+--- Runs the operation on the node that holds `lease`.
+local function run_on_holder(lease, operation, request)
+  local holder = peers.holder_of(lease)
+  if not holder then return not_found(request) end
+  local outcome = run_on(holder, operation, request)
+  if outcome.kind == "declined" then return { kind = "retry_later" } end
+  return outcome
+end
+
+--- Gives the request the spec that `start_child` has saved in the record, unless the request has a spec.
+local function load_saved_spec(request)
+  if not request.with then
+    local record = client.call("read", units.key(request.name, request.id))
+    if record and record.args then request.with = core.unpack(record.args) end
+  end
+  request.is_dynamic = request.with ~= nil
+end
+
+--- Whether the operation has something to act on, given the result of `look_up` for a free record.
+local function exists(registration, operation, request, seen)
+  if is_listed(registration, request) or request.change == "forget" then return true end
+  if operation == "change" and seen.mark then return true end
+  if not has_spec(registration, request) then return false end
+  return operation == "start" or seen.token > 0
+end
+
+--- Runs the operation for a unit whose record no node owns.
+local function locate_free(registration, operation, request, seen)
+  if request.only_if_running then return { kind = "absent" } end
+  if not has_spec(registration, request) then
+    local newer = nodes_listing(request)
+    if #newer > 0 then return delegate(operation, request, newer) end
+    load_saved_spec(request)
+  end
+  if not exists(registration, operation, request, seen) then fail_unknown(request) end
+  if operation == "change" then return units.change(request) end
+  if seen.mark == "stopped" and not request.is_manual then units.fail(request, "noproc", "is stopped") end
+  request.token = seen.token
+  request.was_released = not seen.last_lease
+  local lost_node = seen.last_lease and losses.note_abandoned(seen.last_lease, request)
+  if lost_node then
+    request.from_node = lost_node
+    request.cause = "node_down"
+  end
+  local is_first = is_listed(registration, request) and not first_placement.is_over(request.name)
+  if request.to or not is_first then return place(request) end
+  local obstacle = first_placement.obstacle(registration, request.id)
+  if obstacle then return { kind = "retry_later", cause = obstacle } end
+  local child = request.id and registration.children[request.id]
+  if not child or child.is_hashed or child.needs_nodes ~= true then return place(request) end
+  return peers.call(placer_of(request), "place_listed", request, M.ROUND_MS) or { kind = "retry_later" }
+end
+
+--- Starts the unit on this node without a look-up. If the claim is refused, the outcome has `seen`.
+---@return dozor.coordinator.Outcome
+local function start_blindly(request)
+  request.token = "blind"
+  local outcome = units.start(request)
+  request.token = nil
+  if outcome.kind == "declined" then return place(request, outcome) end
+  return outcome
+end
+
+--- Whether this node has the unit. A claim in progress may yet find that another node runs it.
+local function is_here(request)
+  local unit = units.find(request)
+  return unit and not (request.only_if_running and unit.state == "claiming")
+end
+
+---@return dozor.coordinator.Outcome
+local function locate_unit(operation, request)
+  local seen = request.scanned
+  if seen then request.scanned = nil end
+  if is_here(request) then return run_on(me, operation, request) end
+  local registration = me.registrations[request.name]
+  if not registration or not me.is_ready then
+    return delegate(operation, request, directory_nodes(request))
+  end
+  local is_wake = operation == "start" and not (seen or request.only_if_running)
+  local is_own_wake = is_wake and is_hashed_here(registration, request)
+  request.token = nil
+  -- A full node must know that the record is free before it puts another child to sleep.
+  if is_own_wake and expects_released and not units.refusal(request) then
+    local outcome = start_blindly(request)
+    if not outcome.seen then return outcome end
+    seen = outcome.seen
+  end
+  seen = seen or client.call("look_up", units.key(request.name, request.id))
+  if is_own_wake then expects_released = not seen.last_lease and seen.mark ~= "stopped" end
+  if seen.lease then return run_on_holder(seen.lease, operation, request) end
+  return locate_free(registration, operation, request, seen)
+end
+
+-- ---------------------------------------------------------------------------- children that are not units --
+
+--- Whether the name belongs to a shared tree whose children start on demand.
+local function is_tree_with_template(name)
+  local node = peers.nodes_with(name)[1]
+  return node and peers.get(node).registrations[name].template
+end
+
+local function route_to(pid)
+  local has_replied, info = pcall(process.info, pid) -- the node may be frozen or cut off
+  if not has_replied or not info then return { kind = "retry_later" } end
+  local peer = peers.others[core.node_of(pid)]
+  if peer and peer.is_leaving then return { kind = "retry_later" } end
+  return { kind = "running", pid = pid, worker = info.worker or 0 }
+end
+
+local function start_from_template(sup, request)
+  local start = { ensure = request.id, with = { request.id } }
+  local ok, err = pcall(core_request.call, sup, core_request.START_CHILD, start)
+  if not ok and err.code ~= "duplicate_child" then error(err, 0) end
+  return { kind = "retry_now" }
+end
+
+local function query_supervisor(sup, request)
+  local child = core_request.call(sup, core_request.CHILD, request.id)
+  if request.only_if_running then
+    if child and child.pid then return { kind = "running", pid = child.pid } end
+    return { kind = "absent" }
+  end
+  if not child and is_tree_with_template(request.name) then return start_from_template(sup, request) end
+  if not child or child.status == "stopped" then
+    if not core_request.call(sup, core_request.STAYS_STOPPED, request.id) then
+      return { kind = "retry_later" }
+    end
+    if not child then fail_unknown(request) end
+    units.fail(request, "noproc", "is stopped")
+  end
+  if child.status == "running" then return route_to(child.pid) end
+  if child.status == "pending" then return { kind = "retry_later", cause = child.last_failure } end
+  if not child.retry_in_ms then return { kind = "retry_later" } end
+  local cause = child.last_failure or child.last_exit
+  if child.retry_in_ms <= 0 then return { kind = "retry_later", cause = cause } end
+  return { kind = "paused", retry_in_ms = child.retry_in_ms, cause = cause }
+end
+
+--- The errors of a tree's start which mean that one of its children has no node at the moment.
+local LACKS_NODE = { no_available_node = true, noconnection = true }
+
+local function start_tree(name)
+  local ok, outcome = pcall(locate_unit, "start", { name = name, id = false }) ---@type boolean, table
+  if ok and outcome.kind == "running" then return { kind = "retry_later" } end -- its name has not arrived yet
+  if ok then return outcome end
+  if not LACKS_NODE[outcome.code] then error(outcome, 0) end
+  return { kind = "paused", retry_in_ms = M.ROUND_MS, cause = outcome }
+end
+
+--- A supervisor that has registered its name and is still starting replies `supervisor_not_found`.
+local SUPERVISOR_GONE =
+  { noproc = true, noconnection = true, call_failed = true, supervisor_not_found = true }
+
+--- Locates a child of a shared tree, or of a supervisor that `supervisor.start` has started.
+---@return dozor.coordinator.Outcome
+local function locate_child(request)
+  local name = request.name
+  local sup = core.whereis_dest(name)
+  if not sup then
+    if request.only_if_running then return { kind = "absent" } end
+    if peers.kinds[name] == "tree" then return start_tree(name) end
+    local hint = spelling.hint(name, util.sorted_keys(peers.kinds))
+    error({ code = "supervisor_not_found", message = "no such supervisor: " .. name .. hint }, 0)
+  end
+  local store_error = peers.kinds[name] == "tree" and peers.store_error_of(sup)
+  if store_error then return util.merge(not_found(request), { cause = store_error }) end
+  local ok, outcome = pcall(query_supervisor, sup, request)
+  if ok then return outcome end
+  if outcome.code == "unhandled_call" then
+    error({ code = "supervisor_not_found", message = name .. " is not a supervisor" }, 0)
+  end
+  if SUPERVISOR_GONE[outcome.code] and not outcome.child_id then return not_found(request) end
+  error(outcome, 0)
+end
+
+-- ------------------------------------------------------------------------------------------------- rounds --
+
+--- The outcomes that `locate` does not retry.
+local ENDS_ROUND = { running = true, done = true, absent = true, paused = true, unplaced = true }
+
+--- Tries for ROUND_MS to run an operation on the node that owns the unit. If no node does, "start" and
+--- "restart" start the unit. Raises `child_not_found`, `supervisor_not_found`, `noproc`, `overloaded` and the
+--- error of a failed start.
+---@param operation "start"|"change"|"restart"
+---@param request dozor.coordinator.Request
+---@return dozor.coordinator.Outcome
+function M.locate(operation, request)
+  local deadline = core.now() + M.ROUND_MS
+  local pause_ms = SUPERVISOR_RECHECK_MS
+  while true do
+    local is_unit = not request.id or peers.kinds[request.name] == "units"
+    local change_count = peers.change_count
+    local outcome = is_unit and locate_unit(operation, request) or locate_child(request)
+    if ENDS_ROUND[outcome.kind] or core.now() >= deadline then return outcome end
+    if outcome.kind ~= "retry_now" and change_count == peers.change_count then
+      tasks.wait(peers.changed, is_unit and RECHECK_MS or pause_ms)
+      pause_ms = math.min(2 * pause_ms, RECHECK_MS)
+    end
+  end
+end
+
+--- Repeats `locate` until the outcome is "running" or "done". After the timeout it raises
+--- `child_start_failed` if the cause is known, and `timeout` otherwise.
+---@param operation "start"|"change"|"restart"
+---@param request dozor.coordinator.Request
+---@param timeout_ms number
+---@return dozor.coordinator.Outcome
+function M.locate_until(operation, request, timeout_ms)
+  local deadline = core.now() + timeout_ms
+  while true do
+    local outcome = M.locate(operation, request)
+    if outcome.kind == "running" or outcome.kind == "done" then return outcome end
+    local pause_ms = outcome.retry_in_ms or 0
+    if core.now() + pause_ms >= deadline then
+      local cause = outcome.cause
+      if not cause then units.fail(request, "timeout", "is owned by a node that is not connected") end
+      units.fail(request, "child_start_failed", "is not running: " .. errors.reason_text(cause), cause)
+    end
+    if pause_ms > 0 then tasks.wait(peers.changed, pause_ms) end
+  end
+end
+
+return M

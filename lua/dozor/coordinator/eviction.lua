@@ -1,0 +1,145 @@
+--- eviction.lua - makes room on a node that has reached `max_children`, by putting the child that has been
+--- idle longest to sleep.
+---
+--- Only a child knows when it was last used. Each supervisor's candidates are therefore kept in a heap,
+--- ordered by the last use that the coordinator knows of. The first candidate sleeps unless it has been used
+--- after the second one's known use. Otherwise it returns to the heap with its true time.
+
+local core = require "dozor.core"
+local claims = require "dozor.coordinator.claims"
+local coordinator = require "dozor.routing.coordinator"
+local peers = require "dozor.coordinator.peers"
+local process = require "dozor.process"
+local tasks = require "dozor.coordinator.tasks"
+
+local M = {}
+
+local EXACT_ATTEMPTS = 32 -- after this many, any idle child will do
+local MAX_ATTEMPTS = 256 -- busy children go to the back, so the next start examines others
+local REPLY_MS = 1000 -- an idle child replies at once, unless a message has just reached it
+local FIRST_MESSAGE_MS = coordinator.FIRST_MESSAGE_MS
+
+local heaps = {} -- a supervisor's name -> its heap, which is built when the limit is first reached
+local in_progress = {} -- a supervisor's name -> { count, ended } of the searches for an idle child
+local woken_at = {} -- a supervisor's name -> when the start of one of its children last began or ended
+
+local function precedes(a, b) return a.used_at < b.used_at or a.used_at == b.used_at and a.key < b.key end
+
+local function push(heap, unit)
+  local i = #heap + 1
+  while i > 1 and precedes(unit, heap[math.floor(i / 2)]) do
+    heap[i] = heap[math.floor(i / 2)]
+    i = math.floor(i / 2)
+  end
+  heap[i] = unit
+end
+
+local function pop(heap)
+  local first, last = heap[1], table.remove(heap)
+  if last == first then return first end
+  local i = 1
+  while 2 * i <= #heap do
+    local child = 2 * i
+    if child < #heap and precedes(heap[child + 1], heap[child]) then child = child + 1 end
+    if not precedes(heap[child], last) then break end
+    heap[i] = heap[child]
+    i = child
+  end
+  heap[i] = last
+  return first
+end
+
+local function is_candidate(unit)
+  if unit.state == "gone" then return false end
+  return unit.used_at and unit.mode == "on_demand"
+end
+
+local function heap_of(name)
+  if heaps[name] then return heaps[name] end
+  local heap = {}
+  for _, claim in claims.each() do
+    if is_candidate(claim) and claim.registration.name == name then push(heap, claim) end
+  end
+  heaps[name] = heap
+  return heap
+end
+
+--- Records that the start of a unit has begun.
+---@param name string the supervisor
+function M.note_start(name) woken_at[name] = core.now() end
+
+--- Records that an on-demand unit has started.
+---@param unit dozor.coordinator.Unit
+function M.add(unit)
+  unit.used_at = core.now()
+  local name = unit.registration.name
+  woken_at[name] = unit.used_at
+  local heap = heaps[name]
+  if not heap then return end
+  push(heap, unit)
+  local is_mostly_gone = #heap > 2 * claims.count_units(name)
+  if is_mostly_gone then heaps[name] = nil end
+end
+
+--- Returns the reply of `alarms.sleep_if_unused`, or "busy".
+local function request_sleep(unit, unused_since)
+  local pid = unit.pid
+  if unit.state ~= "running" or unit.job then return "busy" end
+  local has_replied, info = pcall(process.info, pid) -- its worker may be blocked
+  if not has_replied or not info or info.status ~= "idle" then return "busy" end
+  if info.handled == 0 and core.wall_ms() - info.started_at < FIRST_MESSAGE_MS then return "busy" end
+  local ok, reply = pcall(peers.call_owner, pid, { unused_since = unused_since }, REPLY_MS)
+  if not ok then return "busy" end
+  return reply
+end
+
+local function evict_one(name)
+  local heap, busy, attempts, has_room = heap_of(name), {}, 0, false
+  while heap[1] and not has_room and attempts < MAX_ATTEMPTS do
+    local unit = pop(heap)
+    if is_candidate(unit) then
+      attempts = attempts + 1
+      local unused_since = attempts <= EXACT_ATTEMPTS and heap[1] and heap[1].used_at or math.huge
+      local reply = request_sleep(unit, unused_since)
+      if reply == "sleeping" then
+        has_room = true
+      elseif reply == "busy" then
+        table.insert(busy, unit)
+      elseif reply ~= "never" then
+        unit.used_at = reply
+        push(heap, unit)
+      end
+    end
+  end
+  for _, unit in ipairs(busy) do
+    unit.used_at = core.now()
+    push(heap, unit)
+  end
+  return has_room
+end
+
+--- Puts one idle child of the supervisor to sleep, and returns false if there is none. Does not wait for the
+--- child's `terminate` or for the store, so the node may briefly have more children than the limit.
+---@param name string the supervisor
+---@return boolean
+function M.make_room(name)
+  local searches = in_progress[name] or { count = 0, ended = {} }
+  if searches.count > 0 and not heap_of(name)[1] then -- other starts have taken all the candidates
+    tasks.wait(searches.ended)
+    return false
+  end
+  in_progress[name] = searches
+  searches.count = searches.count + 1
+  local has_room = evict_one(name)
+  searches.count = searches.count - 1
+  if has_room then M.note_start(name) end
+  tasks.wake(searches.ended)
+  return has_room
+end
+
+--- Whether a child of the supervisor has been woken so recently that it will probably be idle soon.
+---@param name string
+---@return boolean
+function M.expects_room(name) return core.now() - (woken_at[name] or -math.huge) < FIRST_MESSAGE_MS end
+
+return M

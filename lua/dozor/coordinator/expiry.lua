@@ -1,0 +1,164 @@
+--- expiry.lua - applies a changed `keep_ms` to the finished workflows of a supervisor's template. The longest
+--- value among the supervisor's nodes applies, and a node without one counts as infinite.
+---
+--- A workflow's alarm deletes it (workflow/retention.lua), and notices a longer value by itself. A shorter or
+--- an added one needs a *pass*, which lists the records, and wakes the workflows whose alarm is missing or
+--- too late. Its progress is saved after each page, so any node continues it, and no start repeats it. The
+--- progress is the reply of a request id, on a blank record whose claim lets one node work at a time.
+
+local core = require "dozor.core"
+local client = require "dozor.store.client"
+local durable = require "dozor.store.durable"
+local lease_driver = require "dozor.coordinator.lease_driver"
+local log = require "dozor.log"
+local operations = require "dozor.store.common.operations"
+local path = require "dozor.runtime.path"
+local peers = require "dozor.coordinator.peers"
+local process = require "dozor.process"
+local process_claims = require "dozor.coordinator.process_claims"
+local tasks = require "dozor.coordinator.tasks"
+local util = require "dozor.runtime.util"
+
+local M = {}
+
+local EXPIRE = { [true] = "expire" } -- see INTERNAL in workflow/definition.lua
+local IS_TRANSIENT = util.set_of { "owned_elsewhere", "fenced", "store_unavailable" }
+local CONCURRENCY, BUSY_MS = 16, 5000
+local me, huge = peers.me, math.huge
+
+---@class dozor.coordinator.ExpiryProgress
+---@field keep_ms number
+---@field after? string the last key that the pass has handled; nil if the pass is complete
+
+--- The longest value that a workflow on this node has used since the last page, by supervisor.
+local longest_used = {}
+
+local function longest(name)
+  local keep_ms = 0
+  for _, profile in ipairs(peers.list_with_me()) do
+    local template = profile.registrations[name] and profile.registrations[name].template
+    local is_on_store = peers.is_connected(profile) and not peers.is_unverified(profile)
+    local may_be_running = is_on_store or lease_driver.exists(profile.lease)
+    if template and may_be_running then keep_ms = math.max(keep_ms, template.keep_ms or 0) end
+  end
+  return keep_ms
+end
+
+--- Returns the `keep_ms` that applies to a workflow which its own code would delete now.
+---@param name string the supervisor
+---@return number
+function M.keep_ms(name)
+  local keep_ms = longest(name)
+  longest_used[name] = math.max(longest_used[name] or 0, keep_ms)
+  return keep_ms
+end
+
+--- Announces the `keep_ms` of a workflow that this node has reloaded.
+---@param code { behavior: string, keep_ms: number }
+function M.note_reload(code)
+  for _, registration in pairs(me.registrations) do
+    local template = registration.template
+    if template and template.behavior == code.behavior then template.keep_ms = code.keep_ms end
+  end
+  peers.announce()
+end
+
+-- ------------------------------------------------------------------------------------------------- a pass --
+
+local function is_running(registration)
+  return me.registrations[registration.name] == registration and not me.is_closed
+end
+
+--- Raises an error if the record is not that of a workflow.
+local function needs_earlier_alarm(row, keep_ms)
+  local workflow = durable.decode(row.value).fields.workflow
+  if row.mark == "stopped" then return false end
+  if not workflow.ended_at then return workflow.status == "done" and not row.alarm_at end -- from dozor 0.2
+  local due_at = math.max(workflow.ended_at + keep_ms, workflow.dozor_run.forget_at or 0)
+  return (row.alarm_at or huge) > math.ceil(due_at)
+end
+
+--- Makes a workflow set its alarm. A call keeps the pass from outrunning the workflows. If it fails, a
+--- durable message takes over the retries and their reports.
+local function wake(key)
+  local address = "<@" .. key .. ">"
+  local ok, err = pcall(process.call, address, EXPIRE)
+  if not ok and err.code ~= "not_started" then process.enqueue(address, EXPIRE) end
+end
+
+--- Handles the records that follow a key. Returns the last one, the same key to try again, or nil at the end.
+local function handle_page(registration, keep_ms, after)
+  local rows = client.scan("list", after, path.escape(registration.name) .. "0") -- "0" follows "/"
+  local left = #rows
+  tasks.each(rows, function(row)
+    if not is_running(registration) then return end
+    local is_workflow, must_wake = pcall(needs_earlier_alarm, row, keep_ms)
+    if is_workflow and must_wake then wake(row.key) end
+    left = left - 1
+  end, CONCURRENCY)
+  if left == 0 then return rows[1] and rows[#rows].key end
+  if is_running(registration) then tasks.wait({}, BUSY_MS) end
+  return after
+end
+
+--- Returns the key of the record with the progress. No supervisor's name begins with "<".
+local function key_of(name) return "<keep_ms>" .. path.escape(name) end
+
+---@return dozor.coordinator.ExpiryProgress
+local function read_progress(name)
+  local saved = client.call("find_request", key_of(name), "progress")
+  return saved and core.unpack(saved) or { keep_ms = huge }
+end
+
+--- Begins or continues a pass, or records that a longer value needs none.
+local function advance(registration, record)
+  local name = registration.name
+  local progress, keep_ms, used_ms = read_progress(name), longest(name), longest_used[name] or 0
+  if not is_running(registration) then return end
+  if keep_ms < math.max(progress.keep_ms, used_ms) then
+    log.debug("keep_ms is being applied to the finished workflows", { supervisor = name, keep_ms = keep_ms })
+    progress.after = path.escape(name) .. "/"
+  end
+  progress.keep_ms = keep_ms
+  progress.after = keep_ms < huge and progress.after and handle_page(registration, keep_ms, progress.after)
+    or nil
+  local save = { "save", key = key_of(name), lease = record.lease, token = record.token, at = core.wall_ms() }
+  save.version = record.version + 1
+  save.requests = { "progress", core.pack(progress), operations.FOREVER_MS }
+  if client.run(save) and longest_used[name] == used_ms then longest_used[name] = nil end
+end
+
+local function is_applied(name, progress)
+  local keep_ms = longest(name)
+  return progress.keep_ms == keep_ms and not progress.after and (longest_used[name] or 0) <= keep_ms
+end
+
+--- Returns the saved progress if nothing is left to do. Otherwise tries to advance it, and returns nil.
+local function step(registration)
+  local progress = read_progress(registration.name)
+  if is_applied(registration.name, progress) then return progress end
+  lease_driver.await_lost_leases() -- a node that is cut off may have other code
+  local ok, err = pcall(
+    process_claims.edit,
+    key_of(registration.name),
+    function(_, record) advance(registration, record) end
+  )
+  if ok then return nil end
+  if not IS_TRANSIENT[err.code] then error(err, 0) end
+  tasks.wait({}, BUSY_MS)
+end
+
+--- Applies each change of `keep_ms`, until the registration is withdrawn.
+---@param registration dozor.coordinator.Registration
+function M.watch(registration)
+  local progress
+  while is_running(registration) do
+    if me.is_ready and not (progress and is_applied(registration.name, progress)) then
+      progress = step(registration)
+    else
+      tasks.wait(peers.changed)
+    end
+  end
+end
+
+return M

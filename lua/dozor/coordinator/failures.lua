@@ -1,0 +1,127 @@
+--- failures.lua - tracks the unit starts that keep failing on this node, for the log and for operators. The
+--- affected child has no process, so no supervisor would report it.
+---
+--- A start may succeed later on another node, so `report` checks each entry against the store.
+
+local core = require "dozor.core"
+local client = require "dozor.store.client"
+local errors = require "dozor.runtime.errors"
+local log = require "dozor.log"
+local root_of = require("dozor.runtime.path").root_of
+local tasks = require "dozor.coordinator.tasks"
+local util = require "dozor.runtime.util"
+
+local M = {}
+
+local MAX_ENTRIES = 1000
+local START_KEPT_MS = 300000 -- indirect evidence of a recovery counts only this long after the last attempt
+local MAX_LOG_LINES, LOG_WINDOW_MS = 20, 5000
+
+---@class dozor.coordinator.Failure
+---@field path string the child's path
+---@field count integer the number of consecutive failures
+---@field cause? any the cause of the last failure, if it is known
+---@field since number when this node saw the first failure, in milliseconds since 1970
+---@field last_at number when this node saw the last failure, on the clock of `core.now`
+---@field token? integer of the record, at the first report after that
+
+local entries = {} ---@type table<string, dozor.coordinator.Failure>
+local entry_count = 0
+local started_at = {} -- a supervisor's path -> when one of its children last started during a failure
+
+local function remove(path)
+  if not entries[path] then return end
+  entries[path] = nil
+  entry_count = entry_count - 1
+end
+
+--- Updates or creates the entry for a failure, and returns it. No more than MAX_ENTRIES entries are stored.
+local function note(path, cause)
+  local entry = entries[path] or { path = path, count = 0, since = core.wall_ms() }
+  if not entries[path] and entry_count < MAX_ENTRIES then
+    entries[path] = entry
+    entry_count = entry_count + 1
+  end
+  entry.cause = cause or entry.cause
+  entry.last_at = core.now()
+  entry.token = nil
+  return entry
+end
+
+local log_lines, log_window_began = 0, -math.huge
+
+local function log_start(path, cause)
+  if core.now() - log_window_began >= LOG_WINDOW_MS then
+    log_lines = 0
+    log_window_began = core.now()
+  end
+  log_lines = log_lines + 1
+  if log_lines <= MAX_LOG_LINES then
+    log.error("a child failed to start", { child = path, cause = errors.reason_text(cause) })
+  elseif log_lines == MAX_LOG_LINES + 1 then
+    log.error "more children failed to start; further failures are not logged for 5 s (see dozor status)"
+  end
+end
+
+--- Records that a unit has failed to start. Only the first of consecutive failures is logged.
+---@param path string
+---@param cause any
+function M.note_start(path, cause)
+  local entry = note(path, cause)
+  entry.count = entry.count + 1
+  if entry.count == 1 then log_start(path, cause) end
+end
+
+--- Records that a unit is running, or no longer has to be started.
+---@param path string
+function M.clear_start(path)
+  remove(path)
+  if entry_count > 0 then started_at[root_of(path)] = core.now() end
+end
+
+--- Forgets the failures of a supervisor that this node has stopped.
+---@param root string its path
+function M.clear_supervisor(root)
+  for path in pairs(entries) do
+    if root_of(path) == root then remove(path) end
+  end
+  started_at[root] = nil
+end
+
+--- Returns the last failed start of a unit, unless the unit has started since.
+---@param path string
+---@return dozor.coordinator.Failure?
+function M.start_of(path) return entries[path] end
+
+--- Whether the failure is resolved, by a success or a stop. False while the store is unavailable. A child
+--- that has been claimed again has either started, or has a newer entry on some node. One without a record
+--- may be a client's mistake, so the start of a sibling resolves it.
+local function is_over(entry, is_running)
+  local seen = client.try("look_up", entry.path)
+  if not seen then return false end
+  if seen.mark == "stopped" then return true end
+  if seen.lease and is_running(entry.path) then return true end
+  entry.token = entry.token or seen.token
+  if core.now() - entry.last_at <= START_KEPT_MS then return false end
+  local was_claimed_again, has_record = seen.token ~= entry.token, seen.token ~= 0
+  local has_sibling_started = (started_at[root_of(entry.path)] or 0) > entry.last_at
+  return was_claimed_again or (not has_record and has_sibling_started)
+end
+
+--- Returns the starts that keep failing, sorted by path, and removes the entries that are resolved.
+--- Waits for the store.
+---@param is_running fun(path: string): boolean
+---@return dozor.coordinator.Failure[]
+function M.report(is_running)
+  local keys, failing = util.sorted_keys(entries), {}
+  tasks.each(keys, function(key)
+    local entry = entries[key]
+    if entry and is_over(entry, is_running) then remove(key) end
+  end)
+  for _, key in ipairs(keys) do
+    failing[#failing + 1] = entries[key]
+  end
+  return failing
+end
+
+return M

@@ -1,0 +1,83 @@
+--- first_placement.lua - holds the listed children of a shared supervisor back while the cluster starts,
+--- until the expected nodes (expected_nodes.lua) can take them. A node that joins a running
+--- supervisor does not wait.
+
+local expected_nodes = require "dozor.routing.expected_nodes"
+local peers = require "dozor.coordinator.peers"
+local tasks = require "dozor.coordinator.tasks"
+local util = require "dozor.runtime.util"
+
+local M = {}
+
+---@alias dozor.coordinator.FirstPlacement
+---| "waiting"
+---| "placing" this node has seen all nodes, but they may not have seen each other yet
+---| "overdue" this node's time is up, which ends the wait on all nodes
+---| "over" every listed unit runs, or has failed once
+
+local me = peers.me
+
+local function is_ready(profile) return profile.is_ready end
+
+local function is_over(_, registration) return registration.first_placement == "over" end
+
+local function ends_wait(_, registration)
+  return registration.first_placement == "overdue" or registration.first_placement == "over"
+end
+
+--- Whether any connected node has finished the first placement.
+---@param name string
+---@return boolean
+function M.is_over(name) return peers.nodes_with(name, is_over)[1] ~= nil end
+
+--- Describes the nodes that the listed children are waiting for, or returns nil.
+local function missing(registration)
+  if registration.first_placement ~= "waiting" then return nil end
+  if peers.nodes_with(registration.name, ends_wait)[1] then return nil end
+  return expected_nodes.missing(peers.nodes_with(registration.name, is_ready))
+end
+
+--- Returns why a listed unit must not be placed yet, or nil.
+---@param registration dozor.coordinator.Registration
+---@param id string|false the child's id, or false for a whole tree
+---@return dozor.Error?
+function M.obstacle(registration, id)
+  local need = not id or registration.children[id].needs_nodes
+  local nodes = need and missing(registration)
+  if not nodes or util.set_of(peers.nodes_with(registration.name, is_ready))[need] then return nil end
+  return { code = "no_available_node", message = "the cluster is starting; waiting for " .. nodes }
+end
+
+--- Ends the wait on all nodes. Call this when every listed unit runs, or has failed once.
+---@param registration dozor.coordinator.Registration
+function M.finish(registration)
+  if registration.first_placement == "over" then return end
+  registration.first_placement = "over"
+  peers.announce()
+end
+
+--- Returns the first value of a registration's `first_placement`. May wait for the host.
+---@param registration dozor.coordinator.Registration
+function M.initial_state(registration)
+  if registration.order[1] and expected_nodes.time_left() > 0 then return "waiting" end
+  return "over"
+end
+
+--- Ends this node's wait when the nodes are complete or the time is up. Runs as a task.
+---@param registration dozor.coordinator.Registration
+function M.watch(registration)
+  while missing(registration) and expected_nodes.time_left() > 0 do
+    tasks.wait(peers.changed, expected_nodes.time_left())
+  end
+  if me.registrations[registration.name] ~= registration then return end
+  local nodes = missing(registration)
+  if nodes then
+    expected_nodes.log_timeout(registration.name, nodes)
+    registration.first_placement = "overdue"
+    peers.announce()
+  elseif registration.first_placement == "waiting" then
+    registration.first_placement = "placing"
+  end
+end
+
+return M

@@ -1,0 +1,643 @@
+--- lease_driver.lua - acquires, renews and gives up this node's lease, by the rules of lease.lua. The lease's
+--- id is `peers.me.lease`.
+---
+--- While no other node can use the store, as with a host's own SQLite file, the lease is *exclusive*: it
+--- needs no renewals and never expires.
+
+local core = require "dozor.core"
+local client = require "dozor.store.client"
+local clock = require "dozor.store.clock"
+local cluster = require "dozor.cluster"
+local errors = require "dozor.runtime.errors"
+local lease = require "dozor.coordinator.lease"
+local log = require "dozor.log"
+local operations = require "dozor.store.common.operations"
+local peers = require "dozor.coordinator.peers"
+local request = require "dozor.runtime.request"
+local tasks = require "dozor.coordinator.tasks"
+local util = require "dozor.runtime.util"
+
+local M = {}
+
+--- The agent of a lost node is about to end that node's lease, so the leases are read more often for a while,
+--- until it has ended. That usually takes a few milliseconds, so the pauses begin short. The same
+--- happens until a new peer has been verified.
+local SHORTEST_WATCH_MS, LONGEST_WATCH_MS, WATCH_FOR_MS = 2, 20, 1000
+local WARN_AFTER_MS = 1000
+local WARN_OF_COPY_MS = 5000
+local GREETING_MS = 1000
+local TIMELINE_CHECK_MS = 2000
+--- How long a node keeps its lease while only a connection for records fails. The time doubles whenever it
+--- has run out within the last hour, so that a very slow statement does not make every node give up in turn.
+local OUTAGE_TOLERANCE_MS, TOLERANCE_KEPT_MS = 10000, 3600000
+--- No event reports that a node has become suspect, so a node whose lease has lapsed checks its connections
+--- periodically, until the time at which its peers may revoke the lease.
+local ISOLATION_CHECK_MS = 100
+local ISOLATION_CHECKS = (lease.EXPIRE_MS - lease.VALID_MS) / ISOLATION_CHECK_MS
+--- Renewals go on for this long without the coordinator (store/side.lua). The lease then lapses before any
+--- node that is still connected would end it, so a coordinator that is stuck keeps no children.
+local STAND_IN_MS, STAND_IN_AFTER_MS = 5000, lease.RENEW_MS + 100
+local NO_RECORDS = "this node cannot reach the records in the store, although other nodes can"
+local me = peers.me
+
+---@type "unused"|"exclusive"|"renewing"|"retiring"|"retired"
+local phase = "unused"
+local state = lease.new()
+local due = {} -- a condition that makes the driver act now
+local renewed = {} -- a condition that is signalled when the store has replied to a renewal
+local retired = {} -- a condition that is signalled when the driver has ended
+local last_read_at = -math.huge -- the send time of the last renewal that got a reply
+local watched_since = -math.huge -- when this node has last lost a node, or has met an unverified one
+local unverified = {} -- holder -> { since, is_logged }, for the ready peers that are unverified
+local lost_at = {} -- node id -> when the node was lost, for the losses since `last_read_at`
+local former_holder -- this node's holder before its node id changed
+local foreign_node -- a node that has used the cluster's store, if this node uses another store
+local obstacle -- { text, since, is_logged }: why this node has no lease
+local outage -- { since, has_cost_the_lease }, while some connection for records does not work
+local login_failure -- { cause, since }, while the store refuses new connections
+local last_valid_at -- when this node last saw its lease valid, in Unix ms
+local tolerance = { ms = OUTAGE_TOLERANCE_MS, at = -math.huge }
+
+--- Set by coordinator_process.lua. `fence()` begins to stop all owners. `ended(id, node)` reports that
+--- another node's lease has ended, and `verified()` that another node has been verified (lease.lua).
+--- `copy_found(node)` reports that a node uses another copy of the store.
+M.hooks = {}
+
+--- Whether this node's lease is exclusive, so that no other node can be using the store.
+---@return boolean
+function M.is_exclusive() return phase == "exclusive" end
+
+local function connected_peer(holder)
+  for _, peer in pairs(peers.others) do
+    if peer.holder == holder and peers.is_connected(peer) then return peer end
+  end
+end
+
+local function is_connected(holder) return connected_peer(holder) ~= nil end
+
+--- Whether this node is connected to every other node that holds a lease.
+local function sees_all_holders() return #lease.cut(state, is_connected) == 0 end
+
+--- Whether the peer has a store with the same id, which is not yet known to be the same store.
+local function needs_verification(peer)
+  return peer.store == me.store and peer.holder and not lease.is_verified(state, peer.holder)
+end
+
+local function has_unverified_peer()
+  for _, peer in pairs(peers.others) do
+    if needs_verification(peer) then return true end
+  end
+  return false
+end
+
+--- Passes the lease's validity to the core, which pauses the owners after that time, and to the other nodes.
+local function publish()
+  lease.check(state)
+  local is_ready = M.is_exclusive() or state.valid_until > core.boot_ms()
+  core.set_lease(M.is_exclusive() and "infinity" or state.valid_until)
+  if is_ready then last_valid_at = core.wall_ms() end
+  if me.lease == state.id and me.is_ready == is_ready then return end
+  me.lease = state.id
+  me.is_ready = is_ready
+  peers.announce()
+end
+
+--- Stops all owners. They can never run again, so the driver ends the lease and acquires a new one without
+--- waiting for them.
+local function give_up(reason)
+  local message = "this node has lost its lease; stopping its durable processes and shared children"
+  log.warn(message, { cause = reason })
+  core.fence()
+  lease.dropped(state)
+  M.hooks.fence()
+  publish()
+  tasks.wake(due)
+end
+
+--- Makes a node that is not renewing a lease try to acquire one now.
+local function retry_now()
+  if not state.id or M.is_exclusive() then tasks.wake(due) end
+end
+
+local function report_ended(row)
+  if row.holder == me.holder then return end
+  M.hooks.ended(row.id, lease.node_of(row.holder))
+  peers.notify()
+end
+
+--- Handles the end of a lease, whether it is this node's or another's.
+local function on_ended(id)
+  if id == state.id then return give_up "another node revoked the lease" end
+  local row = lease.forget(state, id)
+  if row then report_ended(row) end
+  retry_now()
+end
+
+--- Handles a peer's report that a lease has ended. It may have ended only in a copy of the store.
+---@param report { id: integer, reporter: string } `reporter` is the peer's holder
+function M.on_reported_end(report)
+  if lease.is_verified(state, report.reporter) then on_ended(report.id) end
+end
+
+local function broadcast_end(id) peers.broadcast("lease_ended", { id = id, reporter = me.holder }) end
+
+local function expire(row)
+  if not client.lease("expire", row.id, row.beat) then return end
+  if row.holder ~= me.holder then
+    log.warn("a node's lease has expired", { peer_node = lease.node_of(row.holder) })
+  end
+  on_ended(row.id)
+  broadcast_end(row.id)
+end
+
+-- ------------------------------------------------------------------------------- reasons to hold no lease --
+
+local function holds_lease_in(profile, store)
+  return profile.store == store and profile.lease and peers.is_connected(profile)
+end
+
+--- Returns how many connected nodes hold a lease in a store, and when the first of them opened that store.
+local function support_of(store)
+  local count, since = 0, math.huge
+  for _, profile in ipairs(peers.list_with_me()) do
+    if holds_lease_in(profile, store) then
+      count = count + 1
+      since = math.min(since, profile.store_since)
+    end
+  end
+  return count, since
+end
+
+--- The cluster's store is the one in which most nodes hold leases, or else the one that was in use first.
+local function takes_precedence(store, other)
+  local count, since = support_of(store)
+  local other_count, other_since = support_of(other)
+  if count ~= other_count then return count > other_count end
+  if since ~= other_since then return since < other_since end
+  return store < other
+end
+
+--- Returns why this node must not hold a lease, if the cluster uses another store. The conflict remains after
+--- the nodes of that store have left, because their children would start here without their records. It ends
+--- only when a peer holds a lease in this node's store.
+local function check_store()
+  if support_of(me.store) > 0 then foreign_node = nil end
+  for _, peer in ipairs(peers.list()) do
+    local has_other_store = peer.store and peer.store ~= me.store
+    if has_other_store and holds_lease_in(peer, peer.store) and takes_precedence(peer.store, me.store) then
+      foreign_node = peer.node
+      break
+    end
+  end
+  local text = "this node and %s use different stores; restart this node with the other node's store"
+  return foreign_node and text:format(foreign_node)
+end
+
+--- After a failover of the database, the old primary may still accept writes. A node that learns of a later
+--- timeline, from a verified peer or from one of its own connections, must stop using the old primary.
+--- Returns the latest known timeline.
+local function follow_timeline()
+  local latest = math.max(client.timeline(), me.timeline or 0)
+  for _, peer in pairs(peers.others) do
+    if peer.timeline and lease.is_verified(state, peer.holder) then
+      latest = math.max(latest, peer.timeline)
+    end
+  end
+  client.require_timeline(latest)
+  if state.id and me.timeline and me.timeline < latest then
+    give_up(("the database has failed over from timeline %d to %d"):format(me.timeline, latest))
+  end
+  return latest
+end
+
+--- An outage has its own log line.
+local function note_login(cause)
+  local is_logged = login_failure or outage
+  if cause and not is_logged then
+    log.warn("this node cannot open new connections to the store", { cause = cause })
+  end
+  local since = login_failure and login_failure.since or core.wall_ms()
+  login_failure = cause and { cause = cause, since = since }
+end
+
+--- Looks for a later timeline on the servers of this node's own URL. A peer that has started on a promoted
+--- standby cannot report it, because that peer looks like one on a copy of the store.
+local function watch_timelines()
+  while phase == "renewing" do
+    local began = core.now()
+    local found = client.probe_servers()
+    note_login(found.login_error)
+    if me.timeline and found.timeline > me.timeline then
+      client.require_timeline(found.timeline)
+      follow_timeline()
+    end
+    tasks.wait({}, began + TIMELINE_CHECK_MS - core.now())
+  end
+end
+
+local function has_healthy_peer()
+  for _, peer in ipairs(peers.list_on_store()) do
+    if peers.is_open(peer) and not peer.has_store_outage and peers.is_connected(peer) then return true end
+  end
+  return false
+end
+
+--- Returns why this node must give up a lease that it can still renew, if some of its children cannot save.
+local function check_records()
+  if not outage then return end
+  if core.now() - tolerance.at > TOLERANCE_KEPT_MS then tolerance.ms = OUTAGE_TOLERANCE_MS end
+  if core.now() - outage.since < tolerance.ms or not has_healthy_peer() then return end
+  outage.has_cost_the_lease = true
+  tolerance = { ms = 2 * tolerance.ms, at = core.now() }
+  return NO_RECORDS
+end
+
+--- Handles the event `store_unavailable`, and watches for the end of the outage. Does not wait.
+function M.on_store_unavailable()
+  if outage or phase ~= "renewing" then return end
+  outage = { since = core.now() }
+  me.has_store_outage = true
+  peers.announce()
+  tasks.start(function()
+    pcall(client.await_available)
+    outage = nil
+    me.has_store_outage = nil
+    peers.announce()
+    retry_now()
+  end)
+end
+
+local function has_lapsed() return state.valid_until > 0 and state.valid_until <= core.boot_ms() end
+
+--- Whether the lease has lapsed, and some node that could take over the children is not connected. That may
+--- be any member of the cluster, because a node can acquire a lease after this node's last renewal.
+local function is_isolated()
+  if not has_lapsed() then return false end
+  local members = cluster.nodes() -- waits
+  local missing = util.merge({}, lost_at)
+  for _, node in ipairs(members) do
+    missing[node.id] = node.status == "suspect" or nil
+  end
+  return has_lapsed() and (next(missing) ~= nil or not sees_all_holders())
+end
+
+--- A lapsed lease only pauses the owners, while their helper processes keep running. A node that can reach
+--- neither the store nor some peer would never learn that the peer has taken over its children, so it gives
+--- up its lease. The function counts checks instead of measuring time, because this node may have been frozen
+--- along with its peers.
+local function watch_for_isolation()
+  local checks = 0
+  while phase == "renewing" or phase == "exclusive" do
+    checks = is_isolated() and checks + 1 or 0
+    if not state.id or M.is_exclusive() then
+      tasks.wait(peers.changed)
+    elseif checks > ISOLATION_CHECKS then
+      give_up "this node can reach neither the store nor all other nodes"
+    else
+      tasks.wait({}, math.max(math.ceil(state.valid_until - core.boot_ms()), ISOLATION_CHECK_MS))
+    end
+  end
+end
+
+-- --------------------------------------------------------------------------------- acquiring and renewing --
+
+--- Records why this node has no lease, and logs the reason once it has lasted for a while.
+local function note_obstacle(text)
+  if not obstacle or obstacle.text ~= text then obstacle = { text = text, since = core.now() } end
+  if obstacle.is_logged or core.now() - obstacle.since < WARN_AFTER_MS then return end
+  obstacle.is_logged = true
+  log.warn("this node cannot acquire a lease yet", { cause = text })
+end
+
+--- Connects to the holder of a lease. A host outside any cluster has the incarnation 0, and cannot be
+--- dialled.
+local function dial(holder)
+  local id, incarnation = holder:match "^(%S+) (%d+)"
+  if id and tonumber(incarnation) > 0 then
+    request.call(core.system(), request.CLUSTER_DIAL, { id = id, incarnation = tonumber(incarnation) })
+  end
+end
+
+--- Exchanges profiles with the connected nodes that hold a lease, because a connection may have broken
+--- unnoticed. Returns a node that has not replied in time, if there is one.
+local function greet_holders()
+  local nodes, has_replied = {}, {}
+  for _, row in pairs(state.others) do
+    local peer = connected_peer(row.holder)
+    if peer then nodes[#nodes + 1] = peer.node end
+  end
+  table.sort(nodes)
+  tasks.each(nodes, function(node) has_replied[node] = peers.greet(node) end, nil, GREETING_MS)
+  for _, node in ipairs(nodes) do
+    if not has_replied[node] then return node end
+  end
+end
+
+--- Returns why this node may not acquire a lease now, or nil.
+local function find_obstacle(unreachable)
+  local store_conflict = check_store()
+  if store_conflict then return store_conflict end
+  if outage and outage.has_cost_the_lease then return NO_RECORDS end
+  for _, row in ipairs(unreachable) do
+    if row.holder ~= me.holder and state.others[row.id] then -- it may have expired since it was read
+      return ("not connected to %s, which holds a lease in the same store"):format(lease.node_of(row.holder))
+    end
+  end
+  local silent = greet_holders()
+  if silent then return silent .. " holds a lease in the same store, but does not reply" end
+  for _, row in ipairs(util.sorted_values(state.others, "id")) do -- so that the first placement has all nodes
+    if
+      row.holder ~= me.holder
+      and row.still_ms < lease.FRESH_MS
+      and not lease.is_verified(state, row.holder)
+    then
+      return ("the lease of %s has not advanced yet"):format(lease.node_of(row.holder))
+    end
+  end
+end
+
+--- Returns true if this node has a new lease, which must be renewed at once.
+local function try_to_acquire(unreachable)
+  local text = find_obstacle(unreachable)
+  if text then return note_obstacle(text) end
+  local id = core.random_id()
+  if not client.lease("enter", id, me.holder, false) then return end
+  if obstacle and obstacle.is_logged then log.info "this node has acquired a lease" end
+  obstacle = nil
+  lease.entered(state, id)
+  return true
+end
+
+--- The holder identifies this run of the host, and gives the incarnation under which other nodes can dial it.
+local function refresh_holder()
+  local node = core.node()
+  if me.holder and lease.node_of(me.holder) == node then return end
+  if me.holder and state.id then give_up "the node id has changed" end
+  former_holder = me.holder
+  local incarnation = (cluster.node(node) or {}).incarnation or 0
+  me.holder = ("%s %.0f %.0f"):format(node, incarnation, core.random_id())
+  peers.announce()
+end
+
+--- Returns the store's reply to a renewal, or nil and the cause.
+local function send_renewal(sent)
+  ---@type dozor.store.StandIn
+  local terms = {
+    generation = core.lease_generation(),
+    after_ms = STAND_IN_AFTER_MS,
+    valid_ms = lease.VALID_MS,
+    ends_at = sent.at + STAND_IN_MS,
+  }
+  local reply, cause = client.lease("renew", sent.id, sent.holder, sent.cut, terms)
+  if reply and reply.wall_ms then clock.follow(reply.wall_ms, sent.at) end
+  if not reply or not reply.timeline then return reply, cause end
+  if reply.timeline ~= me.timeline then
+    me.timeline = reply.timeline
+    peers.announce()
+  end
+  local latest = follow_timeline()
+  if reply.timeline < latest then return nil, operations.describe_old_timeline(reply.timeline, latest) end
+  return reply
+end
+
+--- Reports each peer that keeps renewing its lease somewhere else. This node may have found routes to that
+--- peer before it began to read the leases.
+local function report_copies()
+  local before = unverified
+  unverified = {}
+  for _, peer in pairs(peers.others) do
+    if peer.is_ready and needs_verification(peer) and peers.is_connected(peer) then
+      if not before[peer.holder] then core.drop_routes_to(peer.node) end
+      local seen = before[peer.holder] or { since = core.now() }
+      unverified[peer.holder] = seen
+      if not seen.is_logged and core.now() - seen.since >= WARN_OF_COPY_MS then
+        seen.is_logged = true
+        M.hooks.copy_found(peer.node)
+        local text = "this node and a peer use different copies of the store, so they share no children"
+        log.warn(text, { peer_node = peer.node })
+      end
+    end
+  end
+end
+
+---@param decision dozor.coordinator.LeaseDecision
+local function apply(decision)
+  local reason = decision.give_up
+  if state.id and not reason then reason = check_store() or check_records() end
+  if reason then give_up(reason) end
+  publish()
+  if decision.has_verified then M.hooks.verified() end
+  report_copies()
+  for _, row in ipairs(decision.ended) do
+    report_ended(row)
+  end
+  for _, row in ipairs(decision.expire) do
+    if row.holder ~= me.holder then expire(row) end
+  end
+  for _, row in ipairs(decision.unreachable) do
+    if row.holder == me.holder or row.holder == former_holder then
+      expire(row) -- a lease that this node has given up
+    elseif row.still_ms == 0 and lease.is_verified(state, row.holder) then
+      dial(row.holder)
+    end
+  end
+end
+
+--- Renews the lease, or tries to acquire one. Returns true if the next renewal is due at once.
+local function renew()
+  refresh_holder()
+  follow_timeline()
+  local cut = lease.cut(state, is_connected)
+  local sent = { id = state.id or false, holder = me.holder, cut = cut, at = core.boot_ms() }
+  local reply, cause = send_renewal(sent)
+  if not reply then
+    lease.failed(state)
+    if outage then outage.since = core.now() end -- the whole database is down
+    if not state.id then note_obstacle("the store is unavailable: " .. cause) end
+    return publish()
+  end
+  local decision = lease.step(state, sent, reply, core.boot_ms(), is_connected)
+  apply(decision)
+  last_read_at = sent.at
+  for node, at in pairs(lost_at) do
+    if at < last_read_at then lost_at[node] = nil end
+  end
+  tasks.wake(renewed)
+  if not state.id and phase == "renewing" then return try_to_acquire(decision.unreachable) end
+end
+
+local function pause_ms(began)
+  local watched_ms = core.now() - watched_since
+  if watched_ms < WATCH_FOR_MS and (not sees_all_holders() or has_unverified_peer()) then
+    return math.min(math.max(math.floor(watched_ms / 2), SHORTEST_WATCH_MS), LONGEST_WATCH_MS)
+  end
+  return math.min(began + lease.RENEW_MS - core.now(), math.ceil(state.decide_at - core.boot_ms()))
+end
+
+local function hold_renewed_lease()
+  if not me.store then
+    core.set_lease(0)
+    me.store = client.store_id()
+    me.store_since = core.wall_ms()
+    watched_since = core.now()
+    tasks.start_essential(watch_for_isolation)
+    if client.has_timelines() then tasks.start_essential(watch_timelines) end
+  end
+  local began = core.now()
+  if not renew() then tasks.wait(due, pause_ms(began)) end
+end
+
+--- Entering an exclusive lease also ends the leases of earlier hosts.
+local function hold_exclusive_lease()
+  if not state.id then
+    local id = core.random_id()
+    if not client.lease("enter", id, core.node(), true) then return tasks.wait(due, lease.RENEW_MS) end
+    lease.entered(state, id)
+  end
+  publish()
+  tasks.wake(renewed)
+  if client.is_exclusive() then tasks.wait(due) end
+end
+
+local function choose_phase()
+  local is_alone = client.is_exclusive() and not next(state.others)
+  phase = is_alone and "exclusive" or "renewing"
+  peers.verified = not (is_alone or foreign_node) and state.verified or nil
+end
+
+local function run()
+  while phase == "exclusive" or phase == "renewing" do
+    choose_phase()
+    if M.is_exclusive() then
+      hold_exclusive_lease()
+    else
+      hold_renewed_lease()
+    end
+  end
+  local id = state.id
+  if not id then return end
+  lease.dropped(state)
+  publish()
+  if client.lease("leave", id) then broadcast_end(id) end
+end
+
+-- ------------------------------------------------------------------------------- for the rest of failover --
+
+--- Begins to hold a lease. Later calls have no effect. Does not wait.
+function M.start()
+  if phase ~= "unused" then return end
+  choose_phase()
+  tasks.start_essential(function()
+    local ok, err = pcall(run)
+    phase = "retired"
+    tasks.wake(retired)
+    if not ok then error("this node cannot hold a lease: " .. errors.reason_text(err), 0) end
+  end)
+end
+
+--- Ends the lease for good, so that other nodes need not wait for it to expire, and waits briefly for the
+--- store. All owners must have exited.
+function M.stop()
+  if phase ~= "renewing" then return end
+  phase = "retiring"
+  tasks.wake(due)
+  peers.notify()
+  tasks.wait(retired, lease.RENEW_MS)
+end
+
+--- Waits until the store shows that every other node with a lease is connected. A node that was lost before
+--- this call can then no longer run guarded processes.
+function M.await_lost_leases()
+  if phase == "unused" then return end
+  local began = core.boot_ms()
+  tasks.wake(due)
+  while not M.is_exclusive() and (last_read_at < began or not sees_all_holders()) do
+    tasks.wait(renewed)
+  end
+end
+
+--- Waits until this node has exchanged profiles with every other node that holds a lease. Returns at once if
+--- this node has no lease, because the exchange then precedes its next lease.
+---@param timeout_ms number
+function M.await_holders(timeout_ms)
+  local deadline = core.now() + timeout_ms
+  while state.id and not M.is_exclusive() and core.now() < deadline do
+    local is_valid = state.valid_until > core.boot_ms()
+    if is_valid and sees_all_holders() and not greet_holders() then return end
+    tasks.wait(renewed, deadline - core.now())
+  end
+end
+
+--- Whether another node's lease existed when this node last read the leases.
+---@param id integer
+---@return boolean
+function M.exists(id) return state.others[id] ~= nil end
+
+--- Whether another node had a lease when this node last read the leases.
+---@param node string
+---@return boolean
+function M.has_lease(node)
+  for _, row in pairs(state.others) do
+    if lease.node_of(row.holder) == node then return true end
+  end
+  return false
+end
+
+--- Handles the event `node_down`, and reads the leases often for a while.
+---@param event dozor.Event
+function M.on_node_down(event)
+  local may_be_running = event.reason ~= "goodbye"
+  if phase == "renewing" then lost_at[event.node_id] = may_be_running and core.boot_ms() or nil end
+  watched_since = core.now()
+  tasks.wake(due)
+end
+
+--- Handles a peer's new profile. For a new peer, this node renews at once, so that each verifies the other.
+---@param profile dozor.coordinator.Profile
+function M.on_profile(profile)
+  if me.timeline then follow_timeline() end
+  if not needs_verification(profile) then return retry_now() end
+  watched_since = core.now()
+  tasks.wake(due)
+end
+
+local function validity()
+  if phase == "unused" then return "none" end
+  if not me.lease then return "waiting" end
+  local has_time_left = M.is_exclusive() or state.valid_until > core.boot_ms()
+  if me.is_ready and has_time_left then return "valid" end
+  return "lapsed"
+end
+
+--- Returns the ids of the nodes that use another store, or another copy of this node's store.
+local function nodes_on_other_stores()
+  local ids = {}
+  for _, peer in ipairs(peers.list()) do
+    local has_other_id = me.store and peer.store and peer.store ~= me.store
+    local is_copy = unverified[peer.holder] and unverified[peer.holder].is_logged
+    if has_other_id or is_copy then table.insert(ids, peer.node) end
+  end
+  return ids[1] and ids or { foreign_node }
+end
+
+---@class dozor.coordinator.LeaseStatus
+---@field state "none"|"waiting"|"valid"|"lapsed"
+---@field id? integer
+---@field is_shared boolean
+---@field cause? string why the node has no lease
+---@field last_valid_at? number Unix ms
+---@field login_failure? { cause: string, since: number }
+---@field other_stores? string[] node ids
+
+--- Returns the state of the lease, for operators.
+---@return dozor.coordinator.LeaseStatus
+function M.status()
+  local status = { state = validity(), id = me.lease, is_shared = client.shared() }
+  status.last_valid_at = last_valid_at
+  status.login_failure = login_failure
+  status.other_stores = nodes_on_other_stores()
+  if obstacle and not me.lease then status.cause = obstacle.text end
+  return status
+end
+
+return M

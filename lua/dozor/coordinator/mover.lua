@@ -1,0 +1,364 @@
+--- mover.lua - moves units to other nodes, for a shutdown and for `drain`, `move` and `rebalance`.
+---
+--- A unit moves in the job "move" or "restart" (lifecycle.lua), so a unit that is still starting moves only
+--- after its start is over. The new node is chosen first. The unit then gets ready (handover.lua) and stops,
+--- and the new node claims its record. Messages that the unit has not handled return to their senders'
+--- routers, which send them again.
+
+local core = require "dozor.core"
+local claims = require "dozor.coordinator.claims"
+local directory = require "dozor.coordinator.directory"
+local handover = require "dozor.coordinator.handover"
+local lifecycle = require "dozor.coordinator.lifecycle"
+local log = require "dozor.log"
+local path = require "dozor.runtime.path"
+local peers = require "dozor.coordinator.peers"
+local tasks = require "dozor.coordinator.tasks"
+local units = require "dozor.coordinator.units"
+
+local M = {}
+
+local UNITS_AT_ONCE = 1000
+local SLOT_MS = 250 -- a move that takes longer no longer counts towards UNITS_AT_ONCE
+local STABLE_MS = 10000
+local REBALANCE_WAIT_MS = 3000
+local RECHECK_AFTER_MS = 100 -- the chosen node is consulted again if the unit took this long to get ready
+local me = peers.me
+
+--- The exit reason of a tree that is moving. It shows the other nodes that the tree has not finished.
+local MOVED = { code = "shutdown", cause = "moved" }
+
+---@alias dozor.coordinator.MoveKind
+---| "moved" the child runs on the node `to`; in a dry run, it would
+---| "pinned" the child can run only on its current node
+---| "no_node" no other node accepts the child, for the reason `cause`
+---| "busy" the child did not get ready in time
+---| "failed" the unit was stopped, and has not started again yet because of `cause`
+
+---@class dozor.coordinator.Move
+---@field kind dozor.coordinator.MoveKind
+---@field path string
+---@field supervisor string the path of the child's supervisor; for a whole tree, the same as `path`
+---@field from string
+---@field to? string
+---@field cause? dozor.Error
+
+---@class dozor.coordinator.MoveOptions
+---@field cause string the cause that is reported in the event `child_migrated`
+---The time at which a unit that is still busy is interrupted, on the clock of `core.now`. Without a
+---deadline, a unit that is busy for REBALANCE_WAIT_MS is not moved.
+---@field deadline? number
+---@field leaves? boolean do not choose this node
+---@field must_stop? boolean stop a unit that no other node accepts
+---@field dry_run? boolean
+
+-- ----------------------------------------------------------------------------------------------- one unit --
+
+--- Returns true if the peer would start the unit, or false and the cause.
+local function accepts(peer, request)
+  local reply = peer and peers.call(peer, "refusal", request)
+  if not reply then return false end
+  return reply.cause == nil, reply.cause
+end
+
+local function no_node(message) return nil, { code = "no_available_node", message = message } end
+
+--- Returns the node that the unit's selector picks among those that would start the unit, or nil and the
+--- cause.
+---@return string? node
+---@return any cause
+local function destination(unit, request, excluded)
+  if unit.mode == "temporary" then return no_node "a temporary child is never restarted" end
+  local cause
+  while units.is_registered(unit) do
+    local ok, node, selector_error = pcall(directory.choose, request, excluded)
+    if not ok then return nil, node end
+    local peer = node and peers.get(node)
+    if not peer then
+      cause = cause or selector_error
+      break
+    end
+    if peer == me then return node end
+    local is_accepted, refusal = accepts(peer, request)
+    if is_accepted then return node end
+    excluded[peer.node] = true
+    cause = refusal or cause
+  end
+  if cause then return nil, cause end
+  return no_node "no other node can accept the child"
+end
+
+--- Ends the job and returns true if the process has exited while the job was choosing a node. The clean-up
+--- then decides whether the unit has finished.
+local function yield_to_exit(unit)
+  if lifecycle.has_process(unit) then return false end
+  units.end_job(unit)
+  return true
+end
+
+--- Begins the job again after a handover. Returns false if the process that got ready is no longer the unit's
+--- process, unless the deadline leaves no time for another attempt.
+local function resume_job(unit, job, pid, deadline)
+  if not units.begin_job(unit, job) then return false end
+  if unit.pid == pid or core.now() >= deadline then return true end
+  units.end_job(unit)
+  return false
+end
+
+--- Runs the behaviour's `before_move`, if it has one. Returns false if the child has not replied in time.
+local function announce_move(unit, pid, deadline)
+  if not unit.has_before_move then return true end
+  local ok, err = pcall(peers.call_owner, pid, { is_moving = true }, math.max(deadline - core.now(), 0))
+  return ok or err.code ~= "timeout"
+end
+
+--- Runs `before_move` ahead of a restart on the same node. Returns false if the job has not been resumed.
+local function announce_restart(unit)
+  local pid, deadline = unit.pid, core.now() + core.shutdown_timeout_ms
+  if not pid or not unit.has_before_move then return true end
+  units.end_job(unit)
+  announce_move(unit, pid, deadline)
+  return resume_job(unit, "restart", pid, deadline)
+end
+
+--- Waits until the unit is ready to stop. The job is suspended meanwhile, so that calls can still find the
+--- unit, and continues only if the result is "ready". "changed" means that the unit has restarted or exited,
+--- or that the node no longer accepts it.
+---@param interrupt_at? number see `deadline` in dozor.coordinator.MoveOptions
+---@return "ready"|"busy"|"changed"
+local function hand_over(unit, request, node, interrupt_at)
+  local pid, job, began = unit.pid, unit.job, core.now()
+  units.end_job(unit)
+  local deadline = interrupt_at or began + REBALANCE_WAIT_MS
+  local has_replied = announce_move(unit, pid, deadline)
+  local prepared, is_ready = handover.prepare(pid, deadline)
+  is_ready = is_ready and has_replied
+  if not is_ready and not interrupt_at then
+    handover.cancel(prepared)
+    return "busy"
+  end
+  local is_accepted = core.now() - began < RECHECK_AFTER_MS or accepts(peers.get(node), request)
+  if not is_accepted or not resume_job(unit, job, pid, deadline) then
+    handover.cancel(prepared)
+    return "changed"
+  end
+  if not is_ready then handover.report_interruption { child = unit.key } end
+  return "ready"
+end
+
+local handovers = {} -- unit -> a condition that is signalled when the unit's handover has ended
+
+--- Like `hand_over`, but for one move of a unit at a time. A move that gives up lets the child take its next
+--- message, which another move would interrupt. A move that has waited must begin again.
+---@return "ready"|"busy"|"changed"
+local function await_ready(unit, request, node, interrupt_at)
+  if not unit.pid then return "ready" end
+  if handovers[unit] then
+    local patience_ms = interrupt_at and interrupt_at - core.now() or REBALANCE_WAIT_MS
+    if patience_ms <= 0 then return hand_over(unit, request, node, interrupt_at) end
+    units.end_job(unit)
+    local has_ended = tasks.wait(handovers[unit], patience_ms)
+    if has_ended or interrupt_at then return "changed" end
+    return "busy"
+  end
+  local ended = {}
+  handovers[unit] = ended
+  local ok, result = pcall(hand_over, unit, request, node, interrupt_at)
+  handovers[unit] = nil
+  tasks.wake(ended)
+  if not ok then error(result, 0) end
+  return result
+end
+
+local function stop_for_move(unit) return units.stop(unit, not unit.id and MOVED or nil) end
+
+--- Stops the unit, and lets the other node claim the record with its current token. The record is not free
+--- in between, so no third node starts the unit. If the other node fails, the record is released and any node
+--- may take it. Ends the job. Raises if the unit does not run afterwards, unless it has just forgotten its
+--- state. Such a child is left asleep, because its `init` might save a new record.
+---@return dozor.coordinator.Outcome
+local function transfer(unit, request, node)
+  request.token = stop_for_move(unit)
+  request.was_released = unit.reason == "shutdown"
+  if unit.is_forgotten and request.cause ~= "restart_child" then
+    claims.release(unit)
+    return { kind = "absent" }
+  end
+  local peer = peers.get(node)
+  local ok, outcome
+  if peer then
+    ok, outcome = pcall(peers.call, peer, "start", request)
+  end
+  claims.release(unit)
+  if ok and outcome and outcome.kind == "running" then return outcome end
+  request.to = nil
+  return directory.locate_until("start", request, directory.ROUND_MS)
+end
+
+---@return dozor.coordinator.Request
+local function request_for(unit, cause, to)
+  return {
+    name = unit.registration.name,
+    id = unit.id,
+    with = unit.spec,
+    is_dynamic = unit.spec ~= nil,
+    from_node = core.node(),
+    cause = cause,
+    to = to,
+  }
+end
+
+--- Moves a unit if its selector picks another node. Returns the kind of the move, its `to` and its `cause`.
+--- Returns nothing if the unit is gone, or stays on a node that it does not have to leave.
+---@param options dozor.coordinator.MoveOptions
+---@return dozor.coordinator.MoveKind?, string?, dozor.Error?
+local function move_unit(unit, options)
+  if not units.begin_job(unit, "move") then return end
+  local request = request_for(unit, options.cause)
+  local node, cause = destination(unit, request, { [core.node()] = options.leaves })
+  if yield_to_exit(unit) then return move_unit(unit, options) end
+  if not node and options.must_stop then
+    if unit.pid then announce_move(unit, unit.pid, options.deadline) end
+    stop_for_move(unit)
+    return claims.release(unit)
+  end
+  if not node or node == core.node() then
+    units.end_job(unit)
+    if not options.leaves then return end
+    return units.is_pinned(unit) and "pinned" or "no_node", nil, cause
+  end
+  if options.dry_run then
+    units.end_job(unit)
+    return "moved", node
+  end
+  local readiness = await_ready(unit, request, node, options.deadline)
+  if readiness == "changed" then return move_unit(unit, options) end
+  if readiness == "busy" then return "busy" end
+  local ok, outcome = pcall(transfer, unit, request, node) ---@type boolean, table
+  if not ok then return "failed", nil, outcome end
+  if outcome.kind == "absent" then return end
+  local to = core.node_of(outcome.pid)
+  if to == core.node() then return "no_node", nil, { cause = "placed on the same node again" } end
+  return "moved", to
+end
+
+--- Runs `restart_child` on the node that owns the unit. With `request.to`, this is also `dozor move`.
+---@param request dozor.coordinator.Request
+---@return dozor.coordinator.Outcome
+function M.restart(request)
+  local unit = units.find(request)
+  local has_arrived = request.is_move and request.to == core.node() -- through another move
+  if not unit or has_arrived then
+    local outcome = units.start(request)
+    local must_move_on = outcome.kind == "running" and request.to and request.to ~= core.node()
+    return must_move_on and { kind = "retry_now" } or outcome
+  end
+  if not units.begin_job(unit, "restart") then return { kind = "retry_now" } end
+  local moving = request_for(unit, "restart_child", request.to)
+  local node, cause = destination(unit, moving, {})
+  if yield_to_exit(unit) then return { kind = "retry_now" } end
+  if node and node ~= core.node() then
+    local readiness = await_ready(unit, moving, node, core.now() + core.shutdown_timeout_ms)
+    if readiness == "changed" then return { kind = "retry_now" } end
+    return transfer(unit, moving, node)
+  end
+  local ok, result = false, cause
+  if node or not (request.to or me.is_draining or cause.code == "invalid_spec") then
+    if not announce_restart(unit) then return { kind = "retry_now" } end
+    ok, result = pcall(units.restart, unit)
+  end
+  units.end_job(unit)
+  if not ok then error(result, 0) end
+  return { kind = "running", pid = result }
+end
+
+directory.at_holder.restart = M.restart
+
+-- --------------------------------------------------------------------------------------------- many units --
+
+--- Moves the units, and returns the moves, sorted by path.
+---@param options dozor.coordinator.MoveOptions
+---@return dozor.coordinator.Move[]
+local function move_units(list, options)
+  local moves, left, all_done = {}, #list, {}
+  local function run(unit, done)
+    local ok, kind, to, cause = pcall(move_unit, unit, options)
+    if ok and kind then
+      local move = { kind = kind, path = unit.key, from = core.node(), to = to, cause = cause }
+      move.supervisor = path.escape(unit.registration.name)
+      table.insert(moves, move)
+    end
+    left = left - 1
+    tasks.wake(done)
+    if left == 0 then tasks.wake(all_done) end
+    if not ok then error(kind, 0) end
+  end
+  tasks.each(list, function(unit)
+    local done = {}
+    tasks.start(run, unit, done)
+    tasks.wait(done, SLOT_MS)
+  end, UNITS_AT_ONCE)
+  if left > 0 then tasks.wait(all_done) end
+  table.sort(moves, function(a, b) return a.path < b.path end)
+  return moves
+end
+
+--- Moves every unit that can run elsewhere off this node. The other units keep running.
+---@return dozor.coordinator.Move[]
+function M.drain()
+  local deadline = core.now() + core.shutdown_timeout_ms
+  return move_units(units.list(), { cause = "drain", deadline = deadline, leaves = true })
+end
+
+--- Stops every unit of this node, and starts it on another node where possible.
+---@param deadline number when the units that are still busy are interrupted, on the clock of `core.now`
+---@return dozor.coordinator.Move[]
+function M.evacuate(deadline)
+  local options = { cause = "shutdown", deadline = deadline, leaves = true, must_stop = true }
+  return move_units(units.list(), options)
+end
+
+--- Runs the selector of each unit again, and moves the units for which it picks another node. `except` is the
+--- set of the paths of units that have just been moved here.
+---@param options { name: string?, dry_run: boolean?, except: table<string, boolean>? }
+---@return dozor.coordinator.Move[]
+function M.rebalance(options)
+  local list, except = {}, options.except or {}
+  for _, unit in ipairs(units.list(options.name)) do
+    if not except[unit.key] then list[#list + 1] = unit end
+  end
+  return move_units(list, { cause = "rebalance", dry_run = options.dry_run })
+end
+
+local function rebalance_and_log(name)
+  local moves, counts = M.rebalance { name = name }, { moved = 0, busy = 0 }
+  if #moves == 0 then return end
+  for _, move in ipairs(moves) do
+    counts[move.kind] = (counts[move.kind] or 0) + 1
+  end
+  log.info("rebalanced children", { supervisor = name, moved = counts.moved, too_busy = counts.busy })
+end
+
+--- Implements `rebalance = true`: rebalances whenever the set of nodes that share the supervisor has changed,
+--- and has then stayed the same for STABLE_MS. Returns when the registration is withdrawn.
+---@param registration dozor.coordinator.Registration
+function M.keep_balanced(registration)
+  local name = registration.name
+  local known_nodes = core.node()
+  local due_at -- nil while the children are balanced
+  while me.registrations[name] == registration do
+    local nodes = table.concat(peers.nodes_with(name, peers.is_open), " ")
+    if nodes ~= known_nodes then
+      known_nodes = nodes
+      due_at = core.now() + STABLE_MS
+    end
+    if due_at and core.now() >= due_at then
+      due_at = nil
+      if peers.is_open(me) then rebalance_and_log(name) end
+    else
+      tasks.wait(peers.changed, due_at and due_at - core.now())
+    end
+  end
+end
+
+return M

@@ -1,0 +1,301 @@
+--- registrations.lua - the shared supervisors of this node, from `supervisor.start_shared` to
+--- `supervisor.stop`.
+
+local core = require "dozor.core"
+local behaviors = require "dozor.runtime.behaviors"
+local claims = require "dozor.coordinator.claims"
+local directory = require "dozor.coordinator.directory"
+local expected_nodes = require "dozor.routing.expected_nodes"
+local expiry = require "dozor.coordinator.expiry"
+local failures = require "dozor.coordinator.failures"
+local first_placement = require "dozor.coordinator.first_placement"
+local indexes = require "dozor.coordinator.indexes"
+local lease_driver = require "dozor.coordinator.lease_driver"
+local log = require "dozor.log"
+local mover = require "dozor.coordinator.mover"
+local peers = require "dozor.coordinator.peers"
+local process = require "dozor.process"
+local restart_counts = require "dozor.coordinator.restart_counts"
+local scan = require "dozor.coordinator.scan"
+local shared_specs = require "dozor.routing.shared_specs"
+local tasks = require "dozor.coordinator.tasks"
+local units = require "dozor.coordinator.units"
+
+local M = {}
+
+local START_MS = 10000
+local NEXT_START_MS = 2000
+local me = peers.me
+
+local by_monitor = {}
+local starting, started_at = 0, -math.huge
+local began_at = 0 -- when `is_starting_shared` last became true
+
+--- The errors of the supervisors that this node has stopped because of a conflict with another node, by name.
+M.refused = {}
+
+--- Removes the registration from this node's profile.
+local function withdraw(registration)
+  if me.registrations[registration.name] ~= registration then return end
+  me.registrations[registration.name] = nil
+  shared_specs.withdraw(registration.name)
+  peers.kinds[registration.name] = nil
+  for _, peer in ipairs(peers.list()) do
+    local theirs = peer.registrations[registration.name]
+    if theirs then peers.kinds[registration.name] = theirs.kind end
+  end
+  peers.announce()
+end
+
+local function stop_supervisor(registration)
+  registration.is_stopping = true
+  process.stop(registration.supervisor, "normal", "infinity")
+  units.on_supervisor_down(registration)
+  tasks.each(units.list(registration.name), function(unit)
+    while unit.registration == registration and unit.state ~= "gone" do
+      tasks.wait(claims.changed(unit))
+    end
+  end)
+end
+
+--- Stops a local supervisor, and waits until its records are released. The records keep their marks.
+---@param name string
+function M.stop(name)
+  local registration = me.registrations[name]
+  if registration then
+    withdraw(registration)
+    stop_supervisor(registration)
+  end
+  M.refused[name] = nil
+  restart_counts.forget(name)
+  failures.clear_supervisor(units.key(name, false))
+  peers.kinds[name] = me.registrations[name] and peers.kinds[name]
+end
+
+--- Stops a supervisor on all connected nodes, except those that use a copy of the store.
+function M.stop_everywhere(name)
+  local function stop_on(profile)
+    if profile == me then return M.stop(name) end
+    if peers.await_verified(profile.node) then return peers.call(profile, "stop_registration", name) end
+    local text = "a supervisor was not stopped on a node whose lease does not advance in this store"
+    log.warn(text, { supervisor = name, peer_node = profile.node })
+  end
+  tasks.each(peers.list_with_me(), stop_on)
+  peers.kinds[name] = me.registrations[name] and peers.kinds[name]
+  peers.broadcast("forget_registration", name)
+end
+
+--- Monitors a local supervisor. Must run in the coordinator's own process.
+function M.watch(name)
+  local registration = me.registrations[name]
+  if registration then by_monitor[process.monitor(registration.supervisor)] = registration end
+end
+
+--- Handles a `down` message, if it is about a local supervisor.
+function M.on_down(ref)
+  local registration = by_monitor[ref]
+  if not registration then return end
+  by_monitor[ref] = nil
+  withdraw(registration)
+  units.on_supervisor_down(registration)
+end
+
+--- Requests the start of a unit until the unit runs or has failed once, and returns the error of that
+--- failure. Later attempts are left to scan.lua, which finds the unit by its record's mark.
+local function start_once(registration, id, on_pause)
+  local key, failure = units.key(registration.name, id), nil
+  while me.registrations[registration.name] == registration and not me.is_closed do
+    local request = { name = registration.name, id = id, origin = me.node }
+    local ok, outcome = pcall(directory.locate, "start", request) ---@type boolean, table
+    if not ok and outcome.code ~= "noproc" then failure = outcome end
+    if not ok or outcome.kind == "running" then break end
+    scan.unstarted[key] = { cause = outcome.cause }
+    if outcome.retry_in_ms then
+      on_pause(outcome.cause)
+      tasks.wait(peers.changed, outcome.retry_in_ms)
+    end
+  end
+  scan.unstarted[key] = nil
+  return failure
+end
+
+local function name_taken(name, text)
+  local message = ("the name %s is already in use: %s"):format(name, text)
+  return { code = "name_taken", name = name, message = message }
+end
+
+local KINDS = { units = "with per-child failover", tree = "as a single tree" }
+
+--- Greets the node that has registered the name, because a name can arrive before that node's profile.
+local function greet_owner(name)
+  local owner = core.whereis_dest(name)
+  local node = owner and core.node_of(owner)
+  if node and node ~= core.node() then tasks.each({ node }, peers.greet, nil, START_MS) end
+end
+
+local function kind_conflict(registration, rival)
+  local theirs = rival.registrations[registration.name]
+  if theirs.kind == registration.kind then
+    return name_taken(registration.name, rival.node .. " runs this supervisor, and the nodes share no store")
+  end
+  local text = "%s runs this supervisor %s, but this node would run it %s"
+  return name_taken(registration.name, text:format(rival.node, KINDS[theirs.kind], KINDS[registration.kind]))
+end
+
+local function check_rivals(registration)
+  local rival = peers.rival_of(registration)
+  if rival then error(kind_conflict(registration, rival), 0) end
+end
+
+local function check_name(registration)
+  check_rivals(registration)
+  local owner = core.whereis_dest(registration.name)
+  local is_shared_tree = registration.kind ~= "units" and peers.nodes_with(registration.name)[1]
+  if owner and core.is_connected(owner) and not is_shared_tree then
+    local text = "a process on %s registered it without using supervisor.start_shared"
+    error(name_taken(registration.name, text:format(core.node_of(owner))), 0)
+  end
+end
+
+--- The registration stays in this node's profile until its children have exited, so that the rival node does
+--- not start them in the meantime.
+local function yield_to_rival(registration)
+  log.error("a shared supervisor cannot run on this node", { cause = M.refused[registration.name].message })
+  stop_supervisor(registration)
+  withdraw(registration)
+end
+
+--- Compares this node's supervisors with those of its peers. A node can start a supervisor before it has met
+--- the other nodes, so call this whenever a profile arrives. Does not wait.
+function M.compare_kinds()
+  for name, registration in pairs(me.registrations) do
+    local rival = peers.rival_of(registration)
+    if rival and peers.takes_precedence(rival, me, name) and not M.refused[name] then
+      M.refused[name] = kind_conflict(registration, rival)
+      tasks.start(yield_to_rival, registration)
+    end
+  end
+end
+
+--- A missing behaviour is not an error, because another node may have it.
+local function warn_of_missing_behaviors(registration)
+  local seen = {}
+  local function check(child)
+    local name = child and child.behavior
+    if not name or seen[name] then return end
+    seen[name] = true
+    if behaviors.has(name) then return end
+    local text = "this node has no behaviour '%s'; children that use it can start only on other nodes%s"
+    log.warn(text:format(name, behaviors.hint(name)), { supervisor = registration.name })
+  end
+  check(registration.template)
+  for _, id in ipairs(registration.order) do
+    check(registration.children[id])
+  end
+end
+
+local function spec_error_in(err)
+  while type(err) == "table" do
+    if err.code == "invalid_spec" then return err end
+    err = err.cause or err.reason
+  end
+end
+
+--- Starts the static units, and waits until each runs or has failed once. If a start has raised
+--- `invalid_spec`, returns that error.
+local function start_static(registration)
+  local wait_ms = registration.first_placement == "waiting" and expected_nodes.time_left() or 0
+  local deadline = core.now() + wait_ms + START_MS
+  local ids = registration.kind == "units" and registration.order or { false } -- false is the whole tree
+  local left, done, spec_error = #ids, {}, nil
+  for _, id in ipairs(ids) do
+    tasks.start(function()
+      local is_counted = false
+      local function count(failure)
+        if is_counted then return end
+        is_counted = true
+        left = left - 1
+        spec_error = spec_error or spec_error_in(failure)
+        if failure and not spec_error then failures.note_start(units.key(registration.name, id), failure) end
+        if left == 0 then tasks.wake(done) end
+      end
+      count(start_once(registration, id, count))
+    end)
+  end
+  if left > 0 then tasks.wait(done, deadline - core.now()) end
+  first_placement.finish(registration)
+  while not me.is_ready and core.now() < deadline do
+    tasks.wait(peers.changed, deadline - core.now())
+  end
+  return spec_error
+end
+
+--- Adds a supervisor to this node's profile, and starts its static units. Returns false if the node has
+--- started that name already. Raises `name_taken` and `invalid_spec`.
+---@param registration dozor.coordinator.Registration
+---@return boolean
+function M.start_shared(registration)
+  registration.first_placement = first_placement.initial_state(registration)
+  if me.registrations[registration.name] then return false end
+  lease_driver.await_holders(START_MS) -- another node may have a conflicting registration
+  if me.registrations[registration.name] then return false end
+  check_rivals(registration) -- a rival that is cut off during the greeting is forgotten, but keeps running
+  greet_owner(registration.name)
+  if me.registrations[registration.name] then return false end
+  check_name(registration)
+  warn_of_missing_behaviors(registration)
+  M.refused[registration.name] = nil
+  me.registrations[registration.name] = registration
+  shared_specs.publish(registration)
+  peers.announce()
+  process.cast(me.pid, { "watch_supervisor", registration.name })
+  lease_driver.start()
+  scan.wake()
+  if registration.kind == "units" then tasks.start(indexes.build, registration) end
+  if registration.template and registration.template.keep_ms then tasks.start(expiry.watch, registration) end
+  if registration.rebalance and registration.kind == "units" then
+    tasks.start(mover.keep_balanced, registration)
+  end
+  tasks.start(first_placement.watch, registration)
+  if not M.is_starting_shared() then began_at = core.now() end
+  starting = starting + 1
+  local spec_error = start_static(registration)
+  starting = starting - 1
+  started_at = core.now()
+  if M.refused[registration.name] then error(M.refused[registration.name], 0) end
+  if not spec_error then return true end
+  M.stop(registration.name)
+  error(spec_error, 0)
+end
+
+--- Whether a `start_shared` is in progress, or has finished so recently that the script may go on to another
+--- one.
+---@return boolean
+function M.is_starting_shared() return starting > 0 or core.now() - started_at < NEXT_START_MS end
+
+--- Returns for how long `is_starting_shared` has been true, or nil if it is false.
+---@return number?
+function M.starting_ms() return M.is_starting_shared() and core.now() - began_at or nil end
+
+--- Returns the kind of a shared supervisor and its local supervisors on the connected nodes, or nil if no
+--- connected node has started it.
+---@param name string
+---@return dozor.routing.Shared?
+function M.describe(name)
+  local supervisors, registration = {}, nil
+  for i, node in ipairs(peers.nodes_with(name)) do
+    registration = peers.get(node).registrations[name]
+    supervisors[i] = registration.supervisor
+  end
+  if not registration then return nil end
+  return {
+    name = name,
+    kind = registration.kind,
+    supervisors = supervisors,
+    has_template = registration.template ~= nil,
+    strategy = registration.strategy,
+    auto_shutdown = registration.auto_shutdown,
+  }
+end
+
+return M

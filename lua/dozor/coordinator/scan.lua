@@ -1,0 +1,522 @@
+--- scan.lua - starts the units that should be running but that no node owns: always-on units, and units with
+--- a due alarm. It also finds the receivers of durable messages, whose hints may have been lost.
+--- Every node with a lease scans the store once a second and whenever a lease ends, and starts
+--- the units for which it is the directory node.
+---
+--- Each *source* of work is scanned on its own, and has a limited number of starts under way for each
+--- supervisor. A pass never waits for that limit. It leaves the rest of such a supervisor's rows to a
+--- *feeder*, which does wait. A large backlog therefore takes bounded memory, and delays neither the other
+--- sources, nor the other supervisors, nor the starts that calls ask for. Work that has failed has a feeder
+--- of its own, and yields to first attempts.
+
+local core = require "dozor.core"
+local claims = require "dozor.coordinator.claims"
+local client = require "dozor.store.client"
+local delivery = require "dozor.coordinator.delivery"
+local directory = require "dozor.coordinator.directory"
+local failures = require "dozor.coordinator.failures"
+local lease_driver = require "dozor.coordinator.lease_driver"
+local operations = require "dozor.store.common.operations"
+local path = require "dozor.runtime.path"
+local peers = require "dozor.coordinator.peers"
+local process = require "dozor.process"
+local scan_outage = require "dozor.coordinator.scan_outage"
+local tasks = require "dozor.coordinator.tasks"
+local util = require "dozor.runtime.util"
+
+local table_new = require "table.new"
+
+local M = {}
+
+local EVERY_MS = 1000
+local HORIZON_MS = 600000 -- a node with an exclusive lease looks this far ahead for alarms
+local FIRST_PAUSE_MS, LONGEST_PAUSE_MS = 1000, 60000
+--- A scan yields after this many rows, or a start for a call would queue behind the tasks of a whole page.
+--- The claims of one turn are divided among the connections, and small batches are expensive.
+local ROWS_PER_TURN = 100 * math.min(core.store_connections, 4)
+local EXPECT_MS = 5000 -- see `expect_work`
+local REST_FACTOR, BACKLOG_REST_FACTOR, LONGEST_REST_MS = 10, 5, 10000 -- see `rest`
+local RETRY_REST_FACTOR = 3 -- see `has_room`
+local PURGE_EVERY_MS = 60000
+local HISTORIES_EVERY_MS = 30000 -- a forgotten history must be deleted within a minute
+local me = peers.me
+
+---@class dozor.coordinator.Source
+---@field operation string see store/common/operations.lua
+---@field delivers? boolean the keys are those of receivers
+---@field limit integer the maximum number of starts under way for one supervisor
+---@field shares table<dozor.coordinator.Lane, dozor.coordinator.Share>
+---@field state "idle"|"scanning"|"repeating" "repeating" if another pass must follow the current one
+---@field cost_ms? number how long the store has worked on the last page
+---@field previous_cost_ms? number the same for the previous pass
+
+---@class dozor.coordinator.Lane the first attempts or the retries of one supervisor, from all sources
+---@field load dozor.coordinator.Load
+---@field under_way integer
+---@field room table a condition that is signalled when more starts may begin
+
+---@class dozor.coordinator.Load the starts of one supervisor
+---@field name string "" for unknown receivers
+---@field first dozor.coordinator.Lane
+---@field retries dozor.coordinator.Lane
+---@field rested_at number from this time on, a retry no longer yields to the first attempts
+
+---@class dozor.coordinator.Share the starts that one source makes in one lane
+---@field source dozor.coordinator.Source
+---@field lane dozor.coordinator.Lane
+---@field under_way integer
+---@field has_feeder boolean
+
+---@return dozor.coordinator.Source
+local function new_source(operation, limit, delivers)
+  return { operation = operation, limit = limit, delivers = delivers, state = "idle", shares = {} }
+end
+
+local ALWAYS_ON = new_source("due_always_on", 4000)
+local RETRIES = new_source("due_retries", 500, true)
+--- Higher limits for alarms and messages hardly speed up a backlog, but lengthen the commits that calls share
+--- with it. A start for an alarm needs no look-up, so fewer of them fill a commit.
+local SOURCES = {
+  ALWAYS_ON,
+  new_source("due_alarms", 250),
+  new_source("due_messages", 400, true),
+  RETRIES,
+}
+
+local due = {} -- a condition that starts a scan
+local is_due, is_started = false, false
+local is_purging = {} -- by the function that purges
+local expected_until = -math.huge
+local starting = {} -- keys whose start is under way
+local backoffs = {} -- key -> { pause_ms, retry_at, cause, source, has_failed }
+local loads = {} ---@type table<string, dozor.coordinator.Load>
+
+--- The static units that `start_shared` is still trying to start: key -> { cause }. They may have no record
+--- yet.
+M.unstarted = {}
+
+local function is_ready(profile) return profile.is_ready and not profile.is_closed end
+
+--- Returns the supervisor and the id of the unit with this key, or nothing if the key is not a unit's.
+---@return string? name
+---@return string|false? id
+local function unit_of(key)
+  local slash = key:find("/", 1, true)
+  local name = path.unescape(slash and key:sub(1, slash - 1) or key)
+  local kind = peers.kinds[name]
+  if kind == "tree" and not slash then return name, false end
+  local is_child = slash and not key:find("/", slash + 1, true)
+  if kind == "units" and is_child then return name, path.unescape(key:sub(slash + 1)) end
+end
+
+---@return dozor.coordinator.Request
+local function new_request(name, id)
+  local request = table_new(0, 16) -- directory.lua adds more fields
+  request.name = name
+  request.id = id
+  request.only_for_work = true
+  request.has_no_caller = true
+  return request
+end
+
+local function back_off(key, cause, source)
+  local before = backoffs[key]
+  local pause_ms = before and before.pause_ms or FIRST_PAUSE_MS
+  local has_waited = before and before.retry_at > 0 -- see `wake`
+  if has_waited then pause_ms = math.min(2 * pause_ms, LONGEST_PAUSE_MS) end
+  backoffs[key] = { pause_ms = pause_ms, retry_at = core.now() + pause_ms, cause = cause, source = source }
+  backoffs[key].has_failed = before and before.has_failed or delivery.is_own_failure(cause)
+  failures.note_start(key, cause)
+end
+
+local function end_backoff(key)
+  backoffs[key] = nil
+  failures.clear_start(key)
+end
+
+--- Returns the error for a child that no connected node has in its spec. The child is not removed
+--- automatically, because a node with a newer spec may be temporarily down.
+local function unlisted(key)
+  local text = "no connected node has it in its spec; to remove it: dozor state forget %s"
+  return { code = "child_not_found", message = text:format(key) }
+end
+
+local function start(key, request, source)
+  local ok, outcome = pcall(directory.locate, "start", request) ---@type boolean, table
+  if ok and not outcome.retry_in_ms then return end_backoff(key) end
+  if not me.registrations[request.name] or me.is_closed then return end
+  if ok then return back_off(key, outcome.cause, source) end
+  back_off(key, outcome.code == "child_not_found" and unlisted(key) or outcome, source)
+end
+
+--- A receiver that fails to start has no backoff here, because its messages are postponed in the store.
+local function backoff_of(source, key) return not source.delivers and backoffs[key] end
+
+local function is_retry(source, key)
+  if source == RETRIES then return true end
+  local backoff = backoff_of(source, key)
+  return backoff and backoff.has_failed
+end
+
+---@return dozor.coordinator.Load
+local function load_of(name)
+  if loads[name] then return loads[name] end
+  local load = { name = name, rested_at = 0 }
+  load.first = { load = load, under_way = 0, room = {} }
+  load.retries = { load = load, under_way = 0, room = {} }
+  loads[name] = load
+  return load
+end
+
+---@param source dozor.coordinator.Source
+---@return dozor.coordinator.Share
+local function share_of(source, key, request)
+  local load = load_of(request and request.name or "")
+  local lane = is_retry(source, key) and load.retries or load.first
+  local shares = source.shares
+  shares[lane] = shares[lane] or { source = source, lane = lane, under_way = 0, has_feeder = false }
+  return shares[lane]
+end
+
+--- Whether the share may begin another start. It leaves half of `max_children` to the calls. If a retry has
+--- the only place, a first attempt waits for it, because a refused start would lose it to the next retry.
+---
+--- Retries get what the first attempts leave of their half. To prevent starvation, a single retry may run
+--- beyond that, for a quarter of the time.
+---@param share dozor.coordinator.Share
+local function has_room(share)
+  if share.under_way >= share.source.limit then return false end
+  local load = share.lane.load
+  local registration = me.registrations[load.name]
+  local max_children = registration and registration.max_children or math.huge
+  local half = math.ceil(max_children / 2)
+  if share.lane == load.first then return share.under_way < half and load.retries.under_way < max_children end
+  if load.retries.under_way == 0 and core.now() >= load.rested_at then return true end
+  return load.first.under_way + load.retries.under_way < half
+end
+
+local function count_start(share, change)
+  share.under_way = share.under_way + change
+  share.lane.under_way = share.lane.under_way + change
+end
+
+local function run_job(key, request, share)
+  local source, load, began = share.source, share.lane.load, core.now()
+  local ok, err = pcall(source.delivers and delivery.deliver or start, key, request, source)
+  starting[key] = nil
+  count_start(share, -1)
+  if share.lane == load.retries then
+    load.rested_at = core.now() + RETRY_REST_FACTOR * (core.now() - began)
+  end
+  tasks.wake(load.first.room) -- before the retries, which get the room that is left
+  tasks.wake(load.retries.room)
+  if not ok then error(err, 0) end
+end
+
+--- False if a start is under way, or the last failure is too recent.
+local function needs_start(source, key)
+  local backoff = backoff_of(source, key)
+  return not starting[key] and not (backoff and backoff.retry_at > core.now())
+end
+
+--- Begins the start for a row that needs one. Waits for room, during which another source may start it.
+local function begin_job(share, key, request)
+  while needs_start(share.source, key) and not has_room(share) do
+    tasks.wait(share.lane.room)
+  end
+  if not needs_start(share.source, key) then return end
+  starting[key] = true
+  count_start(share, 1)
+  tasks.start(run_job, key, request, share)
+end
+
+local BEFORE_FIRST = { at = -1, key = "" }
+
+--- Calls `visit(rows)` for each page of the source's work after the row `last`, until it returns true.
+local function each_page(source, last, visit)
+  local now_ms = core.wall_ms()
+  repeat
+    local rows, took_ms = scan_outage.read { source.operation, now_ms, last.at, last.key }
+    source.cost_ms = took_ms
+    last = rows[#rows]
+  until visit(rows) or #rows < operations.PAGE
+end
+
+--- Returns the nodes whose profiles lack the field, or all of them if there are none.
+local function preferably_without(field, nodes)
+  local preferred = {}
+  for _, node in ipairs(nodes) do
+    if not peers.get(node)[field] then preferred[#preferred + 1] = node end
+  end
+  return preferred[1] and preferred or nodes
+end
+
+--- Returns the nodes that share the rows. Even if none can scan, some sources may still work. The starts of a
+--- draining node would add to those of the others, and take the room that `has_room` leaves there.
+local function scanners_among(nodes)
+  return preferably_without("is_draining", preferably_without("scan_outage", nodes))
+end
+
+local function ready_nodes()
+  local nodes = {}
+  for _, profile in ipairs(peers.list_on_store()) do
+    local is_scanning = is_ready(profile) and next(profile.registrations)
+    if is_scanning and peers.is_connected(profile) then nodes[#nodes + 1] = profile.node end
+  end
+  return nodes
+end
+
+--- Returns whether this node is the one to act on a row, and the request for the row's unit. Any node can
+--- postpone the messages of a receiver that no connected node could run.
+---@param directories table<string|false, string[]> caches the nodes of each supervisor
+local function is_mine(source, row, directories)
+  local name, id = unit_of(row.key)
+  if name and not directories[name] then
+    directories[name] = scanners_among(peers.nodes_with(name, is_ready))
+  end
+  if name and directories[name][1] then
+    if core.rendezvous(id or name, directories[name]) ~= core.node() then return false end
+    local request = new_request(name, id)
+    if row.token then request.scanned = row end
+    return true, request
+  end
+  if not source.delivers then return false end
+  if name and peers.nodes_with(name)[1] then return false end -- its nodes are about to be ready
+  directories[false] = directories[false] or scanners_among(ready_nodes())
+  return core.rendezvous(row.key, directories[false]) == core.node()
+end
+
+--- Calls `visit(row, request)` for each row after `last` that this node must act on.
+local function each_own_row(source, last, visit)
+  each_page(source, last, function(rows)
+    local directories = {}
+    for i, row in ipairs(rows) do
+      local is_responsible, request = is_mine(source, row, directories)
+      if is_responsible then visit(row, request) end
+      if i % ROWS_PER_TURN == 0 then process.sleep(0) end
+    end
+    return not is_ready(me)
+  end)
+end
+
+--- Begins the starts of one share, after the row `last`, as fast as it has room for them.
+local function feed(share, last)
+  local ok, err = pcall(each_own_row, share.source, last, function(row, request)
+    if share_of(share.source, row.key, request) == share then begin_job(share, row.key, request) end
+  end)
+  share.has_feeder = false
+  if not ok then error(err, 0) end
+end
+
+local function scan_once(source)
+  local still_failing, previous = {}, BEFORE_FIRST
+  each_own_row(source, BEFORE_FIRST, function(row, request)
+    local share = share_of(source, row.key, request)
+    if backoff_of(source, row.key) then still_failing[row.key] = true end
+    if not share.has_feeder and not has_room(share) then
+      share.has_feeder = true
+      tasks.start(feed, share, previous)
+    end
+    if not share.has_feeder then
+      begin_job(share, row.key, request)
+    elseif source.delivers then
+      delivery.hint_if_running(row.key) -- it needs no start, so it does not wait for the feeder
+    end
+    previous = row
+  end)
+  return still_failing
+end
+
+--- Makes one pass, and forgets the earlier failures of the units that are no longer this node's to start.
+local function scan(source)
+  local failed_before = util.merge({}, backoffs)
+  local still_failing = scan_once(source)
+  for key, backoff in pairs(failed_before) do
+    local is_unchanged = backoff == backoffs[key] and backoff.source == source
+    if is_unchanged and not still_failing[key] and not starting[key] then end_backoff(key) end
+  end
+end
+
+local function has_feeder(shares)
+  for _, share in pairs(shares) do
+    if share.has_feeder then return true end
+  end
+  return false
+end
+
+--- Keeps a source's passes from occupying the database. Their pages may be expensive, as under an old
+--- snapshot. One slow pass may have met an outage, so that takes two. Or each pass may have to walk over the
+--- backlog of a feeder. A change of the cluster ends the rest.
+local function rest(source, pass_ms)
+  local rest_ms = REST_FACTOR * math.min(source.cost_ms or 0, source.previous_cost_ms or 0)
+  source.previous_cost_ms = source.cost_ms
+  if has_feeder(source.shares) then rest_ms = math.max(rest_ms, BACKLOG_REST_FACTOR * pass_ms) end
+  if rest_ms > EVERY_MS then tasks.wait(due, math.min(rest_ms, LONGEST_REST_MS)) end
+end
+
+local function keep_scanning(source)
+  local ok, err
+  repeat
+    local began = core.now()
+    source.state = "scanning"
+    ok, err = pcall(scan, source)
+    rest(source, core.now() - began)
+  until not ok or source.state == "scanning"
+  source.state = "idle"
+  if not ok then error(err, 0) end
+end
+
+local function begin_scans()
+  for _, source in ipairs(SOURCES) do
+    if source.state == "idle" then tasks.start(keep_scanning, source) end
+    source.state = "repeating"
+  end
+end
+
+local function is_running(key)
+  local name, id = unit_of(key)
+  if not name then return false end
+  return directory.locate("start", { name = name, id = id or false, only_if_running = true }).pid ~= nil
+end
+
+--- Returns the starts that keep failing on this node. Waits for the store.
+---@return dozor.coordinator.Failure[]
+function M.failing() return failures.report(is_running) end
+
+local function purge_all(operation)
+  local from = 0
+  while from and is_ready(me) do
+    from = client.scan(operation, core.wall_ms(), from)
+  end
+end
+
+local function purge_histories() purge_all "purge_histories" end
+
+local function purge_store()
+  purge_all "purge_requests"
+  repeat
+  until not is_ready(me) or not client.scan("purge_records", core.wall_ms())
+  purge_all "purge_rows"
+end
+
+--- Of the nodes that can scan, only the one with the lowest id purges, and never twice at once.
+local function purge(fn)
+  for _, peer in ipairs(peers.list_on_store()) do
+    local can_purge = peer.store == me.store and peer.is_ready and not peer.scan_outage
+    if can_purge and peer.node < core.node() then return end
+  end
+  if is_purging[fn] then return end
+  is_purging[fn] = true
+  local ok, err = pcall(fn)
+  is_purging[fn] = false
+  if not ok then error(err, 0) end
+end
+
+local function has_work_soon()
+  local list = {}
+  for i, source in ipairs(SOURCES) do
+    list[i] = { source.operation, core.wall_ms() + HORIZON_MS, -1, "" }
+  end
+  local results = client.call_all(list)
+  for i = 1, #list do
+    if not results[i] or results[i][1] then return true end
+  end
+  return false
+end
+
+--- Waits until the next scan. With an exclusive lease and nothing due soon, no scan is needed until this node
+--- releases a record.
+local function pause(longest_ms)
+  local removed = claims.removed
+  local is_idle = lease_driver.is_exclusive() and not has_work_soon()
+  local has_news = is_due or removed ~= claims.removed or core.now() < expected_until
+  if is_idle and not has_news then tasks.wait(claims.on_remove, longest_ms) end
+  if not is_due then tasks.wait(due, EVERY_MS) end
+end
+
+local function run()
+  local purge_at = core.now() + PURGE_EVERY_MS
+  local histories_at, removed = core.now() + HISTORIES_EVERY_MS, nil
+  while true do
+    while not is_ready(me) do
+      tasks.wait(peers.changed)
+    end
+    is_due = false
+    if next(me.registrations) then begin_scans() end
+    if core.now() >= purge_at then
+      purge_at = core.now() + PURGE_EVERY_MS
+      tasks.start(purge, purge_store)
+      tasks.start(M.failing) -- removes the failures that are resolved
+    end
+    if core.now() >= histories_at then
+      histories_at = core.now() + HISTORIES_EVERY_MS
+      removed = claims.removed
+      tasks.start(purge, purge_histories)
+    end
+    local may_have_forgotten = removed ~= claims.removed
+    pause(may_have_forgotten and math.max(histories_at - core.now(), 0) or HORIZON_MS - EVERY_MS)
+  end
+end
+
+--- Triggers a scan, and starts periodic scanning if necessary. Failed starts are retried at once, because the
+--- cluster has changed.
+function M.wake()
+  is_due = true
+  for _, backoff in pairs(backoffs) do
+    backoff.retry_at = 0
+  end
+  for _, source in ipairs(SOURCES) do
+    source.previous_cost_ms = nil -- a pass that is under way must not be followed by a rest
+  end
+  tasks.wake(due)
+  tasks.wake(claims.on_remove)
+  if not is_started then tasks.start_essential(run) end
+  is_started = true
+end
+
+--- Keeps a node with an exclusive lease scanning for a while, because messages are about to become due.
+function M.expect_work()
+  expected_until = core.now() + EXPECT_MS
+  tasks.wake(claims.on_remove)
+end
+
+--- Returns the always-on units that no node owns, by supervisor. Each entry has their count, and lists the
+--- first few with the cause of their last failed start, if this node knows it. Waits for the store.
+---@return table<string, { count: integer, first: { path: string, cause: any }[] }>
+function M.missing()
+  if me.scan_outage then error({ code = "store_unavailable", message = me.scan_outage.cause }, 0) end
+  local missing = {}
+  local function add(key)
+    local name = unit_of(key)
+    if not name then return end
+    local entry = missing[name] or { count = 0, first = {} }
+    missing[name] = entry
+    entry.count = entry.count + 1
+    if entry.count <= 20 then
+      entry.first[entry.count] = { path = key, cause = (M.failure(key) or {}).cause }
+    end
+  end
+  each_page(ALWAYS_ON, BEFORE_FIRST, function(rows)
+    for _, row in ipairs(rows) do
+      add(row.key)
+    end
+  end)
+  tasks.each(util.sorted_keys(M.unstarted), function(key)
+    local seen = client.call("look_up", key)
+    if not seen.lease and not seen.mark then add(key) end
+  end, operations.PAGE)
+  return missing
+end
+
+--- Returns why the unit's last start has failed.
+---@param key string
+---@return { cause: any, retry_in_ms: number? }?
+function M.failure(key)
+  local backoff, failure = backoffs[key], failures.start_of(key)
+  if backoff then
+    return { cause = backoff.cause, retry_in_ms = math.max(0, backoff.retry_at - core.now()) }
+  end
+  return M.unstarted[key] or failure and { cause = failure.cause }
+end
+
+return M

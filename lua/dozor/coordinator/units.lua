@@ -1,0 +1,759 @@
+--- units.lua - runs the units of shared supervisors on this node. The coordinator claims a unit's record,
+--- asks the local supervisor for a process, and releases the record when that process has exited for good.
+--- lifecycle.lua defines a unit's states and jobs.
+
+local core = require "dozor.core"
+local admission = require "dozor.coordinator.admission"
+local behaviors = require "dozor.runtime.behaviors"
+local claims = require "dozor.coordinator.claims"
+local client = require "dozor.store.client"
+local core_request = require "dozor.runtime.request"
+local eviction = require "dozor.coordinator.eviction"
+local lease_driver = require "dozor.coordinator.lease_driver"
+local lifecycle = require "dozor.coordinator.lifecycle"
+local path = require "dozor.runtime.path"
+local pauses = require "dozor.coordinator.pauses"
+local peers = require "dozor.coordinator.peers"
+local process = require "dozor.process"
+local tasks = require "dozor.coordinator.tasks"
+
+local table_new = require "table.new"
+
+local M = {}
+
+local MAX_CHILDREN = 100000
+--- A larger record is not sent along with the start, because thousands could fill the supervisor's mailbox.
+local MAX_ATTACHED_BYTES = 4096
+local OWNER_STAY = core.constants().OWNER_STAY
+local me = peers.me
+
+---@class dozor.coordinator.Unit: dozor.coordinator.Claim
+---@field id string|false the child's id, or false for a whole tree
+---@field registration dozor.coordinator.Registration
+---A unit that is on demand may sleep. A temporary unit never sleeps, and is never started again.
+---@field mode? "on_demand"|"always_on"|"temporary"
+---@field mark? dozor.store.Mark the record's mark
+---@field args? string the record's saved arguments
+---@field spec? dozor.ChildSpec of a child that was added at run time to a supervisor without a template
+---@field record? dozor.store.Record read for the start, and kept until it is given to the first process
+---@field is_durable? boolean
+---@field has_before_move? boolean
+---@field has_work? boolean the last process has left alarms or messages that are due
+---@field is_forgotten? boolean the last process has called `dozor.forget`, and the unit is on demand
+---@field used_at? number a time at which an on-demand unit is known to have been used; see eviction.lua
+---@field outcome? dozor.coordinator.Outcome why the start has failed, for all requests that waited for it
+
+---@alias dozor.coordinator.Traits { is_durable: boolean, has_before_move: true? }
+
+---@class dozor.coordinator.Request a request to find, start, restart or change a unit
+---@field name string the supervisor
+---@field id string|false the child's id, or false for a whole tree
+---@field token? integer|"blind" see `claims.acquire`
+---@field scanned? table the scan's row for the free record, which takes the place of the first `look_up`
+---@field has_no_caller? boolean the request may wait for the store even after this node has lost its lease
+---@field was_released? boolean see `claims.acquire`
+---@field always_on? boolean mark the record, so that the unit runs without being called
+---@field with? any[]|dozor.ChildSpec the arguments or the spec of a child that is added at run time
+---@field is_manual? boolean start the unit even if it is marked as stopped
+---@field only_if_running? boolean do not start the unit
+---@field only_for_work? boolean start an on-demand unit only if it has a durable message or a due alarm
+---@field change? "terminate"|"stop"|"forget" for the operation "change"
+---@field to? string the only node that may start the unit
+---@field is_move? boolean the unit was not on the node `to` at first, so it must not be restarted there
+---@field origin? string the node that made the request
+---@field from_node? string the node on which the unit ran before
+---@field cause? string why the unit left that node
+---@field is_last_resort? boolean only nodes that are shutting down can take the unit
+---@field is_dynamic? boolean the child was added at run time, so any node can start it from `with`
+---@field is_delegated? boolean another node has passed the request on, so it must not be passed on again
+
+---@alias dozor.coordinator.OutcomeKind
+---| "running" the unit has a process: `pid`, `worker`, `lease` and `created`
+---| "done" the change has been made
+---| "absent" the unit is not running, and the request was not to start it
+---| "declined" this node cannot run the unit, but another might: `cause`, `load_error` and `expects_room`
+---| "paused" the unit is waiting for its next restart: `retry_in_ms` and `cause`
+---| "unplaced" every node has declined the unit: `retry_in_ms` and `cause`
+---| "retry_now" the record has changed hands, so look it up again; `seen` after a refused claim
+---| "retry_later" try again when a node or a lease has changed; `cause` if it is known
+---| "failed" the start has raised `cause`
+---| "no_child" like "failed", but the child does not exist or is stopped, so another attempt is pointless
+
+---@class dozor.coordinator.Outcome
+---@field kind dozor.coordinator.OutcomeKind
+---@field seen? table the result of `look_up`
+---@field pid? dozor.Pid
+---@field worker? integer
+---@field lease? integer
+---@field is_durable? boolean
+---@field created? boolean this request has started the unit
+---@field is_move? boolean that of a delegated request, for its next round
+---@field retry_in_ms? number
+---@field cause? any
+---@field expects_room? boolean the node is at `max_children`, but a child will probably be idle soon
+---@field load_error? dozor.Error the behaviour's file does not load; raised if no other node starts the unit
+
+--- Returns the key of a unit's record, which is the unit's path.
+---@param name string
+---@param id string|false
+---@return string
+function M.key(name, id)
+  if not id then return path.escape(name) end
+  return path.join(path.escape(name), id)
+end
+
+---@return dozor.coordinator.Unit?
+local function get(key)
+  local claim = claims.get(key) --[[@as dozor.coordinator.Unit?]]
+  if claim and claim.kind == "unit" then return claim end
+end
+
+--- Returns the requested unit, if this node has it.
+---@param request dozor.coordinator.Request
+---@return dozor.coordinator.Unit?
+function M.find(request) return get(M.key(request.name, request.id)) end
+
+--- Returns this node's units, sorted by key.
+---@param name? string only the units of this supervisor
+---@return dozor.coordinator.Unit[]
+function M.list(name)
+  return claims.list(function(claim)
+    if claim.kind ~= "unit" then return false end
+    return not name or claim.registration.name == name
+  end)
+end
+
+--- Raises an error about the requested unit.
+---@param request dozor.coordinator.Request
+function M.fail(request, code, message, cause)
+  local text = ("%s %s"):format(M.key(request.name, request.id), message)
+  local id = request.id or nil
+  error({ code = code, message = text, supervisor_id = request.name, child_id = id, cause = cause }, 0)
+end
+
+--- Whether the unit's supervisor is still registered on this node, and has not been started again.
+---@param unit dozor.coordinator.Unit
+---@return boolean
+function M.is_registered(unit) return me.registrations[unit.registration.name] == unit.registration end
+
+--- Whether the unit is listed in its supervisor's spec, or is a whole tree.
+local function is_static(unit) return not unit.id or unit.registration.children[unit.id] ~= nil end
+
+local function call_supervisor(unit, code, value)
+  return core_request.call(unit.registration.supervisor, code, value)
+end
+
+--- Returns the id under which the local supervisor knows the unit.
+local function child_id(unit) return unit.id or unit.registration.name end
+
+-- --------------------------------------------------------------------------------------------- the record --
+
+---@return dozor.coordinator.Unit
+local function add(key, request, job)
+  local unit = lifecycle.new(key, "unit", me.lease, job) --[[@as dozor.coordinator.Unit]]
+  unit.id = request.id
+  unit.registration = me.registrations[request.name]
+  claims.add(unit)
+  return unit
+end
+
+--- An assignment of nil would make the table grow, so only a change is written.
+local function note_mark(unit, mark, args)
+  if unit.mark or mark then unit.mark = mark or nil end
+  if unit.args or args then unit.args = args or nil end
+end
+
+--- Like `claims.acquire`.
+local function acquire(unit, seen_token, was_released)
+  local record, seen = claims.acquire(unit, seen_token, was_released)
+  if not record then return nil, seen end
+  note_mark(unit, record.mark, record.args)
+  return record
+end
+
+--- Writes the mark and the arguments, unless the record has them. Returns false if the record is lost.
+local function set_mark(unit, mark, args, clears_alarms)
+  local is_unchanged = unit.mark == (mark or nil) and unit.args == (args or nil)
+  if is_unchanged and not clears_alarms then return true end
+  if not claims.mark(unit, mark, args or false, clears_alarms or false) then return false end
+  note_mark(unit, mark, args)
+  return true
+end
+
+--- Marks the record so that nothing starts the unit again by itself.
+local function mark_finished(unit, clears_alarms)
+  return set_mark(unit, is_static(unit) and "stopped", false, clears_alarms)
+end
+
+local function terminate(unit, reason)
+  pcall(call_supervisor, unit, core_request.TERMINATE_CHILD, { id = child_id(unit), reason = reason })
+end
+
+--- The first process gets the record that was read for the start. After a crash the record is claimed again,
+--- so that the store rejects a late save of the crashed process.
+local function record_for_process(unit)
+  local record = unit.record
+  if record then
+    unit.record = nil
+    return record
+  end
+  if claims.owns(unit) and lifecycle.has_process(unit) then return claims.acquire(unit, unit.token) end
+end
+
+--- Whether `grant` can reply without waiting for the store.
+---@param key string
+---@return boolean
+function M.has_record(key)
+  local unit = get(key)
+  return unit ~= nil and unit.record ~= nil
+end
+
+--- Prepares the unit for a new process, and turns the record into that process's grant.
+---@param traits dozor.coordinator.Traits
+---@return dozor.coordinator.Grant
+local function new_grant(unit, record, traits)
+  unit.has_owner = true
+  unit.is_durable = traits.is_durable
+  if unit.has_before_move ~= traits.has_before_move then unit.has_before_move = traits.has_before_move end
+  if unit.has_work then unit.has_work = nil end -- even a nil would make the table grow
+  if unit.is_forgotten then unit.is_forgotten = nil end
+  local grant = record --[[@as dozor.coordinator.Grant]]
+  local registration, pause_ms = unit.registration, pauses.before_work(unit.key, unit.has_run)
+  if unit.mode == "on_demand" then grant.idle_ms = registration.idle_timeout_ms or math.huge end
+  if registration.keep_ids_ms then grant.keep_ids_ms = registration.keep_ids_ms end
+  if pause_ms then grant.pause_ms = pause_ms end
+  if is_static(unit) then grant.is_listed = true end
+  if record.mark == "stopped" and unit.is_durable then grant.was_stopped = true end
+  return grant
+end
+
+local known_traits = {} -- by the behaviour's name: the traits that its last process has reported
+
+--- Returns the name of the unit's behaviour, if its supervisor's spec has one.
+local function behavior_of(unit)
+  local child = unit.id and (unit.registration.children[unit.id] or unit.registration.template)
+  return child and child.behavior
+end
+
+--- Gives a unit's process its record. Raises `superseded` if this node has lost the record.
+---@param request { [1]: string, [2]: dozor.coordinator.Traits } the unit's key, and its behaviour's traits
+---@return dozor.coordinator.Grant
+function M.grant(request)
+  local key, traits = request[1], request[2]
+  local unit = get(key)
+  local record = unit and record_for_process(unit)
+  if not unit or not record then
+    if unit then terminate(unit, "superseded") end
+    error({ code = "superseded", message = ("this node no longer owns %s"):format(key) }, 0)
+  end
+  local behavior = behavior_of(unit)
+  if behavior then known_traits[behavior] = traits end
+  return new_grant(unit, record, traits)
+end
+
+--- Returns the packed grant for the first process, which then need not call `grant`. That requires the traits
+--- of its behaviour. A process that has other traits ignores this grant, and is treated as after a crash.
+---@return string?
+local function attach_grant(unit)
+  local record, traits = unit.record, known_traits[behavior_of(unit)]
+  if not record or not traits then return nil end
+  local bytes = #(record.value or "") + #(record.alarms or "") + #(record.args or "")
+  if bytes > MAX_ATTACHED_BYTES then return nil end
+  unit.record = nil
+  local grant = new_grant(unit, record, traits)
+  grant.is_durable = traits.is_durable
+  if traits.has_before_move then grant.has_before_move = true end
+  return core.pack(grant)
+end
+
+-- ----------------------------------------------------------------------------------------------- stopping --
+
+--- The exit reasons that do not end a unit's work.
+local INTERRUPTIONS =
+  { idle = true, fenced = true, superseded = true, saved_by_newer = true, max_restarts_exceeded = true }
+local NORMAL_EXITS = { normal = true, shutdown = true }
+
+--- Whether the process exited because its work is done, so that the unit must not be started again. An
+--- always-on unit finishes only with a normal reason; any other reason means that its restart has failed.
+local function has_finished(unit)
+  local code = type(unit.reason) == "table" and unit.reason.code or unit.reason
+  if INTERRUPTIONS[code] then return false end
+  if unit.mark == "always" and not NORMAL_EXITS[code] then return false end
+  local has_replied, is_running = pcall(call_supervisor, unit, core_request.IS_SUPERVISOR)
+  if not (has_replied and is_running) then return false end -- a supervisor that stops has ended the process
+  return M.is_registered(unit) and not unit.registration.is_stopping
+end
+
+--- Takes the report of a unit's process that is exiting.
+---@param report dozor.durable.ExitReport
+function M.note_exit(report)
+  local unit = get(report.key)
+  if not unit or unit.mode == "temporary" then return end
+  unit.has_work = report.has_work
+  if report.is_forgetting and unit.mode == "on_demand" then unit.is_forgotten = true end
+end
+
+--- The job that follows an exit which no other job has asked for, for example when the child goes to sleep.
+--- A child that has left work starts again at once. If that start fails, the scan repeats and reports it.
+local function clean_up(unit)
+  local has_mark_to_change = is_static(unit) or unit.mark
+  if has_mark_to_change and has_finished(unit) then mark_finished(unit) end
+  claims.release(unit)
+  if unit.has_work then
+    pcall(M.start, { name = unit.registration.name, id = unit.id, only_for_work = true })
+  end
+end
+
+local function on_exit(unit, reason)
+  local _, must_clean_up = claims.step(unit, "exit", reason)
+  if must_clean_up then tasks.start(clean_up, unit) end
+end
+
+--- Waits until the unit has no job, and then begins this one. Returns false if the unit is gone by then.
+---@param unit dozor.coordinator.Unit
+---@param job dozor.coordinator.Job
+---@return boolean
+function M.begin_job(unit, job)
+  while not lifecycle.begin_job(unit, job) do
+    if unit.state == "gone" then return false end
+    tasks.wait(claims.changed(unit))
+  end
+  return true
+end
+
+--- Ends a job that leaves the unit on this node. Any other job ends with `claims.release`.
+---@param unit dozor.coordinator.Unit
+function M.end_job(unit)
+  if lifecycle.end_job(unit) then tasks.start(clean_up, unit) end
+  claims.notify(unit)
+end
+
+--- Handles a local supervisor's report about one of its children. Does not wait.
+---@param report table see core/supervisor/info.h
+function M.on_report(report)
+  local unit = get(M.key(report.name, report.id)) or get(M.key(report.name, false))
+  if not unit then return end
+  if report.status == "running" then
+    claims.step(unit, "restart", report.pid)
+  elseif report.status == "restarting" then
+    claims.step(unit, "crash", { reason = report.reason, retry_at = core.now() + report.retry_in_ms })
+  else
+    on_exit(unit, report.reason)
+  end
+end
+
+--- Handles the exit of a local supervisor, whose children have exited with it. Does not wait.
+---@param registration dozor.coordinator.Registration
+function M.on_supervisor_down(registration)
+  for _, unit in ipairs(M.list(registration.name)) do
+    if unit.registration == registration then on_exit(unit, "shutdown") end
+  end
+end
+
+--- Stops the unit's process during a job, and waits until it has exited. The record stays claimed.
+---@param unit dozor.coordinator.Unit
+---@param reason? any default "shutdown"
+---@return integer? token nil if this node has lost the record
+function M.stop(unit, reason)
+  if claims.step(unit, "stop") then terminate(unit, reason or "shutdown") end
+  while lifecycle.has_process(unit) do
+    tasks.wait(claims.changed(unit))
+  end
+  if claims.owns(unit) then return unit.token end
+end
+
+local function terminate_fenced(unit)
+  terminate(unit, "fenced")
+  on_exit(unit, "fenced")
+end
+
+--- Stops every unit without using the store, because this node has lost its lease. Does not wait.
+function M.fence()
+  for _, unit in ipairs(M.list()) do
+    local is_newly_fenced = claims.step(unit, "fence")
+    if is_newly_fenced and lifecycle.has_process(unit) then tasks.start(terminate_fenced, unit) end
+  end
+end
+
+-- ----------------------------------------------------------------------------------------------- starting --
+
+local known_behaviors = {}
+
+--- Remembers the behaviours that exist, because looking one up copies its source.
+local function has_behavior(name)
+  known_behaviors[name] = known_behaviors[name] or behaviors.has(name)
+  return known_behaviors[name]
+end
+
+local function is_draining_for(request)
+  if me.is_closed then return true end
+  if request.is_last_resort then return false end
+  return me.is_draining or core.is_stopping()
+end
+
+local function refuse(code, text, ...)
+  return { code = code, message = ("%s %s"):format(core.node(), text:format(...)) }
+end
+
+--- Returns why this node cannot start the unit now, or nil if it can.
+---@param request dozor.coordinator.Request
+---@return dozor.Error?
+function M.refusal(request)
+  local name = request.name
+  local registration = me.registrations[name]
+  if not registration then
+    return refuse("supervisor_not_found", "has not called supervisor.start_shared for %s", name)
+  end
+  if not me.is_ready then return refuse("no_available_node", "has no valid lease") end
+  if peers.rival_of(registration) then
+    return refuse("no_available_node", "disagrees with another node about the strategy of %s", name)
+  end
+  if is_draining_for(request) then return refuse("no_available_node", "is draining") end
+  if not request.id then return peers.store_error_of((core.whereis_dest(name))) end
+  local child = registration.children[request.id] or registration.template
+  if child and child.behavior and not has_behavior(child.behavior) then
+    return refuse("behavior_not_found", "has no behaviour '%s'", child.behavior)
+  end
+  local limit = registration.max_children or MAX_CHILDREN
+  if registration.template and claims.count_units(name) >= limit then
+    return refuse(
+      "overloaded",
+      "is already running %d children of %s (max_children), and none can sleep",
+      limit,
+      name
+    )
+  end
+end
+
+--- Like `refusal`, for a unit that is about to move here. Waits while it makes room for the unit, unless the
+--- move is only for balance.
+---@param request dozor.coordinator.Request
+---@return dozor.Error?
+function M.refusal_of_move(request)
+  local refusal = M.refusal(request)
+  if not refusal or refusal.code ~= "overloaded" or request.cause == "rebalance" then return refusal end
+  if not eviction.make_room(request.name) then return refusal end
+end
+
+--- Returns the cause of a failed start, if that cause means that another node might succeed.
+local function declining_cause(err)
+  while type(err) == "table" do
+    if err.declined or err.code == "behavior_not_found" or err.code == "saved_by_newer" then return err end
+    err = err.cause or err.reason
+  end
+end
+
+--- A tree's children on other nodes may outlive the tree. Before the tree starts again, each node must have
+--- stopped those children or lost its lease.
+local function stop_older_copies(unit)
+  local older = { path = unit.key, token = unit.token }
+  core_request.call(core.system(), core_request.SUPERSEDE, older)
+  repeat
+    lease_driver.await_lost_leases()
+    local has_missed_one = false
+    tasks.each(peers.list(), function(peer)
+      if not peers.is_unverified(peer) and peers.call(peer, "supersede", older) then return end
+      if peer.lease and lease_driver.exists(peer.lease) then has_missed_one = true end
+    end)
+  until not has_missed_one or not claims.owns(unit)
+end
+
+--- A tree takes its name over from any older copy. If the name is taken nevertheless, either this node has
+--- lost the record to a newer copy without knowing it yet, or another process has registered the name. Raises
+--- the error if that process is still running. The names of a node that is not connected are released when
+--- the node is declared down.
+local function outcome_of_taken_name(unit, err)
+  if client.call("look_up", unit.key).token ~= unit.token then return { kind = "retry_now" } end
+  if not core.is_connected(err.owner) then return { kind = "retry_later", cause = err } end
+  local has_replied, is_alive = pcall(process.alive, err.owner)
+  if not has_replied then return { kind = "retry_later", cause = err } end
+  if not is_alive then return { kind = "retry_now" } end
+  error(err, 0)
+end
+
+--- Returns the outcome of a start that the local supervisor has refused or failed, or raises its error.
+local function outcome_of_error(unit, request, err)
+  local cause = declining_cause(err)
+  if cause then return { kind = "declined", cause = cause, load_error = cause.is_load_error and err } end
+  if not claims.has_lease(unit) or not M.is_registered(unit) then return { kind = "retry_later" } end
+  if not unit.id and err.code == "name_taken" and err.name == request.name then
+    return outcome_of_taken_name(unit, err)
+  end
+  if err.code == "timeout" then
+    M.fail(request, "child_start_failed", "failed to start: init did not return within start_timeout_ms", err)
+  end
+  error(err, 0)
+end
+
+--- Asks the local supervisor for a process. Returns an outcome only if the start has not succeeded.
+local function submit(unit, request, with)
+  if not unit.id then stop_older_copies(unit) end
+  local gate = request.has_no_caller and admission.for_scans or admission.for_callers
+  gate:enter()
+  if not claims.owns(unit) then
+    gate:leave()
+    return { kind = "retry_later" }
+  end
+  claims.step(unit, "submit")
+  local start = table_new(0, 8)
+  start.ensure = child_id(unit)
+  start.with = with
+  start.token = unit.token
+  start.grant = attach_grant(unit)
+  if request.always_on or unit.mark == "always" then start.always_on = true end
+  if request.from_node and request.from_node ~= core.node() then
+    start.from_node = request.from_node
+    start.cause = request.cause
+  end
+  local ok, reply = pcall(call_supervisor, unit, core_request.START_CHILD, start)
+  gate:leave()
+  unit.record = nil -- a child that is a function or a tree never asks for it
+  if ok then
+    claims.step(unit, "start", reply[1])
+    return nil
+  end
+  claims.step(unit, "exit", reply)
+  return outcome_of_error(unit, request, reply)
+end
+
+local function is_temporary(unit)
+  if unit.spec then return unit.spec.restart == "temporary" end
+  local child = unit.id and (unit.registration.children[unit.id] or unit.registration.template)
+  return child and child.is_temporary
+end
+
+local function mode_of(unit, request)
+  if not (is_static(unit) or request.always_on or unit.args) then return "on_demand" end
+  return is_temporary(unit) and "temporary" or "always_on"
+end
+
+--- Writes the unit's mode into its record. `with` is saved if the request makes a dynamic child always on.
+local function save_mode(unit, request, with)
+  if unit.mode ~= "always_on" then return set_mark(unit, false, false) end
+  local args = unit.args
+  if request.always_on and with then args = core.pack(with) end
+  return set_mark(unit, "always", args)
+end
+
+--- Returns the arguments or the spec from which a child that is not in its supervisor's spec is started.
+local function dynamic_start_value(unit, request)
+  if unit.args and not (request.always_on and request.with) then return core.unpack(unit.args) end
+  if request.with then return request.with end
+  if unit.registration.template then return { unit.id } end
+  M.fail(request, "child_not_found", "is not a child of its supervisor")
+end
+
+--- A hint or a scan may be older than the turn that has handled its work. A start would then have effects of
+--- its own: `init` may set an alarm, and so bring back a child that has been forgotten.
+local function is_needless(request, record)
+  if not request.only_for_work or record.mark or record.has_messages then return false end
+  return (record.alarm_at or math.huge) > core.wall_ms()
+end
+
+--- Returns an outcome only if the start has not succeeded. A static unit is marked before its start, so that
+--- a failed start is retried. A dynamic child is marked afterwards, so that a failed start leaves no trace.
+local function claim_and_start(unit, request)
+  local record, seen = acquire(unit, request.token, request.was_released)
+  if not record then return { kind = "retry_now", seen = seen } end
+  if record.mark == "stopped" and not request.is_manual then M.fail(request, "noproc", "is stopped") end
+  unit.record = record
+  if is_static(unit) then
+    unit.mode = mode_of(unit, request)
+    save_mode(unit, request)
+    return submit(unit, request)
+  end
+  if is_needless(request, record) then return { kind = "absent" } end
+  local with = dynamic_start_value(unit, request)
+  if not unit.registration.template then unit.spec = with end
+  unit.mode = mode_of(unit, request)
+  local outcome = submit(unit, request, with)
+  if not outcome then save_mode(unit, request, with) end
+  return outcome
+end
+
+--- The job `start`.
+local function run_start(unit, request)
+  local ok, outcome = pcall(claim_and_start, unit, request)
+  if not ok then outcome = { kind = "failed", cause = outcome } end
+  if not outcome and unit.mode == "on_demand" then eviction.add(unit) end
+  if not outcome or lifecycle.has_process(unit) then return M.end_job(unit) end
+  unit.outcome = outcome
+  claims.release(unit)
+end
+
+--- The errors of a request to the local supervisor whose child, or which itself, has exited.
+local IS_GONE = { child_not_found = true, supervisor_not_found = true, noproc = true, call_failed = true }
+
+--- The job `mark`, which makes a child always on, and saves the arguments or the spec for its next start.
+--- Raises if the local supervisor finds them invalid. Returns false if the child or its record is gone.
+local function make_always_on(unit, request)
+  if not M.begin_job(unit, "mark") then return false end
+  local with = request.with or { unit.id }
+  local ok, err =
+    pcall(call_supervisor, unit, core_request.START_CHILD, { ensure = unit.id, next_with = with })
+  if ok and unit.spec then unit.spec = with end
+  if ok then unit.mode = mode_of(unit, request) end
+  local is_saved = ok and save_mode(unit, request, with)
+  if is_saved and unit.has_owner and unit.pid then core.notify_owner(unit.pid, OWNER_STAY) end
+  M.end_job(unit)
+  if not ok and not IS_GONE[err.code] then error(err, 0) end
+  return is_saved
+end
+
+--- Returns the outcome for a unit that is running and has no job, or nil.
+local function route_to(unit)
+  if unit.state ~= "running" or unit.job then return nil end
+  local worker = core.worker_of(unit.pid) -- nil if the report of an exit is still on its way
+  if not worker then return nil end
+  return {
+    kind = "running",
+    pid = unit.pid,
+    worker = worker,
+    lease = unit.lease,
+    is_durable = unit.is_durable,
+  }
+end
+
+--- Whether the request makes an on-demand child always on, or is an `ensure_child` with new arguments.
+local function needs_mark(unit, request)
+  if not request.always_on or unit.job or is_static(unit) then return false end
+  if unit.mode == "on_demand" then return unit.registration.template ~= nil end
+  if not (unit.args and request.with) or request.is_manual then return false end
+  return core.digest(core.unpack(unit.args)) ~= core.digest(request.with)
+end
+
+--- Waits until the unit is running, paused or gone.
+---@return dozor.coordinator.Outcome
+local function await_outcome(unit, request)
+  local is_marked = false
+  while unit.state ~= "gone" do
+    local route = route_to(unit)
+    if (route or unit.state == "restarting") and not is_marked and needs_mark(unit, request) then
+      is_marked = make_always_on(unit, request)
+      if not is_marked then return { kind = "retry_later" } end
+    elseif route then
+      return route
+    elseif request.only_if_running and not unit.pid then
+      return { kind = "absent" }
+    elseif unit.state == "restarting" and unit.retry_at > core.now() then
+      return { kind = "paused", retry_in_ms = unit.retry_at - core.now(), cause = unit.reason }
+    else
+      tasks.wait(claims.changed(unit))
+    end
+  end
+  local outcome = unit.outcome or { kind = "retry_now" }
+  if outcome.kind == "failed" then error(outcome.cause, 0) end
+  return outcome
+end
+
+--- Starts the unit on this node, unless this node already has it, and waits for the outcome. Raises the error
+--- of a failed start.
+---@param request dozor.coordinator.Request
+---@param has_room? boolean whether another child has gone to sleep for this one; nil if that was not tried
+---@return dozor.coordinator.Outcome
+function M.start(request, has_room)
+  local key = M.key(request.name, request.id)
+  local unit = get(key)
+  if unit then
+    local outcome = await_outcome(unit, request)
+    if outcome.seen and request.token then return M.start(request) end -- the refused claim lacked this token
+    local was_needless = outcome == unit.outcome and outcome.kind == "absent" -- for an earlier request
+    return was_needless and { kind = "retry_now" } or outcome
+  end
+  if request.only_if_running then return { kind = "absent" } end
+  if claims.get(key) then return { kind = "retry_later" } end
+  local refusal = M.refusal(request)
+  local is_full = refusal and refusal.code == "overloaded"
+  if is_full and has_room == nil then return M.start(request, eviction.make_room(request.name)) end
+  if refusal and not (is_full and has_room) then
+    return {
+      kind = "declined",
+      cause = refusal,
+      expects_room = is_full and eviction.expects_room(request.name),
+    }
+  end
+  eviction.note_start(request.name)
+  unit = add(key, request, "start")
+  if request.has_no_caller then
+    run_start(unit, request)
+  else
+    tasks.start(run_start, unit, request) -- the store may hang, and a fence must still end this request
+  end
+  local outcome = await_outcome(unit, request)
+  if outcome.kind == "running" then outcome.created = true end
+  return outcome
+end
+
+-- ----------------------------------------------------------------------------------------------- changing --
+
+--- Each function changes the record of a unit without a process, and returns false if the record is lost.
+local changes = {}
+
+--- Also deletes the alarms, which would start the child again.
+function changes.terminate(unit) return mark_finished(unit, true) end
+
+function changes.stop(unit) return set_mark(unit, "stopped", unit.args) end
+
+--- A static child stays stopped until it is started by hand, and then begins with `init`.
+function changes.forget(unit)
+  if not claims.erase(unit) then return false end
+  if not is_static(unit) then return true end
+  if not acquire(unit) then return false end
+  return mark_finished(unit)
+end
+
+local function apply_change(unit, change)
+  if unit.state == "claiming" and not acquire(unit) then return false end
+  if not M.stop(unit) then return false end -- the record was lost while the child stopped
+  return changes[change](unit)
+end
+
+--- Stops a unit and changes its record. If no node has the record, this node claims it for the change.
+---@param request dozor.coordinator.Request
+---@return dozor.coordinator.Outcome
+function M.change(request)
+  local key = M.key(request.name, request.id)
+  local unit = get(key)
+  if unit then
+    if not M.begin_job(unit, "change") then return { kind = "retry_now" } end
+  elseif me.registrations[request.name] and me.is_ready and not claims.get(key) then
+    unit = add(key, request, "change")
+  else
+    return { kind = "retry_later" }
+  end
+  local is_done = apply_change(unit, request.change)
+  claims.release(unit)
+  return { kind = is_done and "done" or "retry_now" }
+end
+
+--- Restarts the unit on this node, during a job. If the restart fails, the record keeps its mark.
+---@param unit dozor.coordinator.Unit
+---@return dozor.Pid
+function M.restart(unit) return call_supervisor(unit, core_request.RESTART_CHILD, child_id(unit)) end
+
+--- Whether the unit's selector names this node.
+---@param unit dozor.coordinator.Unit
+---@return boolean
+function M.is_pinned(unit)
+  if not unit.id then return false end -- the selector of a tree places only its children
+  local ok, pinned_to = pcall(call_supervisor, unit, core_request.PIN_OF, unit.id)
+  return ok and pinned_to == "node"
+end
+
+--- Counts the always-on units that this node has claimed and not started yet.
+---@return table<string, integer> starting all of them, by supervisor name
+---@return table<string, integer> queued those that the local supervisor does not know of yet
+function M.count_starting()
+  local starting, queued = {}, {}
+  for _, claim in claims.each() do
+    local state = claim.mark == "always" and claim.state
+    if state == "claimed" or state == "starting" then
+      local name = claim.registration.name
+      starting[name] = (starting[name] or 0) + 1
+      if state == "claimed" then queued[name] = (queued[name] or 0) + 1 end
+    end
+  end
+  return starting, queued
+end
+
+return M

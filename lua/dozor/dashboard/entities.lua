@@ -1,0 +1,209 @@
+--- entities.lua - the dashboard's queries about single children, and its searches. None of them wakes a
+--- child. Clients have chosen the values, so those are sent as text, and cut.
+
+local core = require "dozor.core"
+local commands = require "dozor.dashboard.commands"
+local find = require "dozor.inspect.find"
+local nodes = require "dozor.control.nodes"
+local paths = require "dozor.runtime.path"
+local process = require "dozor.process"
+local redactor = require "dozor.dashboard.redactor"
+local saved_history = require "dozor.commands.history"
+local serve = require "dozor.control.serve"
+local state_where = require "dozor.commands.state_where"
+local store = require "dozor.store.client"
+local text = require "dozor.control.text"
+local util = require "dozor.runtime.util"
+local values = require "dozor.inspect.values"
+local workflow_records = require "dozor.inspect.workflow_records"
+
+local M = {}
+
+local LAST_SEQ = require("dozor.store.common.operations").LAST_SEQ
+local PAGE = 25 -- rows of a list or of a history
+local STEPS = 200 -- of a workflow's timeline
+local TEXT_BYTES, ROW_BYTES = 4000, 400 -- of one string or value, and of a state in a list
+local INFO_MS = 1000 -- the timeout of process.info, which does not reply during a long turn
+local LIST_MS = 30000 -- without an index, a page may need a scan of all records
+
+--- Returns a copy in which no string is longer than TEXT_BYTES.
+local function with_short_strings(value)
+  if type(value) == "string" and #value > TEXT_BYTES then return text.cut(value, TEXT_BYTES) .. "..." end
+  if type(value) ~= "table" then return value end
+  local copy = setmetatable({}, getmetatable(value) == core.json_list and core.json_list or nil)
+  for key, item in pairs(value) do
+    copy[key] = with_short_strings(item)
+  end
+  return copy
+end
+
+--- The page shows an error's text in place of the result.
+local function or_text(query)
+  return function(params)
+    local ok, result = pcall(query, params)
+    return ok and result or { text = text.line(serve.error_text(result), TEXT_BYTES) }
+  end
+end
+
+-- ---------------------------------------------------------------------------------------------- one child --
+
+--- Returns the saved state of a target of `dozor why`, with the node whose store has it, or nil.
+local function saved_of(found)
+  local node = found.child and found.child.node
+  if found.unit then node = process.node_of(found.sup) end
+  local reply = node and nodes.query("saved_state", found.path, node, true)[1]
+  return reply and reply.value and util.merge(reply.value, { node = node })
+end
+
+--- The alarms are sent with the saved state.
+local function shorten_lists(found)
+  local workflow = found.workflow
+  if found.unit then found.unit.alarms = nil end
+  if found.queue then found.queue.messages = util.first(found.queue.messages, PAGE) end
+  if not workflow then return end
+  if #workflow.steps > STEPS then workflow.history = "partial" end
+  workflow.steps = util.last(workflow.steps, STEPS)
+  workflow.signals = util.last(workflow.signals, STEPS)
+  workflow.taken_signals = util.last(workflow.taken_signals, STEPS)
+end
+
+---@param params { of: string? }
+function M.why(params)
+  if not params.of then return end
+  local reply = commands.read("why", { params.of }, { json = true })
+  local found = reply.values[1]
+  if not found then return { text = reply.text } end
+  shorten_lists(found)
+  local info = found.pid and nodes.try(process.info, found.pid, INFO_MS)
+  found = with_short_strings(found)
+  return { found = found, info = info, saved = saved_of(found), text = reply.text }
+end
+
+--- Returns a page of a child's history, newest first. `node` is that of the child's saved state.
+---@param params { of: string?, node: string?, after: string? }
+local function history(params)
+  local args = { path = params.of or "", descending = true, limit = PAGE }
+  args.after = params.after and tonumber(params.after)
+  if params.after and not util.is_integer(args.after, 0, LAST_SEQ) then
+    serve.refuse "after must be the seq of a row"
+  end
+  local replies, silent = nodes.query("history_page", args, params.node or core.node(), true)
+  if not replies[1] then serve.refuse("the node %s", silent[1] and silent[1].why or "has left") end
+  local page = replies[1].value
+  for i, row in ipairs(page.rows) do
+    page.rows[i] = with_short_strings(saved_history.describe(row))
+  end
+  return page
+end
+M.history = or_text(history)
+
+--- Returns the body of a durable message.
+---@param params { of: string?, id: string? }
+function M.message(params)
+  local reply = commands.read("queue", { "show", params.of or "", params.id }, { json = true })
+  if not reply.values[1] then return { text = reply.text } end
+  local body, is_cut = values.text(reply.values[1].body, TEXT_BYTES)
+  return { body = body, is_cut = is_cut }
+end
+
+-- ----------------------------------------------------------------------------------------------- searches --
+
+--- Finds the children, supervisors and processes with an id, a path or a name.
+---@param params { text: string? }
+local function search(params)
+  local found = {}
+  for _, target in ipairs(find.all(params.text or "")) do
+    local status = target.child and target.child.status or "running"
+    local is_entity = target.unit ~= nil and target.unit.id ~= false
+    if status ~= "absent" then
+      table.insert(found, { path = target.path, status = status, is_entity = is_entity })
+    end
+  end
+  return { found = util.first(found, PAGE) }
+end
+M.search = or_text(search)
+
+--- Splits `status=held name="A B"` into the values of --where.
+---@param line? string
+---@return string[]
+local function words_of(line)
+  local words, word, is_quoted, is_escaped = {}, {}, false, false
+  for char in ((line or "") .. " "):gmatch "." do
+    if is_quoted or not char:find "%s" then
+      table.insert(word, char)
+    elseif word[1] then
+      table.insert(words, table.concat(word))
+      word = {}
+    end
+    if char == '"' and not is_escaped then is_quoted = not is_quoted end
+    is_escaped = char == "\\" and not is_escaped
+  end
+  if word[1] then table.insert(words, table.concat(word)) end
+  return words
+end
+
+--- Returns the options with which `dozor workflows` selects the workflows that `list` returns.
+---@param params { status: string?, where: string? }
+---@return table<string, any>
+function M.filters_of(params)
+  local options = { where = words_of(params.where) } ---@type table<string, any>
+  local status = params.status
+  if status == "failed" or status == "stuck" then
+    options[status] = true
+  elseif status then
+    table.insert(options.where, "workflow.status=" .. status)
+  elseif not options.where[1] then
+    options.all = true
+  end
+  return options
+end
+
+--- Repeated comparisons would reveal a value that the page redacts. Any text may contain one, as a URL does.
+local function refuse_secrets(conditions)
+  for _, condition in ipairs(conditions) do
+    local within
+    for name in condition[1]:gmatch "[^.]+" do
+      if redactor.hides(name, within) then
+        serve.refuse("%s is redacted, so the dashboard does not search it", condition[1])
+      end
+      if name == "headers" or name == "query" then within = name end
+    end
+    if type(condition[3]) == "string" and condition[2] ~= "=" then
+      serve.refuse("%s: the dashboard compares text only with =; use dozor state ls --where", condition[1])
+    end
+  end
+end
+
+local function describe_row(supervisor, row, has_workflows)
+  local entry = { id = row.id, path = paths.join(supervisor, row.id) }
+  local workflow = has_workflows and type(row.state) == "table" and row.state.workflow
+  if type(workflow) == "table" then
+    row.state.workflow = nil
+    entry.status = workflow_records.is_stuck(workflow) and "stuck" or workflow.status
+    entry.step = workflow.step and text.line(workflow.step, ROW_BYTES)
+    entry.error = workflow.error and workflow_records.cause_of(workflow)
+    entry.began_at = workflow.began_at
+    entry.ended_at = workflow.ended_at
+  end
+  entry.state = text.line(values.text(row.state, ROW_BYTES), ROW_BYTES)
+  return entry
+end
+
+--- Returns a page of the saved children of a supervisor that match `where`. With `workflows`, each row also
+--- has its workflow's progress. `status` is the status of a workflow, or "stuck".
+---@param params { of: string?, where: string?, workflows: string?, status: string?, after: string? }
+local function list(params)
+  local supervisor, where = params.of or "", state_where.conditions(words_of(params.where))
+  refuse_secrets(where)
+  if params.status then util.append(where, workflow_records.conditions_of(params.status)) end
+  if not store.may_exist() then return { rows = {} } end
+  local options = { where = where, limit = PAGE, after = params.after, timeout_ms = LIST_MS }
+  local rows, after = state_where.read_page(paths.unescape(supervisor), options)
+  for i, row in ipairs(rows) do
+    rows[i] = describe_row(supervisor, row, params.workflows ~= nil)
+  end
+  return { rows = rows, after = after }
+end
+M.list = or_text(list)
+
+return M

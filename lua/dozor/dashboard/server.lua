@@ -1,0 +1,341 @@
+--- server.lua - the back end of behaviors/dashboard.lua: returns the results of `dozor status`, `why`, `ps`
+--- and other commands as data. Also starts the listeners for the host options `dashboard` and `metrics`.
+
+local core = require "dozor.core"
+local commands = require "dozor.dashboard.commands"
+local entities = require "dozor.dashboard.entities"
+local membership = require "dozor.health.membership"
+local messages = require "dozor.inspect.messages"
+local nodes = require "dozor.control.nodes"
+local process = require "dozor.process"
+local redactor = require "dozor.dashboard.redactor"
+local reports = require "dozor.health.report"
+local shared_view = require "dozor.inspect.shared_view"
+local supervisor = require "dozor.supervisor"
+local text = require "dozor.control.text"
+local timeline = require "dozor.control.timeline"
+local util = require "dozor.runtime.util"
+local work = require "dozor.dashboard.work"
+
+local M = {}
+
+local FOLD = 20 -- a supervisor with more children is sent without them; the page loads them on demand
+local ROWS = 500 -- the maximum number of events or log lines in a reply
+local DAY_MS = 86400000
+local IDLE_MS = 60000
+
+-- ---------------------------------------------------------------------------------------------------- now --
+
+--- Returns a description of each node, with the lost nodes last.
+local function describe_nodes(replies, silent)
+  local list, by_id = {}, {}
+  local function add(id, entry)
+    if by_id[id] then return end
+    entry.id = id
+    entry.name = text.short(id)
+    entry.children = 0
+    list[#list + 1] = entry
+    by_id[id] = entry
+  end
+  local why = {}
+  for _, node in ipairs(silent) do
+    why[node.node] = node.why
+  end
+  local values = {}
+  for _, reply in ipairs(replies) do
+    values[reply.node] = reply.value
+  end
+  for _, record in ipairs(require("dozor.cluster").nodes()) do
+    local value = values[record.id] or {}
+    add(record.id, {
+      status = why[record.id] and "silent" or record.status,
+      why = why[record.id],
+      processes = value.processes,
+      memory_bytes = value.memory_bytes,
+      uptime_ms = value.uptime_ms,
+      workers_lost = value.workers_lost,
+      lease = value.shared and value.shared.lease and value.shared.lease.state,
+    })
+  end
+  for _, lost in ipairs(membership.losses(replies)) do
+    local entry = { status = "lost", since = lost.at, reason = timeline.loss(lost.reason), more = lost.more }
+    entry.moved = lost.moved
+    entry.moved_ms = lost.moved_ms
+    add(lost.node, entry)
+  end
+  for _, reply in ipairs(replies) do
+    for id, count in pairs(reply.value.by_node) do
+      if by_id[id] then by_id[id].children = by_id[id].children + count end
+    end
+  end
+  return list
+end
+
+--- Lists all supervisors by path. Each entry names some children that are not running, with the cause.
+local function describe_supervisors(replies, entries)
+  local list, notable = shared_view.merge_trees(replies, FOLD), {}
+  for _, entry in ipairs(entries) do
+    notable[entry.path] = entry
+  end
+  for _, tree in ipairs(list) do
+    local entry = notable[tree.path] or {}
+    tree.left = entry.left
+    tree.most = entry.most
+    tree.within_ms = entry.within_ms
+    tree.pid = tree.pid or table.concat(tree.local_supervisors, " ")
+    tree.unhealthy = {}
+    for _, state in ipairs { "pending", "restarting", "stopped" } do
+      for _, child in ipairs(entry[state] and entry[state].children or {}) do
+        local cause = child.failure or child.exit
+        tree.unhealthy[#tree.unhealthy + 1] = {
+          id = child.id,
+          status = state,
+          held = child.held,
+          retry_in_ms = child.retry_in_ms,
+          cause = cause ~= nil and text.line(text.reason(cause), 200) or nil,
+        }
+      end
+    end
+    if tree.count > #tree.children then tree.children = {} end
+  end
+  table.sort(list, function(a, b) return a.path < b.path end)
+  return list
+end
+
+--- Returns the state of the whole cluster, as this node sees it.
+function M.now()
+  local args = { fold = FOLD, reader = messages.reader(), is_polled = true }
+  local replies, silent = nodes.query("board", args, nil, true)
+  local summaries = {}
+  for i, reply in ipairs(replies) do
+    summaries[i] = { node = reply.node, value = reply.value.summary }
+  end
+  local sum, notable = reports.build(summaries, silent)
+  sum.node = core.node()
+  sum.time = core.wall_ms()
+  sum.nodes_known = sum.nodes
+  sum.nodes = describe_nodes(summaries, silent)
+  sum.supervisors = describe_supervisors(replies, notable)
+  sum.counts = nodes.concat_replies(replies, "counts")
+  sum.work = work.describe(sum, replies, summaries)
+  return sum
+end
+
+-- ------------------------------------------------------------------------------------------------ queries --
+
+local function count_of(value, default, most)
+  return math.max(1, math.min(most, math.floor(tonumber(value) or default)))
+end
+
+--- Converts events to the rows that the page shows.
+---@param events table[] oldest first; each has the `node` that recorded it
+function M.rows(events)
+  local rows = {}
+  for i, row in ipairs(timeline.rows(timeline.without_duplicates(events))) do
+    rows[i] = {
+      at = row.at,
+      node = row[2],
+      subject = row[3],
+      text = row[4],
+      type = row.type,
+      count = row.count,
+      path = row.path,
+    }
+  end
+  return rows
+end
+
+--- Each query gets the URL's parameters, and { server, is_read_only }. behaviors/dashboard.lua lists those
+--- that the read-only key may run.
+local queries = {}
+
+function queries.now(_, session) return util.merge(M.now(), { is_read_only = session.is_read_only }) end
+
+--- Returns one page of children. `of` is a supervisor's pid, or the pids of several local supervisors.
+local function page_of(of, from, limit, state)
+  if not of:find "> <" then return supervisor.children(of, { from = from, limit = limit, status = state }) end
+  local page = {}
+  for sup in of:gmatch "<.->" do
+    local stats = supervisor.stats(sup)
+    local children = supervisor.children(sup, { from = from, limit = limit - #page, status = state })
+    util.append(page, children)
+    local count = stats.child_count
+    if state then count = stats.children_by_status[state] or 0 end
+    from = math.max(1, from - count)
+  end
+  return page
+end
+
+--- Returns one page of a supervisor's children, or nil if the supervisor has exited.
+function queries.children(params)
+  local list = {}
+  local from = count_of(params.from, 1, 2 ^ 40)
+  local ok, found = pcall(page_of, params.of, from, count_of(params.limit, 100, 1000), params.status)
+  if not ok then return end
+  for i, child in ipairs(found) do
+    list[i] = {
+      id = child.id,
+      status = child.status,
+      node = child.node_id,
+      restarts = child.restart_count,
+      started_at = child.started_at,
+      behavior = type(child.spec) == "table" and child.spec.behavior or nil,
+    }
+  end
+  return { from = from, children = list }
+end
+
+--- Returns the most recent events of the last 24 hours.
+function queries.events()
+  local since = core.wall_ms() - DAY_MS
+  local events = require("dozor.commands.logs").collect((nodes.query("history", { since = since })))
+  return { rows = util.last(M.rows(events), ROWS), since = since }
+end
+
+--- Returns the probe results of all nodes as one list. The nodes keep probing until the server's process
+--- exits or, if there is none, until this node stops.
+function queries.pulse(_, session)
+  local slots = {}
+  for _, reply in ipairs((nodes.query("pulse", session.server or core.system(), nil, true))) do
+    for _, slot in ipairs(reply.value) do
+      slots[#slots + 1] = slot
+      slot.node = text.short(reply.node)
+    end
+  end
+  return { slots = slots }
+end
+
+--- Returns the metrics of each node, in the format of runtime/metrics.lua.
+function queries.metrics() return { time = core.now(), nodes = (nodes.query("metrics", nil, nil, true)) } end
+
+queries.why = entities.why
+queries.history = entities.history
+queries.message = entities.message
+queries.search = entities.search
+queries.entities = entities.list
+queries.timings = work.timings
+queries.workflows = work.workflows
+
+function queries.processes(params)
+  local by = params.by or "mailbox"
+  local reply = commands.read("ps", { tostring(count_of(params.count, 50, 1000)) }, { json = true, by = by })
+  return { by = by, list = reply.values[1] or {}, text = reply.text }
+end
+
+--- A line must match in its redacted form too, or repeated searches would reveal what is hidden.
+function queries.log(params)
+  local history, contains_any = require "dozor.commands.logs", require("dozor.inspect.queries").contains_any
+  local wanted = params.of ~= "" and params.of or nil
+  local words, all = history.words_for(wanted), {}
+  for line in commands.read("logs", { wanted }, { json = true }).text:gmatch "[^\n]+" do
+    local entry = line:sub(1, 1) == "{" and core.json_decode(line) -- skip warnings about silent nodes
+    if entry and (not wanted or contains_any(redactor.clean(history.readable(entry.line)), words)) then
+      table.insert(all, entry)
+    end
+  end
+  local lines = util.last(all, ROWS)
+  for _, entry in ipairs(lines) do
+    entry.line = history.readable(entry.line)
+  end
+  return { lines = lines, count = #all }
+end
+
+M.queries = queries
+
+local ACTIONS = { restart = true, stop = true, start = true, kill = true }
+
+--- Runs an action on a child, supervisor or process. Returns nil if the action is not in ACTIONS.
+---@param action string
+---@param target string
+function M.act(action, target)
+  if not ACTIONS[action] or type(target) ~= "string" then return end
+  local reply = commands.change(action, { target })
+  return { ok = reply.ok, text = reply.text }
+end
+
+local WORKFLOW_ACTIONS = { retry = true, cancel = true }
+
+--- Runs `dozor workflows` on one workflow, or on those that the query `entities` lists for the same
+--- parameters. With `dry_run`, it only counts them, and returns the condition `bound`, which excludes those
+--- that begin later. With `counted`, it refuses if more match. Returns nil for an unknown action.
+---@param action string
+---@param params { to: string?, status: string?, where: string?, dry_run: string?, counted: string? }
+function M.act_on_workflows(action, params)
+  if not WORKFLOW_ACTIONS[action] or not params.to then return end
+  if params.counted and not params.dry_run then
+    local again = assert(M.act_on_workflows(action, util.merge({ dry_run = "1" }, params)))
+    if not again.ok then return again end
+    if again.matched > (tonumber(params.counted) or 0) then
+      local form = "nothing was changed, because %s match now; try again"
+      return { ok = false, text = form:format(text.plural(again.matched, "workflow")) }
+    end
+  end
+  local bound = params.dry_run and ("workflow.began_at<=%d"):format(math.ceil(core.wall_ms()))
+  local where = ("%s %s"):format(params.where or "", bound or "")
+  local options = params.to:find "/" and {} or entities.filters_of { status = params.status, where = where }
+  options["dry-run"] = params.dry_run ~= nil
+  options.json = params.dry_run ~= nil
+  local reply = commands.change("workflows", { action, params.to }, options)
+  local outcome = reply.text:gsub("  [%d,]+ %a+ so far\n", "")
+  local matched = reply.values[1] and reply.values[1].matched
+  return { ok = reply.ok, text = outcome, matched = matched, bound = bound }
+end
+
+-- ---------------------------------------------------------------------------------------------- listeners --
+
+--- Starts a listener that is linked to the caller. Its connections run on this worker. Raises an error such
+--- as `address_in_use` on failure.
+---@param address string HOST:PORT
+---@param behavior string
+---@param args? any[]
+---@return string address with the port that was actually bound
+---@return dozor.Pid listener
+function M.listen(address, behavior, args)
+  local host, port = address:match "^%[?(.-)%]?:(%d+)$"
+  local listener = require("dozor.listener").start({
+    host = host,
+    port = tonumber(port, 10),
+    behavior = "dozor/" .. behavior,
+    args = args,
+    max_connections = 1000,
+    idle_timeout_ms = IDLE_MS,
+    message_timeout_ms = 2000, -- idle clients must not keep /healthz from answering
+  }, { framing = "http", thread = core.thread(), internal = true })
+  return process.call(listener, "stats").address, listener
+end
+
+---@param keys { key: string?, read_key: string? }
+local function serve_at(address, behavior, keys)
+  local log = require "dozor.log"
+  local ok, result = pcall(M.listen, address, behavior, { util.merge({ server = core.self() }, keys) })
+  if not ok then
+    local what = behavior == "metrics" and "metrics endpoint" or "dashboard"
+    log.error("cannot start the " .. what, { address = address, cause = tostring(result) })
+  elseif behavior == "dashboard" and not next(keys) then
+    log.warn(
+      "the dashboard has no key and refuses all requests; set DOZOR_DASHBOARD_KEY or use `dozor dashboard`",
+      { address = result }
+    )
+  elseif behavior == "dashboard" then
+    log.info("dashboard listening", { address = "http://" .. result .. "/" })
+  elseif address:find ":0$" then
+    log.info("metrics endpoint listening", { address = result })
+  end
+end
+
+--- Serves the metrics and the dashboard until the host stops. The dashboard also serves the metrics, so the
+--- two addresses may be equal.
+---@param metrics string HOST:PORT, or "" if disabled
+---@param dashboard string HOST:PORT, or "" if disabled
+---@param key string the dashboard's key, or ""
+---@param read_key string its key for read-only access, or ""
+function M.serve(metrics, dashboard, key, read_key)
+  local keys = { key = key ~= "" and key or nil, read_key = read_key ~= "" and read_key or nil }
+  if dashboard ~= "" then serve_at(dashboard, "dashboard", keys) end
+  if metrics ~= "" and metrics ~= dashboard then serve_at(metrics, "metrics", {}) end
+  pcall(require("dozor.inspect.pulse").keep, core.self()) -- the host may be stopping already
+  pcall(require("dozor.health.monitor").start, true)
+  process.receive "infinity"
+end
+
+return M

@@ -1,0 +1,472 @@
+--- alarms.lua - the alarms and the idle timeout of an owner (owner.lua). Alarms are part of the record, so
+--- commit.lua saves them with the state. agenda.lua decides when a due alarm fires.
+
+local core = require "dozor.core"
+local alarm_failures = require "dozor.durable.alarm_failures"
+local backoff = require "dozor.runtime.backoff"
+local check = require "dozor.check"
+local commit = require "dozor.durable.commit"
+local cron = require "dozor.durable.cron"
+local errors = require "dozor.runtime.errors"
+local inbox = require "dozor.durable.inbox"
+local log = require "dozor.log"
+local mistakes = require "dozor.runtime.mistakes"
+local operations = require "dozor.durable.operations"
+local refusals = require "dozor.durable.refusals"
+local spelling = require "dozor.runtime.spelling"
+local timer = require "dozor.durable.timer"
+local times = require "dozor.runtime.times"
+local turn = require "dozor.durable.turn"
+local util = require "dozor.runtime.util"
+
+local M = {}
+
+local TIMER = core.constants().OWNER_TIMER
+local CLOCK_SKEW_MS = 30000 -- a clock that is behind by less than this does not repeat a scheduled run
+local NO_HANDLER = "this node's code of the behaviour has no handle_info"
+local KILLED = "the process or its node was killed during the handler"
+local NO_ALARMS = {}
+local now = core.now
+
+---@class dozor.durable.Alarm
+---@field at number when the alarm fires, in milliseconds since 1970
+---@field due_at? number replaces `at` in the order of the work, if an alarm has set this one for the past
+---@field tries? integer how often the alarm has fired without being handled
+---@field is_unfinished? boolean the last of the `tries` was saved before its turn, which may yet succeed
+---@field cause? string why the last failed attempt has failed
+---@field since? number when the first of the `tries` was made, in milliseconds since 1970
+---@field cron? string the schedule of an alarm that repeats
+---@field zone? string the time zone of `cron`
+---@field init_version? number|false the highest `version` of the behaviour whose `init` has set this
+---   schedule; false once a handler has set it too
+---@field scheduled_at? number for a retry with `cron`: the time for which the failed attempt has run
+---@field message? string packed
+
+local function precedes(alarm, name, other, other_name)
+  local due_at, other_due_at = alarm.due_at or alarm.at, other.due_at or other.at
+  if due_at ~= other_due_at then return due_at < other_due_at end
+  if alarm.at ~= other.at then return alarm.at < other.at end
+  return name < other_name
+end
+
+--- Returns the name and the time of the earliest alarm that has failed, or of the earliest that has not.
+--- Ignores the alarms that are waiting for an interrupted message.
+---@param owner dozor.durable.Owner
+---@param has_failed boolean
+---@param time number the current time
+---@return string? name
+---@return number at infinite if there is no such alarm
+function M.earliest(owner, has_failed, time)
+  local first_name, first
+  for name, alarm in pairs(owner.alarms or NO_ALARMS) do
+    local is_candidate = (alarm.tries ~= nil) == has_failed and alarm.at < (owner.interrupted_at or math.huge)
+    if is_candidate and (not first or precedes(alarm, name, first, first_name)) then
+      first_name = name
+      first = alarm
+    end
+  end
+  if not first then return nil, math.huge end
+  local due_at = first.due_at
+  if not due_at then return first_name, first.at end
+  return first_name, math.min(due_at, time) -- the clock may have been set back
+end
+
+--- Returns nil if the alarm does not repeat, or if this node lacks its time zone, which `fire` reports.
+local function schedule_of(alarm)
+  if not alarm.cron then return nil end
+  local has_zone, schedule = pcall(cron.parse, alarm.cron, alarm.zone)
+  return has_zone and schedule or nil
+end
+
+--- Returns the time for which a repeating alarm runs now: the last of its times that has passed.
+local function scheduled_time(alarm)
+  local schedule, at = schedule_of(alarm), alarm.scheduled_at or alarm.at
+  return schedule and cron.last(schedule, at, core.wall_ms()) or at
+end
+
+--- Returns the alarm that replaces one whose turn fails. `set_retry_time` completes it.
+local function new_retry(alarm)
+  local retry = { at = alarm.at, tries = (alarm.tries or 0) + 1, cron = alarm.cron, zone = alarm.zone }
+  retry.scheduled_at = alarm.cron and scheduled_time(alarm)
+  retry.message = alarm.message
+  retry.init_version = alarm.init_version
+  retry.is_unfinished = true
+  retry.cause = alarm.cause
+  retry.since = alarm.since or math.floor(core.wall_ms())
+  return retry
+end
+
+--- Begins the delay before a retry, which ends no later than the schedule's next time.
+local function set_retry_time(owner, retry, err)
+  local wall_ms, schedule = core.wall_ms(), schedule_of(retry)
+  retry.at = math.ceil(wall_ms) + backoff.delay_ms(owner.class.behavior.backoff, retry.tries, err)
+  if schedule then retry.at = math.min(retry.at, cron.next(schedule, wall_ms)) end
+end
+
+--- Returns an alarm for the schedule's first time after now, so the times that have been missed are skipped.
+local function scheduled(expression, zone)
+  return { at = cron.next(cron.parse(expression, zone), core.wall_ms()), cron = expression, zone = zone }
+end
+
+--- Moves back each alarm that is later than its schedule's next time, as it is after the wall clock has been
+--- ahead.
+---@param owner dozor.durable.Owner
+function M.correct_schedules(owner)
+  local wall_ms = core.wall_ms()
+  for name, alarm in pairs(owner.alarms or NO_ALARMS) do
+    local schedule = alarm.at > wall_ms + CLOCK_SKEW_MS and schedule_of(alarm)
+    if schedule and alarm.at > cron.next(schedule, wall_ms + CLOCK_SKEW_MS) then
+      local at = cron.next(schedule, wall_ms)
+      log.warn("an alarm was later than its schedule, and was moved", { alarm = name, ms = alarm.at - at })
+      alarm.at = at
+      alarm.scheduled_at = nil
+      owner.has_new_alarms = true
+    end
+  end
+end
+
+local function version_of(owner) return owner.class.behavior.version or 1 end
+
+--- Whether only an earlier version of the behaviour has set this schedule in its `init`.
+local function is_retired(owner, alarm) return (alarm.init_version or math.huge) < version_of(owner) end
+
+--- Returns what replaces an alarm that has been handled: nil, unless it has a schedule that continues.
+local function successor_of(owner, alarm)
+  if not alarm.cron or is_retired(owner, alarm) then return nil end
+  local successor = scheduled(alarm.cron, alarm.zone)
+  successor.message = alarm.message
+  successor.init_version = alarm.init_version
+  return successor
+end
+
+--- Returns the alarm that retries the running turn, which has failed.
+local function retry_after(owner, firing, reason)
+  set_retry_time(owner, firing.retry, reason)
+  alarm_failures.note(firing.retry, reason)
+  return firing.retry
+end
+
+local function postpone_refused(owner, firing)
+  local err = refusals.take(owner)
+  owner.alarms[firing.name] = retry_after(owner, firing, err)
+  log.warn("an alarm was refused, and will be tried again", { alarm = firing.name, cause = err.message })
+end
+
+--- The commit of the turn removes the alarm, or moves it to the next time of its schedule. `on_exit`
+--- postpones it if the turn fails. A turn that kills its host saves nothing, so an alarm that may have done
+--- that is postponed before its turn.
+---@param owner dozor.durable.Owner
+---@param name string
+function M.fire(owner, name)
+  local alarm, handle_info = owner.alarms[name], owner.class.handlers.info
+  local firing = { kind = "alarm", name = name, retry = new_retry(alarm) }
+  local message = { type = "alarm", name = name, scheduled_at = firing.retry.scheduled_at }
+  if alarm.message then message.message = core.unpack(alarm.message) end
+  core.describe_turn(TIMER, core.pack(message))
+  firing.began_at = math.floor(core.wall_ms())
+  core.set_trace(nil) -- the handler's measurement begins a new one
+  local wait_ms = math.max(firing.began_at - (alarm.due_at or alarm.at), 0)
+  local is_suspect = alarm.tries or alarm.at <= (owner.crashed_before or -1)
+  if not handle_info then alarm_failures.note(firing.retry, NO_HANDLER) end
+  if is_suspect or not handle_info then
+    set_retry_time(owner, firing.retry)
+    owner.alarms[name] = firing.retry
+    owner.has_new_alarms = true
+    commit.commit_turn(owner)
+  end
+  if not handle_info then -- newer code has set the alarm, so keep it until that code runs the child
+    return log.warn("an alarm was postponed", { alarm = name, cause = NO_HANDLER })
+  end
+  owner.turn = firing -- first, because `scheduled` raises on a node that lacks the time zone
+  owner.alarms[name] = successor_of(owner, alarm)
+  commit.take_results(owner, "handle_info", handle_info(message, owner.state, nil, wait_ms))
+  if firing.refusal then postpone_refused(owner, firing) end
+  owner.has_new_alarms = true -- only now, because an operation that refuses must not have changed any alarm
+  commit.commit_turn(owner)
+end
+
+local function can_sleep(owner)
+  local is_busy = owner.class.is_busy
+  return not owner.agenda and core.is_quiet() and not (is_busy and is_busy())
+end
+
+--- Ends the process until its next message.
+local function sleep(owner)
+  if owner.layout and core.has_own_timer() then
+    local text = "'%s' has gone to sleep, which has dropped its timer from dozor.send_after; "
+      .. "use dozor.set_alarm, which is saved, or cancel the timer"
+    mistakes.report(text:format(owner.class.name))
+  end
+  core.exit_as "idle"
+end
+
+--- Handles a request to make room for another child (eviction.lua). Replies "sleeping", and ends the process,
+--- if its last turn was no later than `unused_since`.
+---@param owner dozor.durable.Owner
+---@param unused_since number on the clock of `core.now`
+---@param from dozor.From
+---@return number|"busy"|"never" reply the time of the last turn, or why the process cannot sleep
+function M.sleep_if_unused(owner, unused_since, from)
+  if not owner.idle_ms then return "never" end
+  if not can_sleep(owner) then return "busy" end
+  if owner.used_at > unused_since then return owner.used_at end
+  core.reply(from, "sleeping")
+  sleep(owner) ---@diagnostic disable-line: missing-return (it never returns)
+end
+
+--- Ends the process, unless it is busy or always on.
+---@param owner dozor.durable.Owner
+function M.sleep_if_possible(owner)
+  if owner.idle_ms and can_sleep(owner) then sleep(owner) end
+end
+
+--- Ends a process that has been idle for long enough.
+---@param owner dozor.durable.Owner
+function M.sleep_if_idle(owner)
+  if not owner.idle_ms or owner.used_at + owner.idle_ms > now() then return end
+  M.sleep_if_possible(owner)
+  owner.used_at = now()
+end
+
+local function save_failure(owner, firing, reason)
+  local saved = owner.saved_alarms and core.unpack(owner.saved_alarms) or {}
+  saved[firing.name] = retry_after(owner, firing, reason)
+  owner.alarms = saved
+  commit.note_alarms(owner)
+  commit.save_failure(owner)
+end
+
+--- Postpones an alarm whose turn the exit of the process has interrupted, and saves the cause.
+---@param owner dozor.durable.Owner
+---@param reason any
+function M.on_exit(owner, reason)
+  if turn.kind(owner) == "alarm" and owner.key then save_failure(owner, owner.turn, reason) end
+end
+
+local function has_same_message(a, b)
+  if a.message == b.message then return true end
+  if not (a.message and b.message) then return false end
+  return core.digest(core.unpack(a.message)) == core.digest(core.unpack(b.message))
+end
+
+--- Decides between a saved alarm and one that `init` or `restored` sets. The saved alarm takes precedence,
+--- because it may have woken the child, but a deployment can give it a schedule, or change that
+--- schedule and its message.
+local function merged(saved, new)
+  if not saved then return new end
+  if not new.cron then return saved end
+  local has_same_schedule = new.cron == saved.cron and new.zone == saved.zone
+  local is_from_init = new.init_version and saved.init_version ~= false
+  local is_newer = is_from_init and new.init_version > (saved.init_version or -math.huge)
+  if has_same_schedule and has_same_message(saved, new) and not is_newer then return saved end
+  if saved.cron and not has_same_schedule then return new end
+  local kept = util.merge({}, saved)
+  kept.cron = new.cron
+  kept.zone = new.zone
+  kept.message = new.message
+  if is_newer then kept.init_version = new.init_version end
+  return kept
+end
+
+--- Adds the record's alarms to those that `init` has set. An attempt that an earlier process has left
+--- unfinished has failed.
+---@param owner dozor.durable.Owner
+---@param grant dozor.coordinator.Grant
+function M.restore(owner, grant)
+  local saved = core.unpack(grant.alarms)
+  if grant.follows_crash then owner.crashed_before = core.wall_ms() end
+  owner.has_new_alarms = nil
+  for name, alarm in pairs(saved) do
+    local from_init = owner.alarms and owner.alarms[name]
+    if alarm.init_version and not (from_init and from_init.cron) then
+      owner.orphaned_schedules = util.merge(owner.orphaned_schedules or {}, { [name] = true })
+    end
+    if alarm.is_unfinished then
+      alarm_failures.note(alarm, KILLED)
+      owner.has_new_alarms = true
+    end
+  end
+  for name, alarm in pairs(owner.alarms or {}) do
+    alarm = merged(saved[name], alarm)
+    if alarm ~= saved[name] then owner.has_new_alarms = true end
+    saved[name] = alarm
+  end
+  owner.alarms = saved
+  M.correct_schedules(owner)
+end
+
+--- Ends or reports the saved schedules that `init` no longer sets. Under the same version, the running code
+--- may be the older one. A schedule that is due ends when it has been handled.
+---@param owner dozor.durable.Owner
+function M.review_orphaned_schedules(owner)
+  for _, name in ipairs(util.sorted_keys(owner.orphaned_schedules)) do
+    local alarm = owner.alarms[name]
+    local is_orphaned = alarm and alarm.init_version
+    if is_orphaned and not is_retired(owner, alarm) then
+      local text = "'%s' has the saved schedule '%s', which its init no longer sets; "
+        .. "to end the schedule, raise the behaviour's version"
+      mistakes.warn_once(text:format(owner.class.name, name))
+    elseif is_orphaned and not alarm.tries and alarm.at > core.wall_ms() then
+      M.cancel(owner, name)
+    end
+  end
+end
+
+-- ------------------------------------------------------------------ set_alarm, get_alarm and cancel_alarm --
+
+--- Raises `bad_argument` unless the value can name an alarm.
+function M.check_name(name)
+  if type(name) ~= "string" or #name < 1 or #name > 255 then
+    check.fail("name", "a string of 1 to 255 bytes", name)
+  end
+end
+
+local function is_time(ms) return type(ms) == "number" and math.abs(ms) < 2 ^ 50 end
+
+local function once(at) return { at = math.max(math.ceil(at), 0) } end
+
+local function repeating(when)
+  if when.at ~= nil then check.fail("when.at", "absent if there is a cron or a zone", when.at) end
+  if type(when.cron) == "string" and #when.cron > 255 then
+    check.fail("cron", "at most 255 bytes", when.cron)
+  end
+  return scheduled(when.cron, when.zone == nil and "UTC" or when.zone)
+end
+
+local function retry_of(when)
+  local alarm = once(when.at)
+  alarm.tries = when.failures
+  alarm_failures.note(alarm, when.cause)
+  return alarm
+end
+
+--- Converts the argument `when` of `dozor.set_alarm` to an alarm. Raises `bad_argument`.
+---@return dozor.durable.Alarm
+function M.new(when)
+  if alarm_failures.is_retry(when) then return retry_of(when) end
+  if type(when) == "table" then
+    check.options("when", when, { "at", "cron", "zone" })
+    if when.cron ~= nil or when.zone ~= nil then return repeating(when) end
+    if not is_time(when.at) then check.fail("when.at", "milliseconds since 1970", when.at) end
+    times.check_at("when.at", when.at)
+    return once(when.at)
+  end
+  if not is_time(when) then
+    check.fail(
+      "when",
+      "a delay in milliseconds, { at = milliseconds since 1970 } or { cron =, zone = }",
+      when
+    )
+  end
+  times.check_delay("when", when)
+  return once(core.wall_ms() + when)
+end
+
+local function refuse(text)
+  local message = "dozor.set_alarm: " .. text
+  errors.raise("bad_argument", message, { call = "set_alarm" })
+end
+
+--- Raises unless an alarm that this process sets now will be saved, and will fire.
+local function check_can_fire(owner)
+  if not owner.class.behavior.handle_info then
+    local subject = ("the behaviour '%s'"):format(owner.class.name)
+    check.fail(subject, "one that defines handle_info, which receives the alarm", nil)
+  end
+  if turn.kind(owner) == "terminating" then refuse "an alarm that is set in terminate would not be saved" end
+  if owner.is_forgettable then
+    local text = "nothing would start %s for its alarm after a restart, because the child or a supervisor "
+      .. "above it was added at run time. List it in its supervisor's children, or make it a child of "
+      .. "supervisor.start_shared { child_template = ... }"
+    refuse(text:format(owner.key))
+  end
+end
+
+--- Adds the argument `msg` of `dozor.set_alarm` to a new alarm. Raises `bad_message`, and `bad_argument` if
+--- the owner is an entity that would not accept the message.
+---@param owner dozor.durable.Owner
+---@param name string
+---@param alarm dozor.durable.Alarm
+---@param message any
+function M.give_message(owner, name, alarm, message)
+  if message ~= nil then alarm.message = core.pack(message, "msg") end
+  local entity = owner.class.entity
+  if not entity then return end
+  local err = operations.error_of(entity, owner.class.name, message == nil and name or message)
+  if err then refuse(err.message) end
+end
+
+--- An alarm with a message may have any name, so only a word that is close to an operation is suspect.
+local function report_near_miss(owner, function_name, name)
+  local entity = owner.class.entity
+  if not entity or entity.operations[name] or name:find "[^%a_]" then return end
+  local near = spelling.meant(name:lower(), entity.names)
+  if not near then return end
+  local text = "dozor.%s: the entity '%s' has no alarm '%s'; did you mean '%s'?"
+  mistakes.report(text:format(function_name, owner.class.name, name, near))
+end
+
+--- A retry (alarm_failures.lua) continues the failures of the alarm that it replaces.
+local function failing_since(owner, name, old)
+  if turn.kind(owner) == "alarm" and owner.turn.name == name then old = owner.turn.retry end
+  return old and old.since or math.floor(core.wall_ms())
+end
+
+---@param owner dozor.durable.Owner
+---@param name string
+---@param alarm dozor.durable.Alarm
+function M.set(owner, name, alarm)
+  check_can_fire(owner)
+  owner.alarms = owner.alarms or {}
+  local old = owner.alarms[name]
+  if alarm.cron and not owner.is_loaded then alarm.init_version = version_of(owner) end
+  if owner.is_loaded and old and old.init_version then -- another callback takes the schedule over from `init`
+    old.init_version = false
+    owner.has_new_alarms = true
+  end
+  local has_same_schedule = old and alarm.cron and alarm.cron == old.cron and alarm.zone == old.zone
+  if has_same_schedule or turn.kind(owner) == "restoring" then -- the old alarm may already be due
+    alarm = merged(old, alarm)
+  end
+  if alarm == old then return end
+  owner.alarms[name] = alarm
+  owner.has_new_alarms = true
+  owner.has_added_alarm = true
+  -- Otherwise a chain of alarms for a past time would never let the later work run.
+  local began_at = owner.turn and owner.turn.began_at
+  if began_at and alarm.at < began_at then alarm.due_at = began_at end
+  inbox.note_alarm(owner, alarm.due_at or alarm.at)
+  if alarm.tries and not alarm.since then alarm.since = failing_since(owner, name, old) end
+  if owner.is_loaded then timer.wake_by(owner, alarm.at) end
+end
+
+---@param owner dozor.durable.Owner
+---@param name string
+---@return dozor.Alarm?
+function M.get(owner, name)
+  local alarm = owner.alarms and owner.alarms[name]
+  if not alarm then
+    report_near_miss(owner, "get_alarm", name)
+    return nil
+  end
+  if turn.kind(owner) == "restoring" and is_retired(owner, alarm) then return nil end -- so it is set again
+  local found = { at = alarm.at, cron = alarm.cron, zone = alarm.zone }
+  if alarm.message then found.message = core.unpack(alarm.message) end
+  return found
+end
+
+--- Returns true if the alarm was set.
+---@param owner dozor.durable.Owner
+---@param name string
+---@return boolean
+function M.cancel(owner, name)
+  if not owner.alarms or not owner.alarms[name] then
+    report_near_miss(owner, "cancel_alarm", name)
+    return false
+  end
+  owner.alarms[name] = nil
+  owner.has_new_alarms = true
+  return true
+end
+
+return M

@@ -1,0 +1,175 @@
+--- history.lua - the rows of an owner's history. A turn collects its changes to the history, and commit.lua
+--- hands them to the save of that turn. store/common/operations.lua describes how the store keeps them.
+
+local core = require "dozor.core"
+local client = require "dozor.store.client"
+local errors = require "dozor.runtime.errors"
+local operations = require "dozor.store.common.operations"
+local process = require "dozor.process"
+local turn = require "dozor.durable.turn"
+local util = require "dozor.runtime.util"
+
+local M = {}
+
+local MAX_ROW_BYTES, MAX_TURN_BYTES = 2 * 1024 * 1024, 20 * 1024 * 1024
+
+---@class dozor.durable.History what an owner knows about the history of its record
+---@field id string
+---@field last_seq integer of the finished turns
+---@field unsaved? dozor.store.HistoryChange what the finished turns add to the next save
+
+--- Takes over the history of a claimed record.
+---@param owner dozor.durable.Owner
+---@param grant dozor.coordinator.Grant
+function M.load(owner, grant) owner.history = { id = grant.history_id, last_seq = grant.history_seq } end
+
+-- --------------------------------------------------------------------------------------- the running turn --
+
+---@return dozor.store.HistoryChange
+local function change_of(owner)
+  local running = turn.of(owner)
+  running.history = running.history or { rows = {}, bytes = 0 }
+  return running.history
+end
+
+local function encode(row)
+  local body = core.pack(row, "row", operations.ROW_HEAD)
+  local bytes = core.stored_size(body)
+  if bytes > MAX_ROW_BYTES then
+    errors.raise(
+      "too_large",
+      ("a history row is %d bytes; the limit is 2 MiB"):format(bytes),
+      { bytes = bytes }
+    )
+  end
+  return body, bytes
+end
+
+--- Returns the number of the last row, including those that are not saved yet, or 0.
+---@param owner dozor.durable.Owner
+---@return integer
+function M.last_seq(owner)
+  local finished = owner.history and owner.history.last_seq or 0
+  local running = owner.turn and owner.turn.history
+  return running and finished + #running.rows or finished
+end
+
+--- Adds a row to the running turn. Raises `bad_message` and `too_large`.
+---@param owner dozor.durable.Owner
+---@param row table it is packed at once
+---@return integer seq
+---@return integer bytes its size in the store
+function M.append(owner, row)
+  local body, bytes = encode(row)
+  local change = change_of(owner)
+  if change.bytes + bytes > MAX_TURN_BYTES then
+    local text = "the history rows of this turn are more than 20 MiB together"
+    errors.raise("too_large", text, { bytes = change.bytes + bytes })
+  end
+  change.bytes = change.bytes + bytes
+  change.rows[#change.rows + 1] = body
+  return M.last_seq(owner), bytes
+end
+
+--- Overwrites a row in the save of the running turn, unless the row has been deleted.
+---@param owner dozor.durable.Owner
+---@param seq integer
+---@param row table
+function M.replace(owner, seq, row)
+  assert(seq >= 1 and seq <= M.last_seq(owner), "the history has no such row")
+  local body, bytes = encode(row)
+  local change = change_of(owner)
+  change.bytes = change.bytes + bytes
+  change.replaced = change.replaced or {}
+  change.replaced[seq] = body
+end
+
+--- Schedules the deletion of the rows up to `through_seq`, in the save of the running turn. That replaces an
+--- earlier schedule for the same `through_seq`.
+---@param owner dozor.durable.Owner
+---@param through_seq integer
+---@param keep_ms number|false counted from the save; false cancels the deletion
+function M.expire(owner, through_seq, keep_ms)
+  local change = change_of(owner)
+  change.expiries = change.expiries or {}
+  change.expiries[through_seq] = keep_ms and math.ceil(math.min(keep_ms, operations.FOREVER_MS))
+end
+
+-- ----------------------------------------------------------------------------------------- finished turns --
+
+--- A statement cannot both insert a row and overwrite it, so an unsaved row is replaced in the list.
+local function add_replacements(unsaved, replaced)
+  local saved_seq = unsaved.last_seq - #unsaved.rows
+  for seq, body in pairs(replaced) do
+    if seq > saved_seq then
+      unsaved.rows[seq - saved_seq] = body
+    else
+      unsaved.replaced = unsaved.replaced or {}
+      unsaved.replaced[seq] = body
+    end
+  end
+end
+
+--- Adds the changes of a turn that has finished to the owner's next save. Never raises.
+---@param owner dozor.durable.Owner
+---@param change dozor.store.HistoryChange
+function M.finish_turn(owner, change)
+  local history = owner.history or { id = process.unique_id(), last_seq = 0 }
+  local unsaved = history.unsaved or { id = history.id, rows = {}, bytes = 0, keep_ms = change.keep_ms }
+  owner.history = history
+  history.unsaved = unsaved
+  history.last_seq = history.last_seq + #change.rows
+  unsaved.last_seq = history.last_seq
+  unsaved.bytes = unsaved.bytes + change.bytes
+  util.append(unsaved.rows, change.rows)
+  if change.replaced then add_replacements(unsaved, change.replaced) end
+  if change.expiries then unsaved.expiries = util.merge(unsaved.expiries or {}, change.expiries) end
+end
+
+--- Makes the owner's next save retire its history, and drops the rows that are not saved yet.
+---@param owner dozor.durable.Owner that has a history
+function M.forget(owner) owner.history.unsaved = operations.retirement(owner.history.id) end
+
+-- ------------------------------------------------------------------------------------------------ reading --
+
+--- Returns the table that was appended as a row.
+---@param body string
+---@return table
+function M.decode(body) return core.unpack(body, true)[4] end
+
+--- Returns the next page of a record's history, oldest first. Waits for the store, and wakes nobody.
+---@param key string
+---@param after_seq integer 0 for the first page
+---@return { seq: integer, at: integer, row: table }[] rows
+---@return boolean has_more
+function M.read(key, after_seq)
+  local page, rows = client.call("read_history", key, after_seq, operations.PAGE, false), {}
+  for i, saved in ipairs(page.rows) do
+    rows[i] = { seq = saved.seq, at = saved.at, row = M.decode(saved.body) }
+  end
+  return rows, page.has_more
+end
+
+local function without(value, is_listed)
+  if type(value) ~= "table" then return value, false end
+  local copy, has_changed = {}, false
+  for key, item in pairs(value) do
+    if is_listed[key] then
+      has_changed = true
+    else
+      local its_copy, has_changed_inside = without(item, is_listed)
+      copy[key] = its_copy
+      has_changed = has_changed or has_changed_inside
+    end
+  end
+  return setmetatable(copy, debug.getmetatable(value)), has_changed
+end
+
+--- Returns a copy of a value without the fields that have one of these names, at any depth.
+---@param value any a value that can be saved
+---@param names? string[]
+---@return any copy
+---@return boolean has_changed
+function M.redacted(value, names) return without(value, util.set_of(names or {})) end
+
+return M

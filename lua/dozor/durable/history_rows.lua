@@ -1,0 +1,189 @@
+--- history_rows.lua - the rows that dozor writes for a behaviour with the field `history`: what caused a
+--- turn, and which saved fields it has changed. _meta/types.lua describes them as dozor.HistoryRow.
+
+local core = require "dozor.core"
+local behaviors = require "dozor.runtime.behaviors"
+local durable = require "dozor.store.durable"
+local history = require "dozor.durable.history"
+local operations = require "dozor.durable.operations"
+local redaction = require "dozor.runtime.redaction"
+local store_operations = require "dozor.store.common.operations"
+local turn = require "dozor.durable.turn"
+local util = require "dozor.runtime.util"
+
+local M = {}
+
+local KEEP_MS = 30 * 24 * 3600 * 1000
+local VALUE_BYTES, NAME_BYTES, MAX_CHANGES = 1024, 255, 100
+local NOTHING = {}
+
+---@class dozor.durable.HistoryRules a behaviour's `history`
+---@field keep_ms? integer nil if the rows never expire
+---@field is_excepted table<string, true>
+---@field is_left_out table<string, true>
+
+---@class dozor.durable.Cause the message of the running turn
+---@field type string
+---@field message? string packed, because the handler may change it
+---@field sender? string
+
+--- Returns nil if dozor writes no rows for the behaviour. A workflow writes its own.
+---@param behavior table
+---@return dozor.durable.HistoryRules?
+function M.rules_of(behavior)
+  local options = behavior.history
+  if type(options) ~= "table" or not behavior.durable or behavior[behaviors.WORKFLOW] then return nil end
+  local rules = { is_excepted = util.set_of(options.except or {}) }
+  rules.is_left_out = util.set_of(options.redact or {})
+  local keep_ms = options.keep_ms or KEEP_MS
+  if keep_ms ~= "infinity" and keep_ms < store_operations.FOREVER_MS then
+    rules.keep_ms = math.ceil(keep_ms)
+  end
+  return rules
+end
+
+--- Notes the message of a turn, before its handler runs. An alarm's turn needs no such call.
+---@param owner dozor.durable.Owner
+---@param kind "call"|"cast"|"message"|"info"|"before_move"
+---@param message any
+---@param sender? string
+function M.begin(owner, kind, message, sender)
+  local is_packed, packed = pcall(core.pack, message) -- a local message may contain a function
+  turn.of(owner).cause = { type = kind, message = is_packed and packed or nil, sender = sender }
+end
+
+-- ------------------------------------------------------------------------------------------------ changes --
+
+local function is_same(a, b)
+  if a == b then return true end
+  if type(a) ~= type(b) then return false end
+  if type(a) == "table" then return core.digest(a) == core.digest(b) end
+  return a ~= a and b ~= b
+end
+
+--- Returns the entries in which two tables differ.
+local function differences(old, new)
+  local removed, added = {}, {}
+  for key, item in pairs(old) do
+    if not is_same(item, new[key]) then
+      removed[key] = item
+      added[key] = new[key]
+    end
+  end
+  for key, item in pairs(new) do
+    if old[key] == nil then added[key] = item end
+  end
+  return removed, added
+end
+
+--- The beginning of a large table would rarely show the change, so its unchanged entries are cut first.
+local function change_of(rules, name, old, new)
+  local function copy(before, after)
+    local old_copy, is_old_cut = redaction.copy(name, before, VALUE_BYTES, rules.is_left_out)
+    local new_copy, is_new_cut = redaction.copy(name, after, VALUE_BYTES, rules.is_left_out)
+    return { old = old_copy, new = new_copy, is_cut = is_old_cut or is_new_cut or nil }
+  end
+  local change = copy(old, new)
+  if not change.is_cut or type(old) ~= "table" or type(new) ~= "table" then return change end
+  change = copy(differences(old, new))
+  change.is_cut = true
+  return change
+end
+
+local function fields_of(value)
+  local fields = core.unpack(value, true)[4]
+  if type(fields) == "table" then return fields end
+  return { state = fields }
+end
+
+local function shortened(name) return (redaction.copy(nil, tostring(name), NAME_BYTES)) end
+
+--- Adds the differences between two values of a record to a row. Returns whether there are any.
+local function add_changes(row, rules, before, after)
+  row.changes = {}
+  if before == after then return false end
+  local old, new = differences(fields_of(before), fields_of(after))
+  local count = 0
+  local function add(name)
+    count = count + 1
+    if count > MAX_CHANGES then
+      row.is_cut = true
+    elseif not rules.is_left_out[name] then
+      local change = change_of(rules, name, old[name], new[name])
+      row.changes[shortened(name)] = change
+      row.is_cut = row.is_cut or change.is_cut
+    end
+  end
+  for name in pairs(old) do
+    add(name)
+  end
+  for name in pairs(new) do
+    if old[name] == nil then add(name) end
+  end
+  return count > 0
+end
+
+-- --------------------------------------------------------------------------------------------------- rows --
+
+--- Prepares the rows for what `upgrade` and `restored` have changed. They are saved with those changes.
+---@param owner dozor.durable.Owner that has just loaded its record
+---@param upgraded string the record's value before `restored`
+function M.note_load(owner, upgraded)
+  local rows = {}
+  local function add(row, before, after)
+    if add_changes(row, owner.class.history, before, after) then table.insert(rows, row) end
+  end
+  local stored = owner.saved_value --[[@as string]]
+  local is_upgraded = durable.decode(stored).version < (owner.class.behavior.version or 1)
+  if is_upgraded then add({ type = "upgrade" }, stored, upgraded) end
+  add({ type = "restored" }, upgraded, owner.value)
+  if rows[1] then owner.load_rows = rows end
+end
+
+local function operation_of(packed)
+  if not packed then return nil end
+  local message = core.unpack(packed, true)
+  local name, argument = operations.parse(message)
+  if name then return name, argument end
+  return nil, message
+end
+
+--- Returns the beginning of the running turn's row, its operation and its argument.
+local function cause_of(owner, running)
+  if running.kind ~= "alarm" then
+    local cause = running.cause or { type = "other" }
+    return { type = cause.type, sender = cause.sender }, operation_of(cause.message)
+  end
+  local row, message = { type = "alarm", alarm = running.name }, running.retry.message
+  if message and owner.class.entity then return row, operation_of(message) end
+  return row, running.name, message and core.unpack(message, true)
+end
+
+local function append(owner, row)
+  history.append(owner, row)
+  owner.turn.history.keep_ms = owner.class.history.keep_ms
+end
+
+--- Adds the row of the running turn, if that has changed a field or an alarm, or has enqueued a message. That
+--- an alarm has fired is no such change.
+---@param owner dozor.durable.Owner
+---@param value string the encoded state at the end of the turn
+function M.end_turn(owner, value)
+  for _, row in ipairs(owner.load_rows or NOTHING) do
+    append(owner, row)
+  end
+  owner.load_rows = nil
+  local running, rules = owner.turn or NOTHING, owner.class.history ---@cast rules -?
+  local has_effects = running.sent ~= nil or running.cause ~= nil and owner.has_new_alarms
+  if value == owner.value and not has_effects then return end
+  local row, operation, argument = cause_of(owner, running)
+  if rules.is_excepted[operation] then return end
+  local copy, is_cut = redaction.copy(operation, argument, VALUE_BYTES, rules.is_left_out)
+  row.operation = operation and shortened(operation)
+  row.argument = copy
+  row.is_cut = is_cut or nil
+  row.trace_id = core.trace_id()
+  if add_changes(row, rules, owner.value, value) or has_effects then append(owner, row) end
+end
+
+return M

@@ -1,0 +1,112 @@
+--- known_ids.lua - lets a new request id skip its look-up (request_ids.lua). Only a record's owner adds ids
+--- to it, so an owner that has read them all and has noted each of its own saves knows which ids are new.
+---
+--- The ids are kept in a Bloom filter, whose false positives only cost a look-up. The claim shows whether
+--- a record has any. If so, each look-up also reads a page of them, until the filter is *complete*.
+--- A full filter is replaced and read again, which also removes the ids that have expired.
+
+local core = require "dozor.core"
+local operations = require "dozor.store.common.operations"
+
+local table_new = require "table.new"
+
+local M = {}
+
+local band, bor, lshift, rshift, floor = bit.band, bit.bor, bit.lshift, bit.rshift, math.floor
+
+local FIRST_CAPACITY, MAX_CAPACITY, GROWTH = 32, 131072, 4
+local IDS_PER_WORD = 2 -- with three bits for each id, a full filter has about 1% false positives
+
+---@class dozor.durable.KnownIds
+---@field [integer] integer the words of the filter
+---@field capacity integer
+---@field count integer
+---@field after string|false the last id that has been read, or false if the filter is complete
+---@field began number on the clock of `core.now`
+
+---@return dozor.durable.KnownIds
+local function new_filter(capacity, after)
+  local filter = table_new(capacity / IDS_PER_WORD, 4)
+  for i = 1, capacity / IDS_PER_WORD do
+    filter[i] = 0
+  end
+  filter.capacity = capacity
+  filter.count = 0
+  filter.after = after
+  filter.began = core.now()
+  return filter
+end
+
+--- Returns the index of an id's word, and its bits in that word.
+local function bits_of(filter, id)
+  local hash = core.digest(id)
+  local low = hash % 32768
+  return floor(hash / 32768) % #filter + 1,
+    bor(lshift(1, low), lshift(1, rshift(low, 5)), lshift(1, rshift(low, 10)))
+end
+
+local function add(filter, id)
+  local at, bits = bits_of(filter, id)
+  filter[at] = bor(filter[at], bits)
+  filter.count = filter.count + 1
+end
+
+local function is_full(filter) return filter.count > filter.capacity end
+
+--- Gives the owner a filter that has room, unless the record has too many ids. A filter that took longer to
+--- fill than its ids are kept is large enough.
+---@param owner dozor.durable.Owner
+---@param keep_ms number
+function M.prepare(owner, keep_ms)
+  local filter = owner.known_ids
+  if not filter then
+    owner.known_ids = new_filter(FIRST_CAPACITY, owner.has_requests and "" or false)
+  elseif is_full(filter) and core.now() - filter.began > keep_ms then
+    owner.known_ids = new_filter(filter.capacity, "")
+  elseif is_full(filter) and filter.capacity < MAX_CAPACITY then
+    owner.known_ids = new_filter(GROWTH * filter.capacity, "")
+  end
+end
+
+--- Whether the id is certainly neither in the store nor in a turn that is waiting for its save.
+---@param owner dozor.durable.Owner
+---@param id string
+---@return boolean
+function M.is_new(owner, id)
+  local filter, unsaved = owner.known_ids, owner.group and owner.group.positions
+  if not filter or filter.after or is_full(filter) then return false end
+  if unsaved and unsaved[id] then return false end
+  local at, bits = bits_of(filter, id)
+  return band(filter[at], bits) ~= bits
+end
+
+--- Call before each save that has request ids.
+---@param filter dozor.durable.KnownIds
+---@param requests any[] see dozor.store.Save
+function M.note_save(filter, requests)
+  for i = 1, #requests, 3 do
+    add(filter, requests[i])
+  end
+end
+
+--- Returns the store operation that reads the next page of ids, or nil if none is needed.
+---@param owner dozor.durable.Owner
+---@return any[]?
+function M.next_read(owner)
+  local filter = owner.known_ids
+  if not filter or not filter.after or is_full(filter) then return nil end
+  return { "list_requests", owner.key, filter.after, math.min(filter.capacity / 2, operations.PAGE) }
+end
+
+--- Takes the result of the operation from `next_read`.
+---@param filter dozor.durable.KnownIds
+---@param read any[]
+---@param ids string[]
+function M.note_page(filter, read, ids)
+  for _, id in ipairs(ids) do
+    add(filter, id)
+  end
+  filter.after = #ids == read[4] and ids[#ids]
+end
+
+return M

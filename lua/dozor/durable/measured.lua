@@ -1,0 +1,84 @@
+--- measured.lua - runs the handlers of an owner (owner.lua) as measured *operations*; see
+--- runtime/timings.lua. Only names from the behaviour's own code become labels, whatever a client sends.
+--- The handlers of a durable behaviour also hold back their output. commit.lua ends the measurement before
+--- it saves the turn, and releases the output afterwards.
+
+local core = require "dozor.core"
+local behaviors = require "dozor.runtime.behaviors"
+local timings = require "dozor.runtime.timings"
+
+local M = {}
+
+local begin_operation = core.begin_operation
+local type, next = type, next
+
+--- `wait_ms` is given for an alarm or a durable message, whose trace context must already be the current one.
+---@alias dozor.durable.Handler fun(message: any, state: any, context: any, wait_ms?: number): ...
+
+---@class dozor.durable.Handlers absent if the behaviour lacks the callback
+---@field call? dozor.durable.Handler
+---@field cast? dozor.durable.Handler
+---@field info? dozor.durable.Handler
+
+---@param entity dozor.durable.Entity
+local function of_entity(handler, metric, is_durable, entity)
+  local operations, name_of_internal = entity.operations, entity.name_of_internal
+  return function(message, state, context, wait_ms)
+    local name = message
+    if type(message) == "table" then name = next(message) end
+    if not operations[name] then name = name_of_internal and name_of_internal(message) or "other" end
+    begin_operation(metric, name, is_durable, wait_ms)
+    return handler(message, state, context)
+  end
+end
+
+local function of_one_kind(handler, metric, is_durable, name)
+  if not handler then return nil end
+  return function(message, state, context, wait_ms)
+    begin_operation(metric, name, is_durable, wait_ms)
+    return handler(message, state, context)
+  end
+end
+
+--- An entity's alarm runs the operation in its message, or else the one that has its name.
+local function of_info(handler, metric, is_durable, operations)
+  if not handler then return nil end
+  return function(message, state, _, wait_ms)
+    local name = "handle_info" ---@type any
+    if wait_ms then
+      name = message.message or message.name
+      if type(name) == "table" then name = next(name) end
+      if not (operations and operations[name]) then name = "alarm" end
+    end
+    begin_operation(metric, name, is_durable, wait_ms)
+    return handler(message, state)
+  end
+end
+
+--- Only a workflow's own machinery uses its `handle_info`, so that is not an operation.
+local function of_workflow_info(handler)
+  return function(message, state)
+    core.hold_outgoing()
+    return handler(message, state)
+  end
+end
+
+--- Returns the measured handlers of a behaviour.
+---@param behavior table
+---@return dozor.durable.Handlers
+function M.handlers_of(behavior)
+  local metric, entity = timings.metric "operation", behavior[behaviors.ENTITY]
+  local is_durable = behavior.durable ~= nil
+  local handlers = { info = of_info(behavior.handle_info, metric, is_durable, entity and entity.operations) }
+  if behavior[behaviors.WORKFLOW] then handlers.info = of_workflow_info(behavior.handle_info) end
+  if entity then
+    handlers.call = of_entity(behavior.handle_call, metric, is_durable, entity)
+    handlers.cast = of_entity(behavior.handle_cast, metric, is_durable, entity)
+  else
+    handlers.call = of_one_kind(behavior.handle_call, metric, is_durable, "handle_call")
+    handlers.cast = of_one_kind(behavior.handle_cast, metric, is_durable, "handle_cast")
+  end
+  return handlers
+end
+
+return M

@@ -1,0 +1,536 @@
+--- owner.lua - wraps the callbacks of an *owner*: a durable process, or a unit of a shared supervisor. The
+--- wrapper loads the record, and runs each turn so that its changes are committed before its messages leave
+--- (commit.lua). alarms.lua, request_ids.lua and inbox.lua run the turns for alarms, for calls with a request
+--- id and for durable messages. agenda.lua orders the alarms and the messages.
+--- Other behaviours are not wrapped, so they pay nothing for any of this.
+---
+--- The core stores an `Owner` as the state of the process. The behaviour's own state is a field of it.
+
+local core = require "dozor.core"
+local agenda = require "dozor.durable.agenda"
+local alarms = require "dozor.durable.alarms"
+local behaviors = require "dozor.runtime.behaviors"
+local client = require "dozor.store.client"
+local commit = require "dozor.durable.commit"
+local coordinator = require "dozor.routing.coordinator"
+local durable = require "dozor.store.durable"
+local errors = require "dozor.runtime.errors"
+local history_rows = require "dozor.durable.history_rows"
+local identity = require "dozor.durable.identity"
+local inbox = require "dozor.durable.inbox"
+local measured = require "dozor.durable.measured"
+local outgoing = require "dozor.durable.outgoing"
+local path = require "dozor.runtime.path"
+local refusals = require "dozor.durable.refusals"
+local request_ids = require "dozor.durable.request_ids"
+local turn = require "dozor.durable.turn"
+
+local table_new = require "table.new"
+
+local M = { check = durable.check }
+
+local end_turn, take_state = commit.end_turn, commit.take_state
+local take_results = commit.take_results
+local select = select
+
+local C = core.constants()
+local NOREPLY = core.NOREPLY
+local PEEK_MS = 500
+
+---@class dozor.durable.Class the data that all owners of one behaviour share
+---@field name string
+---@field behavior table
+---@field handlers dozor.durable.Handlers
+---@field layout? dozor.store.Layout nil if the behaviour is not durable
+---@field entity? dozor.durable.Entity if `dozor.entity` has made the behaviour
+---@field ordering? dozor.durable.Ordering
+---@field history? dozor.durable.HistoryRules if dozor writes a row for each turn that changes something
+---@field traits dozor.coordinator.Traits
+---@field is_busy? fun(): boolean returns true to keep an idle unit awake
+---@field changes_in_place boolean no callback may replace a state that is a table
+
+--- Each group of fields belongs to the file that is named above it.
+---@class dozor.durable.Owner
+--- owner.lua
+---@field state any the behaviour's own state
+---@field class dozor.durable.Class
+---@field is_unit boolean
+---@field is_listed? boolean the unit is listed in its supervisor's spec
+---@field key? string nil if the process has no supervisor, and therefore saves nothing
+---@field is_forgettable? boolean nothing would start the child again after the loss of its supervisor
+---@field grant? dozor.coordinator.Grant the record, from its claim until it is loaded
+---@field peeked? { value: string, saved: dozor.store.Saved } a record that `init` has read and upgraded
+---@field is_loaded boolean
+---@field lease? integer
+---@field token? integer
+---@field keep_ids_ms? number nil for the default
+---@field layout? dozor.store.Layout nil if the process is not durable
+---@field idle_ms? number nil if the process never goes to sleep; infinite if it does so only to make room
+--- turn.lua
+---@field turn? dozor.durable.Turn
+--- commit.lua
+---@field version? integer the record's version, which each save increments
+---@field value string|false|nil the encoded state after the last turn; a turn saves only if it differs
+---@field first_save? "due"|"optional" the record lacks something from `init` or `upgrade`. The next turn that
+---   does not refuse saves it, or if it is optional, the next turn that changes something
+---@field saved_value? string|false the record's value after the last turn; false while the state is blank
+---@field saved_alarms? string|false the record's alarms after the last turn
+---@field alarm_at? integer|false
+---@field failing_alarms? integer
+---@field has_warned? boolean the warning about a large state has been logged
+---@field used_at? number when the last turn ended
+---@field group? dozor.durable.Group
+---@field is_commit_queued? boolean OWNER_COMMIT is in the mailbox
+--- history.lua
+---@field history? dozor.durable.History
+--- history_rows.lua
+---@field load_rows? table[] the rows for `upgrade` and `restored`, until the first save
+--- alarms.lua
+---@field alarms? table<string, dozor.durable.Alarm>
+---@field has_new_alarms? boolean the alarms have changed since the last turn
+---@field has_added_alarm? boolean an alarm has been set since then, so the record may have grown
+---@field orphaned_schedules? table<string, true> the saved schedules that `init` no longer sets
+---@field crashed_before? number an alarm that was due by this time may have killed the last process
+--- timer.lua
+---@field timer_at? number when the timer expires, on the clock of `core.now`
+--- agenda.lua
+---@field agenda? dozor.durable.Agenda
+---@field grace? { alarm_at: number, ends_at: number } of the last late alarm; `ends_at` is like `core.now`
+--- inbox.lua
+---@field inbox? dozor.durable.Inbox
+---@field interrupted_at? number the alarms for this time or later are waiting for an interrupted message
+--- receipts.lua
+---@field receipts? string the record's packed entries
+---@field new_receipts? any[]|false the entries of the turns since the last save
+---@field receipt_rows? any[] the entries that the next save turns into rows, as in dozor.store.Save
+--- known_ids.lua
+---@field has_requests? true the store may have rows of request ids for this record
+---@field known_ids? dozor.durable.KnownIds
+--- request_ids.lua
+---@field look_ahead? dozor.durable.LookAhead
+---@field deferred? dozor.durable.Deferred
+---@field answered? table<string, dozor.durable.IdentifiedCall> the deferred calls that have had their
+---   replies since the last turn; commit.lua saves and removes them
+local Owner = {}
+
+local starting = setmetatable({}, { __mode = "v" }) -- the owners whose `init` is running, by pid
+
+-- ------------------------------------------------------------------------------------------------ loading --
+
+--- Crashes the process because it cannot use its record. Unless the process is a unit, its supervisor makes
+--- the child pending, and does not count the crash.
+local function give_up(self, err)
+  core.pause_after_crash(not self.is_unit)
+  error({ code = err.code, message = err.message }, 0)
+end
+
+local function request_grant(self)
+  core.set_interruptible(true)
+  local ok, grant
+  if self.is_unit then
+    ok, grant = pcall(coordinator.call, "grant_unit", { self.key, self.class.traits })
+  else
+    local request = { key = self.key, pid = core.self(), supervisor = core.own_info().supervisor }
+    ok, grant = pcall(coordinator.call, "grant", request)
+  end
+  core.set_interruptible(false)
+  if not ok then
+    if grant.code == "fenced" or grant.code == "superseded" then core.exit_as(grant.code) end
+    give_up(self, grant)
+  end
+  if not self.is_unit then core.guard(grant.generation) end -- a unit is guarded from its start
+  return grant
+end
+
+--- Returns the grant that has come with a unit's start, unless a reload has changed the behaviour's traits.
+local function attached_grant(self)
+  local grant, traits = core.start_grant(), self.class.traits
+  if not grant or grant.is_durable ~= traits.is_durable then return nil end
+  if grant.has_before_move == traits.has_before_move then return grant end
+end
+
+local function claim(self)
+  local grant = self.is_unit and attached_grant(self) or request_grant(self)
+  self.lease = grant.lease
+  self.token = grant.token
+  self.version = grant.version
+  self.grant = grant
+end
+
+--- Returns a record's value in the behaviour's current version, or nil and why the behaviour cannot use it.
+local function decode(self, value)
+  if self.peeked and self.peeked.value == value then return self.peeked.saved end
+  local class = self.class
+  local saved = durable.decode(value)
+  local refusal = durable.refusal(self.key, saved, class.name, class.behavior)
+  if refusal then return nil, refusal end
+  return durable.upgrade(saved, class.behavior, class.changes_in_place and type(self.state) == "table")
+end
+
+local function restore_state(self, value)
+  local saved, refusal
+  if value then
+    saved, refusal = decode(self, value)
+  end
+  if self.peeked then self.peeked = nil end
+  if refusal then give_up(self, refusal) end
+  local class = self.class
+  local state, layout, current =
+    durable.restore(class.name, class.behavior, class.layout, self.state, saved, path.last(self.key))
+  self.state = state
+  self.layout = layout
+  commit.note_restored(self, current)
+end
+
+--- A message that starts an entity may yet be refused, and must then leave no record, whatever `init` has
+--- done. The class's own state needs no record at all.
+local function delay_first_save(self, grant)
+  local entity = self.class.entity
+  local is_on_demand = grant.idle_ms ~= nil
+  if self.has_new_alarms and not is_on_demand and not entity.has_created_by then return end
+  local is_initial = not self.first_save or core.digest(self.state) == entity.initial_digest
+  local is_optional = entity.has_created_by or is_initial and not self.has_new_alarms
+  self.first_save = is_optional and "optional" or "due"
+  self.has_new_alarms = nil
+end
+
+local function load(self)
+  if not self.grant then claim(self) end
+  local grant, behavior = self.grant, self.class.behavior
+  self.grant = nil
+  if grant.keep_ids_ms then self.keep_ids_ms = grant.keep_ids_ms end
+  commit.load(self, grant)
+  if grant.is_listed then self.is_listed = true end
+  if self.class.layout then restore_state(self, grant.value) end
+  if grant.alarms then alarms.restore(self, grant) end
+  self.is_loaded = true
+  local upgraded = self.value
+  if grant.value and self.layout and behavior.restored then
+    self.turn = { kind = "restoring" }
+    behavior.restored(self.state)
+    self.turn = nil
+    if self.class.entity or self.class.history then commit.note_restored_changes(self) end
+  end
+  if self.orphaned_schedules then alarms.review_orphaned_schedules(self) end
+  if self.class.history and grant.value then history_rows.note_load(self, upgraded) end
+  if self.class.entity and not grant.value then delay_first_save(self, grant) end
+  if self.has_new_alarms then commit.commit_turn(self) end
+  inbox.load(self, grant)
+  local would_lose_state = grant.idle_ms == math.huge and not self.layout
+  if grant.idle_ms and not would_lose_state then
+    self.idle_ms = grant.idle_ms
+    core.allow_sleep(self.layout ~= nil)
+    self.used_at = core.now() + math.max(0, coordinator.FIRST_MESSAGE_MS - grant.idle_ms)
+  end
+  agenda.start(self, grant.pause_ms)
+  if not self.is_unit then core.excuse_delay() end -- calls reach a unit only after it has loaded
+end
+
+--- Reads a record's value without claiming the record. Returns nil if the store is slow.
+local function peek(key)
+  local ok, value = pcall(coordinator.call, "peek", key, PEEK_MS)
+  if ok then return value end
+end
+
+--- Runs `upgrade` before the record is claimed, so that an upgrade that raises an error fails the start.
+local function upgrade_early(self)
+  local value = peek(self.key)
+  local saved = value and decode(self, value)
+  if saved then self.peeked = { value = value, saved = saved } end
+end
+
+--- A unit loads its record inside `init`, so that an unusable record fails the start. Other processes load it
+--- right after `init`, so that children that start one after another share their store operations.
+local function init(class, is_unit, ...)
+  local me, behavior = core.self(), class.behavior
+  local key, has_generated_id, is_dynamic = core.start_path()
+  if not is_unit then identity.check_key(class.name, behavior, key, has_generated_id) end
+  local self = setmetatable(table_new(0, 16), Owner)
+  self.class = class
+  self.key = key
+  self.is_unit = is_unit
+  self.is_loaded = not key
+  if is_dynamic and not is_unit then self.is_forgettable = true end
+  starting[me] = self
+  if class.layout then core.mark_durable() end
+  if is_unit then claim(self) end
+  self.state = behavior.init(...)
+  if is_unit then
+    load(self)
+  elseif key then
+    if behavior.upgrade then upgrade_early(self) end
+    core.notify_owner(me, C.OWNER_LOAD)
+  elseif class.entity then -- it saves nothing, but its refusals are checked
+    self.layout = class.layout
+    commit.note_restored(self, commit.encode(self))
+  end
+  starting[me] = nil
+  return self
+end
+
+--- Calls an owner with no request id and no message. It replies once it has loaded its record.
+local function await_load(pid)
+  local _, has_reply = core.call_with(pid, {}, nil, true)
+  if has_reply == nil then core.result() end
+end
+
+--- Returns the error `saved_by_newer` or `saved_by_another_behavior` if a process that has just started exits
+--- with it. The process decides, because its node may have newer code. It is consulted only if this node
+--- would refuse the record, because its `restored` may take a long time.
+---@param pid dozor.Pid
+---@param key string
+---@param name string the behaviour of the process
+---@param behavior table
+---@return dozor.Error?
+function M.refusal_of(pid, key, name, behavior)
+  if not client.shared() and core.node_of(pid) ~= core.node() then return nil end
+  local value = peek(key)
+  local refusal = value and durable.refusal(key, durable.decode(value), name, behavior)
+  if not refusal then return nil end
+  local ok, err = pcall(await_load, pid) ---@type boolean, any
+  if not ok and (err.code == "noproc" or err.code == "call_failed") then return refusal end
+end
+
+-- ---------------------------------------------------------------------------------------------- callbacks --
+
+--- Commits the turn of a call, given the handler's results. Returning nothing at all, as opposed to nil,
+--- means that the handler has not handled the call.
+local function finish_call(self, ...)
+  local reply, state = ...
+  if state ~= nil then take_state(self, state, "handle_call") end
+  if self.turn and self.turn.refusal then return refusals.refuse_call(self, core.handled_from()) end
+  if reply ~= nil or select("#", ...) > 0 then return end_turn(self, reply) end
+  commit.commit_turn(self)
+end
+
+local function before_move(self, from)
+  if commit.is_missing(self) then return true end
+  if self.class.layout then core.hold_outgoing() end
+  if self.class.history then history_rows.begin(self, "before_move") end
+  local result = self.class.behavior.before_move(self.state, from)
+  return end_turn(self, result == NOREPLY and result or true)
+end
+
+--- Saves a state that `upgrade` has changed, and returns its version.
+local function save_version(self)
+  commit.commit_turn(self)
+  return self.class.behavior.version or 1
+end
+
+--- Makes a running child always on, and saves the alarms that `delay_first_save` has held back.
+local function stay_on(self)
+  self.idle_ms = nil
+  core.allow_sleep(false)
+  if self.first_save == "due" and self.alarms and not self.saved_value then commit.commit_turn(self) end
+end
+
+--- Handles the messages that the core sends only to owners: a call with a request id, a request of the
+--- coordinator, or the code of a cast.
+local function on_owner_message(message, self, from)
+  if not self.is_loaded then load(self) end
+  if from then
+    if message.unused_since then
+      agenda.end_grace(self)
+      return alarms.sleep_if_unused(self, message.unused_since, from)
+    end
+    if message.edit then return inbox.edit(self, message.edit) end
+    if message.is_moving then return before_move(self, from) end
+    if message.saves then return save_version(self) end
+    if not (message.id or message.slot) then return true end -- see await_load
+    if self.class.history then
+      history_rows.begin(self, "call", message.message, message.caller or core.caller_of(from))
+    end
+    return request_ids.handle_call(self, message, from)
+  end
+  if message == C.OWNER_COMMIT then commit.on_end_of_backlog(self) end
+  if message == C.OWNER_DELIVER or message == C.OWNER_RESUME then agenda.on_hint(self) end
+  if message == C.OWNER_TIMER then agenda.on_timer(self) end
+  if message == C.OWNER_STAY then stay_on(self) end
+  if message == C.OWNER_SLEEP then alarms.sleep_if_possible(self) end
+end
+
+local function with_ordering(handler, is_ordered)
+  return function(message, state, from)
+    if is_ordered(message) then agenda.begin_ordered_call(assert(M.find_current()), from) end
+    return handler(message, state, from)
+  end
+end
+
+local function wrap_call(handler)
+  if not handler then return nil end
+  return function(message, self, from)
+    if not self.is_loaded then load(self) end
+    return finish_call(self, handler(message, self.state, from))
+  end
+end
+
+local function wrap_one_way(handler, callback)
+  if not handler then return nil end
+  return function(message, self)
+    if not self.is_loaded then load(self) end
+    take_results(self, callback, handler(message, self.state))
+    if self.turn and self.turn.refusal then return (refusals.drop(self)) end
+    end_turn(self, NOREPLY)
+  end
+end
+
+--- Makes a wrapped handler note its message for the history.
+local function with_history(wrapped, kind)
+  if not wrapped then return nil end
+  return function(message, self, from)
+    if not self.is_loaded then load(self) end
+    history_rows.begin(self, kind, message, from and core.caller_of(from))
+    return wrapped(message, self, from)
+  end
+end
+
+local function wrap_terminate(terminate)
+  return function(reason, self)
+    agenda.on_exit(self, reason, commit.on_exit(self))
+    self.turn = { kind = "terminating" }
+    if terminate then return terminate(reason, self.state) end
+  end
+end
+
+--- Returns the callbacks that the core runs for a durable behaviour, or for any behaviour as a unit.
+---@param name string
+---@param behavior table
+---@param is_unit boolean
+---@param native? { is_busy: fun(): boolean } for a behaviour in C, whose callbacks return copies of the state
+---@return table
+function M.wrap(name, behavior, is_unit, native)
+  local is_durable = behavior.durable ~= nil
+  local class = { name = name, behavior = behavior, is_busy = native and native.is_busy }
+  class.entity = behavior[behaviors.ENTITY]
+  class.changes_in_place = is_durable and not native
+  class.traits = { is_durable = is_durable, has_before_move = behavior.before_move ~= nil or nil }
+  if is_durable then class.layout = durable.layout(name, behavior) end
+  class.history = history_rows.rules_of(behavior)
+  class.handlers = measured.handlers_of(behavior)
+  class.ordering = class.entity and class.entity.ordering
+  if class.ordering then
+    class.handlers.call = with_ordering(class.handlers.call, class.ordering.is_ordered)
+  end
+  local callbacks = {
+    init = function(...) return init(class, is_unit, ...) end,
+    handle_call = wrap_call(class.handlers.call),
+    handle_cast = wrap_one_way(class.handlers.cast, "handle_cast"),
+    handle_info = wrap_one_way(class.handlers.info, "handle_info"),
+    terminate = wrap_terminate(behavior.terminate),
+    ["\nowner"] = on_owner_message,
+  }
+  if not class.history then return callbacks end
+  for _, kind in ipairs { "call", "cast", "info" } do
+    callbacks["handle_" .. kind] = with_history(callbacks["handle_" .. kind], kind)
+  end
+  return callbacks
+end
+
+--- Converts the state that the core stores for a process to the state that its callbacks see.
+---@return boolean is_known false if the record has not been read yet
+---@return any state
+function M.unwrap(state)
+  if getmetatable(state) ~= Owner then return true, state end
+  return state.is_loaded, state.state
+end
+
+-- ------------------------------------------------------------------------------------- functions of dozor --
+
+--- Returns the owner of the calling process, if it has one.
+---@return dozor.durable.Owner?
+local function find_current()
+  local me = core.self()
+  local self = starting[me] or select(2, core.state_of(me))
+  if getmetatable(self) == Owner then return self end
+end
+M.find_current = find_current
+
+--- Returns the owner of the calling process, or raises `bad_argument`.
+local function current(function_name)
+  local self = find_current()
+  if self then return self end
+  local text =
+    "dozor.%s can be called only from a durable behaviour or from a unit of supervisor.start_shared"
+  errors.raise("bad_argument", text:format(function_name), { call = function_name })
+end
+
+--- See `dozor.set_alarm`.
+function M.set_alarm(name, when, message)
+  alarms.check_name(name)
+  local alarm = alarms.new(when)
+  local self = current "set_alarm"
+  alarms.give_message(self, name, alarm, message)
+  alarms.set(self, name, alarm)
+end
+
+--- See `dozor.get_alarm`.
+function M.get_alarm(name)
+  alarms.check_name(name)
+  return alarms.get(current "get_alarm", name)
+end
+
+--- See `dozor.cancel_alarm`.
+function M.cancel_alarm(name)
+  alarms.check_name(name)
+  return alarms.cancel(current "cancel_alarm", name)
+end
+
+local function check_in_handler(self, function_name)
+  local kind = turn.kind(self)
+  if self.is_loaded and kind ~= "restoring" and kind ~= "terminating" and core.is_holding() then return end
+  local text = "a durable process can call dozor.%s only in handle_call, handle_cast and handle_info, whose "
+    .. "changes are committed; not in init, upgrade, restored, terminate or a luv callback"
+  errors.raise("bad_argument", text:format(function_name), { call = function_name })
+end
+
+--- See `dozor.enqueue`.
+function M.enqueue(address, message, options)
+  local self = find_current()
+  local is_saved = self and self.class.layout and self.key
+  if not self or not is_saved then return outgoing.send(address, message, options) end
+  check_in_handler(self, "enqueue")
+  outgoing.add(self, address, message, options)
+end
+
+--- See `dozor.forget`.
+function M.forget()
+  local self = find_current()
+  if not (self and self.class.layout and self.is_unit) then
+    local text =
+      "dozor.forget can be called only from an entity, or another durable unit of supervisor.start_shared"
+    return errors.raise("bad_argument", text, { call = "forget" })
+  end
+  check_in_handler(self, "forget")
+  turn.of(self).is_forgetting = true
+end
+
+--- Makes the running turn refuse, if it is an entity's. Returns false otherwise. See `dozor.reject`.
+---@param err any
+---@return boolean
+function M.refuse(err)
+  local self = find_current()
+  if not (self and self.class.entity) then return false end
+  refusals.note(self, errors.as_refusal(err))
+  return true
+end
+
+--- Notes that the running turn has replied to a deferred call. See request_ids.lua.
+function M.note_deferred_reply() turn.of(current "reply").has_replied = true end
+
+--- See runtime/gate.lua.
+function M.commit_finished_turns() commit.commit_finished_turns(current "call") end
+
+--- See `dozor.child_id`.
+function M.child_id()
+  local key = current("child_id").key
+  return key and path.last(key)
+end
+
+--- See `dozor.fencing_token`.
+function M.fencing_token()
+  local self = current "fencing_token"
+  if self.key and not self.token then claim(self) end
+  return self.token or 0
+end
+
+return M

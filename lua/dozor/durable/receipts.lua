@@ -1,0 +1,128 @@
+--- receipts.lua - keeps the receipts of automatic request ids (request_ids.lua) in the record, where they
+--- need no row of their own.
+---
+--- An automatic id is a *slot* and a number. A caller uses a slot again, with a greater number, only after a
+--- call that has ended without a repeat. A call with that number, to any child, therefore proves that nobody
+--- will ask for the slot's earlier receipts. A receipt is dropped only with that proof. Otherwise it stays in
+--- the record, or becomes a row in the same save: after KEPT_SAVES saves, when the record has too many, or
+--- when the record loses its value.
+
+local core = require "dozor.core"
+local automatic_id = require("dozor.runtime.request").automatic_id
+local util = require "dozor.runtime.util"
+
+local table_clear = require "table.clear"
+
+local M = {}
+
+M.MAX_BYTES = 256 -- a larger receipt gets a row at once
+
+local KEPT_SAVES, MAX_SLOTS = 8, 20000
+local MAX_COLUMN_BYTES = 8192
+local ENTRY_BYTES = 52 -- an entry takes no more than this, apart from its receipt
+local NOTHING = {}
+
+--- A list has five values for each entry: the slot, the number, the receipt, its lifetime as a row, and the
+--- record's version before the save that has added it. The newest entry is last.
+local NUMBER, RECEIPT, KEEP_MS, VERSION, WIDTH = 1, 2, 3, 4, 5
+
+--- The last number that this worker has seen in each slot. Forgetting one only costs a row.
+local latest, slot_count = {}, 0
+
+--- Notes the first attempt of a call.
+---@param slot string
+---@param number integer
+function M.note_call(slot, number)
+  if not latest[slot] then slot_count = slot_count + 1 end
+  if slot_count > MAX_SLOTS then
+    latest, slot_count = {}, 1
+  end
+  latest[slot] = number
+end
+
+--- Adds the receipt of a finished turn to the owner's next save.
+---@param owner dozor.durable.Owner
+---@param entry any[]
+function M.add(owner, entry)
+  entry[1 + VERSION] = owner.version
+  owner.new_receipts = owner.new_receipts and util.append(owner.new_receipts, entry) or entry
+end
+
+--- Returns the entry for a call, which `add` completes.
+---@param request dozor.durable.IdentifiedRequest
+---@param receipt string
+---@return any[]
+function M.new_entry(request, receipt)
+  local no_version_yet = 0
+  return { request.slot, request.number, receipt, request.keep_ms, no_version_yet }
+end
+
+local function entries_of(owner)
+  if not owner.receipts then return owner.new_receipts or NOTHING end
+  return util.append(core.unpack(owner.receipts), owner.new_receipts or NOTHING)
+end
+
+--- Returns the receipt of an automatic id, if the record has it or will get it with its next save.
+---@param owner dozor.durable.Owner
+---@param id string
+---@return string?
+function M.find(owner, id)
+  local list = entries_of(owner)
+  for i = 1, #list, WIDTH do
+    if automatic_id(list[i], list[i + NUMBER]) == id then return list[i + RECEIPT] end
+  end
+end
+
+local function is_needed(list, i) return (latest[list[i]] or 0) <= list[i + NUMBER] end
+
+local function add_row(rows, list, i)
+  local id = automatic_id(list[i], list[i + NUMBER])
+  return util.append(rows or {}, { id, list[i + RECEIPT], list[i + KEEP_MS] })
+end
+
+--- Returns the position of the oldest entry that may stay in the record.
+local function first_kept(owner, list)
+  local bytes = 0
+  for i = #list - WIDTH + 1, 1, -WIDTH do
+    if is_needed(list, i) then bytes = bytes + ENTRY_BYTES + #list[i + RECEIPT] end
+    local is_old = owner.version - list[i + VERSION] >= KEPT_SAVES
+    if is_old or bytes > MAX_COLUMN_BYTES or not owner.saved_value then return i + WIDTH end
+  end
+  return 1
+end
+
+local kept = {} -- reused by every save
+
+--- Updates `owner.receipts` for the next save, and returns it. Entries that become rows are added to
+--- `owner.receipt_rows`, where they stay until a save has succeeded, because an error may interrupt this one.
+---@param owner dozor.durable.Owner
+---@return string packed
+function M.prepare_save(owner)
+  local list = entries_of(owner)
+  local first = first_kept(owner, list)
+  table_clear(kept)
+  for i = 1, #list, WIDTH do
+    if is_needed(list, i) and i >= first then
+      table.move(list, i, i + WIDTH - 1, #kept + 1, kept)
+    elseif is_needed(list, i) then
+      owner.receipt_rows = add_row(owner.receipt_rows, list, i)
+      owner.look_ahead = nil -- it may have found that there is no such row
+    end
+  end
+  owner.new_receipts = false
+  owner.receipts = core.pack(kept)
+  return owner.receipts
+end
+
+--- Makes a save that has no process, and that removes a record's value, turn all receipts into rows.
+---@param save dozor.store.Save
+---@param packed string
+function M.move_to_rows(save, packed)
+  local list = core.unpack(packed)
+  for i = 1, #list, WIDTH do
+    save.requests = add_row(save.requests, list, i)
+  end
+  save.receipts = core.pack {}
+end
+
+return M

@@ -1,0 +1,100 @@
+--- refusals.lua - `dozor.reject` in an entity. A refusal only marks the turn. When the operation has
+--- returned, a turn that has changed something crashes, which discards the changes, so nothing is ever rolled
+--- back. Any other turn ends without a save. inbox.lua and alarms.lua then retry a durable message or an
+--- alarm.
+
+local core = require "dozor.core"
+local commit = require "dozor.durable.commit"
+local identified_calls = require("dozor.runtime.request").identified_calls
+local log = require "dozor.log"
+local process = require "dozor.process"
+local turn = require "dozor.durable.turn"
+local util = require "dozor.runtime.util"
+
+local M = {}
+
+local REPORT_EVERY_MS = 5000
+
+---@type table<string, { code: string, at: number, unreported: integer }> by the name of the behaviour
+local last_reports = {}
+
+--- Makes the running turn refuse. If it refuses twice, the first error counts.
+---@param owner dozor.durable.Owner
+---@param err { code: string, message: string }
+function M.note(owner, err)
+  local running = turn.of(owner)
+  running.refusal = running.refusal or err
+  if not core.exports_spans then return end
+  local is_name = running.refusal.code:find "^[%a_][%w_]*$" -- any other text may quote a client's data
+  core.describe_span(nil, "dozor.rejection", is_name and running.refusal.code or "other")
+end
+
+--- Returns the refusal for an error that a schema has found in the running turn's message. If a workflow has
+--- sent it, and the code on that workflow's node accepts it, the two nodes run different releases. The call
+--- is then unhandled, like that of a new operation: its refusal is not saved, and the workflow retries it.
+---@param err { code: string, message: string, field: string? }
+---@return { code: string, message: string }
+function M.of_schema(err)
+  local call = identified_calls[core.handled_from()]
+  if not (call and call.fits_schema and err.code == "invalid_input") then return err end
+  local text = "the code on %s refuses an argument that the caller's code accepts (invalid_input: %s)"
+  return { code = "unhandled_call", message = text:format(core.node(), err.message), field = err.field }
+end
+
+local function changed_field(owner, value)
+  local before, after = core.unpack(owner.value)[4], core.unpack(value)[4]
+  for _, field in ipairs(util.sorted_keys(owner.class.layout.is_durable)) do
+    if core.digest(before[field]) ~= core.digest(after[field]) then return field end
+  end
+end
+
+local function describe_change(owner, value)
+  if owner.turn.sent then return "has enqueued a message" end
+  if owner.turn.is_forgetting then return "has called dozor.forget" end
+  if owner.turn.history then return "has changed its history" end
+  if owner.has_new_alarms then return "has changed an alarm" end
+  return ("has changed the field '%s'"):format(changed_field(owner, value))
+end
+
+--- Returns the error of a turn that has refused, and raises if that turn has changed something.
+---@param owner dozor.durable.Owner
+---@return { code: string, message: string, retry_after_ms?: any }
+function M.take(owner)
+  local err, value = assert(owner.turn.refusal), commit.encode(owner)
+  if not commit.has_changed(owner, value) then return err end
+  local text = "an operation of '%s' refuses with '%s', but %s; a refusal must change nothing, so write "
+    .. "`return dozor.reject(...)`, and make the calls that may refuse, before the first change"
+  error(text:format(owner.class.name, err.code, describe_change(owner, value)), 0)
+end
+
+--- Ends the turn of a call that has been refused. Returns the value that `handle_call` must return to the
+--- core.
+---@param owner dozor.durable.Owner
+---@param from dozor.From
+function M.refuse_call(owner, from)
+  return commit.end_unhandled_turn(owner, process.reply_error(from, M.take(owner)))
+end
+
+--- Repeats of the last code are only counted for a while, because a sender never learns of the refusal.
+local function report_drop(behavior, err)
+  local last, count = last_reports[behavior], 1
+  if last and last.code == err.code then
+    last.unreported = last.unreported + 1
+    if core.now() - last.at < REPORT_EVERY_MS then return end
+    count = last.unreported
+  end
+  last_reports[behavior] = { code = err.code, at = core.now(), unreported = 0 }
+  log.warn("a message was refused and dropped", { code = err.code, reason = err.message, dropped = count })
+end
+
+--- Ends the turn of a cast or another message that has been refused, and whose sender expects no reply.
+---@param owner dozor.durable.Owner
+function M.drop(owner)
+  local err = M.take(owner)
+  if err.code ~= "unhandled_call" then -- entity/class.lua has reported that
+    report_drop(owner.class.name, err)
+  end
+  commit.end_unhandled_turn(owner)
+end
+
+return M

@@ -1,0 +1,375 @@
+--- request_ids.lua - calls with a request id. The store keeps a *receipt* for each id: the packed list
+--- { ok, reply or error, digest of the message }. commit.lua saves it in the same statement as the state.
+---
+--- An *automatic* id, which a reference makes (routing/address.lua), is saved only with a change. Its
+--- first attempt needs no look-up, because no other attempt can have been handled before it: an attempt goes
+--- to one process, whose mailbox keeps the order, and that process cannot save once it has a successor.
+--- Any other id is looked up unless known_ids.lua shows that it is new. The receipt of a first attempt
+--- usually stays in the record (receipts.lua); any other is a row.
+---
+--- A call whose reply is deferred has no receipt if its turn has changed nothing, so its caller repeats it
+--- after the process has exited. Otherwise its receipt contains an error at first. The turn that replies
+--- saves the real receipt. Until then, a repeat *joins* the call, and gets the same reply.
+---
+--- A successful reply to a deferred call counts as a change, both for that call and for the call whose turn
+--- sends it. Such a turn can pass a job from one caller to the other, and leave the state as it was.
+
+local core = require "dozor.core"
+local automatic_id = require("dozor.runtime.request").automatic_id
+local client = require "dozor.store.client"
+local commit = require "dozor.durable.commit"
+local identified_calls = require("dozor.runtime.request").identified_calls
+local known_ids = require "dozor.durable.known_ids"
+local mistakes = require "dozor.runtime.mistakes"
+local operations = require "dozor.durable.operations"
+local process = require "dozor.process"
+local record_receipts = require "dozor.durable.receipts"
+local refusals = require "dozor.durable.refusals"
+
+local M = {}
+
+local pack = core.pack
+local NOREPLY = core.NOREPLY
+
+M.UNHANDLED_CALL = { code = "unhandled_call", message = "the behaviour did not handle the call" }
+local REPLY_NOT_SAVED = {
+  code = "call_failed",
+  message = "a call with this request id was already handled, but its reply was deferred and is not saved",
+  reason = "reply_lost",
+}
+local ID_EXPIRED = {
+  code = "outcome_unknown",
+  message = "the call was first sent so long ago that its request id may have expired",
+}
+
+local KEEP_IDS_MS = require("dozor.store.common.operations").KEEP_IDS_MS
+local LOOK_AHEAD = 1000 -- the number of waiting messages whose ids are looked up together
+local LOOK_AHEAD_BYTES = 4096 -- a larger receipt is fetched when its call is handled
+local TOO_LARGE = ""
+local FIRST_SWEEP_AT = 64
+
+--- Saved in place of a receipt while a workflow's step waits for a deferred call that has changed nothing. It
+--- shows that a repeat may run, however old the id is, even if both processes have been lost.
+local NOT_APPLIED, KEEP_NOT_APPLIED_MS = "\192", 366 * 24 * 3600 * 1000
+
+---@class dozor.durable.IdentifiedRequest a call with a request id, as its caller sends it
+---@field message any
+---@field id? string
+---@field slot? string with `number`, replaces `id` in the first attempt with an automatic id
+---@field number? integer
+---@field keep_ms? integer the lifetime of an automatic id
+---@field first_sent_at? number Unix ms
+---@field caller? string the caller's path, for the history
+---@field is_step? true the caller is a workflow's step
+---@field saves_refusal? true a delayed earlier attempt of that step must not succeed after this refusal
+---@field fits_schema? true the code on that step's node accepts the message; see refusals.of_schema
+---@field sender? string describes the caller, if a failure may run its code again with a new id
+
+---@class dozor.durable.IdentifiedCall
+---@field owner dozor.durable.Owner
+---@field id string set for a first attempt only if it needs a row, or is deferred
+---@field digest? integer the message's digest; nil if the id is automatic
+---@field keep_ms integer
+---@field from dozor.From
+---@field receipt? string set by the first reply
+---@field saves_refusal? true
+---@field fits_schema? true
+---@field uses_id? boolean the first reply must be saved even if nothing has changed
+---@field is_read? true the reply is never saved with an automatic id
+---@field deferred_at? number on the clock of `core.now`
+---@field has_changed? boolean the turn that has deferred the call has changed something
+---@field needs_receipt? boolean the receipt is saved even if the turn that replies changes nothing
+---@field repeats? dozor.From[] the attempts that have joined the call
+local Call = {}
+Call.__index = Call
+
+---@class dozor.durable.Deferred an owner's calls whose handlers have returned without a reply
+---@field calls table<string, dozor.durable.IdentifiedCall> by id
+---@field pid dozor.Pid the owner's process
+---@field count integer
+---@field sweep_at integer the count at which abandoned calls are removed
+
+---@class dozor.durable.LookAhead the results of one look-up for the calls in an owner's mailbox
+---@field receipts table<string, string|false> by id; updated whenever the owner gives an id a receipt
+---@field calls integer how many of those calls have yet to be handled
+
+local function update_look_ahead(owner, id, receipt)
+  if not owner.look_ahead then return end
+  owner.look_ahead.receipts[id] = #receipt <= LOOK_AHEAD_BYTES and receipt or TOO_LARGE
+end
+
+local function refuse(from, err)
+  core.reply_error(from, err)
+  return NOREPLY
+end
+
+-- ----------------------------------------------------------------------------------------- deferred calls --
+
+local function remove_deferred(call)
+  local deferred = call.owner.deferred
+  if deferred.calls[call.id] ~= call then return end
+  deferred.calls[call.id] = nil
+  deferred.count = deferred.count - 1
+end
+
+--- Records the first reply to the call. Raises `bad_message` for a value that cannot be sent.
+---@param ok boolean
+---@param value any the reply, or the error
+function Call:on_reply(ok, value)
+  self.receipt = pack({ ok, value, self.digest }, "reply")
+  self.uses_id = self.digest ~= nil and (ok or self.saves_refusal and value.code ~= "unhandled_call")
+  identified_calls[self.from] = nil
+  if not self.deferred_at then return end
+  local owner = self.owner
+  remove_deferred(self)
+  if self.digest or not self.is_read then
+    self.needs_receipt = ok or self.has_changed or self.uses_id
+    owner.answered = owner.answered or {}
+    owner.answered[self.id] = self
+    update_look_ahead(owner, self.id, self.receipt)
+  end
+  local send = ok and core.reply or core.reply_error
+  for _, from in ipairs(self.repeats or {}) do
+    send(from, value)
+  end
+end
+
+local function has_waiting_attempt(call)
+  for _, from in ipairs(call.repeats or {}) do
+    if core.awaits(from) then return true end
+  end
+  return core.awaits(call.from)
+end
+
+--- Whether some attempt of the call is waiting. A behaviour that learns that none is will not reply, so a
+--- later repeat must not join the call.
+---@return boolean
+function Call:is_awaited()
+  if has_waiting_attempt(self) then return true end
+  if self.deferred_at and self.owner.deferred.pid == core.self() then remove_deferred(self) end
+  return false
+end
+
+--- A call is kept for as long as its id would be, because its caller may repeat it.
+local function sweep(deferred)
+  for _, call in pairs(deferred.calls) do
+    local has_expired = core.now() - call.deferred_at > call.keep_ms
+    if has_expired and not has_waiting_attempt(call) then remove_deferred(call) end
+  end
+  deferred.sweep_at = math.max(2 * deferred.count, FIRST_SWEEP_AT)
+end
+
+--- Records that the handler has returned without a reply.
+local function defer(call, has_changed)
+  local deferred = call.owner.deferred
+    or { calls = {}, count = 0, sweep_at = FIRST_SWEEP_AT, pid = core.self() }
+  call.owner.deferred = deferred
+  if deferred.count >= deferred.sweep_at then sweep(deferred) end
+  deferred.calls[call.id] = call
+  deferred.count = deferred.count + 1
+  call.deferred_at = core.now()
+  call.has_changed = has_changed
+  if not has_changed then core.mark_repeatable(call.from) end
+end
+
+local function join(call, from)
+  local repeats = { from }
+  for _, earlier in ipairs(call.repeats or {}) do
+    if core.awaits(earlier) then table.insert(repeats, earlier) end
+  end
+  call.repeats = repeats
+  if not call.has_changed then core.mark_repeatable(from) end
+  return NOREPLY
+end
+
+-- ------------------------------------------------------------------------------------------------ repeats --
+
+--- Looks up an id together with the ids of the calls in the mailbox, whose results go to `owner.look_ahead`.
+--- Returns the id's receipt, or false.
+local function look_up(owner, id)
+  commit.commit_finished_turns(owner) -- so that the store has every id that this process has handled
+  local ids, page = core.waiting_ids(LOOK_AHEAD), known_ids.next_read(owner)
+  if not ids and not page then return client.call("find_request", owner.key, id) end
+  local reads, receipts = { page }, { [id] = false }
+  for _, other in ipairs(ids or {}) do
+    if receipts[other] == nil and not known_ids.is_new(owner, other) then
+      table.insert(reads, { "find_request", owner.key, other, LOOK_AHEAD_BYTES })
+    end
+    receipts[other] = false
+  end
+  table.insert(reads, { "find_request", owner.key, id })
+  local results = client.call_all(reads)
+  if page and results[1] then known_ids.note_page(owner.known_ids, page, results[1]) end
+  for i = page and 2 or 1, #reads do
+    receipts[reads[i][3]] = results[i]
+  end
+  if ids then owner.look_ahead = { receipts = receipts, calls = #ids } end
+  return receipts[id]
+end
+
+--- Returns the id's receipt, or false.
+local function find_receipt(owner, id)
+  local look_ahead = owner.look_ahead
+  local receipt = look_ahead and look_ahead.receipts[id]
+  if receipt == nil then
+    if look_ahead then owner.look_ahead = nil end
+    return not known_ids.is_new(owner, id) and look_up(owner, id)
+  end
+  look_ahead.calls = look_ahead.calls - 1
+  if look_ahead.calls == 0 then owner.look_ahead = nil end
+  if receipt ~= TOO_LARGE then return receipt end
+  commit.commit_finished_turns(owner)
+  return client.call("find_request", owner.key, id)
+end
+
+local function refuse_conflict(call)
+  local text = "the request id %q was already used for a different message to %s"
+  return refuse(
+    call.from,
+    { code = "id_conflict", message = text:format(call.id, call.owner.key), id = call.id }
+  )
+end
+
+--- Returns the saved reply to a repeated call, or fails the call with the saved error.
+local function replay(call, receipt)
+  local ok, value, digest = unpack(core.unpack(receipt), 1, 3)
+  if digest ~= call.digest then return refuse_conflict(call) end
+  if ok then return value end
+  return refuse(call.from, value or REPLY_NOT_SAVED)
+end
+
+--- Whether the call may have had an effect whose receipt has expired. The margin allows for the difference
+--- between the caller's clock and the store's.
+local function may_have_expired(call, request)
+  if not request.first_sent_at or core.wall_ms() - request.first_sent_at <= 0.9 * call.keep_ms then
+    return false
+  end
+  local entity = call.owner.class.entity
+  return not (entity and entity.reads and entity.reads[operations.name_of(request.message)])
+end
+
+--- Answers a call that an earlier attempt may have made, or joins that attempt. Returns false if the handler
+--- must run, and otherwise true and the reply. The age is checked last, because the id may expire while the
+--- look-up waits.
+local function answer_repeat(call, request)
+  local owner, id = call.owner, call.id
+  if owner.key and call.digest then known_ids.prepare(owner, call.keep_ms) end
+  local receipt = not call.digest and record_receipts.find(owner, id) or owner.key and find_receipt(owner, id)
+  core.hold_outgoing()
+  local pending = owner.deferred and owner.deferred.calls[id]
+  if pending and pending.digest ~= call.digest then return true, refuse_conflict(call) end
+  if pending then return true, join(pending, call.from) end
+  local answered = owner.answered and owner.answered[id]
+  if answered then receipt = answered.receipt end
+  if receipt == NOT_APPLIED then return false end
+  if receipt then return true, replay(call, receipt) end
+  if may_have_expired(call, request) then return true, refuse(call.from, ID_EXPIRED) end
+  return false
+end
+
+-- -------------------------------------------------------------------------------------------------- turns --
+
+local function report_nested_change(owner, request)
+  local text = "%s changes another entity with dozor.ref (the operation '%s' of '%s'), and would change it "
+    .. "again after a crash; use dozor.queue or flow.ref, or give the reference an id or retry"
+  mistakes.report(text:format(request.sender, operations.name_of(request.message), owner.class.name))
+end
+
+local function id_of(request) return request.id or automatic_id(request.slot, request.number) end
+
+local function finish_refused(call, request)
+  local owner = call.owner
+  local reply = process.reply_error(call.from, refusals.take(owner))
+  if not (call.uses_id or owner.turn.has_replied) then return commit.end_unhandled_turn(owner, reply) end
+  call.id = id_of(request)
+  update_look_ahead(owner, call.id, call.receipt)
+  return commit.end_unhandled_turn(owner, reply, { call.id, call.receipt, call.keep_ms })
+end
+
+--- Commits a turn together with its request id. A call that fails without a change does not use up its id, so
+--- it can be tried again.
+---@param call dozor.durable.IdentifiedCall
+---@param request dozor.durable.IdentifiedRequest
+---@param ... any the results of `handle_call`
+local function finish(call, request, ...)
+  local owner = call.owner
+  local reply, state = ...
+  if state ~= nil then commit.take_state(owner, state, "handle_call") end
+  if owner.turn and owner.turn.refusal then return finish_refused(call, request) end
+  if call.receipt then
+    reply = NOREPLY
+  elseif select("#", ...) == 0 then
+    reply = process.reply_error(call.from, M.UNHANDLED_CALL)
+  end
+  local value = commit.encode(owner)
+  local has_changed = value ~= owner.value or commit.has_effects(owner)
+  if has_changed and request.sender and commit.has_changed(owner, value) then
+    report_nested_change(owner, request)
+  end
+  local receipt, has_replied = call.receipt, owner.turn and owner.turn.has_replied
+  if reply == NOREPLY and not receipt then
+    has_changed = has_replied or has_changed and commit.has_changed(owner, value)
+    call.id = id_of(request)
+    defer(call, has_changed)
+    if not has_changed then
+      local marker = request.is_step and not call.is_read and { call.id, NOT_APPLIED, KEEP_NOT_APPLIED_MS }
+      return commit.end_turn(owner, reply, value, marker or nil)
+    end
+    receipt = pack { false, REPLY_NOT_SAVED, call.digest }
+  else
+    identified_calls[call.from] = nil
+    local uses_explicit_id = call.uses_id or call.digest and not receipt
+    local needs_receipt = has_changed or has_replied or uses_explicit_id
+    if not needs_receipt then return commit.end_turn(owner, reply, value) end
+    receipt = receipt or pack({ true, reply, call.digest }, "reply")
+    if request.slot and #receipt <= record_receipts.MAX_BYTES then
+      return commit.end_turn(owner, reply, value, nil, record_receipts.new_entry(request, receipt))
+    end
+    call.id = id_of(request)
+  end
+  update_look_ahead(owner, call.id, receipt)
+  return commit.end_turn(owner, reply, value, { call.id, receipt, call.keep_ms })
+end
+
+--- Notes that the running handler defers a call that only reads. Its caller then repeats it after a move,
+--- and the turn that replies does not save it.
+---@param from dozor.From
+function M.defer_read(from)
+  if identified_calls[from] then identified_calls[from].is_read = true end
+  core.mark_repeatable(from)
+end
+
+local function refuse_volatile(request, from)
+  local text = "options.id: the called process is not durable, so it cannot remember request ids"
+  if request.keep_ms then
+    text = "the called process is not durable, so its reference needs the option retry (true or false)"
+  end
+  return refuse(from, { code = "bad_argument", message = text })
+end
+
+--- Runs the turn for a call with a request id, unless an earlier attempt has run it. Returns the reply.
+---@param owner dozor.durable.Owner
+---@param request dozor.durable.IdentifiedRequest
+---@param from dozor.From
+function M.handle_call(owner, request, from)
+  if not owner.layout then return refuse_volatile(request, from) end
+  local handler = owner.class.handlers.call
+  if not handler then return refuse(from, M.UNHANDLED_CALL) end
+  local call = { owner = owner, id = request.id, from = from, keep_ms = request.keep_ms }
+  if not request.keep_ms then
+    call.keep_ms = owner.keep_ids_ms or KEEP_IDS_MS
+    call.digest = core.digest(request.message)
+    call.saves_refusal = request.saves_refusal
+    call.fits_schema = request.fits_schema
+  end
+  if request.slot then
+    record_receipts.note_call(request.slot, request.number)
+  else
+    local is_answered, reply = answer_repeat(call, request)
+    if is_answered then return commit.end_unhandled_turn(owner, reply) end
+  end
+  identified_calls[from] = setmetatable(call, Call)
+  return finish(call, request, handler(request.message, owner.state, from))
+end
+
+return M

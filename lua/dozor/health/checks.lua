@@ -1,0 +1,133 @@
+--- checks.lua - the table of health checks. `dozor status`, the dashboard, /readyz and /metrics are views of
+--- the problems that these checks find. A new check needs a row here, a function in node.lua,
+--- membership.lua, supervision.lua or work.lua, and a section in docs/runbooks.md whose title is its code.
+
+local text = require "dozor.control.text"
+
+local M = {}
+
+---@alias dozor.health.Severity
+---| "info" # needs nobody
+---| "degraded" # needs a person
+---| "down" # the service cannot answer
+
+---@class dozor.health.Check
+---@field code string stable; alert rules and scripts may depend on it
+---@field severity dozor.health.Severity
+---@field is_unready? true the problem keeps its node from serving
+---@field rank? integer the check's position in the table
+
+--- In the order in which problems are listed: by severity, and causes before their effects.
+---@type dozor.health.Check[]
+M.ALL = {
+  { code = "no_node_ready", severity = "down" },
+  { code = "no_child_running", severity = "down" },
+
+  { code = "node_not_responding", severity = "degraded" },
+  { code = "node_lost", severity = "degraded" },
+  { code = "nodes_missing", severity = "degraded" },
+  { code = "node_not_joined", severity = "degraded", is_unready = true },
+  { code = "store_locked", severity = "degraded" },
+  { code = "store_unavailable", severity = "degraded", is_unready = true },
+  { code = "store_login_failing", severity = "degraded" },
+  { code = "stores_differ", severity = "degraded" },
+  { code = "lease_invalid", severity = "degraded", is_unready = true },
+  { code = "scan_failing", severity = "degraded", is_unready = true },
+  { code = "supervisor_failed", severity = "degraded", is_unready = true },
+  { code = "node_not_ready", severity = "degraded", is_unready = true },
+  { code = "supervisor_conflict", severity = "degraded" },
+  { code = "tree_down", severity = "degraded" },
+  { code = "children_down", severity = "degraded" },
+  { code = "start_failing", severity = "degraded" },
+  { code = "child_flapping", severity = "degraded" },
+  { code = "calls_crashing", severity = "degraded" },
+  { code = "restart_limit_near", severity = "degraded" },
+  { code = "workflows_stuck", severity = "degraded" },
+  { code = "workflow_steps_failing", severity = "degraded" },
+  { code = "workflow_child_lost", severity = "degraded" },
+  { code = "alarms_failing", severity = "degraded" },
+  { code = "worker_blocked", severity = "degraded" },
+  { code = "worker_lost", severity = "degraded" },
+  { code = "handler_stuck", severity = "degraded" },
+  { code = "process_overloaded", severity = "degraded" },
+  { code = "server_full", severity = "degraded" },
+  { code = "sql_blocked", severity = "degraded" },
+  { code = "alarms_overdue", severity = "degraded" },
+  { code = "messages_stuck", severity = "degraded" },
+  { code = "record_near_limit", severity = "degraded" },
+  { code = "heap_near_limit", severity = "degraded" },
+  { code = "clock_skew", severity = "degraded" },
+  { code = "certificate_expiring", severity = "degraded" },
+  { code = "check_failed", severity = "degraded" },
+
+  { code = "node_stopping", severity = "info", is_unready = true },
+  { code = "node_draining", severity = "info", is_unready = true },
+  { code = "node_starting", severity = "info", is_unready = true },
+  { code = "supervisor_stopped", severity = "info", is_unready = true },
+  { code = "code_differs", severity = "info" },
+  { code = "message_retrying", severity = "info" },
+  { code = "workflows_failed", severity = "info" },
+  { code = "mailbox_long", severity = "info" },
+  { code = "sql_slow", severity = "info" },
+  { code = "snapshot_old", severity = "info" },
+  { code = "child_restarted", severity = "info" },
+  { code = "child_stopped", severity = "info" },
+}
+
+---@type table<string, dozor.health.Check>
+M.BY_CODE = {}
+for rank, check in ipairs(M.ALL) do
+  check.rank = rank
+  M.BY_CODE[check.code] = check
+end
+
+---@class dozor.health.Problem
+---@field code string
+---@field severity dozor.health.Severity
+---@field subject string a path, the name of a node or a behaviour, "store" or "cluster"
+---@field cause string one line
+---@field command string the next command to run
+---@field since number Unix ms
+---@field path? string the child or the supervisor that the command names; the dashboard links to it
+---@field node? string the id of the node whose own check has found the problem
+
+---@alias dozor.health.Command string|{ text: string, path: string }
+
+--- Reports a problem. Without `since`, report.lua uses the time at which it first saw the problem.
+---@alias dozor.health.Add fun(code: string, subject: string, cause: string, command: dozor.health.Command,
+---   since: number?)
+
+--- Returns the command `dozor VERB PATH`.
+---@param verb string
+---@param path string
+---@return dozor.health.Command
+function M.command(verb, path)
+  local line = ("dozor %s %s"):format(verb, text.quoted(path))
+  return { text = line, path = path }
+end
+
+--- Returns a function that appends problems to a list.
+---@param problems dozor.health.Problem[]
+---@param node? string
+---@return dozor.health.Add
+function M.adder(problems, node)
+  return function(code, subject, cause, command, since)
+    local problem = { code = code, subject = subject, cause = cause, since = since, node = node }
+    problem.severity = assert(M.BY_CODE[code], "a problem must have a check").severity
+    problem.command = type(command) == "table" and command.text or assert(command)
+    problem.path = type(command) == "table" and command.path or nil
+    table.insert(problems, problem)
+  end
+end
+
+--- Sorts problems by their checks, and otherwise keeps their order.
+---@param problems dozor.health.Problem[]
+function M.sort(problems)
+  local place = {}
+  for i, problem in ipairs(problems) do
+    place[problem] = M.BY_CODE[problem.code].rank * #problems + i
+  end
+  table.sort(problems, function(a, b) return place[a] < place[b] end)
+end
+
+return M

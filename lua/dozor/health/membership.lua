@@ -1,0 +1,161 @@
+--- membership.lua - the checks for nodes that are lost, missing or not responding, or whose code differs.
+
+local nodes = require "dozor.control.nodes"
+local text = require "dozor.control.text"
+local util = require "dozor.runtime.util"
+
+local M = {}
+
+local function check_lost(add, lost, expected)
+  local what = (lost.reason == "failed" and "exited with an error at " or "lost at ") .. text.clock(lost.at)
+  if lost.moved > 0 then
+    local count = (lost.more and "at least " or "") .. text.plural(lost.moved, "child", "children")
+    what = ("%s; %s moved in %s"):format(what, count, text.duration(lost.moved_ms))
+  end
+  local name = text.short(lost.node)
+  local next_command = expected > 0 and "dozor nodes" or "dozor nodes forget " .. text.quoted(name)
+  add("node_lost", name, what, next_command, lost.at)
+end
+
+local function count_members()
+  local count = 0
+  for _, node in ipairs(require("dozor.cluster").nodes()) do
+    if node.status ~= "suspect" then count = count + 1 end
+  end
+  return count
+end
+
+local function check_count(add, expected)
+  local count = count_members()
+  if count >= expected then return end
+  add("nodes_missing", "cluster", ("has %d of the %d expected nodes"):format(count, expected), "dozor nodes")
+end
+
+local function last_heartbeat(id)
+  for _, node in ipairs(require("dozor.cluster").nodes()) do
+    if node.id == id then return node.last_heartbeat_at end
+  end
+end
+
+--- Reports a node that did not respond to the client, and returns its name. `seen` is "NAME PROCESS STATE".
+local function check_unresponsive(add, seen, is_lost)
+  local name, pid, state = seen:match "^(%S+) (%d+) (.*)$"
+  if not name then return end
+  if state == "stopping" then
+    add("node_stopping", text.short(name), "is stopping", "dozor nodes")
+    return name
+  end
+  local next_command = state == "stopped" and "kill -CONT " .. pid or "dozor dump --node " .. text.short(name)
+  local process = pid == "0" and "it" or "its process " .. pid
+  local what = ("is not responding; %s is %s"):format(process, state)
+  local code = is_lost[name] and "node_lost" or "node_not_responding"
+  add(code, text.short(name), what, next_command, last_heartbeat(name))
+  return name
+end
+
+--- Returns the largest `expect_nodes` of the nodes that have replied, or 0 if none has that option.
+local function expected_nodes(replies)
+  local expected = 0
+  for _, reply in ipairs(replies) do
+    expected = math.max(expected, reply.value.expect_nodes)
+  end
+  return expected
+end
+
+--- Merges the replies into one entry per lost node, with the total number of children that moved off it.
+local function merge_losses(replies)
+  local by_node, list = {}, {}
+  for _, lost in ipairs(nodes.concat_replies(replies, "lost")) do
+    local known = by_node[lost.node]
+    if known then
+      known.moved = known.moved + lost.moved
+      known.moved_ms = math.max(known.moved_ms, lost.moved_ms)
+      known.at = math.min(known.at, lost.at)
+      known.more = known.more or lost.more
+      known.is_replaced = known.is_replaced and lost.is_replaced
+    else
+      by_node[lost.node] = util.merge({}, lost) -- a copy, because the same replies are summed again later
+      list[#list + 1] = by_node[lost.node]
+    end
+  end
+  return list
+end
+
+--- Returns the lost nodes that the cluster lacks. There are none if it has the expected number of nodes.
+---@return dozor.inspect.Loss[]
+function M.losses(replies)
+  local expected, list = expected_nodes(replies), {}
+  if expected > 0 and count_members() >= expected then return list end
+  for _, lost in ipairs(merge_losses(replies)) do
+    if not lost.is_replaced then list[#list + 1] = lost end
+  end
+  return list
+end
+
+--- Returns the names of the nodes that have read each behaviour, grouped by the hash of its source.
+---@return table<string, table<string, string[]>>
+local function code_versions(replies)
+  local versions = {}
+  for _, reply in ipairs(replies) do
+    for behavior, hash in pairs(reply.value.code_hashes) do
+      versions[behavior] = versions[behavior] or {}
+      versions[behavior][hash] = util.append(versions[behavior][hash] or {}, { text.short(reply.node) })
+    end
+  end
+  return versions
+end
+
+local function check_code(add, replies)
+  local versions = code_versions(replies)
+  for _, behavior in ipairs(util.sorted_keys(versions)) do
+    local groups = {}
+    for _, names in pairs(versions[behavior]) do
+      table.sort(names)
+      groups[#groups + 1] = table.concat(names, ", ")
+    end
+    if #groups > 1 then
+      table.sort(groups)
+      local cause = "has one version of its code on " .. table.concat(groups, ", and another on ")
+      add("code_differs", behavior, text.line(cause, 200), "dozor reload " .. text.quoted(behavior))
+    end
+  end
+end
+
+--- Returns the ids of the nodes that have not replied, as a set, and how many nodes the cluster should have.
+---@param add dozor.health.Add
+---@param replies { node: string, value: table }[]
+---@param silent { node: string, why: string, stopping: boolean? }[]
+---@param unresponsive string[] see `check_unresponsive`
+---@return table<string, true> absent
+---@return integer size
+function M.check(add, replies, silent, unresponsive)
+  local absent, expected = {}, expected_nodes(replies)
+  local losses, is_lost = M.losses(replies), {}
+  for _, lost in ipairs(losses) do
+    is_lost[lost.node] = true
+  end
+  for _, line in ipairs(unresponsive) do
+    local name = check_unresponsive(add, line, is_lost)
+    if name then absent[name] = true end
+  end
+  for _, node in ipairs(silent) do
+    if not absent[node.node] then
+      local code = node.stopping and "node_stopping" or "node_not_responding"
+      add(code, text.short(node.node), node.why, "dozor nodes", last_heartbeat(node.node))
+    end
+    absent[node.node] = true
+  end
+  for _, lost in ipairs(losses) do
+    if not absent[lost.node] then check_lost(add, lost, expected) end
+    absent[lost.node] = true
+  end
+  check_count(add, expected)
+  check_code(add, replies)
+  for _, reply in ipairs(replies) do
+    absent[reply.node] = nil
+  end
+  if count_members() < expected then return absent, math.max(expected, #replies) end
+  return absent, #replies + #util.sorted_keys(absent)
+end
+
+return M

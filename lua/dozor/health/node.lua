@@ -1,0 +1,256 @@
+--- node.lua - the checks that judge one node by its own facts, which the query `summary` returns.
+
+local core = require "dozor.core"
+local checks = require "dozor.health.checks"
+local client = require "dozor.store.client"
+local shared_view = require "dozor.inspect.shared_view"
+local sql = require "dozor.inspect.sql"
+local text = require "dozor.control.text"
+
+local M = {}
+
+M.STARTING_MS = 60000 -- a start that takes longer needs a person
+
+local ASSUMED_READY_MS = require("dozor.events").ASSUMED_READY_MS
+local STUCK_MS = 60000
+local LONG_MAILBOX, OVERLOADED_MAILBOX = 10000, 100000
+local FULL_HEAP = 0.8 -- of worker_memory_mb; core/vm/vm.c measures the live heap from this size on
+local RENEWAL_MS = 14 * 24 * 3600000
+local NO_POOL_NAME = require("dozor.runtime.pool_names").NONE
+
+-- ---------------------------------------------------------------------------------------------- readiness --
+
+--- Returns why the script is not ready, or nil. One that states nothing and never returns is assumed to be
+--- ready ASSUMED_READY_MS after its start, and soon after its last `supervisor.start_shared`.
+local function script_obstacle(facts)
+  local stated = facts.stated_readiness
+  if stated and stated.is_ready then return nil end
+  if stated then return "is not ready: " .. text.line(stated.reason or "the script says so", 160) end
+  local may_be_starting = facts.uptime_ms < ASSUMED_READY_MS or facts.coordinator.starting_ms
+  if facts.script_runs and may_be_starting then
+    return "is not ready: the script is still starting the service"
+  end
+end
+
+local function check_script(add, node, facts)
+  local cause, stated = script_obstacle(facts), facts.stated_readiness
+  if not cause then return end
+  local starting_ms = not stated and facts.coordinator.starting_ms or facts.uptime_ms
+  local is_start = starting_ms < M.STARTING_MS and not (stated and stated.has_been_ready)
+  local since = stated and stated.since or facts.started_at + facts.uptime_ms - starting_ms
+  add(is_start and "node_starting" or "node_not_ready", node, cause, "dozor logs", since)
+end
+
+local function check_store(add, node, facts)
+  local lease, outage = facts.coordinator.lease, facts.coordinator.scan_outage
+  local has_had_lease = lease and lease.last_valid_at
+  local is_start = facts.uptime_ms < M.STARTING_MS and not has_had_lease
+  local has_failed = facts.store_error and facts.store_error ~= client.OPENING
+  if facts.store_error then
+    local code = is_start and not has_failed and "node_starting" or "store_unavailable"
+    local cause = "cannot save state: " .. text.line(facts.store_error, 240)
+    add(code, node, cause, "dozor logs store_unavailable", facts.store_since)
+  elseif outage then
+    local cause = "cannot scan the store for alarms and messages: " .. text.line(outage.cause, 240)
+    add("scan_failing", node, cause, "dozor logs scan", outage.since)
+  end
+  local cause = lease and shared_view.lease_problem(shared_view.lease(facts.coordinator))
+  if not cause then return end
+  local is_obstructed = has_failed or lease.other_stores[1]
+  local code = is_start and not is_obstructed and "node_starting" or "lease_invalid"
+  add(code, node, text.line(cause, 280), "dozor logs lease", lease.last_valid_at or facts.started_at)
+end
+
+--- A node can serve without a supervisor that a child has started as its helper.
+local function check_ended_root(add, node, root)
+  local command = checks.command(root.again and "start" or "dismiss", root.path)
+  if root.by_hand then
+    local cause = "stopped manually at " .. text.clock(root.at)
+    return add(
+      root.is_dynamic and "child_stopped" or "supervisor_stopped",
+      root.path,
+      cause,
+      command,
+      root.at
+    )
+  end
+  local verb = root.gave_up and "gave up" or "exited"
+  local cause = ("%s at %s: %s"):format(verb, text.clock(root.at), text.line(text.reason(root.reason), 80))
+  if core.is_clustered() then cause = ("%s (on %s)"):format(cause, node) end
+  add(root.is_dynamic and "children_down" or "supervisor_failed", root.path, cause, command, root.at)
+end
+
+--- Runs the checks that make a node unready. They need only the facts of the query `readiness`.
+---@param add dozor.health.Add
+---@param node string the node's name
+---@param facts table
+function M.check_readiness(add, node, facts)
+  if facts.is_shutdown_announced then add("node_stopping", node, "is shutting down", "dozor nodes") end
+  if facts.awaits_seeds then
+    local cause = "has not joined the cluster: no seed node has been reached"
+    add("node_not_joined", node, cause, "dozor logs", facts.started_at)
+  end
+  if facts.is_draining then
+    add(
+      "node_draining",
+      node,
+      "is draining and not accepting new children",
+      "dozor undrain " .. text.quoted(node)
+    )
+  end
+  check_store(add, node, facts)
+  for _, root in ipairs(facts.missed_roots) do
+    if not root.is_dynamic then check_ended_root(add, node, root) end
+  end
+  check_script(add, node, facts)
+end
+
+-- ------------------------------------------------------------------------------------------- other checks --
+
+local function check_database(add, node, facts)
+  local lease = facts.coordinator.lease or {}
+  local login = not facts.store_error and lease.login_failure
+  if login then
+    local cause = "cannot open new connections to the store: " .. text.line(login.cause, 240)
+    add("store_login_failing", node, cause, "dozor logs connections", login.since)
+  end
+  if lease.other_stores and lease.other_stores[1] then
+    local cause = "does not use the same store as " .. text.line(table.concat(lease.other_stores, ", "), 160)
+    add("stores_differ", node, cause, "dozor logs store")
+  end
+  if facts.clock_offset_ms ~= 0 then
+    local direction = facts.clock_offset_ms > 0 and "behind" or "ahead of"
+    local cause = ("its clock is %s %s the database's"):format(
+      text.duration(math.abs(facts.clock_offset_ms)),
+      direction
+    )
+    add("clock_skew", node, cause, "dozor logs clock")
+  end
+end
+
+local function check_workers(add, node, facts)
+  for _, turn in ipairs(facts.long_turns) do
+    local form = "has been blocking a worker on %s for %s; other processes on that worker are waiting"
+    local cause = form:format(node, text.duration(turn.ms))
+    add("worker_blocked", turn.who or turn.pid or node, cause, "dozor dump", core.wall_ms() - turn.ms)
+  end
+  local lost = facts.worker_lost
+  if not lost then return end
+  local cause = "abandoned " .. text.plural(facts.workers_lost, "stuck worker")
+  if lost.who then cause = cause .. ", most recently in " .. lost.who end
+  add("worker_lost", node, cause, "dozor logs worker", lost.timestamp)
+end
+
+local function check_heap(add, node, heap)
+  if not heap or heap.bytes <= FULL_HEAP * heap.limit_bytes then return end
+  local form = "worker %d has %s of live Lua data, and worker_memory_mb allows %s"
+  local cause = form:format(heap.worker, text.bytes(heap.bytes), text.bytes(heap.limit_bytes))
+  add("heap_near_limit", node, cause, "dozor ps --by memory")
+end
+
+--- A short-lived certificate is usually renewed when a third of its lifetime is left.
+local function check_certificate(add, node, certificate)
+  local left_ms = certificate.expires_at - core.wall_ms()
+  local margin_ms = math.min(RENEWAL_MS, (certificate.expires_at - certificate.issued_at) / 3)
+  if left_ms > 0 and left_ms >= margin_ms then return end
+  local when = (left_ms > 0 and "expires in %s" or "expired %s ago"):format(text.duration(math.abs(left_ms)))
+  local cause = ("the certificate %s %s; replace %s"):format(certificate.name, when, certificate.file)
+  local since = certificate.expires_at - math.max(margin_ms, 0)
+  add("certificate_expiring", node, text.line(cause, 280), "dozor logs certificate", since)
+end
+
+local function check_servers(add, node, servers)
+  for _, server in ipairs(servers) do
+    local is_full = server.connections >= server.max_connections
+    local obstacle = is_full and "max_connections has been reached" or server.accept_error
+    if obstacle then
+      local form = "the server on %s accepts no connections: %s; %s open"
+      local open = text.plural(server.connections, "connection is", "connections are")
+      add("server_full", node, form:format(server.address, obstacle, open), "dozor ps")
+    end
+  end
+end
+
+--- A long statement that delays nobody needs no person, because it may be a report.
+---@param slow dozor.inspect.SlowPool
+local function check_slow_pool(add, node, slow)
+  local statement = slow.statements[1]
+  local cause = ("on %s, %s"):format(node, sql.statement_text(statement, 80))
+  if slow.queued > 0 then cause = ("%s; %s queued"):format(cause, text.plural(slow.queued, "call")) end
+  local command = "dozor logs SQL"
+  if slow.pid then
+    local word = slow.name == NO_POOL_NAME and slow.pid or slow.name
+    command = ("dozor why %s --node %s"):format(text.quoted(word), text.quoted(node))
+  end
+  local is_harmful = statement.blocker or slow.queued > 0
+  add(is_harmful and "sql_blocked" or "sql_slow", slow.name, cause, command, statement.since)
+end
+
+local function check_mailboxes(add, facts)
+  local fullest, is_reported = facts.backlogs[1], {}
+  if fullest and fullest.mailbox >= LONG_MAILBOX then
+    local is_overloaded = fullest.mailbox >= OVERLOADED_MAILBOX
+    local code = is_overloaded and "process_overloaded" or "mailbox_long"
+    local subject = fullest.child or fullest.name or fullest.behavior or fullest.pid
+    add(code, subject, text.plural(fullest.mailbox, "message") .. " waiting", "dozor ps")
+  end
+  for _, event in ipairs(facts.overloads) do
+    local who = event.who or event.pid
+    if not is_reported[who] then
+      add("process_overloaded", who, "is overloaded, and refuses calls", "dozor ps")
+    end
+    is_reported[who] = true
+  end
+end
+
+--- A wait for the store has its own checks.
+local function check_handlers(add, backlogs)
+  for _, info in ipairs(backlogs) do
+    local activity = info.activity or {}
+    if activity.callback and activity.callback_ms >= STUCK_MS and activity.waits_for ~= "store" then
+      local subject, waiting = info.child or info.name or info.pid, text.plural(info.mailbox, "message")
+      local cause = ("has been in %s for %s, with %s waiting"):format(
+        activity.callback,
+        text.duration(activity.callback_ms),
+        waiting
+      )
+      add(
+        "handler_stuck",
+        subject,
+        cause,
+        checks.command("why", subject),
+        core.wall_ms() - activity.callback_ms
+      )
+    end
+  end
+end
+
+--- Runs all checks of one node.
+---@param add dozor.health.Add
+---@param node string the node's name
+---@param facts table
+function M.check(add, node, facts)
+  M.check_readiness(add, node, facts)
+  check_database(add, node, facts)
+  check_workers(add, node, facts)
+  check_servers(add, node, facts.servers)
+  check_heap(add, node, facts.heap)
+  for _, certificate in ipairs(facts.certificates) do
+    check_certificate(add, node, certificate)
+  end
+  check_mailboxes(add, facts)
+  check_handlers(add, facts.backlogs)
+  for _, root in ipairs(facts.missed_roots) do
+    if root.is_dynamic then check_ended_root(add, node, root) end
+  end
+  for _, slow in ipairs(facts.slow_pools or {}) do
+    check_slow_pool(add, node, slow)
+  end
+  for _, err in pairs(facts.coordinator.refused or {}) do
+    add("supervisor_conflict", node, text.line(err.message, 160), "dozor logs")
+  end
+  local failure = facts.local_failure or facts.read_failure
+  if failure then add("check_failed", node, text.line(failure, 200), "dozor logs") end
+end
+
+return M

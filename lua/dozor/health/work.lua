@@ -1,0 +1,222 @@
+--- work.lua - the checks of the store and of the work in it: durable messages, alarms and workflows.
+
+local core = require "dozor.core"
+local command = require("dozor.health.checks").command
+local messages = require "dozor.inspect.messages"
+local nodes = require "dozor.control.nodes"
+local parking = require "dozor.durable.parking"
+local sql = require "dozor.inspect.sql"
+local text = require "dozor.control.text"
+local util = require "dozor.runtime.util"
+
+local M = {}
+
+local MAX_COUNTED = require("dozor.store.common.operations").MAX_COUNTED
+local LATE_MS = 60000 -- a durable message or an alarm that has waited for this long is stuck
+local ALARMS = 10 -- how many failing alarms are named
+local RECEIVERS = 5 -- how many receivers of failing messages are named
+local FAILED_WORKFLOWS = 3 -- fewer that have failed in a step may be a coincidence
+local FAILED_ATTEMPTS = 10 -- of one step in the last minutes, if none has succeeded
+
+--- The nodes share the store, so one report is enough.
+local function check_store_lock(add, replies)
+  for _, reply in ipairs(replies) do
+    local blocker = reply.value.store_blocker
+    if blocker then
+      local what = ("%s by %s"):format(blocker.lock, text.line(sql.blocker_text(blocker), 160))
+      local since = blocker.age_ms and core.wall_ms() - blocker.age_ms
+      return add("store_locked", "store", what, "dozor logs store", since)
+    end
+  end
+end
+
+--- Names the receivers of the first messages, and counts the rest of `total`.
+local function add_failing_messages(add, code, list, total, is_named)
+  local named = 0
+  for _, message in ipairs(list) do
+    if not is_named[message.key] and named < RECEIVERS then
+      local what = "a message " .. messages.failure_text(message, 100)
+      add(code, message.key, what, command("queue ls", message.key), core.wall_ms() - message.age_ms)
+      is_named[message.key] = true
+      named = named + 1
+    end
+  end
+  if total <= named then return end
+  local more = text.plural(total - named, "more message is", "more messages are")
+  add(code, "queue", (total >= MAX_COUNTED and "at least " or "") .. more .. " failing", "dozor queue ls")
+end
+
+--- A first retry needs nobody, unless more messages are failing than the store lists.
+---@param totals dozor.inspect.QueueTotals
+local function check_queue(add, totals)
+  local stuck, retrying, is_named, now = {}, {}, {}, core.wall_ms()
+  for _, message in ipairs(totals.examples) do
+    local is_first_retry = parking.failures_of(message) == 1 and message.age_ms < LATE_MS
+    table.insert(is_first_retry and totals.failing <= #totals.examples and retrying or stuck, message)
+  end
+  add_failing_messages(add, "messages_stuck", stuck, totals.failing - #retrying, is_named)
+  add_failing_messages(add, "message_retrying", retrying, #retrying, {})
+  local oldest = totals.oldest
+  if oldest and oldest.age_ms >= LATE_MS and not is_named[oldest.key] then
+    local waiting = messages.waiting_text(totals.count, totals.is_partial)
+    local what = ("a message has waited for %s; %s in all"):format(text.duration(oldest.age_ms), waiting)
+    add("messages_stuck", oldest.key, what, command("queue ls", oldest.key), now - oldest.age_ms + LATE_MS)
+  end
+end
+
+--- An old snapshot needs nobody, because every backup has one.
+---@param snapshot dozor.store.OldSnapshot
+local function check_snapshot(add, snapshot)
+  local who = text.line(snapshot.application ~= "" and snapshot.application or snapshot.role, 40)
+  local age = snapshot.age_ms and " for " .. text.duration(snapshot.age_ms) or ""
+  local form = "PostgreSQL session %d (%s) has kept an old snapshot open%s, so vacuum cannot remove old rows"
+  local query = ("psql -c 'SELECT * FROM pg_stat_activity WHERE pid = %d'"):format(snapshot.pid)
+  local since = snapshot.age_ms and core.wall_ms() - snapshot.age_ms or nil
+  add("snapshot_old", "store", form:format(snapshot.pid, who, age), query, since)
+end
+
+---@param alarm dozor.inspect.FailingAlarm
+local function failing_text(alarm)
+  if not alarm.name then return text.plural(alarm.count, "alarm is", "alarms are") .. " failing" end
+  local cause = alarm.cause and ": " .. text.line(alarm.cause, 100) or ""
+  if alarm.is_workflow then
+    return ("the workflow is stuck after %s%s"):format(
+      text.plural(alarm.count, "failure"),
+      core.redact(cause)
+    )
+  end
+  return ("alarm %s has failed %s%s"):format(text.name(alarm.name), text.plural(alarm.count, "time"), cause)
+end
+
+--- An alarm whose supervisor is running may be part of a backlog, or have a slow handler, so it gets as much
+--- time as a message.
+---@param overdue dozor.inspect.Overdue
+local function check_overdue(add, overdue, is_partial)
+  local late_ms = core.wall_ms() - overdue.at
+  if late_ms < LATE_MS and not overdue.is_orphaned then return end
+  local what = ("an alarm is %s overdue"):format(text.duration(late_ms))
+  if overdue.is_orphaned then what = what .. ": no node runs its supervisor" end
+  if overdue.count > 1 then
+    local count = (is_partial and "at least " or "") .. text.number(overdue.count)
+    what = ("%s; %s children have overdue alarms"):format(what, count)
+  end
+  add("alarms_overdue", overdue.path, what, command("state show", overdue.path), overdue.at)
+end
+
+---@param totals dozor.inspect.AlarmTotals
+local function check_alarms(add, totals)
+  local unnamed, examples = totals.failing, util.first(totals.examples, ALARMS)
+  local has_workflows = false
+  for _, alarm in ipairs(examples) do
+    has_workflows = has_workflows or alarm.is_workflow
+    local code = alarm.is_workflow and "workflows_stuck" or "alarms_failing"
+    add(code, alarm.path, failing_text(alarm), command("why", alarm.path), alarm.since)
+    unnamed = unnamed - (alarm.name and 1 or alarm.count)
+  end
+  local bound, more = totals.failing >= MAX_COUNTED and "at least " or "", examples[1] and "more " or ""
+  if unnamed > 0 and has_workflows then
+    local subject = text.plural(unnamed, "more alarm or workflow is", "more alarms or workflows are")
+    add("workflows_stuck", "workflows", bound .. subject .. " failing", "dozor workflows")
+  elseif unnamed > 0 then
+    local subject = text.plural(unnamed, more .. "alarm is", more .. "alarms are")
+    add("alarms_failing", "alarms", bound .. subject .. " failing", "dozor logs alarm")
+  end
+  for _, overdue in ipairs(totals.overdue) do
+    check_overdue(add, overdue, totals.is_partial)
+  end
+end
+
+local function workflows_command(path) return { text = "dozor workflows", path = path } end
+
+---@param group dozor.inspect.Flagged
+---@param is_reported table<string, true> gets the supervisors whose steps are reported as failing
+local function check_flagged(add, group, is_reported)
+  local bound = group.is_partial and "at least " or ""
+  if group.flag == "large" then
+    local what = ("its saved state is %s; the limit is 1 MiB"):format(text.bytes(group.size))
+    if group.count > 1 then what = ("%s; %s%d records are that large"):format(what, bound, group.count) end
+    return add("record_near_limit", group.example, what, command("state show", group.example))
+  end
+  local needs_person = group.flag == "step" and group.count >= FAILED_WORKFLOWS
+  local what = bound .. text.plural(group.count, "workflow has failed", "workflows have failed")
+  if group.cause then what = ("%s; the last cause: %s"):format(what, group.cause) end
+  if needs_person then is_reported[group.supervisor] = true end
+  local code = needs_person and "workflow_steps_failing" or "workflows_failed"
+  add(code, group.supervisor, what, workflows_command(group.supervisor), group.since)
+end
+
+--- Finds the failing steps that leave no workflow to retry, as in a child or before a compensation.
+local function check_attempts(add, replies, is_reported)
+  local by_step = {}
+  for _, timing in ipairs(nodes.concat_replies(replies, "outcomes")) do
+    if timing.kind == "step" and not is_reported[timing.supervisor] then
+      local key = timing.supervisor .. "/" .. timing.name
+      by_step[key] = by_step[key] or { key = key, supervisor = timing.supervisor, name = timing.name }
+      util.add_counts(by_step[key], { count = timing.count, failures = timing.failures })
+    end
+  end
+  for _, step in ipairs(util.sorted_values(by_step, "key")) do
+    if step.failures >= FAILED_ATTEMPTS and step.failures == step.count then
+      local what = ("the last %s of the step %s have failed"):format(
+        text.plural(step.count, "attempt"),
+        text.name(step.name)
+      )
+      add("workflow_steps_failing", step.supervisor, what, workflows_command(step.supervisor))
+    end
+  end
+end
+
+local CHILD_PROBLEMS = { stopped = "has been stopped", lost = "has no unfinished record and no message" }
+
+--- Several nodes may have found the same parent.
+local function check_lost_children(add, replies)
+  local is_reported = {}
+  for _, reply in ipairs(replies) do
+    for _, lost in ipairs(reply.value.lost_children or {}) do
+      local what = ("waits for its child %s, which %s"):format(lost.child, CHILD_PROBLEMS[lost.problem])
+      if not is_reported[lost.parent] then
+        add("workflow_child_lost", lost.parent, what, command("why", lost.parent))
+      end
+      is_reported[lost.parent] = true
+    end
+  end
+end
+
+--- Returns the totals of each store. Several nodes may have read a shared one.
+---@param field "queue"|"alarms"|"flagged"
+---@return table[]
+local function totals_of(replies, field)
+  local list, has_shared = {}, false
+  for _, reply in ipairs(replies) do
+    local totals = reply.value[field]
+    if totals and not (totals.is_shared and has_shared) then
+      list[#list + 1] = totals
+      has_shared = has_shared or totals.is_shared
+    end
+  end
+  return list
+end
+M.totals_of = totals_of
+
+---@param add dozor.health.Add
+---@param replies { value: table }[]
+function M.check(add, replies)
+  local is_reported = {}
+  check_store_lock(add, replies)
+  check_lost_children(add, replies)
+  for _, totals in ipairs(totals_of(replies, "alarms")) do
+    check_alarms(add, totals)
+  end
+  for _, totals in ipairs(totals_of(replies, "queue")) do
+    check_queue(add, totals)
+    if totals.old_snapshot then check_snapshot(add, totals.old_snapshot) end
+  end
+  for _, totals in ipairs(totals_of(replies, "flagged")) do
+    for _, group in ipairs(totals.groups) do
+      check_flagged(add, group, is_reported)
+    end
+  end
+  check_attempts(add, replies, is_reported)
+end
+
+return M

@@ -1,0 +1,144 @@
+--- alarms.lua - finds the failing and the overdue alarms in this node's store, for `dozor status` and the
+--- metrics. Both are read through an index, so healthy records cost nothing.
+
+local core = require "dozor.core"
+local alarm_failures = require "dozor.durable.alarm_failures"
+local client = require "dozor.store.client"
+local nodes = require "dozor.control.nodes"
+local operations = require "dozor.store.common.operations"
+local paths = require "dozor.runtime.path"
+local shared_view = require "dozor.inspect.shared_view"
+local util = require "dozor.runtime.util"
+local workflow_records = require "dozor.inspect.workflow_records"
+
+local M = {}
+
+local OVERDUE_MS = 10000 -- longer than a failover takes
+local NODES_MS = 500
+local WORKFLOW_ALARM = require("dozor.workflow.driver").ALARM
+
+---@class dozor.inspect.FailingAlarm
+---@field path string
+---@field name? string nil if the record has too many alarms to be listed
+---@field count integer consecutive failures; without a name, the number of the record's failing alarms
+---@field cause? string
+---@field since? number Unix ms
+---@field is_workflow? boolean the alarm is that of a stuck workflow
+
+---@class dozor.inspect.Overdue the records of one root supervisor whose earliest alarm is overdue
+---@field path string the record with the oldest alarm
+---@field at number the time of that alarm, in Unix ms
+---@field count integer
+---@field is_orphaned boolean no node runs the supervisor
+
+---@class dozor.inspect.AlarmTotals
+---@field failing integer
+---@field examples dozor.inspect.FailingAlarm[] some of the failing alarms
+---@field overdue dozor.inspect.Overdue[] oldest first
+---@field is_partial boolean the counts in `overdue` are lower bounds
+---@field is_shared boolean
+
+local function inspect(...)
+  local rows, err = client.inspect(...)
+  if err then error(err, 0) end
+  return rows
+end
+
+--- Returns the merged replies to the query `root_states`, for the roots of these rows. A node that does not
+--- reply in time may run any supervisor, so `is_complete` is then false.
+local function root_states(rows)
+  local roots, all = {}, { running = {}, stopped = {}, is_complete = true }
+  for _, row in ipairs(rows) do
+    roots[paths.root_of(row.key)] = true
+  end
+  for name, registration in pairs(rows[1] and shared_view.registrations() or {}) do
+    if registration.kind == "units" then -- the usual case, for which no node has to be asked
+      all.running[paths.escape(name)] = true
+      roots[paths.escape(name)] = nil
+    end
+  end
+  if not next(roots) then return all end
+  local ids = { core.node() }
+  for _, node in ipairs(client.shared() and require("dozor.cluster").nodes() or {}) do
+    if node.id ~= core.node() then ids[#ids + 1] = node.id end
+  end
+  local results = nodes.at_once(
+    ids,
+    function(id) return nodes.query_one("root_states", roots, id) end,
+    NODES_MS
+  )
+  for i = 1, #ids do
+    local states = results[i] and results[i].ok and results[i].value
+    if not states then all.is_complete = false end
+    util.merge(all.running, states and states.running or {})
+    util.merge(all.stopped, states and states.stopped or {})
+  end
+  return all
+end
+
+--- The store omits the stopped units. Other children have no mark, so only their supervisors know.
+local function is_stopped(states, path)
+  for slash in (path .. "/"):gmatch "()/" do
+    if states.stopped[path:sub(1, slash - 1)] then return true end
+  end
+  return false
+end
+
+--- An entity may have an alarm with the same name.
+local function is_workflow(path) return workflow_records.read(path) ~= nil end
+
+local function add_examples(examples, row)
+  local ok, alarms = pcall(core.unpack, row.alarms)
+  if not ok then return table.insert(examples, { path = row.key, count = row.count }) end
+  local listed = 0
+  for _, name in ipairs(util.sorted_keys(alarms)) do
+    local alarm = alarms[name]
+    if alarm_failures.is_failing(alarm) and listed < operations.EXAMPLES then
+      local count = alarm_failures.count(alarm)
+      table.insert(
+        examples,
+        { path = row.key, name = name, count = count, cause = alarm.cause, since = alarm.since }
+      )
+      examples[#examples].is_workflow = name == WORKFLOW_ALARM and is_workflow(row.key) or nil
+      listed = listed + 1
+    end
+  end
+end
+
+local function group_overdue(rows, states)
+  local groups, by_root = {}, {}
+  for _, row in ipairs(rows) do
+    local root = paths.root_of(row.key)
+    if not is_stopped(states, row.key) then
+      if not by_root[root] then
+        by_root[root] = { path = row.key, at = row.at, count = 0 }
+        by_root[root].is_orphaned = states.is_complete and not states.running[root]
+        groups[#groups + 1] = by_root[root]
+      end
+      by_root[root].count = by_root[root].count + 1
+    end
+  end
+  return groups
+end
+
+--- Returns the totals of this node's store, which must be open. Raises if it is unavailable.
+---@return dozor.inspect.AlarmTotals
+function M.totals()
+  local failing = inspect "list_failing"
+  local overdue = inspect("list_overdue", math.floor(core.wall_ms()) - OVERDUE_MS)
+  local states = root_states(util.append(util.append({}, failing), overdue))
+  local totals = { failing = failing[1] and failing[1].total or 0, examples = {} }
+  for _, row in ipairs(failing) do
+    if is_stopped(states, row.key) then
+      totals.failing = totals.failing - row.count
+    else
+      add_examples(totals.examples, row)
+    end
+  end
+  totals.overdue = group_overdue(overdue, states)
+  totals.is_partial = #overdue == operations.PAGE
+  totals.is_shared = client.shared()
+  return totals
+end
+
+return M

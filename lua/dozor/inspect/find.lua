@@ -1,0 +1,284 @@
+--- find.lua - resolves a command's argument to a child, supervisor or process. The argument is a path
+--- (`meters/c-17`), a child's id, a registered name or a pid.
+
+local child_path = require("dozor.runtime.path").join
+local cluster = require "dozor.cluster"
+local shared_specs = require "dozor.routing.shared_specs"
+local id_in = require("dozor.runtime.path").last
+local nodes = require "dozor.control.nodes"
+local process = require "dozor.process"
+local request = require "dozor.runtime.request"
+local serve = require "dozor.control.serve"
+local shared_view = require "dozor.inspect.shared_view"
+local supervisor = require "dozor.supervisor"
+local text = require "dozor.control.text"
+local timeline = require "dozor.control.timeline"
+local util = require "dozor.runtime.util"
+
+local M = {}
+
+--- The error codes of a request to a supervisor that has exited.
+M.GONE = { supervisor_not_found = true, noproc = true, call_failed = true }
+
+---@class dozor.inspect.Target
+---@field path string the target's path, or its name if it has no supervisor
+---@field sup? dozor.Pid the target's supervisor; for a unit, a local supervisor that must only be read
+---@field unit? dozor.inspect.Unit
+---@field local_supervisors? dozor.Pid[] set if the target is a shared supervisor; `inner` is the first one
+---@field nodes? table<string, boolean> for a unit or a shared supervisor, the nodes that replied
+---@field child? table the child's record, as M.plain returns it
+---@field inner? dozor.Pid the target's pid, if the target is a supervisor
+---@field pid? dozor.Pid the target's process, if it is running
+
+--- Returns a child's record without the supervisor's internal fields.
+function M.plain(child)
+  return child
+    and {
+      id = child.id,
+      pid = child.pid,
+      status = child.status,
+      node = child.node_id,
+      held = child.held,
+      restarts = child.restart_count,
+      started_at = child.started_at,
+      last_exit = child.last_exit,
+      last_failure = child.last_failure,
+      retry_in_ms = child.retry_in_ms,
+    }
+end
+
+local function add_found(target, found)
+  if found.is_local_supervisor then
+    target.local_supervisors = target.local_supervisors or {}
+    table.insert(target.local_supervisors, found.sup)
+    target.inner = target.inner or found.sup
+  elseif found.is_supervisor then
+    target.inner = found.sup
+    target.pid = found.sup
+  elseif found.child or not target.child then
+    target.sup = found.sup or target.sup
+    target.child = found.child or target.child
+    target.pid = (found.child or found).pid or target.pid
+  end
+  if not found.unit then return end
+  local unit = target.unit or found.unit
+  for field, value in pairs(found.unit) do
+    unit[field] = unit[field] or value
+  end
+  target.unit = unit
+  if unit.has_record ~= nil then unit.store_error = nil end -- one successful read is enough
+end
+
+--- Merges the nodes' replies into one target per path. A nested supervisor is found twice: as a child and as
+--- a supervisor. A remote child is also found twice: by its path, and by its name on its own node.
+local function merge(replies)
+  local targets, by_path, replied = {}, {}, {}
+  for _, reply in ipairs(replies) do
+    replied[reply.node] = true
+    for _, found in ipairs(reply.value) do
+      local target = by_path[found.path]
+      if not target then
+        target = { path = found.path }
+        by_path[found.path] = target
+        targets[#targets + 1] = target
+      end
+      add_found(target, found)
+    end
+  end
+  local children = {}
+  for _, target in ipairs(targets) do
+    if target.unit or target.local_supervisors then target.nodes = replied end
+    if target.unit and not target.child then target.child = shared_view.absent_child(target.unit, replied) end
+    if target.child and target.pid then children[tostring(target.pid)] = true end
+  end
+  local distinct = {}
+  for _, target in ipairs(targets) do
+    local is_other_process = target.pid and not children[tostring(target.pid)]
+    if target.child or target.inner or is_other_process then distinct[#distinct + 1] = target end
+  end
+  return distinct
+end
+
+local PAGE = 1000
+
+--- Calls visit(child) for each child in order. Stops and returns true as soon as `visit` returns true.
+---@param sup dozor.Pid
+---@param visit fun(child: dozor.ChildRecord): boolean?
+---@param status? string visit only the children with this status
+---@return boolean
+function M.each_child(sup, visit, status)
+  local from = 1
+  repeat
+    local children = supervisor.children(sup, { from = from, limit = PAGE, status = status })
+    for _, child in ipairs(children) do
+      if visit(child) then return true end
+    end
+    from = from + #children
+  until #children < PAGE
+  return false
+end
+
+--- Returns what `describe(child)` returns for each child, in order. The pages are read from the last to the
+--- first, so a child that leaves meanwhile cannot make another one slip between two pages.
+---@param sup dozor.Pid
+---@param describe fun(child: dozor.ChildRecord): any
+---@return any[]
+function M.select_children(sup, describe)
+  local pages, is_seen, all = {}, {}, {}
+  for number = math.ceil(supervisor.stats(sup).child_count / PAGE), 1, -1 do
+    pages[number] = {}
+    for _, child in ipairs(supervisor.children(sup, { from = (number - 1) * PAGE + 1, limit = PAGE })) do
+      local item = not is_seen[child.id] and describe(child)
+      if item then table.insert(pages[number], item) end
+      is_seen[child.id] = true
+    end
+  end
+  for _, page in ipairs(pages) do
+    util.append(all, page)
+  end
+  return all
+end
+
+local PROMPT_MS = 400
+
+--- True if the process is a supervisor. The check has a short timeout, because a stuck process never replies.
+---@param pid dozor.Pid
+---@return boolean?
+local function is_supervisor(pid) return (nodes.try(supervisor.is_running, pid, PROMPT_MS)) end
+
+--- Resolves a path such as "meters/inner/c-17" one level at a time. Returns nil if a level is missing.
+local function descend(path)
+  local first, rest = path:match "^([^/]+)/(.+)$"
+  if not first then return end
+  local second, below = rest:match "^([^/]+)/?(.*)$"
+  if not second then return end
+  local sup, target
+  for _, found in ipairs(merge((nodes.query("find", { word = id_in(first), id = id_in(second) })))) do
+    if found.inner and found.path == first and not found.local_supervisors then sup = found.inner end
+    if found.unit and found.path == first .. "/" .. second then target = found end
+  end
+  if target then
+    sup, rest = target.pid, below ~= "" and below or nil
+  end
+  while sup and rest do
+    local id
+    id, rest = rest:match "^([^/]+)/?(.*)$"
+    if not id then return end
+    if rest == "" then rest = nil end
+    local ok, child = pcall(request.call, sup, request.CHILD, id_in(id), nodes.LIMIT_MS)
+    if not ok or not child then return end
+    child = M.plain(child)
+    target = { path = path, sup = sup, child = child, pid = child.pid }
+    if rest then sup = child.pid end
+  end
+  if rest and target and target.unit then return end
+  if target and target.pid and is_supervisor(target.pid) then target.inner = target.pid end
+  return target
+end
+
+--- Returns the targets that run, or last ran, on `node`. Returns all targets if there are none on that node.
+local function prefer(targets, node)
+  local there = {}
+  for _, target in ipairs(targets) do
+    local id = target.child and target.child.node
+    if not id then id = process.node_of(target.pid or target.sup or target.inner) end
+    if id == node or text.short(id) == node then there[#there + 1] = target end
+  end
+  return #there > 0 and there or targets
+end
+
+--- Returns the target, or nil and the nodes that did not reply. Raises a usage error if `word` is ambiguous.
+---@param word string
+---@param node? string if several targets match, prefer the one on this node
+---@return dozor.inspect.Target?
+---@return { node: string }[] silent
+function M.maybe(word, node)
+  local target = descend(word)
+  if target then return target, {} end
+  local replies, silent = nodes.query("find", { word = word })
+  local targets = merge(replies)
+  if node and #targets > 1 then targets = prefer(targets, node) end
+  if #targets <= 1 then return targets[1], silent end
+  for _, one in ipairs(targets) do
+    if (one.inner or one.unit) and one.path == word then return one, silent end -- a root's path is exact
+  end
+  local lines = {}
+  for i, one in ipairs(targets) do
+    lines[i] = "\n  " .. text.name(one.path)
+  end
+  local choices = table.concat(util.first(lines, 10))
+  return serve.refuse("%d processes are named '%s'; choose one:%s", #targets, word, text.lines(choices))
+end
+
+--- Returns every target that `word` may refer to, whereas `maybe` chooses one.
+---@param word string
+---@return dozor.inspect.Target[]
+function M.all(word)
+  local targets = { (descend(word)) }
+  for _, target in ipairs(merge((nodes.query("find", { word = word })))) do
+    if not targets[1] or target.path ~= targets[1].path then table.insert(targets, target) end
+  end
+  return targets
+end
+
+--- Returns a hint to append to a "not found" message, or "". The word may begin with a misspelt supervisor,
+--- or contain an id whose slashes need escaping.
+---@param word string
+---@return string
+function M.hint(word)
+  local root, id = word:match "^([^/]+)/(.+)$"
+  if not id or not id:find "/" then return shared_specs.hint(root or word) end
+  return ("; if '%s' is one id, write %s"):format(id, text.quoted(child_path(root, id)))
+end
+
+--- Raises a usage error if `word` was not found because a supervisor above it is not running.
+local function refuse_ended(word)
+  local above = word:match "^(.+)/[^/]+$"
+  local unit = above and M.maybe(above)
+  if unit and unit.unit and not unit.pid then
+    local form = "%s is not running because %s is not running; see dozor why %s%s"
+    serve.refuse(form, word, above, text.quoted(above), M.hint(word))
+  end
+  for _, reply in ipairs((nodes.query("departed", { word = word, limit = 0 }))) do
+    local ended = reply.value.ended
+    if ended and not M.maybe(ended.path) then
+      local form = "%s is not running: supervisor `%s` %s; try dozor %s %s"
+      local verb = ended.gave_up and "gave up" or "has exited"
+      serve.refuse(form, word, ended.path, verb, ended.again and "start" or "why", text.quoted(ended.path))
+    end
+  end
+end
+
+--- Returns a child's last events, oldest first. A unit's events are collected from all nodes.
+---@param target dozor.inspect.Target
+---@param sup_id string the id of the child's supervisor
+---@param limit integer
+function M.past(target, sup_id, limit)
+  local args = { supervisor = sup_id, child = target.child.id, limit = limit }
+  local replies = nodes.query("past", args, target.nodes or process.node_of(target.sup))
+  local events = nodes.concat_replies(replies)
+  if #replies > 1 then table.sort(events, timeline.by_time) end
+  return events
+end
+
+--- Like `maybe`, but raises a usage error if there is no such target.
+---@param word string
+---@param node? string
+---@return dozor.inspect.Target
+function M.one(word, node)
+  local target, silent = M.maybe(word, node)
+  if target then return target end
+  if #silent == 0 then refuse_ended(word) end -- do not wait for a silent node a second time
+  for _, member in ipairs(cluster.nodes()) do
+    if word == member.id or word == member.name then serve.refuse("%s is a node; see dozor nodes", word) end
+  end
+  local silent_nodes = {}
+  for i, one in ipairs(silent) do
+    silent_nodes[i] = one.node
+  end
+  local missing = #silent > 0 and "; no reply from " .. table.concat(silent_nodes, ", ") or ""
+  local form = "there is no child, supervisor or process '%s'%s; see dozor tree%s"
+  return serve.refuse(form, word, missing, M.hint(word))
+end
+
+return M

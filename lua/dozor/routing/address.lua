@@ -1,0 +1,292 @@
+--- address.lua - the calls to addresses that cannot take the fast path of core/vm/process/lib_address.c:
+--- calls with options, calls whose route is not known, and calls that must be retried.
+
+local core = require "dozor.core"
+local automatic_id = require("dozor.runtime.request").automatic_id
+local check = require "dozor.check"
+local cluster = require "dozor.cluster"
+local coordinator = require "dozor.routing.coordinator"
+local errors = require "dozor.runtime.errors"
+local path = require "dozor.runtime.path"
+local process = require "dozor.process"
+local times = require "dozor.runtime.times"
+
+local M = {}
+
+local TIMEOUT_MS, PID_TIMEOUT_MS = 15000, 5000
+M.ID_MARGIN_MS = 600000 -- an automatic request id is kept this long after its call's timeout
+local UNLIMITED_ID_MS = 24 * 3600 * 1000 -- or this long, if the call has no timeout
+local FIRST_PAUSE_MS, LONGEST_PAUSE_MS = 20, 1000
+local OPTIONS = { "timeout_ms", "retry", "id", "first_sent_at" }
+local is_address = path.is_address
+local call_with, result, now, huge = core.call_with, core.result, core.now, math.huge
+
+--- The callee's exit reasons after which a call may be retried. The call itself may have caused any other
+--- exit.
+local STOPPED = { killed = true, shutdown = true, noconnection = true }
+
+--- The values of an error's `interrupted` for a deferred call that has changed nothing.
+local UNCHANGED = { deferred = true, crashed = true }
+M.UNCHANGED = UNCHANGED
+
+local function fail_timeout(dest, timeout_ms)
+  local fields = { dest = dest, timeout_ms = timeout_ms }
+  errors.raise("timeout", ("no reply within %s ms"):format(timeout_ms), fields)
+end
+
+--- Returns the reply and true, or nil and false if nothing was sent.
+local function send(dest, message, timeout_ms, has_id, by_address, age_ms)
+  local reply, has_reply = call_with(dest, message, timeout_ms, has_id, by_address, age_ms)
+  if has_reply ~= nil then return reply, has_reply end
+  return result(dest, timeout_ms), true
+end
+
+--- The errors which guarantee that the call was not handled.
+local NOT_HANDLED = { deadlock = true, overloaded = true }
+
+--- Raises `call_failed` in place of an error that would wrongly suggest that an earlier attempt was not
+--- handled.
+local function check_retry_error(err, address)
+  if not NOT_HANDLED[err.code] then return end
+  local message = "the call was interrupted, and its retry failed: " .. err.message
+  errors.raise("call_failed", message, { dest = address, reason = err })
+end
+
+---@class dozor.routing.Call a call to an address that needs the router, or another attempt
+---@field address dozor.Address
+---@field message any
+---@field timeout_ms number
+---@field began number
+---@field deadline number
+---@field has_id boolean
+---@field is_repeatable boolean
+---@field interruption? "harmless"|"stopped"|"lost" why an earlier attempt, which may have run, has ended
+---@field pause_ms? number the wait before the next retry that is not counted
+---@field lost? string the id of that attempt's node, if the node was lost
+
+---@return dozor.routing.Call
+local function new_call(address, message, timeout_ms, began, has_id, is_repeatable)
+  return {
+    address = address,
+    message = message,
+    timeout_ms = timeout_ms,
+    began = began,
+    deadline = began + timeout_ms,
+    has_id = has_id,
+    is_repeatable = is_repeatable,
+  }
+end
+
+local function interruption_of(err)
+  if err.interrupted == "fenced" or err.interrupted == "deferred" then return "harmless" end
+  if err.code == "noconnection" then return "lost" end
+  if err.interrupted or err.code == "call_failed" and STOPPED[err.reason] then return "stopped" end
+end
+
+local function is_up(node)
+  local record = cluster.node(node)
+  return record ~= nil and record.status == "up"
+end
+
+--- Records an interruption, and returns true if the call may be sent again. The call itself may have crashed
+--- its node, and must not crash every node. It therefore has one retry, which it regains when the lost node
+--- is back. A call cannot cause the loss of a lease, so a retry after that is not counted. Neither is that of
+--- a deferred call after a move, a kill or another message's crash. Such a message may still come from the
+--- call's own handler, so those retries slow down.
+---@param call dozor.routing.Call
+local function take_retry(call, interruption)
+  if interruption == "harmless" then
+    call.interruption = call.interruption or interruption
+    local pause_ms = call.pause_ms or 0
+    if pause_ms > 0 then process.sleep(math.max(math.min(pause_ms, call.deadline - now()), 0)) end
+    call.pause_ms = math.min(math.max(2 * pause_ms, FIRST_PAUSE_MS), LONGEST_PAUSE_MS)
+    return true
+  end
+  local node = core.node_of(core.last_callee())
+  local is_back = call.lost and (call.lost == node or is_up(call.lost))
+  if call.interruption and call.interruption ~= "harmless" and not is_back then return false end
+  call.interruption = interruption
+  call.lost = interruption == "lost" and node or nil
+  return true
+end
+
+--- Tells the child that an earlier attempt with an automatic request id, or of a workflow's step, may have
+--- been handled. The id's age begins again if the child reports that the call has changed nothing so far.
+---@param call dozor.routing.Call
+local function mark_as_repeat(call, err)
+  local request, began_at = call.message, core.wall_ms() - (now() - call.began)
+  if not call.has_id then return end
+  if request.slot then
+    request.id = automatic_id(request.slot, request.number)
+    request.slot = nil
+    request.number = nil
+    request.first_sent_at = began_at
+  elseif request.is_step then
+    request.saves_refusal = true
+    request.first_sent_at = request.first_sent_at or began_at
+  end
+  if request.first_sent_at and UNCHANGED[err.interrupted] then request.first_sent_at = core.wall_ms() end
+end
+
+--- Raises the error of an attempt, unless the call may be sent again.
+---@param call dozor.routing.Call
+local function after_failure(call, err, is_repeatable)
+  local address = call.address
+  if type(err) ~= "table" then error(err, 0) end
+  if core.is_refusal(err) then -- the handler sent this error, so do not interpret its code
+    err.dest = address
+    err.is_reply = true
+    error(err, 0)
+  end
+  if err.code == "noproc" then return end -- no process has begun to handle the call
+  if err.code == "timeout" then fail_timeout(address, call.timeout_ms) end
+  local interruption = interruption_of(err)
+  is_repeatable = is_repeatable or err.interrupted == "deferred"
+  if interruption and is_repeatable and take_retry(call, interruption) then
+    return mark_as_repeat(call, err)
+  end
+  if interruption == "lost" then
+    local message = "the connection to the node was lost before the reply arrived"
+    errors.raise("call_failed", message, { dest = address, reason = "noconnection" })
+  end
+  if call.interruption then check_retry_error(err, address) end
+  err.dest = address
+  error(err, 0)
+end
+
+--- Gets the address's pid from the router and calls that pid, repeating until there is a reply.
+---@param call dozor.routing.Call
+local function call_slowly(call)
+  local address, timeout_ms, deadline = call.address, call.timeout_ms, call.deadline
+  local gone -- the pid that the last attempt could not reach
+  while true do
+    local request = { address = address, gone = gone, deadline = deadline }
+    core.describe_wait("route", address)
+    local is_found, pid = pcall(send, core.router(), request, math.max(deadline - now(), 0))
+    if not is_found and call.interruption then check_retry_error(pid, address) end
+    if not is_found and core.is_refusal(pid) then -- the router's error concerns the child's start
+      pid.dest = address
+      error(pid, 0)
+    end
+    if not is_found then after_failure(call, pid, false) end
+    if now() >= deadline and timeout_ms > 0 then fail_timeout(address, timeout_ms) end
+    if is_found then
+      local remaining_ms, age_ms = math.max(deadline - now(), 0), now() - call.began
+      local ok, reply, has_reply = pcall(send, pid, call.message, remaining_ms, call.has_id, true, age_ms)
+      if ok and has_reply then return reply end
+      gone = nil
+      if not ok then
+        after_failure(call, reply, call.is_repeatable)
+        if reply.code ~= "noconnection" then gone = pid end -- a disconnected process may be alive
+      end
+    end
+  end
+end
+
+local function limit(timeout_ms, default)
+  if timeout_ms == "infinity" then return huge end
+  return timeout_ms or default
+end
+
+--- Raises `bad_argument` unless the table contains valid options for a call to `dest`.
+local function check_options(options, dest)
+  check.options("options", options, OPTIONS)
+  local id, retry = options.id, options.retry
+  if options.timeout_ms ~= nil then check.time("options.timeout_ms", options.timeout_ms) end
+  if id ~= nil and (type(id) ~= "string" or #id < 1 or #id > 255) then
+    check.fail("options.id", "a string of 1 to 255 bytes", id)
+  end
+  if options.first_sent_at ~= nil and not (id and type(options.first_sent_at) == "number") then
+    check.fail(
+      "options.first_sent_at",
+      "milliseconds since 1970, together with options.id",
+      options.first_sent_at
+    )
+  end
+  if options.first_sent_at then times.check_at("options.first_sent_at", options.first_sent_at) end
+  if retry ~= nil and type(retry) ~= "boolean" then check.fail("options.retry", "true or false", retry) end
+  if retry and not is_address(dest) then check.fail("dest", "an address when options.retry is set", dest) end
+end
+M.check_options = check_options
+
+local function call_address(address, message, timeout_ms, has_id, is_repeatable)
+  local began = now()
+  local ok, reply, has_reply = pcall(send, address, message, timeout_ms, has_id, true)
+  if ok and has_reply then return reply end
+  local call = new_call(address, message, timeout_ms, began, has_id, is_repeatable)
+  if not ok then after_failure(call, reply, is_repeatable) end
+  return call_slowly(call)
+end
+
+--- Implements `dozor.call` for a call that the core's fast path has not sent.
+---@param dest dozor.Dest
+---@param options? dozor.Time|dozor.CallOptions
+function M.call(dest, message, options)
+  if type(options) ~= "table" then
+    return call_slowly(new_call(dest, message, limit(options, TIMEOUT_MS), now(), false, false))
+  end
+  check_options(options, dest)
+  local has_id = options.id ~= nil
+  if has_id then
+    message = { id = options.id, message = message, first_sent_at = options.first_sent_at }
+    message.caller = core.own_path()
+  end
+  if not is_address(dest) then
+    return (send(dest, message, limit(options.timeout_ms, PID_TIMEOUT_MS), has_id))
+  end
+  local is_repeatable = options.retry
+  if is_repeatable == nil then is_repeatable = has_id end
+  return call_address(dest, message, limit(options.timeout_ms, TIMEOUT_MS), has_id, is_repeatable)
+end
+
+local free_slots, last_number = {}, 0
+
+--- Returns a slot with 104 random bits.
+local function new_slot() return core.pack { core.random_id(), core.random_id() } end
+
+--- Calls an address with an automatic request id; see request_ids.lua and receipts.lua in durable.
+---@param address dozor.Address
+---@param timeout_ms? dozor.Time
+---@param sender? string see dozor.durable.IdentifiedRequest
+---@param caller? string names the caller in a history; by default its path
+function M.call_once(address, message, timeout_ms, sender, caller)
+  timeout_ms = limit(timeout_ms, TIMEOUT_MS)
+  local keep_ms = timeout_ms < 2 ^ 40 and math.ceil(timeout_ms) + M.ID_MARGIN_MS or UNLIMITED_ID_MS
+  local slot = table.remove(free_slots) or new_slot()
+  last_number = last_number + 1
+  local request = { slot = slot, number = last_number, keep_ms = keep_ms, message = message }
+  if sender then request.sender = sender end
+  caller = caller or core.own_path()
+  if caller then request.caller = caller end
+  local ok, reply = pcall(call_address, address, request, timeout_ms, true, true)
+  local was_repeated = request.id ~= nil -- the repeat may still be on its way
+  if not was_repeated then free_slots[#free_slots + 1] = slot end
+  if not ok then error(reply, 0) end
+  return reply
+end
+
+--- Makes the call of a workflow's step, which has no timeout, because its reply may be deferred for days.
+--- Sets the request's `first_sent_at` if an interrupted attempt may have had an effect.
+---@param address dozor.Address
+---@param request dozor.durable.IdentifiedRequest
+function M.call_for_step(address, request) return call_address(address, request, huge, true, true) end
+
+--- Completes a `dozor.call` to an address that the core's fast path has sent, after the caller has resumed.
+---@param timeout_ms? dozor.Time
+function M.finish(address, message, timeout_ms)
+  local ok, reply = pcall(result)
+  if ok then return reply end
+  local call = new_call(address, message, limit(timeout_ms, TIMEOUT_MS), core.called_at(), false, false)
+  after_failure(call, reply, false)
+  return call_slowly(call)
+end
+
+--- Implements `dozor.whereis` for an address.
+---@return dozor.Pid?
+function M.whereis(address)
+  local name, id = path.parse_address(address)
+  if not name then check.fail("name", "an address returned by dozor.address", address) end
+  return coordinator.call("whereis", { name = name, id = id }, TIMEOUT_MS)
+end
+
+return M

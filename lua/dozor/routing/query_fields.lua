@@ -1,0 +1,174 @@
+--- query_fields.lua - finds the fields of a query that no child saves. This node's code alone cannot decide
+--- that: an older version, a newer one on another node, or a child that was added at run time may save other
+--- fields. A field is therefore valid if any record has it.
+
+local behaviors = require "dozor.runtime.behaviors"
+local client = require "dozor.store.client"
+local durable = require "dozor.store.durable"
+local shared_specs = require "dozor.routing.shared_specs"
+local errors = require "dozor.runtime.errors"
+local log = require "dozor.log"
+local spelling = require "dozor.runtime.spelling"
+local util = require "dozor.runtime.util"
+
+local M = {}
+
+local MAX_COMPARED = 1000 -- a client may choose the fields
+
+--- The fields of dozor.WorkflowStatus.
+local STATUS_FIELDS = {
+  "status",
+  "step",
+  "result",
+  "error",
+  "failures",
+  "items",
+  "parent",
+  "cancellation",
+  "began_at",
+  "ended_at",
+}
+
+M.STATUSES = { "running", "waiting", "paused", "done", "failed", "cancelled" }
+local IS_EXACT = util.set_of { "=", "in" }
+
+local is_compared, compared_count = {}, 0
+
+--- Returns this node's code of the supervisor's durable children, or nil if it lacks some of it.
+---@return table[]?
+local function durable_behaviors(name)
+  local supervisor = shared_specs.get(name)
+  if not supervisor then return nil end
+  local children, list = { supervisor.template }, {}
+  for _, child in pairs(supervisor.children) do
+    children[#children + 1] = child
+  end
+  for _, child in ipairs(children) do
+    if child.is_durable ~= false then
+      local behavior = shared_specs.behavior_of(child)
+      if not behavior then return nil end
+      list[#list + 1] = behavior
+    end
+  end
+  return list
+end
+
+--- Returns the fields that these behaviours save, or nil if those are unknown.
+---@return table<string, true>?
+local function declared_fields(list)
+  local fields = {}
+  for _, behavior in ipairs(list) do
+    if type(behavior.durable) ~= "table" then return nil end
+    util.merge(fields, util.set_of(behavior.durable))
+  end
+  return next(fields) and fields
+end
+
+local function are_workflows(list)
+  for _, behavior in ipairs(list) do
+    if not behavior[behaviors.WORKFLOW] then return false end
+  end
+  return list[1] ~= nil
+end
+
+--- Raises `bad_argument` if a field of a workflow's query or index is in `workflow`, but dozor saves no such
+--- field.
+---@param argument string
+---@param name any such as "workflow.status"
+function M.check_status_field(argument, name)
+  local field = type(name) == "string" and name:match "^workflow%.([^.]*)"
+  if not field or util.set_of(STATUS_FIELDS)[field] then return end
+  local advice = spelling.hint(field, STATUS_FIELDS)
+  if advice == "" then advice = "; the fields are " .. table.concat(STATUS_FIELDS, ", ") end
+  local text = ("%s: workflow has no field '%s'%s"):format(argument, field, advice)
+  errors.raise("bad_argument", text, { argument = argument })
+end
+
+--- Raises `bad_argument` if a condition compares a workflow's status with a word that is not a status.
+---@param condition { field: string[], operator: string, values: any[] }
+---@param name string the supervisor
+function M.check_status_values(condition, name)
+  local field = condition.field
+  if field[1] ~= "workflow" or field[2] ~= "status" or not IS_EXACT[condition.operator] then return end
+  if not are_workflows(durable_behaviors(name) or {}) then return end
+  for _, value in ipairs(condition.values) do
+    if type(value) == "string" and not util.set_of(M.STATUSES)[value] then
+      local text = "'%s' is not a status of a workflow; the statuses are %s"
+      errors.raise("bad_argument", text:format(value:sub(1, 64), table.concat(M.STATUSES, ", ")))
+    end
+  end
+end
+
+--- Returns the state of the last record in the order of a field, or of the ids. Absent values come first.
+---@param order_by? string[]
+---@return boolean is_known false if the store has not answered, or the record is damaged
+---@return any state nil if there is no record
+local function last_state(query, order_by)
+  local last =
+    { supervisor = query.supervisor, where = {}, order_by = order_by, descending = true, limit = 1 }
+  last.timeout_ms = query.timeout_ms
+  local has_run, page = pcall(client.query, "query", last)
+  if not has_run or not page then return false end
+  if not page.rows[1] then return true end
+  local is_valid, saved = pcall(durable.decode, page.rows[1].value)
+  return is_valid, is_valid and saved.fields or nil
+end
+
+local function is_in_no_record(query, field)
+  local is_known, state = last_state(query, field)
+  return is_known and durable.field_of(state, field) == nil
+end
+
+--- Returns the field of a saved state of which `field` is probably a misspelling.
+---@return string?
+local function namesake_in(state, field)
+  local depth = 1
+  while type(state) == "table" and depth < #field and state[field[depth]] ~= nil do
+    state = state[field[depth]]
+    depth = depth + 1
+  end
+  local word, names = field[depth], {}
+  if type(state) ~= "table" or state[word] ~= nil then return nil end
+  for key in pairs(state) do
+    if type(key) == "string" then names[#names + 1] = key end
+  end
+  local meant = util.first(field, #field)
+  meant[depth] = spelling.meant(word, names)
+  return meant[depth] and table.concat(meant, ".")
+end
+
+--- Nothing lists the fields of `durable = true` or the nested ones, so each is compared once with a record.
+local function warn_if_misspelt(field, name, query)
+  local text = table.concat(field, ".")
+  local key = text .. " " .. name
+  if is_compared[key] or compared_count == MAX_COMPARED then return end
+  local _, state = last_state(query)
+  if state == nil or is_compared[key] or compared_count == MAX_COMPARED then return end
+  is_compared[key] = true
+  compared_count = compared_count + 1
+  local meant = namesake_in(state, field)
+  if not meant or not is_in_no_record(query, field) then return end
+  local warning = "a query uses the field '%s', which no record has; did you mean '%s'?"
+  log.warn(warning:format(text, meant), { supervisor = name })
+end
+
+--- Raises `bad_argument` if the field is certainly not saved, and warns if it is probably misspelt. Waits for
+--- the store, unless the field is one that this node's code lists.
+---@param argument string
+---@param field string[]
+---@param name string the supervisor
+---@param query dozor.store.Query
+function M.check(argument, field, name, query)
+  local known = durable_behaviors(name) or {}
+  if are_workflows(known) then M.check_status_field(argument, table.concat(field, ".")) end
+  local declared = declared_fields(known)
+  if declared and not declared[field[1]] then
+    if is_in_no_record(query, field) then
+      durable.fail_unsaved(argument, field[1], util.sorted_keys(declared))
+    end
+  elseif not declared or field[2] then
+    warn_if_misspelt(field, name, query)
+  end
+end
+
+return M

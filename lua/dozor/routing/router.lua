@@ -1,0 +1,547 @@
+--- router.lua - a worker's router. It queues messages while an address has no process, and follows the casts
+--- and sends that a process has yet to take. A process never changes its worker, so one router per worker
+--- keeps each sender's messages in order. Calls and hints need no route here, because nothing resends them in
+--- order: they use the node's table (coordinator/routes.lua), unless the worker has a route.
+---
+---     resolving --a process is found--> open, or forgotten if only calls and hints were waiting
+---     resolving --the start fails--> retrying --a pause, or a call--> resolving
+---     open --a sweep--> unused --a message--> open
+---     unused --the process has taken all its messages--> forgotten
+---     open, unused --a message comes back, or the lease ends--> closing
+---     open, unused, closing --the process has ended--> draining
+---     draining --the marker comes back--> resolving, or forgotten
+---
+--- `cache`, the table that the core reads, has the pid of an open route, and false for any other. When a
+--- route's process has exited, the router sends a *marker* along the same path as the messages. Once the
+--- marker has come back, so have all unhandled messages, and they can be resent in their original order.
+---
+--- A route's `hint` is "new" until the coordinator has been asked for the route, and then "submitted".
+
+local core = require "dozor.core"
+local coordinator = require "dozor.routing.coordinator"
+local errors = require "dozor.runtime.errors"
+local log = require "dozor.log"
+local path = require "dozor.runtime.path"
+local process = require "dozor.process"
+local util = require "dozor.runtime.util"
+
+local table_new = require "table.new"
+
+local M = {}
+
+local MAX_HELD, MAX_HELD_BYTES, MAX_RESOLVING = 1000000, 256 * 1024 * 1024, 100000
+if core.worker_memory_mb > 0 then -- the queues must leave most of the memory to the worker's processes
+  MAX_HELD_BYTES = math.min(MAX_HELD_BYTES, core.worker_memory_mb * 1024 * 1024 / 4)
+  MAX_HELD = math.min(MAX_HELD, MAX_HELD_BYTES / 256)
+end
+local MAX_HINTED = 1000 -- while this many routes are being resolved, further hints are left to the scan
+local STALLED_MS, ROUND_MS = 20, 1000
+local REPORT_EVERY_MS = 5000
+local SWEEP_MS, MAX_PROBED = 2000, 1000
+local FIRST_RETRY_MS, LONGEST_RETRY_MS, RETRY_FOR_MS = 100, 10000, 600000
+
+local cache, coordinator_pid, me
+local routes, by_pid, by_monitor = {}, {}, {}
+local stalled, is_stall_timer_set = {}, false -- routes that wait for a suspect node or a full link
+local held_count, held_bytes, resolving = 0, 0, 0
+local swept, sweeps = {}, 0 -- the routes that the next sweep examines, and how many sweeps have run
+local reported_at, unreported = -math.huge, 0
+
+local function report_drop(address, count, cause)
+  unreported = unreported + count
+  if core.now() - reported_at < REPORT_EVERY_MS then return end
+  local fields = { address = address, dropped = unreported, cause = errors.reason_text(cause) }
+  log.warn("dropped messages sent to an address", fields)
+  reported_at = core.now()
+  unreported = 0
+end
+
+local function count(message, sign)
+  held_count, held_bytes = held_count + sign, held_bytes + sign * #message.bytes
+end
+
+--- Removes this route from its pending flushes, and replies to each flush that is then complete.
+local function finish_flushes(route)
+  if not route.flushes then return end
+  for _, flush in ipairs(route.flushes) do
+    flush.left = flush.left - 1
+    if flush.left == 0 then process.reply(flush.from, true) end
+  end
+  route.flushes = nil
+end
+
+local function stall(route)
+  if not route.is_stalled then stalled[#stalled + 1] = route end
+  route.is_stalled = true
+  if not is_stall_timer_set then process.send_after(STALLED_MS, core.self(), { type = "unstall" }) end
+  is_stall_timer_set = true
+end
+
+--- Removes the callers that are no longer waiting. If `outcome` is given, also fails the calls that would
+--- time out before the child's next start.
+local function prune_callers(route, outcome)
+  local callers = {}
+  for _, caller in ipairs(route.callers or {}) do
+    if outcome and caller.deadline <= route.retry_at then
+      local name, id = path.parse_address(route.address) ---@type any, any validated by route_of
+      local text = ("%s is not running: %s"):format(path.join(name, id), errors.reason_text(outcome.cause))
+      local err = { code = "child_start_failed", message = text, supervisor_id = name, child_id = id }
+      err.cause = outcome.cause
+      core.reply_error(caller.from, err)
+    elseif core.awaits(caller.from) then
+      callers[#callers + 1] = caller
+    end
+  end
+  route.callers = callers[1] and callers or nil
+end
+
+local function set_state(route, state)
+  if state == "resolving" then resolving = resolving + 1 end
+  if route.state == "resolving" then resolving = resolving - 1 end
+  route.state = state
+  cache[route.address] = false
+end
+
+local function forget(route)
+  set_state(route, nil)
+  cache[route.address] = nil
+  routes[route.address] = nil
+  finish_flushes(route)
+end
+
+local open
+
+--- Looks for the route's process, or removes the route if nothing is waiting for it.
+local function resolve(route)
+  if route.paused then route.paused = nil end
+  if route.state then prune_callers(route) end
+  if not (route.held or route.callers or route.hint) then return forget(route) end
+  local pid, worker, lease = core.find_route(route.address)
+  if pid then return open(route, pid, worker, lease) end
+  set_state(route, "resolving")
+  if route.hint then route.hint = "submitted" end
+  local is_only_hint = not (route.held or route.callers) or nil
+  process.cast(coordinator_pid, { "route", { route.address, me, is_only_hint } })
+end
+
+local function send_hint(route, pid)
+  if not route.hint then return end
+  route.hint = nil
+  core.post_hint(route.address, pid)
+end
+
+local function reply_to_callers(route, pid)
+  local callers = route.callers
+  route.callers = nil
+  for _, caller in ipairs(callers or {}) do
+    process.reply(caller.from, pid)
+  end
+end
+
+--- Sends an open route's queued messages, and then replies to its callers with the pid.
+local function deliver(route)
+  local held = route.held
+  while held and held[held.first] do
+    local message = held[held.first]
+    if not core.post(route.pid, message.is_cast, message.bytes, message.trace) then return stall(route) end
+    held[held.first] = nil
+    held.first = held.first + 1
+    count(message, -1)
+  end
+  if held then route.held = nil end
+  send_hint(route, route.pid)
+  if route.callers and not core.is_connected(route.pid) then return stall(route) end
+  cache[route.address] = route.pid
+  finish_flushes(route)
+  reply_to_callers(route, route.pid)
+end
+
+local function schedule_sweep(route)
+  if not swept[1] then process.send_after(SWEEP_MS, me, { type = "sweep" }) end
+  swept[#swept + 1] = route
+  route.is_swept = true
+end
+
+--- Gives a route the process that has been found for it.
+function open(route, pid, worker, lease)
+  if not route.held and core.is_connected(pid) then
+    send_hint(route, pid)
+    forget(route)
+    return reply_to_callers(route, pid)
+  end
+  route.retry = nil
+  route.pid = pid
+  route.worker = worker
+  route.lease = lease
+  route.monitor = process.monitor(pid)
+  by_pid[pid] = route
+  by_monitor[route.monitor] = route
+  set_state(route, "open")
+  if not route.is_swept then schedule_sweep(route) end
+  deliver(route)
+end
+
+local function hold(route, message)
+  local held = route.held or { first = 1, last = 0 }
+  route.held = held
+  held.last = held.last + 1
+  held[held.last] = message
+end
+
+local function stop_watching(route)
+  if route.monitor then
+    process.demonitor(route.monitor)
+    by_monitor[route.monitor] = nil
+  end
+  by_pid[route.pid] = nil
+end
+
+--- Detaches a route from its process, which will return no more messages. The returned messages are older
+--- than the queued ones, so they go first.
+local function detach(route)
+  stop_watching(route)
+  core.drop_route(route.address, route.pid)
+  local returned, held = route.returned, route.held
+  route.pid = nil
+  route.monitor = nil
+  route.returned = nil
+  route.lease = nil
+  if returned then
+    table.sort(returned, function(a, b) return a.number < b.number end)
+    returned.first = 1
+    returned.last = #returned
+    route.held = returned
+    if held then
+      table.move(held, held.first, held.last, returned.last + 1, returned)
+      returned.last = returned.last + held.last - held.first + 1
+    end
+  end
+  resolve(route)
+end
+
+local function close(route)
+  if route.state == "open" or route.state == "unused" then set_state(route, "closing") end
+end
+
+local function send_marker(route)
+  route.has_marker = core.post_marker(route.pid, route.worker)
+  if not route.has_marker then stall(route) end
+end
+
+--- Returns the route of an address, which is created if necessary, or nil and an error.
+---@return table? route
+---@return any err
+local function route_of(address)
+  if routes[address] then return routes[address] end
+  if not path.parse_address(address) then
+    return nil, { code = "bad_argument", message = "dest must be an address returned by dozor.address" }
+  end
+  if resolving >= MAX_RESOLVING then
+    return nil, { code = "overloaded", message = "too many addresses are being resolved at once" }
+  end
+  routes[address] = table_new(0, 8)
+  routes[address].address = address
+  return routes[address]
+end
+
+local function advance(route)
+  if not route.state or route.state == "retrying" and route.callers then return resolve(route) end
+  if route.state ~= "open" and route.state ~= "unused" then return end
+  set_state(route, "open")
+  if not route.is_stalled then deliver(route) end
+end
+
+-- ----------------------------------------------------------------------------------------------- messages --
+
+local handlers = {}
+
+local function on_forward(message)
+  local is_full = held_count >= MAX_HELD or held_bytes >= MAX_HELD_BYTES
+  if is_full and not cache[message.address] then
+    return report_drop(message.address, 1, "too many messages are queued for unresolved addresses")
+  end
+  local route, err = route_of(message.address)
+  if not route then return report_drop(message.address, 1, err) end
+  message.trace = core.trace()
+  count(message, 1)
+  hold(route, message)
+  advance(route)
+end
+
+local function on_hint(address)
+  local route = routes[address] or resolving < MAX_HINTED and route_of(address)
+  if not route then return end
+  route.hint = "new"
+  advance(route)
+end
+
+function handlers.hint(message)
+  for _, address in ipairs(message.addresses) do
+    on_hint(address)
+  end
+end
+
+--- Notes that a process has not taken a message, because it has exited.
+local function on_gone(address, pid)
+  core.drop_route(address, pid)
+  if by_pid[pid] then close(by_pid[pid]) end
+end
+
+local function on_flush(lease, from)
+  local flush = { from = from, left = 0 }
+  for _, route in pairs(routes) do
+    if route.lease == lease then close(route) end
+    local has_messages = route.held or route.returned
+    if route.lease == lease or lease == true and has_messages then
+      route.flushes = route.flushes or {}
+      route.flushes[#route.flushes + 1] = flush
+      flush.left = flush.left + 1
+    end
+  end
+  if flush.left == 0 then process.reply(from, true) end
+end
+
+--- Closes the routes to a node that is leaving the cluster, because that node could not return later
+--- messages.
+local function on_leaving(node, from)
+  for pid, route in pairs(by_pid) do
+    if core.node_of(pid) == node then close(route) end
+  end
+  process.reply(from, true)
+end
+
+--- Raises if an invariant of the routes does not hold. Returns their number.
+local function check()
+  local total, messages, unresolved = 0, 0, 0
+  for address, route in pairs(routes) do
+    total = total + 1
+    local held, state = route.held, route.state
+    if held then messages = messages + held.last - held.first + 1 end
+    if route.returned then messages = messages + #route.returned end
+    if state == "resolving" then unresolved = unresolved + 1 end
+    local is_detached = state == "resolving" or state == "retrying"
+    assert(state and is_detached == not route.pid, "only a resolving or retrying route may lack a pid")
+    assert(not route.pid or by_pid[route.pid] == route, "a route must be indexed by its pid")
+    assert(cache[address] ~= nil, "a call must not bypass a route")
+    assert(not cache[address] or state == "open" and not held, "a message must not overtake queued messages")
+    assert(state ~= "open" or cache[address] or route.is_stalled, "an open route must be in use or stalled")
+  end
+  assert(messages == held_count and unresolved == resolving, "the totals must equal the sums over all routes")
+  return total
+end
+
+--- Logs the messages that are lost because this node stops before it could deliver them.
+local function on_stop(from)
+  if held_count > 0 then
+    local fields = { dropped = held_count, cause = "this node is stopping, and their child is not running" }
+    for address, route in pairs(routes) do
+      if route.held or route.returned then fields.address = address end
+    end
+    log.warn("dropped messages sent to an address", fields)
+  end
+  process.reply(from, true)
+end
+
+function handlers.call(call)
+  local request = call.message
+  if request.leaving then return on_leaving(request.leaving, call.from) end
+  if request.stop then return on_stop(call.from) end
+  if request.check then return process.reply(call.from, (select(2, pcall(check)))) end
+  if request.flush then return on_flush(request.flush, call.from) end
+  local route, err = route_of(request.address)
+  if not route then return core.reply_error(call.from, err) end
+  if request.gone then on_gone(request.address, request.gone) end
+  route.callers = route.callers or {}
+  route.callers[#route.callers + 1] = { from = call.from, deadline = request.deadline }
+  if route.paused and request.deadline <= route.retry_at then prune_callers(route, route.paused) end
+  advance(route)
+end
+
+local function drop_held(route, cause)
+  local held = route.held
+  if not held then return end
+  route.held = nil
+  for i = held.first, held.last do
+    count(held[i], -1)
+  end
+  report_drop(route.address, held.last - held.first + 1, cause)
+end
+
+--- Fails the waiting calls after a failed start. The senders of other messages would never learn of their
+--- loss, so the route keeps those messages and retries.
+local function on_failure(route, err, is_final)
+  err = errors.as_table(err)
+  for _, caller in ipairs(route.callers or {}) do
+    core.reply_error(caller.from, err)
+  end
+  route.callers = nil
+  local retry = route.retry or { pause_ms = FIRST_RETRY_MS / 2, until_ms = core.now() + RETRY_FOR_MS }
+  if is_final or core.now() >= retry.until_ms then drop_held(route, err) end
+  if not route.held then return resolve(route) end
+  route.retry = retry
+  set_state(route, "retrying")
+  if retry.is_timer_set then return end
+  retry.pause_ms = math.min(2 * retry.pause_ms, LONGEST_RETRY_MS)
+  retry.is_timer_set = true
+  process.send_after(retry.pause_ms, core.self(), { type = "retry", address = route.address })
+end
+
+function handlers.retry(timer)
+  local route = routes[timer.address]
+  if not route or not route.retry then return end
+  route.retry.is_timer_set = false
+  if route.state == "retrying" then resolve(route) end
+end
+
+function handlers.route(outcome)
+  local route = routes[outcome.address]
+  local keeps_hint = outcome.kind == "running" or outcome.kind == "absent" and route.hint == "new"
+  if route.hint and not keeps_hint then route.hint = nil end -- the scan takes over
+  if outcome.kind == "failed" then return on_failure(route, outcome.cause, false) end
+  if outcome.kind == "no_child" then return on_failure(route, outcome.cause, true) end
+  if outcome.kind == "running" then return open(route, outcome.pid, outcome.worker, outcome.lease) end
+  if not outcome.cause then return resolve(route) end
+  local retry_in_ms = outcome.retry_in_ms or 0
+  route.paused = outcome
+  route.retry_at = core.now() + (retry_in_ms > 0 and retry_in_ms or ROUND_MS)
+  prune_callers(route, outcome)
+  local pause_ms = math.min(retry_in_ms, ROUND_MS)
+  process.send_after(pause_ms, core.self(), { type = "resume", address = route.address })
+end
+
+function handlers.resume(timer) resolve(routes[timer.address]) end
+
+function handlers.returned(message)
+  local route = by_pid[message.pid]
+  if message.number == 0 then -- the marker
+    if route and route.state == "draining" then detach(route) end
+    return
+  end
+  if not message.bytes then
+    if not path.is_address(message.hinted) then return end
+    on_gone(message.hinted, message.pid)
+    return on_hint(message.hinted)
+  end
+  if not route then return report_drop(message.pid, 1, "the destination node was lost") end
+  close(route)
+  message.trace = core.trace()
+  count(message, 1)
+  route.returned = route.returned or {}
+  route.returned[#route.returned + 1] = message
+end
+
+function handlers.down(message)
+  local route = by_monitor[message.ref]
+  if not route then return end
+  by_monitor[message.ref] = nil
+  route.monitor = nil
+  if message.reason == "noconnection" then return detach(route) end
+  set_state(route, "draining")
+  send_marker(route)
+end
+
+local function attached(accepts) return util.sorted_values(by_pid, "address", accepts) end
+
+--- Handles the end of a lease. If its node is connected, that node will stop its units and return their
+--- messages. Otherwise the routes are detached at once.
+function handlers.lease_ended(message)
+  if message.holder and not core.is_connected(message.holder) then core.abandon_calls(message.holder) end
+  for _, route in ipairs(attached(function(route) return route.lease == message.lease end)) do
+    if core.is_connected(route.pid) then
+      close(route)
+    else
+      detach(route)
+    end
+  end
+end
+
+--- Detaches the routes to a node that uses another copy of the store.
+function handlers.copy_found(message)
+  for _, route in ipairs(attached(function(route) return core.node_of(route.pid) == message.node end)) do
+    detach(route)
+  end
+end
+
+function handlers.node_down(message)
+  local function awaits_marker(route)
+    return route.state == "draining" and core.node_of(route.pid) == message.node
+  end
+  for _, route in ipairs(attached(awaits_marker)) do
+    detach(route)
+  end
+end
+
+function handlers.unstall()
+  local list = stalled
+  stalled, is_stall_timer_set = {}, false
+  for _, route in ipairs(list) do
+    route.is_stalled = false
+    if route.state == "open" then
+      prune_callers(route)
+      deliver(route)
+    elseif route.state == "draining" and not route.has_marker then
+      send_marker(route)
+    end
+  end
+end
+
+--- Marks the open routes as unused. For those that have been unused since the last sweep, asks whether their
+--- processes have taken all messages.
+function handlers.sweep()
+  local list, pids = swept, {}
+  swept = {}
+  sweeps = sweeps + 1
+  for _, route in ipairs(list) do
+    if route.state then schedule_sweep(route) end
+    if route.state == "unused" then
+      table.insert(pids, route.pid)
+    elseif route.state == "open" and cache[route.address] then
+      set_state(route, "unused")
+      route.unused_since = sweeps
+    end
+  end
+  for first = 1, #pids, MAX_PROBED do
+    local probe =
+      { router = me, sweep = sweeps, pids = table.move(pids, first, first + MAX_PROBED - 1, 1, {}) }
+    process.cast(coordinator_pid, { "probe_routes", probe })
+  end
+end
+
+--- Handles the reply to a sweep.
+function handlers.taken(probe)
+  for _, pid in ipairs(probe.pids) do
+    local route = by_pid[pid]
+    if route and route.state == "unused" and route.unused_since < probe.sweep then
+      stop_watching(route)
+      forget(route)
+    end
+  end
+end
+
+--- Tells the children at these addresses that they have durable messages, and wakes them if necessary. Any
+--- process on this worker may call this function. It never waits, and a hint may be lost.
+---@param addresses dozor.Address[]
+function M.hint(addresses)
+  local unrouted
+  for _, address in ipairs(addresses) do
+    if not core.post_hint(address) and (not unrouted or #unrouted < MAX_HINTED) then
+      unrouted = unrouted or {}
+      unrouted[#unrouted + 1] = address
+    end
+  end
+  if unrouted then core.post(core.router(), false, core.pack { type = "hint", addresses = unrouted }) end
+end
+
+local function on_message(message) return (handlers[message.type] or on_forward)(message) end
+
+--- The body of the router's process, which lives as long as its worker.
+function M.run()
+  me, coordinator_pid = core.self(), coordinator.pid()
+  process.cast(coordinator_pid, { "add_router", core.self() })
+  cache = core.routes()
+  while true do
+    errors.contain(on_message, process.receive())
+  end
+end
+
+return M

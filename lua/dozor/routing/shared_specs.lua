@@ -1,0 +1,69 @@
+--- shared_specs.lua - what every worker knows about the shared supervisors of this node, without a call to
+--- the coordinator. Another node may have supervisors, children or newer code that this node lacks.
+
+local core = require "dozor.core"
+local behaviors = require "dozor.runtime.behaviors"
+local request = require "dozor.runtime.request"
+local settings = require "dozor.runtime.settings"
+local spelling = require "dozor.runtime.spelling"
+
+local M = {}
+
+---@class dozor.routing.SharedChild
+---@field behavior? string nil for a function, a supervisor or a behaviour without a name
+---@field is_durable? boolean nil if this node cannot load the behaviour
+
+---@class dozor.routing.SharedSpec
+---@field kind string
+---@field children table<string, dozor.routing.SharedChild> the static children, by id
+---@field template? dozor.routing.SharedChild
+
+local function summary_of(child) return { behavior = child.behavior, is_durable = child.is_durable } end
+
+---@param registration dozor.coordinator.Registration
+function M.publish(registration)
+  local spec = { kind = registration.kind, children = {} }
+  for id, child in pairs(registration.children) do
+    spec.children[id] = summary_of(child)
+  end
+  spec.template = registration.template and summary_of(registration.template)
+  settings.set("shared:" .. registration.name, spec)
+end
+
+---@param name string
+function M.withdraw(name) settings.set("shared:" .. name, false) end
+
+---@param name string the supervisor
+---@return dozor.routing.SharedSpec?
+function M.get(name) return settings.get("shared:" .. name) or nil end
+
+--- Notes the arguments of a supervisor's template for `dozor why --test`, unless they contain functions.
+---@param name string
+---@param args? any[]
+function M.set_template_args(name, args)
+  local is_plain, packed = pcall(core.pack, args)
+  if args or M.template_args(name) then
+    settings.set("template_args:" .. name, args and is_plain and packed or false)
+  end
+end
+
+---@param name string
+---@return string? packed
+function M.template_args(name) return settings.get("template_args:" .. name) or nil end
+
+--- Returns the end of an error about an unknown supervisor; see `spelling.hint`.
+---@param name string
+---@return string
+function M.hint(name) return spelling.hint(name, settings.names_after "shared:") end
+
+--- Returns this node's code of a child's Lua behaviour, or nil if this worker cannot load it.
+---@param child? dozor.routing.SharedChild
+---@return table?
+function M.behavior_of(child)
+  local name = child and child.behavior
+  if not name or core.c_behavior(name) then return nil end
+  local ok, behavior = pcall(request.without_flush, behaviors.get, name)
+  if ok and type(behavior) == "table" and not behaviors.is_spec(behavior) then return behavior end
+end
+
+return M

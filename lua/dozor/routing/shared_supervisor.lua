@@ -1,0 +1,378 @@
+--- shared_supervisor.lua - implements `dozor.supervisor` for a supervisor that nodes share through
+--- `supervisor.start_shared`. The functions run in the calling process. Queries call every local supervisor
+--- and merge the replies; changes go through the coordinator.
+
+local core = require "dozor.core"
+local behaviors = require "dozor.runtime.behaviors"
+local check = require "dozor.check"
+local client = require "dozor.store.client"
+local coordinator = require "dozor.routing.coordinator"
+local core_request = require "dozor.runtime.request"
+local errors = require "dozor.runtime.errors"
+local expected_nodes = require "dozor.routing.expected_nodes"
+local path = require "dozor.runtime.path"
+local process = require "dozor.process"
+local shared_specs = require "dozor.routing.shared_specs"
+local specs = require "dozor.runtime.spec"
+local util = require "dozor.runtime.util"
+
+local M = {}
+
+-- ------------------------------------------------------------------------------------------- start_shared --
+
+--- Returns the named behaviour's table, or nil if this worker cannot load it. The start of a child reports
+--- that failure, if the child starts on this node.
+local function find_behavior(name)
+  if core.c_behavior(name) then return core.describe_native(name) end
+  local ok, behavior = pcall(behaviors.get, name)
+  if ok and behaviors.is_spec(behavior) then return {} end
+  if ok and pcall(behaviors.assert_behavior, name, behavior) then return behavior end
+end
+
+---@param found table<string, table|false> caches `find_behavior`
+local function child_info(spec, child, found)
+  local selector = child.node_selector or spec.node_selector or "hash"
+  local info = { is_hashed = selector == "hash", is_temporary = child.restart == "temporary" }
+  info.needs_nodes = expected_nodes.needed_by(selector)
+  local name = child.behavior
+  if type(name) ~= "string" then
+    info.is_durable = false -- a function, a supervisor or a behaviour without a name
+    return info
+  end
+  if found[name] == nil then found[name] = find_behavior(name) or false end
+  info.behavior = name
+  if not found[name] then return info end
+  info.is_durable = not not found[name].durable
+  info.indexes = found[name].indexes
+  info.keep_ms = behaviors.keep_ms_of(found[name])
+  return info
+end
+
+local function is_independent(spec)
+  local strategy = spec.strategy or "one_for_one"
+  return strategy == "one_for_one" or strategy == "simple_one_for_one"
+end
+
+local function kind_of(spec)
+  if is_independent(spec) and (spec.auto_shutdown or "never") == "never" then return "units" end
+  return "tree"
+end
+
+--- Independent children of a shared supervisor have per-child restart limits by default, even if the whole
+--- tree is one unit.
+local function default_to_per_child(spec)
+  local given = spec.restart_intensity or {}
+  if not is_independent(spec) or type(given) ~= "table" or given.per_child ~= nil then return end
+  spec.restart_intensity = util.merge({ per_child = true }, given)
+end
+
+local function registration_of(spec, name, kind, supervisor)
+  local registration = { name = name, kind = kind, supervisor = supervisor, children = {}, order = {} }
+  registration.has_shared_store = client.shared()
+  registration.since = core.wall_ms()
+  local found = {}
+  for i, child in ipairs(spec.children or {}) do
+    registration.order[i] = child.id
+    registration.children[child.id] = child_info(spec, child, found)
+  end
+  registration.template = spec.child_template and child_info(spec, spec.child_template, found)
+  local template = registration.template and found[registration.template.behavior]
+  local idle_ms = spec.idle_timeout_ms or template and template[behaviors.IDLE_TIMEOUT] or nil
+  local never_sleeps = idle_ms == "infinity" or idle_ms == math.huge
+  if not never_sleeps then registration.idle_timeout_ms = idle_ms end
+  registration.max_children = spec.max_children
+  registration.keep_ids_ms = spec.keep_ids_ms
+  registration.strategy = spec.strategy
+  registration.auto_shutdown = spec.auto_shutdown
+  registration.rebalance = spec.rebalance
+  return registration
+end
+
+local function invalid(field, text) errors.raise("invalid_spec", field .. ": " .. text, { field = field }) end
+
+local SERVERS = { http_server = true, tcp_server = true }
+
+---@param entry? dozor.runtime.SpecEntry
+local function has_own_selector(entry)
+  while entry and not entry.child.node_selector do
+    entry = entry.parent
+  end
+  return entry ~= nil
+end
+
+---@param entry dozor.runtime.SpecEntry
+local function check_server(entry)
+  if not SERVERS[entry.child.behavior] or has_own_selector(entry) then return end
+  local text = "under a shared supervisor, only one node would run this %s. To listen on every node, "
+    .. "start it with supervisor.start in each node's script. "
+    .. "To run one in the cluster, give it a node_selector"
+  invalid(entry.field .. ".node_selector", text:format(entry.child.behavior))
+end
+
+--- Returns the field which keeps a child from being a unit, and its effect.
+---@param entry dozor.runtime.SpecEntry
+local function grouping_of(entry)
+  if entry.parent then
+    return entry.parent.field .. ".supervisor", "a nested supervisor fails over as a whole"
+  end
+  if kind_of(entry.spec) == "units" then return nil end
+  local field = is_independent(entry.spec) and "auto_shutdown" or "strategy"
+  return field, ("with %q, the children fail over together"):format(tostring(entry.spec[field]))
+end
+
+---@param entry dozor.runtime.SpecEntry
+local function check_entity(entry)
+  local behavior = entry.definition
+  if type(behavior) ~= "table" or not behavior[behaviors.ENTITY] then return end
+  local field, effect = grouping_of(entry)
+  if not field then return end
+  local text = "%s, but %s is %s, which must fail over by itself. Make it a direct child of a shared "
+    .. 'supervisor that has the strategy "one_for_one" or a child_template, and no auto_shutdown'
+  invalid(
+    field,
+    text:format(effect, entry.field, behavior[behaviors.WORKFLOW] and "a workflow" or "an entity")
+  )
+end
+
+--- Raises `invalid_spec` for a child that would only half work under a shared supervisor.
+---@param entry dozor.runtime.SpecEntry
+local function check_child(entry)
+  check_server(entry)
+  check_entity(entry)
+end
+
+--- Checks a child that is added at run time, as `start_shared` checks the listed ones.
+---@param shared dozor.routing.Shared
+---@param child dozor.ChildSpec
+function M.check_added_child(shared, child)
+  local spec = { strategy = shared.strategy, auto_shutdown = shared.auto_shutdown, children = { child } }
+  specs.each_child(spec, function(entry)
+    if not entry.parent then entry.field = "child" end
+    check_child(entry)
+  end)
+end
+
+--- See `supervisor.start_shared`.
+---@param given table
+---@param spec_name? string the name under which the spec is registered
+---@return string name
+function M.start_shared(given, spec_name)
+  local spec = specs.prepare(given, spec_name)
+  local name = spec.name or spec.global
+  if name == nil then
+    invalid("name", "supervisor.start_shared requires a name, which identifies the supervisor on all nodes")
+  end
+  ---@cast name string
+  if coordinator.runs() and coordinator.call("is_registered", name) then return name end
+  if core.is_clustered() and not client.shared() then
+    local text = "in a cluster, supervisor.start_shared requires a store that all nodes share: PostgreSQL "
+      .. "(--store postgresql://...), or the SQLite file of dozor up. A directory under dozor run, and "
+      .. "the memory store, are never shared. Without a shared store, use supervisor.start"
+    invalid("store", text)
+  end
+  specs.each_child(given, check_child)
+  local coordinator_pid = coordinator.pid()
+  local kind = kind_of(spec)
+  if kind ~= "units" then default_to_per_child(spec) end
+  core.spawn_local_supervisor(spec, coordinator_pid, kind)
+  local supervisor = core.result()
+  local ok, is_new = pcall(coordinator.call, "start_shared", registration_of(spec, name, kind, supervisor))
+  if not ok or not is_new then process.stop(supervisor, "normal", "infinity") end
+  if not ok then error(is_new, 0) end
+  if is_new and spec.child_template then shared_specs.set_template_args(name, spec.child_template.args) end
+  return name
+end
+
+-- ------------------------------------------------------------------------------------------------ queries --
+
+---@class dozor.routing.Shared
+---@field name string
+---@field kind string
+---@field supervisors dozor.Pid[]
+---@field has_template boolean
+---@field strategy? string
+---@field auto_shutdown? string
+
+--- Returns the shared supervisor with that name, or nil if no connected node has started it.
+---@param name any
+---@return dozor.routing.Shared?
+function M.find(name)
+  if type(name) ~= "string" or core.is_pid(name) then return nil end
+  if not coordinator.runs() and not core.is_clustered() then return nil end
+  return coordinator.call("describe", name)
+end
+
+local GONE = { noproc = true, noconnection = true, call_failed = true }
+
+--- Runs `query` for each local supervisor, and returns the replies. Skips supervisors that have exited or are
+--- unreachable.
+local function call_supervisors(shared, query)
+  local replies = {}
+  for _, supervisor in ipairs(shared.supervisors) do
+    local ok, reply = pcall(query, supervisor)
+    if not ok and not GONE[reply.code] and reply.code ~= "supervisor_not_found" then error(reply, 0) end
+    if ok then replies[#replies + 1] = reply end
+  end
+  return replies
+end
+
+local function call_each(shared, code, value)
+  return call_supervisors(shared, function(supervisor) return core_request.call(supervisor, code, value) end)
+end
+
+--- Returns the children of all local supervisors. They are sorted by id, because units have no start order.
+---@param children_of fun(supervisor: dozor.Pid): dozor.ChildRecord[]
+---@return dozor.ChildRecord[]
+function M.children(shared, children_of)
+  local all = {}
+  for _, children in ipairs(call_supervisors(shared, children_of)) do
+    util.append(all, children)
+  end
+  table.sort(all, function(a, b) return a.id < b.id end)
+  return all
+end
+
+---@return dozor.ChildRecord?
+function M.child(shared, id) return call_each(shared, core_request.CHILD, id)[1] end
+
+function M.count_children(shared)
+  local total = { specs = 0, active = 0, supervisors = 0, workers = 0 }
+  for _, counts in ipairs(call_each(shared, core_request.COUNT_CHILDREN)) do
+    util.add_counts(total, counts)
+  end
+  if shared.has_template then total.specs = 1 end -- every local supervisor has the same template
+  return total
+end
+
+--- Merges the statistics of several local supervisors.
+---@param all dozor.SupervisorStats[]
+---@return dozor.SupervisorStats?
+function M.merge_stats(all)
+  local total = all[1]
+  for i = 2, #all do
+    local stats = all[i]
+    for _, field in ipairs { "child_count", "total_restarts", "node_failure_restarts" } do
+      total[field] = total[field] + stats[field]
+    end
+    util.add_counts(total.children_by_node, stats.children_by_node)
+    util.add_counts(total.children_by_status, stats.children_by_status)
+    total.started_at = math.min(total.started_at, stats.started_at)
+    total.uptime_ms = math.max(total.uptime_ms, stats.uptime_ms)
+  end
+  return total
+end
+
+--- Returns the statistics of the whole cluster. The restarts of a tree include those of the tree as a whole,
+--- which its local supervisors count.
+---@param shared dozor.routing.Shared
+---@return dozor.SupervisorStats?
+function M.stats(shared)
+  local by_source = {}
+  local function read(supervisor)
+    local stats = core_request.call(supervisor, core_request.STATS)
+    by_source[core.node_of(supervisor) .. (stats.is_local_supervisor and "" or " tree")] = stats
+    return stats
+  end
+  local all = call_supervisors(shared, read)
+  if shared.kind == "tree" then
+    all = call_supervisors({ supervisors = { (core.whereis_dest(shared.name)) } }, read)
+  end
+  local sums = coordinator.call("count_restarts", { name = shared.name, by_source = by_source })
+  local total = M.merge_stats(all)
+  return total and util.merge(total, sums)
+end
+
+-- ------------------------------------------------------------------------------------------------ changes --
+
+local ID = "a string of 1 to 255 bytes with no NUL bytes"
+
+local function is_id(id) return type(id) == "string" and #id >= 1 and #id <= 255 and not id:find "%z" end
+
+--- Runs an operation on a unit. The id is checked first, because it becomes part of a key, and an overlong
+--- key could make the database reject a whole batch.
+local function on_unit(operation, shared, id, request)
+  if id and not is_id(id) then check.fail("id", ID, id) end
+  request.name = shared.name
+  request.id = id
+  return coordinator.call("unit", { operation, request })
+end
+
+--- Starts a child as always on, unless it is already running.
+---@param with? any[]|dozor.ChildSpec
+---@param is_manual? boolean start the child even if it is marked as stopped
+---@return dozor.Pid pid
+---@return boolean created
+function M.ensure_child(shared, id, with, is_manual)
+  local is_saved, err = pcall(core.pack, with, "child") ---@type boolean, any
+  if not is_saved then
+    local field = tostring(err.path):gsub("^child%.?", "")
+    local text = "the child specs of a shared supervisor must work on any node, "
+      .. "so they cannot contain functions or behaviour tables; use a behaviour name"
+    invalid(field, text)
+  end
+  local request = { always_on = true, with = with, is_manual = is_manual }
+  local ok, outcome = pcall(on_unit, "start", shared, id, request)
+  if ok then return outcome.pid, outcome.created == true end
+  if outcome.code ~= "noproc" then error(outcome, 0) end
+  local fields = { supervisor_id = shared.name, child_id = id, cause = "stopped manually" }
+  errors.raise("child_start_failed", outcome.message, fields)
+end
+
+---@return dozor.Pid pid
+---@return string id
+function M.start_child(shared, child)
+  if not shared.has_template and not is_id(child.id) then
+    invalid("id", "a child spec must have an id: " .. ID)
+  end
+  local id = shared.has_template and ("child_%.0f"):format(core.random_id()) or child.id
+  local pid, created = M.ensure_child(shared, id, child, true)
+  if created then return pid, id end
+  local fields = { supervisor_id = shared.name, child_id = id, pid = pid }
+  errors.raise("duplicate_child", ("%s already has a child %s"):format(shared.name, id), fields)
+end
+
+local function is_caller(shared, id)
+  for _, supervisor in ipairs(shared.supervisors) do
+    if core.node_of(supervisor) == core.node() then
+      local child = call_each({ supervisors = { supervisor } }, core_request.CHILD, id)[1]
+      return child ~= nil and child.pid == core.self()
+    end
+  end
+  return false
+end
+
+---@param change "terminate"|"stop"|"forget"
+---@return integer? messages how many durable messages will start the child again, unless it is only stopped
+function M.change_child(shared, id, change)
+  if change == "forget" and is_caller(shared, id) then
+    local text = "forget_child waits for the child to exit, so the child cannot call it; use dozor.forget()"
+    errors.raise("cannot_wait", text, { supervisor_id = shared.name, child_id = id })
+  end
+  on_unit("change", shared, id, { change = change })
+  if change == "forget" then
+    coordinator.call("erase", { path = path.join(path.escape(shared.name), id), is_unit = true })
+  end
+  if change == "stop" then return nil end
+  return core_request.without_flush(client.call, "count_messages", path.join(path.escape(shared.name), id))
+end
+
+---@param id string|false the child's id, or false for the whole tree
+---@param node? string
+---@return dozor.Pid
+function M.restart_child(shared, id, node)
+  return on_unit("restart", shared, id, { is_manual = true, to = node }).pid
+end
+
+--- Deletes the records at and below the path of a child that is not a unit. Its processes must have exited.
+---@param node string the node whose store has the records; ignored if the store is shared
+function M.erase(child_path, node)
+  if client.shared() or node == core.node() then
+    if client.may_exist() then coordinator.call("erase", { path = child_path }) end
+  else
+    process.call(coordinator.pid(node), { "erase", { path = child_path } }, "infinity")
+  end
+end
+
+function M.stop(shared) coordinator.call("stop", shared.name) end
+
+return M

@@ -1,0 +1,286 @@
+--- query_sql.lua - the SQL that both database engines share: queries on saved state, and their indexes.
+---
+--- A field of the state is represented by two expressions that cannot fail and whose size is bounded, so no
+--- state can make an index reject a save. Sorting by both gives the order absent, false, true, numbers,
+--- strings. Names and values are written into the statement, because the planner uses a partial index only
+--- for constants. Every string is written in hexadecimal, so none can end its literal.
+
+local core = require "dozor.core"
+local common = require "dozor.store.common.operations"
+
+local M = {}
+
+---@class dozor.store.Dialect
+---@field columns fun(field: string[]): string, string the two expressions of a field
+---@field position fun(value: any): string, string their values for a scalar or nil, as literals
+---@field bytes fun(hex: string): string a literal
+---@field has_no_slash fun(from: integer): string true if the key has no "/" from that byte on
+---@field key string the key in the condition of a partial index
+---@field create_index string
+---@field seeks_by_row boolean an index scan can begin at a comparison of several expressions
+
+--- Replaces each $NAME in a statement with its fragment, and "dozor_" with the prefix of the tables.
+---@param text string
+---@param prefix string
+---@param fragments table<string, string>
+---@return string
+function M.expand(text, prefix, fragments)
+  local count
+  repeat
+    text, count = text:gsub(
+      "%$([%u_]+)",
+      function(name) return assert(fragments[name] or common[name], name) end
+    )
+  until count == 0
+  return (text:gsub("dozor_", prefix .. "_"):gsub("%s+", " "))
+end
+
+--- Replaces the columns `header` and `state` of a row with the record's `value`, and returns the row.
+function M.with_value(row)
+  row.value = row.state and core.record_from_json(row.header, row.state)
+  row.is_deferred = row.is_deferred or nil
+  if row.receipts == false then row.receipts = nil end
+  if row.has_requests == false then row.has_requests = nil end
+  if row.interrupted_at == false then row.interrupted_at = nil end
+  row.header = nil
+  row.state = nil
+  if row.history_id == false then
+    row.history_id = nil
+    row.history_seq = nil
+  end
+  return row
+end
+
+--- Returns the JSON and the size of a history row's body.
+---@param body string
+---@return string json
+---@return integer size
+function M.row_to_json(body)
+  local _, json, size = core.record_to_json(body)
+  return json, size
+end
+
+--- Converts a row of the table of histories to a row of `read_history`.
+function M.history_row(row)
+  return { seq = row.seq, at = row.at, body = core.record_from_json("[0,0,0]", row.data) } -- see ROW_HEAD
+end
+
+function M.with_values(rows)
+  for _, row in ipairs(rows) do
+    M.with_value(row)
+  end
+  return rows
+end
+
+--- Converts the rows of `list` to its result, which ends before the first deferred row.
+function M.listing(rows)
+  local result = {}
+  for i, row in ipairs(rows) do
+    if row.is_deferred then
+      result.is_cut = true
+      break
+    end
+    result[i] = M.with_value(row)
+  end
+  return result
+end
+
+local function hex_of_byte(byte) return ("%02x"):format(byte:byte()) end
+
+---@param bytes string
+---@return string
+function M.hex(bytes) return (bytes:gsub(".", hex_of_byte)) end
+
+--- Spells a finite number as core/term/json.c does, because PostgreSQL compares the exact decimals.
+---@param number number
+---@return string
+function M.number(number)
+  if number == 0 then return "0" end
+  if number % 1 == 0 and number >= -2 ^ 63 and number < 2 ^ 63 then return ("%.0f"):format(number) end
+  for digits = 15, 16 do
+    local text = ("%." .. digits .. "g"):format(number)
+    if tonumber(text) == number then return text end
+  end
+  return ("%.17g"):format(number)
+end
+
+-- --------------------------------------------------------------------------------------------- conditions --
+
+local function key_range(dialect, key, supervisor)
+  local first = dialect.bytes(M.hex(supervisor .. "/"))
+  local last = dialect.bytes(M.hex(supervisor .. "0")) -- "0" is the byte after "/"
+  return ("%s > %s AND %s < %s"):format(key, first, key, last)
+end
+
+--- The condition of a supervisor's indexes, which every query repeats.
+local function children_of(dialect, supervisor)
+  local range = key_range(dialect, dialect.key, supervisor)
+  return ("%s AND %s AND header IS NOT NULL"):format(range, dialect.has_no_slash(#supervisor + 2))
+end
+
+--- One term for each type, so that an index can be used when all values have the same type.
+local function membership(dialect, first, second, values)
+  local groups, terms = {}, {}
+  for _, value in ipairs(values) do
+    local group = groups[type(value)] or { {}, {} }
+    groups[type(value)] = group
+    for column, literal in ipairs { dialect.position(value) } do
+      if not group[column][literal] then table.insert(group[column], literal) end
+      group[column][literal] = true
+    end
+  end
+  for _, kind in ipairs { "boolean", "number", "string" } do
+    local group = groups[kind]
+    if group then
+      local firsts, seconds = table.concat(group[1], ", "), table.concat(group[2], ", ")
+      table.insert(terms, ("%s IN (%s) AND %s IN (%s)"):format(first, firsts, second, seconds))
+    end
+  end
+  return terms[1] and "(" .. table.concat(terms, " OR ") .. ")" or "1 = 0"
+end
+
+local IS_TRUE_FOR = {
+  ["<"] = { [true] = { false }, [false] = {} },
+  ["<="] = { [true] = { false, true }, [false] = { false } },
+  [">"] = { [true] = {}, [false] = { true } },
+  [">="] = { [true] = { true }, [false] = { false, true } },
+}
+
+local function condition_sql(dialect, condition)
+  local first, second = dialect.columns(condition.field)
+  local operator, value = condition.operator, condition.values[1]
+  if operator == "=" or operator == "in" then return membership(dialect, first, second, condition.values) end
+  if type(value) == "boolean" then return membership(dialect, first, second, IS_TRUE_FOR[operator][value]) end
+  local a, b = dialect.position(value)
+  local is_in_first_column = type(value) == "number" and dialect.position(0) ~= dialect.position(1)
+  if not is_in_first_column then return ("%s = %s AND %s %s %s"):format(first, a, second, operator, b) end
+  local below, above = dialect.position(true), dialect.position ""
+  return ("%s > %s AND %s < %s AND %s %s %s"):format(first, below, first, above, first, operator, a)
+end
+
+local function conditions_of(dialect, query)
+  local terms = { children_of(dialect, query.supervisor) }
+  if dialect.key ~= "key" and not query.order_by then
+    terms[2] = key_range(dialect, "key", query.supervisor)
+  end
+  for _, condition in ipairs(query.where) do
+    table.insert(terms, condition_sql(dialect, condition))
+  end
+  return terms
+end
+
+local function after_cursor(dialect, query)
+  local operator, key = query.descending and "<" or ">", dialect.bytes(M.hex(query.after.key))
+  if not query.order_by then return ("key %s %s"):format(operator, key) end
+  local first, second = dialect.columns(query.order_by)
+  local a, b = dialect.position(query.after.value)
+  local text = "%s %s= %s AND (%s, %s, key) %s (%s, %s, %s)"
+  return text:format(first, operator, a, first, second, operator, a, b, key)
+end
+
+-- --------------------------------------------------------------------------------------------- statements --
+
+--- Returns the terms of ORDER BY.
+---@param dialect dozor.store.Dialect
+---@param query dozor.store.Query
+---@param constants? integer how many of the first terms to omit, because all rows have the same value
+---@return string
+function M.order(dialect, query, constants)
+  local columns = query.order_by and { dialect.columns(query.order_by) } or {}
+  table.insert(columns, "key")
+  local direction = query.descending and " DESC" or ""
+  return table.concat(columns, direction .. ", ", (constants or 0) + 1) .. direction
+end
+
+--- Whether a condition allows only numbers, or only strings, in the field that orders the rows.
+local function has_one_type(query)
+  local name = query.order_by and table.concat(query.order_by, ".")
+  for _, condition in ipairs(query.where) do
+    local is_one_type = condition.operator ~= "in" and type(condition.values[1]) ~= "boolean"
+    if is_one_type and table.concat(condition.field, ".") == name then return true end
+  end
+  return false
+end
+
+--- The rows after the cursor as consecutive ranges, in each of which an index scan can begin at the cursor.
+local function ranges_after_cursor(dialect, query)
+  local operator, key = query.descending and "<" or ">", dialect.bytes(M.hex(query.after.key))
+  local first, second = dialect.columns(query.order_by)
+  local a, b = dialect.position(query.after.value)
+  return {
+    ("%s = %s AND %s = %s AND key %s %s"):format(first, a, second, b, operator, key),
+    ("%s = %s AND %s %s %s"):format(first, a, second, operator, b),
+    ("%s %s %s"):format(first, operator, a),
+  }
+end
+
+--- Returns a statement for one row more than the query's limit, which shows whether there are more.
+---@param dialect dozor.store.Dialect
+---@param query dozor.store.Query
+---@return string
+function M.select(dialect, prefix, query)
+  local terms = conditions_of(dialect, query)
+  local function select_where(term, constants)
+    local where = table.concat(terms, " AND ") .. (term and " AND " .. term or "")
+    local text = "SELECT key, header, state, size FROM %s_record WHERE %s ORDER BY %s LIMIT %d"
+    return text:format(prefix, where, M.order(dialect, query, constants), query.limit + 1)
+  end
+  if dialect.seeks_by_row or not query.order_by then
+    return select_where(query.after and after_cursor(dialect, query))
+  end
+  -- SQLite would sort all matching rows if ORDER BY began with an expression that a condition makes constant.
+  local constants = has_one_type(query) and 1 or 0
+  if not query.after then return select_where(nil, constants) end
+  local parts = ranges_after_cursor(dialect, query)
+  for i, range in ipairs(parts) do
+    parts[i] = ("SELECT * FROM (%s)"):format(select_where(range, math.max(#parts - i, constants)))
+  end
+  return table.concat(parts, " UNION ALL ") -- SQLite runs them in this order, as far as rows are read
+end
+
+---@param dialect dozor.store.Dialect
+---@param query dozor.store.Query
+---@return string
+function M.count(dialect, prefix, query)
+  local terms = conditions_of(dialect, query)
+  return ("SELECT count(*) AS count FROM %s_record WHERE %s"):format(prefix, table.concat(terms, " AND "))
+end
+
+---@param index dozor.store.Index
+---@return string
+function M.index_name(prefix, index) return ("%s_index_%s"):format(prefix, index.name) end
+
+---@param dialect dozor.store.Dialect
+---@param index dozor.store.Index
+---@return string
+function M.create_index(dialect, prefix, index)
+  local columns = {}
+  for i, field in ipairs(index.fields) do
+    columns[i] = table.concat({ dialect.columns(field) }, ", ")
+  end
+  return ("%s IF NOT EXISTS %s ON %s_record (%s, key) WHERE %s"):format(
+    dialect.create_index,
+    M.index_name(prefix, index),
+    prefix,
+    table.concat(columns, ", "),
+    children_of(dialect, index.supervisor)
+  )
+end
+
+--- Returns a collector for the rows of `select`. Its `add` returns true when the page is full.
+---@param query dozor.store.Query
+---@return { add: (fun(row: table): boolean), result: table }
+function M.new_page(query)
+  local result, bytes = { rows = {}, has_more = false }, 0
+  local function add(row)
+    bytes = bytes + row.size
+    result.has_more = #result.rows == query.limit or #result.rows > 0 and bytes > common.QUERY_BYTES
+    if result.has_more then return true end
+    row.size = nil
+    table.insert(result.rows, M.with_value(row))
+    return false
+  end
+  return { add = add, result = result }
+end
+
+return M

@@ -1,0 +1,938 @@
+--- engine.lua - the engine that keeps records in a PostgreSQL database, which several nodes share. See
+--- operations.lua. The operations of one kind in a batch become one statement (postgres/sql.lua), and all
+--- statements of a batch share one round trip. Every function raises { message =, fatal = }.
+
+local core = require "dozor.core"
+local common = require "dozor.store.common.operations"
+local floors = require "dozor.store.postgres.floors"
+local posix = require "dozor.store.common.posix"
+local query_sql = require "dozor.store.common.query_sql"
+local sequences = require "dozor.store.postgres.sequences"
+local session = require "dozor.store.postgres.session"
+local sql = require "dozor.store.postgres.sql"
+local util = require "dozor.runtime.util"
+
+local table_new = require "table.new"
+
+local M = {}
+M.__index = M
+
+local UNDEFINED_TABLE, NOT_ALLOWED, CANCELLED = "42P01", "42501", "57014"
+local WRONG_STATE = "55000"
+local CONFLICTS = { ["55P03"] = true, ["40P01"] = true, ["40001"] = true } -- lock timeout, deadlock, snapshot
+local LOCK_TIMEOUT = "250ms"
+--- The reads that complete a write. They wait for a lock, because they cannot be repeated alone.
+local FOLLOWS_WRITE = { read = true, has_version = true }
+local PLANS_VALID_MS = 500 -- a batch relies on plans that were checked at most this long ago
+local CONFLICTS_MS = 2000 -- conflicts that last longer are reported as a failure
+--- The classes of errors that one operation's data can cause: a bad value, a constraint, a limit, a trigger.
+local DATA_ERRORS = { ["22"] = true, ["23"] = true, ["54"] = true, P0 = true }
+local ENCODINGS = { UTF8 = true, SQL_ASCII = true } -- SQL_ASCII stores any bytes unchanged
+
+--- A save precedes the release and the next claim of its record. Reads come last, because their results may
+--- be too large for the server's send buffer.
+local ORDER = {
+  "save",
+  "enqueue",
+  "mark",
+  "release",
+  "erase",
+  "claim",
+  "look_up",
+  "read",
+  "find_request",
+  "list_requests",
+  "read_messages",
+  "find_message",
+  "count_messages",
+  "read_history",
+}
+--- A lost claim would give a record two owners, so only these may use the server's asynchronous commit.
+local FOLLOWS_SERVER = util.set_of { "save", "has_version", "find_request", "enqueue" }
+local IS_LAZY = { insert = true, locked = true, locked_messages = true } -- the claim flushes the insert
+local CHANGES_NO_RECORD = { enqueue = true, locked_messages = true }
+local HAS_FLOOR = { read = true, read_messages = true }
+local NO_RECORD = { token = 0, lease = false, mark = false }
+local NOTHING = {}
+
+-- --------------------------------------------------------------------------------------------- statements --
+
+local function expand(text, prefix, own)
+  return query_sql.expand(text, prefix, setmetatable(own or {}, { __index = sql.FRAGMENTS }))
+end
+
+--- Returns the columns of a keyed statement, and its $ARGUMENTS, whose parameters follow the first `offset`.
+--- The parameters are arrays, or with `is_one_row`, plain values. `unnest` is in the select list, because in
+--- FROM it would copy each array into a temporary table.
+local function compile_arguments(description, offset, is_one_row)
+  local columns, items = { is_one_row = is_one_row }, {}
+  local form = is_one_row and "$%d::%s AS %s" or "unnest($%d::%s[]) AS %s"
+  for source, name, kind in description:gmatch "(%.?)([%w_]+):(%S+)" do
+    local n = #items + 1
+    items[n] = form:format(offset + n, sql.TYPES[kind], name)
+    columns[n] = { kind = kind, field = source == "" and n + 1 or name }
+  end
+  local position = is_one_row and "1" or ("generate_subscripts($%d, 1)"):format(offset + 1)
+  return columns, ("(SELECT %s, %s::bigint AS position) n"):format(table.concat(items, ", "), position)
+end
+
+local function compile_keyed(statement, prefix, own)
+  local columns, arguments = compile_arguments(statement.columns, 0)
+  local text = expand(statement.sql, prefix, util.merge({ ARGUMENTS = arguments }, own))
+  return { sql = text, columns = columns }
+end
+
+--- Compiles the statement for saves that have the fields in the set `fields`.
+local function compile_save(fields, prefix, is_one_row)
+  local own_columns, optional_parts =
+    sql.SAVE.columns, util.append({ unpack(sql.SAVE_PARTS) }, sql.HISTORY_PARTS)
+  for _, part in ipairs(optional_parts) do
+    if fields[part.field] and part.is_of_save then own_columns = own_columns .. " " .. part.columns end
+  end
+  local columns, arguments = compile_arguments(own_columns, 0, is_one_row)
+  local pieces, parts, count = { BEFORE = "", SET = "", ONLY_IF = "", AFTER = "" }, {}, #columns
+  for _, part in ipairs(optional_parts) do
+    if fields[part.field] and part.is_of_save then
+      pieces.SET = pieces.SET .. part.SET
+    elseif fields[part.field] then
+      local its_columns, its_arguments = compile_arguments(part.columns, count)
+      count = count + #its_columns
+      parts[#parts + 1] = { field = part.field, width = part.width, columns = its_columns }
+      for name, text in pairs(pieces) do
+        pieces[name] = text .. (part[name] or ""):gsub("%$ARGUMENTS", its_arguments)
+      end
+    end
+  end
+  pieces.ARGUMENTS = arguments
+  return { sql = expand(sql.SAVE.sql, prefix, pieces), columns = columns, parts = parts }
+end
+
+local function compile_all(statements, compile, prefix, own)
+  local compiled = {}
+  for name, statement in pairs(statements) do
+    compiled[name] = compile(statement, prefix, own)
+  end
+  return compiled
+end
+
+local function boolean(value) return value and "\1" or "\0" end
+
+local function rows_or_raise(outcome)
+  if outcome.sqlstate then error(outcome, 0) end
+  return outcome
+end
+
+local function transact(self, transaction) return rows_or_raise(self.session:run(transaction)) end
+
+-- ---------------------------------------------------------------------------------------------- many keys --
+
+local function by_key(a, b)
+  if a.key == b.key then return a.place < b.place end
+  return a.key < b.key
+end
+
+--- Splits operations of one kind into pages with sorted keys. A statement can change a row only once, so a
+--- second write to the same record begins a new page. An operation with `is_alone` gets a page of its own.
+local function add_pages(jobs, name, list)
+  if name ~= "read" then table.sort(list, by_key) end -- the latest reads are the ones to be deferred
+  local writes_records = not common.READS[name] and not CHANGES_NO_RECORD[name]
+  local page
+  for i, operation in ipairs(list) do
+    local is_rewrite = page and writes_records and operation.key == list[i - 1].key
+    local is_closed = not page or #page == common.PAGE or page[1].is_alone
+    if is_closed or is_rewrite or operation.is_alone then
+      page = { name = name }
+      jobs[#jobs + 1] = page
+    end
+    page[#page + 1] = operation
+  end
+  return jobs
+end
+
+local function add_parameters(statement, columns, rows)
+  local encode = columns.is_one_row and session.first_value or session.array
+  for _, column in ipairs(columns) do
+    statement[#statement + 1] = encode(column.kind, rows, column.field)
+  end
+  return statement
+end
+
+--- Appends the rows of one part of a save. See SAVE_PARTS in postgres/sql.lua.
+local function add_part_rows(rows, part, save)
+  local items, columns = save[part.field], part.columns
+  if items == true then return table.insert(rows, save) end
+  for i = 1, #items, part.width or 1 do
+    local row = part.width and table_new(0, 4) or items[i]
+    row.key = save.key
+    for column = 1, part.width or 0 do
+      row[columns[column + 1].field] = items[i + column - 1]
+    end
+    rows[#rows + 1] = row
+  end
+end
+
+local function add_item(items, item)
+  items = items or {}
+  items[#items + 1] = item
+  return items
+end
+
+local function history_row(id, seq, body, keep_ms)
+  local data, size = query_sql.row_to_json(body)
+  return { id = id, seq = seq, data = data, size = size, keep_ms = keep_ms }
+end
+
+--- Gives a save the fields of HISTORY_PARTS in postgres/sql.lua.
+local function spread_history(save)
+  local history = save.history ---@type dozor.store.HistoryChange
+  local id, saved_seq, source = history.id, history.last_seq - #history.rows, history.source
+  save.history_id = not history.is_retired and id
+  save.history_seq = history.last_seq
+  for i, body in ipairs(history.rows) do
+    save.added_rows = add_item(save.added_rows, history_row(id, saved_seq + i, body, history.keep_ms))
+  end
+  for seq, body in pairs(history.replaced or NOTHING) do
+    save.replaced_rows = add_item(save.replaced_rows, history_row(id, seq, body))
+  end
+  for seq, keep_ms in pairs(history.expiries or NOTHING) do
+    local field = keep_ms and "added_expiries" or "removed_expiries"
+    save[field] = add_item(save[field], { id = id, seq = seq, keep_ms = keep_ms })
+  end
+  if source then save.sources = { { source = source.key, lease = save.lease, token = source.token } } end
+end
+
+--- Adds the fields of those parts that some save in the page has to a set. Returns their names.
+local function note_parts(fields, parts, page)
+  local signature = ""
+  for _, part in ipairs(parts) do
+    local field = part.field
+    for i = 1, #page do
+      if page[i][field] then fields[field] = true end
+    end
+    if fields[field] then signature = signature .. " " .. field end
+  end
+  return signature
+end
+
+--- Returns the compiled statement that has the parts which some save in the page needs.
+local function compiled_save(self, page, has_history)
+  local fields = {}
+  local signature = note_parts(fields, sql.SAVE_PARTS, page)
+  if has_history then signature = signature .. note_parts(fields, sql.HISTORY_PARTS, page) end
+  if #page == 1 then signature = signature .. " one row" end
+  self.saves[signature] = self.saves[signature] or compile_save(fields, self.prefix, #page == 1)
+  return self.saves[signature]
+end
+
+local function save_statement(self, page)
+  local has_history = false
+  for _, save in ipairs(page) do
+    if save.value then
+      save.header, save.state, save.size = core.record_to_json(save.value)
+    end
+    if save.history then
+      has_history = true
+      if not save.history_seq then spread_history(save) end -- an earlier attempt may have done that
+    end
+  end
+  local compiled = compiled_save(self, page, has_history)
+  local statement = add_parameters({ compiled.sql }, compiled.columns, page)
+  for _, part in ipairs(compiled.parts) do
+    local rows = {}
+    for _, save in ipairs(page) do
+      if save[part.field] then add_part_rows(rows, part, save) end
+    end
+    add_parameters(statement, part.columns, rows)
+  end
+  return statement
+end
+
+local function commit_mode(self, name)
+  if IS_LAZY[name] then return "lazy" end
+  return FOLLOWS_SERVER[name] and not self.flush and "default" or "flush"
+end
+
+--- An `enqueue` waits for any open transaction that has inserted its request id, and `skip_locked` cannot see
+--- such a row. It therefore gives up almost at once; see client.enqueue.
+local function lock_timeout(name, page)
+  if name ~= "enqueue" then return LOCK_TIMEOUT end
+  return #page == 1 and "1ms" or "10ms" -- a page is expensive to retry, so it waits for a brief lock
+end
+
+local function keyed_transaction(self, name, page)
+  for _, operation in ipairs(HAS_FLOOR[name] and page or {}) do
+    operation.floor = self.floors:get(operation.key)
+  end
+  for _, read in ipairs(name == "read_history" and page or NOTHING) do
+    read.max_bytes = math.floor(common.READ_BYTES / #page)
+  end
+  local compiled = self.keyed[name]
+  local statement = compiled and add_parameters({ compiled.sql }, compiled.columns, page)
+    or save_statement(self, page)
+  local only_reads = common.READS[name] and name ~= "find_request" -- that one may write; see $CONFIRM
+  local is_usual = only_reads and not FOLLOWS_WRITE[name] or name == "save" and not self.flush
+  if is_usual and self.has_session_settings then return { statement, is_frequent = true } end
+  if only_reads then return { { self.settings.keyed_read }, statement, is_frequent = true } end
+  local settings = { self.settings.keyed_write, commit_mode(self, name), lock_timeout(name, page) }
+  return { settings, statement, is_frequent = true }
+end
+
+--- Calls visit(operation) for each position that a statement has returned.
+local function each_position(page, positions, visit)
+  for i = 1, positions and #positions or 0, 2 do
+    local high, low = positions:byte(i, i + 1)
+    visit(page[high * 256 + low])
+  end
+end
+
+local function take_messages(self, page, rows, results)
+  for _, operation in ipairs(page) do
+    results[operation.place] = { ready = table_new(1, 0), retries = {} }
+  end
+  for _, row in ipairs(rows) do
+    local result = results[page[row.position].place]
+    if row.is_parked then
+      row.is_behind = nil
+      table.insert(result.retries, row)
+    else
+      table.insert(result.ready, row)
+    end
+    row.position = nil
+    row.is_parked = nil
+  end
+  for _, read in ipairs(page) do
+    self.floors:note_messages(read.key, results[read.place].ready)
+  end
+end
+
+local function take_request_ids(page, rows, results)
+  for _, operation in ipairs(page) do
+    results[operation.place] = {}
+  end
+  for _, row in ipairs(rows) do
+    table.insert(results[page[row.position].place], row.id)
+  end
+end
+
+local function take_history(page, rows, results)
+  for _, operation in ipairs(page) do
+    results[operation.place] = { rows = {}, has_more = false }
+  end
+  for _, row in ipairs(rows) do
+    local result = results[page[row.position].place]
+    if row.data then
+      table.insert(result.rows, query_sql.history_row(row))
+    else
+      result.has_more = true
+    end
+  end
+end
+
+--- Only a `due_messages` that has seen every receiver says something about all of them.
+local function take_receivers(self, operation, rows)
+  if operation[4] == "" and #rows < common.PAGE then self.floors:note_all_receivers(rows) end
+  for _, row in ipairs(rows) do
+    row.seq = nil
+  end
+end
+
+local function take_keyed(page, rows, results)
+  local name = page.name
+  local default = name == "look_up" and NO_RECORD
+  if name == "release" then default = rows[1].token end
+  for _, operation in ipairs(page) do
+    results[operation.place] = default
+  end
+  if common.READS[name] then
+    for _, row in ipairs(name == "read" and query_sql.with_values(rows) or rows) do
+      results[page[row.position].place] = row.reply or row.result or row
+      row.position = nil
+    end
+  elseif rows[1] then
+    each_position(page, rows[1].positions, function(operation) results[operation.place] = true end)
+  end
+end
+
+--- A save that has changed nothing is either a repeat or rejected. It has no result until that is known.
+local function take_saves(self, page, rows, results)
+  each_position(page, rows[1].positions, function(save) results[save.place] = true end)
+  if rows[1].positions and #rows[1].positions == 2 * #page then return end
+  local missed = { name = "has_version" }
+  for _, save in ipairs(page) do
+    if not results[save.place] then missed[#missed + 1] = save end
+  end
+  take_keyed(missed, transact(self, keyed_transaction(self, "has_version", missed)), results)
+end
+
+--- An `enqueue` that has added nothing is a repeat. If its request id has just expired, it gets no result,
+--- and is tried again.
+local function take_enqueues(self, page, rows, results)
+  each_position(page, rows[1].positions, function(enqueue) results[enqueue.place] = true end)
+  local repeats = {}
+  for _, enqueue in ipairs(page) do
+    if not results[enqueue.place] then
+      repeats[#repeats + 1] = { "find_request", common.enqueue_key(enqueue.key), enqueue[5], of = enqueue }
+    end
+  end
+  if not repeats[1] then return end
+  for _, row in ipairs(transact(self, keyed_transaction(self, "find_request", repeats))) do
+    local enqueue = repeats[row.position].of
+    results[enqueue.place] = common.repeated_enqueue(row.reply, enqueue[7])
+  end
+end
+
+--- Gives each successful claim the record that was read after it. If the token was too small, as after a
+--- promotion or a restore, raises the sequence and leaves the other claims without a result.
+local function take_claims(self, page, claimed, records, results)
+  local floor, has_won = claimed.floor, {}
+  each_position(page, claimed.positions, function(claim) has_won[claim] = true end)
+  for _, claim in ipairs(page) do
+    floor = math.max(floor, claim[4])
+  end
+  if claimed.token <= floor then
+    transact(self, { { expand(sql.SCHEMA_LOCK, self.prefix) }, { self.raise_token, session.integer(floor) } })
+  end
+  for _, claim in ipairs(page) do
+    if has_won[claim] or claimed.token > floor then results[claim.place] = false end
+  end
+  for _, record in ipairs(records) do
+    local claim = page[record.position]
+    record.position = nil
+    if has_won[claim] and record.token == claimed.token then
+      results[claim.place] = query_sql.with_value(record)
+    end
+  end
+end
+
+-- -------------------------------------------------------------------------------------- single operations --
+
+local integer = session.integer
+
+local function always_true() return true end
+
+local function due_parameters(now_ms, at, key) return integer(at), key, integer(now_ms) end
+
+local function no_parameters() end
+
+local function purge_parameters(_, from) return integer(from) end
+
+local function next_of_full_page(rows) return rows[1].count == common.PAGE and rows[1].last end
+
+local function totals_of(rows)
+  local first = rows[1] or { count = 0, failing = 0 }
+  local totals = { count = first.count, failing = first.failing, examples = {} }
+  totals.oldest = rows[1] and { key = first.oldest_key, age_ms = first.oldest_ms } or false
+  for i, row in ipairs(first.key and rows or {}) do
+    row.count = nil
+    row.failing = nil
+    row.oldest_key = nil
+    row.oldest_ms = nil
+    totals.examples[i] = row
+  end
+  return totals
+end
+
+--- Converts the rows of `renew` to its result. If there are no leases, there is one row, whose id is NULL.
+local function leases_of(rows)
+  local reply = { renewed = rows[1].renewed, timeline = rows[1].timeline, leases = {} }
+  reply.wall_ms = rows[1].wall_ms
+  for i, row in ipairs(rows[1].id and rows or {}) do
+    reply.leases[i] = { id = row.id, holder = row.holder, beat = row.beat, cut = common.split_ids(row.cut) }
+  end
+  return reply
+end
+
+--- For each operation, `parameters` converts its arguments to those of its statement, and `result` converts
+--- the statement's rows. The default result is the rows themselves.
+local SINGLE = {
+  due_always_on = { parameters = function(_, at, key) return integer(at), key end },
+  due_alarms = { parameters = due_parameters },
+  due_messages = { parameters = function(_, _, key) return key end }, -- and the floor
+  due_retries = { parameters = due_parameters },
+  list = { parameters = function(after, before) return after, before end, result = query_sql.listing },
+  list_failing = { parameters = no_parameters },
+  list_flagged = { parameters = function(flag, after) return flag, after end },
+  list_overdue = { parameters = integer },
+  list_messages = {
+    parameters = function(_, is_parked, after, seq, before)
+      return boolean(is_parked), after, integer(seq), before
+    end,
+  },
+  queue_totals = { parameters = no_parameters, result = totals_of },
+  old_snapshot = { parameters = no_parameters, result = function(rows) return rows[1] or false end },
+  purge_requests = { parameters = purge_parameters, result = next_of_full_page },
+  purge_rows = { parameters = purge_parameters, result = next_of_full_page },
+  purge_histories = { parameters = purge_parameters, result = function(rows) return rows[1].next end },
+  purge_records = { parameters = no_parameters, result = function(rows) return rows[1].has_more end },
+  wall_ms = { parameters = no_parameters, result = function(rows) return rows[1].wall_ms end },
+  enter = {
+    parameters = function(id, holder, is_alone) return integer(id), holder, boolean(is_alone) end,
+    result = always_true,
+  },
+  renew = {
+    parameters = function(id, holder, cut) return integer(id), holder, common.join_ids(cut) end,
+    result = leases_of,
+  },
+  expire = {
+    parameters = function(id, beat) return integer(id), integer(beat) end,
+    result = function(rows) return #rows == 1 end,
+  },
+  leave = { parameters = integer, result = always_true },
+}
+
+local function single_transaction(self, name, operation)
+  local statement = { self.single[name], SINGLE[name].parameters(unpack(operation, 2)) }
+  if name == "due_messages" then statement[3] = integer(self.floors:get()) end
+  if common.LEASES[name] then return { { self.settings.lease }, statement } end
+  if common.READS[name] then return { { self.settings.scan }, statement } end
+  return { { self.settings.write, "lazy", LOCK_TIMEOUT }, statement }
+end
+
+-- ------------------------------------------------------------------------------------ queries and indexes --
+
+--- These operations write their own SQL, and always run alone. An error is part of their result, because a
+--- new connection would not help.
+local GENERATED = {}
+
+local function run_query(self, query, text, convert)
+  local settings = { self.settings.query, ("%d"):format(query.timeout_ms or 0) }
+  local outcome = self.session:run { settings, { text } }
+  if outcome.sqlstate == CANCELLED then return { has_timed_out = true } end
+  return convert(rows_or_raise(outcome))
+end
+
+function GENERATED.query(self, query)
+  local text = sql.QUERY_PAGE:format(common.QUERY_BYTES, query_sql.select(sql.DIALECT, self.prefix, query))
+  return run_query(self, query, text, function(rows)
+    local page = query_sql.new_page(query)
+    for _, row in ipairs(rows) do
+      if page.add(row) then break end
+    end
+    return page.result
+  end)
+end
+
+function GENERATED.count(self, query)
+  return run_query(self, query, query_sql.count(sql.DIALECT, self.prefix, query), unpack)
+end
+
+--- Returns false while another session is building an index, because two builds would deadlock. Returns
+--- { statement = } if the role may not create the index.
+function GENERATED.build_index(self, index)
+  local name = query_sql.index_name(self.prefix, index)
+  local state = transact(self, { { expand(sql.INDEX_STATE, self.prefix), name } })[1]
+  if state.is_valid then return true end
+  if state.is_building then return false end
+  local statement = query_sql.create_index(sql.DIALECT, self.prefix, index)
+  local outcome = state.is_present and self.session:run { { "DROP INDEX CONCURRENTLY " .. name } } or {}
+  if not outcome.sqlstate then outcome = self.session:run { { statement } } end
+  if outcome.sqlstate == NOT_ALLOWED then return { statement = statement } end
+  rows_or_raise(outcome)
+  return true
+end
+
+-- ------------------------------------------------------------------------------------------------ batches --
+
+--- Groups the batch's operations that have no result yet into *jobs*. A job lists the operations of one
+--- statement.
+local function jobs_of(self, batch, results)
+  local lists, jobs, singles = {}, {}, {}
+  for place, operation in ipairs(batch) do
+    local name = operation[1]
+    if name == "store_id" then
+      results[place] = self.id
+    elseif results[place] == nil and GENERATED[name] then
+      results[place] = GENERATED[name](self, operation[2])
+    elseif results[place] == nil and SINGLE[name] then
+      singles[#singles + 1] = { operation, name = name }
+    elseif results[place] == nil then
+      lists[name] = lists[name] or {}
+      table.insert(lists[name], operation)
+    end
+  end
+  for _, name in ipairs(ORDER) do
+    if lists[name] then add_pages(jobs, name, lists[name]) end
+  end
+  return util.append(jobs, singles)
+end
+
+--- Returns { key, seq, place } of each message that the saves among these operations change.
+local function changed_messages(operations)
+  local messages = {}
+  for _, save in ipairs(operations) do
+    for i = 1, save.handled and #save.handled or 0, 2 do
+      messages[#messages + 1] = { key = save.key, seq = save.handled[i], place = save.place }
+    end
+    for _, parking in ipairs(save.parked or {}) do
+      messages[#messages + 1] = { key = save.key, seq = parking.seq, place = save.place }
+    end
+  end
+  return messages
+end
+
+--- Gives the result LOCKED to the writes whose records or messages another session has locked, so that the
+--- other writes can proceed. Only the keys in `self.suspects` are checked: those of statements that have had
+--- a conflict.
+local function skip_locked(self, batch, results)
+  local suspects = {}
+  for place, operation in ipairs(batch) do
+    local changes_record = common.WRITES[operation[1]] and operation[1] ~= "enqueue"
+    if results[place] == nil and changes_record and self.suspects[operation.key] then
+      suspects[#suspects + 1] = operation
+    end
+  end
+  for _, operation in ipairs(batch) do
+    if common.WRITES[operation[1]] and operation.key then self.suspects[operation.key] = nil end
+  end
+  local pages = add_pages(add_pages({}, "locked", suspects), "locked_messages", changed_messages(suspects))
+  for _, page in ipairs(pages) do
+    local rows = transact(self, keyed_transaction(self, page.name, page))
+    each_position(page, rows[1].positions, function(item)
+      self.suspects[item.key] = true
+      results[item.place] = common.LOCKED
+    end)
+  end
+end
+
+local function new_records(claims)
+  local rows = {}
+  for _, claim in ipairs(claims) do
+    if claim[4] == 0 or claim[5] then
+      local supervisor, id = common.names_of(claim.key)
+      rows[#rows + 1] = { key = claim.key, supervisor = supervisor, id = id }
+    end
+  end
+  return rows
+end
+
+--- Returns the transactions of the jobs. Each job gets the range `first` to `last` of those that it needs to
+--- succeed, and a claim also gets the index `reading` of the transaction that reads its records.
+local function transactions_of(self, jobs)
+  local transactions = {}
+  local function add(name, page) transactions[#transactions + 1] = keyed_transaction(self, name, page) end
+  for _, job in ipairs(jobs) do
+    job.first = #transactions + 1
+    local inserted = job.name == "claim" and new_records(job)
+    if inserted and inserted[1] then add("insert", inserted) end
+    if job.name == "release" then add("delete_empty", job) end
+    if SINGLE[job.name] then
+      transactions[#transactions + 1] = single_transaction(self, job.name, job[1])
+    else
+      add(job.name, job)
+    end
+    job.last = #transactions
+  end
+  for _, job in ipairs(jobs) do
+    if job.name == "claim" then
+      add("read", job)
+      job.reading = #transactions
+    end
+  end
+  return transactions
+end
+
+local function take_results(self, job, outcomes, results)
+  local rows = outcomes[job.last]
+  if job.name == "save" then return take_saves(self, job, rows, results) end
+  if job.name == "read_messages" then return take_messages(self, job, rows, results) end
+  if job.name == "read_history" then return take_history(job, rows, results) end
+  if job.name == "list_requests" then return take_request_ids(job, rows, results) end
+  if job.name == "due_messages" then take_receivers(self, job[1], rows) end
+  if job.name == "enqueue" then return take_enqueues(self, job, rows, results) end
+  if job.name == "claim" then
+    return take_claims(self, job, rows[1], rows_or_raise(outcomes[job.reading]), results)
+  end
+  if not SINGLE[job.name] then return take_keyed(job, rows, results) end
+  local convert = SINGLE[job.name].result
+  results[job[1].place] = rows
+  if convert then results[job[1].place] = convert(rows) end
+  if job.name == "renew" then self.timeline = rows[1].timeline end -- a pooler may change servers
+end
+
+--- Prepares another attempt at a job that has failed, or raises the error. If the data of a page is at
+--- fault, its operations are tried one by one, and only the guilty one is rejected.
+local function take_failure(self, job, failure, results)
+  local first = job[1]
+  if CONFLICTS[failure.sqlstate] then
+    for _, operation in ipairs(SINGLE[job.name] and {} or job) do
+      if job.name == "enqueue" then
+        results[operation.place] = common.LOCKED
+      elseif common.WRITES[operation[1]] then
+        self.suspects[operation.key] = true
+      end
+    end
+    return
+  end
+  local has_data = job.name == "save" or job.name == "enqueue"
+  if not has_data or not DATA_ERRORS[failure.sqlstate:sub(1, 2)] then error(failure, 0) end
+  for _, operation in ipairs(job) do
+    operation.is_alone = true
+  end
+  if #job > 1 then return end
+  local text = ("the database has rejected a change of %s: %s"):format(first.key, failure.message)
+  io.stderr:write(text:gsub("\n", "\\n") .. "\n")
+  results[first.place] = false
+end
+
+--- Runs the jobs. Returns the error of a conflict that has left a job without results.
+local function attempt(self, jobs, results)
+  for _, job in ipairs(jobs) do
+    local reads_messages = job.name == "read_messages" or job.name == "due_messages"
+    local is_empty = reads_messages and self.floors:validate()
+    if is_empty and job.name == "due_messages" and #jobs == 1 then -- another job could add a message
+      results[job[1].place] = {}
+      return nil
+    end
+  end
+  local transactions = transactions_of(self, jobs)
+  if transactions[1].is_frequent then self.session:check_plans(PLANS_VALID_MS) end
+  local outcomes = self.session:run_all(transactions)
+  local conflict
+  for _, job in ipairs(jobs) do
+    local failure
+    for i = job.first, job.last do
+      if outcomes[i].sqlstate then failure = outcomes[i] end
+    end
+    if failure then
+      take_failure(self, job, failure, results)
+      if CONFLICTS[failure.sqlstate] and job.name ~= "enqueue" then conflict = failure end
+    else
+      take_results(self, job, outcomes, results)
+    end
+  end
+  return conflict
+end
+
+local function apply(self, batch, results)
+  local deadline = posix.now_ms() + CONFLICTS_MS
+  while true do
+    if next(self.suspects) then skip_locked(self, batch, results) end
+    local jobs = jobs_of(self, batch, results)
+    if #jobs == 0 then return end
+    local conflict = attempt(self, jobs, results)
+    if conflict and posix.now_ms() > deadline then error(conflict, 0) end
+  end
+end
+
+-- ------------------------------------------------------------------------------------------------- engine --
+
+--- Returns the statements that create the tables.
+---@param prefix string
+---@return string[]
+function M.schema(prefix)
+  local statements = {}
+  for i, statement in ipairs(sql.SCHEMA) do
+    statements[i] = expand(statement, prefix)
+  end
+  return statements
+end
+
+local function check_encoding(self)
+  local name = transact(self, { { sql.ENCODING } })[1].name
+  if ENCODINGS[name] then return end
+  local text = "PostgreSQL: the database has the encoding %s, which cannot hold all saved state; "
+    .. "use a database that was created with ENCODING 'UTF8'"
+  error({ message = text:format(name), fatal = true }, 0)
+end
+
+local function create_tables(self)
+  local transaction = { { expand(sql.SCHEMA_LOCK, self.prefix) } }
+  for _, statement in ipairs(M.schema(self.prefix)) do
+    transaction[#transaction + 1] = { statement }
+  end
+  transact(self, transaction)
+end
+
+--- Sets `self.timeline`, or clears it if the server refuses to reveal it, and compiles the statements that
+--- depend on it. Some servers refuse with the same code as a standby does.
+local function learn_timeline(self)
+  local outcome = self.session:run { { expand(sql.TIMELINE, self.prefix) } }
+  local is_refused = outcome.is_permanent
+    or outcome.sqlstate == WRONG_STATE and not transact(self, { { sql.IS_STANDBY } })[1].is_standby
+  local is_news = not self.id or self.timeline
+  if is_refused and is_news and not self.role then
+    local text =
+      "the server's timeline cannot be read, so dozor cannot tell an old primary from a new one (%s)\n"
+    io.stderr:write(text:format(outcome.message))
+  end
+  self.timeline = not is_refused and rows_or_raise(outcome)[1].timeline
+  local own = util.merge({}, is_refused and sql.WITHOUT_TIMELINES or {})
+  self.keyed = compile_all(sql.KEYED, compile_keyed, self.prefix, own)
+  self.single = compile_all(sql.SINGLE, expand, self.prefix, own)
+end
+
+local function is_on_old_timeline(self) return self.timeline and self.timeline < self.min_timeline end
+
+--- Opens another session, which the caller must close. Also returns the server's timeline, or 0 unless the
+--- server accepts writes and has this store, and why the server has refused the connection.
+local function probe(self, server, store_id)
+  local other = session.new(self.session.url, self.session.sizes_sql)
+  local function read(text)
+    return rows_or_raise(other:run { { self.settings.lease }, { expand(text, self.prefix) } })[1]
+  end
+  ---@type boolean, any
+  local is_connected, err = pcall(other.connect, other, util.merge({ connect_timeout = "2" }, server))
+  if not is_connected then return other, 0, tostring(err.message or err) end
+  local ok, timeline = pcall(
+    function() return self.timeline and read(sql.STORE).id == store_id and read(sql.TIMELINE).timeline end
+  )
+  return other, ok and timeline or 0
+end
+
+--- Probes even the connected server, because its name or its proxy may lead to another one by now.
+function GENERATED.probe_servers(self)
+  local servers, refusals = self.session:servers(), {}
+  for _, server in ipairs(servers) do
+    local other, timeline, refusal = probe(self, server, self.id)
+    other:close()
+    if timeline > (self.timeline or 0) then return { timeline = timeline } end
+    refusals[#refusals + 1] = refusal
+  end
+  local is_refused = refusals[1] and #refusals == #servers
+  return { timeline = self.timeline or 0, login_error = is_refused and table.concat(refusals, "; ") or nil }
+end
+
+--- Switches to the writable server that has this store and the latest timeline. This is needed because an old
+--- primary may still accept writes after a standby was promoted, and libpq picks the first writable server.
+local function find_latest_server(self, store_id)
+  for _, server in ipairs(self.session:later_servers()) do
+    local other, timeline = probe(self, server, store_id)
+    if timeline > self.timeline then
+      local previous = self.session
+      self.session = other
+      other = previous
+      self.timeline = timeline
+    end
+    other:close()
+  end
+end
+
+--- `pg_dump --table` omits functions, an earlier version may have created another one, and a schema can be
+--- renamed.
+local function repair_function(self)
+  local check = { expand(sql.HAS_ENQUEUE_FUNCTION, self.prefix), expand(sql.ENQUEUE_BODY, self.prefix) }
+  if transact(self, { check })[1].is_current then return end
+  local create = { expand(sql.ENQUEUE_FUNCTION, self.prefix) }
+  local outcome = self.session:run { { expand(sql.SCHEMA_LOCK, self.prefix) }, create }
+  if not outcome.is_permanent then return rows_or_raise(outcome) end
+  local text = "the SQL function %s_enqueue is missing or out of date; "
+    .. "ask an administrator to run `dozor state schema | psql` (%s)\n"
+  io.stderr:write(text:format(self.prefix, outcome.message))
+end
+
+--- The old primary that the last agent has left may be unreachable, and libpq would wait for it again. The
+--- first attempt therefore omits that server, unless no other accepts writes.
+local function open_session(self)
+  local others = self.old_primary and self.session:servers_except(self.old_primary)
+  self.old_primary = nil
+  if others and pcall(self.session.connect, self.session, others) then return end
+  self.session:connect()
+end
+
+--- Connects and checks the store. Missing tables are created only if this host has not used the store before.
+local function connect(self)
+  open_session(self)
+  if not self.id then check_encoding(self) end
+  local read_store = { { expand(sql.STORE, self.prefix) } }
+  local outcome = self.session:run(read_store)
+  if outcome.sqlstate == UNDEFINED_TABLE and not self.id then
+    create_tables(self)
+    outcome = transact(self, read_store)
+  end
+  local store = rows_or_raise(outcome)[1] or {}
+  common.check_format("PostgreSQL", store.format)
+  common.check_id("PostgreSQL", store.id, self.id)
+  learn_timeline(self)
+  if self.timeline then find_latest_server(self, store.id) end
+  if is_on_old_timeline(self) then
+    error({ message = common.describe_old_timeline(self.timeline, self.min_timeline), fatal = false }, 0)
+  end
+  local function expand_here(text) return expand(text, self.prefix) end
+  if not self.role then sequences.repair(self.session, expand_here) end
+  if not self.id and not self.role then repair_function(self) end
+  if not self.role or self.role == "scans" then self.floors = floors.new(self.session, expand_here) end
+  self.has_session_settings = not self.role and self.session:is_direct() -- a pooler would pass them on
+  if self.has_session_settings then
+    transact(self, { { expand(sql.SESSION_SETTINGS, self.prefix, { IS_LOCAL = "false" }), LOCK_TIMEOUT } })
+  end
+  self.id = store.id
+  self.is_ready = true
+  if self.on_connect and self.timeline then self.on_connect() end
+end
+
+--- Opens the engine and tries to connect. Raises only fatal errors; if the database is down, the engine has
+--- the field `open_failure`, and each commit tries to connect again.
+---@param settings dozor.store.Settings
+function M.open(settings)
+  local prefix = settings.prefix or "dozor"
+  local self = setmetatable({
+    session = session.new(settings.url, expand(sql.SIZES, prefix)),
+    prefix = prefix,
+    role = settings.role,
+    flush = settings.flush,
+    id = settings.id,
+    min_timeline = settings.timeline or 0,
+    old_primary = settings.old_primary,
+    settings = compile_all(sql.SETTINGS, expand, prefix),
+    raise_token = expand(sql.RAISE_TOKEN, prefix),
+    saves = {},
+    suspects = {},
+  }, M)
+  local ok, err = pcall(connect, self)
+  if not ok and (type(err) ~= "table" or err.fatal) then error(err, 0) end
+  if not ok then self.open_failure = err end
+  return self
+end
+
+function M:close() self.session:close() end
+
+---@return { timeline: integer, server: dozor.store.Server }
+function M:describe_connection() return { timeline = self.timeline, server = self.session:server() } end
+
+--- Runs a batch. After any failure the engine reconnects, because the server may have become a standby. The
+--- first failure is not reported, because the loss of an idle connection is not an outage.
+---@param batch table[]
+---@return any[] results
+function M:commit(batch)
+  local results = {}
+  for place, operation in ipairs(batch) do
+    operation.key = common.key_of(operation)
+    operation.place = place
+    if operation[1] == "enqueue" then operation.receipt = common.enqueue_receipt(operation[7]) end
+  end
+  self.min_timeline = math.max(self.min_timeline, batch[1].timeline or 0)
+  local is_current = self.is_ready and not is_on_old_timeline(self)
+  if is_current and pcall(apply, self, batch, results) then return results end
+  self.is_ready = false
+  connect(self)
+  apply(self, batch, results)
+  return results
+end
+
+local function check_early(self)
+  self.floors:refresh()
+  self.session:check_plans(PLANS_VALID_MS / 2)
+end
+
+--- Repeats the checks of the floors and the plans before they expire, so that only the first batch after a
+--- pause has to wait for them. A failure is not reported, because a batch that needs the check repeats it.
+function M:after_reply()
+  local ok, err = pcall(check_early, self) ---@type boolean, any
+  if not ok and not err.sqlstate then self.is_ready = false end -- the session must reconnect
+end
+
+--- Connects without opening the store, for postgres/admin.lua. `run(text, ...)` returns a statement's rows.
+---@param settings dozor.store.Settings
+---@return { run: (fun(text: string, ...: string): table[]), create_tables: fun(), close: fun() }
+function M.connect_as_admin(settings)
+  local self = { session = session.new(settings.url), prefix = settings.prefix }
+  self.session:connect()
+  check_encoding(self)
+  return {
+    run = function(text, ...) return transact(self, { { expand(text, self.prefix), ... } }) end,
+    create_tables = function() create_tables(self) end,
+    close = function() self.session:close() end,
+  }
+end
+
+return M

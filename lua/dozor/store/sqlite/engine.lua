@@ -1,0 +1,721 @@
+--- engine.lua - the engine that keeps records in an SQLite file, or in memory. See operations.lua.
+--- Leases are in a second file, so that a renewal never waits for a save. A transaction always reads the
+--- records before the leases. That is equivalent to one snapshot, because an ended lease never returns.
+--- The library is loaded when a file is opened, so that the program itself is not linked with it.
+--- Every function raises { message =, fatal = }.
+
+local core = require "dozor.core"
+local ffi = require "ffi"
+local common = require "dozor.store.common.operations"
+local migration = require "dozor.store.common.migration"
+local new_table = require "table.new"
+local query_sql = require "dozor.store.common.query_sql"
+local sql = require "dozor.store.sqlite.sql"
+
+local DECLARATIONS = [[
+int sqlite3_open_v2(const char *, sqlite3 **, int, const char *);
+int sqlite3_close_v2(sqlite3 *);
+int sqlite3_exec(sqlite3 *, const char *, void *, void *, char **);
+int sqlite3_busy_timeout(sqlite3 *, int);
+int sqlite3_get_autocommit(sqlite3 *);
+int sqlite3_prepare_v2(sqlite3 *, const char *, int, sqlite3_stmt **, const char **);
+int sqlite3_bind_blob(sqlite3_stmt *, int, const char *, int, intptr_t);
+int sqlite3_bind_text(sqlite3_stmt *, int, const char *, int, intptr_t);
+int sqlite3_bind_int64(sqlite3_stmt *, int, int64_t);
+int sqlite3_step(sqlite3_stmt *);
+int sqlite3_reset(sqlite3_stmt *);
+int sqlite3_finalize(sqlite3_stmt *);
+int sqlite3_changes(sqlite3 *);
+int sqlite3_clear_bindings(sqlite3_stmt *);
+int sqlite3_column_count(sqlite3_stmt *);
+const char *sqlite3_column_name(sqlite3_stmt *, int);
+int sqlite3_column_type(sqlite3_stmt *, int);
+double sqlite3_column_double(sqlite3_stmt *, int);
+const char *sqlite3_column_blob(sqlite3_stmt *, int);
+int sqlite3_column_bytes(sqlite3_stmt *, int);
+const char *sqlite3_errmsg(sqlite3 *);
+int sqlite3_system_errno(sqlite3 *);
+const char *strerror(int);
+]]
+
+local M = {}
+M.__index = M
+
+local lib
+
+local OK, ROW, DONE = 0, 100, 101
+local INTEGER, NULL = 1, 5
+local READONLY, READWRITE, CREATE, NOMUTEX = 1, 2, 4, 0x8000
+local STATIC = 0 -- SQLITE_STATIC: SQLite does not copy the bound bytes
+local BUSY_MS = 10000
+local IN_MEMORY = ":memory:"
+local NOTHING = {}
+
+--- The result codes that a retry cannot fix.
+local FATAL_CODES = { [11] = true, [14] = true, [26] = true } -- corrupt, cannot open, not a database
+--- The result codes with which a statement fails again, although the file is usable.
+local PERMANENT_CODES = { [1] = true, [18] = true } -- an SQL error, too big
+
+--- Returns the library's functions. They are declared under private names, because a store in memory shares
+--- its Lua state with the user's code, which may have its own declarations.
+local function load_library()
+  local found, library = pcall(ffi.load, "libsqlite3.so.0")
+  if not found then
+    error({ message = "cannot load the SQLite library (Debian: libsqlite3-0): " .. library, fatal = true }, 0)
+  end
+  local functions = { library = library } -- the reference keeps the library loaded
+  for result, name, parameters in DECLARATIONS:gmatch "%f[%w]([^;(]*[ *])([%w_]+)(%b());" do
+    parameters = parameters:gsub("sqlite3%S*", "void")
+    ffi.cdef(('%s dozor_%s%s __asm__("%s");'):format(result, name, parameters, name))
+    functions[name] = library["dozor_" .. name]
+  end
+  return functions
+end
+
+-- --------------------------------------------------------------------------------------------- statements --
+
+local function fail(self, code, subject)
+  local text, errno = ffi.string(lib.sqlite3_errmsg(self.db)), lib.sqlite3_system_errno(self.db)
+  if errno ~= 0 then text = text .. ": " .. ffi.string(lib.strerror(errno)) end
+  local failure =
+    { message = (subject or self.path) .. ": " .. text, fatal = FATAL_CODES[code % 256] or false }
+  failure.is_permanent = PERMANENT_CODES[code % 256]
+  error(failure, 0)
+end
+
+local function expand(self, text) return query_sql.expand(text, self.prefix, sql.FRAGMENTS) end
+
+local function quoted(text) return "'" .. text:gsub("'", "''") .. "'" end
+
+local function exec(self, text, subject)
+  local code = lib.sqlite3_exec(self.db, text, nil, nil, nil)
+  if code ~= OK then fail(self, code, subject) end
+end
+
+--- Returns a prepared statement, and the names of its columns.
+local function compile(self, text)
+  local out, names = ffi.new "void *[1]", {}
+  local code = lib.sqlite3_prepare_v2(self.db, text, -1, out, nil)
+  if code ~= OK then fail(self, code) end
+  for i = 1, lib.sqlite3_column_count(out[0]) do
+    names[i] = ffi.string(lib.sqlite3_column_name(out[0], i - 1))
+  end
+  return out[0], names
+end
+
+local function prepare(self, name)
+  self.statements[name], self.columns[name] = compile(self, expand(self, sql.STATEMENTS[name]))
+  return self.statements[name]
+end
+
+local function bind(statement, i, value)
+  if type(value) == "string" then
+    lib.sqlite3_bind_blob(statement, i, value, #value, STATIC)
+  elseif value then
+    lib.sqlite3_bind_int64(statement, i, value)
+  end
+end
+
+local function column(statement, i)
+  local kind = lib.sqlite3_column_type(statement, i)
+  if kind == NULL then return false end
+  if kind == INTEGER then return lib.sqlite3_column_double(statement, i) end
+  return ffi.string(lib.sqlite3_column_blob(statement, i), lib.sqlite3_column_bytes(statement, i))
+end
+
+local function finish(self, statement, code)
+  lib.sqlite3_reset(statement)
+  lib.sqlite3_clear_bindings(statement) -- a parameter that the next run leaves out is NULL
+  if code ~= DONE then fail(self, code) end
+end
+
+--- Runs a statement that returns no rows. Returns the number of changed rows.
+local function change(self, name, a, b, c, d, e, f)
+  local statement = self.statements[name] or prepare(self, name)
+  bind(statement, 1, a)
+  bind(statement, 2, b)
+  bind(statement, 3, c)
+  bind(statement, 4, d)
+  bind(statement, 5, e)
+  bind(statement, 6, f)
+  finish(self, statement, lib.sqlite3_step(statement))
+  return lib.sqlite3_changes(self.db)
+end
+
+--- Calls `visit(row)` for each row of a statement, until it returns true.
+local function each_row(self, statement, fields, visit)
+  local code = lib.sqlite3_step(statement)
+  while code == ROW do
+    local row = new_table(0, #fields)
+    for i = 1, #fields do
+      row[fields[i]] = column(statement, i - 1)
+    end
+    code = visit(row) and DONE or lib.sqlite3_step(statement)
+  end
+  finish(self, statement, code)
+end
+
+local collected -- the rows of the running `query`; an upvalue, so that no statement creates a closure
+
+local function collect(row) collected[#collected + 1] = row end
+
+--- Runs a statement, and returns its rows.
+local function query(self, name, a, b, c, d, e)
+  local statement = self.statements[name] or prepare(self, name)
+  bind(statement, 1, a)
+  bind(statement, 2, b)
+  bind(statement, 3, c)
+  bind(statement, 4, d)
+  bind(statement, 5, e)
+  local rows = {}
+  collected = rows
+  each_row(self, statement, self.columns[name], collect)
+  collected = nil
+  return rows
+end
+
+--- Like `each_row`, for a statement that is used only once.
+local function each_row_of(self, text, visit)
+  local statement, fields = compile(self, text)
+  local ok, err = pcall(each_row, self, statement, fields, visit)
+  lib.sqlite3_finalize(statement)
+  if not ok then error(err, 0) end
+end
+
+-- --------------------------------------------------------------------------------------------- operations --
+
+local operations = {}
+
+function operations.store_id(self) return self.id end
+
+function operations.look_up(self, key)
+  return query(self, "look_up", key)[1] or { token = 0, lease = false, mark = false }
+end
+
+--- Returns the size of a row, or 0 if it is too small to count towards a limit.
+local function counted_bytes(row)
+  local bytes = #(row.state or "") + #(row.alarms or "") + #(row.args or "") + #(row.receipts or "")
+  return bytes > common.INLINE_BYTES and bytes or 0
+end
+
+--- SQLite reads a whole row even to compare its key, so a deferred record is not looked up at all.
+function operations.read(self, key)
+  if self.read_bytes >= common.READ_BYTES then return { is_deferred = true, token = self.token } end
+  local record = query(self, "read", key)[1]
+  if not record then return false end
+  record.has_messages = record.has_messages == 1
+  record.has_requests = record.has_requests == 1
+  record.has_postponed = record.has_postponed == 1
+  self.read_bytes = self.read_bytes + counted_bytes(record)
+  return query_sql.with_value(record)
+end
+
+--- The claims and releases of a transaction share one token, unless a key has two of them.
+local function new_token(self, key)
+  if not self.has_token or self.has_token[key] then
+    self.token = query(self, "next_token")[1].token
+    self.has_token = {}
+  end
+  self.has_token[key] = true
+  return self.token
+end
+
+function operations.claim(self, key, lease, token_seen, is_blind)
+  local token = new_token(self, key)
+  local count = change(self, is_blind and "claim_blindly" or "claim", key, lease, token, token_seen)
+  if count == 0 and (is_blind or token_seen == 0) then
+    count = change(self, "insert", key, lease, token, common.names_of(key))
+  end
+  return count == 1 and operations.read(self, key)
+end
+
+--- `transact` writes the counter back, once for all messages of the transaction.
+local function add_message(self, key, sender, id, body, now_ms)
+  self.seq = (self.seq or query(self, "last_seq")[1].seq) + 1
+  change(self, "add_message", key, self.seq, sender, id, body, now_ms)
+end
+
+local function has_all_messages(self, save)
+  for i = 1, save.handled and #save.handled or 0, 2 do
+    if not query(self, "has_message", save.key, save.handled[i], save.handled[i + 1])[1] then return false end
+  end
+  for _, message in ipairs(save.parked or {}) do
+    if not query(self, "has_message", save.key, message.seq, message.id)[1] then return false end
+  end
+  return true
+end
+
+---@param history dozor.store.HistoryChange
+local function save_history(self, key, history, now_ms)
+  local id, saved_seq = history.id, history.last_seq - #history.rows
+  change(self, "set_history", key, not history.is_retired and id, not history.is_retired and history.last_seq)
+  if history.source then change(self, "set_history", history.source.key) end
+  for i, body in ipairs(history.rows) do
+    local json, size = query_sql.row_to_json(body)
+    change(self, "add_row", id, saved_seq + i, json, size, now_ms, history.keep_ms)
+  end
+  for seq, body in pairs(history.replaced or NOTHING) do
+    change(self, "replace_row", id, seq, query_sql.row_to_json(body))
+  end
+  for through_seq, keep_ms in pairs(history.expiries or NOTHING) do
+    if keep_ms then
+      change(self, "set_expiry", id, through_seq, now_ms + keep_ms)
+    else
+      change(self, "delete_expiry", id, through_seq)
+    end
+  end
+end
+
+local function holds_source(self, save)
+  local source = save.history.source
+  return not source or query(self, "is_held", source.key, save.lease, source.token)[1] ~= nil
+end
+
+--- Applies the parts of a save that most saves lack.
+---@param save dozor.store.Save
+local function save_extras(self, save)
+  local key, requests, sent, handled = save.key, save.requests, save.sent, save.handled
+  for i = 1, requests and #requests or 0, 3 do ---@cast requests -?
+    change(self, "set_request", key, requests[i], save.at + requests[i + 2], requests[i + 1])
+  end
+  for i = 1, handled and #handled or 0, 2 do ---@cast handled -?
+    change(self, "delete_message", key, handled[i])
+  end
+  for _, message in ipairs(save.parked or {}) do
+    change(self, "park_message", key, message.seq, message.attempts, message.retry_at, message.cause)
+  end
+  for i = 1, sent and #sent or 0, 3 do ---@cast sent -?
+    add_message(self, sent[i], key, sent[i + 1], sent[i + 2], save.at)
+  end
+  if save.retries_now then change(self, "retry_now", key) end
+  if save.resumes then change(self, "resume", key) end
+  if save.unmarks then change(self, "mark", key, save.lease, save.token) end
+  if save.history then save_history(self, key, save.history, save.at) end
+end
+
+local function is_repeat(self, save)
+  return query(self, "has_version", save.key, save.lease, save.token, save.version)[1] ~= nil
+end
+
+--- Saves are the hot path. This function binds its own parameters, so that it compiles to few traces.
+---@param save dozor.store.Save
+local function run_save(self, save)
+  local changes_messages = save.handled or save.parked
+  if changes_messages and not has_all_messages(self, save) then return is_repeat(self, save) end
+  if save.history and not holds_source(self, save) then return is_repeat(self, save) end
+  local statement = self.statements.save or prepare(self, "save")
+  local key, value, alarms = save.key, save.value, save.alarms
+  lib.sqlite3_bind_blob(statement, 1, key, #key, STATIC)
+  lib.sqlite3_bind_int64(statement, 2, save.lease)
+  lib.sqlite3_bind_int64(statement, 3, save.token)
+  lib.sqlite3_bind_int64(statement, 4, save.version)
+  lib.sqlite3_bind_int64(statement, 5, self.began_at)
+  if value then
+    local header, state, size = core.record_to_json(value)
+    save.header = header -- the operation keeps the bound strings alive
+    save.state = state
+    if header then lib.sqlite3_bind_text(statement, 6, header, #header, STATIC) end
+    lib.sqlite3_bind_text(statement, 7, state, #state, STATIC)
+    lib.sqlite3_bind_int64(statement, 8, size)
+  end
+  if alarms then lib.sqlite3_bind_blob(statement, 9, alarms, #alarms, STATIC) end
+  if save.alarm_at then lib.sqlite3_bind_int64(statement, 10, save.alarm_at) end
+  if save.failing_alarms then lib.sqlite3_bind_int64(statement, 11, save.failing_alarms) end
+  if save.receipts then lib.sqlite3_bind_blob(statement, 12, save.receipts, #save.receipts, STATIC) end
+  finish(self, statement, lib.sqlite3_step(statement))
+  if lib.sqlite3_changes(self.db) == 0 then return is_repeat(self, save) end
+  local adds_rows = save.requests or save.sent or save.history
+  local has_flags = save.retries_now or save.resumes or save.unmarks
+  if adds_rows or changes_messages or has_flags then save_extras(self, save) end
+  return true
+end
+
+function operations.mark(self, key, lease, token, mark, args, clears_alarms)
+  return change(self, "mark", key, lease, token, mark, args, clears_alarms and 1) == 1
+end
+
+function operations.release(self, key, lease, token, has_crashed)
+  local next_token = new_token(self, key)
+  if has_crashed or change(self, "delete_empty", key, lease, token) == 0 then
+    change(self, "release", key, lease, token, has_crashed and 0, next_token)
+  end
+  return next_token
+end
+
+function operations.erase(self, key, lease, token)
+  local erased = query(self, "erase", key, lease, token)[1]
+  if not erased then return #query(self, "look_up", key) == 0 end
+  if erased.history_id then change(self, "set_expiry", erased.history_id, common.LAST_SEQ, 0) end
+  change(self, "erase_requests", key)
+  return true
+end
+
+function operations.find_request(self, key, id, max_bytes)
+  local row = query(self, "find_request", key, id)[1]
+  return row and common.limit_reply(row.reply, max_bytes) or false
+end
+
+function operations.list_requests(self, key, after, limit)
+  local ids = query(self, "list_requests", key, after, limit)
+  for i, row in ipairs(ids) do
+    ids[i] = row.id
+  end
+  return ids
+end
+
+function operations.list(self, after, before)
+  local statement = self.statements.list or prepare(self, "list")
+  local rows, bytes = {}, 0
+  bind(statement, 1, after)
+  bind(statement, 2, before)
+  each_row(self, statement, self.columns.list, function(row)
+    local before_row = bytes
+    bytes = bytes + counted_bytes(row)
+    rows.is_cut = before_row > 0 and bytes > common.LIST_BYTES or nil
+    if not rows.is_cut then rows[#rows + 1] = query_sql.with_value(row) end
+    return rows.is_cut
+  end)
+  return rows
+end
+
+function operations.list_failing(self) return query(self, "list_failing") end
+
+function operations.list_flagged(self, flag, after) return query(self, "list_flagged", flag, after) end
+
+function operations.list_overdue(self, until_ms) return query(self, "list_overdue", until_ms) end
+
+function operations.purge_requests(self, now_ms, from)
+  return change(self, "purge_requests", now_ms) == common.PAGE and from
+end
+
+function operations.purge_records(self, now_ms)
+  local rows = query(self, "blank_records", now_ms)
+  for _, row in ipairs(rows) do
+    if row.purge_at then
+      change(self, "defer_purge", row.key, row.purge_at)
+    else
+      change(self, "purge_record", row.key)
+    end
+  end
+  return #rows == common.PAGE
+end
+
+function operations.read_history(self, key, after_seq, limit, is_descending)
+  local name = is_descending and "earlier_rows" or "later_rows"
+  local statement = self.statements[name] or prepare(self, name)
+  local page = common.new_history_page(limit, common.READ_BYTES - self.read_bytes)
+  bind(statement, 1, key)
+  bind(statement, 2, after_seq)
+  each_row(self, statement, self.columns[name], function(row)
+    self.read_bytes = self.read_bytes + row.size
+    return page.add(query_sql.history_row(row), row.size)
+  end)
+  return page.result
+end
+
+--- Deletes history rows for as long as the budget lasts. Returns true if it has run out.
+local function delete_rows(self, rows, budget)
+  for _, row in ipairs(rows) do
+    change(self, "delete_row", row.row_id)
+    budget.rows = budget.rows - 1
+    budget.bytes = budget.bytes - row.size
+    if budget.rows == 0 or budget.bytes <= 0 then return true end
+  end
+  return false
+end
+
+local function new_budget() return { rows = common.PAGE, bytes = common.PURGE_BYTES } end
+
+function operations.purge_rows(self, now_ms, from)
+  return delete_rows(self, query(self, "expired_rows", now_ms), new_budget()) and from
+end
+
+function operations.purge_histories(self, now_ms, from)
+  local due, budget = query(self, "due_expiries", now_ms), new_budget()
+  for _, expiry in ipairs(due) do
+    local rows = query(self, "rows_through", expiry.history_id, expiry.through_seq, budget.rows)
+    if delete_rows(self, rows, budget) then return from end
+    change(self, "delete_expiry", expiry.history_id, expiry.through_seq)
+  end
+  return #due == common.EXPIRY_PAGE and from
+end
+
+function operations.query(self, request)
+  local page = query_sql.new_page(request)
+  each_row_of(self, query_sql.select(sql.DIALECT, self.prefix, request), page.add)
+  return page.result
+end
+
+function operations.count(self, request)
+  local result
+  each_row_of(self, query_sql.count(sql.DIALECT, self.prefix, request), function(row) result = row end)
+  return result
+end
+
+function operations.build_index(self, index)
+  exec(self, query_sql.create_index(sql.DIALECT, self.prefix, index))
+  return true
+end
+
+function operations.enqueue(self, key, id, body, request_id, now_ms, digest)
+  local ids_key, receipt = common.enqueue_key(key), common.enqueue_receipt(digest)
+  if change(self, "add_request", ids_key, request_id, now_ms + common.KEEP_IDS_MS, receipt) == 0 then
+    return common.repeated_enqueue(query(self, "find_request", ids_key, request_id)[1].reply, digest)
+  end
+  add_message(self, key, id, id, body, now_ms)
+  return true
+end
+
+--- Only PostgreSQL has a function through which other programs add messages.
+local function as_message(row)
+  row.is_json = false
+  if row.is_behind then row.is_behind = row.is_behind == 1 end
+  return row
+end
+
+function operations.read_messages(self, key, now_ms, from_ms)
+  local ready, retries = query(self, "ready_messages", key), {}
+  for _, row in ipairs(ready) do
+    as_message(row)
+  end
+  for _, lane in ipairs(query(self, "due_lanes", key, now_ms, from_ms or 0)) do
+    for _, row in ipairs(query(self, "lane", key, lane.sender, common.MESSAGE_PAGE + 1 - #retries)) do
+      retries[#retries + 1] = as_message(row)
+    end
+  end
+  return { ready = ready, retries = retries }
+end
+
+function operations.find_message(self, key, seq)
+  local row = query(self, "find_message", key, seq)[1]
+  return row and as_message(row) or false
+end
+
+function operations.count_messages(self, key) return query(self, "count_messages", key)[1].count end
+
+function operations.list_messages(self, now_ms, is_parked, after, after_seq, before)
+  return query(self, "list_messages", now_ms, is_parked and 1 or 0, after, after_seq, before)
+end
+
+function operations.queue_totals(self, now_ms)
+  local all = query(self, "count_queue", now_ms)[1]
+  return {
+    count = all.count,
+    oldest = all.key and { key = all.key, age_ms = all.age_ms },
+    failing = query(self, "count_failing")[1].count,
+    examples = query(self, "failing_messages", now_ms),
+  }
+end
+
+for _, name in ipairs { "due_always_on", "due_alarms", "due_messages", "due_retries" } do
+  operations[name] = function(self, now_ms, at, key) return query(self, name, now_ms, at, key) end
+end
+
+function operations.clear(self)
+  for _, name in ipairs(common.TABLES) do
+    exec(self, expand(self, "DELETE FROM dozor_" .. name))
+  end
+  return true
+end
+
+function operations.enter(self, id, holder, is_alone)
+  if is_alone then change(self, "end_others", id) end
+  change(self, "enter", id, holder)
+  return true
+end
+
+function operations.renew(self, id, holder, cut)
+  local renewed = id and change(self, "renew", id, holder, common.join_ids(cut)) == 1
+  local leases = query(self, "leases")
+  for _, lease in ipairs(leases) do
+    lease.cut = common.split_ids(lease.cut --[[@as string]])
+  end
+  return { renewed = renewed, leases = leases }
+end
+
+function operations.expire(self, id, beat) return change(self, "expire", id, beat) == 1 end
+
+function operations.leave(self, id)
+  change(self, "leave", id)
+  return true
+end
+
+-- ------------------------------------------------------------------------------------------------- engine --
+
+--- Creates the tables that are missing. If all exist, it takes no write lock.
+function M:set_up()
+  local leases_path = self.path == IN_MEMORY and IN_MEMORY or self.path .. "-leases"
+  if not self.is_attached then exec(self, ("ATTACH %s AS leases"):format(quoted(leases_path))) end
+  self.is_attached = true
+  if not self.only_leases then
+    exec(self, "PRAGMA main.journal_mode = WAL")
+    exec(self, "PRAGMA main.synchronous = " .. (self.flush and "FULL" or "NORMAL"))
+    exec(self, expand(self, sql.STORE_TABLE))
+    local store = query(self, "store")[1] or {}
+    common.check_format(self.path, store.format)
+    common.check_id(self.path, store.id, self.id)
+    self.id = store.id
+    exec(self, expand(self, sql.TABLES .. sql.INDEXES))
+  end
+  exec(self, expand(self, sql.LEASE_TABLE), leases_path)
+  self.is_ready = true
+end
+
+--- Opens the file, or creates it. The first commit calls `set_up`, unless the caller has done so.
+---@param settings dozor.store.Settings
+function M.open(settings)
+  lib = lib or load_library()
+  local self = setmetatable({
+    path = settings.path,
+    prefix = settings.prefix or "dozor",
+    flush = settings.flush,
+    id = settings.id,
+    only_leases = settings.role == "leases",
+    statements = {},
+    columns = {},
+  }, M)
+  local out = ffi.new "void *[1]"
+  local file = self.only_leases and IN_MEMORY or self.path
+  local mode = settings.read_only and READONLY or READWRITE + CREATE
+  local code = lib.sqlite3_open_v2(file, out, NOMUTEX + mode, nil)
+  self.db = out[0]
+  if code ~= OK then
+    local _, err = pcall(fail, self, code)
+    self:close()
+    error(err, 0)
+  end
+  lib.sqlite3_busy_timeout(self.db, BUSY_MS)
+  return self
+end
+
+--- Opens an empty store in memory, which is closed when it is garbage collected.
+---@param id string the store's id
+function M.open_in_memory(id)
+  local self = M.open { path = IN_MEMORY }
+  local handles = { db = self.db, statements = self.statements }
+  self.finalizer = newproxy(true)
+  getmetatable(self.finalizer).__gc = function() M.close(handles) end
+  exec(self, "PRAGMA temp_store = MEMORY")
+  self:set_up()
+  self.id = id
+  return self
+end
+
+--- Runs one SQL statement, and calls `visit(row)` for each of its rows, until that returns true.
+---@param text string "dozor_" stands for the prefix
+---@param visit fun(row: table): boolean?
+function M:each_row(text, visit) each_row_of(self, expand(self, text), visit) end
+
+--- Like `each_row`, and returns all rows.
+---@param text string
+---@return table[]
+function M:rows(text)
+  local rows = {}
+  self:each_row(text, function(row) table.insert(rows, row) end)
+  return rows
+end
+
+--- Returns a record's `version` and `history_id`, or nil. For the simulator's checks.
+---@param key string
+---@return table?
+function M:peek(key) return query(self, "peek", key)[1] end
+
+--- Returns the stamp that files.lua keeps in the file's header.
+---@return integer
+function M:stamp() return query(self, "stamp")[1].stamp end
+
+--- Sets the stamp, and checkpoints the log so that the stamp reaches the file's header.
+---@param stamp integer
+function M:set_stamp(stamp)
+  exec(self, ("PRAGMA main.user_version = %d; PRAGMA main.wal_checkpoint(TRUNCATE)"):format(stamp))
+end
+
+---@return boolean
+function M:has_values() return #query(self, "any_value") > 0 end
+
+--- Raises unless the file is an undamaged store, with any prefix, that has the current format or can be
+--- converted to it. If the file contains several stores, the one with the engine's prefix is checked.
+function M:verify()
+  local verdict, found = query(self, "integrity")[1].verdict, query(self, "store_tables")[1]
+  self.prefix = found and found.name:match "^([%w_]+)_store$"
+  if verdict ~= "ok" or not self.prefix then
+    local problem = verdict ~= "ok" and "is damaged: " .. verdict:gsub("%s+", " ") or "is not a dozor store"
+    error({ message = self.path .. ": " .. problem, fatal = true }, 0)
+  end
+  local format = (query(self, "store")[1] or {}).format
+  if format ~= common.PREVIOUS_FORMAT then common.check_format(self.path, format) end
+end
+
+--- Converts a store of the previous format in one transaction. Returns the number of records, or nil if the
+--- store already has the current format.
+---@return integer?
+function M:migrate()
+  local function run(text) return self:rows(text) end
+  local function apply_schema() exec(self, expand(self, sql.TABLES .. sql.INDEXES)) end
+  exec(self, "PRAGMA main.synchronous = FULL; BEGIN IMMEDIATE")
+  local format = (query(self, "store")[1] or {}).format
+  local is_previous = format == common.PREVIOUS_FORMAT
+  if not is_previous then common.check_format(self.path, format) end
+  local count = is_previous and migration.convert(run, apply_schema) or nil
+  exec(self, "COMMIT")
+  return count
+end
+
+--- Runs `query` or `count` on a connection that was opened only for reading.
+---@param operation any[]
+function M:read_alone(operation) return operations[operation[1]](self, operation[2]) end
+
+--- Writes a snapshot of the records into an empty file. Other connections can commit in the meantime.
+---@param file string
+function M:copy_to(file) exec(self, "VACUUM INTO " .. quoted(file), "copying") end
+
+function M:close()
+  for _, statement in pairs(self.statements) do
+    lib.sqlite3_finalize(statement)
+  end
+  lib.sqlite3_close_v2(self.db)
+end
+
+--- Runs one operation of the transaction that `commit` has begun, and returns its result.
+---@param operation any[]|dozor.store.Save
+function M:run(operation)
+  if operation[1] == "save" then return run_save(self, operation) end
+  return operations[operation[1]](self, unpack(operation, 2))
+end
+
+--- A transaction takes its write locks before it reads: SQLite cannot wait for them afterwards.
+local function transact(self, batch, run, results)
+  local writes, leases = false, false
+  for i = 1, #batch do
+    local name = batch[i][1]
+    if common.WRITES[name] then writes = true end
+    if common.LEASES[name] and batch[i][2] then leases = true end
+  end
+  self.has_token = nil
+  self.seq = nil
+  self.read_bytes = 0
+  self.began_at = os.time()
+  change(self, "begin")
+  if writes then change(self, "lock") end
+  if leases then change(self, "lock_leases") end
+  for i, operation in ipairs(batch) do
+    results[i] = run(self, operation)
+  end
+  if self.seq then change(self, "set_last_seq", self.seq) end
+  change(self, "commit")
+end
+
+--- Runs the operations in one transaction.
+---@param batch any[][]
+---@param run? fun(self: table, operation: any[]): any a wrapper of `run`
+---@return any[] results
+function M:commit(batch, run)
+  if not self.is_ready then self:set_up() end
+  local results = {}
+  local ok, err = pcall(transact, self, batch, run or M.run, results)
+  if ok then return results end
+  if lib.sqlite3_get_autocommit(self.db) == 0 then lib.sqlite3_exec(self.db, "ROLLBACK", nil, nil, nil) end
+  error(err, 0)
+end
+
+return M

@@ -1,0 +1,452 @@
+--- files.lua - the files of an SQLite store: locks, flushing, backups, and checks that no other program has
+--- changed the files. This module runs outside a host. Every function raises { message =, fatal = }.
+---
+--- NAME.db contains the records, NAME.db-wal the latest commits, and NAME.db-leases the leases. NAME.db.lock
+--- is locked while the store is in use. NAME.db.turn is the write lock of the nodes that share the store.
+---
+--- SQLite applies a write-ahead log to any database file with the matching name, even to a backup that was
+--- copied there after a power failure. To detect that, a database that is opened without a log gets a random
+--- *stamp* in its header, and the lock file keeps a copy. A log is valid only for the database with that
+--- stamp.
+
+local ffi = require "ffi"
+local operations = require "dozor.store.common.operations"
+local posix = require "dozor.store.common.posix"
+local sqlite = require "dozor.store.sqlite.engine"
+local uv = require "luv"
+
+local C = ffi.C
+local M = {}
+
+local LOCK_SH, LOCK_EX, LOCK_NB, LOCK_UN = 1, 2, 4, 8
+local SEEK_END = 2
+local OWNER_ONLY = 384 -- rw-------
+local LOCK_MS = 2000 -- how long the agent of a host that was killed may keep the lock
+local CHECK_MS = 20 -- the minimum interval between the file checks around commits
+local NO_STAMP = 0
+local TRUNCATED_LOG = "%s-wal: the file was truncated while in use"
+local SQLITE_SUFFIXES = { "-wal", "-shm", "-leases", "-leases-wal", "-leases-shm" }
+local LOG_MAGIC = "\x37\x7f\x06" -- how a log begins in either byte order (SQLite's file format, section 4.1)
+
+local function fail(fatal, text, ...) error({ message = text:format(...), fatal = fatal }, 0) end
+
+--- Returns the result of a function of luv, or raises its error.
+local function must(path, result, err)
+  if not result then fail(true, "%s: %s", path, (err:gsub(": /.*", ""))) end
+  return result
+end
+
+local function open(path, flags) return must(path, uv.fs_open(path, flags, OWNER_ONLY)) end
+
+local function create(path) return open(path, bit.bor(uv.constants.O_RDWR, uv.constants.O_CREAT)) end
+
+local function size_of(path)
+  local stat = uv.fs_stat(path)
+  return stat and stat.size
+end
+
+local function directory_of(path) return path:match "^(.*)/" or "." end
+
+--- Flushes a file or directory. SQLite must not have it open, because closing any descriptor of a file
+--- releases SQLite's locks on that file.
+local function flush(path)
+  local fd = open(path, "r")
+  must(path, uv.fs_fsync(fd))
+  uv.fs_close(fd)
+end
+
+-- -------------------------------------------------------------------------------------------------- locks --
+
+--- Locks the store: exclusively for a single host, or in shared mode for nodes that share it.
+---@return integer fd
+local function lock(path, shared)
+  local fd = create(path)
+  local deadline = posix.now_ms() + LOCK_MS
+  while C.flock(fd, (shared and LOCK_SH or LOCK_EX) + LOCK_NB) ~= 0 do
+    if ffi.errno() ~= posix.EWOULDBLOCK then fail(true, "%s: %s", path, posix.error_text()) end
+    if posix.now_ms() > deadline then fail(true, "%s: the store is in use by another host", path) end
+    posix.sleep(20)
+  end
+  return fd
+end
+
+--- Calls `fn` while holding the write lock of a shared file. Waiting for flock() is faster than SQLite's own
+--- locking, which sleeps and retries.
+---@param turn integer? the descriptor to lock; nil if the file is not shared
+local function in_turn(turn, path, fn, ...)
+  if not turn then return fn(...) end
+  while C.flock(turn, LOCK_EX) ~= 0 do
+    if ffi.errno() ~= posix.EINTR then fail(false, "%s: %s", path, posix.error_text()) end
+  end
+  local ok, result = pcall(fn, ...)
+  C.flock(turn, LOCK_UN)
+  if not ok then error(result, 0) end
+  return result
+end
+
+-- ------------------------------------------------------------------------------------------------- stamps --
+
+local function noted_stamp(lock_fd)
+  return tonumber((uv.fs_read(lock_fd, 32, 0) or ""):match "%d+") or NO_STAMP
+end
+
+local function note_stamp(lock_fd, stamp) uv.fs_write(lock_fd, ("opened %010d\n"):format(stamp), 0) end
+
+--- Returns the stamp in the file's header (SQLite's user_version), or false if the file is not in WAL mode,
+--- as is the case for a backup.
+local function header_stamp(fd)
+  local header = uv.fs_read(fd, 64, 0) or ""
+  if #header < 64 or header:byte(19) ~= 2 then return false end
+  local a, b, c, d = header:byte(61, 64)
+  return ((a * 256 + b) * 256 + c) * 256 + d
+end
+
+local function has_stamp(fd, stamp)
+  local found = header_stamp(fd)
+  return found and (stamp == NO_STAMP or found == stamp)
+end
+
+--- Sets up and stamps the database. The lock file's stamp is cleared while the header changes, so that a
+--- crash in between does not cause a mismatch.
+local function set_up(store, db)
+  local has_log = size_of(store.path .. "-wal") ~= nil
+  local noted = noted_stamp(store.lock)
+  if noted ~= NO_STAMP and not (has_log and has_stamp(store.fd, noted)) then
+    note_stamp(store.lock, NO_STAMP)
+    uv.fs_fdatasync(store.lock)
+  end
+  db:set_up()
+  if not has_log then db:set_stamp(uv.hrtime() % 0x7ffffffe + 1) end
+  local stamp = db:stamp()
+  note_stamp(store.lock, header_stamp(store.fd) == stamp and stamp or NO_STAMP)
+end
+
+-- ------------------------------------------------------------------------------------------------- checks --
+
+local function refuse_deleted(path)
+  if not size_of(path) then fail(true, "%s: the file was deleted while in use", path) end
+end
+
+--- SQLite would treat an empty file as a new database. A lock file that is not empty shows that the store has
+--- been opened before.
+local function refuse_truncated(path)
+  if size_of(path) ~= 0 or size_of(path .. ".lock") == 0 then return end
+  local advice = "Restore a backup, or delete the file to start with no state"
+  fail(true, "%s: the file is empty but once had records. %s", path, advice)
+end
+
+local function refuse_foreign_log(store)
+  local path = store.path
+  if (size_of(path .. "-wal") or 0) == 0 or size_of(path) == 0 then return end
+  if has_stamp(store.fd, noted_stamp(store.lock)) then return end
+  local text = "%s-wal: this log belongs to an earlier copy of %s and would corrupt the current database. "
+    .. "If you restored a backup manually, delete %s-wal (`dozor state restore` does this for you)"
+  fail(true, text, path, path:gsub("^.*/", ""), path)
+end
+
+--- Writes to a file that was deleted or replaced would succeed, but be lost.
+local function refuse_replaced(path, opened)
+  refuse_deleted(path)
+  local now = uv.fs_stat(path)
+  if now and now.ino == opened.ino and now.dev == opened.dev then return end
+  fail(true, "%s: the file was replaced while in use", path)
+end
+
+local function check_records_file(store)
+  refuse_replaced(store.path, store.stat)
+  if has_stamp(store.fd, store.stamp) then return end
+  fail(true, "%s: the file was overwritten while in use", store.path)
+end
+
+--- SQLite never truncates a log that is in use. If another program does, SQLite writes beyond the end and
+--- leaves a hole, so this check runs before and after every commit.
+local function check_log_size(store)
+  if not store.log then return end
+  local size = tonumber(C.lseek(store.log, 0, SEEK_END))
+  if size < store.log_size then fail(true, TRUNCATED_LOG, store.path) end
+  store.log_size = size
+end
+
+local magic = ffi.new("char[?]", #LOG_MAGIC)
+
+--- A commit in progress can restore the size of an emptied log, but not its header.
+local function check_log(store)
+  if not store.log then return end
+  check_log_size(store)
+  local has_header = C.pread(store.log, magic, #LOG_MAGIC, 0) == #LOG_MAGIC
+    and ffi.string(magic, #LOG_MAGIC) == LOG_MAGIC
+  if store.log_has_header and not has_header then fail(true, TRUNCATED_LOG, store.path) end
+  store.log_has_header = has_header
+end
+
+--- Adds a file to those that `check_files` watches.
+local function watch(store, path, stat) table.insert(store.watched, { path = path, stat = stat }) end
+
+--- Checks all files of the store. If one of them were lost, the next agent or node would create its own, and
+--- would not see this one's commits or locks. Call it only after the first commit, which opens them all.
+local function check_files(store)
+  check_records_file(store)
+  if not store.log then
+    store.log = open(store.path .. "-wal", "r+")
+    for _, suffix in ipairs(SQLITE_SUFFIXES) do
+      local path = store.path .. suffix
+      watch(store, path, must(path, uv.fs_stat(path)))
+    end
+  end
+  for _, file in ipairs(store.watched) do
+    refuse_replaced(file.path, file.stat)
+  end
+  check_log(store)
+  store.checked_ms = posix.now_ms()
+end
+
+local function has_saved_state(path, prefix)
+  local ok, db = pcall(sqlite.open, { path = path, prefix = prefix, read_only = true })
+  if not ok then return false end
+  local _, found = pcall(db.has_values, db)
+  db:close()
+  return found == true
+end
+
+local function is_in_use(path)
+  local fd = uv.fs_open(path .. ".lock", "r", 0)
+  local is_locked = fd and C.flock(fd, LOCK_EX + LOCK_NB) ~= 0
+  if fd then uv.fs_close(fd) end
+  return is_locked
+end
+
+--- Reports unused stores in the same directory, because a host gets a new, empty file when its node or its
+--- script is renamed.
+local function check_neighbours(settings)
+  local directory = directory_of(settings.path)
+  for name in uv.fs_scandir_next, must(directory, uv.fs_scandir(directory)) do
+    local other = directory .. "/" .. name
+    if name:find "%.db$" and not is_in_use(other) and has_saved_state(other, settings.prefix) then
+      local text = ("%s does not exist, but %s has saved state. "):format(settings.path, other)
+        .. "To use that state, stop this host and run: "
+        .. ("dozor state restore %s --store %s"):format(other, settings.path)
+      if other == settings.path_without_node then
+        fail(true, "%s. To start with no state, move that file to another directory", text)
+      end
+      io.stderr:write(text, "\n")
+    end
+  end
+end
+
+-- ------------------------------------------------------------------------------------------------- engine --
+
+--- Takes the write lock only to create the file, so that a stuck save does not block a new lease agent.
+local function open_leases(settings)
+  local path, db = settings.path, sqlite.open(settings)
+  if (size_of(path .. "-leases") or 0) == 0 then in_turn(create(path .. ".turn"), path, db.set_up, db) end
+  return db
+end
+
+--- Opens the file for each query, because a connection that stayed open would keep the main agent from
+--- checkpointing and deleting the log when the host exits.
+local function open_for_queries(settings)
+  local engine = { close = function() end }
+  function engine.commit(_, batch)
+    local db = sqlite.open { path = settings.path, prefix = settings.prefix, read_only = true }
+    local ok, result = pcall(db.read_alone, db, batch[1])
+    db:close()
+    if not ok then error(result, 0) end
+    return { result }
+  end
+  return engine
+end
+
+--- Must run under the write lock, because a file that another node is creating would look truncated.
+local function open_records(store, settings)
+  local path = store.path
+  if settings.is_replacement then refuse_deleted(path) end
+  if not size_of(path) then check_neighbours(settings) end
+  refuse_truncated(path)
+  local db = sqlite.open(settings)
+  store.fd = open(path, "r") -- never closed; see `flush`
+  refuse_foreign_log(store)
+  -- A replacement agent leaves the setup to its first commit, which is retried if the disk is full.
+  if not settings.is_replacement then set_up(store, db) end
+  store.stat = uv.fs_fstat(store.fd)
+  store.stamp = noted_stamp(store.lock)
+  return db
+end
+
+--- Locks and opens the store, and returns its engine.
+---@param settings dozor.store.Settings
+function M.open(settings)
+  if settings.role == "leases" then return open_leases(settings) end
+  if settings.role == "queries" then return open_for_queries(settings) end
+  local path = settings.path
+  local store = { path = path, watched = {}, log_size = 0, checked_ms = -math.huge }
+  store.lock = lock(path .. ".lock", settings.shared)
+  watch(store, path .. ".lock", uv.fs_fstat(store.lock))
+  local turn = settings.shared and create(path .. ".turn") or nil
+  if turn then watch(store, path .. ".turn", uv.fs_fstat(turn)) end
+  local db = in_turn(turn, path, open_records, store, settings)
+  local engine, is_open = {}, true
+
+  --- Closing checkpoints the log into the database, so it is skipped if either file has been tampered with.
+  function engine.close()
+    if is_open and pcall(check_records_file, store) and pcall(check_log, store) then db:close() end
+    is_open = false
+  end
+
+  --- Checks the files. A failure ends the agent, so the store is closed first, which saves the contents of a
+  --- deleted log.
+  local function check()
+    local ok, err = pcall(check_files, store)
+    if ok then return end
+    engine.close()
+    error(err, 0)
+  end
+
+  local function check_if_due()
+    if posix.now_ms() - store.checked_ms > CHECK_MS then check() end
+  end
+
+  function engine.commit(_, batch)
+    if store.log then check_if_due() end -- after a pause, another node may be using other files
+    check_log_size(store)
+    local needs_turn = turn and not operations.only_reads(batch)
+    local ok, results = pcall(in_turn, needs_turn and turn, path, db.commit, db, batch)
+    if not ok then
+      check_records_file(store) -- may raise a more specific error than SQLite's
+      error(results, 0)
+    end
+    check_log(store)
+    check_if_due()
+    return results
+  end
+
+  --- Flushes the log, unless every commit already flushes it.
+  function engine.maintain()
+    check()
+    if settings.flush then return end
+    local ok, err = uv.fs_fdatasync(store.log)
+    if not ok then fail(false, "%s: %s", path, err) end
+  end
+
+  return engine
+end
+
+-- ------------------------------------------------------------------------------------------------ backups --
+
+--- Copies the records to a temporary file beside `file`, flushes it, and calls finish(its path). Like the
+--- store, the copy is readable by its owner only. It is deleted after a failure.
+local function copy(db, file, finish)
+  local fd, partial = uv.fs_mkstemp(file .. ".partial-XXXXXX")
+  must(file, fd, partial)
+  local ok, err = pcall(function()
+    db:copy_to(partial)
+    must(file, uv.fs_fsync(fd))
+    finish(partial)
+    flush(directory_of(file))
+  end)
+  db:close()
+  if ok then return end
+  os.remove(partial)
+  os.remove(partial .. "-journal")
+  error(err, 0)
+end
+
+--- Copies the store to the file `settings.backup`. The copy gets that name only when it is complete and
+--- flushed.
+---@param settings dozor.store.Settings
+---@param is_cancelled fun(): boolean
+function M.back_up(settings, is_cancelled)
+  local file = settings.backup
+  refuse_deleted(settings.path)
+  copy(sqlite.open(settings), file, function(partial)
+    if is_cancelled() then fail(true, "the backup was cancelled") end
+    if (size_of(file) or 0) > 0 then
+      fail(true, "%s: another process created the file during the backup", file)
+    end
+    must(file, uv.fs_rename(partial, file))
+  end)
+end
+
+--- Preserves the store's current records under an unused name, and returns that name. The original file stays
+--- until the backup replaces it, so that an interrupted restore cannot look like a new store.
+local function set_aside(path)
+  local n = 0
+  local aside
+  repeat
+    n = n + 1
+    aside = ("%s.replaced-%d"):format(path, n)
+  until not size_of(aside)
+  if not uv.fs_link(path, aside) then must(aside, uv.fs_copyfile(path, aside)) end
+  if size_of(path .. "-wal") then must(aside, uv.fs_rename(path .. "-wal", aside .. "-wal")) end
+  return aside
+end
+
+--- Opens and verifies a backup, or the file of a stopped host. Returns its engine, which can only read.
+---@param path string
+---@param prefix? string chooses among several stores in the file
+function M.open_backup(path, prefix)
+  must(path, uv.fs_stat(path))
+  if is_in_use(path) then
+    fail(
+      true,
+      "%s: a host is using this file; stop the host, or restore a file from `dozor state backup`",
+      path
+    )
+  end
+  local db = sqlite.open { path = path, prefix = prefix, read_only = true }
+  local is_valid, problem = pcall(db.verify, db)
+  if is_valid then return db end
+  db:close()
+  error(problem, 0)
+end
+
+--- Replaces the records of a store that no host uses with those of a backup.
+---@param backup string
+---@param path string the store's file; it need not exist
+---@return string? aside the file that now contains the store's previous records
+function M.restore(backup, path)
+  local source = must(backup, uv.fs_stat(backup))
+  local owner = must(directory_of(path), uv.fs_stat(directory_of(path)))
+  local target, aside = uv.fs_stat(path), nil
+  if target and target.ino == source.ino and target.dev == source.dev then
+    fail(true, "%s: this file is the store itself, not a backup", backup)
+  end
+  local function give_to_owner(file) -- root may be restoring the store of a service account
+    if uv.getuid() == 0 then must(file, uv.fs_lchown(file, owner.uid, owner.gid)) end
+  end
+  local lock_fd = lock(path .. ".lock", false)
+  give_to_owner(path .. ".lock")
+  copy(M.open_backup(backup), path, function(partial)
+    give_to_owner(partial)
+    aside = target and set_aside(path)
+    for _, suffix in ipairs { "-journal", unpack(SQLITE_SUFFIXES) } do
+      os.remove(path .. suffix)
+    end
+    note_stamp(lock_fd, NO_STAMP)
+    must(path, uv.fs_rename(partial, path))
+  end)
+  return aside
+end
+
+-- ---------------------------------------------------------------------------------------------- migration --
+
+--- Converts a store that no host uses to the current format. Returns the number of records, or nil if there
+--- was nothing to convert.
+---@param settings dozor.store.Settings
+---@return integer?
+function M.migrate(settings)
+  local path = settings.path
+  local owner = must(path, uv.fs_stat(path))
+  local store = { path = path, lock = lock(path .. ".lock", false), fd = open(path, "r") }
+  if uv.getuid() == 0 then must(path, uv.fs_fchown(store.lock, owner.uid, owner.gid)) end
+  refuse_foreign_log(store)
+  local db = sqlite.open(settings)
+  local ok, result = pcall(function()
+    db:verify()
+    return db:migrate()
+  end)
+  db:close()
+  if not ok then error(result, 0) end
+  return result
+end
+
+return M

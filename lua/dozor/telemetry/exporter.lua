@@ -1,0 +1,207 @@
+--- exporter.lua - the process that sends a host's spans to an OpenTelemetry collector, over OTLP/HTTP with
+--- Protocol Buffers. core/proc/tracer.c encodes and queues the spans, and reads the sampler's settings. The
+--- variables and the retries follow OpenTelemetry's specification of the OTLP exporter.
+
+local core = require "dozor.core"
+local http_client = require "dozor.http.client"
+local log = require "dozor.log"
+local metrics = require "dozor.runtime.metrics"
+local process = require "dozor.process"
+local requests = require "dozor.runtime.request"
+local spawn = require "dozor.runtime.spawn"
+local util = require "dozor.runtime.util"
+
+local M = {}
+
+local DELAY_MS, TIMEOUT_MS = 5000, 10000
+local SHUTDOWN_MS = 700
+local RETRY_PAUSES_MS = { 1000, 2000, 4000, 8000 }
+local IS_RETRYABLE = util.set_of { 429, 502, 503, 504 }
+local RESPONSE_BYTES = 65536
+local WARN_EVERY_MS = 60000
+
+-- ----------------------------------------------------------------------------------------------- settings --
+
+local function variable(name)
+  local value = os.getenv(name)
+  if value ~= "" then return value end
+end
+
+--- Returns an option of the exporter, and the name of its variable. The variable for traces takes precedence.
+local function option(suffix)
+  local name = "OTEL_EXPORTER_OTLP_TRACES_" .. suffix
+  if not variable(name) then name = "OTEL_EXPORTER_OTLP_" .. suffix end
+  return variable(name), name
+end
+
+local function duration_ms(default, value, name)
+  if not value then return default end
+  if util.is_integer(tonumber(value), 1, 2 ^ 31) then return tonumber(value) end
+  log.warn(("%s must be a number of milliseconds; using %d"):format(name, default), { value = value })
+  return default
+end
+
+local function unescape(text)
+  return (text:gsub("%%(%x%x)", function(hex) return string.char(tonumber(hex, 16)) end))
+end
+
+--- Parses "key=value,key=value". The text is never logged, because it may contain a credential.
+local function pairs_of(list, name)
+  local found = {}
+  for item in (list or ""):gmatch "[^,]+" do
+    local key, value = item:match "^%s*([^=%s]+)%s*=%s*(.-)%s*$"
+    if key then
+      found[unescape(key)] = unescape(value)
+    else
+      log.warn(("%s must be a list such as key=value,key=value; ignoring one of its items"):format(name))
+    end
+  end
+  return found
+end
+
+--- Returns the options of each HTTP request, apart from its body. Raises if they are not valid.
+local function read_request()
+  local protocol, protocol_name = option "PROTOCOL"
+  if protocol and protocol ~= "http/protobuf" then
+    error(("%s is %s, but only http/protobuf is supported"):format(protocol_name, protocol), 0)
+  end
+  local url, url_name = option "ENDPOINT" ---@cast url -?
+  if not url:lower():find "^https?://" then error(url_name .. " must begin with http:// or https://", 0) end
+  if not url_name:find "TRACES" then url = url:gsub("/$", "") .. "/v1/traces" end
+  local headers = http_client.read_headers(pairs_of(option "HEADERS"))
+  headers["content-type"] = "application/x-protobuf"
+  return {
+    url = url,
+    headers = headers,
+    timeout_ms = duration_ms(TIMEOUT_MS, option "TIMEOUT"),
+    ca_file = option "CERTIFICATE",
+    cert_file = option "CLIENT_CERTIFICATE",
+    key_file = option "CLIENT_KEY",
+    max_body_bytes = RESPONSE_BYTES,
+    max_redirects = 0,
+  }
+end
+
+local function read_resource()
+  local resource = pairs_of(variable "OTEL_RESOURCE_ATTRIBUTES", "OTEL_RESOURCE_ATTRIBUTES")
+  resource["service.name"] = variable "OTEL_SERVICE_NAME"
+    or resource["service.name"]
+    or "unknown_service:dozor"
+  resource["telemetry.sdk.name"] = "dozor"
+  resource["telemetry.sdk.language"] = "lua"
+  resource["telemetry.sdk.version"] = requests.call(core.system(), requests.STATS_HOST).version
+  return resource
+end
+
+-- --------------------------------------------------------------------------------------- Protocol Buffers --
+
+local function varint(number)
+  if number < 128 then return string.char(number) end
+  return string.char(128 + number % 128) .. varint(math.floor(number / 128))
+end
+
+local function field(number, bytes) return string.char(8 * number + 2) .. varint(#bytes) .. bytes end
+
+--- Returns an ExportTraceServiceRequest. The node's id is read each time, because the script may set it.
+local function encode(resource, spans)
+  local attributes = util.merge({ ["service.instance.id"] = core.node() }, resource)
+  local key_values = {}
+  for i, key in ipairs(util.sorted_keys(attributes)) do
+    local value = field(1, util.to_utf8(attributes[key]))
+    key_values[i] = field(1, field(1, util.to_utf8(key)) .. field(2, value))
+  end
+  local scope = field(1, "dozor")
+  return field(1, field(1, table.concat(key_values)) .. field(2, field(1, scope) .. spans))
+end
+
+-- ------------------------------------------------------------------------------------------------ sending --
+
+---@class dozor.runtime.Exporter
+---@field request table
+---@field resource table<string, string>
+---@field is_stopping? true
+---@field warned_at number
+---@field exported dozor.Counter
+---@field dropped dozor.Counter
+
+local function drop(self, count, cause)
+  self.dropped:inc(count)
+  if core.now() < self.warned_at + WARN_EVERY_MS then return end
+  self.warned_at = core.now()
+  log.warn("spans were dropped; dozor_spans_dropped_total counts them", { count = count, cause = cause })
+end
+
+--- Returns nothing after a success. Otherwise returns the cause, and whether another attempt may succeed.
+local function post(self, body)
+  self.request.body = body
+  local ok, response = pcall(http_client.send_unmeasured, self.request) ---@type boolean, any
+  if not ok then return tostring(response.message), response.code ~= "too_large" end
+  if response.status >= 200 and response.status < 300 then return nil end
+  return ("the collector has responded with the status %d"):format(response.status),
+    IS_RETRYABLE[response.status]
+end
+
+local function send_batch(self, spans, count)
+  local body = encode(self.resource, spans)
+  local cause, is_retryable = post(self, body)
+  for _, pause_ms in ipairs(RETRY_PAUSES_MS) do
+    if not is_retryable or self.is_stopping then break end
+    process.receive(pause_ms * (0.5 + math.random()), function() return self.is_stopping end)
+    cause, is_retryable = post(self, body)
+  end
+  if cause then return drop(self, count, cause) end
+  self.exported:inc(count)
+end
+
+--- Sends the batches that are full, and then the one that is being filled.
+local function send_queue(self)
+  repeat
+    local spans, count, overflow, has_more = core.take_spans()
+    if overflow > 0 then drop(self, overflow, "the queue is full, because the collector does not keep up") end
+    if count > 0 then send_batch(self, spans, count) end
+  until not has_more
+end
+
+local function run_sender(self)
+  local delay_ms = duration_ms(DELAY_MS, variable "OTEL_BSP_SCHEDULE_DELAY", "OTEL_BSP_SCHEDULE_DELAY")
+  while not self.is_stopping do
+    process.receive(delay_ms)
+    repeat
+    until not process.receive(0) -- one pass serves all the batches that have been announced
+    send_queue(self)
+  end
+  send_queue(self)
+end
+
+--- The body of the exporter's process, which is a shutdown hook. A helper does the sending, so that the
+--- shutdown need not wait for a collector.
+function M.run()
+  local is_valid, request = pcall(read_request)
+  if not is_valid then
+    local cause = type(request) == "table" and request.message or request
+    log.error("spans will not be exported", { cause = cause })
+    repeat -- waits for the shutdown, because the host would restart this process
+    until type(process.receive()) == "table"
+    return
+  end
+  local self = { request = request, resource = read_resource(), warned_at = -math.huge }
+  self.exported =
+    metrics.define("counter", "dozor_spans_exported", { help = "Spans that the collector took." })
+  self.dropped = metrics.define("counter", "dozor_spans_dropped", { help = "Spans that were not exported." })
+  local sender = assert(spawn.hidden(function() run_sender(self) end, nil, { link = true }))
+  local message = process.receive()
+  while type(message) ~= "table" do
+    process.send(sender, "a batch is full")
+    message = process.receive()
+  end
+  self.is_stopping = true
+  process.unlink(sender)
+  process.monitor(sender)
+  process.send(sender, "stop")
+  local limit_ms = math.min(SHUTDOWN_MS, message.time_left_ms)
+  if process.receive(limit_ms, function(notice) return type(notice) == "table" end) then return end
+  process.kill(sender)
+  log.warn "the last spans were dropped, because the collector has not responded in time for the shutdown"
+end
+
+return M

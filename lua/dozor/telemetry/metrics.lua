@@ -1,0 +1,387 @@
+--- metrics.lua - a node's metrics in the OpenMetrics format. Nested supervisors are counted
+--- under their root supervisor, which keeps the number of series small.
+
+local core = require "dozor.core"
+local checks = require "dozor.health.checks"
+local monitor = require "dozor.health.monitor"
+local node = require "dozor.inspect.queries"
+local request = require "dozor.runtime.request"
+local root_label = require("dozor.runtime.path").root_label
+local store = require "dozor.store.client"
+local supervisor = require "dozor.supervisor"
+local timings = require "dozor.runtime.timings"
+local util = require "dozor.runtime.util"
+
+local M = {}
+
+local STATUSES = { "running", "starting", "restarting", "stopping", "stopped", "pending" }
+
+-- --------------------------------------------------------------------------------------------- the format --
+
+--- Given a UTF-8 lead byte, returns the number of continuation bytes and the valid range of the first one.
+local function utf8_tail(first)
+  if first >= 0xc2 and first <= 0xdf then return 1, 0x80, 0xbf end
+  if first == 0xe0 then return 2, 0xa0, 0xbf end
+  if first == 0xed then return 2, 0x80, 0x9f end
+  if first >= 0xe1 and first <= 0xef then return 2, 0x80, 0xbf end
+  if first == 0xf0 then return 3, 0x90, 0xbf end
+  if first == 0xf4 then return 3, 0x80, 0x8f end
+  if first >= 0xf1 and first <= 0xf3 then return 3, 0x80, 0xbf end
+end
+
+local function byte_in_hex(byte) return ("%%%02X"):format(byte:byte()) end
+
+local function as_utf8(bytes)
+  local count, low, high = utf8_tail(bytes:byte())
+  if count == #bytes - 1 and bytes:byte(2) >= low and bytes:byte(2) <= high then return bytes end
+  return (bytes:gsub(".", byte_in_hex))
+end
+
+--- Escapes a label value. Values may come from clients, and invalid UTF-8 makes Prometheus reject the page.
+local function escape(value)
+  local valid = tostring(value):gsub("[\128-\255][\128-\191]*", as_utf8)
+  return (valid:gsub("\\", "\\\\"):gsub('"', '\\"'):gsub("\n", "\\n"))
+end
+
+--- Writes a family { name, type, help, samples }, where a sample is { value, label, label value, ... } with
+--- an optional `suffix`. Samples with equal escaped labels are summed, because a series may appear only once.
+local function write_family(out, family, node_id, plain)
+  local name, kind, help, samples = unpack(family)
+  local sample_name = kind == "counter" and name .. "_total" or name
+  if plain then name = sample_name end
+  help = plain and escape(help):gsub('\\"', '"') or escape(help)
+  out[#out + 1] = ("# TYPE %s %s\n# HELP %s %s\n"):format(name, kind, name, help)
+  local order, sums = {}, {}
+  for _, sample in ipairs(samples) do
+    local labels = { ('node="%s"'):format(escape(node_id)) }
+    for i = 2, #sample, 2 do
+      labels[#labels + 1] = ('%s="%s"'):format(sample[i], escape(sample[i + 1]))
+    end
+    local series = ("%s%s{%s}"):format(sample_name, sample.suffix or "", table.concat(labels, ","))
+    if not sums[series] then order[#order + 1] = series end
+    sums[series] = (sums[series] or 0) + sample[1]
+  end
+  for _, series in ipairs(order) do
+    out[#out + 1] = ("%s %.17g\n"):format(series, sums[series])
+  end
+end
+
+-- -------------------------------------------------------------------------- requests and recorded metrics --
+
+local CLASSES = 5 -- a route's first cells count its responses by status class (core/serve/timing.h)
+
+--- Returns a sample with the labels of the series, plus `label` if it is given.
+local function sample_of(metric, series, value, suffix, label, label_value)
+  local sample = { value, suffix = suffix }
+  for i, name in ipairs(metric.labels) do
+    sample[2 * i] = name
+    sample[2 * i + 1] = series.labels[i]
+  end
+  return util.append(sample, { label, label_value })
+end
+
+--- Adds the samples of a histogram. Cell `at` contains the sum, and the next cells contain the buckets.
+local function add_histogram(samples, metric, series, at)
+  local count = 0
+  for i = 1, #metric.buckets + 1 do
+    local bound = metric.buckets[i] and core.json_encode(metric.buckets[i]) or "+Inf"
+    count = count + series.cells[at + i]
+    samples[#samples + 1] = sample_of(metric, series, count, "_bucket", "le", bound)
+  end
+  samples[#samples + 1] = sample_of(metric, series, count, "_count")
+  samples[#samples + 1] = sample_of(metric, series, series.cells[at], "_sum")
+end
+
+local function request_families(add, metric)
+  local requests, errors, durations = {}, {}, {}
+  for _, series in ipairs(metric.series) do
+    local before = #requests
+    for class = 1, CLASSES do
+      if series.cells[class] > 0 then
+        requests[#requests + 1] = sample_of(metric, series, series.cells[class], nil, "status", class .. "xx")
+      end
+    end
+    if #requests > before then
+      errors[#errors + 1] = sample_of(metric, series, series.cells[CLASSES])
+      add_histogram(durations, metric, series, CLASSES + 1)
+    end
+  end
+  add("dozor_http_requests", "counter", "HTTP responses by status class.", requests)
+  add("dozor_http_errors", "counter", "HTTP responses with a status of 500 or more.", errors)
+  add(
+    "dozor_http_request_duration_seconds",
+    "histogram",
+    "Time from receiving a complete request to sending its response.",
+    durations
+  )
+end
+
+local function timing_families(add, metric)
+  local durations, waits, failures, help = {}, {}, {}, metric.families
+  for _, series in ipairs(metric.series) do
+    if timings.count(series.cells, timings.DURATION) > 0 then
+      add_histogram(durations, metric, series, timings.DURATION)
+      failures[#failures + 1] = sample_of(metric, series, series.cells[timings.FAILURES])
+    end
+    if timings.count(series.cells, timings.WAIT) > 0 then
+      add_histogram(waits, metric, series, timings.WAIT)
+    end
+  end
+  add(metric.name .. "_duration_seconds", "histogram", help.duration, durations)
+  if help.wait then add(metric.name .. "_wait_seconds", "histogram", help.wait, waits) end
+  add(metric.name .. "_" .. help.failures[1], "counter", help.failures[2], failures)
+end
+
+local function recorded_family(add, metric)
+  local samples = {}
+  for _, series in ipairs(metric.series) do
+    if metric.type == "histogram" then
+      add_histogram(samples, metric, series, 1)
+    else
+      samples[#samples + 1] = sample_of(metric, series, series.cells[1])
+    end
+  end
+  add(metric.name, metric.type, metric.help or metric.name, samples)
+end
+
+local WRITERS = { requests = request_families, timings = timing_families }
+
+local function recorded_families(add, recorded)
+  local dropped = {}
+  for _, metric in ipairs(recorded) do
+    local write = WRITERS[metric.type] or recorded_family
+    if metric.type ~= "restarts" then write(add, metric) end -- see restart_families
+    if metric.dropped > 0 then dropped[#dropped + 1] = { metric.dropped, "metric", metric.name } end
+  end
+  add("dozor_metrics_dropped", "counter", "Values dropped because their metric reached max_series.", dropped)
+end
+
+-- --------------------------------------------------------------------------------------- built-in metrics --
+
+local function by_supervisor()
+  local roots = {}
+  for _, pid in ipairs(supervisor.list()) do
+    local ok, stats = pcall(supervisor.stats, pid)
+    if ok then
+      local name = root_label(stats.path)
+      local sum = roots[name] or { statuses = {} }
+      roots[name] = sum
+      if stats.restarts_left then sum.left = math.min(sum.left or math.huge, stats.restarts_left) end
+      util.add_counts(sum.statuses, stats.children_by_status)
+    end
+  end
+  return roots
+end
+
+--- The host counts restarts by root (core/supervisor/info.c). A running root without any has a series too.
+local function restart_families(add, running, recorded)
+  local restarts, moves = {}, {}
+  local function count(name, restart_count, move_count)
+    table.insert(restarts, { restart_count, "supervisor", name })
+    table.insert(moves, { move_count, "supervisor", name })
+  end
+  for _, name in ipairs(running) do
+    count(name, 0, 0)
+  end
+  for _, metric in ipairs(recorded) do
+    for _, series in ipairs(metric.type == "restarts" and metric.series or {}) do
+      if series.cells[1] > 0 then count(series.labels[1], unpack(series.cells)) end
+    end
+  end
+  add("dozor_restarts", "counter", "Child restarts, including moves to another node.", restarts)
+  add("dozor_moves", "counter", "Children moved because their node was lost.", moves)
+end
+
+local function supervisor_families(add, recorded)
+  local children, left = {}, {}
+  local roots = by_supervisor()
+  for _, name in ipairs(util.sorted_keys(roots)) do
+    local sup = roots[name]
+    for _, status in ipairs(STATUSES) do
+      children[#children + 1] = { sup.statuses[status] or 0, "supervisor", name, "status", status }
+    end
+    if sup.left then left[#left + 1] = { sup.left, "supervisor", name } end
+  end
+  add("dozor_children", "gauge", "Number of children by state.", children)
+  restart_families(add, util.sorted_keys(roots), recorded)
+  add("dozor_restarts_left", "gauge", "Restarts remaining before a supervisor gives up.", left)
+end
+
+--- Every check has a series, so that its first problem is a change.
+local function problem_families(add, problems, facts)
+  local counts, samples, failed = {}, {}, 0
+  for _, problem in ipairs(problems) do
+    counts[problem.code] = (counts[problem.code] or 0) + 1
+  end
+  for i, check in ipairs(checks.ALL) do
+    samples[i] = { counts[check.code] or 0, "code", check.code, "severity", check.severity }
+  end
+  add("dozor_problems", "gauge", "The cluster's problems, as dozor status lists them.", samples)
+  for _, root in ipairs(facts.missed_roots) do
+    failed = failed + (root.by_hand and 0 or 1)
+  end
+  add("dozor_supervisors_failed", "gauge", "Root supervisors that gave up or were killed.", { { failed } })
+end
+
+local function failing_families(add, totals, starts)
+  local samples = {}
+  if totals then samples[1] = { totals.failing, "kind", "alarm" } end
+  samples[#samples + 1] = { #starts, "kind", "start" }
+  local help = "Alarms in the store, and starts of children on this node, that keep failing."
+  add("dozor_failing", "gauge", help, samples)
+  if not totals then return end
+  local overdue_ms = totals.overdue[1] and core.wall_ms() - totals.overdue[1].at or 0
+  help = "Time since the oldest overdue alarm was due; 0 unless an alarm is 10 s late."
+  add("dozor_alarm_overdue_seconds", "gauge", help, { { overdue_ms / 1000 } })
+end
+
+local function queue_families(add, totals)
+  if not totals then return end
+  local help = "Durable messages that have not been handled; 100000 means at least that many."
+  add("dozor_queue_messages", "gauge", help, { { totals.count } })
+  help = "Durable messages that are failing; 100000 means at least that many."
+  add("dozor_queue_failing_messages", "gauge", help, { { totals.failing } })
+  local age_ms = totals.oldest and math.max(totals.oldest.age_ms, 0) or 0
+  help = "Age of the oldest of the counted durable messages."
+  add("dozor_queue_oldest_age_seconds", "gauge", help, { { age_ms / 1000 } })
+end
+
+local function server_families(add, servers)
+  local open, limits = {}, {}
+  for i, server in ipairs(servers) do
+    open[i] = { server.connections, "server", server.address }
+    limits[i] = { server.max_connections, "server", server.address }
+  end
+  add("dozor_server_connections", "gauge", "Open connections of a TCP or HTTP server.", open)
+  add("dozor_server_max_connections", "gauge", "The server's option max_connections.", limits)
+end
+
+local function behavior_families(add)
+  local sums = node.behaviors()
+  local function samples(key)
+    local list = {}
+    for i, name in ipairs(util.sorted_keys(sums)) do
+      list[i] = { sums[name][key], "behavior", name }
+    end
+    return list
+  end
+  add("dozor_behavior_processes", "gauge", "Number of processes by behaviour.", samples "processes")
+  add(
+    "dozor_behavior_messages",
+    "gauge",
+    "Messages waiting in process mailboxes, by behaviour.",
+    samples "messages"
+  )
+  add(
+    "dozor_behavior_memory_bytes",
+    "gauge",
+    "Process memory outside the Lua heap, including messages, by behaviour.",
+    samples "bytes"
+  )
+end
+
+--- Returns nil without /proc. Since Linux 6.2, the directory's size is the count, which saves reading it.
+local function count_open_files(uv, max_fds)
+  local directory = uv.fs_stat "/proc/self/fd"
+  if directory and directory.size > 0 then return directory.size end
+  local entries, _, code = uv.fs_scandir "/proc/self/fd"
+  if not entries then return code == "EMFILE" and max_fds or nil end
+  local count = 0
+  while uv.fs_scandir_next(entries) do
+    count = count + 1
+  end
+  return count
+end
+
+--- These have the names that Prometheus' client libraries use. A program's own metric takes precedence.
+local function process_families(add, recorded, max_fds)
+  local uv, is_taken = require "dozor.uv", {}
+  for _, metric in ipairs(recorded) do
+    is_taken[metric.name] = true
+  end
+  local function add_value(name, kind, help, value)
+    if value and not (is_taken[name] or is_taken[name .. "_total"]) then
+      add(name, kind, help, { { value } })
+    end
+  end
+  local usage = assert(uv.getrusage())
+  local seconds = usage.utime.sec + usage.stime.sec + (usage.utime.usec + usage.stime.usec) / 1e6
+  add_value(
+    "process_cpu_seconds",
+    "counter",
+    "User and system CPU time, without the store's agents.",
+    seconds
+  )
+  add_value("process_open_fds", "gauge", "Number of open file descriptors.", count_open_files(uv, max_fds))
+  add_value("process_max_fds", "gauge", "The limit on open file descriptors.", max_fds)
+end
+
+--- Returns this node's metrics as text.
+---@param node_id string
+---@param plain? boolean use Prometheus' text format, in which a counter's family name ends in _total
+---@return string
+function M.text(node_id, plain)
+  local host, out = request.call(core.system(), request.STATS_HOST), {}
+  local lua_bytes, nodes = 0, {}
+  for _, worker in ipairs(host.workers) do
+    lua_bytes = lua_bytes + worker.memory_bytes
+  end
+  for _, record in ipairs(require("dozor.cluster").nodes()) do
+    nodes[record.status] = (nodes[record.status] or 0) + 1
+  end
+  local states = {}
+  for _, status in ipairs { "up", "suspect", "draining" } do
+    states[#states + 1] = { nodes[status] or 0, "status", status }
+  end
+  local report, facts = monitor.report(host)
+  local function add(...) write_family(out, { ... }, node_id, plain) end
+  add(
+    "dozor_build_info",
+    "gauge",
+    "Always 1; the label is dozor's version.",
+    { { 1, "version", host.version } }
+  )
+  add("dozor_uptime_seconds", "gauge", "Time since the host started.", { { host.uptime_ms / 1000 } })
+  add("dozor_processes", "gauge", "Number of processes on this node.", { { host.processes } })
+  add("dozor_memory_bytes", "gauge", "Resident memory of the OS process.", { { host.memory_bytes } })
+  add("dozor_lua_memory_bytes", "gauge", "Memory used by Lua.", { { lua_bytes } })
+  add(
+    "dozor_workers_lost",
+    "counter",
+    "Worker threads abandoned because they were stuck.",
+    { { host.workers_lost } }
+  )
+  add("dozor_nodes", "gauge", "Number of cluster nodes by status, as seen from this node.", states)
+  local help = "Nodes that are lost, or with expect_nodes, the number that the cluster lacks."
+  add("dozor_missing_nodes", "gauge", help, { { node.missing_nodes(host.expect_nodes) } })
+  add(
+    "dozor_fullest_mailbox_messages",
+    "gauge",
+    "Messages waiting in the fullest mailbox.",
+    { { facts.backlogs[1] and facts.backlogs[1].mailbox or 0 } }
+  )
+  add(
+    "dozor_messages_received",
+    "counter",
+    "Messages received from other nodes.",
+    { { host.cluster.messages_in } }
+  )
+  add("dozor_messages_sent", "counter", "Messages sent to other nodes.", { { host.cluster.messages_out } })
+  local recorded = node.metrics()
+  supervisor_families(add, recorded)
+  server_families(add, host.servers)
+  if store.is_open() then
+    help = "1 if this node can save state, otherwise 0."
+    add("dozor_store_available", "gauge", help, { { facts.store_error and 0 or 1 } })
+  end
+  problem_families(add, report.problems, facts)
+  failing_families(add, facts.alarms, facts.shared.failing or {})
+  queue_families(add, facts.queue)
+  behavior_families(add)
+  if not core.simulated then process_families(add, recorded, host.max_fds) end
+  recorded_families(add, recorded)
+  out[#out + 1] = "# EOF\n"
+  return table.concat(out)
+end
+
+return M

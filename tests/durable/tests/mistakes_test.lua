@@ -1,0 +1,239 @@
+--- mistakes_test.lua - mistakes in saved state, queries, times and names are reported. Run: dozor test tests/durable
+
+local core = require "dozor.core"
+local dozor = require "dozor"
+local store = require "dozor.store.client"
+local test = require "dozor.test"
+
+local S, json = dozor.supervisor, dozor.json
+
+local Lines = { __metatable = "protected" }
+Lines.__index = Lines
+function Lines:add(item) self[#self + 1] = item return #self end
+local function lines() return setmetatable({}, Lines) end
+
+local count, turn = 0, nil
+
+--- Registers a behaviour whose calls run the function `turn`, and returns its name.
+local function register(behavior)
+  count = count + 1
+  behavior.init = behavior.init or function() return {} end
+  behavior.handle_call = function(_, state) return turn(state) or true end
+  dozor.behaviors.register("probe" .. count, behavior)
+  return "probe" .. count
+end
+
+local function start(behavior) S.start_shared { name = "carts", child_template = { behavior = register(behavior) } } end
+
+local function run(fn, id)
+  turn = fn
+  return dozor.call(dozor.address("carts", id or "a"), true, { retry = true })
+end
+
+local function restart() S.restart_child("carts", "a") end
+
+local function contains(text, part) assert(text:find(part, 1, true), ("%q is not in %q"):format(part, text)) end
+
+local function refused(part, fn, ...) contains(test.raises("bad_argument", fn, ...).message, part) end
+
+--- Asserts that the test would have failed with this text.
+local function reported(part)
+  local crashes, first = core.take_crashes()
+  assert(crashes > 0, "nothing was reported")
+  contains(first, part)
+end
+
+--- Returns the warnings that this worker logs while `fn` runs.
+local function warnings_of(fn)
+  local log, texts = require "dozor.log", {}
+  local warn = log.warn
+  log.warn = function(text) texts[#texts + 1] = text end
+  local ok, err = pcall(fn)
+  log.warn = warn
+  assert(ok, err)
+  return texts
+end
+
+-- ------------------------------------------------------------------------------------------------------------------ metatables
+
+for _, durable in ipairs { true, { "lines", "deep", "tags" } } do
+  local name = durable == true and "durable = true" or "a list of fields"
+  local function init() return { lines = lines(), deep = { { lines = lines() } }, tags = json.list() } end
+
+  test("with " .. name .. ", the metatables of the initial state come back after a restore", function()
+    local in_restored
+    start { durable = durable, init = init, restored = function(cart) in_restored = cart.lines.add end }
+    local function add(cart) return { cart.lines:add "tea", cart.deep[1].lines:add "milk" } end
+    test.equal(run(add), { 1, 1 })
+    restart()
+    test.equal(run(add), { 2, 2 })
+    assert(in_restored)
+    run(function(cart) cart.lines, cart.deep = lines(), nil end)
+    restart()
+    test.equal(run(function(cart) return { cart.lines:add "tea", cart.deep == nil } end), { 1, true })
+  end)
+
+  test("with " .. name .. ", a list of the initial state stays a list when it is emptied or replaced", function()
+    start { durable = durable, init = init }
+    local function tags(cart) return json.encode(cart.tags) end
+    run(function(cart) cart.tags[1] = "new" end)
+    restart()
+    run(function(cart) cart.tags[1] = nil end)
+    test.equal(run(tags), "[]")
+    run(function(cart) cart.tags = {} end)
+    test.equal(run(tags), "[]")
+  end)
+
+  test("with " .. name .. ", any other metatable is reported with its path", function()
+    start { durable = durable, init = init }
+    run(function(cart) cart.deep[2] = { ["a b"] = lines() } end)
+    reported(("'probe%d' saves state.deep[2]["):format(count))
+    run(function(cart) cart.lines, cart.deep[2] = {}, lines() end, "as many as before")
+    reported "saves state.deep[2], whose metatable"
+    run(function(cart) cart.lines = setmetatable({}, {}) end, "another one")
+    reported "saves state.lines, whose metatable"
+  end)
+end
+
+test("a table that is saved twice is reported, among any number of others", function()
+  start { durable = { "all", "last" } }
+  for _, size in ipairs { 1, 2, 7, 5000 } do
+    run(function(cart)
+      cart.all = {}
+      for i = 1, size do cart.all[i] = { i } end
+      cart.last = { size }
+    end, "size " .. size)
+    test.equal(core.take_crashes(), 0)
+    run(function(cart) cart.last = cart.all[size] end, "size " .. size)
+    reported(("one table as both state.all[%d] and state.last"):format(size))
+  end
+end)
+
+test("lists, errors, and whatever is not saved may have metatables and occur twice", function()
+  start { durable = { "list", "err" } }
+  run(function(cart)
+    cart.list, cart.err = json.decode "[[], [1]]", select(2, pcall(dozor.sleep, "long"))
+    cart.alias, cart.object = cart.list, lines()
+  end)
+  test.equal(core.take_crashes(), 0)
+end)
+
+test("a workflow saves no table twice", function()
+  dozor.behaviors.register("nested", dozor.workflow {
+    run = function(flow, order)
+      order.again = order.lines
+      flow.step("fail", function() error "not yet" end, { max_attempts = 2 })
+    end,
+  })
+  S.start_shared { name = "orders", child_template = { behavior = "nested" } }
+  dozor.call(dozor.address("orders", "a"), { start = { lines = { { 1 } } } })
+  test.eventually(function() return dozor.call(dozor.address("orders", "a"), "get").workflow.status == "failed" end, 10000)
+  test.equal(core.take_crashes(), 0)
+end)
+
+-- ----------------------------------------------------------------------------------------------------------------------- names
+
+test("a misspelt durable field is reported once, when a handler sets its namesake", function()
+  start { durable = { "sesion", "name", "token" }, init = function() return { token = 1, tokens = 2 } end }
+  test.equal(warnings_of(function() run(function(cart) cart.time, cart.token = 1, nil end) end), {})
+  local texts = warnings_of(function()
+    for _, id in ipairs { "a", "a", "b" } do run(function(cart) cart.session = 1 end, id) end
+  end)
+  test.equal(#texts, 1)
+  contains(texts[1], "'sesion' is not set, but a similar field is; did you mean 'session'?")
+end)
+
+test("an error about a misspelt supervisor suggests the right one", function()
+  start { durable = true }
+  local wrong, hint = dozor.address("catrs", "a"), "did you mean 'carts'?"
+  contains(test.raises("supervisor_not_found", dozor.call, wrong, 1).message, hint)
+  contains(test.raises("supervisor_not_found", dozor.count, "catrs").message, hint)
+  contains(test.raises("supervisor_not_found", S.children, "catrs").message, hint)
+  dozor.enqueue(wrong, 1)
+  local function parked() return store.call("list_messages", 0, true, "", 0, "\255")[1] end
+  test.eventually(parked, 10000)
+  contains(parked().cause, hint)
+  S.start_shared { name = "catrs", child_template = { behavior = register { durable = true, handle_cast = function() end } } }
+  test.eventually(function() return not parked() end, 10000)
+end)
+
+-- --------------------------------------------------------------------------------------------------------------------- queries
+
+local function where(field) return { { field, "=", 1 } } end
+
+test("a query or an index on a field that is not saved is refused", function()
+  start { durable = { "status", "address" } }
+  refused("did you mean 'status'?", dozor.count, "carts", where "stauts")
+  run(function(cart) cart.status, cart.online = 1, 1 end)
+  refused('fields: address, status, got "online"', dozor.query, "carts", { where = where "online" })
+  refused("did you mean 'address'?", dozor.query, "carts", { order_by = "adress.city" })
+  test.equal(dozor.count("carts", where "address.city"), 0)
+  refused("did you mean 'status'?", register, { durable = { "status" }, indexes = { { "stauts" } } })
+end)
+
+test("a query may use the fields of any behaviour of its supervisor", function()
+  local children = { { id = "plain", behavior = register {} } }
+  for _, field in ipairs { "x", "y" } do table.insert(children, { id = field, behavior = register { durable = { field } } }) end
+  S.start_shared { name = "carts", children = children }
+  test.equal({ dozor.count("carts", where "x"), dozor.count("carts", where "y") }, { 0, 0 })
+  refused("fields: x, y,", dozor.count, "carts", where "z")
+end)
+
+test("a query may use a field that only other code has saved", function()
+  start { durable = { "old" } }
+  run(function(cart) cart.old = 2 end, "b")
+  run(function(cart) cart.old = nil end, "c")
+  S.stop "carts"
+  start { durable = { "new" } }
+  test.equal(dozor.count("carts", where "old"), 0)
+  test.equal(dozor.query("carts", { order_by = "old" })[1].id, "b")
+end)
+
+test("a field that no list declares is compared with a record, and gives one warning", function()
+  start { durable = true }
+  run(function(cart) cart.status, cart.address, cart.items = 2, { city = 2 }, 2 end, "b")
+  run(function(cart) cart.item = 2 end, "a")
+  local texts = warnings_of(function()
+    for _, field in ipairs { "status", "paid", "item", "address.ctiy", "address.ctiy" } do
+      test.equal(dozor.count("carts", where(field)), 0)
+    end
+    S.stop "carts"
+    test.equal(dozor.count("carts", where "stauts"), 0)
+  end)
+  test.equal(texts, {
+    "a query uses the field 'address.ctiy', which no record has; did you mean 'address.city'?",
+    "a query uses the field 'stauts', which no record has; did you mean 'status'?",
+  })
+end)
+
+-- ----------------------------------------------------------------------------------------------------------------------- times
+
+local YEAR = 365 * 86400000
+
+test("a time that can only be in the wrong unit is refused", function()
+  start { durable = true, handle_info = function() end }
+  local now = dozor.wall_ms()
+  run(function()
+    refused("not seconds", dozor.set_alarm, "x", { at = now / 1000 + 60 })
+    refused("not a time since 1970", dozor.set_alarm, "x", now + 60000)
+    refused("not seconds", dozor.set_alarm, "x", now / 1000 + 60 - now)
+    for _, when in ipairs { 0, -YEAR, -now, 50 * YEAR, 100 * YEAR, { at = 0 }, { at = now - 30 * YEAR }, { at = now } } do
+      dozor.set_alarm("x", when)
+    end
+  end)
+  refused("not a time since 1970", dozor.sleep, now)
+  refused("not a time since 1970", dozor.send_after, now, dozor.self(), "late")
+end)
+
+test("a workflow cannot sleep or wait for a time since 1970", function()
+  local now = dozor.wall_ms()
+  test.expect_crash "not a time since 1970"
+  dozor.behaviors.register("sleeper", dozor.workflow { run = function(flow) flow[flow.id]("nap", now) end })
+  S.start_shared { name = "sleepers", child_template = { behavior = "sleeper" } }
+  for _, kind in ipairs { "sleep", "wait" } do
+    local sleeper = dozor.ref("sleepers", kind)
+    sleeper:start()
+    local err = sleeper:await().workflow.error
+    test.equal({ err.code, err.message:match "not a time since 1970" }, { "bad_argument", "not a time since 1970" })
+  end
+end)

@@ -1,0 +1,110 @@
+--- workflow_retry_test.lua - the signals and the cancellation that a failed workflow keeps for `retry`.
+
+local dozor = require "dozor"
+local journals = require "dozor.workflow.journal"
+local records = require "dozor.inspect.workflow_records"
+local rewind = require "dozor.workflow.rewind"
+local store = require "dozor.store.client"
+local test = require "dozor.test"
+local W = require "workflows"
+
+local order, MINUTE_MS = W.address, 60000
+local FAILED = "start, step place failed, end failed"
+
+local function queued() return store.call("queue_totals", 0) end
+
+local function deliver(message)
+  dozor.enqueue(order(), message)
+  test.eventually(function() return queued().count == 0 end)
+end
+
+--- Starts an order whose first step fails once.
+local function fail_order(history, wait_ms)
+  local is_up = false
+  W.start(function(flow, state)
+    state.is_placed = flow.step("place", function() return assert(is_up, "503") end, { max_attempts = 1 })
+    return flow.wait("payment", wait_ms or 1000) or "expired"
+  end, {}, { history = history })
+  W.ended()
+  is_up = true
+end
+
+for _, send in ipairs { "call", "enqueue" } do
+  test("retry raises a cancellation that a failed workflow has got by " .. send, function()
+    fail_order()
+    dozor[send](order(), "cancel")
+    deliver "retry"
+    test.equal(W.summary(), FAILED .. ", cancel, retry place, step place cancelled, end cancelled")
+  end)
+end
+
+test("a called retry does not overtake an enqueued cancellation", function()
+  fail_order()
+  store.call("enqueue", "orders/1", "early", require("dozor.core").pack "cancel", "early", dozor.wall_ms(), false)
+  W.ref():retry()
+  test.equal({ W.ended().workflow.status, W.get().is_placed }, { "cancelled" })
+end)
+
+test("a failed workflow refuses a called signal, and keeps an enqueued one through its sleep", function()
+  fail_order()
+  test.raises("already_finished", W.signal, "payment", "called")
+  deliver { signal = "payment", value = "enqueued" }
+  dozor.sleep(5000)
+  test.equal(W.get().workflow.status, "failed")
+  W.ref():retry()
+  test.equal(W.ref():result(), "enqueued")
+end)
+
+test("a signal beyond a failed workflow's limit waits in the queue for the retry", function()
+  fail_order()
+  local large = ("x"):rep(250000)
+  for _ = 1, 16 do deliver { signal = "other", value = large } end
+  dozor.enqueue(order(), { signal = "payment", value = large })
+  test.eventually(function() return queued().failing == 1 end)
+  W.ref():retry()
+  test.equal(#W.ref():result(), #large)
+end)
+
+test("kept messages expire with the history, and later ones are not kept", function()
+  fail_order { keep_ms = 60 * MINUTE_MS }
+  dozor.sleep(50 * MINUTE_MS)
+  deliver { signal = "payment" }
+  test.equal(W.summary(), FAILED .. ", signal payment")
+  dozor.sleep(30 * MINUTE_MS)
+  deliver { signal = "payment" }
+  test.raises("already_finished", dozor.call, order(), "cancel")
+  test.equal(W.summary(), "")
+end)
+
+test("retry cancels the expiry of a history that has kept messages", function()
+  fail_order({ keep_ms = 10 * MINUTE_MS }, W.DAY_MS)
+  deliver { signal = "a" }
+  deliver { signal = "b" }
+  W.ref():retry()
+  dozor.sleep(40 * MINUTE_MS)
+  test.equal(W.summary(), FAILED .. ", signal a, signal b, retry place, step place done")
+end)
+
+test("a kept signal is redacted, after which retry is refused", function()
+  fail_order { redact = { "card" } }
+  deliver { signal = "payment", value = { card = "4242", cents = 5 } }
+  test.eventually(function() return not W.rows("signal")[1].value.card end)
+  test.equal(W.rows("signal")[1].value, { cents = 5 })
+  test.raises("redacted", dozor.call, order(), "retry")
+end)
+
+test("a failure that cannot be retried keeps nothing", function()
+  W.start(function(flow) flow.fail "sold_out" end)
+  deliver { signal = "payment" }
+  test.raises("already_finished", dozor.call, order(), "cancel")
+  test.equal(W.summary(), "start, end failed")
+end)
+
+test("the copy for a test lacks the messages that came after the failure", function()
+  fail_order()
+  deliver { signal = "payment" }
+  W.ref():cancel()
+  local workflow = assert(records.read "orders/1")
+  local rows = rewind(workflow, W.rows(), dozor.wall_ms())
+  test.equal({ #rows, journals.of(rows).waiting, workflow.dozor_run.signals, workflow.cancellation }, { 3, {}, 0 })
+end)
